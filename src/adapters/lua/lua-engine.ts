@@ -54,8 +54,7 @@ class LuaEngine implements ScriptEngine {
       instance.restore(script.image);
       return instance.run(input, host, RUN_STEPS_MAX, reply);
     } catch (error) {
-      if (error instanceof ScriptStopped) return error.end;
-      throw error;
+      return this.endOf(instance, error);
     } finally {
       if (instance.usedBytes > KEPT_BYTES_MAX) this.instance = null;
     }
@@ -67,12 +66,21 @@ class LuaEngine implements ScriptEngine {
     try {
       if (instance.compile(script, 0, script.length, COMPILE_STEPS_MAX)) return '';
     } catch (error) {
-      if (error instanceof ScriptStopped) return 'ERR Error compiling script (new function): it is too long';
-      throw error;
+      const why = this.endOf(instance, error) === 'trapped' ? 'the Lua engine failed' : 'it is too long';
+      return `ERR Error compiling script (new function): ${why}`;
     }
     const reply = new ByteWriter(128);
     instance.takeOutput(reply);
     return Buffer.from(reply.buffer.subarray(1, reply.length - 2)).toString('latin1');
+  }
+
+  /** A trap must not end the node: every replica runs the script, and runs it again after a restart. */
+  private endOf(instance: LuaInstance, error: unknown): ScriptEnd {
+    if (error instanceof ScriptStopped) return error.end;
+    const end = instance.endByTrap(error);
+    if (end === null) throw error;
+    this.instance = null;
+    return end;
   }
 
   private load(): LuaInstance {

@@ -8,6 +8,12 @@ const LOOP_COPY_MAX = 64;
 /** A larger buffer for the replies of commands isn't kept. */
 const REPLY_KEPT_BYTES_MAX = 256 * 1024;
 
+/**
+ * Iterations of all loops of the engine in one compilation or run (scripts/lua/count-loops.mjs). It ends work for which no
+ * steps are charged. It decides which scripts fail, so it may change only with the cluster version.
+ */
+const ITERATIONS_MAX = 100_000_000;
+
 /** Numbers of scripts/lua/engine.c. */
 const STOP_REASONS: Readonly<Record<number, ScriptEnd>> = { 1: 'tooLong', 2: 'tooLarge' };
 
@@ -24,6 +30,7 @@ export class ScriptStopped extends Error {
 interface EngineExports {
   readonly memory: { readonly buffer: ArrayBuffer };
   readonly __stack_pointer: { value: number };
+  readonly iterationsLeft: { value: number };
   readonly __indirect_function_table: { get(index: number): (state: number, data: number) => void };
   _initialize(): void;
   open(): void;
@@ -41,6 +48,7 @@ interface EngineExports {
 
 /** Node.js has it, but its types don't. */
 declare const WebAssembly: {
+  readonly RuntimeError: new () => Error;
   readonly Module: new (code: Uint8Array) => object;
   readonly Instance: new (module: object, imports: object) => { readonly exports: unknown };
 };
@@ -112,6 +120,13 @@ export class LuaInstance implements ScriptArguments {
     if (usedEnd > imageEnd) this.bytes.fill(0, imageEnd, usedEnd);
     this.bytes.set(image, DATA_START);
     this.engine.__stack_pointer.value = this.stackStart;
+    this.engine.iterationsLeft.value = ITERATIONS_MAX;
+  }
+
+  /** How the script ended, if the error is a trap of WebAssembly; else null. After a trap the instance must not be used. */
+  endByTrap(error: unknown): ScriptEnd | null {
+    if (!(error instanceof WebAssembly.RuntimeError)) return null;
+    return this.engine.iterationsLeft.value === 0 ? 'tooLong' : 'trapped';
   }
 
   /** Returns false if there is an error in the script; it is the output. */

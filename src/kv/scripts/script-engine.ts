@@ -26,8 +26,8 @@ export interface ScriptHost {
   call(args: ScriptArguments, version: 2 | 3, reply: ByteWriter): void;
 }
 
-/** `tooLong`: it took more steps than allowed. `tooLarge`: it needed more memory. */
-export type ScriptEnd = 'done' | 'failed' | 'tooLong' | 'tooLarge';
+/** `tooLong`: it took more steps than allowed. `tooLarge`: it needed more memory. `trapped`: it hit a fault of the engine. */
+export type ScriptEnd = 'done' | 'failed' | 'tooLong' | 'tooLarge' | 'trapped';
 
 /**
  * Runs scripts in Lua 5.1. The same input with the same replies of the host gives the same result, the same calls, and the
@@ -36,6 +36,6 @@ export type ScriptEnd = 'done' | 'failed' | 'tooLong' | 'tooLarge';
 export interface ScriptEngine {
   /** The error of a script that can't be compiled; '' for one that can. */
   check(script: Uint8Array): string;
-  /** Appends the reply in RESP3; it is an error after `failed`, and there is none after `tooLong` and `tooLarge`. */
+  /** Appends the reply in RESP3; it is an error after `failed`, and there is none after `tooLong`, `tooLarge` and `trapped`. */
   run(input: ScriptInput, host: ScriptHost, reply: ByteWriter): ScriptEnd;
 }

@@ -29,6 +29,7 @@ const REFUSED: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'swapdb', '
 
 const TOO_LONG = 'ERR the script took too many steps, and was ended; nothing of it was applied';
 const TOO_LARGE = 'ERR the script needed too much memory, and was ended; nothing of it was applied';
+const TRAPPED = 'ERR the script hit a fault of the Lua engine, and was ended; nothing of it was applied';
 const TOO_MUCH_DATA = 'ERR the script read and wrote too much data, and was ended; nothing of it was applied';
 
 /** `publish` runs at the client's node, when the script has succeeded. */
@@ -55,6 +56,7 @@ class RedisScriptRunner implements ScriptRunner, ScriptHost {
       const end = this.engine.run(call, this, reply);
       if (end === 'tooLong') writeError(reply, TOO_LONG);
       if (end === 'tooLarge') writeError(reply, TOO_LARGE);
+      if (end === 'trapped') writeError(reply, TRAPPED);
       return end === 'done';
     } catch (error) {
       if (!(error instanceof ScriptLimitError)) throw error;

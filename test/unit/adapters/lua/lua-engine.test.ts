@@ -7,16 +7,18 @@ import { createLuaEngine } from '../../../../src/adapters/lua/lua-engine.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import type { ScriptEngine, ScriptHost } from '../../../../src/kv/index.js';
 
+declare const WebAssembly: { readonly RuntimeError: new () => Error };
+
 const HOST: ScriptHost = {
   call: (args, _version, reply) => reply.bytes(Buffer.from(`:${args.count}\r\n`)),
 };
 
-function run(engine: ScriptEngine, script: string): string {
+function run(engine: ScriptEngine, script: string, host = HOST): string {
   const bytes = Buffer.concat([Buffer.from(script), Buffer.alloc(8)]);
   const scriptEnd = bytes.length - 8;
   const input = { bytes, scriptStart: 0, scriptEnd, argumentsStart: scriptEnd, end: bytes.length, seed: 7 };
   const reply = new ByteWriter();
-  const end = engine.run(input, HOST, reply);
+  const end = engine.run(input, host, reply);
   return `${end} ${Buffer.from(reply.view()).toString('latin1')}`;
 }
 
@@ -43,6 +45,33 @@ it('answers alike whatever ran before', () => {
   // More scripts than are kept compiled.
   for (let i = 0; i < 100; i++) run(used, `return ${i}`);
   expect(SCRIPTS.map((script) => run(used, script))).toEqual(expected);
+});
+
+it.each([
+  ['return {unpack({1, 2, 3}, 0, 2147483647)}', /^failed .*too many results to unpack/],
+  ['return bit.tohex(65535, -2147483648)', /^done .*0000FFFF/s],
+])('has the fixes for overflows in Lua: %s', (script, reply) => {
+  expect(run(createLuaEngine(), script)).toMatch(reply);
+});
+
+it.each(["return (''):rep(2147483647)", "local s = ('a'):rep(500000) while true do string.find('', s) end"])(
+  'ends work for which no steps are charged: %s',
+  (script) => {
+    const engine = createLuaEngine();
+    expect(run(engine, script)).toBe('tooLong ');
+    expect(run(engine, 'return 1')).toBe('done :1\r\n');
+  },
+);
+
+it('a trap ends only its script, which can not catch it', () => {
+  const trapping: ScriptHost = {
+    call: () => {
+      throw new WebAssembly.RuntimeError();
+    },
+  };
+  const engine = createLuaEngine();
+  expect(run(engine, 'return pcall(redis.call, 1)', trapping)).toBe('trapped ');
+  expect(run(engine, 'return 1')).toBe('done :1\r\n');
 });
 
 test('the deepest recursion has room, though much of the stack is taken', () => {
