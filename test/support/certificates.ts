@@ -1,4 +1,7 @@
 /** Certificates for tests: a CA of their own, and what it issues. All are PEM texts, which settings accept in place of files. */
+import 'reflect-metadata';
+import { KeyObject, webcrypto } from 'node:crypto';
+import { X509CertificateGenerator } from '@peculiar/x509';
 import { vi } from 'vitest';
 
 import { issueCertificate, makeAuthority } from '../../src/adapters/certificates/index.js';
@@ -20,6 +23,19 @@ export class TestAuthority {
   async issue(hosts: readonly string[] = [], days = 30): Promise<CertificateFiles> {
     return { ...(await issueCertificate(this.own, { name: 'test', hosts, days })), ca: this.cert };
   }
+}
+
+/** A certificate that was signed with its own key. */
+export async function selfSigned(): Promise<{ readonly cert: string; readonly key: string }> {
+  const signingAlgorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
+  const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ['sign', 'verify']);
+  const made = await X509CertificateGenerator.createSelfSigned({
+    name: 'CN=self-signed',
+    keys,
+    signingAlgorithm,
+  });
+  const key = KeyObject.from(keys.privateKey).export({ type: 'pkcs8', format: 'pem' }) as string;
+  return { cert: made.toString('pem'), key };
 }
 
 /** Runs something on a day before today. */

@@ -22,6 +22,14 @@ const HANDSHAKE_RECORD = 0x16;
 const WARN_EVERY_MS = 60_000;
 /** The purpose `serverAuth` of a certificate, and the one that stands for all. */
 const SERVER_PURPOSES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
+const UNTRUSTED = 'is not from a CA that is trusted here';
+/** By the code of OpenSSL. */
+const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
+  CERT_HAS_EXPIRED: 'has expired',
+  DEPTH_ZERO_SELF_SIGNED_CERT: `is self-signed, and ${UNTRUSTED}`,
+  SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED,
+};
 
 export interface TlsAcceptorOptions {
   /** Name of the listener, for logs and metrics. */
@@ -106,7 +114,10 @@ export class TlsAcceptor {
     if (clientAuth === 'none') return null;
     const certificate = socket.getPeerX509Certificate();
     if (certificate === undefined) return clientAuth === 'require' ? 'it shows no certificate' : null;
-    if (!socket.authorized) return `its certificate is not valid: ${String(socket.authorizationError)}`;
+    if (!socket.authorized) {
+      const code = String(socket.authorizationError);
+      return `its certificate ${CERTIFICATE_PROBLEMS[code] ?? `is not valid: ${code}`}`;
+    }
     // Certificates of clients are from the same CA. Only those of nodes are made for servers, too.
     const purposes = certificate.keyUsage as readonly string[] | undefined;
     const isOfServer =

@@ -11,7 +11,7 @@ import {
 } from '../../../../src/adapters/tls/certificate-files.js';
 import { loadNodeCertificates } from '../../../../src/adapters/tls/node-tls.js';
 import { nodeSettingsSchema, type NodeSettings } from '../../../../src/settings/index.js';
-import { daysAgo, TestAuthority } from '../../../support/certificates.js';
+import { daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-tls-'));
 afterAll(() => rmSync(folder, { recursive: true }));
@@ -55,6 +55,7 @@ describe('files with certificates', () => {
       passphrase: 'secret',
     }) as string;
     expect(problemsOf({ cert: '/nowhere/n.crt' })).toBe('certificate /nowhere/n.crt: there is no such file');
+    expect(problemsOf({ key: '/nowhere/n.key' })).toMatch(/key \/nowhere\/n\.key: there is no such file$/);
     const key = file('other.key', other.key);
     expect(problemsOf({ key })).toBe(
       `${key} is not the key of the certificate: give the two that were made together`,
@@ -85,6 +86,9 @@ describe('files with certificates', () => {
     expect(() => load(wrongCa)).toThrow(
       /is not from the CA in .+stranger\.crt, so other nodes would refuse this one/,
     );
+    const { cert, key } = await selfSigned();
+    const tls = { ...files, cert: file('self.crt', cert), key: file('self.key', key) };
+    expect(() => load(settings({ tls }))).toThrow(/self\.crt is not from the CA in .+n-ca\.crt/);
     const elsewhere = settings({ advertiseHost: 'db2.example' });
     expect(() => load(elsewhere)).toThrow(
       /is valid for .*DNS:db1\.example.*, and not for db2\.example, .+quorate cert node db2/,

@@ -8,7 +8,7 @@ import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-
 import type { TlsFiles } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor } from '../../../../src/adapters/tls/tls-acceptor.js';
 import { InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
-import { certificatesOf, daysAgo, TestAuthority } from '../../../support/certificates.js';
+import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 import { GRPC_LIMITS, onlyControl } from '../../../support/clients/rpc-handlers.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
@@ -78,6 +78,8 @@ it('E177 a client is told why it can not connect', async () => {
   expect(await ask(`localhost:${port}`, trusting)).toMatch(
     /its certificate is for another host: .*localhost/,
   );
+  const homemade = await serve({ ...(await selfSigned()), ca: '' });
+  expect(await ask(`127.0.0.1:${homemade}`, trusting)).toMatch(/not from a CA that is trusted here$/);
   const expired = await daysAgo(100, () => authority.issue(['127.0.0.1'], 90));
   const old = await serve(expired, 'none', () => Date.now() - 50 * 86_400_000);
   expect(await ask(`127.0.0.1:${old}`, trusting)).toMatch(/its certificate has expired$/);

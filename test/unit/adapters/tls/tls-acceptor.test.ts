@@ -10,7 +10,7 @@ import { Certificates } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor, type TlsAcceptorOptions } from '../../../../src/adapters/tls/tls-acceptor.js';
 import { MetricsRegistry } from '../../../../src/base/index.js';
 import type { CloseListener, Logger } from '../../../../src/ports/index.js';
-import { certificatesOf, daysAgo, TestAuthority } from '../../../support/certificates.js';
+import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 import { silentLogger } from '../../../support/silent-logger.js';
 
 let authority: TestAuthority;
@@ -103,6 +103,16 @@ describe('a listener with TLS', () => {
     expect(warnings.splice(0)).toEqual(['it shows no certificate']);
     expect(await askTls(address, { ...(await stranger.issue()), ca: authority.cert })).toBe('');
     expect(await askTls(address, old)).toBe('');
+  });
+
+  it.each([
+    ['has expired', () => daysAgo(100, () => authority.issue([], 90))],
+    ['is self-signed, and is not from a CA that is trusted here', selfSigned],
+    ['is not from a CA that is trusted here', async () => (await TestAuthority.create('another')).issue()],
+  ])('E177 logs that the certificate of a client %s', async (why, make) => {
+    const address = await listen({ clientAuth: 'require' });
+    expect(await askTls(address, { ...(await make()), ca: authority.cert })).toBe('');
+    expect(warnings).toEqual([`its certificate ${why}`]);
   });
 
   it('lets clients do without a certificate where it only requests one, but not with a wrong one', async () => {
