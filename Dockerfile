@@ -5,8 +5,9 @@ COPY package.json package-lock.json ./
 RUN npm ci
 COPY tsconfig.json tsconfig.build.json ./
 COPY scripts/build.mjs scripts/
+COPY scripts/dependencies scripts/dependencies
 COPY src src
-RUN node scripts/build.mjs && npm prune --omit=dev
+RUN node scripts/build.mjs && npm run sbom && npm prune --omit=dev
 
 FROM node:20-bookworm-slim
 ENV NODE_ENV=production QUORATE_DATA=/data
@@ -14,6 +15,7 @@ WORKDIR /quorate
 COPY --from=build /quorate/package.json ./
 COPY --from=build /quorate/node_modules node_modules
 COPY --from=build /quorate/dist/bin dist/bin
+COPY --from=build /quorate/dist/sbom.cdx.json dist/
 COPY proto proto
 RUN install -d -o node -g node /data && ln -s /quorate/dist/bin/quorate.js /usr/local/bin/quorate
 USER node

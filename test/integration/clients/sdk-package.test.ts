@@ -18,6 +18,9 @@ const USE = `
   }
 `;
 
+/** It is written when the package is made, not by a build. */
+const BILL = 'dist/sbom.cdx.json';
+
 let folder = '';
 
 beforeAll(() => {
@@ -25,7 +28,7 @@ beforeAll(() => {
   const inside = path.join(folder, 'node_modules', 'quorate');
   mkdirSync(inside, { recursive: true });
   const { files } = JSON.parse(readFileSync('package.json', 'utf8')) as { files: string[] };
-  for (const file of [...files, 'package.json']) {
+  for (const file of [...files.filter((name) => name !== BILL), 'package.json']) {
     cpSync(file, path.join(inside, file), { recursive: true });
   }
   symlinkSync(path.resolve('node_modules/@grpc'), path.join(folder, 'node_modules', '@grpc'));
@@ -68,6 +71,7 @@ describe('npm pack', () => {
       'src',
       'scripts',
       'package.json',
+      'package-lock.json',
       'tsconfig.json',
       'tsconfig.build.json',
       ...sources,
@@ -80,7 +84,13 @@ describe('npm pack', () => {
     expect([status, stderr]).toEqual([0, '']);
     const archive = String(stdout.trim().split('\n').at(-1));
     const packed = spawnSync('tar', ['-tzf', archive], options).stdout.split('\n');
-    for (const file of ['dist/src/sdk.js', 'dist/src/sdk.d.ts', 'dist/bin/quorate.js', 'package.json']) {
+    for (const file of [
+      'dist/src/sdk.js',
+      'dist/src/sdk.d.ts',
+      'dist/bin/quorate.js',
+      'package.json',
+      BILL,
+    ]) {
       expect(packed).toContain(`package/${file}`);
     }
   }, 150_000);

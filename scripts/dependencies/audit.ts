@@ -1,0 +1,38 @@
+/**
+ * Judges the output of `npm audit --json`. Its exit code can't be used: it is the same for a vulnerability and for a
+ * registry that offers no audits, as many mirrors don't.
+ */
+export interface AuditVerdict {
+  readonly outcome: 'ok' | 'FAILED' | 'SKIPPED';
+  readonly text: string;
+}
+
+interface AuditOutput {
+  readonly vulnerabilities?: Readonly<Record<string, { readonly severity: string }>>;
+  /** Why the request to the registry failed. */
+  readonly message?: string;
+}
+
+export function judgeAudit(output: string): AuditVerdict {
+  const { vulnerabilities, message } = parse(output);
+  if (vulnerabilities !== undefined) {
+    const found = Object.entries(vulnerabilities).map(([name, { severity }]) => `${name} (${severity})`);
+    return found.length === 0
+      ? { outcome: 'ok', text: 'no shipped package has a known vulnerability' }
+      : { outcome: 'FAILED', text: `${found.join(', ')}; \`npm audit --omit dev\` says what to update` };
+  }
+  return message === undefined
+    ? { outcome: 'FAILED', text: `npm audit gave no report: ${output.trim() || 'it printed nothing'}` }
+    : {
+        outcome: 'SKIPPED',
+        text: `vulnerabilities were NOT checked, because the registry gave no audit (${message})`,
+      };
+}
+
+function parse(output: string): AuditOutput {
+  try {
+    return JSON.parse(output) as AuditOutput;
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,26 @@
+/** `npm run check:dependencies`: checks the licences of all packages, and looks for known vulnerabilities in the shipped ones. */
+import { spawnSync } from 'node:child_process';
+import { Command } from 'commander';
+
+import { judgeAudit } from './audit.js';
+import { licenceProblems } from './licences.js';
+import { packagesOf, readLockFile } from './locked-packages.js';
+
+const { requireAudit } = new Command('npm run check:dependencies --')
+  .description('check the licences of all packages, and known vulnerabilities of the shipped ones')
+  .option('--require-audit', 'fail if the registry gives no audit', false)
+  .parse()
+  .opts<{ requireAudit: boolean }>();
+
+const packages = packagesOf(readLockFile());
+const problems = licenceProblems(packages);
+for (const problem of problems) console.log(`FAILED licences: ${problem}`);
+if (problems.length === 0) console.log(`ok licences: all ${packages.length} packages have an allowed one`);
+
+const words = ['audit', '--omit', 'dev', '--json', '--fetch-timeout', '20000'];
+const { stdout, error } = spawnSync('npm', words, { encoding: 'utf8' });
+const { outcome, text } = judgeAudit(error?.message ?? stdout);
+console.log(`${outcome} audit: ${text}`);
+
+if (problems.length > 0 || outcome === 'FAILED' || (outcome === 'SKIPPED' && requireAudit))
+  process.exitCode = 1;

@@ -1,0 +1,16 @@
+/** Checks that every package has a licence under which Quorate may use it. A licence that is not listed here is refused. */
+import type { LockedPackage } from './locked-packages.js';
+
+/** These ask for no more than a notice, which `dist/bin/LICENSES` gives. */
+const SHIPPED = ['0BSD', 'Apache-2.0', 'BlueOak-1.0.0', 'BSD-2-Clause', 'BSD-3-Clause', 'ISC', 'MIT'];
+const FOR_DEVELOPMENT = [...SHIPPED, 'MPL-2.0'];
+
+export function licenceProblems(packages: readonly LockedPackage[]): string[] {
+  return packages
+    .filter(({ dev, license = '' }) => !(dev === true ? FOR_DEVELOPMENT : SHIPPED).includes(license))
+    .map(
+      ({ name, version, license }) =>
+        `${name} ${version} has ${license === undefined ? 'no licence' : `the licence ${license}`}: ` +
+        'use another package, or read its terms and allow them in scripts/dependencies/licences.ts',
+    );
+}

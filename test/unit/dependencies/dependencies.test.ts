@@ -1,0 +1,48 @@
+/** The checks of licences and vulnerabilities, and the bill of materials. */
+import { readFileSync } from 'node:fs';
+import { expect, it } from 'vitest';
+
+import { judgeAudit } from '../../../scripts/dependencies/audit.js';
+import { billOfMaterials } from '../../../scripts/dependencies/bill-of-materials.js';
+import { licenceProblems } from '../../../scripts/dependencies/licences.js';
+import { packagesOf, readLockFile } from '../../../scripts/dependencies/locked-packages.js';
+
+it('refuses licences that are missing, not listed, or allowed only for development', () => {
+  expect(licenceProblems(packagesOf(readLockFile()))).toEqual([]);
+  const problems = licenceProblems([
+    { name: 'a', version: '1' },
+    { name: 'b', version: '1', license: 'GPL-3.0-only', dev: true },
+    { name: 'c', version: '1', license: 'MPL-2.0' },
+    { name: 'd', version: '1', license: 'MPL-2.0', dev: true },
+  ]);
+  expect(problems.map((problem) => problem.split(':')[0])).toEqual([
+    'a 1 has no licence',
+    'b 1 has the licence GPL-3.0-only',
+    'c 1 has the licence MPL-2.0',
+  ]);
+});
+
+it.each([
+  ['{"vulnerabilities":{}}', 'ok', /no shipped package/],
+  ['{"vulnerabilities":{"yaml":{"severity":"low"}}}', 'FAILED', /yaml \(low\)/],
+  ['{"message":"405 Method Not Allowed","statusCode":405}', 'SKIPPED', /NOT checked.*405/],
+  ['{"error":{"code":"ENOLOCK"}}', 'FAILED', /ENOLOCK/],
+  ['', 'FAILED', /printed nothing/],
+])('an audit that prints %j is %s', (output, outcome, text) => {
+  expect(judgeAudit(output)).toEqual({ outcome, text: expect.stringMatching(text) });
+});
+
+it('the bill of materials has shipped packages once each, and the sources of the Lua engine', () => {
+  const shipped = { version: '2.0.0', license: 'MIT', integrity: 'sha512-q80=' };
+  const packages = {
+    'node_modules/@a/b': shipped,
+    'node_modules/c/node_modules/@a/b': shipped,
+    'node_modules/c': { ...shipped, dev: true },
+  };
+  const redis = /redis_([\d.]+)\.orig/.exec(readFileSync('scripts/lua/build.sh', 'utf8'))?.[1];
+  expect(billOfMaterials({ name: 'quorate', version: '1.0.0', packages }).components).toMatchObject([
+    { purl: 'pkg:npm/%40a/b@2.0.0', hashes: [{ alg: 'SHA-512', content: 'abcd' }] },
+    { purl: `pkg:github/redis/redis@${redis}#deps/lua` },
+    { name: 'musl' },
+  ]);
+});
