@@ -137,12 +137,13 @@ export class StreamFlowControl {
   }
 
   /**
-   * To be called after more was kept or written. `readyBytes`: the part of `keptBytes` that waits for nothing but the
-   * client, and so counts for the soft limit.
+   * To be called after more was kept or written. `readyBytes`: the replies that wait for nothing but the
+   * client, and so count for the soft limit.
    */
   checkOutput(keptBytes: number, readyBytes: number): OutputState {
     const { outputBytesMax, outputSoftBytesMax } = this.limits;
-    if (this.unsentBytes(keptBytes) <= Math.min(outputBytesMax, outputSoftBytesMax)) return 'fits';
+    if (this.unsentBytes(keptBytes) <= outputBytesMax && this.unsentBytes(readyBytes) <= outputSoftBytesMax)
+      return 'fits';
     this.streamBytes = this.deps.stream.bufferedBytes();
     if (this.unsentBytes(keptBytes) > outputBytesMax) return 'tooMuch';
     if (this.unsentBytes(readyBytes) <= outputSoftBytesMax || this.slowSinceMs !== Infinity) return 'fits';

@@ -180,7 +180,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   /** Whether the client still reads too slowly. Closes the connection when that has lasted too long. */
   isStillSlow(): boolean {
     if (this.phase === 'closed') return false;
-    const state = this.flow.checkSlowClient(this.runner.replies.output.length);
+    const state = this.flow.checkSlowClient(this.readyBytes);
     if (state === 'tooSlow') this.cutOff('output_soft_limit');
     return state === 'slow';
   }
@@ -288,9 +288,17 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.checkOutput();
   }
 
+  /**
+   * Replies that wait for nothing but the client. Dropped ones count, too: else the size of the kernel's buffers would decide
+   * whether a client that reads nothing is ever closed.
+   */
+  private get readyBytes(): number {
+    const { output, droppedBytes } = this.runner.replies;
+    return output.length + (this.flow.isFull ? droppedBytes : 0);
+  }
+
   private checkOutput(): void {
-    const { keptBytes, output } = this.runner.replies;
-    const state = this.flow.checkOutput(keptBytes, output.length);
+    const state = this.flow.checkOutput(this.runner.replies.keptBytes, this.readyBytes);
     if (state === 'slow') this.deps.onSlow(this);
     else if (state === 'tooMuch') this.cutOff('output_limit');
   }

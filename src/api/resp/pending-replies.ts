@@ -58,6 +58,8 @@ export class PendingReplies {
   unansweredValues = 0;
   /** Reads that are to be sent again. */
   postponedCount = 0;
+  /** Bytes that the dropped results of all postponed reads had. */
+  droppedBytes = 0;
 
   private head = 0;
   private tail = 0;
@@ -187,6 +189,7 @@ export class PendingReplies {
     this.unansweredCount++;
     this.unansweredValues += slots.values[slot] as number;
     this.postponedCount--;
+    this.droppedBytes -= slots.earlyEnd[slot] as number;
     this.firstPostponed = this.postponedCount === 0 ? NONE : this.postponedBehind(this.firstPostponed);
     const start = resendBuffer.offsetOf(slots.commandAt[slot] as number);
     const end = start + (slots.commandBytes[slot] as number);
@@ -300,6 +303,7 @@ export class PendingReplies {
     this.slots.state[slot] = POSTPONED;
     this.slots.earlyEnd[slot] = Math.min(answerBytes, 2 ** 32 - 1);
     this.postponedCount++;
+    this.droppedBytes += this.slots.earlyEnd[slot];
   }
 
   private postponedBehind(sequence: number): number {

@@ -106,6 +106,11 @@ export class ReplyQueue {
     return this.output.length + this.pending.earlyBytes + this.parts.keptBytes;
   }
 
+  /** Bytes of the replies that were dropped, and are read again when the client has made room. */
+  get droppedBytes(): number {
+    return this.pending.droppedBytes;
+  }
+
   /** Whether more values are being read than there is probably room for. */
   get expectsTooMuch(): boolean {
     return this.budget.isExceededBy(this.pending.unansweredValues);

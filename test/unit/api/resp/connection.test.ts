@@ -230,6 +230,20 @@ describe('limits', () => {
     expect(saved.destroyed).toBe(true);
   });
 
+  it('E96 a client that does not read is closed also if most of its replies were dropped, to be read again', () => {
+    // Less than the soft limit is kept, as it is with the default limits once the kernel has taken four megabytes.
+    const harness = new RespHarness({ outputBytesMax: 8 * 1024 * 1024, outputSoftBytesMax: 4 * 1024 * 1024 });
+    const [writer, client] = [harness.connect(), harness.connect()];
+    harness.ask(writer, multibulk('SET', 'big', 'x'.repeat(1024 * 1024)));
+    client.takes = false;
+    harness.send(client, multibulk('GET', 'big').repeat(60));
+    harness.settle();
+    for (let second = 0; second < 9; second++) harness.time.advance(1_000);
+    expect(client.destroyed).toBe(false);
+    for (let second = 0; second < 2; second++) harness.time.advance(1_000);
+    expect(client.destroyed).toBe(true);
+  });
+
   it('E96 replies that wait for an earlier one do not count as unread', () => {
     const harness = new RespHarness({ outputSoftBytesMax: 1024 * 1024 });
     const client = harness.connect();
