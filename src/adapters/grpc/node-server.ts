@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { logVerbosity, Server, ServerCredentials, setLogVerbosity, type ServerOptions } from '@grpc/grpc-js';
 import type { CloseListener, NodeCallServer } from '../../ports/index.js';
 import { awaitPreface, PREFACE_MS } from './connections.js';
+import { ignoreClosedStreams } from './closed-streams.js';
 import { addControlServices, CONTROL_MESSAGE_BYTES_MAX } from './control-services.js';
 import { shutDown } from './server.js';
 import type { NodePort } from '../tcp/node-port.js';
@@ -32,6 +33,7 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
     listen(address, control, done) {
       const server = new Server(OPTIONS);
       addControlServices(server, control);
+      ignoreClosedStreams(server);
       const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
       const open = new Set<Socket>();
       const accept = (socket: Socket): void => {

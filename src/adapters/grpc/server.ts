@@ -17,6 +17,7 @@ import type { InputBudget, MetricsRegistry } from '../../base/index.js';
 import type { CacheHandler, CloseListener, RpcServer } from '../../ports/index.js';
 import { CACHE_PATHS, interceptCacheCall } from './cache-calls.js';
 import { acceptGrpcConnections, PREFACE_MS, type OutputLedger } from './connections.js';
+import { ignoreClosedStreams } from './closed-streams.js';
 import { addControlServices } from './control-services.js';
 import { addHealthService } from './health.js';
 import { countInput } from './message-input.js';
@@ -60,6 +61,7 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
       for (const { path, type } of CACHE_PATHS) server.register(path, neverCalled, asIs, asIs, type);
       const endHealth = addHealthService(server, handlers.ready);
       addReflection(server);
+      ignoreClosedStreams(server);
       const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
       const connections = acceptGrpcConnections(
         address,

@@ -16,7 +16,7 @@ export const FrameType = {
 
 export const FrameFlag = { endStream: 1, ack: 1, endHeaders: 4 } as const;
 
-const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
+export const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 const FRAME_HEADER_BYTES = 9;
 
 export function http2Frame(
@@ -34,15 +34,24 @@ export function http2Frame(
   return frame;
 }
 
-/** A header block of literals that no table remembers. Names and values are shorter than 127 bytes. */
+/** A header block of literals that no table remembers. Names are shorter than 127 bytes. */
 export function headerBlock(headers: Readonly<Record<string, string>>): Buffer {
   const parts = Object.entries(headers).flatMap(([name, value]) => [
     Uint8Array.of(0, name.length),
     Buffer.from(name),
-    Uint8Array.of(value.length),
-    Buffer.from(value),
+    headerLength(value.length),
+    Buffer.from(value, 'latin1'),
   ]);
   return Buffer.concat(parts);
+}
+
+/** From 127 on, the rest follows in groups of seven bits (RFC 7541, section 5.1). */
+function headerLength(length: number): Uint8Array {
+  if (length < 127) return Uint8Array.of(length);
+  const bytes = [127];
+  let rest = length - 127;
+  for (; rest > 127; rest >>= 7) bytes.push((rest & 127) | 128);
+  return Uint8Array.of(...bytes, rest);
 }
 
 export function grpcHeaders(path: string): Record<string, string> {

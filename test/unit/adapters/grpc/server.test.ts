@@ -9,6 +9,14 @@ import type { GrpcServerLimits } from '../../../../src/adapters/grpc/server.js';
 import { type Counter, encodeUtf8, InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
 import type { CacheHandler, CloseListener, MessageStream } from '../../../../src/ports/index.js';
 import { GrpcClient } from '../../../support/clients/grpc-client.js';
+import {
+  FrameFlag,
+  FrameType,
+  grpcHeaders,
+  headerBlock,
+  http2Frame,
+  PREFACE,
+} from '../../../support/clients/raw-http2.js';
 import { grpcServer, onlyCache } from '../../../support/clients/rpc-handlers.js';
 
 const MIB = 1024 * 1024;
@@ -321,4 +329,26 @@ describe('the gRPC listener', () => {
     await gone;
     await expect.poll(() => openConnections(world.metrics)).toBe(0);
   });
+});
+
+it.each([
+  ['an unknown method', grpcHeaders('/no/such')],
+  ['a wrong content type', { ...grpcHeaders('/quorate.v1.Cache/Get'), 'content-type': 'text/plain' }],
+])('a call with %s that is reset in the first packet throws nothing', async (_, headers) => {
+  const { port } = await listen(cacheThat(() => null));
+  const socket = await connect(port);
+  const thrown: Error[] = [];
+  const note = (error: Error): void => void thrown.push(error);
+  process.on('uncaughtExceptionMonitor', note);
+  closers.push(() => void process.off('uncaughtExceptionMonitor', note));
+  socket.end(
+    Buffer.concat([
+      Buffer.from(PREFACE),
+      http2Frame(FrameType.settings, 0, 0),
+      http2Frame(FrameType.headers, FrameFlag.endHeaders, 1, headerBlock(headers)),
+      http2Frame(FrameType.reset, 0, 1, Uint8Array.of(0, 0, 0, http2.constants.NGHTTP2_INTERNAL_ERROR)),
+    ]),
+  );
+  await closing(socket);
+  expect(thrown).toEqual([]);
 });
