@@ -1,5 +1,5 @@
 # A cluster of three nodes to try, with Prometheus and Grafana: docker compose up --build
-# There is no authentication yet, so what is published is for this machine only.
+# It has neither users nor TLS, so what is published is for this machine only.
 
 x-quorate: &quorate
   image: quorate

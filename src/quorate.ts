@@ -19,12 +19,17 @@ process.stderr.on('error', () => undefined);
 let connected: Promise<ControlClient> | null = null;
 /** Null: nothing is encrypted. */
 let certificates: Certificates | null = null;
+/** The header of that name; empty: the command doesn't log in. */
+let authorization = '';
 
 const control: ControlClient = {
   call: (address, method, request, deadlineMs, done) => {
     connected ??= import('./adapters/index.js').then((adapters) => {
       const credentials = certificates && adapters.createChannelCredentials(certificates);
-      return adapters.createGrpcControlClient(() => credentials && { credentials, isOptional: false });
+      return adapters.createGrpcControlClient(
+        () => credentials && { credentials, isOptional: false },
+        authorization,
+      );
     });
     void connected.then((client) => client.call(address, method, request, deadlineMs, done));
   },
@@ -33,13 +38,19 @@ const control: ControlClient = {
 const PAGE_MS = 2_000;
 
 async function readPage(address: string, page: string): Promise<string | null> {
+  const headers = authorization === '' ? {} : { authorization };
   if (certificates !== null) {
     const { readEncryptedPage } = await import('./adapters/index.js');
-    const text = await readEncryptedPage(certificates, `https://${address}${page}`, PAGE_MS);
+    const text = await readEncryptedPage(certificates, `https://${address}${page}`, headers, PAGE_MS);
     if (text !== null) return text; // else the HTTP listener may do without TLS
   }
+  // A secret that was to be encrypted doesn't leave this machine in the clear.
+  const maySend = certificates === null || /^(127\.[\d.]+|localhost|\[::1\]):\d+$/.test(address);
   try {
-    const answer = await fetch(`http://${address}${page}`, { signal: AbortSignal.timeout(PAGE_MS) });
+    const answer = await fetch(`http://${address}${page}`, {
+      headers: maySend ? headers : {},
+      signal: AbortSignal.timeout(PAGE_MS),
+    });
     return answer.ok ? await answer.text() : null;
   } catch {
     return null; // refused, broken or late: callers need not know which
@@ -59,6 +70,9 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   control,
   useTls: async (files) => {
     certificates = (await import('./adapters/index.js')).loadClientCertificates(files);
+  },
+  useLogin: async (login) => {
+    authorization = (await import('./adapters/index.js')).authorizationOf(login);
   },
   contextsFile: contextsFile(),
   defaultEndpoints,

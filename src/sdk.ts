@@ -3,13 +3,14 @@
  * gRPC. It imports nothing of the server, directly or indirectly (test/unit/client/import-graph.test.ts).
  */
 import {
+  authorizationOf,
   createClientCredentials,
   createGrpcClientTransport,
   createSystemEntropy,
   systemClock,
   systemTimers,
 } from './adapters/sdk/index.js';
-import { connectWith, readTlsOptions } from './client/index.js';
+import { connectWith, readLoginOptions, readTlsOptions } from './client/index.js';
 import type { CacheClient, ConnectOptions } from './client/index.js';
 
 export { QuorateError, type ErrorReason, type RetryClass } from './base/index.js';
@@ -38,7 +39,8 @@ export type {
 } from './client/index.js';
 
 /**
- * Connects to a cluster. Rejects with a `QuorateError`: INVALID_ARGUMENT for wrong options, UNAVAILABLE, naming
+ * Connects to a cluster. Rejects with a `QuorateError`: INVALID_ARGUMENT for wrong options, UNAUTHENTICATED for a login that is
+ * refused, UNAVAILABLE, naming
  * the endpoints, when none of them has answered by the deadline (default 5 s).
  */
 export async function connect(options: ConnectOptions): Promise<CacheClient> {
@@ -48,7 +50,10 @@ export async function connect(options: ConnectOptions): Promise<CacheClient> {
       clock: systemClock,
       timers: systemTimers,
       entropy: createSystemEntropy(),
-      transport: createGrpcClientTransport(tls && createClientCredentials(tls)),
+      transport: createGrpcClientTransport(
+        tls && createClientCredentials(tls),
+        authorizationOf(readLoginOptions(options)),
+      ),
     },
     options,
   );

@@ -6,6 +6,7 @@
 import {
   ClientSockets,
   crc32,
+  createAuditFiles,
   createFatal,
   createGrpcControlClient,
   createGrpcNodeServer,
@@ -35,9 +36,11 @@ import {
   onStopRequest,
   openFilesLimit,
   openFilesPlan,
+  passwordHasher,
   readProcessFigures,
   readSettings,
   registerProcessMetrics,
+  SocketAllowLists,
   storeSettings,
   systemClock,
   systemTimers,
@@ -99,7 +102,7 @@ function runNode(
     logger.warn('unsafe: log.sync is false, a power loss destroys acknowledged writes');
   }
   if (settings.insecure)
-    logger.warn('insecure: everyone who can reach the listening addresses may do anything');
+    logger.warn('insecure: this node may listen beyond its machine without users or TLS');
 
   const metrics = new MetricsRegistry();
   const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
@@ -190,7 +193,8 @@ function createPorts(
     clock: systemClock,
   });
   const input = new InputBudget(plan.inputBytesMax, (ms, run) => void systemTimers.after(ms, run));
-  const port = new NodePort(tls.peer);
+  const allowLists = new SocketAllowLists({ metrics, logger });
+  const port = new NodePort(tls.peer, (socket) => allowLists.admit('peer', socket));
   return {
     clock: systemClock,
     timers: systemTimers,
@@ -214,20 +218,29 @@ function createPorts(
       tls: tls.links,
     }),
     streams: createTcpStreams(
-      (socket, isPlain) => clients.admit('resp', socket, isPlain ? TOO_MANY_CLIENTS : null),
+      (socket, isPlain) =>
+        allowLists.admit('resp', socket) && clients.admit('resp', socket, isPlain ? TOO_MANY_CLIENTS : null),
       tls.respAt,
     ),
-    http: createHttpListeners(openFiles.httpConnectionsMax, tls.http),
+    http: createHttpListeners(openFiles.httpConnectionsMax, tls.http, (socket) =>
+      allowLists.admit('http', socket),
+    ),
     rpcServer: createGrpcServer({
       limits: settings.limits,
       metrics,
-      admit: (socket) => clients.admit('grpc', socket, null),
+      admit: (socket) => allowLists.admit('grpc', socket) && clients.admit('grpc', socket, null),
       input,
       protect: tls.grpc,
     }),
     nodeCallServer: createGrpcNodeServer(port),
     controlClient: createGrpcControlClient(tls.callTls),
     renderMetrics: createPromRenderer(metrics),
+    allowLists,
+    passwords: passwordHasher,
+    auditFiles: createAuditFiles({
+      ...settings.audit,
+      folder: settings.audit.folder || `${settings.data}/audit`,
+    }),
     readProcess: readProcessFigures,
     fatal,
     observer: null,

@@ -6,12 +6,13 @@
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
-import type { CloseListener, HttpListeners, HttpResponse } from '../ports/index.js';
+import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from './tcp/address.js';
 import { closeServer, listenOn } from './tcp/listen.js';
-import type { Protect } from './tcp/streams.js';
+import type { Admit, Protect } from './tcp/streams.js';
+import { callerOf } from './access/callers.js';
 
-type Handle = (path: string, answer: (response: HttpResponse) => void) => void;
+type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
 const BACKLOG = 1024;
 /** Enough for a request line and a few headers. */
@@ -24,26 +25,36 @@ const LIMITS = {
 };
 
 /** `protect`: null without TLS. */
-export function createHttpListeners(connectionsMax: number, protect: Protect | null = null): HttpListeners {
-  return { listen: (address, handle, done) => listen(connectionsMax, protect, address, handle, done) };
+export function createHttpListeners(
+  connectionsMax: number,
+  protect: Protect | null = null,
+  admit: Admit = () => true,
+): HttpListeners {
+  return { listen: (address, handle, done) => listen(connectionsMax, protect, admit, address, handle, done) };
 }
 
 function listen(
   connectionsMax: number,
   protect: Protect | null,
+  admit: Admit,
   address: string,
   handle: Handle,
   done: (error: Error | null, bound: string, close: CloseListener) => void,
 ): void {
   const asked = parseAddress(address);
   const connections = new Connections(connectionsMax);
+  const callers = new WeakMap<Socket, Caller>();
   const server = createServer(LIMITS, (request, response) => {
     connections.beginRequest(request.socket);
     response.once('close', () => connections.endRequest(request.socket));
-    serve(request, response, handle);
+    const caller = callers.get(request.socket) ?? callerOf(request.socket);
+    callers.set(request.socket, caller);
+    serve(request, caller, response, handle);
   });
   const listener = protect === null ? server : listenerBefore(server, protect);
-  listener.on('connection', (socket: Socket) => connections.add(socket));
+  listener.on('connection', (socket: Socket) => {
+    if (admit(socket, false)) connections.add(socket);
+  });
   listenOn(listener, { ...asked, backlog: BACKLOG }, address, (error) => {
     const close: CloseListener = (closed) => {
       closeServer(listener, closed);
@@ -122,7 +133,7 @@ function move(client: string, from: Map<string, Socket>, to: Map<string, Socket>
   to.set(client, socket);
 }
 
-function serve(request: IncomingMessage, response: ServerResponse, handle: Handle): void {
+function serve(request: IncomingMessage, caller: Caller, response: ServerResponse, handle: Handle): void {
   // The client may disconnect at any moment.
   response.on('error', () => undefined);
   request.resume();
@@ -133,16 +144,20 @@ function serve(request: IncomingMessage, response: ServerResponse, handle: Handl
   }
   let answered = false;
   const path = (request.url ?? '/').split('?', 1)[0] as string;
-  handle(path, ({ status, contentType, body }) => {
-    if (answered) return;
-    answered = true;
-    const bytes = Buffer.from(body, 'utf8');
-    response.writeHead(status, {
-      'content-type': contentType,
-      'content-length': bytes.length,
-      'cache-control': 'no-store',
-      'x-content-type-options': 'nosniff',
-    });
-    response.end(request.method === 'HEAD' ? undefined : bytes);
-  });
+  handle(
+    { path, caller, authorization: request.headers.authorization ?? '' },
+    ({ status, contentType, body }) => {
+      if (answered) return;
+      answered = true;
+      const bytes = Buffer.from(body, 'utf8');
+      response.writeHead(status, {
+        'content-type': contentType,
+        'content-length': bytes.length,
+        'cache-control': 'no-store',
+        'x-content-type-options': 'nosniff',
+        ...(status === 401 ? { 'www-authenticate': 'Basic realm="quorate", charset="UTF-8"' } : {}),
+      });
+      response.end(request.method === 'HEAD' ? undefined : bytes);
+    },
+  );
 }

@@ -41,3 +41,7 @@ export {
   type NodeTls,
 } from './tls/node-tls.js';
 export { machineMemoryBytes } from './process/machine-memory.js';
+export { SocketAllowLists } from './access/allow-lists.js';
+export { createAuditFiles } from './access/audit-files.js';
+export { authorizationOf } from './grpc/authorization.js';
+export { passwordHasher } from './access/password-hasher.js';

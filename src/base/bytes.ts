@@ -310,6 +310,11 @@ export function encodeUtf8(text: string): Uint8Array {
   return writer.take();
 }
 
+/** Two lower-case hexadecimal digits for each byte. */
+export function toHex(bytes: Uint8Array): string {
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+}
+
 /** Whether `a[aStart, aEnd)` and `b[bStart, bEnd)` hold the same bytes. */
 export function equalBytes(
   a: Uint8Array,

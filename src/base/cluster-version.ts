@@ -61,6 +61,9 @@ export const REPORTS_CHECKED_SINCE = 5;
 /** From this version on shards run transactions, scripts, and the commands that came with them. */
 export const TRANSACTIONS_SINCE = 6;
 
+/** From this version on the meta group stores users (docs/decisions/0045-users.md). */
+export const USERS_SINCE = 6;
+
 /** From this version on nodes send each other messages over the cluster bus. */
 export const CLUSTER_BUS_SINCE = 6;
 

@@ -26,7 +26,10 @@ export const COMMANDS: Readonly<Record<string, Row>> = {
   config: ['show and change settings of the whole cluster while it runs', () => import('./commands/config.js')],
   upgrade: ['show and raise the cluster version', () => import('./commands/upgrade/upgrade-command.js')],
   context: ['name clusters, so that commands need no addresses', () => import('./commands/context.js')],
-  cert: ['make certificates for TLS: a CA, nodes and clients', () => import('./commands/cert.js')],
+  user: ['add, change and remove users, with their rights and quotas', () => import('./commands/security/user.js')],
+  role: ['name sets of rights', () => import('./commands/security/role.js')],
+  token: ['make and revoke tokens, by which programs log in', () => import('./commands/security/token.js')],
+  cert: ['make certificates for TLS: a CA, nodes and clients', () => import('./commands/security/cert.js')],
   'recover-meta': ['recover the meta group from the copy of one stopped node', () => import('./commands/recover-meta.js')],
   completion: ['print a script that lets a shell complete commands and options', () => import('./commands/completion/completion-command.js')],
 };

@@ -1,4 +1,6 @@
 /** Options of `connect` and of single calls: their types, checks and defaults. */
+import { QuorateError } from '../base/index.js';
+import type { LoginOptions } from '../ports/index.js';
 import { Consistency as ConsistencyNumber } from '../codec/cache/index.js';
 import type { AbortSource } from './abort-signals.js';
 import { parseDuration } from './durations.js';
@@ -6,7 +8,7 @@ import type { Duration } from './durations.js';
 import { checkOptions, invalidArgument } from './invalid-argument.js';
 import { PENDING_COUNT_LIMIT } from './dispatch/pending-limits.js';
 
-export interface ConnectOptions {
+export interface ConnectOptions extends LoginOptions {
   /** gRPC addresses of nodes, `HOST:PORT`; some of the cluster's are enough, the others are learned. */
   readonly endpoints: readonly string[];
   /** Time for `connect`, and for each call that does not say its own. Default 5 s, at most a day. */
@@ -83,7 +85,17 @@ export const DEADLINE_MS_MAX = 86_400_000;
 const MAX_STALENESS_MS_MAX = 86_400_000;
 const PENDING_COUNT_DEFAULT = 100_000;
 const PENDING_BYTES_DEFAULT = 64 * 1024 * 1024;
-const CONNECT_OPTIONS = ['endpoints', 'deadline', 'pendingCountMax', 'pendingBytesMax', 'sessions', 'tls'];
+const CONNECT_OPTIONS = [
+  'endpoints',
+  'deadline',
+  'pendingCountMax',
+  'pendingBytesMax',
+  'sessions',
+  'tls',
+  'user',
+  'password',
+  'token',
+];
 const ENDPOINT = /^(\[[0-9A-Fa-f:.]+\]|[^:\s/[\]]+):([0-9]{1,5})$/;
 
 /** Throws INVALID_ARGUMENT. */
@@ -122,6 +134,21 @@ export function readConnectOptions(options: ConnectOptions): ClientSettings {
     ),
     sessions: sessions ?? true,
   };
+}
+
+/** Throws INVALID_ARGUMENT, without the value: errors get into logs. */
+export function readLoginOptions(options: LoginOptions | undefined): LoginOptions {
+  const { user, password, token } = options ?? {};
+  const refuse = (message: string): never => {
+    throw new QuorateError('INVALID_ARGUMENT', message);
+  };
+  for (const [name, value] of Object.entries({ user, password, token })) {
+    if (value !== undefined && (typeof value !== 'string' || value === ''))
+      refuse(`${name}: expected a string that is not empty`);
+  }
+  if (password !== undefined && token !== undefined) refuse('password and token: expected only one of them');
+  if (user !== undefined && (password ?? token) === undefined) refuse('user: expected a password with it');
+  return { user, password, token };
 }
 
 /** Null: without TLS. Throws INVALID_ARGUMENT. */

@@ -8,7 +8,7 @@ import { RequestDispatcher } from './dispatch/request-dispatcher.js';
 import type { RequestDispatcherPorts } from './dispatch/request-dispatcher.js';
 
 /**
- * Rejects with INVALID_ARGUMENT, or with UNAVAILABLE when no endpoint has sent the map by the deadline. No connection is left
+ * Rejects with INVALID_ARGUMENT, UNAUTHENTICATED, or with UNAVAILABLE when no endpoint has sent the map by the deadline. No connection is left
  * open then.
  */
 export function connectWith(ports: RequestDispatcherPorts, options: ConnectOptions): Promise<CacheClient> {
@@ -31,8 +31,12 @@ export function connectWith(ports: RequestDispatcherPorts, options: ConnectOptio
         ),
       );
     });
-    dispatcher.start(() => {
+    dispatcher.start((refusal) => {
       cancelTimer();
+      if (refusal !== null) {
+        dispatcher.close();
+        return reject(refusal);
+      }
       resolve(new PromiseCacheClient(dispatcher, settings.deadlineMs, close));
     });
   });

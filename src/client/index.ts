@@ -20,7 +20,7 @@ export type {
   ReadOptions,
   WriteOptions,
 } from './client-options.js';
-export { readTlsOptions } from './client-options.js';
+export { readLoginOptions, readTlsOptions } from './client-options.js';
 export { connectWith } from './connect.js';
 export type { Duration } from './durations.js';
 export {

@@ -13,7 +13,8 @@
  *                                              (the shards' shares of memory; ignored when the map has changed since)
  *   raise:  u8 8 | u32 to                      (the cluster version, if every node knows it: upgrade.ts)
  *
- * From cluster version 3 on also those of node-commands.ts, plan-commands.ts and recoveries.ts, 9 to 17.
+ * From cluster version 3 on also those of node-commands.ts, plan-commands.ts and recoveries.ts, 9 to 17; from version 6 on
+ * that of users.ts.
  *
  * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for commands up to 8)
  *         u8 6                                            malformed, and nothing changed
@@ -25,6 +26,7 @@ import {
   COORDINATOR_SINCE,
   META_GROUP,
   REPORTS_CHECKED_SINCE,
+  USERS_SINCE,
   type GroupId,
   type MapVersion,
   type VersionRange,
@@ -59,6 +61,7 @@ import {
   type MetaState,
 } from './state.js';
 import { joinRefusal, raised, readRaise, raiseRefusal } from './upgrade.js';
+import { decodeUsers, encodeUsers, type StoredUsers } from './users.js';
 
 const TOO_EARLY = 'nodes and shards are managed from cluster version 3 on: quorate upgrade finish raises it';
 
@@ -116,6 +119,14 @@ export function encodeShares(seen: MapVersion, shares: readonly NewShare[]): Uin
   const w = new ByteWriter(1024);
   w.u8(CommandKind.shares);
   encodeSharesOperands(w, seen, shares);
+  return w.take();
+}
+
+/** `version` is that of the table from which the new one was made. */
+export function encodeStoreUsers(users: StoredUsers): Uint8Array {
+  const w = new ByteWriter(1024);
+  w.u8(CommandKind.storeUsers);
+  encodeUsers(w, users);
   return w.take();
 }
 
@@ -178,9 +189,20 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
       return applyRecovered(state, r);
     case CommandKind.recoveredAs:
       return applyRecoveredAs(state, r);
+    case CommandKind.storeUsers:
+      return storeUsers(state, decodeUsers(r));
     default:
       throw new RangeError(`unknown meta command ${kind}`);
   }
+}
+
+function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutcome {
+  // Older builds take the command for malformed, too.
+  if (state.clusterVersion < USERS_SINCE) throw new RangeError('users in a cluster of an older version');
+  if (version !== (state.users?.version ?? 0))
+    return refused(state, 'STALE_MAP', 'the users were changed meanwhile');
+  const mapVersion = state.mapVersion + 1;
+  return { state: { ...state, mapVersion, users: { version: mapVersion, table } }, nodeId: 0 };
 }
 
 function upsertNode(

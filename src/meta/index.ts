@@ -48,3 +48,4 @@ export {
 } from './recoveries.js';
 export * from './state.js';
 export { joinRefusal, upgradeTarget } from './upgrade.js';
+export { USER_TABLE_BYTES_MAX, type StoredUsers } from './users.js';

@@ -21,6 +21,8 @@ export const CommandKind = {
   /** From cluster version 5 on. */
   recoveredAs: 16,
   forget: 17,
+  /** From cluster version 6 on. */
+  storeUsers: 18,
 } as const;
 
 export interface MetaOutcome {

@@ -2,9 +2,10 @@
  * The state of the meta group: the cluster, its nodes, its shards. It is the only truth about them, except for a
  * group's members, for which the group's own configuration counts.
  *
- * Encoded: u8 layout (5 or 6) | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
- * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | in layout 6: profiles and
- * plans (coordination.ts). It is written in the oldest layout that can hold it, so that a cluster of version 2
+ * Encoded: u8 layout (5 to 7) | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
+ * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | from layout 6: profiles and
+ * plans (coordination.ts) | in layout 7: users (users.ts).
+ * It is written in the oldest layout that can hold it, so that a cluster of version 2
  * never gets a layout that its builds can't read.
  */
 import {
@@ -27,6 +28,7 @@ import {
   type CoordinationState,
 } from './coordination.js';
 import { decodeMemory, encodeMemory, type MemoryState } from './settings-and-shares.js';
+import { decodeUsers, encodeUsers, type StoredUsers } from './users.js';
 
 export type NodeState = 'joining' | 'up' | 'draining' | 'removed';
 const NODE_STATES: readonly NodeState[] = ['joining', 'up', 'draining', 'removed'];
@@ -77,6 +79,8 @@ export interface MetaState extends MemoryState, CoordinationState {
   readonly shards: readonly MetaShard[];
   /** Members of the meta group. */
   readonly metaGroup: GroupMembers;
+  /** Absent until the first user or role is stored. */
+  readonly users?: StoredUsers;
 }
 
 export const EMPTY_META: MetaState = {
@@ -93,7 +97,9 @@ export const EMPTY_META: MetaState = {
   ...NO_COORDINATION,
 };
 
-const LAYOUT = 6;
+const LAYOUT = 7;
+/** The layout without users. */
+const LAYOUT_6 = 6;
 /** The layout without profiles and plans. */
 const LAYOUT_5 = 5;
 /** Limits what a malformed count can allocate. */
@@ -101,8 +107,8 @@ const COUNT_MAX = 65_536;
 
 export function encodeMetaState(state: MetaState): Uint8Array {
   const w = new ByteWriter(1024);
-  const isWhole = hasCoordination(state);
-  w.u8(isWhole ? LAYOUT : LAYOUT_5);
+  const layout = state.users !== undefined ? LAYOUT : hasCoordination(state) ? LAYOUT_6 : LAYOUT_5;
+  w.u8(layout);
   w.string16(state.clusterId);
   w.u32(state.clusterVersion);
   w.u64(state.mapVersion);
@@ -126,15 +132,16 @@ export function encodeMetaState(state: MetaState): Uint8Array {
   }
   encodeMembers(w, state.metaGroup);
   encodeMemory(w, state);
-  if (isWhole) encodeCoordination(w, state);
+  if (layout >= LAYOUT_6) encodeCoordination(w, state);
+  if (state.users !== undefined) encodeUsers(w, state.users);
   return w.take();
 }
 
 export function decodeMetaState(bytes: Uint8Array): MetaState {
   const r = new ByteReader(bytes);
   const layout = r.u8();
-  if (layout !== LAYOUT && layout !== LAYOUT_5)
-    throw new RangeError(`cluster state of layout ${layout}, this build reads ${LAYOUT_5} and ${LAYOUT}`);
+  if (layout < LAYOUT_5 || layout > LAYOUT)
+    throw new RangeError(`cluster state of layout ${layout}, this build reads ${LAYOUT_5} to ${LAYOUT}`);
   const clusterId = r.string16();
   const clusterVersion = r.u32();
   const mapVersion = r.u64();
@@ -158,7 +165,8 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   });
   const metaGroup = decodeMembers(r);
   const { settings, shares } = decodeMemory(r);
-  const coordination = layout === LAYOUT ? decodeCoordination(r) : NO_COORDINATION;
+  const coordination = layout >= LAYOUT_6 ? decodeCoordination(r) : NO_COORDINATION;
+  const users = layout === LAYOUT ? { users: decodeUsers(r) } : {};
   if (r.remaining > 0) throw new RangeError(`meta state with ${r.remaining} bytes left over`);
   return {
     clusterId,
@@ -172,6 +180,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     settings,
     shares,
     ...coordination,
+    ...users,
   };
 }
 

@@ -1,6 +1,8 @@
 /** The interface of a node: what it is created from, and what its owner can ask of it. */
 import type { Fatal, GroupId, InputBudget, MetricsRegistry, NodeId, VersionRange } from '../base/index.js';
 import type {
+  AllowLists,
+  AuditFiles,
   Clock,
   Compressor,
   ControlClient,
@@ -11,6 +13,7 @@ import type {
   Logger,
   NodeCallServer,
   OpenOrderedStore,
+  PasswordHasher,
   PeerNetwork,
   ReadProcess,
   ReplicaObserver,
@@ -46,6 +49,9 @@ export interface NodePorts {
   readonly controlClient: ControlClient;
   /** Renders the registry for `/metrics`. */
   readonly renderMetrics: (done: (text: string, contentType: string) => void) => void;
+  readonly allowLists: AllowLists;
+  readonly passwords: PasswordHasher;
+  readonly auditFiles: AuditFiles;
   readonly readProcess: ReadProcess;
   readonly fatal: Fatal;
   readonly observer: ReplicaObserver | null;

@@ -9,7 +9,14 @@
  * claim at a time. When two founders claim each other, the one with the lower instance id wins. Claims are kept in memory. A
  * restart forgets them, and then the cluster id keeps two clusters apart.
  */
-import { describeVersions, isAddress, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
+import {
+  describeVersions,
+  isAddress,
+  USERS_SINCE,
+  type ErrorReason,
+  type MonoMs,
+  type NodeId,
+} from '../base/index.js';
 import { foundingVersion, planGenesis } from '../coordinator/index.js';
 import { encodeMetaState, readMetaState, type MetaState } from '../meta/index.js';
 import type { AddressProblems } from './cluster/address-problems.js';
@@ -54,6 +61,8 @@ export interface UninitialisedNodeDeps {
   readonly join: readonly string[];
   /** Why this server may not found a cluster; null when it may. */
   readonly refusalToFound: string | null;
+  /** The table of users of a cluster that this node founds. */
+  readonly firstUsers: Uint8Array | null;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly entropy: Entropy;
@@ -331,7 +340,7 @@ export class UninitialisedNode {
       );
       return;
     }
-    if (foundingVersion(instances) === 0) {
+    if (foundingVersion(instances) < (this.deps.firstUsers === null ? 1 : USERS_SINCE)) {
       const known = instances.map((i) => `${i.addresses.grpc} knows ${describeVersions(i.versions)}`);
       this.failFounding(
         'UNSUPPORTED_VERSION',
@@ -369,12 +378,16 @@ export class UninitialisedNode {
   private decide(founding: Founding, instances: readonly Instance[]): void {
     founding.decided = true;
     const clusterId = hex(this.deps.entropy.bytes(8));
-    const state = planGenesis({
+    const planned = planGenesis({
       clusterId,
       instances,
       shards: founding.request.shards,
       replicas: founding.request.replicas,
     });
+    const { firstUsers } = this.deps;
+    const state = firstUsers
+      ? { ...planned, users: { version: planned.mapVersion, table: firstUsers } }
+      : planned;
     const own = state.nodes.find((node) => node.instanceId === this.deps.self.instanceId);
     const bytes = encodeMetaState(state);
     this.over = true;

@@ -8,10 +8,12 @@ import type { NodeSettings } from '../settings/index.js';
 import type { CheckpointStore, LogStore, RecoveredGroup } from '../storage/index.js';
 import type { NodePorts } from './api.js';
 import type { AddressProblems } from './cluster/address-problems.js';
+import type { NodeAccess } from './access/node-access.js';
 
 export interface ClusterNodeOptions {
   readonly ports: NodePorts;
   readonly settings: NodeSettings;
+  readonly access: NodeAccess;
   readonly store: LogStore;
   readonly checkpointStore: CheckpointStore;
   readonly createRaft: typeof createRaft;

@@ -30,6 +30,7 @@ import { Host } from '../host/index.js';
 import type { GroupMembers, MetaState } from '../meta/index.js';
 import type { ByteStream } from '../ports/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
+import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
 import { Coordination } from './administration/coordination.js';
 import type { ClusterNodeOptions } from './cluster-node-options.js';
@@ -73,6 +74,7 @@ export class ClusterNode {
   readonly host: Host;
   readonly calls: NodeCalls;
   readonly meta: MetaClient;
+  readonly users: UserAdministration;
   readonly book: PeerBook;
   readonly served: ServedGroups;
   readonly readiness: Readiness;
@@ -133,6 +135,7 @@ export class ClusterNode {
     });
     this.hintCache = new LeaderHintCache(view.hints, options.storeHints);
     this.meta = new MetaClient({ ...common, client: ports.controlClient });
+    this.users = new UserAdministration({ ...common, meta: this.meta });
     const registration = new NodeRegistration({
       ...common,
       meta: this.meta,
@@ -178,6 +181,7 @@ export class ClusterNode {
       bus,
       memory,
       meta: this.meta,
+      users: this.users,
       isLoading: () => this.isLoading,
     });
     const { directory } = this;
@@ -194,6 +198,7 @@ export class ClusterNode {
       scripts: new ScriptStore({ ...common, engine: ports.scriptEngine, bus }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       clusterVersion: () => view.state.clusterVersion,
+      access: options.access.control,
       node: redisOperations,
     });
     const cache = createCacheServer({ ...frontEnd, sessions });
@@ -231,6 +236,7 @@ export class ClusterNode {
       ...{ gossip, book, liveness, registration, firstElections, shutdown },
     });
     this.services = [
+      options.access,
       new LeaderBalance({
         host,
         preferredLeader: (group) => view.preferredLeader(group),

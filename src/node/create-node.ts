@@ -18,11 +18,11 @@ import {
   type NodeId,
   type VersionRange,
 } from '../base/index.js';
-import { createScriptRunner, refuseUninitialised } from '../api/index.js';
+import { createScriptRunner } from '../api/index.js';
 import type { ChangeSubscriptions } from '../group/index.js';
 import { createKv } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
-import type { CacheHandler, CloseListener, ControlHandler, Instance } from '../ports/index.js';
+import type { CloseListener, ControlHandler, Instance, RpcHandlers } from '../ports/index.js';
 import { createRaft } from '../raft/index.js';
 import { weightInHundredths, type NodeSettings } from '../settings/index.js';
 import {
@@ -32,7 +32,9 @@ import {
   type LogStore,
   type RecoveredGroup,
 } from '../storage/index.js';
-import { refusalAtClientsPort } from './administration/node-only-calls.js';
+import { CallLogins } from './access/call-logins.js';
+import { NodeAccess } from './access/node-access.js';
+import { atClientsPort } from './administration/node-only-calls.js';
 import { AddressProblems } from './cluster/address-problems.js';
 import { checkAdvertisedAddress, advertisedAddress, advertisedResp } from './cluster/advertised-address.js';
 import { ControlService } from './administration/control-service.js';
@@ -73,6 +75,7 @@ class QuorateNode implements Node {
   private store: LogStore | null = null;
   private checkpoints: CheckpointStore | null = null;
   private readonly folder: DataFolder;
+  private readonly access: NodeAccess;
   private uninitialisedNode: UninitialisedNode | null = null;
   private clusterNode: ClusterNode | null = null;
   /** The addresses where the node will serve Redis clients once it is a member. */
@@ -105,6 +108,7 @@ class QuorateNode implements Node {
     const clients = settings.resp.map(({ address }) => address);
     this.reservation = new PortReservation(ports.streams, clients);
     this.addressProblems = new AddressProblems(ports.clock, ports.logger);
+    this.access = new NodeAccess(ports, settings);
     this.nonce = hex(ports.entropy.bytes(8));
     const onLow = (): void => this.clusterNode?.onDiskLow();
     this.folder = new DataFolder({ ports, settings, nonce: this.nonce, fatal: this.fatal, onLow });
@@ -155,7 +159,7 @@ class QuorateNode implements Node {
           metrics: ports.metrics,
         });
         this.folder.start();
-        this.listen(store, done);
+        this.loadIdentity(store, done);
       },
     );
   }
@@ -206,7 +210,7 @@ class QuorateNode implements Node {
   private onStopped(): void {
     const waiters = this.stopWaiters ?? [];
     this.stopWaiters = null;
-    for (const done of waiters) done();
+    this.access.control.audit.flush(() => waiters.forEach((done) => done()));
   }
 
   status(): NodeStatus {
@@ -224,12 +228,34 @@ class QuorateNode implements Node {
 
   // ---- start ---------------------------------------------------------------------------------------------------
 
+  /** Reads who this node is, and which users its cluster has. No client may connect before that. */
+  private loadIdentity(store: LogStore, done: (error: Error | null) => void): void {
+    const refusal = store.recovered.values.get(VALUE_REFUSAL);
+    if (refusal !== undefined) return done(decodeRefusal(refusal));
+    let identity: Identity;
+    try {
+      identity = identityOf(store);
+    } catch (error) {
+      return done(error instanceof Error ? error : new Error(String(error)));
+    }
+    this.access.start(identity.membership?.state ?? null, (error) => {
+      if (this.stopped) return;
+      if (error === null) this.listen(() => this.identify(store, identity, done), done);
+      else done(error);
+    });
+  }
+
   /** Listens for control calls and HTTP first: the system may choose their ports, and the node advertises them. */
-  private listen(store: LogStore, done: (error: Error | null) => void): void {
+  private listen(then: () => void, done: (error: Error) => void): void {
     const { ports, settings } = this;
-    const handlers = {
-      control: this.controlOfClients,
-      cache: this.cache,
+    const logins = new CallLogins({
+      access: this.access.control,
+      clock: ports.clock,
+      cache: () => this.clusterNode?.cache ?? null,
+      control: atClientsPort(this.control, () => this.clusterNode?.view.state ?? null),
+    });
+    const handlers: RpcHandlers = {
+      logIn: (caller, authorization, give) => logins.handlersFor(caller, authorization, give),
       ready: () => this.isReady(),
     };
     ports.rpcServer.listen(settings.grpc, handlers, (error, bound, close) => {
@@ -245,7 +271,7 @@ class QuorateNode implements Node {
       this.bound.grpc = bound;
       ports.http.listen(
         settings.http,
-        (path, answer) => httpPage(path, this.ports, this.status(), answer),
+        (request, answer) => httpPage(request, ports, logins, this.status(), answer),
         (httpError, httpBound, closeHttp) => {
           if (this.stopped) {
             if (httpError === null) closeHttp(() => undefined);
@@ -257,26 +283,14 @@ class QuorateNode implements Node {
           }
           this.closers.push(closeHttp);
           this.bound.http = httpBound;
-          this.identify(store, done);
+          then();
         },
       );
     });
   }
 
-  private identify(store: LogStore, done: (error: Error | null) => void): void {
+  private identify(store: LogStore, identity: Identity, done: (error: Error | null) => void): void {
     const { values } = store.recovered;
-    const refusal = values.get(VALUE_REFUSAL);
-    if (refusal !== undefined) {
-      done(decodeRefusal(refusal));
-      return;
-    }
-    let identity: Identity;
-    try {
-      identity = identityOf(store);
-    } catch (error) {
-      done(error instanceof Error ? error : new Error(String(error)));
-      return;
-    }
     const { membership } = identity;
     if (identity.instanceId === null) store.forgetLostReplicas();
     const instanceId = identity.instanceId ?? hex(this.ports.entropy.bytes(8));
@@ -372,7 +386,8 @@ class QuorateNode implements Node {
     this.uninitialisedNode = new UninitialisedNode({
       self: this.self,
       join: settings.join,
-      refusalToFound: refusal,
+      refusalToFound: refusal ?? this.access.refusalToFound()?.message ?? null,
+      firstUsers: this.access.firstUsers,
       clock: ports.clock,
       timers: ports.timers,
       entropy: ports.entropy,
@@ -401,6 +416,8 @@ class QuorateNode implements Node {
     const groups = [...store.recovered.groups, ...createFirstReplicas(nodeId, state, store)];
     store.putNodeValue(VALUE_MEMBER, encodeMembership({ clusterId, nodeId, state }));
     const start = (): void => {
+      const refusal = this.access.join(state);
+      if (refusal !== null) return this.ports.fatal('refused', refusal.message, refusal);
       this.reservation.release();
       this.startMember({ clusterId, nodeId, state }, groups, true, (error) => {
         if (error !== null)
@@ -443,6 +460,7 @@ class QuorateNode implements Node {
     const clusterNode = new ClusterNode({
       ports: { ...ports, fatal: this.fatal },
       settings,
+      access: this.access,
       store,
       checkpointStore: checkpoints,
       createRaft: this.options.createRaft ?? createRaft,
@@ -509,32 +527,11 @@ class QuorateNode implements Node {
     else folder.giveUpBallast(() => ports.fatal(reason, message, cause));
   };
 
-  // ---- calls of clients ----------------------------------------------------------------------------------------
-
-  private readonly uninitialised = refuseUninitialised();
-
-  private get cacheNow(): CacheHandler {
-    return this.clusterNode?.cache ?? this.uninitialised;
-  }
-
-  private readonly cache: CacheHandler = {
-    unary: (method, request, deadlineMs, answer) => this.cacheNow.unary(method, request, deadlineMs, answer),
-    pipeline: (stream) => this.cacheNow.pipeline(stream),
-    watchShardMap: (request, stream) => this.cacheNow.watchShardMap(request, stream),
-  };
-
   // ---- control calls -------------------------------------------------------------------------------------------
 
   private answerEarlyCalls(): void {
     for (const answer of this.earlyCalls.splice(0)) answer();
   }
-
-  /** At the port for clients, which anybody may reach. */
-  private readonly controlOfClients: ControlHandler = (method, request, reply) => {
-    const refusal = refusalAtClientsPort(method, request, this.clusterNode?.view.state ?? null);
-    if (refusal === null) this.control(method, request, reply);
-    else reply(refusal, null);
-  };
 
   private readonly control: ControlHandler = (method, request, reply) => {
     const isEarly = this.uninitialisedNode === null && this.clusterNode === null && !this.stopped;

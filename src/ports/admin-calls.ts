@@ -248,7 +248,52 @@ const STATUS_RESPONSE = message({
 });
 export interface StatusResponse extends MessageOf<typeof STATUS_RESPONSE> {}
 
+const USERS_REQUEST = message({
+  /** `addUser` needs a new name, `changeUser` a known one, and `setUser` takes both. */
+  action: [
+    1,
+    enumOf({
+      list: 1,
+      addUser: 2,
+      changeUser: 3,
+      setUser: 4,
+      removeUser: 5,
+      setRole: 6,
+      removeRole: 7,
+      createToken: 8,
+      revokeToken: 9,
+    }),
+  ],
+  /** The user or role. */
+  name: [2, STRING],
+  /** The words of `ACL SETUSER` (docs/security.md). They change a user, and replace the rules of a role. */
+  rules: [3, LIST_OF_STRING],
+  tokenName: [4, STRING],
+  lifetimeMs: [5, ROUNDED64],
+});
+export interface UsersRequest extends MessageOf<typeof USERS_REQUEST> {}
+
+const TOKEN_INFO = message({ name: [1, STRING], expiresMs: [2, WALL_MS] });
+
+const USERS_RESPONSE = message({
+  users: [
+    1,
+    listOf(message({ name: [1, STRING], rules: [2, LIST_OF_STRING], tokens: [3, listOf(TOKEN_INFO)] })),
+  ],
+  roles: [2, listOf(message({ name: [1, STRING], rules: [2, LIST_OF_STRING], isBuiltIn: [3, BOOL] }))],
+  /** The token that `createToken` has made. It is shown this once. */
+  token: [3, STRING],
+});
+export interface UsersResponse extends MessageOf<typeof USERS_RESPONSE> {}
+
 export const ADMIN_CALLS = {
+  /** Lists or changes users, roles and tokens; answered with all of them when the change is committed. */
+  users: { request: USERS_REQUEST, response: USERS_RESPONSE },
+  /** From node to node: has the meta group store a table of users, if the one of `version` is still in force. */
+  storeUsers: {
+    request: message({ version: [1, ROUNDED64], table: [2, BYTES], forwarded: [3, optional(BOOL)] }),
+    response: message({ state: [1, BYTES] }),
+  },
   cluster: { request: CLUSTER_REQUEST, response: CLUSTER_RESPONSE },
   /** Transfers a group's leadership; answered when the new leader is known. */
   transfer: { request: TRANSFER_REQUEST, response: TRANSFER_RESPONSE },

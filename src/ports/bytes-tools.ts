@@ -13,3 +13,10 @@ export interface Compressor {
    */
   decompress(packed: Uint8Array, plainBytes: number): Uint8Array;
 }
+
+/** Hashes of users' passwords and tokens, in hexadecimal digits. */
+export interface PasswordHasher {
+  sha256(bytes: Uint8Array): string;
+  /** Runs off the event loop. Its N is two to the power of `cost`. */
+  scrypt(text: string, salt: string, cost: number, done: (hash: string) => void): void;
+}

@@ -5,6 +5,14 @@
  */
 import type { ErrorReason } from '../base/index.js';
 
+/** What a client logs in with: a user and its password, or a token. */
+export interface LoginOptions {
+  /** Default: `default`, or the user of the token. */
+  readonly user?: string | undefined;
+  readonly password?: string | undefined;
+  readonly token?: string | undefined;
+}
+
 /** Why a stream ended. `UNAVAILABLE`: there was no connection, or it broke. */
 export interface TransportFailure {
   readonly code: ErrorReason;

@@ -9,9 +9,9 @@
 import type { ErrorReason } from '../base/index.js';
 import type { MessageOf } from '../base/protobuf/index.js';
 import { ADMIN_CALLS, type ManageRequest, type ManageResponse } from './admin-calls.js';
-import type { CacheHandler } from './cache-calls.js';
+import type { CacheFailure, CacheHandler } from './cache-calls.js';
 import { CHECKPOINT_CALLS } from './checkpoint-calls.js';
-import type { CloseListener } from './listeners.js';
+import type { Caller, CloseListener } from './listeners.js';
 import { MEMBERSHIP_CALLS } from './membership-calls.js';
 import { ORDER_CALLS } from './order-calls.js';
 import { VERIFY_CALLS } from './verify-calls.js';
@@ -63,11 +63,19 @@ export type ControlHandler = <M extends ControlMethod>(
   reply: (failure: ControlFailure | null, response: ControlMethods[M]['response'] | null) => void,
 ) => void;
 
-/** The handlers of one gRPC listener. */
-export interface RpcHandlers {
+/** The handlers for the calls of one client. They check what its user may do. */
+export interface CallHandlers {
+  /** Why the client is not logged in: a call of the cache can be ended with this before its request is read. */
+  readonly refusal: CacheFailure | null;
   readonly control: ControlHandler;
   /** While the node is no member of a cluster it refuses every call with `NOT_INITIALISED`. */
   readonly cache: CacheHandler;
+}
+
+/** The handlers of one gRPC listener. */
+export interface RpcHandlers {
+  /** Called for each call, with its header `authorization` or ''. `done` may be called before this returns. */
+  logIn(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void;
   /** The answer of the standard health service. Called for every check, and a few times a second for watchers. */
   readonly ready: () => boolean;
 }

@@ -41,3 +41,17 @@ export interface Files {
   /** Free and total bytes of the disk that holds `path`. */
   space(path: string, done: (error: Error | null, freeBytes: number, totalBytes: number) => void): void;
 }
+
+/** `admin`: administrative acts. `access`: refusals, and commands on data. */
+export type AuditFileName = 'admin' | 'access';
+
+export interface AuditLine {
+  readonly wallMs: number;
+  readonly fields: Readonly<Record<string, unknown>>;
+}
+
+/** The files of the audit trail, which rotate by themselves. */
+export interface AuditFiles {
+  /** One call at a time for each file. */
+  append(file: AuditFileName, lines: readonly AuditLine[], done: Done): void;
+}

@@ -2,7 +2,7 @@
  * Listening addresses: derives them from the gRPC address, and checks them. Port 0 (a free one, for tests)
  * stays 0.
  */
-import { isAuthenticated, tlsOfListener, tlsOfResp, type ListenerTls } from './listener-tls.js';
+import { isEncrypted, tlsOfListener, tlsOfResp, type ListenerTls } from './listener-tls.js';
 import type { NodeSettings } from './schema.js';
 
 /** Listeners whose address follows from the gRPC one where it isn't given. */
@@ -71,10 +71,10 @@ export function checkAddresses(settings: NodeSettings): string[] {
     if (advertise !== '' && isUnspecified(splitAddress(advertise).host)) {
       problems.push(`${listener}: expected a host in advertise= that others can reach, got ${advertise}`);
     }
-    if (!isLoopback(host) && !settings.insecure && !isAuthenticated(tls)) {
+    if (!isLoopback(host) && !settings.insecure && !isEncrypted(tls)) {
       problems.push(
-        `${listener}: ${address} can be reached from other machines, and takes everybody; ask for certificates ` +
-          '(tls.clientAuth: require), listen on 127.0.0.1, or accept that with --insecure',
+        `${listener}: ${address} can be reached from other machines, and does not demand TLS; give it a certificate ` +
+          '(tls.cert), listen on 127.0.0.1, or accept that with --insecure',
       );
     }
     if (isUnspecified(host) && advertised === '' && advertise === '') {
@@ -84,6 +84,15 @@ export function checkAddresses(settings: NodeSettings): string[] {
     }
   }
   return problems;
+}
+
+/** The listeners that other machines can reach. */
+export function exposedListeners(
+  settings: NodeSettings,
+): { name: ListenerName; address: string; isEncrypted: boolean }[] {
+  return listeningAddresses(settings)
+    .filter(({ address }) => !isLoopback(splitAddress(address).host))
+    .map(({ name, address, tls }) => ({ name, address, isEncrypted: isEncrypted(tls) }));
 }
 
 interface ListeningAddress {

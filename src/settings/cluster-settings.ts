@@ -7,6 +7,8 @@ import { FORMER_EVICTION_POLICY, NO_EVICTION_SINCE } from '../base/index.js';
 import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
 import { readKeyspaceEvents } from './keyspace-events.js';
 import { nearestName } from './nearest.js';
+import type { ListenerKind, Network } from '../ports/index.js';
+import { parseAuditRules, parseNetworks, type AuditRule } from './access-settings.js';
 
 /** With `none` nothing is evicted, and writes above the memory limit are refused. */
 const EVICTION_POLICIES = ['none', 'lru', 'lfu'] as const;
@@ -22,6 +24,9 @@ export const MEMORY_BYTES_MIN = 1024 * 1024;
 const MOVE_BYTES_PER_SECOND_MIN = 64 * 1024;
 const NODE = 'node';
 const OFF = 'off';
+const ALL = 'all';
+/** The meta group stores no longer value. */
+const VALUE_LENGTH_MAX = 1024;
 
 export interface ClusterSettings {
   readonly evictionPolicy: EvictionPolicyName;
@@ -45,6 +50,9 @@ export interface ClusterSettings {
   readonly repairAfterMs: number;
   /** Which keyspace notifications Redis clients get (keyspace-events.ts); empty: none. */
   readonly keyspaceEvents: string;
+  /** The networks that may connect to each listener; null: all. */
+  readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
+  readonly auditRules: readonly AuditRule[];
 }
 
 interface Row {
@@ -73,6 +81,20 @@ function oneOf(words: readonly string[]): Pick<Row, 'accepts' | 'read'> {
   return {
     accepts: words.join(', '),
     read: (text) => words.find((word) => word === text.toLowerCase()) ?? null,
+  };
+}
+
+/** `read` of a setting that is stored as it was written: a word, or a text that `parse` accepts. */
+function wordOr(word: string, parse: (text: string) => object | null): Row['read'] {
+  return (text) => (text === word || (text.length <= VALUE_LENGTH_MAX && parse(text) !== null) ? text : null);
+}
+
+function allowList(listener: string): Row {
+  return {
+    help: `networks that may connect to ${listener}`,
+    fallback: ALL,
+    accepts: `networks such as 10.0.0.0/8,fd00::/8,192.168.1.7 in at most ${VALUE_LENGTH_MAX} characters, or ${ALL}`,
+    read: wordOr(ALL, parseNetworks),
   };
 }
 
@@ -158,6 +180,16 @@ export const CLUSTER_SETTINGS = {
     accepts: `letters of Ag$lshzxeKEtmdn such as KEA, or ${OFF}`,
     read: (text) => (text === '' || text.toLowerCase() === OFF ? OFF : readKeyspaceEvents(text)),
   },
+  'allow.resp': allowList("the listeners for Redis' protocol; NETWORK@PORT counts for one of them"),
+  'allow.grpc': allowList('the gRPC listener'),
+  'allow.http': allowList('the HTTP listener'),
+  'allow.peer': allowList('the port for nodes'),
+  'audit.data': {
+    help: 'which commands on data the audit trail records',
+    fallback: OFF,
+    accepts: `rules such as prefix=session:,user=shop,oneIn=100 with blanks between them, or ${OFF}`,
+    read: wordOr(OFF, parseAuditRules),
+  },
 } as const satisfies Record<string, Row>;
 
 export type ClusterSettingName = keyof typeof CLUSTER_SETTINGS;
@@ -202,12 +234,22 @@ interface SettingsState {
 }
 
 /** The settings in force. A stored value that this version does not accept counts as not set. */
-export function clusterSettingsOf({ clusterVersion, settings }: SettingsState): ClusterSettings {
+export function clusterSettingsOf(state: SettingsState): ClusterSettings {
+  let known = READ_BEFORE.get(state);
+  if (known === undefined) READ_BEFORE.set(state, (known = readSettings(state)));
+  return known;
+}
+
+/** A state never changes, and some callers ask for each changed key. */
+const READ_BEFORE = new WeakMap<SettingsState, ClusterSettings>();
+
+function readSettings({ clusterVersion, settings }: SettingsState): ClusterSettings {
   const textOf = (name: ClusterSettingName): string => {
     const stored = settings.find((setting) => setting.name === name)?.value;
     const value = stored === undefined ? null : CLUSTER_SETTINGS[name].read(stored);
     return describeClusterSetting(name, value ?? clusterSettingDefault(name, clusterVersion));
   };
+  const allowed = (listener: ListenerKind): Network[] | null => parseNetworks(textOf(`allow.${listener}`));
   return {
     evictionPolicy: EVICTION_POLICIES.find((policy) => policy === textOf('eviction.policy')) ?? 'none',
     memoryBytesMax: parseByteSize(textOf('memory.max')) ?? 0,
@@ -220,5 +262,7 @@ export function clusterSettingsOf({ clusterVersion, settings }: SettingsState): 
     movesPauseMsMax: Number(textOf('moves.pauseMsMax')),
     repairAfterMs: Number(textOf('repair.afterMs').replace(OFF, 'Infinity')),
     keyspaceEvents: textOf('notify.keyspaceEvents').replace(OFF, ''),
+    allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
+    auditRules: parseAuditRules(textOf('audit.data')) ?? [],
   };
 }

@@ -15,3 +15,4 @@ export { tlsOfListener, tlsOfResp, type ListenerTls, type TlsListenerName } from
 export type { ClientAuth } from './tls-override.js';
 export { dataFolderOf, loadSettings } from './load.js';
 export type { LoadedSettings, LoadResult, SettingOrigin, SettingsSources, SettingsText } from './load.js';
+export { parseNetworks, type AuditRule } from './access-settings.js';

@@ -38,9 +38,9 @@ function resolve(tls: NodeSettings['tls'], text: string): ListenerTls | null {
     : { isOptional: mode === 'optional', clientAuth, cert, key, ca };
 }
 
-/** Whether only those get in who have a certificate of the CA. */
-export function isAuthenticated(tls: ListenerTls | null): boolean {
-  return tls !== null && !tls.isOptional && tls.clientAuth === 'require';
+/** Whether the listener takes no connection without TLS. */
+export function isEncrypted(tls: ListenerTls | null): boolean {
+  return tls !== null && !tls.isOptional;
 }
 
 /** Returns the problems, one line each. */

@@ -61,6 +61,12 @@ const OTHER_VARIABLES = new Set([
   'QUORATE_ENDPOINTS',
   'QUORATE_CONTEXT',
   'QUORATE_CONTEXTS',
+  'QUORATE_USER',
+  'QUORATE_PASSWORD',
+  'QUORATE_PASSWORD_FILE',
+  'QUORATE_NEW_PASSWORD',
+  'QUORATE_TOKEN',
+  'QUORATE_TOKEN_FILE',
 ]);
 
 interface GivenValue {
@@ -211,7 +217,8 @@ function encodeStored(
 ): string {
   const toStore: Record<string, unknown> = {};
   for (const name of SETTING_NAMES) {
-    if (name === 'data') continue;
+    // A recovery lasts for one start.
+    if (name === 'data' || name === 'auth.recovery') continue;
     if (flags.has(name)) toStore[name] = settingOf(settings, name);
     else if (stored.has(name)) toStore[name] = stored.get(name);
   }

@@ -67,7 +67,11 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'failure domains of this node, the widest first, such as zone=a,host=h1; replicas of a shard are placed in different ones',
   ),
   weight: everyday('number', 'NUMBER', 'share of replicas relative to other nodes, such as 0.5 or 2'),
-  insecure: everyday('boolean', 'true|false', 'allow listening beyond this machine without authentication'),
+  insecure: everyday(
+    'boolean',
+    'true|false',
+    'allow listening beyond this machine without users or without TLS',
+  ),
   reads: everyday(
     'text',
     'MODE',
@@ -94,6 +98,19 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   ),
   'tls.http': tuning('text', 'TLS', 'the same for the HTTP listener, such as off'),
   'tls.peer': tuning('text', 'TLS', 'the same for links between nodes'),
+  'auth.adminPasswordFile': everyday(
+    'text',
+    'FILE',
+    'a new cluster needs logins, and begins with the user admin and the password in this file',
+  ),
+  'auth.recovery': tuning(
+    'boolean',
+    'true|false',
+    'for a lost password: clients on this machine may do everything, and allow lists are off',
+  ),
+  'audit.folder': tuning('text', 'DIR', 'folder of the audit trail (default: audit in the data directory)'),
+  'audit.fileBytesMax': tuning('integer', 'BYTES', 'size at which a file of the audit trail is rotated'),
+  'audit.filesKept': tuning('integer', 'COUNT', 'rotated files of each kind that are kept'),
   'raft.tickMs': tuning('integer', 'MS', "length of a tick, Raft's unit of time"),
   'raft.electionTicks': tuning('integer', 'TICKS', 'ticks without a leader before an election'),
   'raft.heartbeatTicks': tuning('integer', 'TICKS', 'ticks between heartbeats'),

@@ -103,6 +103,25 @@ export const nodeSettingsSchema = z.strictObject({
       peer: tlsOverrideSchema,
     })
     .prefault({}),
+  auth: z
+    .strictObject({
+      /** A cluster that this node founds begins with the user `admin` and this password, and `default` is disabled. */
+      adminPasswordFile: z.string().default(''),
+      /** For a lost password: clients on this machine that don't log in may do everything, and allow lists don't count. */
+      recovery: z.boolean().default(false),
+    })
+    .prefault({}),
+  audit: z
+    .strictObject({
+      /** Empty: `audit` in the data directory. */
+      folder: z.string().default(''),
+      fileBytesMax: z
+        .int()
+        .min(4 * KIB)
+        .default(16 * MIB),
+      filesKept: z.int().min(1).max(1000).default(4),
+    })
+    .prefault({}),
   raft: z
     .strictObject({
       tickMs: z.int().min(5).max(10_000).default(50),

@@ -14,6 +14,7 @@ import type {
   CacheFailure,
   CacheHandler,
   CacheUnaryMethod,
+  CallHandlers,
   MessageStream,
   MessageStreamHandler,
 } from '../../ports/index.js';
@@ -62,19 +63,22 @@ export const CACHE_PATHS: readonly {
   { path: `${SERVICE}WatchShardMap`, type: 'serverStream' },
 ];
 
+/** Finds the handlers for a call by its connection and metadata. `done` is not called if the connection is closed. */
+export type LogIn = (peer: string, metadata: Metadata, done: (handlers: CallHandlers) => void) => void;
+
 /** Returns null if the path does not belong to this service. */
 export function interceptCacheCall(
   path: string,
   base: ServerInterceptingCallInterface,
-  handler: CacheHandler,
+  logIn: LogIn,
   output: OutputLedger,
 ): ServerInterceptingCall | null {
   if (!path.startsWith(SERVICE)) return null;
   const method = path.slice(SERVICE.length);
-  if (Object.hasOwn(UNARY, method)) return new UnaryCall(base, output, handler, method as CacheUnaryMethod);
-  if (method === 'Pipeline') return new StreamCall(base, output, (stream) => handler.pipeline(stream), null);
-  if (method !== 'WatchShardMap') return null;
-  return new StreamCall(base, output, null, (request, stream) => handler.watchShardMap(request, stream));
+  if (Object.hasOwn(UNARY, method)) return new UnaryCall(base, output, logIn, method as CacheUnaryMethod);
+  return method === 'Pipeline' || method === 'WatchShardMap'
+    ? new StreamCall(base, output, logIn, method)
+    : null;
 }
 
 /**
@@ -99,13 +103,14 @@ function sendFailure(base: ServerInterceptingCallInterface, failure: CacheFailur
 class UnaryCall extends ServerInterceptingCall {
   private cancel: (() => void) | null = null;
   private state: 'waiting' | 'asked' | 'over' = 'waiting';
+  private handler: CacheHandler | null = null;
   private unsentBytes = 0;
   private readonly peer: string;
 
   constructor(
     private readonly base: ServerInterceptingCallInterface,
     private readonly output: OutputLedger,
-    private readonly handler: CacheHandler,
+    private readonly logIn: LogIn,
     private readonly method: CacheUnaryMethod,
   ) {
     super(base);
@@ -118,12 +123,16 @@ class UnaryCall extends ServerInterceptingCall {
 
   // Called by the library.
 
-  onReceiveMetadata(_metadata: Metadata): void {
-    this.base.startRead();
+  onReceiveMetadata(metadata: Metadata): void {
+    this.logIn(this.peer, metadata, ({ refusal, cache }) => {
+      this.handler = cache;
+      if (refusal !== null) this.answer(refusal, null);
+      else if (this.state === 'waiting') this.base.startRead();
+    });
   }
 
   onReceiveMessage(message: Buffer): void {
-    if (this.state !== 'waiting') return; // a unary call has one message
+    if (this.state !== 'waiting' || this.handler === null) return; // a unary call has one message
     this.state = 'asked';
     const cancel = this.handler.unary(
       this.method,
@@ -179,12 +188,13 @@ function releaseLater(output: OutputLedger, peer: string, bytes: number): void {
 }
 
 /**
- * With `open` the client sends a stream of messages to the handler; with `ask` its only message opens the
- * stream.
+ * With `Pipeline` the client sends a stream of messages to the handler; with `WatchShardMap` its only message opens
+ * the stream.
  */
 class StreamCall extends ServerInterceptingCall implements MessageStream {
   readonly remoteAddress: string;
   private handler: MessageStreamHandler | null = null;
+  private cache: CacheHandler | null = null;
   private bufferedCount = 0;
   private isFull = false;
   private isReading = true;
@@ -197,8 +207,8 @@ class StreamCall extends ServerInterceptingCall implements MessageStream {
   constructor(
     private readonly base: ServerInterceptingCallInterface,
     private readonly output: OutputLedger,
-    private readonly open: ((stream: MessageStream) => MessageStreamHandler) | null,
-    private readonly ask: ((request: Uint8Array, stream: MessageStream) => MessageStreamHandler) | null,
+    private readonly logIn: LogIn,
+    private readonly method: 'Pipeline' | 'WatchShardMap',
   ) {
     super(base);
     this.remoteAddress = base.getPeer();
@@ -210,19 +220,23 @@ class StreamCall extends ServerInterceptingCall implements MessageStream {
 
   // Called by the library.
 
-  onReceiveMetadata(_metadata: Metadata): void {
-    // The headers are sent at once, so that the client knows that its stream is open.
-    this.base.sendMetadata(new Metadata());
-    if (this.open !== null) this.handler = this.open(this);
-    this.read();
+  onReceiveMetadata(metadata: Metadata): void {
+    this.logIn(this.remoteAddress, metadata, ({ refusal, cache }) => {
+      if (this.isClosed || refusal !== null) return this.end(refusal);
+      this.cache = cache;
+      // The headers are sent at once, so that the client knows that its stream is open.
+      this.base.sendMetadata(new Metadata());
+      if (this.method === 'Pipeline') this.handler = cache.pipeline(this);
+      this.read();
+    });
   }
 
   onReceiveMessage(message: Buffer): void {
     this.isAwaiting = false;
     if (this.hasEnded || this.isClosed) return;
     const bytes = plainBytes(message);
-    if (this.ask === null) this.handler?.onMessage(bytes);
-    else if (this.handler === null) this.handler = this.ask(bytes, this);
+    if (this.method === 'Pipeline') this.handler?.onMessage(bytes);
+    else this.handler ??= this.cache?.watchShardMap(bytes, this) ?? null;
     this.read();
   }
 

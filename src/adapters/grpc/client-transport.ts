@@ -10,6 +10,7 @@ import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js';
 import type { ErrorReason } from '../../base/index.js';
 import type { ClientStreamHandler, ClientTransport } from '../../ports/index.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
+import { withAuthorization } from './authorization.js';
 import { connectionFailureText } from './connection-failures.js';
 import type { ClientCredentials } from '../tls/client-tls.js';
 
@@ -42,7 +43,10 @@ const CHANNEL_OPTIONS = {
 const NO_BYTES = new Uint8Array(0);
 
 /** `tls`: null for connections that are not encrypted. */
-export function createGrpcClientTransport(tls: ClientCredentials | null = null): ClientTransport {
+export function createGrpcClientTransport(
+  tls: ClientCredentials | null = null,
+  authorization = '',
+): ClientTransport {
   setLogVerbosity(logVerbosity.NONE); // it would write to standard error; callers get all failures
   const channels = new Map<string, Client>();
   const open = new Set<{ close(): void }>();
@@ -51,7 +55,11 @@ export function createGrpcClientTransport(tls: ClientCredentials | null = null):
     stopWatch ??= tls?.watch() ?? null;
     let channel = channels.get(address);
     if (channel === undefined) {
-      channel = new Client(address, tls?.credentials ?? credentials.createInsecure(), CHANNEL_OPTIONS);
+      channel = new Client(
+        address,
+        tls?.credentials ?? credentials.createInsecure(),
+        withAuthorization(CHANNEL_OPTIONS, authorization),
+      );
       channels.set(address, channel);
     }
     return channel;
@@ -104,6 +112,7 @@ export function createGrpcClientTransport(tls: ClientCredentials | null = null):
 }
 
 function reasonOf(code: status): ErrorReason {
+  if (code === status.UNAUTHENTICATED) return 'UNAUTHENTICATED';
   if (code === status.RESOURCE_EXHAUSTED) return 'OVERLOADED';
   return code === status.INVALID_ARGUMENT ? 'INVALID_ARGUMENT' : 'UNAVAILABLE';
 }

@@ -6,11 +6,12 @@
  */
 import { createServer, type Socket } from 'node:net';
 import { equalBytes, type MetricsRegistry } from '../../base/index.js';
-import type { CloseListener } from '../../ports/index.js';
+import type { Caller, CloseListener } from '../../ports/index.js';
 import { boundAddress, parseAddress } from '../tcp/address.js';
 import { peekFirstBytes } from '../tcp/first-bytes.js';
 import { closeServer, listenOn } from '../tcp/listen.js';
 import type { Admit, Protect } from '../tcp/streams.js';
+import { callerOf } from '../access/callers.js';
 
 /** Connections that wait to be accepted while the event loop is busy. */
 const BACKLOG = 1024;
@@ -30,6 +31,8 @@ export interface OutputLedger {
 
 export interface GrpcConnections {
   readonly output: OutputLedger;
+  /** Null: the connection is closed. */
+  callerAt(peer: string): Caller | null;
   /** Accepts no more connections. */
   stop(): void;
   /** Closes the open connections; calls back once the address is free. */
@@ -40,6 +43,8 @@ interface Connection {
   readonly socket: Socket;
   /** Queued answers of all its calls. */
   unsentBytes: number;
+  /** Null until the connection speaks HTTP/2. */
+  caller: Caller | null;
 }
 
 interface Options {
@@ -75,8 +80,10 @@ export function acceptGrpcConnections(
   const identify = (socket: Socket): void =>
     awaitPreface(socket, options.prefaceMs, (isHttp2) => {
       const connection = open.get(peerName(socket));
-      if (isHttp2) options.serve(socket);
-      else if (connection !== undefined) cutOff(connection, 'protocol');
+      if (connection === undefined) return;
+      if (!isHttp2) return cutOff(connection, 'protocol');
+      connection.caller = callerOf(socket);
+      options.serve(socket);
     });
   const begin = options.protect?.(identify) ?? identify;
   const asked = parseAddress(address);
@@ -90,7 +97,9 @@ export function acceptGrpcConnections(
     }
     if (!options.admit(socket, false)) return;
     const peer = peerName(socket);
-    const connection = { socket, unsentBytes: 0 };
+    const connection = { socket, unsentBytes: 0, caller: null };
+    // One port of a client can be connected to two addresses of this machine. Its calls must not get the other one's login.
+    open.get(peer)?.socket.destroy();
     open.set(peer, connection);
     socket.once('close', () => {
       if (open.get(peer) === connection) open.delete(peer);
@@ -106,6 +115,7 @@ export function acceptGrpcConnections(
   let isFree = false;
   let whenFree: (() => void) | null = null;
   return {
+    callerAt: (peer) => open.get(peer)?.caller ?? null,
     output: {
       queued(peer, bytes) {
         const connection = open.get(peer);

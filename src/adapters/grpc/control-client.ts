@@ -9,6 +9,7 @@ import type { ChannelCredentials, ServiceError } from '@grpc/grpc-js';
 import { ERROR_REASONS, type ErrorReason } from '../../base/index.js';
 import type { ControlClient, ControlFailure, ControlMethod, ControlMethods } from '../../ports/index.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
+import { withAuthorization } from './authorization.js';
 import { connectionFailureText } from './connection-failures.js';
 import { CONTROL_MESSAGE_BYTES_MAX, REASON_KEY, rpcFor } from './control-services.js';
 
@@ -41,12 +42,13 @@ export interface ClosableControlClient extends ControlClient {
 /** `tlsOf`: null for calls without TLS. */
 export function createGrpcControlClient(
   tlsOf: (method: ControlMethod) => CallTls | null = () => null,
+  authorization = '',
 ): ClosableControlClient {
   setLogVerbosity(logVerbosity.NONE);
-  const plain = new Channels(credentials.createInsecure());
+  const plain = new Channels(credentials.createInsecure(), authorization);
   const encrypted = new Map<ChannelCredentials, Channels>();
   const channelsOf = (tls: CallTls): Channels => {
-    const known = encrypted.get(tls.credentials) ?? new Channels(tls.credentials);
+    const known = encrypted.get(tls.credentials) ?? new Channels(tls.credentials, authorization);
     encrypted.set(tls.credentials, known);
     return known;
   };
@@ -102,13 +104,20 @@ class Channels {
   /** The least recently used first. */
   private readonly open = new Map<string, Client>();
 
-  constructor(private readonly channelCredentials: ChannelCredentials) {}
+  constructor(
+    private readonly channelCredentials: ChannelCredentials,
+    private readonly authorization: string,
+  ) {}
 
   to(address: string): Channel {
     let client = this.open.get(address);
     this.open.delete(address);
     if (!client) {
-      client = new Client(address, this.channelCredentials, CHANNEL_OPTIONS);
+      client = new Client(
+        address,
+        this.channelCredentials,
+        withAuthorization(CHANNEL_OPTIONS, this.authorization),
+      );
       closeOldest(this.open);
     }
     this.open.set(address, client);

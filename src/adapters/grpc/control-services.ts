@@ -38,7 +38,7 @@ interface ControlRpc<M extends ControlMethod = ControlMethod> {
 const CONTROL = '/quorate.v1.Control/';
 const ADMIN = '/quorate.v1.Admin/';
 /** Calls of `Control` that `Admin` has, too. */
-const SHARED = ['transfer', 'config', 'upgrade', 'verify', 'checkpoint'] as const;
+const SHARED = ['transfer', 'config', 'upgrade', 'users', 'verify', 'checkpoint'] as const;
 
 const MANAGE_NAMES: Readonly<Record<AdminRequest['action'], string>> = {
   admit: 'AdmitNode',
@@ -90,10 +90,16 @@ function capitalised(method: string): string {
   return method.charAt(0).toUpperCase() + method.slice(1);
 }
 
-/** Has `handler` answer the methods of both services. */
-export function addControlServices(server: Server, handler: ControlHandler): void {
-  for (const rpc of CONTROL_RPCS)
-    server.register(rpc.path, answerWith(rpc, handler), toBuffer, asIs, 'unary');
+/** Finds the handler for a call. */
+type HandlerOf = (call: ServerUnaryCall<Buffer, Uint8Array>, done: (handler: ControlHandler) => void) => void;
+
+/** Serves the methods of both services. */
+export function addControlServices(server: Server, handlerOf: HandlerOf): void {
+  for (const rpc of CONTROL_RPCS) {
+    const serve: ReturnType<typeof answerWith> = (call, answer) =>
+      handlerOf(call, (handler) => answerWith(rpc, handler)(call, answer));
+    server.register(rpc.path, serve, toBuffer, asIs, 'unary');
+  }
 }
 
 function answerWith({ method, action, request, response }: ControlRpc, handler: ControlHandler) {

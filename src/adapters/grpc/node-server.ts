@@ -32,7 +32,7 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
   return {
     listen(address, control, done) {
       const server = new Server(OPTIONS);
-      addControlServices(server, control);
+      addControlServices(server, (_call, then) => then(control));
       ignoreClosedStreams(server);
       const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
       const open = new Set<Socket>();

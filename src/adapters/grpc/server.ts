@@ -14,8 +14,8 @@ import {
   type ServerOptions,
 } from '@grpc/grpc-js';
 import type { InputBudget, MetricsRegistry } from '../../base/index.js';
-import type { CacheHandler, CloseListener, RpcServer } from '../../ports/index.js';
-import { CACHE_PATHS, interceptCacheCall } from './cache-calls.js';
+import type { CloseListener, RpcServer } from '../../ports/index.js';
+import { CACHE_PATHS, interceptCacheCall, type LogIn } from './cache-calls.js';
 import { acceptGrpcConnections, PREFACE_MS, type OutputLedger } from './connections.js';
 import { ignoreClosedStreams } from './closed-streams.js';
 import { addControlServices } from './control-services.js';
@@ -55,8 +55,14 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
   setLogVerbosity(logVerbosity.NONE); // it would write to standard error; callers get all failures
   return {
     listen(address, handlers, done) {
-      const server = new Server(serverOptions(limits, handlers.cache, input, () => connections.output));
-      addControlServices(server, handlers.control);
+      const logIn: LogIn = (peer, metadata, then) => {
+        const caller = connections.callerAt(peer);
+        if (caller !== null) handlers.logIn(caller, String(metadata.get('authorization')[0] ?? ''), then);
+      };
+      const server = new Server(serverOptions(limits, logIn, input, () => connections.output));
+      addControlServices(server, (call, then) =>
+        logIn(call.getPeer(), call.metadata, ({ control }) => then(control)),
+      );
       // The interceptor takes the calls. They are registered only to make their paths known.
       for (const { path, type } of CACHE_PATHS) server.register(path, neverCalled, asIs, asIs, type);
       const endHealth = addHealthService(server, handlers.ready);
@@ -90,7 +96,7 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
 
 function serverOptions(
   limits: GrpcServerLimits,
-  cache: CacheHandler,
+  logIn: LogIn,
   input: InputBudget,
   output: () => OutputLedger,
 ): ServerOptions {
@@ -105,7 +111,7 @@ function serverOptions(
     interceptors: [
       (method, call) => {
         countInput(call, input);
-        return interceptCacheCall(method.path, call, cache, output()) ?? new ServerInterceptingCall(call);
+        return interceptCacheCall(method.path, call, logIn, output()) ?? new ServerInterceptingCall(call);
       },
     ],
   };

@@ -7,6 +7,7 @@ import { describeDenied } from '../disk/denied-files.js';
 /** Error codes which mean that this node can't use the data directory or belong to the cluster. */
 const REFUSALS: ReadonlySet<string> = new Set([
   'LOCKED',
+  'REFUSED',
   'NEWER_FORMAT',
   'OLD_FORMAT',
   'UNKNOWN_FORMAT',

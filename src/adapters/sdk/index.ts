@@ -4,3 +4,4 @@ export { createSystemEntropy } from '../entropy.js';
 export { createGrpcClientTransport } from '../grpc/client-transport.js';
 export { systemTimers } from '../timers.js';
 export { createClientCredentials } from '../tls/client-tls.js';
+export { authorizationOf } from '../grpc/authorization.js';

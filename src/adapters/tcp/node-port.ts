@@ -16,7 +16,7 @@ import type { CloseListener } from '../../ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { peekFirstBytes } from './first-bytes.js';
 import { closeServer, listenOn } from './listen.js';
-import type { Protect } from './streams.js';
+import type { Admit, Protect } from './streams.js';
 
 /** All other nodes may connect at once. */
 const BACKLOG = 512;
@@ -41,7 +41,10 @@ interface OpenAddress {
 export class NodePort {
   private readonly open = new Map<string, OpenAddress>();
 
-  constructor(private readonly protect: Protect | null = null) {}
+  constructor(
+    private readonly protect: Protect | null = null,
+    private readonly admit: Admit = () => true,
+  ) {}
 
   /** `done` gets the bound address. Closing ends no connection that was accepted. */
   listen(protocol: NodeProtocol, address: string, accept: Accept, done: ListenDone): void {
@@ -73,6 +76,7 @@ export class NodePort {
   private accept(at: OpenAddress, socket: Socket, begin: Accept): void {
     // Every error is followed by 'close', which is handled.
     socket.on('error', () => undefined);
+    if (!this.admit(socket, false)) return;
     if (at.unidentified.size >= UNIDENTIFIED_MAX) {
       socket.destroy();
       return;

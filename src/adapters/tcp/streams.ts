@@ -4,6 +4,7 @@ import type { ByteStream, CloseListener, StreamHandler, StreamListeners } from '
 import { plainBytes } from './buffers.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { closeServer, listenOn } from './listen.js';
+import { subjectOf } from '../access/callers.js';
 
 /** Connections that wait to be accepted while the event loop is busy. */
 const BACKLOG = 1024;
@@ -72,9 +73,11 @@ class TcpStream implements ByteStream {
   readonly id = nextStreamId++;
   readonly remoteAddress: string;
   readonly localAddress: string;
+  readonly subject: string;
 
   constructor(private readonly socket: Socket) {
     this.remoteAddress = formatAddress(socket.remoteAddress, socket.remotePort);
+    this.subject = subjectOf(socket);
     this.localAddress = formatAddress(socket.localAddress, socket.localPort);
   }
 

@@ -33,12 +33,13 @@ export function loadClientCertificates({ cert = '', key = '', ca = '' }: TlsFile
 export function readEncryptedPage(
   certificates: Certificates,
   url: string,
+  headers: Readonly<Record<string, string>>,
   timeoutMs: number,
 ): Promise<string | null> {
   return new Promise((resolve) => {
     const request = get(
       url,
-      { ...tlsFilesOf(certificates.loaded), agent: false, timeout: timeoutMs },
+      { ...tlsFilesOf(certificates.loaded), headers, agent: false, timeout: timeoutMs },
       (answer) => {
         const parts: Buffer[] = [];
         answer.on('data', (part: Buffer) => parts.push(part));

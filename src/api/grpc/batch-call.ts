@@ -5,6 +5,7 @@
  * Invariants. No operation is submitted before the whole request was read and found well-formed. The response fits into
  * one message: values that do not fit are answered with `TOO_LARGE`, one by one.
  */
+import type { AuditEvent } from '../access/index.js';
 import { ByteReader, ByteWriter, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
 import {
   OperationKind,
@@ -29,6 +30,7 @@ import {
 } from './operation.js';
 import { NO_SHARD } from './outcome-encoder.js';
 import type { Answer } from './single-call.js';
+import type { OperationGuard } from './operation-guard.js';
 
 export type BatchMethod = 'BatchGet' | 'BatchWrite';
 
@@ -50,13 +52,14 @@ interface Item {
   readonly flags: number;
   shard: number;
   refusal: Refusal | null;
+  audited: AuditEvent | null;
   /** Its result is `results[start, end)`; -1 before it is there. */
   start: number;
   end: number;
 }
 
 function newItem(id: number, kind: OperationKind, flags: number, refusal: Refusal | null): Item {
-  return { id, kind, flags, shard: NO_SHARD, refusal, start: -1, end: -1 };
+  return { id, kind, flags, shard: NO_SHARD, refusal, audited: null, start: -1, end: -1 };
 }
 
 export class BatchCall implements ResultSink {
@@ -73,6 +76,7 @@ export class BatchCall implements ResultSink {
 
   constructor(
     private readonly deps: CallDeps,
+    private readonly guard: OperationGuard,
     private readonly method: BatchMethod,
     private readonly reply: Answer,
     /** Called once, when the call is over. */
@@ -97,14 +101,16 @@ export class BatchCall implements ResultSink {
     const flags = withMeta ? ResultFlag.withMeta : 0;
     const byShard = new Map<number, { keys: Uint8Array[]; items: Item[] }>();
     for (const [place, key] of keys.entries()) {
+      const get = { kind: OperationKind.get, keyStart: 0, keyEnd: key.length, valueStart: 0, valueEnd: 0 };
       const item = newItem(
         place,
         OperationKind.get,
         flags,
-        key.length > KEY_BYTES_MAX ? KEY_TOO_LARGE : null,
+        key.length > KEY_BYTES_MAX ? KEY_TOO_LARGE : this.guard.admit(get, key, this.startedMs),
       );
       this.items.push(item);
       if (item.refusal !== null) continue;
+      item.audited = this.guard.sample(get, key);
       item.shard = this.deps.gateway.shardOf(slotOfKey(key));
       if (withMeta) {
         this.submitGet([key], [item], true);
@@ -143,11 +149,13 @@ export class BatchCall implements ResultSink {
       const refusal =
         reader.kind === OperationKind.get
           ? GET_IN_WRITE
-          : encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields);
+          : (encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
+            this.guard.admit(reader, bytes, this.startedMs));
       const item = newItem(reader.id, reader.kind, resultFlags(reader), refusal);
       this.items.push(item);
       if (refusal !== null) continue;
       const slot = slotOfKey(bytes, reader.keyStart, reader.keyEnd);
+      item.audited = this.guard.sample(reader, bytes);
       item.shard = gateway.shardOf(slot);
       this.submit(slot, [item]);
     }
@@ -182,6 +190,7 @@ export class BatchCall implements ResultSink {
     const items = this.commands.get(token);
     if (this.isOver || items === undefined) return;
     this.commands.delete(token);
+    this.guard.chargeReply(end - start);
     this.keepResult(items, bytes, start, end);
     if (this.commands.size === 0) this.finish();
   }
@@ -222,6 +231,7 @@ export class BatchCall implements ResultSink {
     for (const item of items) {
       if (item.refusal !== null) outcome.refuse(item.refusal);
       else outcome.read(item.kind, item.flags, results.buffer, item.start, item.end);
+      this.guard.record(item.audited, outcome.failure);
       deps.encoder.writeOutcome(response, item.id, outcome, item.shard);
       if (outcome.failure !== null) {
         deps.logFailure(this.method, outcome.failure, outcome.message, this.traceParent);
@@ -237,6 +247,7 @@ export class BatchCall implements ResultSink {
   /** The client cancelled the call. Writes that were submitted may still take effect; their results are dropped. */
   cancel(): void {
     if (this.isOver) return;
+    for (const { audited } of this.items) this.guard.record(audited, 'OUTCOME_UNKNOWN');
     this.deps.gateway.forget(this);
     this.end();
   }

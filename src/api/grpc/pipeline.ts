@@ -13,6 +13,7 @@
  * no answer, too many results are unread, or the gateway has no space (stream-flow-control.ts), and resumes by itself. A closed
  * stream holds no memory.
  */
+import type { AuditEvent } from '../access/index.js';
 import { assert, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
 import {
   MalformedMessage,
@@ -38,8 +39,10 @@ import {
 } from './operation.js';
 import { NO_SHARD } from './outcome-encoder.js';
 import { PendingOperations } from './pending-operations.js';
+import type { OperationGuard } from './operation-guard.js';
 
 const CALL = 'Pipeline';
+const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is stopping' };
 const TOO_MUCH_UNREAD: Refusal = {
   reason: 'OVERLOADED',
   message: 'the client has too many results to read first: ask again for this one',
@@ -72,6 +75,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private inbox: Uint8Array[] = [];
   private isInMessage = false;
   private nowMs: MonoMs = 0;
+  /** Operations that the audit trail records once they have their results, by token. */
+  private readonly audited = new Map<number, AuditEvent>();
+  private readonly onLoginEnded = (): void => this.closeWhenIdle();
 
   // From the header of the message that is being read.
   private deadline: MonoMs = 0;
@@ -86,7 +92,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   constructor(
     private readonly stream: MessageStream,
     private readonly deps: PipelineDeps,
+    private readonly guard: OperationGuard,
   ) {
+    guard.streams.add(this.onLoginEnded);
     const { turns, gateway, clock, limits } = deps;
     this.flow = new StreamFlowControl(
       { stream, owner: this, turns, gateway, clock },
@@ -138,7 +146,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       this.phase = 'ended';
       this.stream.end(null);
     } else if (this.phase === 'stopping' || (isIdle && this.closesWhenIdle)) {
-      this.fail('UNAVAILABLE', 'the node is stopping');
+      const { reason, message } = this.guard.ended ?? STOPPING;
+      this.fail(reason, message);
     }
   }
 
@@ -197,7 +206,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { reader, deps } = this;
     const { scratch, gateway, outcome, limits, sessionFields } = deps;
     scratch.reset();
-    const refusal = this.refusal ?? encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields);
+    const refusal =
+      this.refusal ??
+      encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
+      this.guard.admit(reader, reader.bytes, this.nowMs);
     if (refusal !== null) {
       outcome.refuse(refusal);
       return this.answer(reader.id, reader.kind, NO_SHARD, this.nowMs);
@@ -207,6 +219,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     const flags = resultFlags(reader);
     const token = this.operations.add(reader.id, reader.kind, flags, shard, scratch.length, this.nowMs);
+    const event = this.guard.sample(reader, reader.bytes);
+    if (event !== null) this.audited.set(token, event);
     gateway.submit(slot, scratch.buffer, 0, scratch.length, this.deadline, this, token, this.readFlags);
   }
 
@@ -222,6 +236,11 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const kind = operations.kindOf(token);
     deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
     operations.remove(token);
+    this.guard.chargeReply(end - start);
+    if (this.audited.size > 0) {
+      this.guard.record(this.audited.get(token) ?? null, deps.outcome.failure);
+      this.audited.delete(token);
+    }
     this.answer(operations.idOf(token), kind, operations.shardOf(token), operations.startedMsOf(token));
   }
 
@@ -286,6 +305,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   private drop(): void {
+    for (const event of this.audited.values()) this.guard.record(event, 'OUTCOME_UNKNOWN');
+    this.audited.clear();
+    this.guard.streams.delete(this.onLoginEnded);
     this.deps.gateway.forget(this);
     this.operations = new PendingOperations();
     this.inbox = [];

@@ -3,6 +3,7 @@ import { assert, ByteWriter, type ErrorReason, type MetricsRegistry } from '../.
 import { MalformedMessage, UNARY_RESPONSES } from '../../codec/cache/index.js';
 import { SessionFieldsSlot, type SessionGrant } from '../../kv/index.js';
 import type {
+  CacheFailure,
   CacheHandler,
   CacheUnaryMethod,
   Clock,
@@ -23,6 +24,8 @@ import { OutcomeEncoder } from './outcome-encoder.js';
 import { Pipeline, type PipelineDeps } from './pipeline.js';
 import { ShardMapCalls } from './shard-map-calls.js';
 import { SingleCall, type Answer } from './single-call.js';
+import type { OperationGuard } from './operation-guard.js';
+import type { Refusal } from './operation.js';
 
 export interface CacheServerDeps {
   readonly gateway: CommandGateway;
@@ -35,7 +38,9 @@ export interface CacheServerDeps {
   readonly sessions: SessionGrants;
 }
 
-export interface CacheServer extends CacheHandler {
+export interface CacheServer {
+  /** Serves the calls of one login. */
+  handlerFor(guard: OperationGuard): CacheHandler;
   /** Accepts no new stream, and ends each one at the first moment at which no operation of it is unanswered. Calls go on. */
   closeWhenIdle(): void;
   /**
@@ -97,9 +102,21 @@ class Server implements CacheServer, PipelineDeps {
     return count;
   }
 
-  // CacheHandler.
+  handlerFor(guard: OperationGuard): CacheHandler {
+    return {
+      unary: (method, request, deadlineMs, answer) => this.unary(guard, method, request, deadlineMs, answer),
+      pipeline: (stream) => this.pipeline(guard, stream),
+      watchShardMap: (request, stream) => this.watchShardMap(guard, request, stream),
+    };
+  }
 
-  unary(method: CacheUnaryMethod, request: Uint8Array, deadlineMs: number, answer: Answer): () => void {
+  private unary(
+    guard: OperationGuard,
+    method: CacheUnaryMethod,
+    request: Uint8Array,
+    deadlineMs: number,
+    answer: Answer,
+  ): () => void {
     this.metrics.bytesIn.inc(request.length);
     if (this.onAllClosed !== null) {
       answer(this.encoder.callFailure('UNAVAILABLE', 'the node is stopping'), null);
@@ -118,8 +135,8 @@ class Server implements CacheServer, PipelineDeps {
     const onOver = (ended: SingleCall | BatchCall): void => void this.calls.delete(ended);
     const call =
       method === 'BatchGet' || method === 'BatchWrite'
-        ? new BatchCall(this, method, answer, onOver)
-        : new SingleCall(this, method, answer, onOver);
+        ? new BatchCall(this, guard, method, answer, onOver)
+        : new SingleCall(this, guard, method, answer, onOver);
     this.calls.add(call);
     try {
       call.start(request, deadlineMs);
@@ -134,18 +151,37 @@ class Server implements CacheServer, PipelineDeps {
     return () => call.cancel();
   }
 
-  pipeline(stream: MessageStream): MessageStreamHandler {
+  private pipeline(guard: OperationGuard, stream: MessageStream): MessageStreamHandler {
     if (!this.acceptsStreams) {
       stream.end(this.encoder.callFailure('UNAVAILABLE', 'the node is stopping'));
       return CLOSED_STREAM;
     }
-    const pipeline = new Pipeline(stream, this);
+    const pipeline = new Pipeline(stream, this, guard);
     this.pipelines.add(pipeline);
     return pipeline;
   }
 
-  watchShardMap(request: Uint8Array, stream: MessageStream): MessageStreamHandler {
-    return this.maps.watch(request, stream);
+  private watchShardMap(
+    guard: OperationGuard,
+    request: Uint8Array,
+    stream: MessageStream,
+  ): MessageStreamHandler {
+    const end = ({ reason, message }: Refusal): void => stream.end(callFailure(reason, message));
+    if (guard.ended !== null) {
+      end(guard.ended);
+      return CLOSED_STREAM;
+    }
+    const watcher = this.maps.watch(request, stream);
+    guard.streams.add(end);
+    return {
+      onMessage: (bytes) => watcher.onMessage(bytes),
+      onDrain: () => watcher.onDrain(),
+      onHalfClose: () => watcher.onHalfClose(),
+      onClose: () => {
+        guard.streams.delete(end);
+        watcher.onClose();
+      },
+    };
   }
 
   closeWhenIdle(): void {
@@ -207,10 +243,16 @@ const CLOSED_STREAM: MessageStreamHandler = {
 
 /** Serves clients of a node that is not a member of a cluster yet: every call fails. */
 export function refuseUninitialised(): CacheHandler {
-  const failure = new OutcomeEncoder(null).callFailure(
-    'NOT_INITIALISED',
-    'this node is not a member of a cluster yet: run `quorate init`, or start it with --join',
-  );
+  const message = 'this node is not a member of a cluster yet: run `quorate init`, or start it with --join';
+  return refuseCalls(callFailure('NOT_INITIALISED', message));
+}
+
+/** The failure of a whole call. It says nothing of the cluster. */
+export function callFailure(reason: ErrorReason, message: string): CacheFailure {
+  return new OutcomeEncoder(null).callFailure(reason, message);
+}
+
+export function refuseCalls(failure: CacheFailure): CacheHandler {
   const refuse = (stream: MessageStream): MessageStreamHandler => {
     stream.end(failure);
     return CLOSED_STREAM;

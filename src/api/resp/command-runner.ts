@@ -20,6 +20,7 @@ import { Op, putDatabase, Tag } from '../../kv/index.js';
 import { Outcome } from '../front-end-metrics.js';
 import type { ResultSink } from '../gateway-port.js';
 import { PendingCounts } from '../pending-counts.js';
+import { ClientAccess } from './access/client-access.js';
 import { CommandObserver } from './statistics/command-observer.js';
 import { ShardAccess } from './commands/command-table.js';
 import { isWord } from './dispatch/arguments.js';
@@ -42,6 +43,7 @@ import type { TransactionCaller } from './transactions/queued-context.js';
 import type { TransactionBuilder } from './transactions/transaction-builder.js';
 import type { TransactionPart } from './transactions/transaction-part.js';
 import type { MonitoringClient } from './statistics/monitor-feed.js';
+import { WatchedKeys } from './transactions/watched-keys.js';
 
 /** Row of a command that is not in the table. */
 const UNKNOWN_ROW = -1;
@@ -60,6 +62,8 @@ export interface CommandRunnerDeps extends CommandServer, ReplyQueueDeps {
 export interface CommandSource {
   readonly id: number;
   readonly remoteAddress: string;
+  /** The subject of the client's certificate; empty without one. */
+  readonly subject: string;
   /** Reads no further command, and closes once all replies were sent. */
   quit(): void;
   /** A reply was added, to be sent now or in its turn. */
@@ -79,6 +83,7 @@ export class CommandRunner
   readonly client = new ClientState();
   /** Kept by the gateway: commands of this connection without a result. */
   readonly unanswered = new PendingCounts();
+  readonly login: ClientAccess;
   replies: ReplyQueue;
   nowMs: MonoMs;
   /** The command read last was put back, since it has to wait for reads before it. */
@@ -91,6 +96,8 @@ export class CommandRunner
   /** A command that asks the node, such as CONFIG SET, is under way. Those behind it see what it did, so they wait. */
   private awaitsNode = false;
   private isClosed = false;
+  /** No message is sent any more. */
+  private isExpelled = false;
   private readonly deferred: Deferred[] = [];
   private readonly observer: CommandObserver;
 
@@ -107,7 +114,14 @@ export class CommandRunner
     private readonly source: CommandSource,
   ) {
     super();
-    this.observer = new CommandObserver({ server, args, client: this.client, source });
+    this.login = new ClientAccess(server, this, source.remoteAddress, source.subject);
+    this.observer = new CommandObserver({
+      server,
+      args,
+      client: this.client,
+      source,
+      audit: this.login.audit,
+    });
     this.replies = new ReplyQueue(server, this.observer);
     this.nowMs = server.clock.monoMs();
   }
@@ -162,6 +176,10 @@ export class CommandRunner
     const refusal = refusalOf(spec, args, client);
     if (spec === undefined && isHttp(args)) return this.quit();
     if (spec === undefined || refusal !== '') return this.refuse(refusal);
+    const ofCommand = server.commands.rightsOf(this.row);
+    const rights = this.login.isNeededFor(ofCommand) ? ofCommand.resolve(args) : null;
+    const denial = rights === null ? '' : this.login.refusalOf(rights, args);
+    if (denial !== '') return this.deny(spec, denial);
     if (spec.isNew && server.clusterVersion() < TRANSACTIONS_SINCE)
       return this.refuse(notServedYetText(spec.name));
     this.flags = readFlags(Consistency.linearizable);
@@ -173,12 +191,15 @@ export class CommandRunner
       if (redirect !== '') return this.refuse(redirect);
     }
     if (spec.prepare !== undefined && !this.prepare(spec)) return;
-    if (client.transaction.isOpen && !spec.runsInTransaction) return this.queue(spec);
-    if (this.mustWait && server.commands.accessOf(this.row) === ShardAccess.once) {
+    const isQueued = client.transaction.isOpen && !spec.runsInTransaction;
+    if (!isQueued && this.mustWait && server.commands.accessOf(this.row) === ShardAccess.once) {
       args.putBack();
       this.isPutBack = true;
       return;
     }
+    const excess = rights === null ? '' : this.login.admit(rights, args, this.nowMs);
+    if (excess !== '') return this.deny(spec, excess);
+    if (isQueued) return this.queue(spec);
     if (client.tracking !== null) server.tracking.onCommand(client.tracking, spec, args);
     server.scratch.reset();
     spec.run(this);
@@ -214,6 +235,18 @@ export class CommandRunner
     this.replyErrorBytes(text);
   }
 
+  /** Refuses a command for the rights or quotas of its user. Commands that rely on it must not run without it. */
+  private deny({ name, selectsDatabase }: CommandSpec, text: string): void {
+    const { transaction, user } = this.client;
+    // Without a login nothing runs anyway.
+    if (user === null) return this.refuse(text);
+    if (name === 'multi') transaction.open();
+    if (name === 'discard') transaction.end();
+    if (name === 'watch') (transaction.watched ??= new WatchedKeys()).break();
+    this.refuse(text);
+    if (selectsDatabase && !transaction.isOpen) this.quit();
+  }
+
   /** Keeps the command until EXEC. */
   private queue(spec: CommandSpec): void {
     const { server, client, args, row } = this;
@@ -224,6 +257,7 @@ export class CommandRunner
     const access = server.commands.accessOf(row);
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
+    this.login.audit.onQueued();
     // Nothing was read yet.
     server.encoder.values = server.encoder.nulls = 0;
     writeSimple(this.beginReply(), 'QUEUED');
@@ -286,6 +320,7 @@ export class CommandRunner
     this.client.transaction.end();
     this.forgetMessages();
     this.client.isClosed = true;
+    this.login.close();
     this.server.gateway.forget(this);
     this.server.monitors.remove(this);
     this.replies = new ReplyQueue(this.server, this.observer);
@@ -392,7 +427,7 @@ export class CommandRunner
   }
 
   push(bytes: Uint8Array, end: number, isUrgent = false): void {
-    if (this.isClosed) return;
+    if (this.isClosed || this.isExpelled) return;
     this.replies.push(this.client.version, bytes, end, isUrgent);
     this.source.onReply();
   }
@@ -457,6 +492,12 @@ export class CommandRunner
     this.source.quit();
   }
 
+  /** The client's user may no longer have this connection. Commands under way get their replies. */
+  expel(): void {
+    this.isExpelled = true;
+    this.quit();
+  }
+
   // Clients that monitor.
 
   startMonitoring(): void {
@@ -466,7 +507,7 @@ export class CommandRunner
 
   sendMonitorLine(line: string): void {
     // RESET ends it.
-    if (!this.client.isMonitor) return this.server.monitors.remove(this);
+    if (!this.client.isMonitor || this.isExpelled) return this.server.monitors.remove(this);
     writeSimple(this.replies.begin(this.client.replyForm, this.nowMs), line);
     this.replies.end(Outcome.ok);
     this.source.onReply();

@@ -21,6 +21,7 @@ import { Parsed, RespParser, type ParserLimits } from './protocol/parser.js';
 
 const TOO_SLOW =
   'ERR the command came too slowly: other clients wait for the memory that its first part takes';
+const NEEDS_LOGIN = 'NOAUTH Authentication required before a command of this length.';
 
 /** What a connection needs of its server. */
 export interface ConnectionDeps extends CommandRunnerDeps {
@@ -73,6 +74,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   get remoteAddress(): string {
     return this.stream.remoteAddress;
+  }
+
+  get subject(): string {
+    return this.stream.subject ?? '';
   }
 
   get localAddress(): string {
@@ -236,6 +241,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   private waitForMore(): void {
     const bytes = this.parser.heldBytes;
     if (bytes > SMALL_INPUT_BYTES) {
+      if (this.client.user === null) return this.refuse('protocol', NEEDS_LOGIN);
       this.holdsInput = true;
       if (!this.deps.input.hold(this, bytes)) {
         this.waitsForInput = true;
@@ -283,6 +289,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     while (output.length > 0 && (!this.flow.isFull || isLast)) {
       const bytes = output.take();
       this.deps.metrics.bytesOut.inc(bytes.length);
+      this.client.user?.chargeReply(bytes.length);
       this.flow.write(bytes);
     }
     this.checkOutput();

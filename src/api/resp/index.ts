@@ -10,3 +10,4 @@ export {
   type RespServer,
   type RespServerDeps,
 } from './server.js';
+export { isRedisName } from './access/command-rights.js';

@@ -55,6 +55,8 @@ export interface ReplyQueueDeps {
 export interface ReplyListener {
   /** A command took `settings.longMs` or more to be answered. */
   onLongCommand(row: number, sequence: number, durationMs: number): void;
+  /** A reply was written, from `start` on. `sequence`: null for the command at hand. */
+  onReply(sequence: number | null, bytes: Uint8Array, start: number): void;
 }
 
 /** Sends reads again whose replies found no room. */
@@ -148,7 +150,9 @@ export class ReplyQueue {
   }
 
   end(outcome: Outcome): void {
-    this.finishReply(this.isWriting ? this.pending.early : this.output.writer, outcome);
+    const w = this.isWriting ? this.pending.early : this.output.writer;
+    this.listener.onReply(null, w.buffer, this.replyStart);
+    this.finishReply(w, outcome);
     if (this.isWriting) this.pending.endEarlyReply(this.writingSequence);
     this.writingSequence = NOT_WRITING;
   }
@@ -329,7 +333,9 @@ export class ReplyQueue {
     deps.metrics.answered(row, outcome, keys, durationMs, deps.encoder);
     if (durationMs >= deps.settings.longMs) this.listener.onLongCommand(row, sequence, durationMs);
     const isFirst = pending.isFirst(sequence);
-    this.finishReply(isFirst ? this.output.writer : pending.early, outcome);
+    const w = isFirst ? this.output.writer : pending.early;
+    this.listener.onReply(sequence, w.buffer, this.replyStart);
+    this.finishReply(w, outcome);
     if (!isFirst) return pending.endEarlyReply(sequence);
     pending.completeFirst();
     pending.moveReadyInto(this.output.writer);

@@ -1,5 +1,13 @@
 /** The RESP front end of a node: accepts streams, and holds what their connections share. */
-import { assert, ByteWriter, encodeUtf8, type InputBudget, type MetricsRegistry } from '../../base/index.js';
+import type { AccessControl } from '../access/index.js';
+import {
+  assert,
+  ByteWriter,
+  encodeUtf8,
+  toHex,
+  type InputBudget,
+  type MetricsRegistry,
+} from '../../base/index.js';
 import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers } from '../../ports/index.js';
 import { RESP_ROUTINGS, type RespRouting } from '../../settings/index.js';
 import type { ClusterDirectory, CommandGateway } from '../gateway-port.js';
@@ -8,6 +16,7 @@ import type { Interests } from '../forwarding/interests.js';
 import type { KeyChanges } from '../forwarding/key-changes.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../limits.js';
 import { StreamTurns } from '../stream-turns.js';
+import { AclLog } from './access/acl-log.js';
 import { clientTypeOf } from './commands/client-list.js';
 import { CommandTable } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection.js';
@@ -41,6 +50,7 @@ export interface RespLimits {
 }
 
 export interface RespServerDeps {
+  readonly access: AccessControl;
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
@@ -81,6 +91,8 @@ export const TOO_MANY_CLIENTS = encodeUtf8('-ERR max number of clients reached\r
 const RUN_ID_BYTES = 20;
 /** How often traffic is sampled, and idle clients are looked for. */
 const SAMPLE_MS = 1_000;
+/** A client that has not logged in after this time is closed, so that it keeps no place from others. */
+const LOGIN_MS_MAX = 30_000;
 /** How often the unsent replies of clients above the soft output limit are looked at. */
 const SLOW_CHECK_MS = 1_000;
 /** A connection that has ended is closed after this time, though the client has not read its last replies. */
@@ -97,6 +109,8 @@ export function createRespServer(deps: RespServerDeps): RespServer {
 }
 
 class Server implements RespServer, ConnectionDeps {
+  readonly access: AccessControl;
+  readonly aclLog = new AclLog();
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
@@ -132,6 +146,7 @@ class Server implements RespServer, ConnectionDeps {
 
   constructor(private readonly deps: RespServerDeps) {
     const { gateway, directory, timers, clock } = deps;
+    this.access = deps.access;
     this.gateway = gateway;
     this.directory = directory;
     this.clock = deps.clock;
@@ -213,9 +228,7 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   get runId(): string {
-    this.drawnRunId ??= Array.from(this.entropy.bytes(RUN_ID_BYTES), (byte) =>
-      byte.toString(16).padStart(2, '0'),
-    ).join('');
+    this.drawnRunId ??= toHex(this.entropy.bytes(RUN_ID_BYTES));
     return this.drawnRunId;
   }
 
@@ -249,7 +262,16 @@ class Server implements RespServer, ConnectionDeps {
     this.statistics.sample();
     const { idleSecondsMax } = this.settings;
     if (idleSecondsMax > 0) this.closeIdle(idleSecondsMax * 1000);
+    this.closeAnonymous();
     if (this.onAllClosed === null) this.deps.timers.after(SAMPLE_MS, () => this.sample());
+  }
+
+  private closeAnonymous(): void {
+    const latestMs = this.clock.monoMs() - LOGIN_MS_MAX;
+    for (const connection of this.connections) {
+      const { client, connectedMs } = connection;
+      if (client.user === null && !client.isLoggingIn && connectedMs < latestMs) connection.quit();
+    }
   }
 
   private closeIdle(idleMsMax: number): void {

@@ -102,6 +102,23 @@ export const ERROR_REASONS = {
    * A replica that is to become a voter is too far behind, or a leader transfer would take too long: try again later.
    */
   TARGET_TOO_SLOW: { number: 34, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'TRYAGAIN' },
+  /** The client has not logged in, or its password or token is not accepted. */
+  UNAUTHENTICATED: { number: 45, retry: 'never', definite: true, grpc: 'UNAUTHENTICATED', resp: 'NOAUTH' },
+  PERMISSION_DENIED: {
+    number: 46,
+    retry: 'never',
+    definite: true,
+    grpc: 'PERMISSION_DENIED',
+    resp: 'NOPERM',
+  },
+  /** A user has too many connections, requests or bytes, or an address too many failed logins. */
+  QUOTA_EXCEEDED: {
+    number: 47,
+    retry: 'backoff',
+    definite: true,
+    grpc: 'RESOURCE_EXHAUSTED',
+    resp: 'TRYAGAIN',
+  },
 } as const satisfies Record<string, ErrorRow>;
 
 /** One row of the table. All fields are required for every reason. */
@@ -125,6 +142,8 @@ export type GrpcStatus =
   | 'RESOURCE_EXHAUSTED'
   | 'FAILED_PRECONDITION'
   | 'ABORTED'
+  | 'UNAUTHENTICATED'
+  | 'PERMISSION_DENIED'
   | 'OUT_OF_RANGE'
   | 'INTERNAL'
   | 'UNAVAILABLE';

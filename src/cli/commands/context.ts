@@ -5,12 +5,12 @@ import { InvalidArgumentError, type Command } from 'commander';
 import { QuorateError } from '../../base/errors/index.js';
 import { alignColumns } from '../output/text.js';
 import { endpoints } from '../runtime/arguments.js';
-import type { TlsFiles } from '../runtime/cli-deps.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { contextNamed, readContexts, writeContexts, type Contexts } from '../runtime/contexts.js';
 import { withExamples } from '../runtime/examples.js';
 import { EXIT_HELP } from '../runtime/exit-codes.js';
-import { tlsFilesOf, withTlsOptions, type TlsOptions } from '../runtime/tls-options.js';
+import { tlsFilesOf, withTlsOptions, type TlsOptions } from '../runtime/security/tls-options.js';
+import { withLoginOptions, type LoginFlags } from '../runtime/security/login-options.js';
 
 const HELP = `
 All other commands use the current context, or the one that --context or QUORATE_CONTEXT names. They learn the
@@ -29,22 +29,26 @@ export function define(context: Command, { deps }: CommandSetup): void {
 
   withTlsOptions(
     withExamples(
-      context.command('set').description('name a cluster, and make it the current one'),
+      withLoginOptions(context.command('set').description('name a cluster, and make it the current one')),
       'quorate context set test --endpoint 10.0.0.1:7600,10.0.0.2:7600',
-      'quorate context set shop --endpoint 10.0.1.1:7600 --tls-ca certs/ca.crt',
+      'quorate context set shop --endpoint 10.0.1.1:7600 --tls-ca certs/ca.crt --user alice',
     )
       .argument('<NAME>', 'name of the context', contextName)
       .requiredOption('--endpoint <A,B,…>', 'gRPC addresses of some of its nodes', endpoints),
   )
     .addHelpText('after', `\n${EXIT_HELP}`)
-    .action(async (name: string, options: TlsOptions & { readonly endpoint: readonly string[] }) => {
-      const files = tlsFilesOf(options);
-      if (files !== null) await deps.useTls(files);
-      const known = readContexts(file());
-      const added = { endpoints: options.endpoint, nodes: [], tls: files && withWholePaths(files) };
-      writeContexts(file(), { current: name, contexts: { ...known.contexts, [name]: added } });
-      deps.print(`${name} is the current context`);
-    });
+    .action(
+      async (name: string, options: TlsOptions & LoginFlags & { readonly endpoint: readonly string[] }) => {
+        const files = tlsFilesOf(options);
+        if (files !== null) await deps.useTls(files);
+        const known = readContexts(file());
+        const { user, passwordFile, tokenFile } = options;
+        const login = { user, ...withWholePaths({ passwordFile, tokenFile }) };
+        const added = { endpoints: options.endpoint, nodes: [], tls: files && withWholePaths(files), login };
+        writeContexts(file(), { current: name, contexts: { ...known.contexts, [name]: added } });
+        deps.print(`${name} is the current context`);
+      },
+    );
 
   withExamples(
     context.command('use').description('make another context the current one'),
@@ -85,7 +89,7 @@ function contextName(word: string): string {
 }
 
 /** The command may be called in another folder next time. */
-function withWholePaths(files: TlsFiles): TlsFiles {
+function withWholePaths(files: object): Record<string, string> {
   return Object.fromEntries(
     Object.entries(files).flatMap(([name, file]) =>
       file === undefined ? [] : [[name, path.resolve(String(file))]],
@@ -94,13 +98,14 @@ function withWholePaths(files: TlsFiles): TlsFiles {
 }
 
 function describe({ current, contexts }: Contexts): string[] {
-  const rows = Object.entries(contexts).map(([name, { endpoints: addresses, tls }]) => [
+  const rows = Object.entries(contexts).map(([name, { endpoints: addresses, tls, login }]) => [
     name === current ? '*' : '',
     name,
     addresses.join(','),
     tls === null ? 'no' : (tls.ca ?? 'yes'),
+    login?.user ?? '',
   ]);
   return rows.length === 0
     ? ['there are no contexts']
-    : alignColumns([['', 'name', 'endpoints', 'TLS'], ...rows]);
+    : alignColumns([['', 'name', 'endpoints', 'TLS', 'user'], ...rows]);
 }

@@ -5,6 +5,7 @@ import { count } from '../output/text.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
+import { findInAccess } from './doctor/access-findings.js';
 import { findInCluster, findUnequalSettings } from './doctor/cluster-findings.js';
 import { findCoordinators } from './doctor/coordinator-findings.js';
 import { collectFacts, type Facts } from './doctor/facts.js';
@@ -32,6 +33,7 @@ export function diagnose(facts: Facts): Finding[] {
   const found = [
     ...findInCluster(facts),
     ...findCoordinators(facts),
+    ...findInAccess(facts),
     ...findUnequalSettings(facts),
     ...findInNodes(facts),
   ];

@@ -6,7 +6,7 @@ import { InvalidArgumentError } from 'commander';
 
 import { isAddress } from '../../base/addresses/index.js';
 
-const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000 };
+const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /** A whole number from `min` to `max`. */
 export function countBetween(min: number, max: number): (text: string) => number {
@@ -22,9 +22,9 @@ export function countBetween(min: number, max: number): (text: string) => number
 /** Number of a node, a replica or a plan. Whether it exists, the cluster knows. */
 export const idNumber = countBetween(1, 0xffff_ffff);
 
-/** `500ms`, `30s`, `2m`; a bare number means seconds. */
+/** `500ms`, `30s`, `2m`, `1h`, `30d`; a bare number means seconds. */
 export function durationMs(text: string): number {
-  const match = /^(\d{1,9})(ms|s|m)?$/.exec(text);
+  const match = /^(\d{1,9})(ms|s|m|h|d)?$/.exec(text);
   if (!match) throw new InvalidArgumentError('Expected a duration such as 500ms, 30s or 2m.');
   return Number(match[1]) * (MS_PER[match[2] ?? 's'] ?? 1);
 }

@@ -3,7 +3,7 @@
  * `quorate.ts` passes the real ones, tests pass their own.
  */
 import type { NodeId } from '../../base/index.js';
-import type { ControlClient } from '../../ports/index.js';
+import type { ControlClient, LoginOptions } from '../../ports/index.js';
 import type { LoadResult, SettingName } from '../../settings/index.js';
 
 /** What `quorate server` was given on the command line. */
@@ -21,6 +21,8 @@ export interface CliDeps {
   readonly control: ControlClient;
   /** Encrypts everything that is sent to nodes from now on. Rejects with INVALID_ARGUMENT if the files can't be used. */
   useTls(files: TlsFiles): Promise<void>;
+  /** Logs in with all calls. To be called before the first one. */
+  useLogin(login: LoginOptions): Promise<void>;
   /** File with the contexts of this user; null: there can be none. */
   readonly contextsFile: string | null;
   /** gRPC addresses to try when the user names none. */
@@ -87,7 +89,7 @@ export interface Screen {
 /** The terminal at which the user sits, if there is one, and the clock. */
 export interface Tty {
   /** Asks on standard error; null where there is no user to answer. */
-  readonly ask: ((question: string) => Promise<string>) | null;
+  readonly ask: ((question: string, echo?: 'hidden') => Promise<string>) | null;
   /** Columns of standard error; 0: it is no terminal, and what is written there stays. */
   readonly columns: number;
   /** Columns of standard output; 0: it is no terminal, or its width is unknown. */

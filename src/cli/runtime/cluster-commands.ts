@@ -9,7 +9,8 @@ import type { CliDeps } from './cli-deps.js';
 import type { CommandRun, CommonOptions } from './command-run.js';
 import { EXIT_HELP } from './exit-codes.js';
 import { withExamples } from './examples.js';
-import { withTlsOptions } from './tls-options.js';
+import { withTlsOptions } from './security/tls-options.js';
+import { withLoginOptions } from './security/login-options.js';
 
 const TIMEOUT_MS = 10_000;
 const ENDPOINT_HELP =
@@ -51,7 +52,7 @@ export class ClusterCommands {
     const { timeoutMs = TIMEOUT_MS, watches, asks, waits, examples } = traits;
     const followsPlans = waits === 'by default' || waits === 'on request';
     const timeoutHelp = traits.timeoutHelp ?? (followsPlans ? PLAN_HELP : ANSWER_HELP);
-    withTlsOptions(withExamples(command, ...examples))
+    withLoginOptions(withTlsOptions(withExamples(command, ...examples)))
       .addOption(
         new Option('--context <NAME>', 'cluster by its name (quorate context)').env('QUORATE_CONTEXT'),
       )
@@ -87,7 +88,7 @@ export class ClusterCommands {
 /** A context that is named on the command line counts for more than addresses and files that the environment names. */
 function dropOvertaken(command: Command): void {
   if (command.getOptionValueSource('context') !== 'cli') return;
-  for (const name of ['endpoint', 'tlsCa', 'tlsCert', 'tlsKey']) {
+  for (const name of ['endpoint', 'tlsCa', 'tlsCert', 'tlsKey', 'user', 'passwordFile', 'tokenFile']) {
     if (command.getOptionValueSource(name) === 'env') command.setOptionValue(name, undefined);
   }
 }

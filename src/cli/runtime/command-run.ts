@@ -8,15 +8,16 @@ import type { ControlMethod, ControlMethods, StatusResponse } from '../../ports/
 import { fitLines } from '../output/text.js';
 import type { CliDeps } from './cli-deps.js';
 import { callControl } from './control-call.js';
-import { nextStepOf } from './failures.js';
+import { isAccessError, nextStepOf } from './failures.js';
 import { unlessInterrupted } from './interrupt.js';
-import type { TlsOptions } from './tls-options.js';
+import type { TlsOptions } from './security/tls-options.js';
+import type { LoginFlags } from './security/login-options.js';
 
 /** How long one of several nodes may take to show that it is there. */
 const PROBE_MS = 2_000;
 
 /** The options that every such command takes. */
-export interface CommonOptions extends TlsOptions {
+export interface CommonOptions extends TlsOptions, LoginFlags {
   /** Name of the context (contexts.ts). */
   readonly context?: string;
   /** Undefined when the user named no endpoint. */
@@ -132,7 +133,7 @@ export class CommandRun {
     const [first = '', ...others] = this.addresses;
     if (others.length === 0) return first;
     const answers = await Promise.all(
-      this.addresses.map(async (address) => ({ address, status: await this.statusOf(address) })),
+      this.addresses.map(async (address) => ({ address, ...(await this.probe(address)) })),
     );
     const answering = answers.filter(({ status }) => status !== null);
     // Default endpoints may belong to different clusters; the first that answers is used.
@@ -147,16 +148,20 @@ export class CommandRun {
         next: 'nothing was done; name nodes of one cluster',
       });
     }
-    const found = members[0] ?? answering[0];
+    // A node that refuses the user runs, and the call itself will say what is missing.
+    const found = members[0] ?? answering[0] ?? answers.find(({ isRefused }) => isRefused);
     if (found !== undefined) return found.address;
     throw new QuorateError('UNAVAILABLE', `none of ${this.addresses.join(', ')} answers`);
   }
 
-  private async statusOf(address: string): Promise<StatusResponse | null> {
+  private async probe(address: string): Promise<{ status: StatusResponse | null; isRefused: boolean }> {
     try {
-      return await callControl(this.deps.control, address, 'status', {}, PROBE_MS);
+      return {
+        status: await callControl(this.deps.control, address, 'status', {}, PROBE_MS),
+        isRefused: false,
+      };
     } catch (error) {
-      if (QuorateError.is(error)) return null;
+      if (QuorateError.is(error)) return { status: null, isRefused: isAccessError(error) };
       throw error;
     }
   }
@@ -164,13 +169,16 @@ export class CommandRun {
   /** Adds what the user gave to another command, so that it reaches the same cluster. */
   asTyped(command: string): string {
     if (!command.startsWith('quorate ') || / --(data|help)\b/.test(command)) return command;
-    const { context, endpoint, tls, tlsCa, tlsCert, tlsKey } = this.options;
+    const { context, endpoint, tls, tlsCa, tlsCert, tlsKey, user, passwordFile, tokenFile } = this.options;
     const given = {
       context,
       endpoint: command.includes(' --endpoint ') ? undefined : endpoint?.join(','),
       'tls-ca': tlsCa,
       'tls-cert': tlsCert,
       'tls-key': tlsKey,
+      user,
+      'password-file': passwordFile,
+      'token-file': tokenFile,
     };
     const words = Object.entries(given).flatMap(([name, value]) => (value ? [`--${name} ${value}`] : []));
     return [command, ...words, ...(tls === true ? ['--tls'] : [])].join(' ');

@@ -10,6 +10,7 @@ import path from 'node:path';
 import { QuorateError } from '../../base/errors/index.js';
 import type { ControlClient } from '../../ports/index.js';
 import type { TlsFiles } from './cli-deps.js';
+import type { LoginFlags } from './security/login-options.js';
 
 export interface Context {
   /** gRPC addresses that the user named. */
@@ -18,6 +19,8 @@ export interface Context {
   readonly nodes: readonly string[];
   /** Null: nothing is encrypted. The paths are absolute. */
   readonly tls: TlsFiles | null;
+  /** The user, and the file with its secret. The secret itself is never kept here. */
+  readonly login?: LoginFlags;
 }
 
 export interface Contexts {

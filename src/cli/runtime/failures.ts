@@ -9,6 +9,8 @@ const EXIT_BY_CODE: Partial<Record<ErrorReason, number>> = {
   INVALID_ARGUMENT: EXIT.usage,
   REFUSED: EXIT.refused,
   ALREADY_INITIALISED: EXIT.refused,
+  UNAUTHENTICATED: EXIT.refused,
+  PERMISSION_DENIED: EXIT.refused,
   WRONG_CLUSTER: EXIT.refused,
   NODE_REMOVED: EXIT.refused,
   OLD_DATA_DIRECTORY: EXIT.refused,
@@ -26,12 +28,21 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   ALREADY_INITIALISED: '`quorate status` shows the cluster',
   NOT_INITIALISED: '`quorate init` makes a cluster of the nodes that wait for one',
   UNSUPPORTED_VERSION: '`quorate upgrade status` shows which versions the nodes know',
+  UNAUTHENTICATED:
+    'log in with --user NAME or --token-file FILE; docs/security.md says what to do about a lost password',
+  PERMISSION_DENIED: 'log in as another user, or ask an administrator for a role that has this right',
+  QUOTA_EXCEEDED: 'repeat it in a moment',
   DEADLINE_EXCEEDED: MAY_BE_DONE,
   OUTCOME_UNKNOWN: MAY_BE_DONE,
   UNAVAILABLE: 'check that a node runs there, or name others: --endpoint A,B',
   SHARD_LEADER_UNKNOWN:
     'repeat it in a moment; if it fails again, `quorate node show` tells what the node waits for',
 };
+
+/** Whether a node has refused the user, and not the request. */
+export function isAccessError({ code }: QuorateError): boolean {
+  return code === 'UNAUTHENTICATED' || code === 'PERMISSION_DENIED' || code === 'QUOTA_EXCEEDED';
+}
 
 /** What the user can do about it: the error's own advice, or else that for its code. */
 export function nextStepOf({ code, details }: QuorateError): string {

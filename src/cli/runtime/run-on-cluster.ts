@@ -5,7 +5,8 @@ import { CommandRun, type CommonOptions } from './command-run.js';
 import { addressesOf, chooseContext, contextNamed, learningNodes, readContexts } from './contexts.js';
 import { EXIT } from './exit-codes.js';
 import { Interrupt } from './interrupt.js';
-import { tlsFilesOf } from './tls-options.js';
+import { tlsFilesOf } from './security/tls-options.js';
+import { readLogin } from './security/secrets.js';
 
 const WATCH_MS = 2_000;
 
@@ -13,6 +14,9 @@ const WATCH_MS = 2_000;
 const LISTS: Readonly<Record<string, string>> = {
   node: 'quorate node list',
   shard: 'quorate shard list',
+  user: 'quorate user list',
+  role: 'quorate role list',
+  token: 'quorate token list',
   plan: 'quorate plan list',
   config: 'quorate config list',
 };
@@ -40,6 +44,8 @@ async function inContext(deps: CliDeps, options: CommonOptions): Promise<CliDeps
   const context = known === null || name === '' ? null : contextNamed(known, name);
   const tls = tlsFilesOf(options) ?? context?.tls ?? null;
   if (tls !== null) await deps.useTls(tls);
+  const login = await readLogin(options, context?.login ?? {}, deps.tty);
+  if (login !== null) await deps.useLogin(login);
   if (file === null || context === null) return deps;
   return {
     ...deps,

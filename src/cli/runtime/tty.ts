@@ -52,14 +52,21 @@ function drawn(lines: readonly string[], rows: number): string {
   return `${NO_WRAP}${HOME}${text}${CLEAR_BELOW}${WRAP}`;
 }
 
-async function ask(question: string): Promise<string> {
+async function ask(question: string, echo?: 'hidden'): Promise<string> {
   const { createInterface } = await import('node:readline/promises');
-  const lines = createInterface({ input: process.stdin, output: process.stderr });
+  // Without an output, what is typed is not shown.
+  const lines = createInterface({
+    input: process.stdin,
+    terminal: true,
+    ...(echo ? {} : { output: process.stderr }),
+  });
+  if (echo) process.stderr.write(question);
   // Without a listener of its own readline would swallow Ctrl-C.
   lines.on('SIGINT', () => process.kill(process.pid, 'SIGINT'));
   try {
     return await lines.question(question);
   } finally {
     lines.close();
+    if (echo) process.stderr.write('\n');
   }
 }

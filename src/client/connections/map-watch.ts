@@ -25,6 +25,8 @@ export interface MapWatchOwner {
   addresses(): readonly string[];
   /** A map came. Returns why this node must not be asked any more, or an empty string. */
   onMap(map: MapMessage): string;
+  /** A node has refused the login, and no other one has sent a map. The nodes are still asked. */
+  onLoginRefused(why: string): void;
 }
 
 export class MapWatch {
@@ -35,6 +37,8 @@ export class MapWatch {
   private cancelTimer: CancelTimer | null = null;
   private isClosed = false;
   private preferred = '';
+  /** Why a node refused the login since the last map came; empty if none did. */
+  private loginRefusal = '';
   /** The node that the stream goes to. */
   address = '';
   /** What went wrong last, for error messages. */
@@ -97,7 +101,9 @@ export class MapWatch {
       },
       onDrain: () => undefined,
       onEnd: (failure) => {
-        if (isCurrent()) this.fail(`${this.address}: ${failure.message}`);
+        if (!isCurrent()) return;
+        if (failure.code === 'UNAUTHENTICATED') this.loginRefusal ||= failure.message;
+        this.fail(`${this.address}: ${failure.message}`);
       },
     });
   }
@@ -118,6 +124,7 @@ export class MapWatch {
     }
     this.version = Math.max(this.version, map.version);
     this.failures = 0;
+    this.loginRefusal = '';
     this.cancelTimer?.();
     this.cancelTimer = null;
   }
@@ -135,6 +142,7 @@ export class MapWatch {
     else {
       const waitMs = backoffMs(this.ports.entropy, rounds, RETRY_MS_MIN, RETRY_MS_MAX);
       this.cancelTimer = this.ports.timers.after(waitMs, again);
+      if (this.loginRefusal !== '') this.owner.onLoginRefused(this.loginRefusal);
     }
   }
 

@@ -63,7 +63,7 @@ export function notSentInTime(refusal: QuorateError | null): QuorateError {
   if (refusal === null) {
     return new QuorateError('DEADLINE_EXCEEDED', 'the deadline passed before the operation could be sent');
   }
-  if (refusal.code === 'OUTCOME_UNKNOWN') return refusal;
+  if (refusal.code === 'OUTCOME_UNKNOWN' || refusal.code === 'UNAUTHENTICATED') return refusal;
   return new QuorateError(
     'DEADLINE_EXCEEDED',
     `the deadline passed while the operation was refused: ${refusal.message}`,

@@ -9,8 +9,8 @@
  * Operations without an answer, and their bytes, are bounded: past the limit they are refused at once (pending-limits.ts). Only
  * as many operations are sent to a node as it can take at a time (send-window.ts); the others wait here.
  */
-import { ERROR_REASONS, reasonFromNumber } from '../../base/index.js';
-import type { MonoMs, QuorateError } from '../../base/index.js';
+import { ERROR_REASONS, QuorateError, reasonFromNumber } from '../../base/index.js';
+import type { MonoMs } from '../../base/index.js';
 import { MalformedMessage, PipelineResponseReader } from '../../codec/cache/index.js';
 import type { MapMessage } from '../../codec/cache/index.js';
 import type { ClientTransport, Clock, Entropy, Timers } from '../../ports/index.js';
@@ -62,7 +62,9 @@ export class RequestDispatcher {
   private readonly sendTimer: SingleTimer;
   private readonly streamTimer: SingleTimer;
   private isTurnScheduled = false;
-  private onReady: (() => void) | null = null;
+  /** Set while no node accepts the login: calls fail at once. */
+  private loginRefusal: QuorateError | null = null;
+  private onReady: ((refusal: QuorateError | null) => void) | null = null;
   private isClosed = false;
 
   constructor(
@@ -79,14 +81,15 @@ export class RequestDispatcher {
     this.watch = new MapWatch(ports, {
       addresses: () => this.mapAddresses(),
       onMap: (map) => this.onMap(map),
+      onLoginRefused: (why) => this.onLoginRefused(why),
     });
     this.deadlineTimer = new SingleTimer(clock, timers, () => this.failOverdue());
     this.sendTimer = new SingleTimer(clock, timers, () => this.wakeAll());
     this.streamTimer = new SingleTimer(clock, timers, () => this.checkStreams());
   }
 
-  /** Looks for the cluster; `onReady` is called once, when its map is known. */
-  start(onReady: () => void): void {
+  /** Looks for the cluster; `onReady` is called once, when its map is known or the login is refused. */
+  start(onReady: (refusal: QuorateError | null) => void): void {
     this.onReady = onReady;
     this.watch.start();
   }
@@ -107,6 +110,7 @@ export class RequestDispatcher {
    */
   beginBatch(timeoutMs: number, isForAll: boolean): OperationBatch {
     if (this.isClosed) throw clientIsClosed();
+    if (this.loginRefusal !== null) throw this.loginRefusal;
     checkRoomForBatch(this.queues.table, this.options);
     return { timeoutMs, isForAll, answeredAt: this.ports.clock.monoMs() };
   }
@@ -118,6 +122,7 @@ export class RequestDispatcher {
    */
   submit(operation: ClientOperation, timeoutMs: number, batch: OperationBatch | null = null): number {
     if (this.isClosed) throw clientIsClosed();
+    if (this.loginRefusal !== null) throw this.loginRefusal;
     const bytes = operationBytes(operation);
     checkFitsMessage(bytes);
     if (batch === null) checkRoomForCall(this.queues.table, this.options, bytes);
@@ -387,7 +392,7 @@ export class RequestDispatcher {
     const next = table.visitDue(now, (row) => {
       if (table.renewDeadline(row, now)) return;
       const wasSent = table.placeOf(row) === Place.sent;
-      const refusal = table.refusalOf(row);
+      const refusal = table.refusalOf(row) ?? this.loginRefusal;
       const address = queues.queueOf(row).stream?.address ?? '';
       const operation = this.abandon(row);
       operation.onFailure(wasSent ? notAnsweredInTime(operation, address) : notSentInTime(refusal));
@@ -403,6 +408,12 @@ export class RequestDispatcher {
     return nodes.length > 0 ? [...new Set([...nodes, ...this.options.endpoints])] : this.options.endpoints;
   }
 
+  private onLoginRefused(why: string): void {
+    this.loginRefusal = new QuorateError('UNAUTHENTICATED', why);
+    this.onReady?.(this.loginRefusal);
+    this.onReady = null;
+  }
+
   private onMap(map: MapMessage): string {
     if (map.clusterId === '') return 'the node is in no cluster yet';
     if (!this.routes.isOfThisCluster(map)) {
@@ -412,7 +423,8 @@ export class RequestDispatcher {
     const change = this.routes.apply(map);
     if (change === 'slots') this.queues.onSlotsMoved();
     if (change !== 'none') this.wakeAll();
-    this.onReady?.();
+    this.loginRefusal = null;
+    this.onReady?.(null);
     this.onReady = null;
     return '';
   }

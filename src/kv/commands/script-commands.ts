@@ -38,12 +38,22 @@ export function runEval(context: CommandContext, isRead: boolean): void {
   const argumentCount = reader.u32();
   for (let i = 0; i < keyCount; i++) context.checkSlot(readValue(reader), reader.position);
   for (let i = 0; i < argumentCount; i++) readValue(reader);
+  const end = reader.position;
+  const rulesStart = reader.remaining > 0 ? readValue(reader) : end;
   expectEnd(reader);
   const { scripts } = context;
   if (scripts === null) throw malformed('a script, and no engine to run it');
 
   const now = Math.max(context.nowMs, state.timestampMs);
-  const call = new ShardScriptCall(context, isRead, scriptStart, scriptEnd, wallMs === 0 ? now : wallMs);
+  const call = new ShardScriptCall(
+    context,
+    isRead,
+    scriptStart,
+    scriptEnd,
+    end,
+    rulesStart,
+    wallMs === 0 ? now : wallMs,
+  );
   const versionBefore = state.lastVersion;
   const wasReading = state.isReading;
   const { aheadOfWallMs } = context;
@@ -67,7 +77,7 @@ export function runEval(context: CommandContext, isRead: boolean): void {
 class ShardScriptCall implements ScriptCall {
   readonly bytes: Uint8Array;
   readonly argumentsStart: number;
-  readonly end: number;
+  readonly rulesEnd: number;
   readonly seed: number;
   readonly firstSlot: number;
   readonly lastSlot: number;
@@ -82,12 +92,14 @@ class ShardScriptCall implements ScriptCall {
     readonly isReadOnly: boolean,
     readonly scriptStart: number,
     readonly scriptEnd: number,
+    readonly end: number,
+    readonly rulesStart: number,
     readonly nowMs: number,
   ) {
     const { reader, state } = context;
     this.bytes = reader.buffer;
     this.argumentsStart = scriptEnd;
-    this.end = reader.end;
+    this.rulesEnd = reader.end;
     this.firstSlot = state.seed.firstSlot;
     this.lastSlot = state.seed.lastSlot;
     this.clusterVersion = state.clusterVersion;

@@ -1,9 +1,10 @@
 /**
  * Encoding of scripts (docs/decisions/0041-scripts.md): `eval`, and `evalRead` for those that only read.
  *
- *   u64 wallMs | value script | u32 keyCount | u32 argumentCount | value key… | value argument…
+ *   u64 wallMs | value script | u32 keyCount | u32 argumentCount | value key… | value argument… | [value rules]
  *
- * `value` is u32 length + bytes, for keys too: the Lua engine takes everything from `keyCount` on as it is. `wallMs` is 0,
+ * `value` is u32 length + bytes, for keys too: the Lua engine takes everything from `keyCount` to the last argument as it is.
+ * `rules` say what the script's user may do, and are left out if it may do everything. `wallMs` is 0,
  * or the wall clock at the leader when the shard's time is ahead of it (relative-expiry.ts).
  */
 import { writeU32, type ByteWriter } from '../../base/index.js';

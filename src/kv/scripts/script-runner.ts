@@ -15,6 +15,9 @@ export interface ScriptCall {
   /** Where `keyCount` is; keys and arguments follow, up to `end`. */
   readonly argumentsStart: number;
   readonly end: number;
+  /** The rules of the script's user; an empty range if it may do everything. */
+  readonly rulesStart: number;
+  readonly rulesEnd: number;
   /** Commands that write are refused. */
   readonly isReadOnly: boolean;
   /** The time that the script sees, in milliseconds since the epoch. */

@@ -14,6 +14,7 @@ import { isPassedOn, noLeaderOf } from '../cluster/node-calls.js';
 import { STILL_STARTING } from '../cluster/advertised-address.js';
 import type { ClusterNode } from '../cluster-node.js';
 import type { UninitialisedNode } from '../bootstrap.js';
+import { isUserTable } from '../access/user-administration.js';
 
 export interface ControlServiceDeps {
   readonly self: Instance | null;
@@ -44,6 +45,8 @@ export class ControlService {
       transfer: this.byMember(answerTransfer),
       config: this.byMetaLeader(answerConfig),
       upgrade: this.byMetaLeader(answerUpgrade),
+      users: this.byMember(({ users }, request, reply) => users.answer(request, reply)),
+      storeUsers: this.byMetaLeader(storeUsers),
       verify: this.byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
       mark: this.byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
       audit: this.byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
@@ -94,7 +97,7 @@ export class ControlService {
    * A call that only the leader of the meta group can answer. Any member passes it on to that leader, but only once: two nodes
    * that take each other for the leader would else send it to and fro for ever.
    */
-  private byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade'>(
+  private byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(
     answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Reply<M>) => void,
   ): Handler<M> {
     return this.byMember<M>((clusterNode, request, reply) => {
@@ -149,6 +152,18 @@ function join(
     const { id: nodeId, state } = outcome;
     reply(null, { clusterId: state.clusterId, nodeId, state: encodeMetaState(state) });
   });
+}
+
+function storeUsers(
+  { meta }: ClusterNode,
+  request: ControlMethods['storeUsers']['request'],
+  reply: Reply<'storeUsers'>,
+): void {
+  if (!isUserTable(request.table))
+    return reply({ code: 'INVALID_ARGUMENT', message: 'malformed table of users' }, null);
+  meta.storeUsers(request, (failure, outcome) =>
+    reply(failure, outcome && { state: encodeMetaState(outcome.state) }),
+  );
 }
 
 function report(

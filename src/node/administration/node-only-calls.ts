@@ -2,9 +2,15 @@
  * Decides which control calls only other nodes may make. The port for clients refuses these
  * (docs/decisions/0026-calls-between-nodes.md). Pure.
  */
-import { NODE_PORT_SINCE } from '../../base/index.js';
+import { EMPTY_BYTES, NODE_PORT_SINCE } from '../../base/index.js';
 import { joinRefusal, type MetaState } from '../../meta/index.js';
-import type { ControlFailure, ControlMethod, ControlMethods, Instance } from '../../ports/index.js';
+import type {
+  ControlFailure,
+  ControlHandler,
+  ControlMethod,
+  ControlMethods,
+  Instance,
+} from '../../ports/index.js';
 
 const OF_NODES: ReadonlySet<ControlMethod> = new Set([
   'join',
@@ -14,7 +20,21 @@ const OF_NODES: ReadonlySet<ControlMethod> = new Set([
   'mark',
   'audit',
   'writeCheckpoint',
+  'storeUsers',
 ]);
+
+/** The handler for the port for clients. Its answers lack the cluster's state, which holds the hashes of passwords. */
+export function atClientsPort(control: ControlHandler, stateNow: () => MetaState | null): ControlHandler {
+  return (method, request, reply) => {
+    const refusal = refusalAtClientsPort(method, request, stateNow());
+    if (refusal !== null) return reply(refusal, null);
+    control(method, request, (failure, response) => {
+      const mayBeNode = (stateNow()?.clusterVersion ?? 0) < NODE_PORT_SINCE;
+      const hidesState = !mayBeNode && response !== null && 'state' in response;
+      reply(failure, hidesState ? { ...response, state: EMPTY_BYTES } : response);
+    });
+  };
+}
 
 /**
  * Returns null when the call is served. `state`: of this node's cluster; null while the node belongs to none. Older builds make

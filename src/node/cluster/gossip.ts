@@ -17,7 +17,7 @@ import {
 } from '../../codec/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { decodeMetaState, encodeMetaState } from '../../meta/index.js';
+import { decodeMetaState, encodeMetaState, type MetaState } from '../../meta/index.js';
 import type { CancelTimer, Entropy, Logger, PeerNetwork, Timers } from '../../ports/index.js';
 import type { RoleChange } from '../../raft/index.js';
 import type { ReachabilityReport } from '../../topology/index.js';
@@ -69,8 +69,11 @@ export class Gossip {
   private stopped = false;
   private readonly knowledge = new Map<NodeId, PeerKnowledge>();
   private periods = 0;
+  private usersVersion: MapVersion | undefined;
 
-  constructor(private readonly deps: GossipDeps) {}
+  constructor(private readonly deps: GossipDeps) {
+    this.usersVersion = deps.view.state.users?.version;
+  }
 
   start(): void {
     this.cancel = this.deps.timers.after(PERIOD_MS, () => {
@@ -95,6 +98,14 @@ export class Gossip {
   /** Sends changed addresses at once: a node that doesn't know the new address of this one can't connect to it. */
   onLinkUp(peer: NodeId): void {
     this.sendAddresses(peer);
+  }
+
+  /** The members of the meta group tell every node at once that users have changed. */
+  onMap({ users, metaGroup }: MetaState): void {
+    if (users?.version === this.usersVersion) return;
+    this.usersVersion = users?.version;
+    if (!metaGroup.replicas.some(({ node }) => node === this.deps.nodeId)) return;
+    for (const peer of this.deps.book.nodes()) this.sendNews(peer);
   }
 
   /** Frames on their way were lost, so the node gets everything again. */

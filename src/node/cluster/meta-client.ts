@@ -19,18 +19,20 @@ import type { Host } from '../../host/index.js';
 import { Tag } from '../../kv/index.js';
 import {
   decodeMetaState,
+  EMPTY_REPORT,
   encodeRaise,
   encodeRegister,
   encodeReport,
   encodeSetting,
   encodeShares,
+  encodeStoreUsers,
   encodeUpsertNode,
-  EMPTY_REPORT,
   MetaMachine,
   readMetaState,
   type GroupMembers,
   type MetaState,
   type NewShare,
+  type StoredUsers,
 } from '../../meta/index.js';
 import type { ControlClient, ControlFailure, ControlMethods, Instance } from '../../ports/index.js';
 import type { ClusterView } from './cluster-view.js';
@@ -48,7 +50,7 @@ export interface MetaResult {
 }
 
 type Done = (failure: ControlFailure | null, outcome: MetaResult | null) => void;
-type ChangeMethod = 'join' | 'report' | 'config' | 'upgrade';
+type ChangeMethod = 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers';
 
 export interface MetaClientDeps {
   readonly host: Pick<Host, 'replica'>;
@@ -103,6 +105,11 @@ export class MetaClient {
   set(name: string, value: string, done: Done): void {
     const request = { action: value === '' ? 'reset' : 'set', name, value } as const;
     this.change(encodeSetting(name, value), 'config', request, done);
+  }
+
+  /** Stores a table of users. Fails with `STALE_MAP` unless the one of `version` is in force. */
+  storeUsers({ version, table }: StoredUsers, done: Done): void {
+    this.change(encodeStoreUsers({ version, table }), 'storeUsers', { version, table }, done);
   }
 
   /** Raises the cluster version, if every node knows that one. */

@@ -49,6 +49,7 @@ const PASSED_ON: ReadonlySet<ControlMethod> = new Set([
   'transfer',
   'config',
   'upgrade',
+  'storeUsers',
   'cluster',
   'manage',
 ]);

@@ -1,11 +1,16 @@
-/** The HTTP pages of a node: `/healthz`, `/readyz`, `/metrics`. */
-import type { HttpResponse } from '../../ports/index.js';
+/** The HTTP pages of a node: `/healthz`, `/readyz`, `/metrics`. Supervisors ask for the first two, and need no login. */
+import { ACTS } from '../../api/access/index.js';
+import type { HttpRequest, HttpResponse } from '../../ports/index.js';
+import type { CallLogins } from '../access/call-logins.js';
 import type { NodePorts, NodeStatus } from '../api.js';
 import { nameGroups } from '../readiness.js';
 
+const STATUSES: Readonly<Record<string, number>> = { UNAUTHENTICATED: 401, QUOTA_EXCEEDED: 429 };
+
 export function httpPage(
-  path: string,
+  { path, caller, authorization }: HttpRequest,
   ports: NodePorts,
+  logins: CallLogins,
   status: NodeStatus,
   answer: (response: HttpResponse) => void,
 ): void {
@@ -22,7 +27,16 @@ export function httpPage(
       return;
     }
     case '/metrics':
-      ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));
+      logins.checkPage(caller, authorization, ACTS.metrics, (failure) => {
+        if (failure === null)
+          ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));
+        else
+          answer({
+            status: STATUSES[failure.code] ?? 403,
+            contentType: 'text/plain',
+            body: `${failure.message}\n`,
+          });
+      });
       return;
     default:
       answer({ status: 404, contentType: 'text/plain', body: 'there are /healthz, /readyz and /metrics\n' });

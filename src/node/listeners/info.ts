@@ -19,6 +19,7 @@ import type { MetaClient } from '../cluster/meta-client.js';
 import type { NodeService } from '../node-service.js';
 import type { Memory } from '../replicas/memory.js';
 import { DatabaseSurvey, sumOf } from './database-survey.js';
+import type { UserAdministration } from '../access/user-administration.js';
 
 /** How often the highest use of memory is looked for. */
 const PEAK_CHECK_MS = 5_000;
@@ -34,6 +35,7 @@ export function memoryLimits({ memory }: NodeSettings): NodeLimits {
 export interface RedisOperationsDeps {
   readonly host: Host;
   readonly view: ClusterView;
+  readonly users: UserAdministration;
   readonly meta: MetaClient;
   readonly memory: Memory;
   readonly settings: NodeSettings;
@@ -134,6 +136,9 @@ export class RedisOperations implements NodeOperations, NodeService {
     const isAllHere = view.map.shards.every(({ id }) => host.replica(id) !== null);
     return isAllHere ? databasesOf(this.shards(), clock.wallMs()) : this.survey.ask(done);
   }
+
+  readonly changeUsers: NodeOperations['changeUsers'] = (change, done) =>
+    this.deps.users.change(change, done);
 
   stop(): void {
     this.survey.stop();

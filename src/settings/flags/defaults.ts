@@ -12,6 +12,8 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   logLevel: 'info',
   'tls.mode': 'required',
   'tls.clientAuth': 'none',
+  'audit.fileBytesMax': '16777216',
+  'audit.filesKept': '4',
   'raft.tickMs': '50',
   'raft.electionTicks': '6',
   'raft.heartbeatTicks': '2',

@@ -68,6 +68,14 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     checkpoint: [{ group: 1, timeoutMs: 1_000 }],
     writeCheckpoint: [{ group: 1, replica: 1, waitMs: 100 }],
     status: [{}],
+    users: (['list', 'setUser', 'setRole', 'createToken', 'removeUser'] as const).map((action) => ({
+      action,
+      name: 'shop',
+      rules: ['~a:*', '+get'],
+      tokenName: 'one',
+      lifetimeMs: 60_000,
+    })),
+    storeUsers: [{ version: 0, table: state }],
     cluster: [{ forwarded: false }],
     manage: [
       ...(['admit', 'drain', 'undrain', 'remove'] as const).map((action) => ({ action, node: 2, ...asks })),

@@ -35,6 +35,7 @@ import { SimDisk } from './disk.js';
 import { WORLD, type Owner, type SimLoop } from './loop.js';
 import type { SimNetwork } from './network.js';
 import { KeptLog, NodeClock, NodeTimers, plainCompressor, SeededEntropy } from './ports.js';
+import { FakeHasher, MemoryAuditFiles } from '../../support/access.js';
 
 /** Of commands that have come in part, at each node. */
 const INPUT_BYTES_MAX = 8 * 1024 * 1024;
@@ -147,6 +148,7 @@ const BEYOND_REPAIR: ReadonlySet<string> = new Set([
 ]);
 
 export class SimCluster {
+  readonly auditFiles = new MemoryAuditFiles();
   readonly machines: Machine[] = [];
   crashes = 0;
   checkpoints = 0;
@@ -225,6 +227,9 @@ export class SimCluster {
         nodeCallServer: control.nodeCalls,
         controlClient: control.client,
         renderMetrics: (done) => done('', 'text/plain'),
+        allowLists: { set: () => undefined },
+        passwords: new FakeHasher(timers),
+        auditFiles: this.auditFiles,
         readProcess: () => SIMULATED_PROCESS,
         fatal: (reason, message, cause) => this.onFatal(machine, owner, reason, message, cause),
         observer: this.observer,

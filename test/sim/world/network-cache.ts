@@ -20,15 +20,16 @@ import {
 import type {
   ByteStream,
   CacheFailure,
-  CacheHandler,
   ClientStreamHandler,
   ClientTransport,
   MessageStream,
   MessageStreamHandler,
+  RpcHandlers,
   StreamHandler,
 } from '../../../src/ports/index.js';
 import type { Owner } from './loop.js';
 import type { SimStreamWorld } from './network-streams.js';
+import { FakeCaller } from '../../support/access.js';
 
 const Kind = { pipeline: 1, watch: 2, message: 3, opened: 4, end: 5 } as const;
 const HEAD_BYTES = 5;
@@ -68,14 +69,17 @@ class Frames {
 class ServerCall implements MessageStream, StreamHandler {
   private readonly frames = new Frames();
   private handler: MessageStreamHandler | null = null;
+  private readonly caller: FakeCaller;
   private paused = false;
   private over = false;
   private writtenBytes = 0;
 
   constructor(
     private readonly stream: ByteStream,
-    private readonly cache: CacheHandler,
-  ) {}
+    private readonly handlers: RpcHandlers,
+  ) {
+    this.caller = new FakeCaller(stream.remoteAddress);
+  }
 
   get remoteAddress(): string {
     return this.stream.remoteAddress;
@@ -93,6 +97,7 @@ class ServerCall implements MessageStream, StreamHandler {
   onClose(): void {
     this.over = true;
     this.handler?.onClose();
+    this.caller.close();
   }
 
   write(bytes: Uint8Array): boolean {
@@ -132,14 +137,17 @@ class ServerCall implements MessageStream, StreamHandler {
       const next = this.frames.next();
       if (next === null) return;
       if (next.kind === Kind.message) this.handler?.onMessage(next.payload);
-      else {
-        this.stream.write(frame(Kind.opened, EMPTY_BYTES));
-        this.handler =
-          next.kind === Kind.pipeline
-            ? this.cache.pipeline(this)
-            : this.cache.watchShardMap(next.payload, this);
-      }
+      else this.open(next.kind, next.payload);
     }
+  }
+
+  /** The simulated SDK sends no credentials, so its login is decided at once. */
+  private open(kind: number, request: Uint8Array): void {
+    this.handlers.logIn(this.caller, '', ({ refusal, cache }) => {
+      if (refusal !== null) return this.end(refusal);
+      this.stream.write(frame(Kind.opened, EMPTY_BYTES));
+      this.handler = kind === Kind.pipeline ? cache.pipeline(this) : cache.watchShardMap(request, this);
+    });
   }
 }
 
@@ -148,12 +156,12 @@ export function listenForCache(
   world: SimStreamWorld,
   owner: Owner,
   grpc: string,
-  cache: CacheHandler,
+  handlers: RpcHandlers,
   done: (close: (closed: () => void) => void) => void,
 ): void {
   world.listeners(owner).listen(
     cacheAddress(grpc),
-    (stream) => new ServerCall(stream, cache),
+    (stream) => new ServerCall(stream, handlers),
     (_error, _bound, close) => done(close),
   );
 }

@@ -7,6 +7,7 @@ import type { Prng } from '../../../src/base/index.js';
 import type {
   ControlClient,
   ControlFailure,
+  ControlHandler,
   ControlMethod,
   ControlMethods,
   NodeCallServer,
@@ -18,6 +19,7 @@ import { WORLD, type Owner } from './loop.js';
 import { listenForCache } from './network-cache.js';
 import type { SimStreamWorld } from './network-streams.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
+import { FakeCaller, withoutLogins } from '../../support/access.js';
 
 export class ControlListener implements SimListener {
   readonly kind = 'control';
@@ -25,9 +27,23 @@ export class ControlListener implements SimListener {
     readonly owner: Owner,
     readonly handlers: RpcHandlers,
   ) {}
+
+  /** Each call has a connection of its own. */
+  controlFor(authorization: string): ControlHandler {
+    return (method, request, reply) => {
+      const caller = new FakeCaller('sim:1');
+      this.handlers.logIn(caller, authorization, ({ control }) => {
+        control(method, request, reply);
+        caller.close();
+      });
+    };
+  }
 }
 
 export class SimControl implements RpcServer, ControlClient {
+  /** The header with which this client logs in. */
+  authorization = '';
+
   constructor(
     private readonly wire: SimWire,
     private readonly prng: Prng,
@@ -47,7 +63,7 @@ export class SimControl implements RpcServer, ControlClient {
         done(addressInUse(address), '', (closed) => closed());
         return;
       }
-      listenForCache(this.streams, this.owner, bound, handlers.cache, (closeCache) => {
+      listenForCache(this.streams, this.owner, bound, handlers, (closeCache) => {
         done(null, bound, (closed) => {
           this.wire.release(bound);
           closeCache(closed);
@@ -59,7 +75,7 @@ export class SimControl implements RpcServer, ControlClient {
   /** For calls of other nodes: beside the peer links, at the same address. */
   readonly nodeCalls: NodeCallServer = {
     listen: (address, control, done) => {
-      const handlers = { control, cache: refuseUninitialised(), ready: () => false };
+      const handlers = withoutLogins(control, refuseUninitialised(), false);
       const bound = this.wire.bind(besideLinks(address), new ControlListener(this.owner, handlers));
       const close = (closed: () => void): void => {
         if (bound !== null) this.wire.release(bound);
@@ -100,7 +116,7 @@ export class SimControl implements RpcServer, ControlClient {
       }
       const serve = (): void => {
         loop.note(`control ${this.owner}>${listener.owner} ${method}`);
-        listener.handlers.control(method, body, (failure, response) => {
+        listener.controlFor(this.authorization)(method, body, (failure, response) => {
           const copy = structuredClone(response);
           if (this.draw(address)) return;
           loop.schedule(this.owner, this.delay(), () => finish(failure, copy));
@@ -121,7 +137,7 @@ export class SimControl implements RpcServer, ControlClient {
     return () => {
       const listener = this.listenerAt(address);
       if (listener === null || this.wire.loop.isDead(listener.owner)) return;
-      listener.handlers.control(method, structuredClone(body), () => undefined);
+      listener.controlFor(this.authorization)(method, structuredClone(body), () => undefined);
     };
   }
 

@@ -1,10 +1,11 @@
 /** Simulated HTTP: one question, one answer, after a delay each. */
 import type { Prng } from '../../../src/base/index.js';
-import type { CloseListener, HttpListeners, HttpResponse } from '../../../src/ports/index.js';
+import type { CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../../src/ports/index.js';
 import { WORLD, type Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
+import { FakeCaller } from '../../support/access.js';
 
-type Handle = (path: string, answer: (response: HttpResponse) => void) => void;
+type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
 class HttpListener implements SimListener {
   readonly kind = 'http';
@@ -51,7 +52,7 @@ export class SimHttp implements HttpListeners {
     loop.schedule(WORLD, this.wire.drawDelay(this.prng), () => {
       const listener = this.wire.listenerAt(address);
       if (!(listener instanceof HttpListener) || loop.isDead(listener.owner)) answer(null);
-      else listener.handle(path, answer);
+      else listener.handle({ path, caller: new FakeCaller('sim:1'), authorization: '' }, answer);
     });
   }
 }

@@ -88,7 +88,11 @@ export class SimNetwork implements SimWire {
     return this.streamWorld.connect(owner, address, handler);
   }
 
-  control(owner: Owner): { server: RpcServer; nodeCalls: NodeCallServer; client: ControlClient } {
+  control(owner: Owner): {
+    server: RpcServer;
+    nodeCalls: NodeCallServer;
+    client: ControlClient & { authorization: string };
+  } {
     const control = new SimControl(this, this.controlPrng, owner, this.streamWorld);
     return { server: control, nodeCalls: control.nodeCalls, client: control };
   }

@@ -2,6 +2,7 @@
  * A cluster in simulated time, and an administrator who types `quorate doctor` and the commands that it gives, as they stand. It
  * is the real command line: only its network, its clock and its pages are the simulator's.
  */
+import { authorizationOf } from '../../../src/adapters/grpc/authorization.js';
 import { Counter, type MetricsRegistry } from '../../../src/base/index.js';
 import type { Finding, FindingKind } from '../../../src/cli/commands/doctor/finding.js';
 import type { CliDeps } from '../../../src/cli/index.js';
@@ -21,6 +22,8 @@ const REST_MS = 5_000;
 export class DoctorWorld extends LosingWorld {
   /** Addresses that can't be reached from the administrator's machine. */
   readonly hidden = new Set<string>();
+  /** Findings that hold for every simulated cluster, which has neither users nor TLS. */
+  readonly accepted = new Set<FindingKind>(['users_none', 'tls_off']);
   /** What `quorate recover-meta` does to a directory. */
   recoverMeta: CliDeps['recoverMeta'] = () => Promise.reject(new Error('no test of this asks for it'));
   /** What the command line waits for, and how much of that came. */
@@ -61,7 +64,12 @@ export class DoctorWorld extends LosingWorld {
     const endMs = this.loop.now() + COMMAND_MS_MAX;
     const tty = { monoMs: () => this.loop.now(), sleep: (ms: number) => this.sleep(ms) };
     const readPage = (address: string): Promise<string | null> => Promise.resolve(this.pageAt(address));
-    const ran = runCommand(words, this.control, tty, { readPage, recoverMeta: this.recoverMeta });
+    this.outside.authorization = '';
+    const useLogin: CliDeps['useLogin'] = (login) => {
+      this.outside.authorization = authorizationOf(login);
+      return Promise.resolve();
+    };
+    const ran = runCommand(words, this.control, tty, { readPage, useLogin, recoverMeta: this.recoverMeta });
     let isOver = false;
     const over = ran.finally(() => (isOver = true));
     while (!isOver) {
@@ -77,7 +85,8 @@ export class DoctorWorld extends LosingWorld {
   async examine(): Promise<readonly Finding[] | null> {
     const up = this.cluster.machines.filter(({ life }) => life !== null).map(({ settings }) => settings.grpc);
     const { out } = await this.type(`quorate doctor --json --endpoint ${up.join(',')}`);
-    return (JSON.parse(out) as { findings?: Finding[] }).findings ?? null;
+    const { findings } = JSON.parse(out) as { findings?: Finding[] };
+    return findings?.filter(({ kind }) => !this.accepted.has(kind)) ?? null;
   }
 
   /** Every command that the doctor gives now. */

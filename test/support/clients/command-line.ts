@@ -40,6 +40,7 @@ export async function runCommand(
     control,
     contextsFile: null,
     useTls: () => Promise.reject(new Error('no test of this asks for it')),
+    useLogin: () => Promise.reject(new Error('no test of this asks for it')),
     defaultEndpoints: () => Promise.resolve(['127.0.0.1:7600']),
     tty: { ...noTty(), ...tty },
     print: (line) => (ran.out += `${line}\n`),

@@ -3,6 +3,7 @@ import { createGrpcServer, type GrpcServerLimits } from '../../../src/adapters/g
 import { refuseUninitialised } from '../../../src/api/index.js';
 import { InputBudget, MetricsRegistry } from '../../../src/base/index.js';
 import type { CacheHandler, ControlHandler, RpcHandlers, RpcServer } from '../../../src/ports/index.js';
+import { withoutLogins } from '../access.js';
 
 export const GRPC_LIMITS: GrpcServerLimits = {
   grpcConnectionsMax: 100,
@@ -22,14 +23,14 @@ export function grpcServer(
 
 /** A listener that answers control calls, as a node that is no member yet. */
 export function onlyControl(control: ControlHandler): RpcHandlers {
-  return { control, cache: refuseUninitialised(), ready: () => false };
+  return withoutLogins(control, refuseUninitialised(), false);
 }
 
 /** One that serves the cache, and is ready. */
 export function onlyCache(cache: CacheHandler): RpcHandlers {
-  return {
-    control: (method, _request, reply) => reply({ code: 'UNAVAILABLE', message: method }, null),
+  return withoutLogins(
+    (method, _request, reply) => reply({ code: 'UNAVAILABLE', message: method }, null),
     cache,
-    ready: () => true,
-  };
+    true,
+  );
 }

@@ -109,6 +109,7 @@ export class TestServer {
     this.problems = new AddressProblems(net.world.clock, quietLogger);
     this.waiting = new UninitialisedNode({
       refusalToFound: null,
+      firstUsers: null,
       self: this.self,
       join: join.map((other) => makeInstance(other).addresses.grpc),
       clock: net.world.clock,

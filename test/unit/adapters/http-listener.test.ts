@@ -17,7 +17,7 @@ function listen(
   return new Promise((resolve) => {
     createHttpListeners(CONNECTIONS_MAX).listen(
       address,
-      (path, answer) => {
+      ({ path }, answer) => {
         const status = path === '/missing' ? 404 : 200;
         setImmediate(() => answer({ status, contentType: 'text/plain', body: `you asked ${path} ü` }));
       },

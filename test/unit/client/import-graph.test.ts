@@ -10,7 +10,7 @@ const SDK_FILES = [
   /^src\/(base|ports|topology|client)\//,
   /^src\/codec\/cache\//,
   /^src\/adapters\/(sdk\/index|clock|timers|entropy|tcp\/(address|buffers))\.ts$/,
-  /^src\/adapters\/grpc\/(client-transport|connection-failures)\.ts$/,
+  /^src\/adapters\/grpc\/(authorization|client-transport|connection-failures)\.ts$/,
   /^src\/adapters\/tls\/(certificate.*|channel-credentials|client-tls|server-name)\.ts$/,
 ];
 const SDK_PACKAGES = ['@grpc/grpc-js'];

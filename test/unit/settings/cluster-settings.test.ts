@@ -78,6 +78,8 @@ describe('settings of the cluster', () => {
       movesPauseMsMax: 200,
       repairAfterMs: 300_000,
       keyspaceEvents: '',
+      allowed: { resp: null, grpc: null, http: null, peer: null },
+      auditRules: [],
     };
     expect(clusterSettingsOf({ clusterVersion: 5, settings: [] })).toEqual(defaults);
     const newer = [{ name: 'eviction.policy', value: 'newer' }];
@@ -134,4 +136,15 @@ describe('memory.max of a node', () => {
     expect(problems).toContain('memory.max');
     expect(problems).toContain('a size of at least 1mb');
   });
+});
+
+it.each([
+  [
+    'allow.resp',
+    ['all', '10.0.0.0/8,fd00::/8', '10.0.0.1@7380'],
+    ['', 'host', '10.0.0.0/33', '10.0.0.256', '::1/129', '1.1.1.1,'],
+  ],
+  ['audit.data', ['off', 'oneIn=1', 'prefix=a:,user=b user=c'], ['', 'all', 'oneIn=0', 'key=a']],
+])('%s takes what it can enforce, and nothing else', (name, good, bad) => {
+  expect([...good, ...bad].filter((text) => readClusterSetting(name, text).ok)).toEqual(good);
 });

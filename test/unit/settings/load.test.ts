@@ -441,10 +441,10 @@ resp: '127.0.0.1:1 127.0.0.1:2,tls=off 127.0.0.1:3,routing=moved,tls=required,cl
     expect(problems({ yaml })).not.toContain('KEY-----abc');
   });
 
-  it('that asks everybody for a certificate allows listeners beyond this machine', () => {
+  it('that is demanded allows listeners beyond this machine', () => {
     const beyond = 'grpc: 10.0.0.1:7600\n';
-    expect(problems({ yaml: `${beyond}tls: { ${FILES} }` })).toMatch(/^grpc: .*tls\.clientAuth: require/);
-    expect(load({ yaml: `${beyond}tls: { ${FILES}, clientAuth: require }` }).settings.insecure).toBe(false);
+    expect(problems({ yaml: beyond })).toMatch(/^grpc: .*does not demand TLS/);
+    expect(load({ yaml: `${beyond}tls: { ${FILES} }` }).settings.insecure).toBe(false);
     expect(problems({ yaml: `${beyond}tls: { ${FILES}, clientAuth: require, mode: optional }` })).toMatch(
       /--insecure/,
     );

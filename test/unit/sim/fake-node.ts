@@ -10,6 +10,7 @@ import type { ByteStream, CloseListener, ControlMethods } from '../../../src/por
 import type { Configuration } from '../../../src/raft/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
 import type { CreateSimNode } from '../../sim/world/cluster.js';
+import { withoutLogins } from '../../support/access.js';
 
 export const LIES = [
   'stale_read',
@@ -93,8 +94,8 @@ class FakeNode implements Node {
     );
     ports.rpcServer.listen(
       settings.grpc,
-      {
-        control: (method, request, reply) => {
+      withoutLogins(
+        (method, request, reply) => {
           if (method === 'verify') {
             // One map for all: there is nothing to compare.
             const { group } = request as ControlMethods['verify']['request'];
@@ -106,9 +107,9 @@ class FakeNode implements Node {
           this.tellRole();
           reply({ code: 'ALREADY_INITIALISED', message: 'done' }, null);
         },
-        cache: refuseUninitialised(),
-        ready: () => database.founded,
-      },
+        refuseUninitialised(),
+        true,
+      ),
       (_error, _bound, close) => this.closers.push(close),
     );
     if (database.founded) this.tellRole();

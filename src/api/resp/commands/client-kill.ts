@@ -4,7 +4,7 @@ import { isWord, SYNTAX_ERROR, textOf } from '../dispatch/arguments.js';
 import type { ClientConnection, CommandContext } from '../dispatch/command-context.js';
 import { parseInteger } from '../protocol/integers.js';
 import { writeInt } from '../protocol/reply-writer.js';
-import { CLIENT_TYPES, clientTypeOf, DEFAULT_USER } from './client-list.js';
+import { CLIENT_TYPES, clientTypeOf } from './client-list.js';
 
 const NO_SUCH_CLIENT = 'ERR No such client';
 const BAD_ID = 'ERR client-id should be greater than 0';
@@ -66,7 +66,10 @@ function readFilter(c: CommandContext, at: number): Fits | string {
   if (isWord(args, at, 'maxage')) {
     return number > 0 ? ({ connectedMs }) => nowMs - connectedMs >= number * 1000 : SYNTAX_ERROR;
   }
-  if (isWord(args, at, 'user')) return text === DEFAULT_USER ? () => true : `ERR No such user '${text}'`;
+  if (isWord(args, at, 'user')) {
+    const isUser = c.server.access.principal(text) !== undefined;
+    return isUser ? ({ client }) => client.userName === text : `ERR No such user '${text}'`;
+  }
   if (!isWord(args, at, 'type')) return SYNTAX_ERROR;
   const type = text.toLowerCase();
   return CLIENT_TYPES.has(type)

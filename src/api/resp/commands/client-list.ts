@@ -3,9 +3,6 @@ import type { MonoMs } from '../../../base/index.js';
 import type { ClientConnection } from '../dispatch/command-context.js';
 import type { ClientState } from '../dispatch/client-state.js';
 
-/** The only user. It has no password. */
-export const DEFAULT_USER = 'default';
-
 /** Redis' types of clients. Replicas and masters are no clients here. */
 export const CLIENT_TYPES: ReadonlySet<string> = new Set(['normal', 'master', 'replica', 'slave', 'pubsub']);
 
@@ -47,7 +44,7 @@ export function describeClient(connection: ClientConnection, lastCommand: string
     ['tot-mem', inputBytes + unsentBytes],
     ['events', events],
     ['cmd', lastCommand],
-    ['user', DEFAULT_USER],
+    ['user', client.userName],
     ['redir', client.tracking === null ? -1 : (client.tracking.options.redirect?.id ?? 0)],
     ['resp', client.version],
   ];

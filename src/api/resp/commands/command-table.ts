@@ -4,6 +4,7 @@
  * To add a command, write its function and its row in the file of its subject in this folder. A new subject is a new file,
  * and one more line in `COMMANDS`.
  */
+import { CommandRights } from '../access/command-rights.js';
 import { lower } from '../dispatch/arguments.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { CLIENT_COMMAND } from './client-command.js';
@@ -15,6 +16,7 @@ import { PUBSUB_COMMANDS } from './pubsub-commands.js';
 import { RANGE_COMMANDS } from './range-commands.js';
 import { SCAN_COMMAND } from './scan-command.js';
 import { SCRIPT_COMMANDS } from './script-commands.js';
+import { aclCommand } from './server/acl-command.js';
 import { commandCommand } from './server/command-command.js';
 import { CONFIG_COMMAND } from './server/config-command.js';
 import { INFO_COMMAND } from './server/info-command.js';
@@ -78,7 +80,9 @@ export type ShardAccess = (typeof ShardAccess)[keyof typeof ShardAccess];
 
 /** An open-addressed hash table of names in any case, so that finding a command makes no string. */
 export class CommandTable {
-  readonly rows: readonly CommandSpec[] = [...COMMANDS, commandCommand(this)];
+  readonly rows: readonly CommandSpec[] = [...COMMANDS, aclCommand(this), commandCommand(this)];
+  /** Made when a command is first used. */
+  private readonly rights = this.rows.map((): CommandRights | null => null);
   private readonly accesses = Uint8Array.from(this.rows, accessOf);
   private readonly places = new Uint16Array(PLACES).fill(NONE);
 
@@ -93,6 +97,10 @@ export class CommandTable {
   /** `row`: -1 for an unknown command. */
   accessOf(row: number): ShardAccess {
     return (this.accesses[row] ?? ShardAccess.none) as ShardAccess;
+  }
+
+  rightsOf(row: number): CommandRights {
+    return (this.rights[row] ??= CommandRights.of(this.rows[row] as CommandSpec));
   }
 
   /** Number of the row named by `bytes[start, end)`, -1 for none. */

@@ -1,5 +1,6 @@
 /** Commands about the connection itself: PING, ECHO, HELLO, AUTH, SELECT, RESET, QUIT. */
-import { TRANSACTIONS_SINCE } from '../../../base/index.js';
+import { DEFAULT_USER, TOKEN_PREFIX } from '../../access/index.js';
+import { TRANSACTIONS_SINCE, type ByteWriter } from '../../../base/index.js';
 import { Outcome } from '../../front-end-metrics.js';
 import {
   databaseAt,
@@ -19,6 +20,7 @@ import {
   writeArray,
   writeBulk,
   writeBulkText,
+  writeError,
   writeInt,
   writeMap,
   writeSimple,
@@ -31,9 +33,9 @@ export const REDIS_VERSION = '7.0.15';
 const NO_PASSWORD =
   'ERR AUTH <password> called without any password configured for the default user. ' +
   'Are you sure your configuration is correct?';
-const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
-/** The only user. It has no password, so any password is accepted, as in Redis. */
-const DEFAULT_USER = 'default';
+const HELLO_NEEDS_LOGIN =
+  'NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be ' +
+  'used to authenticate the client and select the RESP protocol version at the same time';
 const BAD_NAME = 'ERR Client names cannot contain spaces, newlines or special characters.';
 const NOT_IN_CLUSTER_MODE = 'ERR SELECT is not allowed in cluster mode';
 
@@ -87,10 +89,19 @@ function runHello(c: CommandContext): void {
     if (!isPrintable(args, ++i)) return c.replyError(BAD_NAME);
     name = textOf(args, i, Infinity);
   }
-  if (userAt > 0 && !logIn(c, userAt)) return;
-  if (name !== null) c.client.name = name;
-  c.client.version = version;
-  const w = c.beginReply();
+  const accept = (): void => {
+    if (name !== null) c.client.name = name;
+    c.client.version = version;
+  };
+  if (userAt > 0) return logIn(c, textOf(args, userAt), userAt + 1, (w) => writeHello(w, c), accept);
+  if (c.client.user === null) return c.replyError(HELLO_NEEDS_LOGIN);
+  accept();
+  writeHello(c.beginReply(), c);
+  c.endReply(Outcome.ok);
+}
+
+function writeHello(w: ByteWriter, c: CommandContext): void {
+  const { version } = c.client;
   writeMap(w, version, 7);
   writeBulkText(w, 'server');
   writeBulkText(w, 'redis');
@@ -106,7 +117,6 @@ function runHello(c: CommandContext): void {
   writeBulkText(w, 'master');
   writeBulkText(w, 'modules');
   writeArray(w, 0);
-  c.endReply(Outcome.ok);
 }
 
 /** Names the connection as argument `index` says, and replies. */
@@ -127,16 +137,31 @@ export function isPrintable(args: Arguments, index: number): boolean {
 
 function runAuth(c: CommandContext): void {
   if (c.args.count > 3) return c.replyError(SYNTAX_ERROR);
-  if (c.args.count === 2) return c.replyError(NO_PASSWORD);
-  if (logIn(c, 1)) c.replyOk();
+  const { args } = c;
+  const hasUser = args.count === 3;
+  const isNeedless = !hasUser && c.server.access.isOpen && !textOf(args, 1).startsWith(TOKEN_PREFIX);
+  if (isNeedless) return c.replyError(NO_PASSWORD);
+  logIn(c, hasUser ? textOf(args, 1) : DEFAULT_USER, args.count - 1, (w) => writeSimple(w, 'OK'));
 }
 
-/** Logs in the user in argument `index`; replies with an error and returns false when there is no such user. */
-function logIn(c: CommandContext, index: number): boolean {
-  const accepted = textOf(c.args, index) === DEFAULT_USER;
-  c.client.isLoggedIn = accepted;
-  if (!accepted) c.replyError(WRONG_PASSWORD);
-  return accepted;
+/** Logs in with the password or token in argument `secretAt`, and replies. The commands behind it wait for that. */
+function logIn(
+  c: CommandContext,
+  user: string,
+  secretAt: number,
+  writeSuccess: (w: ByteWriter) => void,
+  onSuccess?: () => void,
+): void {
+  const secret = c.args.bytes.subarray(c.args.start(secretAt), c.args.end(secretAt));
+  const reply = c.replyOnceDone();
+  c.login.logIn({ user, secret }, (error) => {
+    if (error === '') onSuccess?.();
+    reply((w) => {
+      if (error === '') writeSuccess(w);
+      else writeError(w, error);
+      return error === '' ? Outcome.ok : Outcome.error;
+    });
+  });
 }
 
 function runSelect(c: CommandContext): void {
@@ -155,6 +180,7 @@ function runSelect(c: CommandContext): void {
 function runReset(c: CommandContext): void {
   c.forgetMessages();
   c.client.reset();
+  c.login.reset();
   writeSimple(c.beginReply(), 'RESET');
   c.endReply(Outcome.ok);
 }
@@ -197,7 +223,7 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     ...LOCAL,
     name: 'auth',
     arity: -2,
-    summary: 'Log in; there is only the user "default", without a password',
+    summary: 'Log in with a password or a token',
     run: runAuth,
   },
   {

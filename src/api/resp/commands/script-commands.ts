@@ -2,6 +2,7 @@
  * EVAL and its relatives, and SCRIPT. A script is one command for the shard of its keys, which runs it when the entry is
  * applied (docs/decisions/0041-scripts.md).
  */
+import { assert } from '../../../base/index.js';
 import { beginScript, KEY_BYTES_MAX, putValue } from '../../../kv/index.js';
 import { Outcome } from '../../front-end-metrics.js';
 import { isWord, NOT_AN_INTEGER, textOf } from '../dispatch/arguments.js';
@@ -67,7 +68,9 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   const argumentCount = args.count - firstArgument;
   beginScript(scratch, isReadOnly || script.writesNothing, keyCount, argumentCount, script.text);
   for (let i = FIRST_KEY; i < args.count; i++) putValue(scratch, args.bytes, args.start(i), args.end(i));
-  const { tracking } = c.client;
+  const { tracking, user } = c.client;
+  assert(user !== null, 'a script of a client that is not logged in');
+  if (!user.permissions.allowsEverything) putValue(scratch, user.permissions.encodedText);
   if (tracking !== null) server.tracking.rememberKeys(tracking, args, FIRST_KEY, firstArgument - 1);
   c.submit(slot, keyCount);
 }

@@ -2,6 +2,7 @@
  * What a connection remembers between commands: everything that HELLO, AUTH, SELECT, MULTI, READONLY and CLIENT SETNAME
  * set, and that RESET sets back.
  */
+import { DEFAULT_USER, type Principal } from '../../access/index.js';
 import { isMuted, replyForm, versionIn, type ReplyForm } from '../protocol/reply-form.js';
 import type { ClientSubscriptions } from '../pubsub/subscriptions.js';
 import type { TrackingClient } from '../pubsub/tracking-client.js';
@@ -22,8 +23,10 @@ export class ClientState {
   name = '';
   /** After READONLY any replica may answer the reads of a client of a `moved` listener. */
   readOnly = false;
-  /** Whether the last AUTH, or the AUTH of the last HELLO, was accepted. */
-  isLoggedIn = true;
+  /** Null while the client is not logged in. access/client-access.ts sets it. */
+  user: Principal | null = null;
+  /** The client was logged in, and its next password is being checked. */
+  isLoggingIn = false;
   /** From SELECT. */
   database = 0;
   /** The queued commands and watched keys. */
@@ -70,9 +73,9 @@ export class ClientState {
     return this.version === 2 && this.subscriptions !== null && this.subscriptions.count > 0;
   }
 
-  /** Whether some commands may not run now (command-check.ts). */
-  get isRestricted(): boolean {
-    return !this.isLoggedIn || this.isMonitor;
+  /** Redis shows `default` for a client that is not logged in. */
+  get userName(): string {
+    return this.user?.name ?? DEFAULT_USER;
   }
 
   reset(): void {

@@ -15,16 +15,13 @@ import { subcommandRefusalOf } from './subcommands.js';
 /** Redis treats a client that monitors like one of its replicas. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";
 const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
-const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 
 /** Redis quotes this much of an unknown command's arguments. */
 const QUOTED_BYTES_MAX = 128;
 
 /** The text of the error for a command that may not run now; '' for one that may. */
 export function refusalOf(spec: CommandSpec | undefined, args: Arguments, client: ClientState): string {
-  if (client.isRestricted && spec !== undefined && touchesKeys(spec)) {
-    return client.isLoggedIn ? IS_MONITOR : NOT_LOGGED_IN;
-  }
+  if (client.isMonitor && spec !== undefined && touchesKeys(spec)) return IS_MONITOR;
   if (spec === undefined) return unknownCommandText(args);
   if (!fitsArity(spec.arity, args.count)) return wrongArityText(spec.name);
   if (client.transaction.isOpen && spec.flags.includes('no_multi')) return NOT_IN_TRANSACTION;

@@ -5,10 +5,12 @@
  * A command function ends in exactly one of: `beginReply` … `endReply`, one of the `reply…` shorthands, `submit`,
  * `startScan`, or `beginScatterGather` and as many `submitPart` as it has parts.
  */
+import type { AccessControl, Credentials } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../../base/index.js';
 import type { Clock, Entropy } from '../../../ports/index.js';
 import type { Outcome } from '../../front-end-metrics.js';
 import type { ClusterDirectory, CommandGateway } from '../../gateway-port.js';
+import type { AclLog } from '../access/acl-log.js';
 import type { KeySplitter } from '../multi-shard/key-splitter.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
 import type { Join } from '../multi-shard/scatter-gather.js';
@@ -49,8 +51,18 @@ export interface ClientConnection {
   destroy(): void;
 }
 
+/** Changes the user of a connection. */
+export interface ConnectionLogin {
+  /** `done` gets '', or the text of an error; then nobody is logged in. It may be called before this returns. */
+  logIn(credentials: Credentials, done: (error: string) => void): void;
+  /** Goes back to the user that a new connection has. */
+  reset(): void;
+}
+
 /** What command functions may use of the server; the same for all connections. */
 export interface CommandServer {
+  readonly access: AccessControl;
+  readonly aclLog: AclLog;
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
@@ -81,6 +93,7 @@ export interface CommandContext {
   readonly server: CommandServer;
   readonly routing: ListenerRouting;
   readonly client: ClientState;
+  readonly login: ConnectionLogin;
   readonly args: Arguments;
   /** Unique among the connections of the process. */
   readonly id: number;

@@ -1,5 +1,6 @@
 /** What the front end asks of its node for INFO, CONFIG, BGSAVE and the like. The node implements it. */
-import type { WallMs } from '../../../base/index.js';
+import type { UserChange } from '../../access/index.js';
+import type { QuorateError, WallMs } from '../../../base/index.js';
 import type { ProcessFigures } from '../../../ports/index.js';
 
 /** A section of INFO: `# Name`, then `key:value` lines. */
@@ -73,6 +74,8 @@ export interface NodeOperations {
   config(): readonly ConfigRow[];
   /** Changes a setting of the cluster, for all nodes. An empty value restores the default. */
   changeClusterSetting(name: string, value: string, done: OperationDone): void;
+  /** Changes the users of the cluster. */
+  changeUsers(change: UserChange, done: (error: QuorateError | null) => void): void;
   /** Has all replicas on this node write a checkpoint. */
   writeCheckpoints(done: OperationDone): void;
 }

@@ -38,6 +38,9 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   REFUSED: 'ERR refused as things stand; nothing was applied',
   NODE_REMOVED: 'CLUSTERDOWN the node was removed from the cluster; nothing was applied',
   TARGET_TOO_SLOW: 'TRYAGAIN the replica is too far behind; nothing was applied',
+  UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
+  PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
+  QUOTA_EXCEEDED: 'TRYAGAIN a quota of the user is used up; nothing was applied',
   INTERNAL: 'OUTCOMEUNKNOWN internal error; the command may or may not have been applied',
 };
 

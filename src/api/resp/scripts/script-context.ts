@@ -43,6 +43,7 @@ const NO_DIRECTORY: ClusterDirectory = {
 
 export class ScriptContext extends DirectReplies implements CommandContext {
   readonly client = new ClientState();
+  readonly login = { logIn: unreachable, reset: unreachable };
   readonly id = 0;
   readonly nowMs = 0;
   readonly server: CommandServer;

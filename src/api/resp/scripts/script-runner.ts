@@ -4,7 +4,8 @@
  * Which commands a script may call, and the texts of errors, are part of what replicas must agree on: see
  * docs/decisions/0041-scripts.md before you change them.
  */
-import type { ByteWriter } from '../../../base/index.js';
+import { Permissions } from '../../access/index.js';
+import { decodeUtf8, equalBytes, type ByteWriter } from '../../../base/index.js';
 import {
   ScriptLimitError,
   type ScriptCall,
@@ -13,6 +14,7 @@ import {
   type ScriptEngine,
   type ScriptHost,
 } from '../../../kv/index.js';
+import { Verdict } from '../access/command-rights.js';
 import { CommandTable } from '../commands/command-table.js';
 import { fitsArity, textOf } from '../dispatch/arguments.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
@@ -32,6 +34,13 @@ const TOO_LARGE = 'ERR the script needed too much memory, and was ended; nothing
 const TRAPPED = 'ERR the script hit a fault of the Lua engine, and was ended; nothing of it was applied';
 const TOO_MUCH_DATA = 'ERR the script read and wrote too much data, and was ended; nothing of it was applied';
 
+const DENIED = {
+  command: "ERR The user executing the script can't run this command or subcommand",
+  key: "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments",
+  channel: "ERR The user executing the script can't publish to the channel mentioned in the command",
+};
+const COMPILED_RULES_MAX = 32;
+
 /** `publish` runs at the client's node, when the script has succeeded. */
 const Use = { refused: 0, read: 1, write: 2, publish: 3 } as const;
 type Use = (typeof Use)[keyof typeof Use];
@@ -45,6 +54,10 @@ class RedisScriptRunner implements ScriptRunner, ScriptHost {
   private readonly uses: readonly Use[] = this.commands.rows.map(useOf);
   private readonly context = new ScriptContext();
   private isReadOnly = false;
+  /** Null: the script may do everything. */
+  private permissions: Permissions | null = null;
+  /** The rules of recent scripts, the newest first. */
+  private readonly compiled: Permissions[] = [];
 
   constructor(private readonly engine: ScriptEngine) {}
 
@@ -52,6 +65,7 @@ class RedisScriptRunner implements ScriptRunner, ScriptHost {
     const mark = reply.length;
     this.context.begin(call);
     this.isReadOnly = call.isReadOnly;
+    this.permissions = call.rulesStart === call.rulesEnd ? null : this.permissionsOf(call);
     try {
       const end = this.engine.run(call, this, reply);
       if (end === 'tooLong') writeError(reply, TOO_LONG);
@@ -68,6 +82,14 @@ class RedisScriptRunner implements ScriptRunner, ScriptHost {
     }
   }
 
+  private permissionsOf({ bytes, rulesStart, rulesEnd }: ScriptCall): Permissions {
+    for (const known of this.compiled)
+      if (equalBytes(bytes, known.encodedText, rulesStart, rulesEnd)) return known;
+    const permissions = Permissions.parse(decodeUtf8(bytes, rulesStart, rulesEnd));
+    if (this.compiled.unshift(permissions) > COMPILED_RULES_MAX) this.compiled.pop();
+    return permissions;
+  }
+
   call(args: ScriptArguments, version: RespVersion, reply: ByteWriter): void {
     const row = this.commands.find(args.bytes, args.start(0), args.end(0));
     const spec = this.commands.rows[row];
@@ -77,6 +99,11 @@ class RedisScriptRunner implements ScriptRunner, ScriptHost {
     }
     const use = this.uses[row];
     if (use === Use.refused) return writeError(reply, 'ERR This Redis command is not allowed from script');
+    if (this.permissions !== null) {
+      const rights = this.commands.rightsOf(row).resolve(args);
+      const verdict = rights.check(this.permissions, args);
+      if (verdict !== Verdict.allowed) return writeError(reply, DENIED[rights.reasonOf(verdict)]);
+    }
     if (use !== Use.read && this.isReadOnly) {
       return writeError(reply, 'ERR Write commands are not allowed from read-only scripts.');
     }

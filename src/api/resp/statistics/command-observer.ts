@@ -1,5 +1,6 @@
-/** Tells of one connection's commands: in the slow log, when they took long, and to clients that monitor. */
+/** Tells of one connection's commands: in the slow log, when they took long, in the audit trail, and to clients that monitor. */
 import type { MonoMs } from '../../../base/index.js';
+import type { CommandAudit } from '../access/command-audit.js';
 import type { ClientState } from '../dispatch/client-state.js';
 import type { CommandServer } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
@@ -14,6 +15,7 @@ export interface ObserverDeps {
   readonly server: Pick<CommandServer, 'statistics' | 'monitors'> & {
     readonly commands: { readonly rows: readonly CommandSpec[] };
   };
+  readonly audit: CommandAudit;
   readonly args: RespParser;
   readonly client: ClientState;
   readonly source: { readonly remoteAddress: string };
@@ -30,7 +32,12 @@ export class CommandObserver implements ReplyListener {
   /** The command at hand was sent, and will be answered later. */
   onSent(sequence: number, nowMs: MonoMs): void {
     this.lastSequence = sequence;
+    this.deps.audit.onSent(sequence);
     if (this.deps.server.statistics.slowLog.remembers(nowMs)) this.remember(sequence);
+  }
+
+  onReply(sequence: number | null, bytes: Uint8Array, start: number): void {
+    this.deps.audit.onReply(sequence, bytes, start);
   }
 
   private remember(sequence: number): void {

@@ -50,7 +50,12 @@ function escapeCharacter(character: string): string {
 }
 
 /** Tells which arguments are users or passwords. */
-function secretsOf(args: Arguments): (index: number) => boolean {
+export function secretsOf(args: Arguments): (index: number) => boolean {
+  if (isWord(args, 0, 'acl')) {
+    // DRYRUN has a whole command, which may be AUTH.
+    return (index) => index > 1 && (isWord(args, 1, 'dryrun') || /(^|[ (])[><#!]/.test(textOf(args, index)));
+  }
+  if (isWord(args, 0, 'config')) return (index) => index > 2 && /pass|auth/i.test(textOf(args, index - 1));
   if (isWord(args, 0, 'auth')) return (index) => index > 0;
   if (!isWord(args, 0, 'hello')) return () => false;
   for (let at = 2; at < args.count; at++) {

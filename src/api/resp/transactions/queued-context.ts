@@ -4,7 +4,7 @@
  */
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
 import type { ClientState } from '../dispatch/client-state.js';
-import type { CommandContext, CommandServer } from '../dispatch/command-context.js';
+import type { CommandContext, CommandServer, ConnectionLogin } from '../dispatch/command-context.js';
 import { DirectReplies } from '../dispatch/direct-replies.js';
 import type { ListenerRouting } from '../dispatch/listener-routing.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
@@ -51,6 +51,10 @@ export abstract class QueuedContext extends DirectReplies {
 
   get client(): ClientState {
     return this.caller.client;
+  }
+
+  get login(): ConnectionLogin {
+    return this.caller.login;
   }
 
   get id(): number {

@@ -128,5 +128,7 @@ function quote(word: string): string {
 
 /** The variables with which clients find their certificates would give the nodes those of a client. */
 function environmentWithoutTls(): NodeJS.ProcessEnv {
-  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('QUORATE_TLS_')));
+  return Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !/^QUORATE_(TLS_|AUTH_ADMIN_)/.test(name)),
+  );
 }

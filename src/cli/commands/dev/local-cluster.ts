@@ -28,6 +28,7 @@ import { watchForEnd } from './end-of-run.js';
 import { checkPorts, decideShape, planNodes } from './plan.js';
 import type { ClusterShape, DevOptions, PlannedNode, Refusal } from './plan.js';
 import { findPortInUse } from './ports-in-use.js';
+import { isAccessError } from '../../runtime/failures.js';
 
 const POLL_MS = 100;
 const STATUS_DEADLINE_MS = 2_000;
@@ -186,8 +187,11 @@ class LocalCluster {
     try {
       return await callControl(this.deps.control, node.addresses.grpc, 'status', {}, STATUS_DEADLINE_MS);
     } catch (error) {
-      if (QuorateError.is(error)) return null; // not listening yet, or busy with its start
-      throw error;
+      if (!QuorateError.is(error)) throw error;
+      if (!isAccessError(error)) return null; // not listening yet, or busy with its start
+      // The cluster has got users since it was founded. Whether a node is ready needs no login.
+      const ready = (await this.deps.readPage(node.addresses.http, '/readyz')) !== null;
+      return { clusterId: 'unknown', nodeId: node.number, ready, missing: [], json: '{}' };
     }
   }
 

@@ -59,6 +59,18 @@ const SAMPLES: {
     request: { from: INSTANCE, clusterId: '' },
     response: { self: INSTANCE, clusterId: 'c', waiting: [INSTANCE, { ...INSTANCE, instanceId: 'i2' }] },
   },
+  users: {
+    request: { action: 'createToken', name: 'shop', rules: ['on'], tokenName: 'one', lifetimeMs: 2 ** 40 },
+    response: {
+      users: [{ name: 'shop', rules: ['on'], tokens: [{ name: 'one', expiresMs: 2 ** 41 }] }],
+      roles: [{ name: 'admin', rules: ['+@all'], isBuiltIn: true }],
+      token: 't',
+    },
+  },
+  storeUsers: {
+    request: { version: 7, table: Uint8Array.of(1), forwarded: true },
+    response: { state: Uint8Array.of(2) },
+  },
   join: {
     request: { from: INSTANCE, clusterId: 'c' },
     response: { clusterId: 'c', nodeId: 3, state: STATE },

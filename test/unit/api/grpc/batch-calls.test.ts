@@ -148,7 +148,7 @@ describe('batches', () => {
   it('E99 a cancelled batch leaves nothing behind', () => {
     const harness = new GrpcHarness();
     let answers = 0;
-    const cancel = harness.server.unary(
+    const cancel = harness.handler.unary(
       'BatchWrite',
       batch((w) => KEYS.forEach((key, i) => put(w, i, key, 'v'))),
       Infinity,

@@ -1,6 +1,11 @@
 /** A gRPC server for tests, over real state machines. Its streams record what is written, and the test runs each turn. */
 import { SessionGrants } from '../../../../src/api/index.js';
-import { createCacheServer, type CacheServer, type GrpcLimits } from '../../../../src/api/grpc/index.js';
+import {
+  createCacheServer,
+  OperationGuard,
+  type CacheServer,
+  type GrpcLimits,
+} from '../../../../src/api/grpc/index.js';
 import { type Counter, MetricsRegistry, reasonFromNumber } from '../../../../src/base/index.js';
 import {
   decodeError,
@@ -10,6 +15,7 @@ import {
 } from '../../../../src/codec/cache/index.js';
 import type {
   CacheFailure,
+  CacheHandler,
   CacheUnaryMethod,
   Entropy,
   Logger,
@@ -19,6 +25,8 @@ import type {
 import { FakeDirectory } from '../resp/fake-directory.js';
 import { KvGateway } from '../resp/kv-gateway.js';
 import { ManualTime } from '../resp/resp-harness.js';
+import type { AccessControl, Login } from '../../../../src/api/access/index.js';
+import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
 
 export const LIMITS: GrpcLimits = {
   valueBytesMax: 8 * 1024 * 1024,
@@ -120,6 +128,10 @@ export class GrpcHarness {
   readonly metrics = new MetricsRegistry();
   readonly directory: FakeDirectory;
   readonly server: CacheServer;
+  readonly auditFiles = new MemoryAuditFiles();
+  readonly access: AccessControl;
+  /** For the user `default`. */
+  readonly handler: CacheHandler;
   readonly log: unknown[] = [];
 
   constructor(
@@ -138,12 +150,22 @@ export class GrpcHarness {
       limits: { ...LIMITS, ...limits },
       sessions: new SessionGrants(1, ONES, () => gateway.nowMs),
     });
+    this.access = createAccess(this.time, this.metrics, this.auditFiles);
+    const onLoginEnded = (why: string): void => guard.end(why);
+    const login = this.access.logInUnasked({
+      protocol: 'grpc',
+      address: '127.0.0.1:1',
+      subject: '',
+      onLoginEnded,
+    });
+    const guard = new OperationGuard(this.access, login as Login);
+    this.handler = this.server.handlerFor(guard);
   }
 
   open(takes = true): FakeMessageStream {
     const stream = new FakeMessageStream();
     stream.takes = takes;
-    stream.handler = this.server.pipeline(stream);
+    stream.handler = this.handler.pipeline(stream);
     return stream;
   }
 
@@ -169,7 +191,7 @@ export class GrpcHarness {
       answers: 0,
       cancel: () => undefined as void,
     };
-    outcome.cancel = this.server.unary(method, request, deadlineMs, (failure, response) => {
+    outcome.cancel = this.handler.unary(method, request, deadlineMs, (failure, response) => {
       outcome.failure = failure;
       outcome.response = response ?? new Uint8Array(0);
       outcome.answers++;

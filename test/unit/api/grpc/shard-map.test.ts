@@ -27,7 +27,7 @@ function watching(): { harness: GrpcHarness; directory: MovingDirectory; stream:
   const directory = new MovingDirectory();
   const harness = new GrpcHarness({}, undefined, directory);
   const stream = new FakeMessageStream();
-  stream.handler = harness.server.watchShardMap(NO_REQUEST, stream);
+  stream.handler = harness.handler.watchShardMap(NO_REQUEST, stream);
   return { harness, directory, stream };
 }
 
@@ -76,7 +76,7 @@ describe('the shard map', () => {
     const stream = new FakeMessageStream();
     stream.takes = false;
     stream.write(new Uint8Array(5));
-    stream.handler = harness.server.watchShardMap(NO_REQUEST, stream);
+    stream.handler = harness.handler.watchShardMap(NO_REQUEST, stream);
     expect(stream.writes).toHaveLength(2);
   });
 
@@ -115,7 +115,7 @@ describe('the shard map', () => {
   it('ends its watchers when the server stops, and refuses a malformed request', () => {
     const { harness, stream } = watching();
     const bad = new FakeMessageStream();
-    harness.server.watchShardMap(Uint8Array.of(0x0a, 0x7f), bad);
+    harness.handler.watchShardMap(Uint8Array.of(0x0a, 0x7f), bad);
     expect(bad.ended?.failure?.code).toBe('INVALID_ARGUMENT');
     harness.server.close(() => undefined);
     expect(stream.ended?.failure?.code).toBe('UNAVAILABLE');

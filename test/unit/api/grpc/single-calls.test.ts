@@ -304,7 +304,7 @@ describe('single calls', () => {
     const harness = new GrpcHarness();
     let answers = 0;
     const request = UNARY_REQUESTS.Set.encode({ key: utf8('k'), value: utf8('v') });
-    const cancel = harness.server.unary('Set', request, Infinity, () => answers++);
+    const cancel = harness.handler.unary('Set', request, Infinity, () => answers++);
     expect([harness.server.pendingCount, harness.gauge('requests_pending', 'grpc')]).toEqual([1, 1]);
     cancel();
     cancel();

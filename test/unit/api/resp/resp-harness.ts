@@ -16,6 +16,7 @@ import type {
 } from '../../../../src/ports/index.js';
 import {
   createRespServer,
+  isRedisName,
   ScriptStore,
   type ConfigRow,
   type DatabaseFacts,
@@ -31,6 +32,8 @@ import { scriptEngine } from '../../../support/script-engine.js';
 import { FakeBuses } from './fake-bus.js';
 import { FakeDirectory } from './fake-directory.js';
 import { KvGateway } from './kv-gateway.js';
+import { changeTable, type AccessControl } from '../../../../src/api/access/index.js';
+import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
 
 export class ManualTime implements Clock, Timers {
   mono = 5_000;
@@ -178,6 +181,7 @@ const SILENT: Logger = {
 
 /** What a node would answer. Changes and checkpoints wait until the test calls `done`. */
 export class FakeNode implements NodeOperations {
+  changeUsers!: NodeOperations['changeUsers'];
   readonly changes: { name: string; value: string; done: OperationDone }[] = [];
   readonly checkpoints: OperationDone[] = [];
 
@@ -253,6 +257,8 @@ export class RespHarness {
   readonly metrics = new MetricsRegistry();
   readonly entropy = new PrngEntropy();
   readonly input = new InputBudget(INPUT_BYTES_MAX, (ms, run) => void this.time.after(ms, run));
+  readonly auditFiles = new MemoryAuditFiles();
+  readonly access: AccessControl;
   readonly server: RespServer;
   readonly node = new FakeNode();
   /** This node is node 3. */
@@ -283,7 +289,16 @@ export class RespHarness {
       timers: this.time,
       replicas: () => (this.leads ? gateway.replicas() : []),
     });
+    const access = (this.access = createAccess(this.time, this.metrics, this.auditFiles));
+    const deps = { clock: this.time, entropy: this.entropy, passwords: access.passwords, isRedisName };
+    this.node.changeUsers = (change, done) =>
+      changeTable(access.table, change, deps, (changed) => {
+        if (changed instanceof Error) return done(changed);
+        access.setTable(changed.table);
+        done(null);
+      });
     this.server = createRespServer({
+      access,
       gateway,
       directory: this.directory,
       clock: this.time,
@@ -331,6 +346,17 @@ export class RespHarness {
     const before = stream.text.length;
     this.send(stream, bytes);
     this.settle(pick);
+    return stream.text.slice(before);
+  }
+
+  /** The same, with two seconds for the hashes and delays of logins. */
+  askAndWait(stream: FakeStream, bytes: string): string {
+    const before = stream.text.length;
+    this.ask(stream, bytes);
+    for (let step = 0; step < 20; step++) {
+      this.time.advance(100);
+      this.settle();
+    }
     return stream.text.slice(before);
   }
 

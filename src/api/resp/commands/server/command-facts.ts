@@ -24,7 +24,7 @@ export interface CommandFacts {
 }
 
 /** All ACL categories, in Redis' order. */
-const CATEGORIES = (
+export const CATEGORIES: readonly string[] = (
   'keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking ' +
   'dangerous connection transaction scripting'
 ).split(' ');

@@ -1,4 +1,5 @@
 /** CONFIG: shows settings by Redis' names, and changes those that can be changed while the node runs. */
+import { ACTS } from '../../../access/index.js';
 import { encodeUtf8, Glob } from '../../../../base/index.js';
 import { Outcome } from '../../../front-end-metrics.js';
 import { SYNTAX_ERROR, textOf } from '../../dispatch/arguments.js';
@@ -58,6 +59,13 @@ function runSet(c: CommandContext): void {
   for (let i = 2; i < args.count; i += 2) {
     const name = textOf(args, i).toLowerCase();
     const value = textOf(args, i + 1, VALUE_BYTES_MAX);
+    if (args.end(i + 1) - args.start(i + 1) > VALUE_BYTES_MAX)
+      return c.replyErrorBytes(failedText(name, 'the value is too long'));
+    if (name === 'requirepass' && c.client.user?.permissions.allows(ACTS.changeAccess) !== true) {
+      return c.replyError(
+        `NOPERM this user has no permissions to run the '${ACTS.changeAccess.name}' command`,
+      );
+    }
     const problem = values.has(name) ? 'duplicate parameter' : problemOfName(server, name, value);
     if (problem === null) {
       return c.replyErrorBytes(

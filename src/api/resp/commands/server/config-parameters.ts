@@ -7,6 +7,7 @@
  *
  * All others are fixed: only the value that they have is accepted.
  */
+import { DEFAULT_USER } from '../../../access/index.js';
 import { readKeyspaceEvents } from '../../../../settings/index.js';
 import type { CommandServer } from '../../dispatch/command-context.js';
 import type { OperationDone } from '../../dispatch/node-operations.js';
@@ -118,6 +119,20 @@ const NOTIFY_KEYSPACE_EVENTS: Parameter = {
   },
 };
 
+/** The password of the user `default`. It is stored as a hash, and so can't be shown. */
+const REQUIREPASS: Parameter = {
+  name: 'requirepass',
+  read: () => '',
+  prepare: ({ node, access }, text) => {
+    const digest = access.passwords.sha256(Uint8Array.from(text, (character) => character.charCodeAt(0)));
+    const rules = text === '' ? ['nopass'] : ['resetpass', `#${digest}`];
+    return (done) =>
+      node.changeUsers({ action: 'setUser', name: DEFAULT_USER, rules }, (error) =>
+        done(error?.message ?? ''),
+      );
+  },
+};
+
 /** Parameters without an effect here, each with Redis' default. */
 const WITHOUT_EFFECT: readonly (readonly [name: string, value: string])[] = [
   ['activedefrag', 'no'],
@@ -180,6 +195,7 @@ export const PARAMETERS: readonly Parameter[] = [
   MAX_MEMORY,
   MAX_MEMORY_POLICY,
   NOTIFY_KEYSPACE_EVENTS,
+  REQUIREPASS,
   ...WITHOUT_EFFECT.map(withoutEffect),
 ];
 

@@ -51,10 +51,12 @@ describe('E135 what was meant for another user, or a database that isn’t there
 
   it.each(['AUTH bob secret', 'HELLO 3 AUTH bob secret', 'AUTH Default secret'])('%s', (login) => {
     const { harness, client } = connected();
-    expect(harness.ask(client, `${login}\r\nINCR n\r\nPING\r\n`)).toBe(
-      '-WRONGPASS invalid username-password pair or user is disabled.\r\n-NOAUTH Authentication required.\r\n+PONG\r\n',
+    expect(harness.askAndWait(client, `${login}\r\nINCR n\r\nPING\r\n`)).toBe(
+      '-WRONGPASS invalid username-password pair or user is disabled.\r\n-NOAUTH Authentication required.\r\n-NOAUTH Authentication required.\r\n',
     );
-    expect(harness.ask(client, 'SELECT 0\r\nINCR n\r\n')).toBe('+OK\r\n-NOAUTH Authentication required.\r\n');
+    expect(harness.ask(client, 'SELECT 0\r\nINCR n\r\n')).toBe(
+      '-NOAUTH Authentication required.\r\n'.repeat(2),
+    );
     expect(harness.ask(client, 'AUTH default any\r\nINCR n\r\n')).toBe('+OK\r\n:1\r\n');
   });
 

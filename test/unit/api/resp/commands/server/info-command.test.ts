@@ -88,7 +88,10 @@ describe('INFO', () => {
   it('counts commands, errors, hits and misses, until CONFIG RESETSTAT', () => {
     const harness = new RespHarness();
     const client = harness.connect();
-    harness.ask(client, 'SET k v\r\nGET k\r\nGET x\r\nINCR k\r\nGET\r\nNOSUCH\r\nAUTH other x\r\n');
+    harness.askAndWait(
+      client,
+      'SET k v\r\nGET k\r\nGET x\r\nINCR k\r\nGET\r\nNOSUCH\r\nAUTH other x\r\nRESET\r\n',
+    );
     expect(rowsOf(harness, 'stats')).toMatchObject({
       total_connections_received: '2',
       keyspace_hits: '1',

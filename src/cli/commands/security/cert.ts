@@ -5,12 +5,12 @@ import { isIP } from 'node:net';
 import path from 'node:path';
 import { InvalidArgumentError, type Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
-import { countBetween } from '../runtime/arguments.js';
-import type { KeyAndCertificate } from '../runtime/cli-deps.js';
-import type { CommandSetup } from '../runtime/command-setup.js';
-import { withExamples } from '../runtime/examples.js';
-import { EXIT_HELP } from '../runtime/exit-codes.js';
+import { QuorateError } from '../../../base/errors/index.js';
+import { countBetween } from '../../runtime/arguments.js';
+import type { KeyAndCertificate } from '../../runtime/cli-deps.js';
+import type { CommandSetup } from '../../runtime/command-setup.js';
+import { withExamples } from '../../runtime/examples.js';
+import { EXIT_HELP } from '../../runtime/exit-codes.js';
 
 const HELP = `
 One CA stands for one cluster: it trusts every certificate of that CA. Keep ca.key away from the nodes, since

@@ -1,6 +1,6 @@
 /** The options by which a command encrypts what it sends to nodes. */
 import { Option, type Command } from 'commander';
-import type { TlsFiles } from './cli-deps.js';
+import type { TlsFiles } from '../cli-deps.js';
 
 export interface TlsOptions {
   readonly tls?: boolean;

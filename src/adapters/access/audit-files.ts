@@ -1,0 +1,67 @@
+/**
+ * The files of the audit trail, `admin.jsonl` and `access.jsonl`. A full file becomes `.1`, that one `.2`, and so on; the oldest is
+ * replaced. A file is opened for each batch of lines, so other programs may move it away.
+ */
+import { mkdir, open, rename, stat } from 'node:fs/promises';
+import path from 'node:path';
+import type { AuditFiles, AuditLine } from '../../ports/index.js';
+
+export interface AuditFileOptions {
+  readonly folder: string;
+  readonly fileBytesMax: number;
+  /** Full files of each kind that are kept. */
+  readonly filesKept: number;
+}
+
+export function createAuditFiles(options: AuditFileOptions): AuditFiles {
+  /** After a failed write the file may end within a line. */
+  const torn = new Set<string>();
+  return {
+    append(name, lines, done) {
+      const text = (torn.delete(name) ? '\n' : '') + lines.map(format).join('');
+      append(path.join(options.folder, `${name}.jsonl`), text, name === 'admin', options).then(
+        () => done(null),
+        (error: Error) => {
+          torn.add(name);
+          done(error);
+        },
+      );
+    },
+  };
+}
+
+function format({ wallMs, fields }: AuditLine): string {
+  return `${JSON.stringify({ time: new Date(wallMs).toISOString(), ...fields })}\n`;
+}
+
+async function append(
+  file: string,
+  text: string,
+  isSynced: boolean,
+  options: AuditFileOptions,
+): Promise<void> {
+  const size = (await stat(file).catch(ignoring('ENOENT')))?.size ?? 0;
+  // Not recursive: a data directory that was removed must not come back.
+  if (size === 0) await mkdir(options.folder, { mode: 0o700 }).catch(ignoring('EEXIST'));
+  else if (size + Buffer.byteLength(text) > options.fileBytesMax) await rotate(file, options.filesKept);
+  const handle = await open(file, 'a', 0o600);
+  try {
+    await handle.appendFile(text);
+    if (isSynced) await handle.datasync();
+  } finally {
+    await handle.close();
+  }
+}
+
+async function rotate(file: string, filesKept: number): Promise<void> {
+  for (let age = filesKept; age > 0; age--) {
+    await rename(age === 1 ? file : `${file}.${age - 1}`, `${file}.${age}`).catch(ignoring('ENOENT'));
+  }
+}
+
+function ignoring(code: string): (error: NodeJS.ErrnoException) => undefined {
+  return (error) => {
+    if (error.code !== code) throw error;
+    return undefined;
+  };
+}

@@ -1,0 +1,280 @@
+/**
+ * Logs clients in, for all listeners of a node, and ends their logins when the table of users no longer allows them.
+ *
+ * Invariant: the user of every open login exists, is enabled, and accepts the login's proof. Only a token may have expired since
+ * the last `poll`.
+ */
+import { decodeUtf8, encodeUtf8, type Counter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
+import type { Clock, PasswordHasher, Timers } from '../../ports/index.js';
+import { isLoopback, splitAddress } from '../../settings/index.js';
+import type { AuditTrail } from './audit-trail.js';
+import { LoginQueue } from './login-queue.js';
+import { Principal, type Client, type Login, type Proof } from './principal.js';
+import {
+  blankUser,
+  DEFAULT_USER,
+  NO_USERS,
+  OPEN_DEFAULT_USER,
+  permissionsOf,
+  TOKEN_PREFIX,
+  usersOf,
+} from './user-table.js';
+import type { UserTable } from './user-table.js';
+
+/** A password that was right needs no scrypt for this long after its last use. */
+const REMEMBER_MS = 10 * 60_000;
+const NO_PROOF: Proof = { kind: 'none', value: '' };
+
+export interface Credentials {
+  /** With a token, `default` stands for the token's user. */
+  readonly user: string;
+  /** A password or a token. */
+  readonly secret: Uint8Array;
+}
+
+export interface LoginRefusal {
+  readonly code: 'UNAUTHENTICATED' | 'QUOTA_EXCEEDED';
+  readonly message: string;
+}
+
+const NO_LOGIN: LoginRefusal = {
+  code: 'UNAUTHENTICATED',
+  message: 'the cluster needs a login: a user with a password, or a token',
+};
+const WRONG: LoginRefusal = {
+  code: 'UNAUTHENTICATED',
+  message: 'the user, password or token is wrong, has expired, or is disabled',
+};
+const TOO_MANY: LoginRefusal = {
+  code: 'QUOTA_EXCEEDED',
+  message: 'too many logins from this address have failed',
+};
+
+export interface AccessDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly metrics: MetricsRegistry;
+  readonly passwords: PasswordHasher;
+  readonly audit: AuditTrail;
+}
+
+export interface AccessOptions {
+  /** Users without a password may come from other machines, too. */
+  readonly isInsecure: boolean;
+  /** Clients on this machine that don't log in may do everything. */
+  readonly isRecovery: boolean;
+}
+
+type LoginDone = (outcome: Login | LoginRefusal) => void;
+
+export class AccessControl {
+  table: UserTable = NO_USERS;
+  readonly audit: AuditTrail;
+  readonly passwords: PasswordHasher;
+  readonly refusals: Readonly<Record<'login' | 'permission' | 'quota', Counter>>;
+  private readonly principals = new Map<string, Principal>();
+  private readonly recovery = new Principal('(recovery)');
+  private readonly byToken = new Map<string, Principal>();
+  private readonly bySubject = new Map<string, Principal>();
+  /** The scrypt of passwords that were right, by a fast hash of salt and password. */
+  private readonly remembered = new Map<string, { readonly hash: string; readonly usedMs: MonoMs }>();
+  private readonly queue: LoginQueue;
+  /** When the first token of an open login expires. */
+  private nextExpiryMs = Infinity;
+
+  constructor(
+    private readonly deps: AccessDeps,
+    private readonly options: AccessOptions,
+  ) {
+    this.audit = deps.audit;
+    this.passwords = deps.passwords;
+    this.queue = new LoginQueue(deps);
+    const counter = (reason: string): Counter =>
+      deps.metrics.counter(
+        'access_refused_total',
+        'Logins that failed, and requests beyond rights or quotas',
+        { reason },
+      );
+    this.refusals = { login: counter('login'), permission: counter('permission'), quota: counter('quota') };
+    this.setTable(NO_USERS);
+  }
+
+  principal(name: string): Principal | undefined {
+    return this.principals.get(name);
+  }
+
+  /** Whether the user `default` needs no password. */
+  get isOpen(): boolean {
+    const user = this.principals.get(DEFAULT_USER)?.user;
+    return user !== undefined && user.isEnabled && user.acceptsAnyPassword;
+  }
+
+  /** Puts a table in force, also for open connections. To be called again when the audit trail has other rules. */
+  setTable(table: UserTable): void {
+    const before = [...this.principals.values()].map((principal) => ({
+      principal,
+      rights: principal.permissions.text,
+    }));
+    const known = new Map(this.principals);
+    this.table = table;
+    for (const index of [this.principals, this.byToken, this.bySubject]) index.clear();
+    for (const user of usersOf(table)) {
+      const principal = known.get(user.name) ?? new Principal(user.name);
+      principal.update(user, permissionsOf(table, user), this.audit.hasRuleFor(user.name));
+      this.principals.set(user.name, principal);
+      for (const { hash } of user.tokens) this.byToken.set(hash, principal);
+      for (const subject of user.subjects) this.bySubject.set(subject, principal);
+    }
+    this.recovery.update(OPEN_DEFAULT_USER, permissionsOf(table, OPEN_DEFAULT_USER), true);
+    for (const { principal, rights } of before) {
+      this.endInvalidLogins(principal);
+      if (principal.permissions.text === rights) continue;
+      for (const { client } of [...principal.logins]) client.onRightsChanged?.();
+    }
+  }
+
+  /** To be called a few times a second. */
+  poll(nowMs: MonoMs): void {
+    this.queue.forgetIdle(nowMs);
+    for (const [key, { usedMs }] of this.remembered)
+      if (nowMs - usedMs > REMEMBER_MS) this.remembered.delete(key);
+    if (this.nextExpiryMs === Infinity || this.deps.clock.wallMs() < this.nextExpiryMs) return;
+    this.nextExpiryMs = Infinity;
+    for (const principal of this.principals.values()) this.endInvalidLogins(principal);
+  }
+
+  /** Logs a client in that has sent no credentials: by its certificate, or else as `default`. */
+  logInUnasked(client: Client): Login | LoginRefusal {
+    if (this.options.isRecovery && isLocal(client)) {
+      return this.open({ principal: this.recovery, client, proof: { kind: 'recovery', value: '' } });
+    }
+    const owner = this.bySubject.get(client.subject);
+    const login =
+      owner === undefined
+        ? this.validLogin(this.principals.get(DEFAULT_USER), client, NO_PROOF)
+        : this.validLogin(owner, client, { kind: 'certificate', value: client.subject });
+    return login === null ? NO_LOGIN : this.open(login);
+  }
+
+  /** `done` is called before this returns if the credentials are known to be right. Every login needs a `logOut`. */
+  logIn(client: Client, { user, secret }: Credentials, done: LoginDone): void {
+    const digest = this.passwords.sha256(secret);
+    const { host } = splitAddress(client.address);
+    const owner = this.byToken.get(digest);
+    const isToken = owner !== undefined && (user === DEFAULT_USER || user === owner.name);
+    const quick = isToken
+      ? this.validLogin(owner, client, { kind: 'token', value: digest })
+      : (this.validLogin(this.principals.get(user), client, NO_PROOF) ??
+        (this.queue.mayPass(host, user) ? this.rememberedLogin(client, user, digest) : null));
+    if (quick !== null) return done(this.open(quick));
+    // An unknown name is not recorded: it may be a password in the wrong place.
+    const name = isToken ? owner.name : this.principals.has(user) ? user : '';
+    const proof =
+      decodeUtf8(secret, 0, Math.min(secret.length, TOKEN_PREFIX.length)) === TOKEN_PREFIX
+        ? 'token'
+        : 'password';
+    this.queue.add(host, {
+      user: this.principals.has(user) ? user : '',
+      check: (checked) =>
+        this.checkPassword(client, user, digest, (login) => {
+          checked(login !== null);
+          if (login !== null) done(this.open(login));
+        }),
+      refuse: (isChecked) => {
+        const refusal = isChecked ? WRONG : TOO_MANY;
+        this.refusals.login.inc();
+        this.audit.record('access', { user: name, client, act: 'login', details: [proof] }, refusal.code);
+        done(refusal);
+      },
+    });
+  }
+
+  logOut(login: Login): void {
+    login.principal.logins.delete(login);
+  }
+
+  private open(login: Login): Login | LoginRefusal {
+    const { principal, client } = login;
+    const message = principal.refusalOfConnection();
+    if (message === '') {
+      principal.logins.add(login);
+      return login;
+    }
+    this.refusals.quota.inc();
+    this.audit.record(
+      'access',
+      { user: principal.name, client, act: 'login', details: [] },
+      'QUOTA_EXCEEDED',
+    );
+    return { code: 'QUOTA_EXCEEDED', message };
+  }
+
+  /** An unknown user takes as long as a known one, so that names can't be found out. */
+  private checkPassword(
+    client: Client,
+    user: string,
+    digest: string,
+    done: (login: Login | null) => void,
+  ): void {
+    const login = this.rememberedLogin(client, user, digest);
+    if (login !== null) return done(login);
+    const { salt, cost } = this.principals.get(user)?.user ?? blankUser(user);
+    this.passwords.scrypt(digest, salt, cost, (hash) => done(this.passwordLogin(client, user, digest, hash)));
+  }
+
+  private rememberedLogin(client: Client, user: string, digest: string): Login | null {
+    const known = this.remembered.get(this.keyOf(user, digest));
+    return known === undefined ? null : this.passwordLogin(client, user, digest, known.hash);
+  }
+
+  private passwordLogin(client: Client, user: string, digest: string, hash: string): Login | null {
+    const login = this.validLogin(this.principals.get(user), client, { kind: 'password', value: hash });
+    if (login !== null)
+      this.remembered.set(this.keyOf(user, digest), { hash, usedMs: this.deps.clock.monoMs() });
+    return login;
+  }
+
+  private keyOf(user: string, digest: string): string {
+    return this.passwords.sha256(encodeUtf8(`${this.principals.get(user)?.user.salt}${digest}`));
+  }
+
+  private validLogin(principal: Principal | undefined, client: Client, proof: Proof): Login | null {
+    if (principal === undefined) return null;
+    const login = { principal, client, proof };
+    return this.problemOf(login) === '' ? login : null;
+  }
+
+  private endInvalidLogins(principal: Principal): void {
+    for (const login of [...principal.logins]) {
+      const problem = this.problemOf(login);
+      if (problem === '') continue;
+      const { client } = login;
+      const why = `user ${principal.name} ${problem}`;
+      this.logOut(login);
+      this.audit.record('access', { user: principal.name, client, act: 'logout', details: [why] }, 'ok');
+      client.onLoginEnded?.(why);
+    }
+  }
+
+  /** Why the login is not valid, as the end of a sentence about its user; '' if it is valid. */
+  private problemOf({ principal, client, proof: { kind, value } }: Login): string {
+    const { user } = principal;
+    if (this.principals.get(user.name) !== principal) return 'was removed';
+    if (!user.isEnabled) return 'was disabled';
+    if (kind === 'certificate') return user.subjects.includes(value) ? '' : 'no longer has this certificate';
+    if (kind === 'token') {
+      const token = user.tokens.find(({ hash }) => hash === value);
+      if (token === undefined) return 'no longer has this token';
+      if (token.expiresMs <= this.deps.clock.wallMs())
+        return `logged in with the token ${token.name}, which has expired`;
+      this.nextExpiryMs = Math.min(this.nextExpiryMs, token.expiresMs);
+      return '';
+    }
+    if (user.acceptsAnyPassword && (this.options.isInsecure || isLocal(client))) return '';
+    return user.passwordHashes.includes(value) ? '' : 'has another password now';
+  }
+}
+
+function isLocal({ address }: Client): boolean {
+  return isLoopback(splitAddress(address).host.replace(/^::ffff:/, ''));
+}

@@ -1,0 +1,34 @@
+/**
+ * What clients do by gRPC and HTTP, in the terms of rules: as the Redis command that does the same, or else as a subcommand of
+ * `quorate`.
+ */
+
+/** Something that a rule can allow: a command, or a subcommand as `command|name`, with its ACL categories. */
+export interface Act {
+  readonly name: string;
+  readonly categories: readonly string[];
+}
+
+const administrative = (name: string): Act => ({ name, categories: ['admin', 'slow', 'dangerous'] });
+
+export const ACTS = {
+  get: { name: 'get', categories: ['read', 'string', 'fast'] },
+  set: { name: 'set', categories: ['write', 'string', 'slow'] },
+  delete: { name: 'del', categories: ['keyspace', 'write', 'slow'] },
+  increment: { name: 'incrby', categories: ['write', 'string', 'fast'] },
+  touch: { name: 'pexpire', categories: ['keyspace', 'write', 'fast'] },
+  persist: { name: 'persist', categories: ['keyspace', 'write', 'fast'] },
+
+  readSettings: administrative('config|get'),
+  changeSettings: administrative('config|set'),
+  listUsers: administrative('acl|list'),
+  /** A user who may change users can get every other right. So this also stands for all that decides who gets in. */
+  changeAccess: administrative('acl|setuser'),
+  status: administrative('quorate|status'),
+  metrics: administrative('quorate|metrics'),
+  /** Nodes, replicas, leaders, plans and checkpoints. */
+  manage: administrative('quorate|manage'),
+  /** Recovery of a shard, which may lose writes. */
+  recover: administrative('quorate|recover'),
+  upgrade: administrative('quorate|upgrade'),
+} as const satisfies Record<string, Act>;

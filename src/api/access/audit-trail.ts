@@ -1,0 +1,135 @@
+/**
+ * The audit trail of a node: a line of JSON for each event, never with a value or a secret.
+ *
+ * Administrative acts have a file of their own, so that no flood of failed logins can push them out. No command waits for the
+ * trail. Lines that find no room, or can't be written, are counted, and the next line that can be written says how many they were.
+ */
+import { encodeUtf8, equalBytes, type Counter, type MetricsRegistry } from '../../base/index.js';
+import type { AuditFileName, AuditFiles, AuditLine, Clock, Logger } from '../../ports/index.js';
+import type { AuditRule } from '../../settings/index.js';
+import type { Client } from './principal.js';
+
+/** Lines of one file that wait to be written. */
+const WAITING_MAX = 4096;
+const DETAILS_MAX = 64;
+const DETAIL_LENGTH_MAX = 256;
+const WARN_EVERY_MS = 60_000;
+
+export interface AuditEvent {
+  /** Empty if the client is no known user. */
+  readonly user: string;
+  readonly client: Pick<Client, 'protocol' | 'address'>;
+  readonly act: string;
+  /** Keys, or the arguments of an administrative act. */
+  readonly details: readonly string[];
+}
+
+export interface AuditDeps {
+  readonly auditFiles: AuditFiles;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+}
+
+interface CountingRule {
+  readonly rule: AuditRule;
+  readonly prefix: Uint8Array;
+  seen: number;
+}
+
+export class AuditTrail {
+  private readonly writers: Readonly<Record<AuditFileName, Writer>>;
+  private rules: readonly CountingRule[] = [];
+
+  constructor(private readonly deps: AuditDeps) {
+    this.writers = { admin: new Writer('admin', deps), access: new Writer('access', deps) };
+  }
+
+  /** Says which commands on data are recorded. */
+  setRules(rules: readonly AuditRule[]): void {
+    this.rules = rules.map((rule) => ({ rule, prefix: encodeUtf8(rule.prefix), seen: 0 }));
+  }
+
+  get hasRules(): boolean {
+    return this.rules.length > 0;
+  }
+
+  hasRuleFor(user: string): boolean {
+    return this.rules.some(({ rule }) => rule.user === '' || rule.user === user);
+  }
+
+  /** Whether this use of a key is to be recorded. */
+  samples(user: string, bytes: Uint8Array, start: number, end: number): boolean {
+    for (const counting of this.rules) {
+      const { rule, prefix } = counting;
+      if ((rule.user !== '' && rule.user !== user) || end - start < prefix.length) continue;
+      if (!equalBytes(bytes, prefix, start, start + prefix.length)) continue;
+      if (counting.seen++ % rule.oneIn === 0) return true;
+    }
+    return false;
+  }
+
+  /** `result`: `ok`, or the code of the error. */
+  record(file: AuditFileName, { user, client, act, details }: AuditEvent, result: string): void {
+    const shown = details.slice(0, DETAILS_MAX).map((detail) => detail.slice(0, DETAIL_LENGTH_MAX));
+    if (details.length > DETAILS_MAX) shown.push('(and more)');
+    const fields = { user, from: client.address, protocol: client.protocol, act, details: shown, result };
+    this.writers[file].add({ wallMs: this.deps.clock.wallMs(), fields });
+  }
+
+  /** Calls `done` once nothing waits to be written. */
+  flush(done: () => void): void {
+    this.writers.admin.flush(() => this.writers.access.flush(done));
+  }
+}
+
+class Writer {
+  private waiting: AuditLine[] = [];
+  private isWriting = false;
+  /** Lost lines that the file doesn't tell of yet. */
+  private untoldCount = 0;
+  private warnedMs = -Infinity;
+  private readonly onIdle: (() => void)[] = [];
+  private readonly lost: Counter;
+
+  constructor(
+    private readonly file: AuditFileName,
+    private readonly deps: AuditDeps,
+  ) {
+    this.lost = deps.metrics.counter('audit_lost_total', 'Lines that the audit trail has lost', { file });
+  }
+
+  add(line: AuditLine): void {
+    if (this.waiting.length >= WAITING_MAX) return this.lose(1, 'they come faster than the disk takes them');
+    this.waiting.push(line);
+    if (!this.isWriting) this.write();
+  }
+
+  flush(done: () => void): void {
+    if (this.isWriting) this.onIdle.push(done);
+    else done();
+  }
+
+  private write(): void {
+    const { waiting, untoldCount, deps } = this;
+    const loss = { wallMs: deps.clock.wallMs(), fields: { act: 'lost', count: untoldCount } };
+    this.waiting = [];
+    this.isWriting = true;
+    deps.auditFiles.append(this.file, untoldCount > 0 ? [...waiting, loss] : waiting, (error) => {
+      this.isWriting = false;
+      if (error === null) this.untoldCount -= untoldCount;
+      else this.lose(waiting.length, error.message);
+      if (this.waiting.length > 0) this.write();
+      else for (const done of this.onIdle.splice(0)) done();
+    });
+  }
+
+  private lose(count: number, why: string): void {
+    this.untoldCount += count;
+    this.lost.inc(count);
+    const nowMs = this.deps.clock.monoMs();
+    if (nowMs - this.warnedMs < WARN_EVERY_MS) return;
+    this.warnedMs = nowMs;
+    this.deps.logger.error('the audit trail loses lines', { file: this.file, why });
+  }
+}

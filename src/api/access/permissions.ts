@@ -1,0 +1,119 @@
+/**
+ * What a user may do: its rules (rules.ts), compiled so that a check allocates nothing.
+ *
+ * Replicas use this for the commands of scripts. So what a rule means belongs to the cluster version.
+ */
+import { decodeUtf8, EMPTY_BYTES, encodeUtf8, Glob } from '../../base/index.js';
+import type { Act } from './acts.js';
+import { isChannelRule, isCommandRule, isKeyRule } from './rules.js';
+
+/** Bits for what a command does with a key. With `none` it only learns about the key, which any pattern allows. */
+export const KeyUse = { none: 0, read: 1, write: 2, both: 3 } as const;
+
+interface KeyPattern {
+  readonly uses: number;
+  readonly glob: Glob;
+  /** The pattern is a prefix without special characters, and a star. */
+  readonly isPrefix: boolean;
+}
+
+/** One list of rules: a role, a selector, or a user's own. */
+export class Grant {
+  private readonly commandRules: readonly string[];
+  private readonly keys: readonly KeyPattern[];
+  private readonly channelPatterns: readonly string[];
+  private readonly channels: readonly Glob[];
+
+  constructor(rules: readonly string[]) {
+    this.commandRules = rules.filter(isCommandRule);
+    this.keys = rules.filter(isKeyRule).map(keyPatternOf);
+    this.channelPatterns = rules.filter(isChannelRule).map((rule) => rule.slice(1));
+    this.channels = this.channelPatterns.map((pattern) => new Glob(encodeUtf8(pattern)));
+  }
+
+  get allowsEverything(): boolean {
+    const hasAllCommands = this.commandRules.join() === '+@all';
+    return hasAllCommands && this.allowsAllKeys(KeyUse.both) && this.channelPatterns.includes('*');
+  }
+
+  allowsAct({ name, categories }: Act): boolean {
+    const names = ['@all', name, name.split('|')[0], ...categories.map((category) => `@${category}`)];
+    return this.commandRules.findLast((rule) => names.includes(rule.slice(1)))?.startsWith('+') ?? false;
+  }
+
+  allowsKey(uses: number, bytes: Uint8Array, start: number, end: number): boolean {
+    for (const key of this.keys) {
+      if ((key.uses & uses) === uses && key.glob.matches(bytes, start, end)) return true;
+    }
+    return false;
+  }
+
+  /** Whether all keys are allowed that begin with these bytes, and all that match them as a pattern. */
+  allowsKeysLike(uses: number, bytes: Uint8Array, start: number, end: number): boolean {
+    for (const key of this.keys) {
+      if (key.isPrefix && (key.uses & uses) === uses && key.glob.matches(bytes, start, end)) return true;
+    }
+    return false;
+  }
+
+  allowsAllKeys(uses: number): boolean {
+    return this.allowsKeysLike(uses, EMPTY_BYTES, 0, 0);
+  }
+
+  allowsChannel(bytes: Uint8Array, start: number, end: number): boolean {
+    for (const glob of this.channels) if (glob.matches(bytes, start, end)) return true;
+    return false;
+  }
+
+  /** As in Redis, a subscription to a pattern needs a rule with the same pattern. */
+  allowsChannelPattern(bytes: Uint8Array, start: number, end: number): boolean {
+    return this.channelPatterns.includes('*') || this.channelPatterns.includes(decodeUtf8(bytes, start, end));
+  }
+}
+
+function keyPatternOf(rule: string): KeyPattern {
+  const pattern = rule.slice(rule.indexOf('~') + 1);
+  const uses = rule.startsWith('%R') ? KeyUse.read : rule.startsWith('%W') ? KeyUse.write : KeyUse.both;
+  return { uses, glob: new Glob(encodeUtf8(pattern)), isPrefix: /^[^*?[\\]*\*$/.test(pattern) };
+}
+
+/** All grants of a user. A command may run if one of them allows it with all its keys. */
+export class Permissions {
+  readonly allowsEverything: boolean;
+  /** A line for each grant, with blanks between its rules. */
+  readonly text: string;
+  readonly encodedText: Uint8Array;
+  private readonly grants: readonly Grant[];
+  private readonly grantsByAct = new Map<string, readonly Grant[]>();
+
+  constructor(ruleLists: readonly (readonly string[])[]) {
+    this.grants = ruleLists.map((rules) => new Grant(rules));
+    this.allowsEverything = this.grants.some((grant) => grant.allowsEverything);
+    this.text = ruleLists.map((rules) => rules.join(' ')).join('\n');
+    this.encodedText = encodeUtf8(this.text);
+  }
+
+  static parse(text: string): Permissions {
+    return new Permissions(text.split('\n').map((line) => line.split(' ')));
+  }
+
+  /** The grants that allow the act, on some keys at least. */
+  grantsFor(act: Act): readonly Grant[] {
+    return this.grantsByAct.get(act.name) ?? this.findGrants(act);
+  }
+
+  allows(act: Act): boolean {
+    return this.grantsFor(act).length > 0;
+  }
+
+  allowsOnKey(act: Act, uses: number, bytes: Uint8Array, start: number, end: number): boolean {
+    for (const grant of this.grantsFor(act)) if (grant.allowsKey(uses, bytes, start, end)) return true;
+    return false;
+  }
+
+  private findGrants(act: Act): readonly Grant[] {
+    const grants = this.grants.filter((grant) => grant.allowsAct(act));
+    this.grantsByAct.set(act.name, grants);
+    return grants;
+  }
+}

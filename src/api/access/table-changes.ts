@@ -1,0 +1,187 @@
+/**
+ * Makes the next table of users from the present one and an administrator's request. A request takes effect as a whole or not
+ * at all, and never leaves the cluster without a user who can change users.
+ */
+import { encodeUtf8, QuorateError, toHex } from '../../base/index.js';
+import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../../ports/index.js';
+import { ACTS } from './acts.js';
+import { BUILT_IN_ROLES } from './roles.js';
+import { RuleError, withRule, type IsRedisName } from './rules.js';
+import { hideSecret, isPasswordWord, joinSelectors, LIST_LENGTH_MAX, withUserRule } from './user-rules.js';
+import {
+  blankUser,
+  DEFAULT_USER,
+  OPEN_DEFAULT_USER,
+  permissionsOf,
+  TOKEN_PREFIX,
+  usersOf,
+} from './user-table.js';
+import type { User, UserTable } from './user-table.js';
+
+const NAME = /^[\w.@+-]{1,64}$/;
+const SALT_BYTES = 16;
+const TOKEN_BYTES = 32;
+const WORDS_MAX = 1024;
+const TOKEN_LIFETIME_MS_MAX = 3650 * 86_400_000;
+
+/** A request of the control call `users` that changes something. */
+export interface UserChange extends Partial<UsersRequest> {
+  readonly action: Exclude<UsersRequest['action'], 'list'>;
+  readonly name: string;
+}
+
+export interface ChangeDeps {
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly passwords: PasswordHasher;
+  readonly isRedisName: IsRedisName;
+}
+
+export interface ChangedTable {
+  readonly table: UserTable;
+  /** The token that was created; else empty. */
+  readonly token: string;
+}
+
+type Done = (outcome: ChangedTable | QuorateError) => void;
+
+/** The table of a cluster that is founded with a password for the user `admin`. */
+export function firstTable(password: string, deps: ChangeDeps, done: Done): void {
+  const closed = { users: [{ ...OPEN_DEFAULT_USER, isEnabled: false }], roles: [] };
+  changeTable(
+    closed,
+    { action: 'addUser', name: 'admin', rules: ['on', `>${password}`, 'role=admin'] },
+    deps,
+    done,
+  );
+}
+
+/** An error about a single rule has the details `rule` and `problem`. `done` may be called before this returns. */
+export function changeTable(table: UserTable, change: UserChange, deps: ChangeDeps, done: Done): void {
+  const known = usersOf(table).find(({ name }) => name === change.name) ?? blankUser(change.name);
+  const user = { ...known, salt: known.salt || toHex(deps.entropy.bytes(SALT_BYTES)) };
+  const words = change.rules ?? [];
+  const passwordWords = words.filter(isPasswordWord);
+  if (words.length > WORDS_MAX || passwordWords.length > LIST_LENGTH_MAX) {
+    return done(invalid(`a change has at most ${WORDS_MAX} rules and ${LIST_LENGTH_MAX} passwords`));
+  }
+  hashPasswords(passwordWords, user, deps.passwords, (hashes) => {
+    const token =
+      change.action === 'createToken' ? TOKEN_PREFIX + toHex(deps.entropy.bytes(TOKEN_BYTES)) : '';
+    let next: UserTable;
+    try {
+      next = apply(table, change, { user, hashes, token }, deps);
+    } catch (error) {
+      if (!QuorateError.is(error)) throw error;
+      return done(error);
+    }
+    if (hasAdministrator(next)) return done({ table: next, token });
+    done(refused('no user would be left who can log in and change users: first add one with the role admin'));
+  });
+}
+
+function hashPasswords(
+  [word, ...others]: readonly string[],
+  user: User,
+  passwords: PasswordHasher,
+  done: (hashes: Map<string, string>) => void,
+): void {
+  if (word === undefined) return done(new Map());
+  hashPasswords(others, user, passwords, (hashes) => {
+    const digest = /^[><]/.test(word) ? passwords.sha256(encodeUtf8(word.slice(1))) : word.slice(1);
+    if (!/^[0-9a-f]{64}$/.test(digest)) return done(hashes);
+    passwords.scrypt(digest, user.salt, user.cost, (hash) => done(hashes.set(word, hash)));
+  });
+}
+
+/** What was drawn and computed for a change. */
+interface Prepared {
+  readonly user: User;
+  readonly hashes: ReadonlyMap<string, string>;
+  readonly token: string;
+}
+
+function apply(table: UserTable, change: UserChange, prepared: Prepared, deps: ChangeDeps): UserTable {
+  const { action, name, rules: words = [] } = change;
+  const { user, hashes } = prepared;
+  const { isRedisName } = deps;
+  checkName(name);
+  if (action === 'removeRole') return withRole(table, name, null);
+  if (action === 'setRole') {
+    const rules = applyWords<readonly string[]>([], words, (list, word) => withRule(list, word, isRedisName));
+    return withRole(table, name, rules);
+  }
+  const exists = usersOf(table).some((other) => other.name === name);
+  if (exists && action === 'addUser') throw refused(`there is a user ${name} already`);
+  if (!exists && action !== 'addUser' && action !== 'setUser') throw invalid(`there is no user ${name}`);
+  const others = without(table.users, name);
+  if (action === 'removeUser') {
+    if (name === DEFAULT_USER) throw refused("The 'default' user cannot be removed");
+    return { ...table, users: others };
+  }
+  const context = { table, hashes, isRedisName };
+  const next =
+    action === 'createToken' || action === 'revokeToken'
+      ? { ...user, tokens: tokensAfter(change, prepared, deps) }
+      : applyWords(user, joinSelectors(words), (now, word) => withUserRule(now, word, context));
+  return { ...table, users: [...others, next] };
+}
+
+function applyWords<T>(first: T, words: readonly string[], next: (value: T, word: string) => T): T {
+  return words.reduce((value, word) => {
+    try {
+      return next(value, word);
+    } catch (error) {
+      if (!(error instanceof RuleError)) throw error;
+      const details = { rule: hideSecret(word).slice(0, 128), problem: error.message };
+      throw new QuorateError('INVALID_ARGUMENT', `rule '${details.rule}': ${details.problem}`, details);
+    }
+  }, first);
+}
+
+/** `rules`: null removes the role. */
+function withRole(table: UserTable, name: string, rules: readonly string[] | null): UserTable {
+  if (BUILT_IN_ROLES.has(name)) throw refused(`the role ${name} is built in, and can't be changed`);
+  const others = without(table.roles, name);
+  if (rules !== null) return { ...table, roles: [...others, { name, rules }] };
+  if (others.length === table.roles.length) throw invalid(`there is no role ${name}`);
+  const holders = table.users.filter(({ roles }) => roles.includes(name)).map((user) => user.name);
+  if (holders.length > 0) throw refused(`these users still have the role ${name}: ${holders.join(', ')}`);
+  return { ...table, roles: others };
+}
+
+function tokensAfter(change: UserChange, { user, token }: Prepared, deps: ChangeDeps): User['tokens'] {
+  const { tokenName: name = '', lifetimeMs = 0 } = change;
+  checkName(name);
+  if (change.action === 'revokeToken') {
+    if (user.tokens.some((known) => known.name === name)) return without(user.tokens, name);
+    throw invalid(`user ${user.name} has no token ${name}`);
+  }
+  const nowMs = Math.floor(deps.clock.wallMs());
+  const valid = user.tokens.filter(({ expiresMs }) => expiresMs > nowMs);
+  if (valid.some((known) => known.name === name))
+    throw refused(`user ${user.name} has a token ${name} already`);
+  if (lifetimeMs < 1000 || lifetimeMs > TOKEN_LIFETIME_MS_MAX) {
+    throw invalid('a token is valid for at least a second, and at most 3650 days');
+  }
+  return [...valid, { name, hash: deps.passwords.sha256(encodeUtf8(token)), expiresMs: nowMs + lifetimeMs }];
+}
+
+/** Tokens don't count, since they expire. */
+function hasAdministrator(table: UserTable): boolean {
+  return usersOf(table).some((user) => {
+    const canLogIn = user.acceptsAnyPassword || user.passwordHashes.length + user.subjects.length > 0;
+    return user.isEnabled && canLogIn && permissionsOf(table, user).allows(ACTS.changeAccess);
+  });
+}
+
+function checkName(name: string): void {
+  if (!NAME.test(name)) throw invalid('a name consists of 1 to 64 letters, digits and . _ - + @');
+}
+
+function without<T extends { readonly name: string }>(list: readonly T[], name: string): T[] {
+  return list.filter((item) => item.name !== name);
+}
+
+const invalid = (message: string): QuorateError => new QuorateError('INVALID_ARGUMENT', message);
+const refused = (message: string): QuorateError => new QuorateError('REFUSED', message);

@@ -1,0 +1,123 @@
+/** The words of `ACL SETUSER`, by which every change of a user is said: Redis' own, and ours for roles, subjects and quotas. */
+import { parseByteSize } from '../../settings/index.js';
+import { isChannelRule, isCommandRule, isKeyRule, RuleError, withRule, type IsRedisName } from './rules.js';
+import { blankUser, rulesOfRole, type User, type UserTable } from './user-table.js';
+
+/** Passwords, subjects, selectors or roles of one user. */
+export const LIST_LENGTH_MAX = 16;
+const QUOTAS: ReadonlyMap<string, 'connectionsMax' | 'requestsPerSecondMax' | 'bytesPerSecondMax'> = new Map([
+  ['connections', 'connectionsMax'],
+  ['requests', 'requestsPerSecondMax'],
+  ['bytes', 'bytesPerSecondMax'],
+]);
+const KEYWORDS = new Map<string, Partial<User>>([
+  ['on', { isEnabled: true }],
+  ['off', { isEnabled: false }],
+  ['nopass', { acceptsAnyPassword: true, passwordHashes: [] }],
+  ['resetpass', { acceptsAnyPassword: false, passwordHashes: [] }],
+  ['clearselectors', { selectors: [] }],
+  ['resetroles', { roles: [] }],
+  ['resetsubjects', { subjects: [] }],
+  // Payloads of RESTORE are always checked.
+  ['sanitize-payload', {}],
+  ['skip-sanitize-payload', {}],
+]);
+
+export interface RuleContext {
+  readonly table: UserTable;
+  readonly isRedisName: IsRedisName;
+  /** The stored hash for each word that names a password, unless the word is malformed. */
+  readonly hashes: ReadonlyMap<string, string>;
+}
+
+/** `>password` and `#sha256` add a password, `<password` and `!sha256` remove one. */
+export function isPasswordWord(word: string): boolean {
+  return /^[><#!]/.test(word);
+}
+
+/** The word as errors and the audit trail may show it. */
+export function hideSecret(word: string): string {
+  return word.replace(/(^|[ (])([><#!]).*/s, '$1$2(redacted)');
+}
+
+/** A selector may come as several words: `(+get` and `~a:*)`. */
+export function joinSelectors(words: readonly string[]): string[] {
+  const joined: string[] = [];
+  for (const word of words) {
+    const last = joined.at(-1) ?? '';
+    if (last.startsWith('(') && !last.endsWith(')')) joined[joined.length - 1] = `${last} ${word}`;
+    else joined.push(word);
+  }
+  return joined;
+}
+
+/** The user after one more word. Throws `RuleError`. */
+export function withUserRule(user: User, word: string, context: RuleContext): User {
+  if (word.toLowerCase() === 'reset') return { ...blankUser(user.name), salt: user.salt, cost: user.cost };
+  return { ...user, ...(KEYWORDS.get(word.toLowerCase()) ?? changeBy(user, word, context)) };
+}
+
+function changeBy(user: User, word: string, context: RuleContext): Partial<User> {
+  const { table, isRedisName, hashes } = context;
+  if (isPasswordWord(word)) return changePasswords(user, word, hashes.get(word));
+  if (word.startsWith('(')) return { selectors: including(user.selectors, selectorOf(word, isRedisName)) };
+  const [, name = '', value = ''] = /^([a-z]+)=(.{1,256})$/.exec(word) ?? [];
+  if (name === 'role') {
+    if (rulesOfRole(table, value) === undefined) throw new RuleError('There is no such role');
+    return { roles: including(user.roles, value) };
+  }
+  if (name === 'subject') {
+    if (!value.includes('=')) throw new RuleError('Expected the subject of a certificate, such as CN=alice');
+    const owner = table.users.find((other) => other.name !== user.name && other.subjects.includes(value));
+    if (owner !== undefined) throw new RuleError(`User ${owner.name} has this subject`);
+    return { subjects: including(user.subjects, value) };
+  }
+  const quota = QUOTAS.get(name);
+  if (quota === undefined) return { rules: withRule(user.rules, word, isRedisName) };
+  const amount = parseByteSize(value);
+  if (amount === null) throw new RuleError('Expected a whole number, or 0 for no limit');
+  return { [quota]: amount };
+}
+
+function changePasswords({ passwordHashes }: User, word: string, hash: string | undefined): Partial<User> {
+  if (hash === undefined) {
+    throw new RuleError(
+      'The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters',
+    );
+  }
+  if (/^[>#]/.test(word))
+    return { acceptsAnyPassword: false, passwordHashes: including(passwordHashes, hash) };
+  if (passwordHashes.includes(hash))
+    return { passwordHashes: passwordHashes.filter((other) => other !== hash) };
+  throw new RuleError('The password you are trying to remove from the user does not exist');
+}
+
+function selectorOf(text: string, isRedisName: IsRedisName): string {
+  if (!text.endsWith(')')) throw new RuleError('Unmatched parenthesis in acl selector');
+  const words = text.slice(1, -1).match(/\S+/g) ?? [];
+  return words.reduce<readonly string[]>((rules, word) => withRule(rules, word, isRedisName), []).join(' ');
+}
+
+function including(list: readonly string[], item: string): readonly string[] {
+  if (list.includes(item)) return list;
+  if (list.length >= LIST_LENGTH_MAX) throw new RuleError(`A user has at most ${LIST_LENGTH_MAX} of these`);
+  return [...list, item];
+}
+
+/** The words that make this user, in Redis' order. No hash is shown. */
+export function describeUser(user: User): string[] {
+  const { rules } = user;
+  return [
+    user.isEnabled ? 'on' : 'off',
+    ...(user.acceptsAnyPassword ? ['nopass'] : user.passwordHashes.map(() => '#(redacted)')),
+    ...rules.filter(isKeyRule),
+    ...(rules.includes('&*') ? [] : ['resetchannels']),
+    ...rules.filter(isChannelRule),
+    ...(rules.includes('+@all') ? [] : ['-@all']),
+    ...rules.filter(isCommandRule),
+    ...user.selectors.map((selector) => `(${selector})`),
+    ...user.roles.map((role) => `role=${role}`),
+    ...user.subjects.map((subject) => `subject=${subject}`),
+    ...[...QUOTAS].flatMap(([name, quota]) => (user[quota] === 0 ? [] : [`${name}=${user[quota]}`])),
+  ];
+}

@@ -1,0 +1,197 @@
+/**
+ * The login of one connection, and the checks of its commands: rights, then quotas.
+ *
+ * A connection is closed when its login ends, as in Redis: libraries then connect and log in again. It is also closed when it
+ * gets messages that its user may no longer have.
+ */
+import { KeyUse } from '../../access/index.js';
+import type {
+  AccessControl,
+  Client,
+  Credentials,
+  Login,
+  LoginRefusal,
+  Permissions,
+} from '../../access/index.js';
+import { encodeUtf8, type MonoMs } from '../../../base/index.js';
+import type { Clock } from '../../../ports/index.js';
+import type { CommandTable } from '../commands/command-table.js';
+import { textOf } from '../dispatch/arguments.js';
+import type { ClientState } from '../dispatch/client-state.js';
+import type { ConnectionLogin } from '../dispatch/command-context.js';
+import type { Arguments, RespParser } from '../protocol/parser.js';
+import type { AclLog, Denial } from './acl-log.js';
+import { CommandAudit, detailOf } from './command-audit.js';
+import { Verdict, type CommandRights } from './command-rights.js';
+
+const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
+const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
+const OTHER_KEYS = 'NOPERM this user has no permissions to access all keys that this command may touch';
+/** No quota refuses these, because the commands behind them would mean something else. */
+const FREE_OF_CHARGE: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
+
+export interface ClientAccessDeps {
+  readonly access: AccessControl;
+  readonly aclLog: AclLog;
+  readonly clock: Clock;
+  readonly commands: CommandTable;
+}
+
+export interface AccessOwner {
+  readonly id: number;
+  readonly client: ClientState;
+  /** Sends no more messages, reads no more commands, and closes the connection. */
+  expel(): void;
+}
+
+export class ClientAccess implements Client, ConnectionLogin {
+  readonly protocol = 'resp';
+  readonly audit: CommandAudit;
+  private login: Login | null = null;
+  /** The reply to commands while there is no login. */
+  private refusal = NOT_LOGGED_IN;
+  /** The rights under which commands were queued, and messages were asked for. */
+  private rights = '';
+
+  constructor(
+    private readonly deps: ClientAccessDeps,
+    private readonly owner: AccessOwner,
+    readonly address: string,
+    readonly subject: string,
+  ) {
+    this.audit = new CommandAudit(deps.access.audit);
+    this.reset();
+  }
+
+  reset(): void {
+    this.logOut();
+    this.take(this.deps.access.logInUnasked(this));
+  }
+
+  logIn(credentials: Credentials, done: (error: string) => void): void {
+    const { access } = this.deps;
+    this.owner.client.isLoggingIn = this.login !== null;
+    // Commands that were meant for another user must not run as the present one.
+    this.logOut();
+    access.logIn(this, credentials, (outcome) => {
+      this.owner.client.isLoggingIn = false;
+      this.take(outcome);
+      if (!('code' in outcome)) return done('');
+      if (outcome.code === 'QUOTA_EXCEEDED') return done(this.refusal);
+      this.logDenial('auth', 'AUTH', access.principal(credentials.user)?.name ?? '');
+      done(WRONG_PASSWORD);
+    });
+  }
+
+  close(): void {
+    this.logOut();
+    this.audit.close();
+  }
+
+  /** Whether the command needs `refusalOf` and `admit`. */
+  isNeededFor(rights: CommandRights): boolean {
+    return (
+      this.login === null ||
+      this.login.principal.isChecked ||
+      rights.isAdministrative ||
+      this.audit.awaitsTransaction
+    );
+  }
+
+  /** The error for a command that the user may not run; '' for one that it may. */
+  refusalOf(rights: CommandRights, args: Arguments): string {
+    if (this.login === null) return rights.needsLogin ? this.refusal : '';
+    const { name: user, permissions } = this.login.principal;
+    const verdict = rights.check(permissions, args);
+    if (verdict === Verdict.allowed) return '';
+    const reason = rights.reasonOf(verdict);
+    const details = verdict > 0 ? [detailOf(args, verdict)] : [];
+    this.deps.access.refusals.permission.inc();
+    this.deps.access.audit.record('access', { user, client: this, act: rights.name, details }, 'NOPERM');
+    this.logDenial(reason, verdict > 0 ? textOf(args, verdict) : rights.name, user);
+    if (verdict === Verdict.otherKeysDenied) return OTHER_KEYS;
+    return reason === 'command'
+      ? `NOPERM this user has no permissions to run the '${rights.name}' command`
+      : `NOPERM this user has no permissions to access one of the ${reason}s used as arguments`;
+  }
+
+  /** To be called once, just before an allowed command runs or is queued. Returns the error if a quota is used up. */
+  admit(rights: CommandRights, args: RespParser, nowMs: MonoMs): string {
+    const { login } = this;
+    if (login === null) return '';
+    const isFree = !rights.needsLogin || FREE_OF_CHARGE.has(rights.name);
+    const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs);
+    if (problem === '') this.audit.begin(login, rights, args);
+    else this.deps.access.refusals.quota.inc();
+    return problem && `TRYAGAIN ${problem}; nothing was applied`;
+  }
+
+  onLoginEnded(): void {
+    this.logOut();
+    this.owner.expel();
+  }
+
+  onRightsChanged(): void {
+    const { client } = this.owner;
+    const permissions = client.user?.permissions ?? null;
+    if ((permissions?.text ?? '') === this.rights) return;
+    this.rights = permissions?.text ?? '';
+    if (permissions?.allowsEverything === true) return;
+    // EXEC may be running its commands, so the queue stays.
+    client.transaction.isFailed = client.transaction.isOpen;
+    if (!this.mayGetItsMessages(permissions)) this.owner.expel();
+  }
+
+  private mayGetItsMessages(permissions: Permissions | null): boolean {
+    const { isMonitor, tracking, subscriptions } = this.owner.client;
+    const grantsFor = (command: string) => {
+      const name = encodeUtf8(command);
+      const { commands } = this.deps;
+      return permissions?.grantsFor(commands.rightsOf(commands.find(name, 0, name.length))) ?? [];
+    };
+    const allows = (command: string, names: Iterable<string> = []): boolean => {
+      const grants = grantsFor(command);
+      const test = command === 'psubscribe' ? 'allowsChannelPattern' : 'allowsChannel';
+      return [...names].every((name) => grants.some((grant) => grant[test](bytesOf(name), 0, name.length)));
+    };
+    // Which keys a client tracks is not known here. It empties its cache when it loses the connection.
+    if (tracking !== null) return false;
+    if (isMonitor && !grantsFor('monitor').some((grant) => grant.allowsAllKeys(KeyUse.read))) return false;
+    if (subscriptions === null) return true;
+    const { channel, shardChannel, pattern } = subscriptions.names;
+    return (
+      allows('subscribe', channel) && allows('ssubscribe', shardChannel) && allows('psubscribe', pattern)
+    );
+  }
+
+  private take(outcome: Login | LoginRefusal): void {
+    const { client } = this.owner;
+    // Several logins may be under way in one transaction.
+    this.logOut();
+    if ('code' in outcome) {
+      this.refusal = outcome.code === 'QUOTA_EXCEEDED' ? `TRYAGAIN ${outcome.message}` : NOT_LOGGED_IN;
+    } else {
+      this.login = outcome;
+      client.user = outcome.principal;
+    }
+    if (client.isClosed) this.logOut();
+    else this.onRightsChanged();
+  }
+
+  private logOut(): void {
+    if (this.login !== null) this.deps.access.logOut(this.login);
+    this.login = this.owner.client.user = null;
+  }
+
+  private logDenial(reason: Denial['reason'], object: string, user: string): void {
+    const { id, client } = this.owner;
+    const context = client.transaction.isOpen ? 'multi' : 'toplevel';
+    const clientInfo = `id=${id} addr=${this.address} name=${client.name.slice(0, 128)} db=${client.database} user=${user}`;
+    this.deps.aclLog.add({ reason, context, object, user, clientInfo, atMs: this.deps.clock.monoMs() });
+  }
+}
+
+/** Names of channels have a character for each byte. */
+function bytesOf(name: string): Uint8Array {
+  return Uint8Array.from(name, (character) => character.charCodeAt(0));
+}

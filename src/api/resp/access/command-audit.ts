@@ -1,0 +1,114 @@
+/** Records the commands of one connection in the audit trail, each when its reply is known. */
+import { hideSecret, type AuditEvent, type AuditTrail, type Login } from '../../access/index.js';
+import { decodeUtf8, EMPTY_BYTES } from '../../../base/index.js';
+import type { AuditFileName } from '../../../ports/index.js';
+import type { Arguments } from '../protocol/parser.js';
+import { secretsOf } from '../statistics/shown-arguments.js';
+import { firstKeyAt, lastKeyAt, type CommandRights } from './command-rights.js';
+
+/** One more than the trail shows, so that it can say that there are more. */
+const DETAILS_MAX = 65;
+const DETAIL_BYTES_MAX = 256;
+const MINUS = 0x2d;
+const CODE_BYTES_MAX = 20;
+
+interface OpenEvent extends AuditEvent {
+  readonly file: AuditFileName;
+}
+
+export class CommandAudit {
+  private atHand: OpenEvent | null = null;
+  /** Commands without a reply, by sequence. Null until there is one. */
+  private sent: Map<number, OpenEvent> | null = null;
+  /** A queued command was recorded in this file, so the end of its transaction will be, too. */
+  private queuedIn: AuditFileName | null = null;
+
+  constructor(private readonly trail: AuditTrail) {}
+
+  get awaitsTransaction(): boolean {
+    return this.queuedIn !== null;
+  }
+
+  /** A command is about to run, or to be queued. */
+  begin({ principal: { name: user }, client }: Login, rights: CommandRights, args: Arguments): void {
+    const { name: act } = rights;
+    if (rights.isAdministrative && rights.subcommands.length === 0) {
+      this.atHand = {
+        file: 'admin',
+        user,
+        client,
+        act,
+        details: argumentsOf(args, act.includes('|') ? 2 : 1),
+      };
+    } else if (this.queuedIn !== null && (act === 'exec' || act === 'discard' || act === 'reset')) {
+      this.atHand = { file: this.queuedIn, user, client, act, details: [] };
+      this.queuedIn = null;
+    } else if (this.trail.hasRules) {
+      const details = this.sampledKeys(user, rights, args);
+      if (details !== null) this.atHand = { file: 'access', user, client, act, details };
+    }
+  }
+
+  /** The command at hand waits for EXEC. */
+  onQueued(): void {
+    if (this.atHand === null) return;
+    if (this.queuedIn !== 'admin') this.queuedIn = this.atHand.file;
+    this.trail.record(this.atHand.file, this.atHand, 'queued');
+    this.atHand = null;
+  }
+
+  /** The command at hand will be answered later. */
+  onSent(sequence: number): void {
+    if (this.atHand === null) return;
+    (this.sent ??= new Map()).set(sequence, this.atHand);
+    this.atHand = null;
+  }
+
+  /** A reply begins at `start`. `sequence`: null for the command at hand. */
+  onReply(sequence: number | null, bytes: Uint8Array, start: number): void {
+    const event = sequence === null ? this.atHand : this.sent?.get(sequence);
+    if (event === null || event === undefined) return;
+    if (sequence === null) this.atHand = null;
+    else this.sent?.delete(sequence);
+    const text = decodeUtf8(bytes, start, Math.min(bytes.length, start + CODE_BYTES_MAX));
+    // EXEC answers null when a watched key has changed.
+    const success = event.act === 'exec' && /^(\*-1|_)/.test(text) ? 'aborted' : 'ok';
+    this.trail.record(
+      event.file,
+      event,
+      bytes[start] === MINUS ? (/^-([A-Z]+)/.exec(text)?.[1] ?? 'ERR') : success,
+    );
+  }
+
+  /** A client can't hide a command by leaving before the reply. */
+  close(): void {
+    for (const event of this.sent?.values() ?? []) this.trail.record(event.file, event, 'OUTCOMEUNKNOWN');
+    this.sent = null;
+  }
+
+  /** Null if the command is not to be recorded. A command on data that names no key counts as one on the empty key. */
+  private sampledKeys(user: string, { keys, categories }: CommandRights, args: Arguments): string[] | null {
+    let sampled: string[] | null = null;
+    let hasKeys = false;
+    for (const key of keys) {
+      for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step) {
+        hasKeys = true;
+        if (!this.trail.samples(user, args.bytes, args.start(at), args.end(at))) continue;
+        if ((sampled ??= []).push(detailOf(args, at)) === DETAILS_MAX) return sampled;
+      }
+    }
+    const isOnData = keys.length > 0 || categories.includes('read');
+    return !hasKeys && isOnData && this.trail.samples(user, EMPTY_BYTES, 0, 0) ? [] : sampled;
+  }
+}
+
+export function detailOf(args: Arguments, at: number): string {
+  return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + DETAIL_BYTES_MAX));
+}
+
+function argumentsOf(args: Arguments, first: number): string[] {
+  const isSecret = secretsOf(args);
+  return Array.from({ length: Math.min(args.count - first, DETAILS_MAX) }, (_, i) =>
+    isSecret(first + i) ? '(redacted)' : hideSecret(detailOf(args, first + i)),
+  );
+}

@@ -1,0 +1,292 @@
+/** ACL: Redis' view of the cluster's users. A change holds at all nodes, and is on their disks when it is answered. */
+import {
+  DEFAULT_USER,
+  describeUser,
+  isChannelRule,
+  isCommandRule,
+  isKeyRule,
+  otherGrantsOf,
+  usersOf,
+} from '../../../access/index.js';
+import { decodeUtf8, toHex, type ByteWriter, type QuorateError } from '../../../../base/index.js';
+import { Outcome } from '../../../front-end-metrics.js';
+import { Verdict, type CommandRights } from '../../access/command-rights.js';
+import {
+  fitsArity,
+  isWord,
+  NOT_AN_INTEGER,
+  SYNTAX_ERROR,
+  textOf,
+  wrongArityText,
+} from '../../dispatch/arguments.js';
+import type { CommandContext } from '../../dispatch/command-context.js';
+import type { CommandSpec } from '../../dispatch/command-spec.js';
+import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
+import { parseInteger } from '../../protocol/integers.js';
+import type { Arguments } from '../../protocol/parser.js';
+import {
+  writeArray,
+  writeBulkBytes,
+  writeBulkText,
+  writeError,
+  writeInt,
+  writeMap,
+  writeNull,
+  writeSimple,
+} from '../../protocol/reply-writer.js';
+import { Shape } from '../../protocol/result-encoder.js';
+import { CATEGORIES, isCategory } from './command-facts.js';
+
+const WORD_BYTES_MAX = 4096;
+const PASSWORD_BITS_MAX = 4096;
+const NO_FILE = 'ERR users are kept by the cluster, not in a file; change them with ACL SETUSER';
+
+interface Table {
+  readonly rows: readonly CommandSpec[];
+  find(bytes: Uint8Array, start: number, end: number): number;
+  rightsOf(row: number): CommandRights;
+}
+
+function writeTexts(w: ByteWriter, texts: readonly string[]): void {
+  writeArray(w, texts.length);
+  for (const text of texts) writeBulkText(w, text);
+}
+
+function replyTexts(c: CommandContext, texts: readonly string[]): void {
+  writeTexts(c.beginReply(), texts);
+  c.endReply(Outcome.ok);
+}
+
+function replyText(c: CommandContext, text: string): void {
+  writeBulkBytes(c.beginReply(), text);
+  c.endReply(Outcome.ok);
+}
+
+/** A password may have any bytes, so it goes on as its SHA-256. */
+function ruleAt({ args, server }: CommandContext, at: number): string {
+  const [start, end] = [args.start(at), args.end(at)];
+  const sign = { '>': '#', '<': '!' }[textOf(args, at, 1)];
+  if (sign !== undefined) return sign + server.access.passwords.sha256(args.bytes.subarray(start + 1, end));
+  return decodeUtf8(args.bytes, start, Math.min(end, start + WORD_BYTES_MAX));
+}
+
+function writeFailure(w: ByteWriter, { code, message, details }: QuorateError): Outcome {
+  const { rule, problem } = details;
+  const text = rule === undefined ? message : `Error in ACL SETUSER modifier '${rule}': ${problem}`;
+  writeError(w, `${code === 'OUTCOME_UNKNOWN' ? 'OUTCOMEUNKNOWN' : 'ERR'} ${text}`);
+  return Outcome.error;
+}
+
+function runSetUser(c: CommandContext): void {
+  const rules = Array.from({ length: c.args.count - 3 }, (_, i) => ruleAt(c, i + 3));
+  const change = { action: 'setUser', name: textOf(c.args, 2), rules } as const;
+  const reply = c.replyOnceDone();
+  c.server.node.changeUsers(change, (error) =>
+    reply((w) => {
+      if (error !== null) return writeFailure(w, error);
+      writeSimple(w, 'OK');
+      return Outcome.ok;
+    }),
+  );
+}
+
+function runDeleteUsers(c: CommandContext): void {
+  const { args, server } = c;
+  const names = Array.from({ length: args.count - 2 }, (_, i) => textOf(args, i + 2));
+  if (names.includes(DEFAULT_USER)) return c.replyError("ERR The 'default' user cannot be removed");
+  const reply = c.replyOnceDone();
+  const removeFrom = (at: number, removed: number): void => {
+    const name = names[at];
+    if (name === undefined) {
+      return reply((w) => {
+        writeInt(w, removed);
+        return Outcome.ok;
+      });
+    }
+    server.node.changeUsers({ action: 'removeUser', name }, (error) => {
+      // A user that doesn't exist is no error.
+      if (error === null || error.code === 'INVALID_ARGUMENT') removeFrom(at + 1, removed + (error ? 0 : 1));
+      else reply((w) => writeFailure(w, error));
+    });
+  };
+  removeFrom(0, 0);
+}
+
+/** Roles are shown as selectors, which is how they work. */
+function runGetUser(c: CommandContext): void {
+  const { access } = c.server;
+  const { version } = c.client;
+  const user = access.principal(textOf(c.args, 2))?.user;
+  const w = c.beginReply();
+  if (user === undefined) {
+    writeNull(w, version);
+    return c.endReply(Outcome.ok);
+  }
+  writeMap(w, version, 6);
+  writeBulkText(w, 'flags');
+  writeTexts(w, [user.isEnabled ? 'on' : 'off', ...(user.acceptsAnyPassword ? ['nopass'] : [])]);
+  writeBulkText(w, 'passwords');
+  writeTexts(
+    w,
+    user.passwordHashes.map(() => '(redacted)'),
+  );
+  writeRules(w, user.rules);
+  const selectors = otherGrantsOf(access.table, user);
+  writeBulkText(w, 'selectors');
+  writeArray(w, selectors.length);
+  for (const rules of selectors) {
+    writeMap(w, version, 3);
+    writeRules(w, rules);
+  }
+  c.endReply(Outcome.ok);
+}
+
+function writeRules(w: ByteWriter, rules: readonly string[]): void {
+  const commands = [...(rules.includes('+@all') ? [] : ['-@all']), ...rules.filter(isCommandRule)];
+  const fields = { commands, keys: rules.filter(isKeyRule), channels: rules.filter(isChannelRule) };
+  for (const [name, words] of Object.entries(fields)) {
+    writeBulkText(w, name);
+    writeBulkText(w, words.join(' '));
+  }
+}
+
+function runCategories(c: CommandContext, table: Table): void {
+  if (c.args.count === 2) return replyTexts(c, CATEGORIES);
+  if (c.args.count > 3) return c.replyError(SYNTAX_ERROR);
+  const category = textOf(c.args, 2).toLowerCase();
+  if (!isCategory(category)) return c.replyErrorBytes(`ERR Unknown category '${textOf(c.args, 2)}'`);
+  const all = table.rows.flatMap((_, row) => [table.rightsOf(row), ...table.rightsOf(row).subcommands]);
+  replyTexts(
+    c,
+    all.filter(({ categories }) => categories.includes(category)).map(({ name }) => name),
+  );
+}
+
+function runDryRun(c: CommandContext, table: Table): void {
+  const { args } = c;
+  const principal = c.server.access.principal(textOf(args, 2));
+  if (principal === undefined) return c.replyErrorBytes(`ERR User '${textOf(args, 2)}' not found`);
+  const row = table.find(args.bytes, args.start(3), args.end(3));
+  const spec = table.rows[row];
+  if (spec === undefined) return c.replyErrorBytes(`ERR Command '${textOf(args, 3)}' not found`);
+  const tried: Arguments = {
+    bytes: args.bytes,
+    count: args.count - 3,
+    start: (at) => args.start(at + 3),
+    end: (at) => args.end(at + 3),
+  };
+  if (!fitsArity(spec.arity, tried.count)) return c.replyError(wrongArityText(spec.name));
+  const rights = table.rightsOf(row).resolve(tried);
+  const verdict = rights.check(principal.permissions, tried);
+  if (verdict === Verdict.allowed) return c.replyOk();
+  const what =
+    verdict === Verdict.commandDenied
+      ? `run the '${rights.name}' command`
+      : `access the '${verdict > 0 ? textOf(tried, verdict) : '*'}' ${rights.reasonOf(verdict)}`;
+  replyText(c, `This user has no permissions to ${what}`);
+}
+
+function numberOr({ args }: CommandContext, otherwise: number): number {
+  return args.count > 2 ? parseInteger(args.bytes, args.start(2), args.end(2)) : otherwise;
+}
+
+function runGeneratePassword(c: CommandContext): void {
+  const bits = numberOr(c, 256);
+  if (Number.isNaN(bits)) return c.replyError(NOT_AN_INTEGER);
+  if (bits < 1 || bits > PASSWORD_BITS_MAX) {
+    return c.replyError(
+      `ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to ${PASSWORD_BITS_MAX}`,
+    );
+  }
+  replyText(c, toHex(c.server.entropy.bytes(Math.ceil(bits / 8))).slice(0, Math.ceil(bits / 4)));
+}
+
+function runLog(c: CommandContext): void {
+  const { aclLog, clock } = c.server;
+  if (c.args.count > 2 && isWord(c.args, 2, 'reset')) {
+    aclLog.reset();
+    return c.replyOk();
+  }
+  const wanted = numberOr(c, 10);
+  if (Number.isNaN(wanted)) return c.replyError(NOT_AN_INTEGER);
+  const entries = aclLog.newest(Math.max(0, wanted));
+  const w = c.beginReply();
+  writeArray(w, entries.length);
+  for (const { count, reason, context, object, user, atMs, clientInfo } of entries) {
+    const age = ((clock.monoMs() - atMs) / 1000).toFixed(3);
+    const fields = Object.entries({
+      reason,
+      context,
+      object,
+      username: user,
+      'age-seconds': age,
+      'client-info': clientInfo,
+    });
+    writeMap(w, c.client.version, fields.length + 1);
+    writeBulkText(w, 'count');
+    writeInt(w, count);
+    for (const text of fields.flat()) writeBulkBytes(w, text);
+  }
+  c.endReply(Outcome.ok);
+}
+
+function runList(c: CommandContext): void {
+  replyTexts(
+    c,
+    usersOf(c.server.access.table).map((user) => ['user', user.name, ...describeUser(user)].join(' ')),
+  );
+}
+
+const HELP = [
+  ['CAT [<category>]', 'List the categories, or the commands of one.'],
+  ['DELUSER <username> [<username> ...]', 'Remove users, and close their connections at all nodes.'],
+  ['DRYRUN <username> <command> [<arg> ...]', 'Tell whether a user may run a command.'],
+  ['GENPASS [<bits>]', 'Draw a password.'],
+  ['GETUSER <username>', 'Show one user.'],
+  ['LIST', 'Show all users with their rules.'],
+  ['LOG [<count> | RESET]', 'Show what this node has refused lately.'],
+  ['SETUSER <username> [<rule> ...]', 'Add or change a user of the cluster.'],
+  ['USERS', 'List the names of all users.'],
+  ['WHOAMI', 'Show the user of this connection.'],
+].flatMap(([usage = '', text]) => [usage, `    ${text}`]);
+
+export function aclCommand(table: Table): CommandSpec {
+  const subcommands: readonly Subcommand[] = [
+    { name: 'cat', arity: -2, run: (c) => runCategories(c, table) },
+    { name: 'deluser', arity: -3, run: runDeleteUsers },
+    { name: 'dryrun', arity: -4, run: (c) => runDryRun(c, table) },
+    { name: 'genpass', arity: -2, run: runGeneratePassword },
+    { name: 'getuser', arity: 3, run: runGetUser },
+    { name: 'list', arity: 2, run: runList },
+    { name: 'load', arity: 2, run: (c) => c.replyError(NO_FILE) },
+    { name: 'log', arity: -2, run: runLog },
+    // Every change is saved already.
+    { name: 'save', arity: 2, run: (c) => c.replyOk() },
+    { name: 'setuser', arity: -3, run: runSetUser },
+    {
+      name: 'users',
+      arity: 2,
+      run: (c) =>
+        replyTexts(
+          c,
+          usersOf(c.server.access.table).map(({ name }) => name),
+        ),
+    },
+    { name: 'whoami', arity: 2, run: (c) => replyText(c, c.client.userName) },
+    helpSubcommand('acl', HELP),
+  ];
+  return {
+    name: 'acl',
+    arity: -2,
+    flags: ['admin', 'noscript', 'loading', 'stale'],
+    keys: [0, 0, 0],
+    group: 'server',
+    since: '6.0.0',
+    complexity: 'O(N) for N users',
+    summary: 'Show and change the users of the cluster',
+    shape: Shape.plain,
+    cache: 'none',
+    subcommands,
+    run: (c) => runSubcommand(c, 'acl', subcommands, []),
+  };
+}

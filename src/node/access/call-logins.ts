@@ -1,0 +1,171 @@
+/**
+ * Logins of gRPC and HTTP clients. They send their credentials with every call, and these are checked once for each connection. A
+ * call gets handlers that are bound to its login.
+ */
+import {
+  credentialsOf,
+  type AccessControl,
+  type Act,
+  type AuditEvent,
+  type Client,
+  type Login,
+  type LoginRefusal,
+} from '../../api/access/index.js';
+import {
+  OperationGuard,
+  refuseCalls,
+  refuseUninitialised,
+  callFailure,
+  type CacheServer,
+} from '../../api/index.js';
+import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
+import { describeCall, rightFor } from './call-rights.js';
+
+/** Different credentials on one connection, as a proxy has them. */
+const LOGINS_MAX = 64;
+/** Calls of one connection that wait for the same login. */
+const WAITING_MAX = 1024;
+const TOO_MANY: LoginRefusal = { code: 'QUOTA_EXCEEDED', message: 'this connection has too many logins' };
+const MALFORMED: LoginRefusal = {
+  code: 'UNAUTHENTICATED',
+  message: 'expected `Bearer TOKEN` in the header authorization, or `Basic` with a user and a password',
+};
+
+export interface CallLoginsDeps {
+  readonly access: AccessControl;
+  readonly clock: Clock;
+  /** Null while the node is no member of a cluster. */
+  readonly cache: () => CacheServer | null;
+  readonly control: ControlHandler;
+}
+
+type Outcome = OperationGuard | LoginRefusal;
+type Done = (outcome: Outcome) => void;
+
+/** The logins of one connection, by the header that they were made with. While one is checked, the calls that wait for it. */
+class ConnectionLogins extends Map<string, OperationGuard | Done[]> {
+  isClosed = false;
+}
+
+export class CallLogins {
+  private readonly connections = new WeakMap<Caller, ConnectionLogins>();
+  private readonly uninitialised = refuseUninitialised();
+
+  constructor(private readonly deps: CallLoginsDeps) {}
+
+  /** For a gRPC call. */
+  handlersFor(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void {
+    this.logIn('grpc', caller, authorization, (outcome) => {
+      const control = this.controlFor(caller, outcome);
+      if (outcome instanceof OperationGuard) {
+        return done({
+          refusal: null,
+          control,
+          cache: this.deps.cache()?.handlerFor(outcome) ?? this.uninitialised,
+        });
+      }
+      const refusal = callFailure(outcome.code, outcome.message);
+      done({ refusal, control, cache: refuseCalls(refusal) });
+    });
+  }
+
+  /** For an HTTP request. `done` gets null if it may be served. */
+  checkPage(
+    caller: Caller,
+    authorization: string,
+    act: Act,
+    done: (failure: ControlFailure | null) => void,
+  ): void {
+    this.logIn('http', caller, authorization, (outcome) => {
+      const client = { protocol: 'http', address: caller.address } as const;
+      done(this.check(outcome, act, { user: userOf(outcome), client, act: act.name, details: [] }));
+    });
+  }
+
+  private controlFor({ address }: Caller, outcome: Outcome): ControlHandler {
+    const { access, control } = this.deps;
+    return (method, request, reply) => {
+      const right = rightFor(method, request);
+      if (right === null) return control(method, request, reply);
+      const event: AuditEvent = {
+        user: userOf(outcome),
+        client: { protocol: 'grpc', address },
+        ...describeCall(method, request),
+      };
+      const refusal = this.check(outcome, right.act, event);
+      if (refusal !== null) return reply(refusal, null);
+      control(method, request, (failure, response) => {
+        if (right.isChange) access.audit.record('admin', event, failure?.code ?? 'ok');
+        reply(failure, response);
+      });
+    };
+  }
+
+  private check(outcome: Outcome, act: Act, event: AuditEvent): ControlFailure | null {
+    const failure = outcome instanceof OperationGuard ? this.checkLogin(outcome, act) : outcome;
+    if (failure !== null) this.deps.access.audit.record('access', event, failure.code);
+    return failure;
+  }
+
+  private checkLogin({ ended, login: { principal } }: OperationGuard, act: Act): ControlFailure | null {
+    const { access, clock } = this.deps;
+    if (ended !== null) return { code: ended.reason, message: ended.message };
+    if (!principal.permissions.allows(act)) {
+      access.refusals.permission.inc();
+      return { code: 'PERMISSION_DENIED', message: `user ${principal.name} lacks the right +${act.name}` };
+    }
+    const message = principal.chargeRequest(0, clock.monoMs());
+    if (message === '') return null;
+    access.refusals.quota.inc();
+    return { code: 'QUOTA_EXCEEDED', message };
+  }
+
+  private logIn(protocol: Client['protocol'], caller: Caller, authorization: string, done: Done): void {
+    const { access } = this.deps;
+    const logins = this.loginsOf(caller);
+    const known = logins.get(authorization);
+    if (known instanceof OperationGuard) return done(known);
+    if (known !== undefined && known.length < WAITING_MAX) return void known.push(done);
+    if (known !== undefined || logins.size >= LOGINS_MAX) return done(TOO_MANY);
+    const waiting = [done];
+    logins.set(authorization, waiting);
+    const onLoginEnded = (why: string): void => this.logOut(logins, authorization, why);
+    const client = { protocol, address: caller.address, subject: caller.subject, onLoginEnded };
+    const finish = (login: Login | LoginRefusal): void => {
+      const outcome = 'code' in login ? login : new OperationGuard(access, login);
+      if (outcome instanceof OperationGuard) logins.set(authorization, outcome);
+      else logins.delete(authorization);
+      if (logins.isClosed) this.logOut(logins, authorization, CLOSED);
+      for (const call of waiting) call(outcome);
+    };
+    const credentials = credentialsOf(authorization);
+    if (credentials !== null) access.logIn(client, credentials, finish);
+    else finish(authorization === '' ? access.logInUnasked(client) : MALFORMED);
+  }
+
+  private logOut(logins: ConnectionLogins, authorization: string, why: string): void {
+    const guard = logins.get(authorization);
+    if (!(guard instanceof OperationGuard)) return;
+    logins.delete(authorization);
+    this.deps.access.logOut(guard.login);
+    guard.end(why);
+  }
+
+  private loginsOf(caller: Caller): ConnectionLogins {
+    const known = this.connections.get(caller);
+    if (known !== undefined) return known;
+    const logins = new ConnectionLogins();
+    this.connections.set(caller, logins);
+    caller.onClose(() => {
+      logins.isClosed = true;
+      for (const authorization of [...logins.keys()]) this.logOut(logins, authorization, CLOSED);
+    });
+    return logins;
+  }
+}
+
+const CLOSED = 'the connection is closed';
+
+function userOf(outcome: Outcome): string {
+  return outcome instanceof OperationGuard ? outcome.login.principal.name : '';
+}

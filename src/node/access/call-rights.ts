@@ -1,0 +1,65 @@
+/** Which right each control call needs at the port for clients, and how the audit trail names it. A missing row does not compile. */
+import { ACTS, hideSecret, type Act } from '../../api/access/index.js';
+import type { ControlMethod, ControlMethods } from '../../ports/index.js';
+
+export interface CallRight {
+  readonly act: Act;
+  /** The call changes something, and is recorded. */
+  readonly isChange: boolean;
+}
+
+const toRead = (act: Act): CallRight => ({ act, isChange: false });
+const toChange = (act: Act): CallRight => ({ act, isChange: true });
+
+/** Settings that decide who gets in, or what is recorded. */
+const ACCESS_SETTING = /^(allow|audit)\.|^admission$/;
+
+/** Only builds that know no users make the calls of nodes at this port (node-only-calls.ts). */
+const ofNodes = (): CallRight => toRead(ACTS.changeAccess);
+
+/** Null: anybody may make the call. */
+const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['request']) => CallRight | null } =
+  {
+    hello: () => null,
+    status: () => toRead(ACTS.status),
+    cluster: () => toRead(ACTS.status),
+    init: () => toChange(ACTS.changeAccess),
+    users: ({ action }) => (action === 'list' ? toRead(ACTS.listUsers) : toChange(ACTS.changeAccess)),
+    config: ({ action, name }) => {
+      if (action !== 'set' && action !== 'reset') return toRead(ACTS.readSettings);
+      return toChange(ACCESS_SETTING.test(name) ? ACTS.changeAccess : ACTS.changeSettings);
+    },
+    upgrade: ({ action }) => (action === 'status' ? toRead(ACTS.status) : toChange(ACTS.upgrade)),
+    manage: ({ action }) => toChange(action === 'recover' ? ACTS.recover : ACTS.manage),
+    transfer: () => toChange(ACTS.manage),
+    verify: () => toChange(ACTS.manage),
+    checkpoint: () => toChange(ACTS.manage),
+    join: ofNodes,
+    found: ofNodes,
+    report: ofNodes,
+    order: ofNodes,
+    mark: ofNodes,
+    audit: ofNodes,
+    writeCheckpoint: ofNodes,
+    storeUsers: ofNodes,
+  };
+
+export function rightFor<M extends ControlMethod>(
+  method: M,
+  request: ControlMethods[M]['request'],
+): CallRight | null {
+  return RIGHTS[method](request);
+}
+
+/** The call's name, and its fields that are set, without secrets. */
+export function describeCall(method: ControlMethod, request: object): { act: string; details: string[] } {
+  const { action, rules = [], ...fields } = request as { action?: string; rules?: readonly string[] };
+  const given = Object.entries(fields).filter(([, value]) => Boolean(value) && typeof value !== 'object');
+  return {
+    act: action === undefined ? method : `${method}|${action}`,
+    details: [
+      ...given.map(([name, value]) => `${name}=${String(value)}`),
+      ...rules.slice(0, 128).map(hideSecret),
+    ],
+  };
+}

@@ -1,0 +1,142 @@
+/**
+ * Lists and changes the users of the cluster, at any node. A change reads the table from the meta group and stores the next one; if
+ * another change came between, it begins again. The changes of one node take turns.
+ */
+import {
+  BUILT_IN_ROLES,
+  changeTable,
+  describeUser,
+  NO_USERS,
+  USER_TABLE,
+  usersOf,
+} from '../../api/access/index.js';
+import type { UserChange, UserTable } from '../../api/access/index.js';
+import { isRedisName } from '../../api/index.js';
+import { QuorateError, USERS_SINCE } from '../../base/index.js';
+import { MalformedMessage } from '../../base/protobuf/index.js';
+import { USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
+import type { ControlFailure, UsersRequest, UsersResponse } from '../../ports/index.js';
+import type { NodePorts } from '../api.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import type { MetaClient } from '../cluster/meta-client.js';
+import type { Answered } from '../cluster/node-calls.js';
+
+const WAITING_MAX = 256;
+const ATTEMPTS_MAX = 16;
+/** The meta group may just be electing a leader, as it does right after `init`. */
+const LEADER_WAIT_MS = 2_000;
+const RETRY_MS = 100;
+const TOO_EARLY = 'there are users once the upgrade of the cluster is finished (quorate upgrade finish)';
+
+export interface UserAdministrationDeps extends Pick<
+  NodePorts,
+  'clock' | 'timers' | 'entropy' | 'passwords'
+> {
+  readonly view: ClusterView;
+  readonly meta: MetaClient;
+}
+
+/** `token`: the one that was created; else empty. */
+type Done = (error: QuorateError | null, token: string) => void;
+
+export class UserAdministration {
+  /** The first one is under way. */
+  private readonly changes: (() => void)[] = [];
+
+  constructor(private readonly deps: UserAdministrationDeps) {}
+
+  /** Answers the control call. */
+  answer(request: UsersRequest, reply: Answered<'users'>): void {
+    const { action } = request;
+    const done: Done = (error, token) => {
+      if (error === null) reply(null, { ...describeTable(tableOf(this.deps.view.state)), token });
+      else reply({ code: error.code, message: error.message }, null);
+    };
+    if (action === 'list') this.read(done, () => done(null, ''));
+    else this.change({ ...request, action }, done);
+  }
+
+  /** The change is in force at this node when `done` is called. */
+  change(change: UserChange, done: Done): void {
+    const { changes } = this;
+    if (changes.length >= WAITING_MAX)
+      return done(new QuorateError('OVERLOADED', 'too many changes of users wait'), '');
+    const begin = (): void =>
+      this.attempt(change, ATTEMPTS_MAX, (error, token) => {
+        changes.shift();
+        changes[0]?.();
+        done(error, token);
+      });
+    if (changes.push(begin) === 1) begin();
+  }
+
+  private attempt(change: UserChange, attemptsLeft: number, done: Done): void {
+    const { meta, view } = this.deps;
+    this.read(done, (state) => {
+      if (state.clusterVersion < USERS_SINCE)
+        return done(new QuorateError('UNSUPPORTED_VERSION', TOO_EARLY), '');
+      changeTable(tableOf(state), change, { ...this.deps, isRedisName }, (changed) => {
+        if (QuorateError.is(changed)) return done(changed, '');
+        const table = USER_TABLE.encode(changed.table);
+        if (table.length > USER_TABLE_BYTES_MAX) {
+          const message = `users, roles and tokens may take ${USER_TABLE_BYTES_MAX} bytes together: remove some`;
+          return done(new QuorateError('REFUSED', message), '');
+        }
+        meta.storeUsers({ version: state.users?.version ?? 0, table }, (failure, stored) => {
+          if (failure?.code === 'STALE_MAP' && attemptsLeft > 1)
+            return this.attempt(change, attemptsLeft - 1, done);
+          if (stored === null) return done(errorOf(failure), '');
+          view.update(stored.state);
+          done(null, changed.token);
+        });
+      });
+    });
+  }
+
+  private read(
+    failed: Done,
+    then: (state: MetaState) => void,
+    untilMs = this.deps.clock.monoMs() + LEADER_WAIT_MS,
+  ): void {
+    const { meta, clock, timers } = this.deps;
+    meta.read((failure, result) => {
+      if (result === null && clock.monoMs() < untilMs)
+        return void timers.after(RETRY_MS, () => this.read(failed, then, untilMs));
+      if (result === null) return failed(errorOf(failure), '');
+      this.deps.view.update(result.state);
+      then(result.state);
+    });
+  }
+}
+
+function errorOf(failure: ControlFailure | null): QuorateError {
+  return new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? 'the meta group gave no answer');
+}
+
+export function tableOf({ users }: Pick<MetaState, 'users'>): UserTable {
+  return users === undefined ? NO_USERS : USER_TABLE.decode(users.table);
+}
+
+/** Whether bytes from another node are a table that `tableOf` can read. */
+export function isUserTable(bytes: Uint8Array): boolean {
+  try {
+    return USER_TABLE.decode(bytes).users.every(({ cost }) => cost >= 1 && cost <= 20);
+  } catch (error) {
+    if (error instanceof MalformedMessage) return false;
+    throw error;
+  }
+}
+
+function describeTable(table: UserTable): Omit<UsersResponse, 'token'> {
+  return {
+    users: usersOf(table).map((user) => ({
+      name: user.name,
+      rules: describeUser(user),
+      tokens: user.tokens.map(({ name, expiresMs }) => ({ name, expiresMs })),
+    })),
+    roles: [
+      ...[...BUILT_IN_ROLES].map(([name, rules]) => ({ name, rules, isBuiltIn: true })),
+      ...table.roles.map((role) => ({ ...role, isBuiltIn: false })),
+    ],
+  };
+}

@@ -1,0 +1,233 @@
+/** A real node with TLS and users, as real clients meet it at each listener (docs/security.md). The tests share the node. */
+import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { get } from 'node:https';
+import net from 'node:net';
+import tls from 'node:tls';
+import { Redis } from 'ioredis';
+import { createClient } from 'redis';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+
+import { connect, type ConnectOptions } from '../../../src/sdk.js';
+import { TestAuthority } from '../../support/certificates.js';
+import {
+  createNodes,
+  hasTool,
+  Sandbox,
+  until,
+  type ServerNode,
+} from '../../support/processes/process-cluster.js';
+
+const PYTHON = '/usr/bin/python3';
+const ADMIN = 'the-secret-of-admin';
+const SHOP = 'the-secret-of-shop';
+
+let sandbox: Sandbox;
+let node: ServerNode;
+let authority: TestAuthority;
+let token = '';
+
+const anonymous = (line: string) =>
+  sandbox.run(...line.split(' '), '--endpoint', node.grpc, '--tls-ca', 'ca');
+const sdk = (options: Partial<ConnectOptions>) =>
+  connect({ endpoints: [node.grpc], tls: { ca: authority.cert }, deadline: '30s', ...options });
+const url = (): string => `rediss://shop:${SHOP}@${node.resp}`;
+
+async function admin(line: string): Promise<string> {
+  const { code, out, err } = await anonymous(`${line} --user admin --password-file admin`);
+  expect(`${code} ${err}`).toBe('0 ');
+  return out;
+}
+
+function page(path: string, auth: string | null = null): Promise<{ status: number; text: string }> {
+  return new Promise((resolve) => {
+    get(
+      `https://127.0.0.1:${node.ports.http}${path}`,
+      { ca: authority.cert, auth, agent: false },
+      (answer) => {
+        void answer
+          .toArray()
+          .then((parts) => resolve({ status: answer.statusCode ?? 0, text: parts.join('') }));
+      },
+    ).on('error', () => resolve({ status: 0, text: '' }));
+  });
+}
+
+const untilReady = () => until(async () => (await page('/readyz')).status === 200, 'the node is ready');
+const TLS = '--tls-cert cert --tls-key key --tls-ca ca --tls-client-auth request'.split(' ');
+
+beforeAll(async () => {
+  sandbox = new Sandbox();
+  authority = await TestAuthority.create();
+  const files = { ...(await authority.issue(['127.0.0.1'])), admin: `${ADMIN}\n`, shop: SHOP };
+  for (const [name, text] of Object.entries(files)) writeFileSync(sandbox.path(name), text);
+  [node] = (await createNodes(sandbox, 1, [
+    ...TLS,
+    '--auth-admin-password-file',
+    'admin',
+    '--log-level',
+    'debug',
+  ])) as [ServerNode];
+  node.start();
+  await until(() => node.log().includes('"listening"'), 'it listens');
+  expect((await anonymous('init --replicas 1')).err).toMatch(/needs a login.*\n {2}next: log in with --user/);
+  await anonymous('init --replicas 1 --shards 2 --user admin --password-file admin');
+  await untilReady();
+  await admin('role set sessions --read session:*');
+  await admin('user add shop --role sessions --subject CN=test --new-password-file shop');
+  token = (await admin('token create shop web --ttl 1h')).trim();
+  const cache = await sdk({ user: 'admin', password: ADMIN });
+  await cache.set('session:1', 'ann');
+  await cache.close();
+});
+afterAll(() => sandbox.close());
+
+it('ioredis and node-redis may only read sessions, by password, token or certificate', async () => {
+  const trusting = { ca: authority.cert };
+  const others = [
+    new Redis(url(), { tls: trusting }),
+    new Redis(`rediss://:${token}@${node.resp}`, { tls: trusting }),
+    new Redis(`rediss://${node.resp}`, { tls: await authority.issue() }),
+  ];
+  const redis = await createClient({ url: url(), socket: { tls: true, ...trusting } }).connect();
+  for (const client of [...others, redis]) {
+    expect(await client.get('session:1')).toBe('ann');
+    await expect(client.get('other')).rejects.toThrow(/^NOPERM/);
+    await expect(client.incr('session:2')).rejects.toThrow(/^NOPERM/);
+    await client.quit();
+  }
+});
+
+it('so may redis-cli', (context) => {
+  if (!hasTool('redis-cli')) context.skip('redis-cli is not installed (apt-get install redis-tools)');
+  const input = 'GET session:1\nSET session:1 eve\n';
+  const { stdout } = spawnSync('redis-cli', ['-u', url(), '--cacert', sandbox.path('ca')], { input });
+  expect(stdout.toString()).toMatch(/^ann\nNOPERM/);
+});
+
+const PROGRAM = `
+import sys, grpc, redis
+from quorate.v1 import cache_pb2
+url, address, token = sys.argv[1:]
+client = redis.from_url(url, ssl_ca_certs="ca")
+print(client.get("session:1"))
+try:
+    client.set("session:1", "eve")
+except redis.exceptions.NoPermissionError:
+    print("NOPERM")
+channel = grpc.secure_channel(address, grpc.ssl_channel_credentials(open("ca", "rb").read()))
+get = channel.unary_unary("/quorate.v1.Cache/Get", cache_pb2.GetRequest.SerializeToString, cache_pb2.GetResponse.FromString)
+for key, secret in [(b"session:1", token), (b"other", token), (b"session:1", "qrt_wrong")]:
+    try:
+        print(get(cache_pb2.GetRequest(key=key), credentials=grpc.access_token_call_credentials(secret)).value)
+    except grpc.RpcError as error:
+        print(error.code().name)
+`;
+
+it("so may redis-py, and Python's gRPC client with a token", (context) => {
+  if (!hasTool('protoc') || spawnSync(PYTHON, ['-c', 'import grpc, redis, google.protobuf']).status !== 0) {
+    context.skip('apt-get install python3-redis python3-grpcio python3-protobuf protobuf-compiler');
+  }
+  spawnSync('protoc', ['-Iproto', `--python_out=${sandbox.folder}`, 'quorate/v1/cache.proto']);
+  const { stdout, stderr } = spawnSync(PYTHON, ['-c', PROGRAM, url(), node.grpc, token], {
+    cwd: sandbox.folder,
+    encoding: 'utf8',
+  });
+  expect(stdout, stderr).toBe("b'ann'\nNOPERM\nb'ann'\nPERMISSION_DENIED\nUNAUTHENTICATED\n");
+});
+
+it('metrics need a login, and health checks none', async () => {
+  const pages = [
+    page('/healthz'),
+    page('/metrics'),
+    page('/metrics', `shop:${SHOP}`),
+    page('/metrics', `admin:${ADMIN}`),
+  ];
+  expect((await Promise.all(pages)).map(({ status }) => status)).toEqual([200, 401, 403, 200]);
+  const { out } = await anonymous('doctor --json --user admin --password-file admin');
+  expect(out).toContain('"findings"');
+  expect(out).not.toMatch(/metrics_missing|login_optional/);
+});
+
+it('the SDK is told of a wrong login, a missing right, and a user who is removed while connected', async () => {
+  for (const login of [{}, { user: 'shop', password: 'wrong' }])
+    await expect(sdk(login)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
+  const caches = [await sdk({ token }), await sdk({ tls: await authority.issue() })];
+  for (const cache of caches) {
+    expect(await cache.get('session:1', { as: 'string' })).toBe('ann');
+    await expect(cache.delete('session:1')).rejects.toMatchObject({ code: 'PERMISSION_DENIED' });
+  }
+  await admin('user remove shop --yes');
+  for (const cache of caches) {
+    await expect(cache.get('session:1', { deadline: '3s' })).rejects.toMatchObject({
+      code: 'UNAUTHENTICATED',
+      message: 'user shop was removed',
+    });
+    await cache.close();
+  }
+});
+
+/** Null if the node closes the connection. */
+async function connectFrom(localAddress: string, port: number): Promise<tls.TLSSocket | null> {
+  const socket = tls.connect({
+    socket: net.connect({ host: '127.0.0.1', port, localAddress }),
+    host: '127.0.0.1',
+    ca: authority.cert,
+  });
+  socket.on('error', () => undefined).resume();
+  return once(socket, 'secureConnect').then(
+    () => socket,
+    () => null,
+  );
+}
+
+it('an allow list closes each listener to other networks at once', async () => {
+  const { ports } = node;
+  const early = await connectFrom('127.0.2.1', ports.resp);
+  for (const listener of ['resp', 'grpc', 'http', 'peer'] as const) {
+    await admin(`config set allow.${listener} 127.0.1.0/24,127.0.2.1@${ports.moved}`);
+    expect(await connectFrom('127.0.2.1', ports[listener]), listener).toBeNull();
+    expect((await connectFrom('127.0.1.9', ports[listener]))?.destroy(), listener).toBeDefined();
+  }
+  expect(early?.destroyed).toBe(true);
+  expect((await connectFrom('127.0.2.1', ports.moved))?.destroy()).toBeDefined();
+});
+
+it('a lost password is replaced at the node, and no secret is in a file, a log, a metric or a setting', async () => {
+  const shown = [
+    (await page('/metrics', `admin:${ADMIN}`)).text,
+    await admin('config list --json'),
+    await admin('user list --json'),
+  ];
+  await node.kill('SIGTERM');
+  node.start([], ['--auth-recovery']);
+  await untilReady();
+  expect((await anonymous('user password admin --new-password-file shop')).code).toBe(0);
+  expect((await page('/metrics', `admin:${SHOP}`)).status).toBe(200);
+  await node.kill('SIGTERM');
+  expect(readFileSync(`${node.folder}/settings.json`, 'utf8')).not.toContain('recovery');
+  expect(readFileSync(`${node.folder}/audit/admin.jsonl`, 'utf8')).toMatch(
+    /"user":"admin".*"users\|addUser".*"name=shop".*"result":"ok"[^]*"user":"\(recovery\)"/,
+  );
+  expect(shown.join() + node.log()).not.toMatch(/the-secret|qrt_/);
+  expect(spawnSync('grep', ['-rE', 'the-secret|qrt_', node.folder]).status).toBe(1);
+});
+
+it('a node that other machines could reach does not start without users, or with a missing password', async () => {
+  const exposed = [
+    'server',
+    '--data',
+    'exposed',
+    '--single',
+    '--grpc',
+    '0.0.0.0:0',
+    '--advertise-host',
+    '127.0.0.1',
+    ...TLS,
+  ];
+  const open = await sandbox.run(...exposed);
+  expect(open.out + open.err).toMatch(/the cluster has no users; .*auth.adminPasswordFile.*--insecure/);
+  const missing = await sandbox.run(...exposed, '--auth-admin-password-file', 'nowhere');
+  expect(missing.out + missing.err).toContain('auth.adminPasswordFile: there is no file nowhere');
+});

@@ -1,0 +1,49 @@
+/** What `quorate doctor` says of open listeners and of the audit trail, and what comes of following it. */
+import { afterEach, expect, test, vi } from 'vitest';
+import { DoctorWorld } from '../worlds/doctor-world.js';
+
+const RUN = { timeout: 200_000 };
+
+afterEach(() => void vi.unstubAllEnvs());
+
+test('finding users_none, login_optional, tls_off: the cluster is closed step by step', RUN, async () => {
+  const world = await DoctorWorld.settled(2, 35);
+  world.accepted.clear();
+  vi.stubEnv('QUORATE_NEW_PASSWORD', 'secret');
+  const open = await world.find('users_none');
+  expect(open.what).toBe('other machines need no login at grpc, resp, http of node 1, 2, 3');
+  await world.follow(open);
+  await world.follow(await world.find('login_optional'));
+  world.run(1_000);
+  expect(await world.examine()).toBeNull();
+  vi.stubEnv('QUORATE_USER', 'admin');
+  vi.stubEnv('QUORATE_PASSWORD', 'secret');
+  expect((await world.examine())?.map(({ kind }) => kind)).toEqual(['tls_off']);
+  // The simulator has no TLS: only the settings change.
+  for (const machine of world.three)
+    world.restart(machine, { insecure: false, tls: { ...machine.settings.tls, cert: 'node.crt' } });
+  await world.untilGone();
+});
+
+test('finding recovery_on: the node is started without it', RUN, async () => {
+  const world = await DoctorWorld.settled(2, 36);
+  world.restart(world.three[1], { auth: { adminPasswordFile: '', recovery: true } });
+  expect((await world.find('recovery_on')).severity).toBe('wrong');
+  world.restart(world.three[1], { auth: { adminPasswordFile: '', recovery: false } });
+  await world.untilGone();
+});
+
+test('finding audit_lost: once the folder is writable, the trail tells of the gap', RUN, async () => {
+  const world = await DoctorWorld.settled(2, 37);
+  const { auditFiles } = world.cluster;
+  const change = `quorate config reset rebalance --endpoint ${world.three[0].settings.grpc}`;
+  auditFiles.error = new Error('permission denied');
+  expect((await world.type(change)).code).toBe(0);
+  expect((await world.find('audit_lost')).what).toMatch(/^node 1 has lost .*: 1$/);
+  auditFiles.error = null;
+  await world.type(change);
+  expect(auditFiles.lines.admin.slice(-2)).toMatchObject([
+    { act: 'config|reset' },
+    { act: 'lost', count: 1 },
+  ]);
+});

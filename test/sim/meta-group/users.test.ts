@@ -1,0 +1,115 @@
+/** The table of users in a cluster: changes from several nodes, their way to all nodes, and lost nodes. */
+import { expect, test } from 'vitest';
+import { authorizationOf } from '../../../src/adapters/index.js';
+import { META_GROUP } from '../../../src/base/index.js';
+import type { ControlMethod, ControlMethods, UsersRequest } from '../../../src/ports/index.js';
+import type { Machine } from '../world/cluster.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+import { SCRYPT_MS } from '../../support/access.js';
+
+class UsersWorld extends PlainWorld {
+  /** Every user's password is its name. `result` becomes `ok`, or the code of the failure. */
+  send<M extends ControlMethod>(at: Machine, user: string, method: M, request: ControlMethods[M]['request']) {
+    const { client } = this.network.control(this.loop.owner());
+    const call = { result: '', response: null as ControlMethods[M]['response'] | null };
+    client.authorization = user && authorizationOf({ user, password: user });
+    client.call(at.settings.grpc, method, request, 10_000, (failure, response) =>
+      Object.assign(call, { result: failure?.code ?? 'ok', response }),
+    );
+    return call;
+  }
+
+  change(at: Machine, action: UsersRequest['action'], name: string, role = 'monitor') {
+    const rules = name === 'default' ? ['off'] : ['on', `>${name}`, `role=${role}`];
+    return this.send(at, '', 'users', { action, name, rules, tokenName: '', lifetimeMs: 0 });
+  }
+
+  results(...calls: { result: string }[]): string[] {
+    this.until('answers', 11_000, () =>
+      calls.every(({ result }) => result !== '') ? null : 'some are missing',
+    );
+    return calls.map(({ result }) => result);
+  }
+
+  /** The different answers that the user gets from the running nodes. */
+  everywhere(user: string): string[] {
+    const running = this.cluster.machines.filter(({ life }) => life !== null);
+    return [...new Set(this.results(...running.map((machine) => this.send(machine, user, 'status', {}))))];
+  }
+}
+
+test('changes that several nodes make at once are all kept, and each is in force everywhere within a second', () => {
+  const world = new UsersWorld(1, 5, { nodes: 7 });
+  const { machines } = world.cluster;
+  expect(world.results(...machines.map((machine, i) => world.change(machine, 'addUser', `u${i}`)))).toEqual(
+    machines.map(() => 'ok'),
+  );
+  for (const [i, machine] of machines.entries()) {
+    world.run(1_000);
+    expect(world.everywhere(`u${i}`)).toEqual(['ok']);
+    world.results(world.change(machine, 'removeUser', `u${i}`));
+    world.run(200);
+    expect(world.everywhere(`u${i}`)).toEqual(['UNAUTHENTICATED']);
+  }
+});
+
+test('a change whose coordinator loses power is kept if it was acknowledged, and is the same at all nodes', () => {
+  const world = new UsersWorld(1, 6);
+  const { cluster } = world;
+  const seen = new Set<string>();
+  for (let delayMs = SCRYPT_MS; delayMs < SCRYPT_MS + 12; delayMs++) {
+    const leader = world.leaderOf(META_GROUP);
+    const call = world.change(
+      cluster.machines.find((other) => other !== leader) as Machine,
+      'addUser',
+      `u${delayMs}`,
+    );
+    world.run(delayMs);
+    cluster.crash(leader, 'power');
+    const [result = ''] = world.results(call);
+    seen.add(result);
+    cluster.start(leader);
+    world.run(4_000);
+    const answers = world.everywhere(`u${delayMs}`);
+    if (result === 'OUTCOME_UNKNOWN') expect(answers).toHaveLength(1);
+    else expect(answers).toEqual([result === 'ok' ? 'ok' : 'UNAUTHENTICATED']);
+  }
+  expect([...seen]).toEqual(expect.arrayContaining(['ok', 'OUTCOME_UNKNOWN']));
+});
+
+test('roles decide about control calls, answers hold no hashes, and a node that starts alone knows its users', () => {
+  const world = new UsersWorld(1, 7);
+  const [first] = world.cluster.machines as [Machine];
+  for (const role of ['admin', 'operator', 'monitor', 'writer'])
+    world.results(world.change(first, 'addUser', role, role));
+  world.results(world.change(first, 'changeUser', 'default'));
+  const allowedTo = <M extends ControlMethod>(method: M, request: ControlMethods[M]['request']): string[] =>
+    ['admin', 'operator', 'monitor', 'writer', ''].filter(
+      (user) =>
+        !/PERMISSION_DENIED|UNAUTHENTICATED/.test(
+          world.results(world.send(first, user, method, request)).join(),
+        ),
+    );
+  const dry = { dryRun: true, forwarded: false };
+  expect(allowedTo('cluster', { forwarded: true })).toEqual(['admin', 'operator', 'monitor']);
+  expect(allowedTo('manage', { action: 'rebalance', ...dry })).toEqual(['admin', 'operator']);
+  expect(allowedTo('manage', { action: 'recover', group: 1, replica: 1, ...dry })).toEqual(['admin']);
+  expect(allowedTo('config', { action: 'set', name: 'rebalance', value: 'manual' })).toEqual([
+    'admin',
+    'operator',
+  ]);
+  expect(allowedTo('config', { action: 'reset', name: 'audit.data', value: '' })).toEqual(['admin']);
+  expect(world.cluster.auditFiles.lines.admin.at(-1)).toMatchObject({
+    user: 'admin',
+    act: 'config|reset',
+    details: ['name=audit.data'],
+  });
+  const listed = world.send(first, 'monitor', 'config', { action: 'list', name: '', value: '' });
+  world.results(listed);
+  expect(listed.response?.state).toHaveLength(0);
+
+  for (const machine of world.cluster.machines) world.cluster.crash(machine, 'power');
+  world.cluster.start(first);
+  world.run(1_000);
+  expect([world.everywhere(''), world.everywhere('monitor')]).toEqual([['UNAUTHENTICATED'], ['ok']]);
+});

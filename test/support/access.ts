@@ -1,0 +1,88 @@
+/** The ports of logins and of the audit trail, for tests that run no real node. */
+import { AccessControl, AuditTrail } from '../../src/api/access/index.js';
+import { passwordHasher } from '../../src/adapters/access/password-hasher.js';
+import { encodeUtf8, type MetricsRegistry } from '../../src/base/index.js';
+import type {
+  AuditFileName,
+  AuditFiles,
+  AuditLine,
+  CacheHandler,
+  Caller,
+  Clock,
+  ControlHandler,
+  Done,
+  PasswordHasher,
+  RpcHandlers,
+  Timers,
+} from '../../src/ports/index.js';
+import { silentLogger } from './silent-logger.js';
+
+export const SCRYPT_MS = 80;
+
+/** Its scrypt takes simulated time, and no real one. */
+export class FakeHasher implements PasswordHasher {
+  scryptCount = 0;
+
+  constructor(private readonly timers: Timers) {}
+
+  sha256(bytes: Uint8Array): string {
+    return passwordHasher.sha256(bytes);
+  }
+
+  scrypt(text: string, salt: string, _cost: number, done: (hash: string) => void): void {
+    this.scryptCount++;
+    this.timers.after(SCRYPT_MS, () => done(this.sha256(encodeUtf8(`scrypt ${salt} ${text}`))));
+  }
+}
+
+export class MemoryAuditFiles implements AuditFiles {
+  readonly lines: Record<AuditFileName, AuditLine['fields'][]> = { admin: [], access: [] };
+  /** Every write fails with this. */
+  error: Error | null = null;
+
+  append(file: AuditFileName, lines: readonly AuditLine[], done: Done): void {
+    if (this.error === null) this.lines[file].push(...lines.map(({ fields }) => fields));
+    done(this.error);
+  }
+}
+
+/** Without users until `setTable` is called. */
+export function createAccess(
+  time: Clock & Timers,
+  metrics: MetricsRegistry,
+  auditFiles: AuditFiles,
+  isInsecure = true,
+): AccessControl {
+  const ports = {
+    clock: time,
+    timers: time,
+    metrics,
+    auditFiles,
+    logger: silentLogger,
+    passwords: new FakeHasher(time),
+  };
+  return new AccessControl({ ...ports, audit: new AuditTrail(ports) }, { isInsecure, isRecovery: false });
+}
+
+/** Handlers of a gRPC listener that serves everybody. */
+export function withoutLogins(control: ControlHandler, cache: CacheHandler, isReady: boolean): RpcHandlers {
+  return {
+    logIn: (_caller, _authorization, done) => done({ refusal: null, control, cache }),
+    ready: () => isReady,
+  };
+}
+
+export class FakeCaller implements Caller {
+  readonly subject = '';
+  private listener: (() => void) | null = null;
+
+  constructor(readonly address: string) {}
+
+  onClose(listener: () => void): void {
+    this.listener = listener;
+  }
+
+  close(): void {
+    this.listener?.();
+  }
+}

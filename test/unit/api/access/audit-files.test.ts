@@ -1,0 +1,68 @@
+/** The audit trail on a real disk: it is bounded, and tells what it has lost. */
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+
+import { AuditTrail } from '../../../../src/api/access/index.js';
+import { createAuditFiles } from '../../../../src/adapters/index.js';
+import { MetricsRegistry } from '../../../../src/base/index.js';
+import { silentLogger } from '../../../support/silent-logger.js';
+
+const EVENT = {
+  user: 'ann',
+  client: { protocol: 'resp', address: 'a:1' },
+  act: 'get',
+  details: ['a\n"b'],
+} as const;
+
+function openTrail(fileBytesMax: number) {
+  const data = mkdtempSync(path.join(os.tmpdir(), 'quorate-audit-'));
+  onTestFinished(() => rmSync(data, { recursive: true }));
+  const folder = path.join(data, 'audit');
+  const metrics = new MetricsRegistry();
+  const auditFiles = createAuditFiles({ folder, fileBytesMax, filesKept: 2 });
+  const trail = new AuditTrail({
+    auditFiles,
+    metrics,
+    logger: silentLogger,
+    clock: { wallMs: () => 0, monoMs: () => 0 },
+  });
+  const record = (count: number): Promise<void> => {
+    for (let i = 0; i < count; i++) trail.record('access', EVENT, 'ok');
+    return new Promise((resolve) => trail.flush(resolve));
+  };
+  const lines = (): unknown[] =>
+    readFileSync(path.join(folder, 'access.jsonl'), 'utf8')
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line) as unknown);
+  return { data, folder, metrics, trail, record, lines };
+}
+
+it('full files are rotated, and a flood does not push administrative acts out', async () => {
+  const { folder, trail, record } = openTrail(4096);
+  trail.record('admin', EVENT, 'ok');
+  for (let i = 0; i < 20; i++) await record(10);
+  expect(readdirSync(folder)).toEqual(['access.jsonl', 'access.jsonl.1', 'access.jsonl.2', 'admin.jsonl']);
+  for (const name of readdirSync(folder)) {
+    const { size, mode } = statSync(path.join(folder, name));
+    expect([size <= 4096, mode & 0o777]).toEqual([true, 0o600]);
+  }
+});
+
+it('lines that could not be written, or came too fast, are counted in the file', async () => {
+  const { data, metrics, record, lines } = openTrail(1 << 24);
+  rmSync(data, { recursive: true });
+  await record(3);
+  mkdirSync(data);
+  await record(1);
+  expect(lines()).toMatchObject([
+    { time: '1970-01-01T00:00:00.000Z', details: EVENT.details },
+    { act: 'lost', count: 3 },
+  ]);
+  await record(5000);
+  const lost = 5000 - (lines().length - 3);
+  expect(lines().at(-1)).toMatchObject({ act: 'lost', count: lost });
+  expect(metrics.sum('audit_lost_total')).toBe(3 + lost);
+});

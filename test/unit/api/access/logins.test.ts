@@ -1,0 +1,153 @@
+/** Logins, whatever the listener: tokens, certificates, who needs no password, and what guessing costs. */
+import { expect, it } from 'vitest';
+
+import { changeTable, credentialsOf, type UserChange } from '../../../../src/api/access/index.js';
+import { authorizationOf } from '../../../../src/adapters/index.js';
+import { isRedisName } from '../../../../src/api/index.js';
+import { encodeUtf8, MetricsRegistry } from '../../../../src/base/index.js';
+import { createAccess, MemoryAuditFiles, SCRYPT_MS, type FakeHasher } from '../../../support/access.js';
+import { ManualTime, PrngEntropy } from '../resp/resp-harness.js';
+
+class Logins {
+  readonly time = new ManualTime();
+  readonly entropy = new PrngEntropy();
+  readonly access = createAccess(this.time, new MetricsRegistry(), new MemoryAuditFiles(), false);
+  readonly passwords = this.access.passwords as FakeHasher;
+
+  constructor() {
+    for (const name of ['ann', 'bob'])
+      this.change({ action: 'addUser', name, rules: ['on', `>${name}-pw`, `subject=CN=${name}`] });
+    this.passwords.scryptCount = 0;
+  }
+
+  /** Returns the new token, if there is one. */
+  change(change: UserChange): string {
+    let token = '';
+    changeTable(
+      this.access.table,
+      change,
+      { clock: this.time, entropy: this.entropy, passwords: this.passwords, isRedisName },
+      (changed) => {
+        if (changed instanceof Error) throw changed;
+        this.access.setTable(changed.table);
+        token = changed.token;
+      },
+    );
+    this.run(SCRYPT_MS);
+    return token;
+  }
+
+  run(ms: number): void {
+    for (let passed = 0; passed < ms; passed += 10) {
+      this.time.advance(10);
+      while (this.time.runTurn());
+      this.access.poll(this.time.mono);
+    }
+  }
+
+  /** `result` becomes the user, the code of the refusal, or why the login has ended. */
+  attempt(host: string, user: string, secret: string): { result: string } {
+    const attempt = { result: 'waits' };
+    const onLoginEnded = (why: string): void => void (attempt.result = why);
+    const client = { protocol: 'resp', address: `${host}:1`, subject: '', onLoginEnded } as const;
+    this.access.logIn(client, { user, secret: encodeUtf8(secret) }, (outcome) => {
+      attempt.result = 'code' in outcome ? outcome.code : outcome.principal.name;
+    });
+    return attempt;
+  }
+
+  unasked(host: string, subject = ''): string {
+    const outcome = this.access.logInUnasked({ protocol: 'grpc', address: `${host}:1`, subject });
+    return 'code' in outcome ? outcome.code : outcome.principal.name;
+  }
+}
+
+it('a user without a password is for this machine alone, and a certificate logs in by its subject', () => {
+  const logins = new Logins();
+  for (const host of ['127.0.0.1', '[::1]', '[::ffff:127.0.0.1]'])
+    expect(logins.unasked(host)).toBe('default');
+  expect(logins.unasked('far')).toBe('UNAUTHENTICATED');
+  expect([logins.unasked('far', 'CN=ann'), logins.unasked('far', 'CN=eve')]).toEqual([
+    'ann',
+    'UNAUTHENTICATED',
+  ]);
+  const [near, far] = [
+    logins.attempt('127.0.0.1', 'default', 'any'),
+    logins.attempt('far', 'default', 'any'),
+  ];
+  logins.run(1000);
+  expect([near.result, far.result]).toEqual(['default', 'UNAUTHENTICATED']);
+});
+
+it('a token logs its own user in until it expires or is revoked, also on open connections', () => {
+  const logins = new Logins();
+  const create = (tokenName: string): string =>
+    logins.change({ action: 'createToken', name: 'ann', tokenName, lifetimeMs: 5000 });
+  const [one, two] = [create('one'), create('two')];
+  expect(JSON.stringify(logins.access.table)).not.toContain(one.slice(4));
+  const attempts = [
+    logins.attempt('a', 'default', one),
+    logins.attempt('a', 'ann', two),
+    logins.attempt('a', 'bob', one),
+  ];
+  logins.change({ action: 'revokeToken', name: 'ann', tokenName: 'two' });
+  logins.run(4000);
+  expect(attempts.map(({ result }) => result)).toEqual([
+    'ann',
+    'user ann no longer has this token',
+    'UNAUTHENTICATED',
+  ]);
+  logins.run(1000);
+  expect(attempts[0]?.result).toContain('token one, which has expired');
+});
+
+it('a thousand connections with one password cost one scrypt', () => {
+  const logins = new Logins();
+  const attempts = Array.from({ length: 1000 }, () => logins.attempt('a', 'ann', 'ann-pw'));
+  logins.run(SCRYPT_MS);
+  expect(new Set(attempts.map(({ result }) => result))).toEqual(new Set(['ann']));
+  expect(logins.passwords.scryptCount).toBe(1);
+});
+
+it('a thousand failed logins a second from one address are delayed, cost little, and hold up nobody else', () => {
+  const logins = new Logins();
+  logins.attempt('other', 'bob', 'bob-pw');
+  const guesses = [];
+  for (let ms = 0; ms < 10_000; ms += 10) {
+    for (let i = 0; i < 10; i++) guesses.push(logins.attempt('guesser', 'ann', `guess ${ms + i}`));
+    logins.run(10);
+  }
+  expect(logins.passwords.scryptCount).toBeLessThan(15);
+  expect(guesses.slice(-900).every(({ result }) => result === 'waits')).toBe(true);
+  expect(logins.attempt('guesser', 'bob', 'bob-pw').result).toBe('bob');
+  const first = logins.attempt('other', 'ann', 'ann-pw');
+  logins.run(2 * SCRYPT_MS);
+  expect(first.result).toBe('ann');
+  // A quick answer to the right password would tell that all others were wrong.
+  expect(logins.attempt('guesser', 'ann', 'ann-pw').result).toBe('waits');
+  logins.run(10_000);
+  expect(new Set(guesses.map(({ result }) => result))).toEqual(
+    new Set(['UNAUTHENTICATED', 'QUOTA_EXCEEDED']),
+  );
+  expect(logins.attempt('guesser', 'ann', 'ann-pw').result).toBe('ann');
+});
+
+it('a user who is removed while the password is checked does not get in', () => {
+  const logins = new Logins();
+  const attempt = logins.attempt('a', 'ann', 'ann-pw');
+  logins.change({ action: 'removeUser', name: 'ann' });
+  logins.run(1000);
+  expect(attempt.result).toBe('UNAUTHENTICATED');
+});
+
+it('the header authorization is read as clients write it', () => {
+  for (const password of ['a', 'ab', 'a:b', 'größer als ÿÿÿ???']) {
+    expect(credentialsOf(authorizationOf({ user: 'ann', password }))).toEqual({
+      user: 'ann',
+      secret: encodeUtf8(password),
+    });
+  }
+  expect(credentialsOf('bearer qrt_1')).toEqual({ user: 'default', secret: encodeUtf8('qrt_1') });
+  for (const header of ['', 'Basic', 'Basic YWJj', 'Digest a', 'Bearer a b'])
+    expect(credentialsOf(header)).toBeNull();
+});

@@ -1,0 +1,287 @@
+/** Users as Redis clients meet them: logins, rights, quotas, the ACL commands and the audit trail. */
+import { describe, expect, it } from 'vitest';
+
+import { ACTS, DATA_COMMANDS } from '../../../../src/api/access/index.js';
+import { passwordHasher } from '../../../../src/adapters/index.js';
+import { firstKeyAt, lastKeyAt } from '../../../../src/api/resp/access/command-rights.js';
+import { CommandTable } from '../../../../src/api/resp/commands/command-table.js';
+import { redisFactsOf } from '../../../../src/api/resp/commands/server/command-facts.js';
+import { multibulk, RespHarness, type FakeStream } from '../resp/resp-harness.js';
+
+const OK = '+OK\r\n';
+const NO_KEY = '-NOPERM this user has no permissions to access one of the keys used as arguments\r\n';
+const NOAUTH = '-NOAUTH Authentication required.\r\n';
+const WRONGPASS = '-WRONGPASS invalid username-password pair or user is disabled.\r\n';
+const DATA = DATA_COMMANDS.join(' ');
+
+class Server extends RespHarness {
+  readonly admin = this.connect();
+
+  /** Sends the commands at once, and lets time pass for hashes and delays. */
+  say(client: FakeStream, ...commands: string[]): string {
+    return this.askAndWait(client, commands.map((command) => multibulk(...command.split(' '))).join(''));
+  }
+
+  /** A connection of the user `app`, who gets these rules. */
+  app(rules: string): FakeStream {
+    expect(this.say(this.admin, `ACL SETUSER app on >secret ${rules}`)).toBe(OK);
+    const client = this.connect();
+    expect(this.say(client, 'AUTH app secret')).toBe(OK);
+    return client;
+  }
+}
+
+describe('logins', () => {
+  it('commands behind a login wait for it, and none runs behind one that fails', () => {
+    const server = new Server();
+    server.say(server.admin, 'ACL SETUSER app on >secret role=writer');
+    const client = server.connect();
+    expect(server.say(client, 'AUTH app secret', 'ACL WHOAMI')).toBe(`${OK}$3\r\napp\r\n`);
+    expect(server.say(client, 'AUTH app wrong', 'SET a 1', 'PING')).toBe(WRONGPASS + NOAUTH + NOAUTH);
+    expect(server.say(client, 'HELLO 3')).toMatch(/^-NOAUTH HELLO must be/);
+    expect(server.say(client, 'HELLO 3 AUTH app secret', 'GET a')).toMatch(/^%7\r\n[^]*_\r\n$/);
+    expect(server.say(client, 'RESET', 'ACL WHOAMI')).toContain('default');
+  });
+
+  it('a client that does not log in can make the node hold little, and not for long', () => {
+    const server = new Server();
+    expect(server.say(server.admin, 'CONFIG SET requirepass secret')).toBe(OK);
+    const [large, idle, known] = [server.connect(), server.connect(), server.connect()];
+    expect(server.ask(large, multibulk('SET', 'a', 'x'.repeat(100_000)).slice(0, 50_000))).toMatch(
+      /^-NOAUTH/,
+    );
+    expect(server.say(known, 'AUTH secret')).toBe(OK);
+    expect([large.ended, idle.ended]).toEqual([true, false]);
+    for (let i = 0; i < 16; i++) server.say(known);
+    expect([idle.ended, known.ended]).toEqual([true, false]);
+  });
+
+  it.each(['ACL DELUSER app', 'ACL SETUSER app off', 'ACL SETUSER app <secret >other'])(
+    '%s closes the connections of the user',
+    (change) => {
+      const server = new Server();
+      const client = server.app('role=writer');
+      server.say(server.admin, 'ACL SETUSER app >second');
+      expect(client.ended).toBe(false);
+      server.say(server.admin, change);
+      expect(client.ended).toBe(true);
+      expect(server.say(server.connect(), 'AUTH app secret')).toBe(WRONGPASS);
+    },
+  );
+
+  it("a user is taken over from Redis by its password's SHA-256", () => {
+    const server = new Server();
+    server.say(server.admin, `ACL SETUSER old on #${passwordHasher.sha256(Buffer.from('pass'))}`);
+    expect(server.say(server.connect(), 'AUTH old pass')).toBe(OK);
+  });
+});
+
+describe('rights', () => {
+  it('every key of a command has to be allowed for what the command does with it', () => {
+    const server = new Server();
+    const client = server.app(`${DATA} ~own:* %R~read:* %W~write:*`);
+    for (const command of [
+      'GET read:1',
+      'SET write:1 v',
+      'MSET own:1 other write:1 other',
+      'COPY read:{1} write:{1}',
+    ]) {
+      expect(server.say(client, command), command).not.toMatch(/^-/);
+    }
+    const denied =
+      'GET other,SET read:1 v,GET write:1,SET write:1 v GET,SET write:1 v IFEQ v,INCR write:1,MGET own:1 other,MSET own:1 v other v,' +
+      'RENAME read:1 own:1,COPY other own:1,BITOP OR own:1 own:2 other,LCS own:1 other,OBJECT FREQ other,MEMORY USAGE other,' +
+      'WATCH other,DIGEST other,DELEX read:1,EVAL return 2 own:1 other';
+    for (const command of denied.split(',')) expect(server.say(client, command), command).toBe(NO_KEY);
+  });
+
+  it('the rights of every command cover the keys by which it is routed', () => {
+    const table = new CommandTable();
+    const args = { bytes: new Uint8Array(0), count: 9, start: () => 0, end: () => 0 };
+    for (const [row, { name, keys, group }] of table.rows.entries()) {
+      const rights = table.rightsOf(row);
+      if (keys[0] === 0 || group === 'pubsub' || rights.subcommands.length > 0) continue;
+      const checked = [
+        Math.min(...rights.keys.map(firstKeyAt)),
+        Math.max(...rights.keys.map((key) => lastKeyAt(key, args))),
+      ];
+      expect(checked, name).toEqual([keys[0], keys[1] < 0 ? args.count + keys[1] : keys[1]]);
+    }
+  });
+
+  it('acts of gRPC have the categories of their Redis commands', () => {
+    for (const { name, categories } of Object.values(ACTS)) {
+      if (!name.startsWith('quorate|')) expect(categories, name).toEqual(redisFactsOf(name)?.categories);
+    }
+  });
+
+  it('a user with patterns can neither list nor flush the keys of others', () => {
+    const server = new Server();
+    const client = server.app('+@all ~own:* ~?x*');
+    server.say(server.admin, 'MSET own:1 v other v');
+    expect(server.say(client, 'KEYS own:*')).toBe('*1\r\n$5\r\nown:1\r\n');
+    expect(server.say(client, 'SCAN 0 MATCH own:* COUNT 1000')).toMatch(/^\*2/);
+    const denied =
+      'KEYS *,KEYS own*,KEYS *x*,SCAN 0,SCAN 0 MATCH own:* MATCH *,SCAN 0 TYPE match,RANDOMKEY,FLUSHALL,FLUSHDB,SWAPDB 0 1,MONITOR,' +
+      'SLOWLOG GET,CLIENT TRACKING ON BCAST,CLIENT TRACKING ON BCAST PREFIX o';
+    for (const command of denied.split(',')) expect(server.say(client, command), command).toMatch(/^-NOPERM/);
+  });
+
+  it('one selector has to allow the command together with its keys', () => {
+    const server = new Server();
+    const client = server.app('+get ~a (+set ~b)');
+    expect(server.say(client, 'SET b 1', 'SET a 1', 'GET b')).toBe(OK + NO_KEY + NO_KEY);
+  });
+
+  it('a script has the rights of its user, also in a transaction', () => {
+    const server = new Server();
+    const client = server.app(`${DATA} -del ~{a}own &own`);
+    const script = (call: string): string => `EVAL return(redis.call(${call})) 1 {a}own`;
+    expect(server.say(client, script("'set',KEYS[1],1"))).toBe(OK);
+    expect(server.say(client, script("'get','{a}other'"))).toContain("can't access at least one of the keys");
+    expect(server.say(client, script("'keys','*'"))).toContain("can't access");
+    expect(server.say(client, script("'publish','other',1"))).toContain("can't publish");
+    expect(server.say(client, 'MULTI', script("'del',KEYS[1]"), 'EXEC')).toContain("can't run this command");
+    expect(server.say(server.admin, script("'del',KEYS[1]"))).toBe(':1\r\n');
+  });
+
+  it.each([
+    ['-multi', ['MULTI', 'SET a 1', 'EXEC']],
+    ['-watch', ['WATCH a', 'MULTI', 'SET a 1', 'EXEC']],
+    ['-select', ['SELECT 1', 'SET a 1']],
+    ['-get', ['MULTI', 'SET a 1', 'GET a', 'EXEC']],
+  ])('with %s nothing runs that relied on the refused command', (rule, commands) => {
+    const server = new Server();
+    expect(server.say(server.app(`+@all ~* ${rule}`), ...commands)).toContain('-NOPERM');
+    expect(server.say(server.admin, 'EXISTS a')).toBe(':0\r\n');
+  });
+
+  it('other rights end queued commands and forbidden subscriptions', () => {
+    const server = new Server();
+    const [queuing, kept, lost] = [server.app('+@all ~* &a &b'), server.app('on'), server.app('on')];
+    server.say(queuing, 'MULTI', 'SET a 1');
+    expect(server.say(kept, 'SUBSCRIBE c', 'PSUBSCRIBE *', 'SUBSCRIBE a').match(/NOPERM/g)).toHaveLength(2);
+    server.say(lost, 'SUBSCRIBE b');
+    server.say(server.admin, 'ACL SETUSER app resetkeys resetchannels &a', 'PUBLISH b news');
+    expect(server.say(queuing, 'EXEC')).toMatch(/^-EXECABORT/);
+    expect([kept.ended, lost.ended, lost.text.includes('news')]).toEqual([false, true, false]);
+  });
+
+  it.each([
+    [
+      'reader',
+      'GET a,INFO,CLIENT SETINFO lib-name x,EVAL_RO return 0',
+      'SET a 1,PUBLISH a b,CLIENT LIST,EVAL return 0',
+    ],
+    ['writer', 'SET a 1,PUBLISH a b,KEYS *', 'FLUSHALL,CONFIG GET *,ACL LIST,CLIENT KILL ID 1'],
+    ['monitor', 'INFO,CONFIG GET *,CLIENT LIST', 'GET a,KEYS *,MONITOR,SLOWLOG GET,CONFIG SET hz 1'],
+    ['operator', 'CONFIG SET hz 1,CLIENT UNPAUSE', 'GET a,MONITOR,ACL SETUSER a,CONFIG SET requirepass x'],
+  ])('the role %s allows what it is for, and no more', (role, allowed, denied) => {
+    const server = new Server();
+    const client = server.app(`role=${role}`);
+    for (const command of allowed.split(',')) expect(server.say(client, command), command).not.toMatch(/^-/);
+    for (const command of denied.split(',')) expect(server.say(client, command), command).toMatch(/^-NOPERM/);
+  });
+});
+
+describe('quotas', () => {
+  it('requests beyond the rate are refused and not applied, for this user alone', () => {
+    const server = new Server();
+    const client = server.app('role=writer requests=10');
+    const refusals = server
+      .ask(client, multibulk('INCR', 'n').repeat(25))
+      .match(/-TRYAGAIN user app .* 10 requests a second/g);
+    expect(refusals).toHaveLength(15);
+    expect(server.say(server.admin, 'INCR n')).toBe(':11\r\n');
+    expect(server.say(client, 'INCR n')).toBe(':12\r\n');
+  });
+
+  it('a reply that is larger than the bucket is served, and paid for afterwards', () => {
+    const server = new Server();
+    const client = server.app('role=reader bytes=1000');
+    server.say(server.admin, `SET a ${'x'.repeat(4000)}`);
+    expect(server.say(client, 'GET a')).toMatch(/^\$4000/);
+    expect(server.say(client, 'GET a')).toContain('quota of 1000 bytes a second');
+    expect(server.say(client, 'GET a')).toMatch(/^\$4000/);
+  });
+
+  it('a connection beyond the limit gets in when another one has gone', () => {
+    const server = new Server();
+    const [first, second] = [server.app('role=reader connections=1'), server.connect()];
+    expect(server.say(second, 'AUTH app secret')).toMatch(/^-TRYAGAIN .*1 connections/);
+    first.handler?.onClose();
+    expect(server.say(second, 'AUTH app secret')).toBe(OK);
+  });
+});
+
+describe('ACL', () => {
+  it('shows users, refusals and what would be refused', () => {
+    const server = new Server();
+    server.say(server.app('+@read -keys %r~a:* &c requests=5'), 'GET b', 'GET b');
+    const ask = (command: string): string => server.say(server.admin, command);
+    expect(ask('ACL LIST')).toContain(
+      'user app on #(redacted) %R~a:* resetchannels &c -@all +@read -keys requests=5\r\n',
+    );
+    expect(ask('ACL LIST')).toContain('user default on nopass ~* &* +@all\r\n');
+    expect(ask('ACL GETUSER app')).toContain('commands\r\n$18\r\n-@all +@read -keys\r\n');
+    expect(ask('ACL LOG')).toMatch(/^\*1\r\n[^]*count\r\n:2\r\n[^]*key\r\n[^]*\nb\r\n/);
+    expect(ask('ACL DRYRUN app GET b')).toContain("no permissions to access the 'b' key");
+    expect(ask('ACL DRYRUN app GET a:1')).toBe(OK);
+    expect(ask('ACL CAT scripting')).toContain('script|load');
+    expect(ask('ACL GENPASS 5')).toMatch(/^\$2\r\n/);
+    expect(ask('CLIENT KILL USER app')).toBe(':1\r\n');
+    expect(ask('ACL DELUSER app nobody')).toBe(':1\r\n');
+  });
+
+  it.each([
+    ['app on +foo', "modifier '+foo': Unknown command or category name in ACL"],
+    ['app on bla', "modifier 'bla': Syntax error"],
+    ['app #12', 'must be exactly 64 characters'],
+    ['app <never', 'does not exist'],
+    ['app role=boss', 'no such role'],
+    ['app (+get', 'Unmatched parenthesis'],
+    ['a:b on', 'a name consists of'],
+    ['default off', 'no user would be left'],
+  ])('SETUSER %s is refused, and changes nothing', (words, error) => {
+    const server = new Server();
+    expect(server.say(server.admin, `ACL SETUSER ${words}`)).toContain(error);
+    expect(server.access.table.users).toEqual([]);
+  });
+});
+
+it('the audit trail has acts, refusals and chosen commands with their results; no value and no password shows anywhere', () => {
+  const server = new Server();
+  const monitor = server.connect();
+  server.say(monitor, 'CONFIG SET slowlog-log-slower-than 0', 'MONITOR');
+  server.access.audit.setRules([
+    { prefix: 'a', user: 'app', oneIn: 1 },
+    { prefix: 'b', user: '', oneIn: 3 },
+  ]);
+  const client = server.app(`${DATA} ~a ~b ~c`);
+  const commands = 'SET a value,INCR a,GET c,GET b,GET b,GET b,GET b,GET d,MULTI,DEL a,EXEC,AUTH app secret2';
+  for (const command of commands.split(',')) server.say(client, command);
+  const { admin, access } = server.auditFiles.lines;
+  expect(admin.map(({ act }) => act)).toEqual(['config|set', 'monitor', 'acl|setuser']);
+  expect(access[0]).toEqual({
+    user: 'app',
+    from: '127.0.0.1:50000',
+    protocol: 'resp',
+    act: 'set',
+    details: ['a'],
+    result: 'ok',
+  });
+  expect(access.slice(1).map(({ act, details, result }) => [act, details, result].flat().join(' '))).toEqual([
+    'incr a ERR',
+    'get b ok',
+    'get b ok',
+    'get d NOPERM',
+    'del a queued',
+    'exec ok',
+    'login password UNAUTHENTICATED',
+  ]);
+  const shown =
+    server.say(server.admin, 'SLOWLOG GET 100', 'ACL LOG', 'CONFIG SET requirepass secret3') + monitor.text;
+  expect(shown).toContain('SETUSER');
+  expect(shown).not.toContain('secret');
+  expect(JSON.stringify([admin, access, server.access.table])).not.toMatch(/secret|value/);
+});
