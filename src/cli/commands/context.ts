@@ -9,8 +9,13 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 import { contextNamed, readContexts, writeContexts, type Contexts } from '../runtime/contexts.js';
 import { withExamples } from '../runtime/examples.js';
 import { EXIT_HELP } from '../runtime/exit-codes.js';
-import { tlsFilesOf, withTlsOptions, type TlsOptions } from '../runtime/security/tls-options.js';
-import { withLoginOptions, type LoginFlags } from '../runtime/security/login-options.js';
+import {
+  tlsFilesOf,
+  withLoginOptions,
+  withTlsOptions,
+  type LoginFlags,
+  type TlsOptions,
+} from '../runtime/security/options.js';
 
 const HELP = `
 All other commands use the current context, or the one that --context or QUORATE_CONTEXT names. They learn the

@@ -9,8 +9,7 @@ import type { CliDeps } from './cli-deps.js';
 import type { CommandRun, CommonOptions } from './command-run.js';
 import { EXIT_HELP } from './exit-codes.js';
 import { withExamples } from './examples.js';
-import { withTlsOptions } from './security/tls-options.js';
-import { withLoginOptions } from './security/login-options.js';
+import { withLoginOptions, withTlsOptions } from './security/options.js';
 
 const TIMEOUT_MS = 10_000;
 const ENDPOINT_HELP =

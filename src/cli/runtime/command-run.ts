@@ -10,8 +10,7 @@ import type { CliDeps } from './cli-deps.js';
 import { callControl } from './control-call.js';
 import { isAccessError, nextStepOf } from './failures.js';
 import { unlessInterrupted } from './interrupt.js';
-import type { TlsOptions } from './security/tls-options.js';
-import type { LoginFlags } from './security/login-options.js';
+import type { LoginFlags, TlsOptions } from './security/options.js';
 
 /** How long one of several nodes may take to show that it is there. */
 const PROBE_MS = 2_000;

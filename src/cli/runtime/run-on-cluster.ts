@@ -5,7 +5,7 @@ import { CommandRun, type CommonOptions } from './command-run.js';
 import { addressesOf, chooseContext, contextNamed, learningNodes, readContexts } from './contexts.js';
 import { EXIT } from './exit-codes.js';
 import { Interrupt } from './interrupt.js';
-import { tlsFilesOf } from './security/tls-options.js';
+import { tlsFilesOf } from './security/options.js';
 import { readLogin } from './security/secrets.js';
 
 const WATCH_MS = 2_000;

@@ -113,6 +113,8 @@ describe('settings of the cluster', () => {
       movesPauseMsMax: 50,
       repairAfterMs: Infinity,
       keyspaceEvents: 'xE',
+      allowed: { resp: null, grpc: null, http: null, peer: null },
+      auditRules: [],
     });
   });
 });

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { QuorateError } from '../../../base/errors/index.js';
 import type { LoginOptions } from '../../../ports/index.js';
 import type { Tty } from '../cli-deps.js';
-import type { LoginFlags } from './login-options.js';
+import type { LoginFlags } from './options.js';
 
 /** Options count first, then the environment, then the context. Null: the command doesn't log in. */
 export async function readLogin(
