@@ -70,9 +70,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
     if (newest !== undefined)
       this.bytesBetween =
         store.logBytes(this.replica.group) - store.logBytes(this.replica.group, newest.index);
-    // Removes files that earlier processes left. A replica without a checkpoint may already be receiving its
-    // first one.
-    if (pointers.length > 0) this.prune();
+    // Removes files that earlier processes left.
+    this.prune();
   }
 
   onApplied(entryBytes: number, tookMs: number): void {

@@ -84,7 +84,8 @@ export class CheckpointsInUse {
     this.forgetUpTo(group, newest);
     return names.filter((name) => {
       const path = `${group}/${name}`;
-      if (kept.has(name)) return false;
+      // A replica without a checkpoint may just be getting its first one.
+      if (kept.has(name) || (keep.length === 0 && indexOfName(name) !== null)) return false;
       if (this.temporary.has(path) || this.streams.has(path)) return false;
       if (this.partials.keeps(group, name, reach, nowMs)) return false;
       return !this.unrecorded.has(path);
