@@ -190,8 +190,8 @@ test('a look at an empty database takes no memory', () => {
 });
 
 test('a database that was emptied gives its memory back while the shard is idle, and can be used again', () => {
+  // Database 0 stays empty. What an item there would take depends on who used its shared memory before.
   const d = new KvDriver();
-  d.run(cmd.set('k', 'v'));
   while (d.kv.maintain(100));
   const before = d.kv.memoryBytes;
   for (let i = 0; i < 3; i++) {
