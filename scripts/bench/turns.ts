@@ -27,6 +27,7 @@ import { startCluster, startSingle } from './systems/quorate.js';
 import type { RunningQuorate } from './systems/quorate.js';
 import { startBareServer, startRedis } from './systems/single-process.js';
 import { topRate } from './results/targets.js';
+import { keyName } from './load/random.js';
 
 export interface Round {
   readonly context: BenchContext;
@@ -48,7 +49,7 @@ const RELED_MS_MAX = 30_000;
 const TRANSFER_LOAD_SECONDS = 14;
 const FAILOVER_MS_MAX = 240_000;
 const NODES = 3;
-const CERT_MS_MAX = 20_000;
+const COMMAND_MS_MAX = 20_000;
 
 export async function runTurn(round: Round, turn: Turn, rows: readonly Row[]): Promise<void> {
   const folder = path.join(round.context.scratch, `${turn}-${round.number}`);
@@ -70,6 +71,7 @@ const TURN_OF: Readonly<Record<Turn, (round: Round, rows: readonly Row[], folder
     cluster: clusterTurn,
     oneshard: (round, rows, folder) => clusterTurn(round, rows, folder, 1),
     tls: tlsTurn,
+    acl: aclTurn,
     redis: redisTurn,
     single: singleTurn,
     bare: bareTurn,
@@ -274,22 +276,60 @@ async function tlsTurn(round: Round, rows: readonly Row[], folder: string): Prom
   const { context } = round;
   for (const words of [['ca'], ['node', '127.0.0.1']]) {
     const command = [process.execPath, context.program, 'cert', ...words];
-    await context.children.run('quorate cert', command, CERT_MS_MAX, folder);
+    await context.children.run('quorate cert', command, COMMAND_MS_MAX, folder);
   }
   const file = (name: string): string => path.join(folder, 'certs', name);
   const ca = file('ca.crt');
   const own = ['--tls-cert', file('127.0.0.1.crt'), '--tls-key', file('127.0.0.1.key'), '--tls-ca', ca];
   const cluster = await startCluster(context, folder, 16, [...own, '--tls-grpc', 'off', '--tls-http', 'off']);
   try {
-    const { pids, forwardPorts } = cluster;
-    if (rows.some((row) => row.load === 'reads')) {
-      await fillResp(context, { addresses: addressesOf(forwardPorts), slotMap: false, pids, ca });
-    }
-    const target = { addresses: addressesOf(forwardPorts.slice(0, 1)), slotMap: true, pids, ca };
-    await measureRows(round, rows, cluster, async (row) => (await driveResp(context, row, target)).sample);
+    await measureSpread(round, rows, cluster, ca);
   } finally {
     await cluster.stop();
   }
+}
+
+/** The clients are the user `default`. Only the last of its patterns fits their keys, and they never reach its quotas. */
+async function aclTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+  const { context } = round;
+  const cluster = await startCluster(context, folder, 16);
+  try {
+    const rules = `resetkeys ~session:* ~cart:* ~${keyName(0).replace(/\d+$/, '*')} -flushall requests=1g bytes=1t`;
+    const words = [
+      'user',
+      'set',
+      'default',
+      '--rules',
+      rules,
+      '--endpoint',
+      addressesOf(cluster.grpcPorts).join(),
+    ];
+    await context.children.run(
+      'quorate user',
+      [process.execPath, context.program, ...words],
+      COMMAND_MS_MAX,
+      folder,
+    );
+    await measureSpread(round, rows, cluster, '');
+  } finally {
+    await cluster.stop();
+  }
+}
+
+/** Each client sends its keys to their leader. `ca`: empty without TLS. */
+async function measureSpread(
+  round: Round,
+  rows: readonly Row[],
+  cluster: RunningQuorate,
+  ca: string,
+): Promise<void> {
+  const { context } = round;
+  const { pids, forwardPorts } = cluster;
+  if (rows.some((row) => row.load === 'reads')) {
+    await fillResp(context, { addresses: addressesOf(forwardPorts), slotMap: false, pids, ca });
+  }
+  const target = { addresses: addressesOf(forwardPorts.slice(0, 1)), slotMap: true, pids, ca };
+  await measureRows(round, rows, cluster, async (row) => (await driveResp(context, row, target)).sample);
 }
 
 /** The rows of a running cluster of three nodes. */

@@ -18,6 +18,8 @@ export interface ChaosOptions {
   readonly workloads: readonly WorkloadName[];
   /** Nodes have little memory, and evict what is used least. */
   readonly evicts: boolean;
+  /** With TLS and users. */
+  readonly isSecure?: true;
   /** The nodes run a build with this rule broken. */
   readonly bug: BugName | null;
   readonly note: (line: string) => void;

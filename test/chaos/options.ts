@@ -15,6 +15,7 @@ export const HELP = `npm run chaos -- [options]
   --faults LIST    ${FAULTS.join(',')} (default: all; loss takes root and nft), or none
   --workload LIST  ${WORKLOADS.join(',')} (default: all but feed, for which nodes run an edited build)
   --evict          nodes have little memory, and evict (they run an edited build that tells what)
+  --secure         with TLS between all, and clients that log in
   --break BUG      the nodes run a build with this rule broken, which the run has to find: ${BUGS.join(',')}
                    (default for faults, workload and evict then: what shows it)
   --report FOLDER  where summary, timeline, history and logs go (default data/chaos)
@@ -63,6 +64,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
       workloads,
       evicts,
       bug,
+      ...(values.secure ? { isSecure: true } : {}),
     },
     folder: path.resolve(values.report),
   };
@@ -79,6 +81,7 @@ function parse(args: readonly string[]) {
         faults: { type: 'string' },
         workload: { type: 'string' },
         evict: { type: 'boolean', default: false },
+        secure: { type: 'boolean', default: false },
         break: { type: 'string' },
         report: { type: 'string', default: 'data/chaos' },
         help: { type: 'boolean', default: false },
@@ -95,6 +98,7 @@ export function repeatLine(options: CommandLine['options']): string {
     `npm run chaos -- --nodes ${nodes} --minutes ${seconds / 60} --seed ${seed} ` +
     `--faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}` +
     (evicts ? ' --evict' : '') +
+    (options.isSecure === true ? ' --secure' : '') +
     (bug === null ? '' : ` --break ${bug}`)
   );
 }

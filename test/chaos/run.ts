@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Prng } from '../../src/base/index.js';
 import type { ClusterResponse } from '../../src/ports/index.js';
 import type { CacheClient } from '../../src/client/index.js';
-import { connect, QuorateError } from '../../src/sdk.js';
+import { connect, QuorateError, type ConnectOptions } from '../../src/sdk.js';
 import { toOperation } from '../support/history/evictions.js';
 import { History } from '../support/history/history-record.js';
 import { until, type Sandbox } from '../support/processes/process-cluster.js';
@@ -25,6 +25,7 @@ import {
   type Worker,
 } from './clients/workers.js';
 import { clientWorkloads } from './clients/workloads.js';
+import { OPEN_ACCESS, secureAccess } from './cluster/access.js';
 import { ChaosCluster } from './cluster/cluster.js';
 import type { ChaosOptions, Evidence } from './evidence.js';
 import { readEvictions } from './cluster/evictions.js';
@@ -56,11 +57,17 @@ const HOPELESS_MS = 15_000;
 export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise<Evidence> {
   const { note } = options;
   const readsFeeds = options.workloads.includes('feed');
-  const cluster = await ChaosCluster.begin(sandbox, options.nodes, note, serversFor(sandbox, options));
+  const access = options.isSecure === true ? await secureAccess(sandbox) : OPEN_ACCESS;
+  const cluster = await ChaosCluster.begin(
+    sandbox,
+    options.nodes,
+    note,
+    serversFor(sandbox, options, access),
+  );
   if (options.evicts) await cluster.configure('eviction.policy', 'lfu');
   const shards = (await clusterOf(cluster)).shards.filter(({ id }) => id > 0);
   const socketsBefore = cluster.pids().map(socketsOf);
-  const sdk = await connected(cluster.grpcAddresses);
+  const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions });
   await warmUp(sdk, shards);
 
   const beganNs = process.hrtime.bigint();
@@ -69,6 +76,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const floor: Floor = {
     history: new History(OPERATIONS_MAX),
     sdk,
+    connectResp: access.connectResp,
     addresses: () => cluster.respAddresses,
     nowNs: () => Math.round(nowMs() * 1e6),
     isOver: false,
@@ -77,7 +85,10 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const prng = new Prng(options.seed);
   const ids = shards.map(({ id }) => id);
   const feeds = readsFeeds ? new FeedReaders(ids, () => cluster.dataFolders(), prng) : null;
-  const watch = new Watch({ addresses: () => cluster.grpcAddresses, pids: () => cluster.pids(), nowMs });
+  const watch = new Watch(
+    { addresses: () => cluster.grpcAddresses, pids: () => cluster.pids(), nowMs },
+    access.createControl(),
+  );
   const watching = attempts.run('watching', watch.run());
   const clients = [
     ...workersOf(floor, prng, options).map((worker) => worker.run()),
@@ -141,10 +152,10 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
 }
 
 /** On a busy machine nodes may be ready, and yet not answer in time. */
-async function connected(endpoints: readonly string[]): Promise<CacheClient> {
+async function connected(options: ConnectOptions): Promise<CacheClient> {
   let sdk: CacheClient | null = null;
   const isThere = async (): Promise<boolean> => {
-    sdk = await connect({ endpoints }).catch((error: unknown) => {
+    sdk = await connect(options).catch((error: unknown) => {
       if (QuorateError.is(error) && error.code === 'UNAVAILABLE') return null;
       throw error;
     });

@@ -34,10 +34,12 @@ export class Watch {
   readonly usage: Usage[] = [];
   /** Of every node id that was seen its place, from 1 on: what faults, colours and logs go by. */
   readonly places = new Map<number, number>();
-  private readonly control = createGrpcControlClient();
   private isOver = false;
 
-  constructor(private readonly watched: Watched) {}
+  constructor(
+    private readonly watched: Watched,
+    private readonly control = createGrpcControlClient(),
+  ) {}
 
   async run(): Promise<void> {
     const { pids, nowMs } = this.watched;

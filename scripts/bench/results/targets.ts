@@ -108,13 +108,13 @@ function throughOneNode(load: string, shape: string): Target {
   };
 }
 
-/** What encryption leaves of the rate. */
-function withTls(load: string, shape: string): Target {
+/** What encryption, or the rules of a user, leave of the rate. */
+function withCostOf(row: 'tls' | 'acl', load: string, shape: string): Target {
   return {
-    what: `${load}, ${shape.replace('x', ' x ')}, with TLS against without`,
-    rows: [`tls.${load}.${shape}`, `spread.${load}.${shape}`],
+    what: `${load}, ${shape.replace('x', ' x ')}, with ${row === 'tls' ? 'TLS' : 'rules for keys'} against without`,
+    rows: [`${row}.${load}.${shape}`, `spread.${load}.${shape}`],
     better: 'higher',
-    figure: ratio(`tls.${load}.${shape}`, `spread.${load}.${shape}`),
+    figure: ratio(`${row}.${load}.${shape}`, `spread.${load}.${shape}`),
     unit: 'x',
     first: { text: '0.5 x', limit: 0.5 },
     then: { text: '0.8 x', limit: 0.8 },
@@ -178,8 +178,10 @@ export const TARGETS: readonly Target[] = [
     first: { text: '0.5 x', limit: 0.5 },
     then: { text: '0.5 x', limit: 0.5 },
   },
-  withTls('writes', '64x16'),
-  withTls('reads', '64x16'),
+  withCostOf('tls', 'writes', '64x16'),
+  withCostOf('tls', 'reads', '64x16'),
+  withCostOf('acl', 'writes', '64x16'),
+  withCostOf('acl', 'reads', '64x16'),
   {
     what: 'leader killed: time until its shards write again',
     rows: ['failover.leader-killed'],

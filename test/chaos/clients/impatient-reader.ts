@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../../src/base/index.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import type { RespClient } from '../../support/clients/resp-client.js';
 import { pulseKey, PULSE_MS } from './pulse.js';
 import { record, type Floor } from './workers.js';
 import type { Answer } from './workloads.js';
@@ -29,7 +29,7 @@ export class ImpatientReader {
   async run(): Promise<void> {
     const { floor, tags, prng } = this;
     while (!floor.isOver) {
-      this.connection ??= await RespClient.connect(floor.addresses()[this.node] as string).catch(() => null);
+      this.connection ??= await floor.connectResp(floor.addresses()[this.node] as string).catch(() => null);
       for (let i = 0; i < READS && this.connection !== null; i++)
         void this.read(this.connection, pulseKey(prng.pick(tags), floor.nowNs()));
       await sleep(PULSE_MS);

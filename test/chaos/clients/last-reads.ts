@@ -3,7 +3,6 @@
  * reads are part of the history; all members that the cluster lists are for check-sets.ts.
  */
 import type { HistoryStatus } from '../../support/history/history-record.js';
-import { RespClient } from '../../support/clients/resp-client.js';
 import { askSdk } from './sdk-calls.js';
 import { record, type Floor } from './workers.js';
 import { isMember, MEMBERS } from './workloads.js';
@@ -44,8 +43,8 @@ async function read(floor: Floor, keys: readonly string[]): Promise<Map<string, 
 }
 
 /** As SCAN tells them at one node. */
-async function list({ addresses }: Floor): Promise<Set<string>> {
-  const client = await RespClient.connect(addresses()[0] as string);
+async function list({ addresses, connectResp }: Floor): Promise<Set<string>> {
+  const client = await connectResp(addresses()[0] as string);
   const keys = new Set<string>();
   let cursor = '0';
   do {

@@ -8,7 +8,7 @@ import type { Prng } from '../../../src/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
 import { asScript, valueInError } from '../../support/clients/scripted-requests.js';
 import type { History, HistoryValue } from '../../support/history/history-record.js';
-import { ReplyError, RespClient, type Reply } from '../../support/clients/resp-client.js';
+import { ReplyError, type RespClient, type Reply } from '../../support/clients/resp-client.js';
 import { askSdk } from './sdk-calls.js';
 import { drawConsistency } from './read-consistency.js';
 import { toldValue } from './values.js';
@@ -24,6 +24,7 @@ export interface Floor {
   readonly history: History;
   /** RESP addresses of all nodes. */
   readonly addresses: () => readonly string[];
+  readonly connectResp: (address: string) => Promise<RespClient>;
   readonly sdk: CacheClient;
   /** Since the start of the run. */
   readonly nowNs: () => number;
@@ -154,7 +155,7 @@ export class RespWorker extends Worker {
 
   protected async ask(asked: Asked): Promise<Answer> {
     try {
-      this.connection ??= await RespClient.connect(this.prng.pick(this.floor.addresses()));
+      this.connection ??= await this.floor.connectResp(this.prng.pick(this.floor.addresses()));
     } catch {
       return { status: 'fail', output: null };
     }

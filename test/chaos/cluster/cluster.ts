@@ -1,7 +1,6 @@
 /** The cluster that a chaos run hurts: real server processes of the built package, each behind our proxies (links.ts). */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { createGrpcControlClient } from '../../../src/adapters/index.js';
 import type { Prng } from '../../../src/base/index.js';
 import type { NodeStatus, ReplicaStatus } from '../../../src/node/api.js';
 import type {
@@ -18,6 +17,7 @@ import {
   type Ports,
   type Sandbox,
 } from '../../support/processes/process-cluster.js';
+import type { ClusterAccess } from './access.js';
 import type { Ailments } from './ailments.js';
 import { flipBit, oldEnoughLogs } from './bit-flips.js';
 import { ChaosNode } from './chaos-node.js';
@@ -52,13 +52,14 @@ export interface ServerKind {
   readonly program: string;
   /** Flags besides those that every node has. */
   readonly settings: readonly string[];
+  readonly access: ClusterAccess;
 }
 
 export class ChaosCluster {
   readonly links = new Links();
   /** Nodes that ended by themselves, or badly: the run goes on, and has failed. */
   readonly mishaps: string[] = [];
-  private readonly control = createGrpcControlClient();
+  private readonly control: ReturnType<ClusterAccess['createControl']>;
   /** By place; the id of the node that runs there is in `ids`. */
   private readonly nodes: ChaosNode[] = [];
   private readonly ids: number[] = [];
@@ -73,7 +74,9 @@ export class ChaosCluster {
     private readonly sandbox: Sandbox,
     readonly note: (line: string) => void,
     private readonly server: ServerKind,
-  ) {}
+  ) {
+    this.control = server.access.createControl();
+  }
 
   /** Started, founded, and led: a busy machine may take a while for that. */
   static async begin(
@@ -92,8 +95,10 @@ export class ChaosCluster {
       cluster.ids.push(i + 1);
       for (const port of [own.peer, own.grpc]) await cluster.links.add(port, i + 1);
     }
-    await startCluster(sandbox, cluster.nodes, SHARDS);
+    await startCluster(sandbox, cluster.nodes, SHARDS, server.access.commandFlags);
     await until(async () => (await cluster.look()) !== null, 'somebody coordinates the cluster');
+    for (const user of server.access.users)
+      await until(async () => (await cluster.ask('users', user)) !== null, `there is a user ${user.name}`);
     return cluster;
   }
 

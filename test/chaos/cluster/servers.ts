@@ -2,6 +2,7 @@
 import { PROGRAM, type Sandbox } from '../../support/processes/process-cluster.js';
 import { makeEditedBuild } from '../../support/processes/edited-build.js';
 import { PLANTED_BUGS } from '../bugs/planted-bugs.js';
+import type { ClusterAccess } from './access.js';
 import type { ServerKind } from './cluster.js';
 import { TELL_EVICTIONS } from './evictions.js';
 import { makeFeedBuild } from '../feeds/feed-build.js';
@@ -20,10 +21,10 @@ export function memoryMaxBytes({ evicts }: Pick<Chosen, 'evicts'>): number {
   return evicts ? LITTLE_MEMORY_BYTES : MEMORY_MAX_BYTES;
 }
 
-export function serversFor(sandbox: Sandbox, chosen: Chosen): ServerKind {
+export function serversFor(sandbox: Sandbox, chosen: Chosen, access: ClusterAccess): ServerKind {
   const settings = ['--memory-max', String(memoryMaxBytes(chosen)), '--reads', readsOf(chosen)];
   if (chosen.evicts) settings.push('--memory-max-items', String(FEW_ITEMS));
-  return { program: programFor(sandbox, chosen), settings };
+  return { program: programFor(sandbox, chosen), settings: [...settings, ...access.serverFlags], access };
 }
 
 /** Every other seed relies on leases. A planted bug has its rule with `quorum`. */

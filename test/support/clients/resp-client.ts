@@ -3,6 +3,7 @@
  * without waiting: replies come in order. A lost connection rejects what waits and everything later.
  */
 import net from 'node:net';
+import tls from 'node:tls';
 
 /** An error reply, as a value: tests look at its text. */
 export class ReplyError {
@@ -31,11 +32,12 @@ export class RespClient {
     socket.on('close', () => this.lose(new Error('the connection was closed')));
   }
 
-  /** To `HOST:PORT`. */
-  static connect(address: string): Promise<RespClient> {
+  /** To `HOST:PORT`; with the certificate of a CA, by TLS. */
+  static connect(address: string, ca?: string): Promise<RespClient> {
     const colon = address.lastIndexOf(':');
     return new Promise((resolve, reject) => {
-      const socket = net.connect(Number(address.slice(colon + 1)), address.slice(0, colon));
+      const to = { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) };
+      const socket = ca === undefined ? net.connect(to) : tls.connect({ ...to, ca });
       socket.once('error', reject);
       socket.once('connect', () => {
         socket.off('error', reject);

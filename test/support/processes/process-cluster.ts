@@ -257,12 +257,13 @@ export async function startCluster(
   sandbox: Sandbox,
   nodes: readonly ServerNode[],
   shards: number,
+  initFlags: readonly string[] = [],
 ): Promise<void> {
   for (const node of nodes) node.start();
   const init = ['init', '--endpoint', nodes[0]?.grpc ?? '', '--shards', String(shards), '--wait', WAIT];
   const { ports } = nodes[0] ?? {};
   await until(() => answersHttp(`http://127.0.0.1:${ports?.http}/healthz`), 'the first node listens');
-  const { code, err } = await sandbox.run(...init);
+  const { code, err } = await sandbox.run(...init, ...initFlags);
   if (code !== 0) throw new Error(`init ended with ${code}: ${err}`);
   await until(async () => (await Promise.all(nodes.map(isReady))).every(Boolean), 'all nodes are ready');
 }
