@@ -1,7 +1,7 @@
 /** A real node with TLS and users, as real clients meet it at each listener (docs/security.md). The tests share the node. */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import net from 'node:net';
 import tls from 'node:tls';
@@ -14,6 +14,8 @@ import { TestAuthority } from '../../support/certificates.js';
 import {
   createNodes,
   hasTool,
+  nodePorts,
+  PROGRAM as QUORATE,
   Sandbox,
   until,
   type ServerNode,
@@ -230,4 +232,29 @@ it('a node that other machines could reach does not start without users, or with
   expect(open.out + open.err).toMatch(/the cluster has no users; .*auth.adminPasswordFile.*--insecure/);
   const missing = await sandbox.run(...exposed, '--auth-admin-password-file', 'nowhere');
   expect(missing.out + missing.err).toContain('auth.adminPasswordFile: there is no file nowhere');
+});
+
+it('the set-up in ten lines runs as it stands in docs/security.md, at other addresses', async (context) => {
+  if (!hasTool('redis-cli')) context.skip('redis-cli is not installed (apt-get install redis-tools)');
+  const lines = /```sh\n([^]*?)\n```/.exec(readFileSync('docs/security.md', 'utf8'))?.[1] ?? '';
+  expect(lines.split('\n')).toHaveLength(10);
+  const [ports] = await nodePorts(1);
+  const cwd = sandbox.path('recipe');
+  mkdirSync(cwd);
+  writeFileSync(`${cwd}/quorate`, `#!/bin/sh\nexec "${process.execPath}" "${QUORATE}" "$@"`, { mode: 0o700 });
+  const listeners = (['peer', 'resp', 'http'] as const).map(
+    (name) => `${name}: 127.0.0.1:${ports?.[name]}\n`,
+  );
+  writeFileSync(`${cwd}/quorate.yaml`, listeners.join(''));
+  const script = lines
+    .replaceAll('10.0.0.1', '127.0.0.1')
+    .replaceAll(':7600', `:${ports?.grpc}`)
+    .replace('-p 7379', `-p ${ports?.resp}`);
+  const env = { PATH: `${cwd}:${process.env['PATH']}`, QUORATE_CONTEXTS: 'contexts.json' };
+  const { stdout, stderr } = spawnSync('bash', ['-ec', `trap 'kill -9 $!' EXIT\n${script}`], {
+    cwd,
+    env,
+    encoding: 'utf8',
+  });
+  expect(stdout, stderr).toMatch(/\nOK\n$/);
 });

@@ -18,6 +18,14 @@ function script(text: string, keys: string[] = [], args: string[] = [], isRead =
   return w.take();
 }
 
+/** The script of a user with these rules. */
+function restricted(command: Uint8Array, rules: string): Uint8Array {
+  const w = new ByteWriter();
+  w.bytes(command);
+  putValue(w, Buffer.from(rules));
+  return w.take();
+}
+
 const LIMITER = `
 local count = redis.call('INCR', KEYS[1])
 if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
@@ -47,3 +55,17 @@ function makeEntries(): Uint8Array[] {
 }
 
 holdEntries('kv-scripts-v1.json', makeEntries, { initialClusterVersion: 6, scripts: scriptRunner });
+
+const RULES = ['+@all ~l*', '+@all %R~l*', '+@all -pttl ~*', '+@write ~limit\n+@read %R~*'];
+const makeRestricted = (): Uint8Array[] => [
+  encodeEntry(
+    NOW_MS,
+    RULES.map((rules) => restricted(script(LIMITER, ['limit'], ['5000']), rules)),
+  ),
+];
+holdEntries(
+  'kv-script-rights-v1.json',
+  makeRestricted,
+  { initialClusterVersion: 6, scripts: scriptRunner },
+  'with rules: ',
+);
