@@ -17,7 +17,7 @@ COPY --from=build /quorate/node_modules node_modules
 COPY --from=build /quorate/dist/bin dist/bin
 COPY --from=build /quorate/dist/sbom.cdx.json dist/
 COPY proto proto
-RUN install -d -o node -g node /data && ln -s /quorate/dist/bin/quorate.js /usr/local/bin/quorate
+RUN install -d -o node -g node /data /token && ln -s /quorate/dist/bin/quorate.js /usr/local/bin/quorate
 USER node
 VOLUME /data
 EXPOSE 7600 7650 7379 7700

@@ -14,27 +14,38 @@ x-node: &node
   environment: &environment
     QUORATE_GRPC: 0.0.0.0:7600
     QUORATE_JOIN: n1:7600,n2:7600,n3:7600
+    QUORATE_JOIN_TOKEN_FILE: /token/join-token
     QUORATE_INSECURE: 'true'
     QUORATE_MEMORY_MAX: 512mb
+  depends_on:
+    token: { condition: service_completed_successfully }
   # More than shutdown.timeoutMs, in which a node hands its leaderships over.
   stop_grace_period: 45s
   restart: unless-stopped
 
 services:
+  # Writes the token by which the nodes know each other until they have the cluster secret. It is valid for an hour.
+  token:
+    <<: *quorate
+    command: [join-token, --new-cluster, --out, /data/join-token]
+    volumes: ['token:/data']
+    healthcheck: { disable: true }
+    restart: 'no'
+
   n1:
     <<: *node
     environment: { <<: *environment, QUORATE_ADVERTISE_HOST: n1, QUORATE_LABEL: host=n1 }
-    volumes: ['n1:/data']
+    volumes: ['n1:/data', 'token:/token:ro']
     ports: ['127.0.0.1:7600:7600', '127.0.0.1:7379:7379', '127.0.0.1:7700:7700']
   n2:
     <<: *node
     environment: { <<: *environment, QUORATE_ADVERTISE_HOST: n2, QUORATE_LABEL: host=n2 }
-    volumes: ['n2:/data']
+    volumes: ['n2:/data', 'token:/token:ro']
     ports: ['127.0.0.1:7380:7379', '127.0.0.1:7701:7700']
   n3:
     <<: *node
     environment: { <<: *environment, QUORATE_ADVERTISE_HOST: n3, QUORATE_LABEL: host=n3 }
-    volumes: ['n3:/data']
+    volumes: ['n3:/data', 'token:/token:ro']
     ports: ['127.0.0.1:7381:7379', '127.0.0.1:7702:7700']
 
   # Founds the cluster, once. When it is there already this is refused (exit code 3), and changes nothing.
@@ -68,6 +79,7 @@ services:
     restart: unless-stopped
 
 volumes:
+  token:
   n1:
   n2:
   n3:

@@ -8,10 +8,10 @@ import {
   crc32,
   createAuditFiles,
   createFatal,
-  createGrpcControlClient,
   createGrpcNodeServer,
   createGrpcServer,
   createHttpListeners,
+  createNodeControlClient,
   createNodeTls,
   createLuaEngine,
   createPinoLogger,
@@ -36,11 +36,13 @@ import {
   onStopRequest,
   openFilesLimit,
   openFilesPlan,
+  openTokenSource,
   passwordHasher,
   readProcessFigures,
   readSettings,
   registerProcessMetrics,
   SocketAllowLists,
+  SocketAuthenticator,
   storeSettings,
   systemClock,
   systemTimers,
@@ -52,7 +54,7 @@ import type { ServerRequest } from './cli/index.js';
 import { createNode, recoverMeta } from './node/index.js';
 import type { MetaRecovery, NodePorts } from './node/index.js';
 import { STORE_BUFFER_BYTES, type Logger } from './ports/index.js';
-import { describeRespListener, memoryPlan } from './settings/index.js';
+import { describeRespListener, isLocalNode, memoryPlan } from './settings/index.js';
 import type { LoadedSettings, MemoryPlan, NodeSettings } from './settings/index.js';
 
 /** Added to `shutdown.timeoutMs`, for closing files and connections. Acknowledged writes are safe without it. */
@@ -136,19 +138,35 @@ function runNode(
 }
 
 /** `quorate recover-meta`, on the data directory of a node that does not run. */
-export function recoverMetaIn(folder: string, isDry: boolean): Promise<MetaRecovery> {
+export async function recoverMetaIn(folder: string, isDry: boolean): Promise<MetaRecovery> {
   const logger = createPinoLogger({ level: 'error', fields: { pid: process.pid } });
+  // The other nodes are asked with this node's certificate and secret.
+  const read = readSettings({
+    flags: new Map([['data', folder]]),
+    configPath: null,
+    environment: process.env,
+  });
+  if (!read.ok) {
+    const next = 'run this with the environment of the node; QUORATE_CONFIG names its settings file';
+    throw new QuorateError('REFUSED', read.problems.join('; '), { next });
+  }
+  const { settings } = read.loaded;
+  const metrics = new MetricsRegistry();
+  const certificates = loadNodeCertificates(settings, systemClock.wallMs);
+  const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
+  const authenticator = createAuthenticator(settings, tls, logger, metrics);
   const ports = {
     clock: systemClock,
     timers: systemTimers,
     entropy: createSystemEntropy(),
     logger,
-    metrics: new MetricsRegistry(),
+    metrics,
     openStore: levelStores(STORE_BUFFER_BYTES),
     files: nodeFiles,
     crc32,
     compressor: lz4Compressor,
-    controlClient: createGrpcControlClient(),
+    authenticator,
+    controlClient: createNodeControlClient(authenticator, tls),
   };
   return new Promise((resolve, reject) => {
     recoverMeta(ports, folder, isDry, (error, recovery) => {
@@ -174,6 +192,17 @@ function resolveMemory(settings: NodeSettings): NodeSettings {
   };
 }
 
+function createAuthenticator(
+  settings: NodeSettings,
+  tls: NodeTls,
+  logger: Logger,
+  metrics: MetricsRegistry,
+): SocketAuthenticator {
+  const token = openTokenSource(settings.joinTokenFile, process.env, systemClock);
+  const deps = { clock: systemClock, entropy: createSystemEntropy(), logger, metrics };
+  return new SocketAuthenticator({ ...deps, token, isLocal: isLocalNode(settings) }, tls.links);
+}
+
 function createPorts(
   settings: NodeSettings,
   plan: MemoryPlan,
@@ -193,8 +222,9 @@ function createPorts(
     clock: systemClock,
   });
   const input = new InputBudget(plan.inputBytesMax, (ms, run) => void systemTimers.after(ms, run));
+  const authenticator = createAuthenticator(settings, tls, logger, metrics);
   const allowLists = new SocketAllowLists({ metrics, logger });
-  const port = new NodePort(tls.peer, (socket) => allowLists.admit('peer', socket));
+  const port = new NodePort(tls.peer, (socket) => allowLists.admit('peer', socket), authenticator);
   return {
     clock: systemClock,
     timers: systemTimers,
@@ -216,7 +246,9 @@ function createPorts(
       entropy,
       port,
       tls: tls.links,
+      authenticator,
     }),
+    authenticator,
     streams: createTcpStreams(
       (socket, isPlain) =>
         allowLists.admit('resp', socket) && clients.admit('resp', socket, isPlain ? TOO_MANY_CLIENTS : null),
@@ -233,7 +265,7 @@ function createPorts(
       protect: tls.grpc,
     }),
     nodeCallServer: createGrpcNodeServer(port),
-    controlClient: createGrpcControlClient(tls.callTls),
+    controlClient: createNodeControlClient(authenticator, tls),
     renderMetrics: createPromRenderer(metrics),
     allowLists,
     passwords: passwordHasher,

@@ -358,3 +358,8 @@ export class Scratch {
     return this.kept.subarray(0, count);
   }
 }
+
+/** The caller has checked that the text consists of pairs of hexadecimal digits. */
+export function fromHex(text: string): Uint8Array {
+  return Uint8Array.from(text.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
+}

@@ -14,7 +14,8 @@
  *      and hold nothing are forgotten (docs/decisions/0037-voters-and-members.md)
  *   6  shards run transactions and scripts, have several databases, and know more commands on strings
  *      (docs/decisions/0040-transactions.md); nodes pass on messages between clients
- *      (docs/decisions/0043-messages-between-clients.md)
+ *      (docs/decisions/0043-messages-between-clients.md); nodes prove a secret to each other
+ *      (docs/decisions/0046-cluster-secret.md)
  */
 
 /** The newest version. A test creates an older build by lowering it. */
@@ -57,6 +58,9 @@ export const FORMER_EVICTION_POLICY = 's3fifo';
 export const NODE_PORT_SINCE = 5;
 /** From this version on the meta group checks whether a report can come from a group's leader. */
 export const REPORTS_CHECKED_SINCE = 5;
+
+/** Builds that know this version answer the handshake between nodes. Once it is in force they demand it. */
+export const CLUSTER_SECRET_SINCE = 6;
 
 /** From this version on shards run transactions, scripts, and the commands that came with them. */
 export const TRANSACTIONS_SINCE = 6;

@@ -10,6 +10,8 @@ export * from './peer/forward-frame.js';
 export * from './peer/framing.js';
 export * from './peer/handshake.js';
 export * from './peer/handshake-guard.js';
+export * from './peer/join-token.js';
+export * from './peer/key-offer.js';
 export {
   encodeAccessStats,
   encodeAddressRecords,

@@ -11,6 +11,7 @@ import type {
   Files,
   HttpListeners,
   Logger,
+  NodeAuthenticator,
   NodeCallServer,
   OpenOrderedStore,
   PasswordHasher,
@@ -41,6 +42,8 @@ export interface NodePorts {
   readonly compressor: Compressor;
   readonly scriptEngine: ScriptEngine;
   readonly peers: PeerNetwork;
+  /** Null on a network that only nodes can reach, as the simulated one. */
+  readonly authenticator: NodeAuthenticator | null;
   readonly streams: StreamListeners;
   readonly http: HttpListeners;
   readonly rpcServer: RpcServer;
@@ -100,6 +103,8 @@ export interface NodeStatus {
   readonly checkpointsWritten: number;
   /** One sentence for each address that doesn't lead to the right node (cluster/address-problems.ts). */
   readonly addressProblems: readonly string[];
+  /** One sentence for each problem with the cluster secret or the join token (secret/secret-keeper.ts). */
+  readonly secretProblems: readonly string[];
 }
 
 export interface Node {

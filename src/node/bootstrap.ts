@@ -10,8 +10,10 @@
  * restart forgets them, and then the cluster id keeps two clusters apart.
  */
 import {
+  CLUSTER_SECRET_SINCE,
   describeVersions,
   isAddress,
+  toHex,
   USERS_SINCE,
   type ErrorReason,
   type MonoMs,
@@ -20,7 +22,8 @@ import {
 import { foundingVersion, planGenesis } from '../coordinator/index.js';
 import { encodeMetaState, readMetaState, type MetaState } from '../meta/index.js';
 import type { AddressProblems } from './cluster/address-problems.js';
-import { addressForNodes } from './cluster/node-calls.js';
+import { callNode, greet } from './cluster/node-calls.js';
+import type { Membership } from './node-identity.js';
 import { ENDS_THE_PROCESS } from './cluster/registration.js';
 import type {
   Clock,
@@ -32,6 +35,7 @@ import type {
   HelloResponse,
   Instance,
   Logger,
+  NodeAuthenticator,
   Timers,
 } from '../ports/index.js';
 
@@ -68,9 +72,10 @@ export interface UninitialisedNodeDeps {
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly client: ControlClient;
+  readonly authenticator: NodeAuthenticator | null;
   readonly problems: AddressProblems;
   /** Makes this process a member of a cluster. `done` is called once that is durable. */
-  readonly becomeMember: (clusterId: string, nodeId: NodeId, state: MetaState, done: () => void) => void;
+  readonly becomeMember: (membership: Membership, isFounder: boolean, done: () => void) => void;
   /** The cluster refuses this build or this data directory for good. The process ends. */
   readonly refused: (code: ErrorReason, message: string) => void;
 }
@@ -139,9 +144,9 @@ export class UninitialisedNode {
   }
 
   private helloTo(address: string): void {
-    this.deps.client.call(
+    greet(
+      this.deps.client,
       address,
-      'hello',
       { from: this.deps.self, clusterId: '' },
       CALL_MS,
       (failure, response) => {
@@ -152,10 +157,20 @@ export class UninitialisedNode {
           if (isGiven) this.deps.problems.note(address, `--join ${reason}`);
           return;
         }
+        // Else anything at that address could avoid the proof by claiming to be old.
+        if (
+          this.deps.authenticator?.isTokenGiven === true &&
+          response.self.versions.max < CLUSTER_SECRET_SINCE
+        ) {
+          const next = 'upgrade it, or start this server without a token';
+          if (isGiven)
+            this.deps.problems.note(address, `--join ${address} runs a build without join tokens: ${next}`);
+          return;
+        }
         if (isGiven) this.deps.problems.clear(address);
         this.answered.add(address);
         if (response.clusterId !== '') {
-          this.joinAt(addressForNodes(response.self));
+          this.joinAt(response.self);
           return;
         }
         this.note(response.self);
@@ -166,11 +181,13 @@ export class UninitialisedNode {
     );
   }
 
-  private joinAt(address: string): void {
+  private joinAt(member: Instance): void {
     if (this.joining || this.founding?.decided === true) return;
     this.joining = true;
-    this.deps.client.call(
-      address,
+    const address = member.addresses.grpc;
+    callNode(
+      this.deps.client,
+      member,
       'join',
       { from: this.deps.self, clusterId: '' },
       CALL_MS,
@@ -199,13 +216,13 @@ export class UninitialisedNode {
       'ALREADY_INITIALISED',
       `another init was first: this node is now ${nodeId} of cluster ${clusterId}`,
     );
-    this.become(clusterId, nodeId, state, done);
+    this.become({ clusterId, nodeId, state }, false, done);
   }
 
-  private become(clusterId: string, nodeId: NodeId, state: MetaState, done: () => void): void {
+  private become(membership: Membership, isFounder: boolean, done: () => void): void {
     const waiters = [done];
-    this.becoming = { clusterId, done: waiters };
-    this.deps.becomeMember(clusterId, nodeId, state, () => {
+    this.becoming = { clusterId: membership.clusterId, done: waiters };
+    this.deps.becomeMember(membership, isFounder, () => {
       for (const waiter of waiters.splice(0)) waiter();
     });
   }
@@ -332,10 +349,11 @@ export class UninitialisedNode {
     }
     if (!enough && !request.allowFewer) {
       const names = missing.length > 0 ? `; no answer from ${missing.join(', ')}` : '';
+      const [problem] = this.deps.authenticator?.problems() ?? [];
       this.failFounding(
         'UNAVAILABLE',
         `${request.replicas} replicas need ${request.replicas} nodes, ${instances.length} are here` +
-          ` (${instances.map((i) => i.addresses.grpc).join(', ')})${names}. ` +
+          ` (${instances.map((i) => i.addresses.grpc).join(', ')})${names}${problem === undefined ? '' : `; ${problem}`}. ` +
           'Start more servers with --join, or pass --allow-fewer to begin with fewer replicas.',
       );
       return;
@@ -377,7 +395,7 @@ export class UninitialisedNode {
 
   private decide(founding: Founding, instances: readonly Instance[]): void {
     founding.decided = true;
-    const clusterId = hex(this.deps.entropy.bytes(8));
+    const clusterId = toHex(this.deps.entropy.bytes(8));
     const planned = planGenesis({
       clusterId,
       instances,
@@ -397,7 +415,7 @@ export class UninitialisedNode {
       nodes: state.nodes.length,
       shards: state.shards.length,
     });
-    this.become(clusterId, own?.id ?? 1, state, () => {
+    this.become({ clusterId, nodeId: own?.id ?? 1, state }, true, () => {
       this.spreadGenesis(state, bytes, () => {
         founding.reply(null, {
           clusterId,
@@ -438,7 +456,7 @@ export class UninitialisedNode {
     done: (problem: string) => void,
   ): void {
     const request = { step, founder: this.deps.self, nodeId, state };
-    this.deps.client.call(addressForNodes(other), 'found', request, CALL_MS, (failure, response) => {
+    callNode(this.deps.client, other, 'found', request, CALL_MS, (failure, response) => {
       if (response === null) done(failure?.message ?? 'no answer');
       else done(response.accepted ? '' : response.reason);
     });
@@ -449,8 +467,4 @@ export class UninitialisedNode {
     this.founding = null;
     founding?.reply({ code, message }, null);
   }
-}
-
-function hex(bytes: Uint8Array): string {
-  return [...bytes].map((b) => b.toString(16).padStart(2, '0')).join('');
 }

@@ -9,6 +9,7 @@
  */
 import {
   assert,
+  toHex,
   KNOWN_VERSIONS,
   knowsVersion,
   QuorateError,
@@ -61,7 +62,8 @@ import {
   type Membership,
 } from './node-identity.js';
 import { createFirstReplicas, createLostReplicas } from './replicas/missing-replicas.js';
-import { clusterNodeStatus, statusResponse, WAITING_STATUS, withAddressProblems } from './status.js';
+import { SecretKeeper } from './secret/secret-keeper.js';
+import { clusterNodeStatus, statusResponse, WAITING_STATUS, withProblems } from './status.js';
 import { UninitialisedNode } from './bootstrap.js';
 
 /** More calls than people and tools make while the directory is being opened. */
@@ -76,6 +78,7 @@ class QuorateNode implements Node {
   private checkpoints: CheckpointStore | null = null;
   private readonly folder: DataFolder;
   private readonly access: NodeAccess;
+  private readonly secret: SecretKeeper;
   private uninitialisedNode: UninitialisedNode | null = null;
   private clusterNode: ClusterNode | null = null;
   /** The addresses where the node will serve Redis clients once it is a member. */
@@ -109,9 +112,10 @@ class QuorateNode implements Node {
     this.reservation = new PortReservation(ports.streams, clients);
     this.addressProblems = new AddressProblems(ports.clock, ports.logger);
     this.access = new NodeAccess(ports, settings);
-    this.nonce = hex(ports.entropy.bytes(8));
+    this.nonce = toHex(ports.entropy.bytes(8));
     const onLow = (): void => this.clusterNode?.onDiskLow();
     this.folder = new DataFolder({ ports, settings, nonce: this.nonce, fatal: this.fatal, onLow });
+    this.secret = new SecretKeeper(ports, settings.data, this.fatal);
     ports.metrics.gaugeValue(
       'ready',
       'Whether clients are welcome: the node is a member, and serves most shards',
@@ -184,6 +188,7 @@ class QuorateNode implements Node {
     this.uninitialisedNode?.end();
     this.reservation.release();
     this.folder.stop();
+    this.secret.stop();
     const { clusterNode } = this;
     const closeNext = (): void => {
       const close = this.closers.pop();
@@ -215,7 +220,7 @@ class QuorateNode implements Node {
 
   status(): NodeStatus {
     const status = this.clusterNode === null ? WAITING_STATUS : clusterNodeStatus(this.clusterNode);
-    return withAddressProblems(status, this.addressProblems.list());
+    return withProblems(status, this.addressProblems.list(), this.secret.problems());
   }
 
   feed(group: GroupId): ChangeSubscriptions | null {
@@ -252,7 +257,11 @@ class QuorateNode implements Node {
       access: this.access.control,
       clock: ports.clock,
       cache: () => this.clusterNode?.cache ?? null,
-      control: atClientsPort(this.control, () => this.clusterNode?.view.state ?? null),
+      control: atClientsPort(this.control, {
+        authenticator: ports.authenticator,
+        stateNow: () => this.clusterNode?.view.state ?? null,
+        selfNow: () => ((this.clusterNode ?? this.uninitialisedNode) === null ? null : this.self),
+      }),
     });
     const handlers: RpcHandlers = {
       logIn: (caller, authorization, give) => logins.handlersFor(caller, authorization, give),
@@ -293,7 +302,7 @@ class QuorateNode implements Node {
     const { values } = store.recovered;
     const { membership } = identity;
     if (identity.instanceId === null) store.forgetLostReplicas();
-    const instanceId = identity.instanceId ?? hex(this.ports.entropy.bytes(8));
+    const instanceId = identity.instanceId ?? toHex(this.ports.entropy.bytes(8));
     const storedBoot = values.get(VALUE_BOOT);
     this.bootNumber = (storedBoot === undefined ? 0 : decodeNumber(storedBoot)) + 1;
     // The boot number may be among what was lost. The wall clock is ahead of any count of starts.
@@ -329,14 +338,15 @@ class QuorateNode implements Node {
       problems,
       isStopped: () => this.stopped,
     });
-    this.flush(store, () => {
+    const begin = (): void => {
       if (membership === null) this.listenToNodes(() => this.reservePorts(done), done);
       else
         this.startMember(membership, [...store.recovered.groups, ...lost], false, (error) => {
           if (error !== null) done(error);
           else this.listenToNodes(() => done(null), done);
         });
-    });
+    };
+    this.flush(store, () => this.secret.load(self.addresses.peer, membership, begin));
   }
 
   /** Listens where other nodes make their control calls: founders of a cluster, and nodes that this one is to lead. */
@@ -394,12 +404,15 @@ class QuorateNode implements Node {
       logger: ports.logger,
       client: ports.controlClient,
       problems: this.addressProblems,
-      becomeMember: (clusterId, nodeId, state, then) => this.become(clusterId, nodeId, state, then),
+      authenticator: ports.authenticator,
+      becomeMember: (membership, isFounder, then) =>
+        this.secret.onNewMember(membership, isFounder, () => this.become(membership, then)),
       refused: (code, message) => this.onRefused(new QuorateError(code, message), false),
     });
     this.uninitialisedNode.start();
     this.answerEarlyCalls();
     if (settings.single) this.uninitialisedNode.foundAlone(settings.shards);
+    else for (const problem of this.secret.problems()) ports.logger.warn('no usable join token', { problem });
     done(null);
   }
 
@@ -407,7 +420,7 @@ class QuorateNode implements Node {
    * Stores the membership and the node's first replicas in one batch, so that a member never lacks them. The node says nothing
    * as a member before the watermark includes that batch: then the next start would notice its loss.
    */
-  private become(clusterId: string, nodeId: NodeId, state: MetaState, then: () => void): void {
+  private become({ clusterId, nodeId, state }: Membership, then: () => void): void {
     const store = this.store;
     if (store === null || this.stopped) return;
     this.uninitialisedNode?.end();
@@ -490,6 +503,7 @@ class QuorateNode implements Node {
       onRefused: (refusal, wasMember) => this.onRefused(refusal, wasMember),
     });
     this.clusterNode = clusterNode;
+    this.secret.agree(clusterNode);
     this.answerEarlyCalls();
     clusterNode.start((error) => {
       if (error === null && isNewMember) clusterNode.firstElections.onFounded();
@@ -554,8 +568,4 @@ function isDiskFull(cause: unknown): boolean {
 
 function portInUse(error: Error): boolean {
   return 'code' in error && (error.code === 'EADDRINUSE' || error.code === 'EADDRNOTAVAIL');
-}
-
-function hex(bytes: Uint8Array): string {
-  return [...bytes].map((b) => b.toString(16).padStart(2, '0')).join('');
 }

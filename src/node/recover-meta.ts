@@ -17,6 +17,7 @@ import { encodeMetaRecovered, historyOf, MetaMachine, successorId, VERSION_GAP }
 import {
   openCheckpoints,
   openLogStore,
+  readSecretFile,
   type CheckpointPointer,
   type LogStore,
   type RecoveredGroup,
@@ -29,6 +30,7 @@ import { surveyReplicas, type FoundReplica } from './cluster/replica-survey.js';
 
 export type RecoveryPorts = Pick<
   NodePorts,
+  | 'authenticator'
   | 'clock'
   | 'compressor'
   | 'controlClient'
@@ -107,10 +109,14 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
     return;
   }
   // All nodes are asked: the group may have moved, or may have been recovered on another node, since this one ran.
-  const others = state.nodes
-    .filter((node) => node.id !== nodeId && node.state !== 'removed')
-    .map(({ id, addresses }) => ({ node: id, address: addresses.grpc }));
-  surveyReplicas(ports.controlClient, META_GROUP, others, (reportOf, found) => {
+  const others = state.nodes.filter((node) => node.id !== nodeId && node.state !== 'removed');
+  const decide = (reportOf: ReportOf, found: readonly FoundReplica[]): void => {
+    // A node that refuses this one is alive, and may be part of a majority.
+    const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
+    if (refused !== undefined) {
+      done(refusal(`a node that runs can't be asked: ${refused}`), null);
+      return;
+    }
     const members = [...membersOf(membership, group, reportOf), ...strangersOf(membership, found)];
     // The replica here counts: it only has to be started.
     const quorum = quorumOf(members);
@@ -136,6 +142,11 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
       dropBroken(ports, folder, store, group, () =>
         succeed(ports, store, membership, group, (error) => done(error, error === null ? recovery : null)),
       );
+  };
+  readSecretFile(ports, folder, (error, secret) => {
+    if (error !== null) return done(error, null);
+    ports.authenticator?.setCredentials({ address: '', nodeId, secret });
+    surveyReplicas(ports.controlClient, META_GROUP, others, decide);
   });
 }
 

@@ -16,6 +16,7 @@ export const WAITING_STATUS: NodeStatus = {
   snapshotsInstalled: 0,
   checkpointsWritten: 0,
   addressProblems: [],
+  secretProblems: [],
 };
 
 export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
@@ -50,13 +51,18 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
     snapshotsInstalled: replicas.reduce((sum, replica) => sum + replica.snapshotsInstalled, 0),
     checkpointsWritten: replicas.reduce((sum, replica) => sum + replica.checkpoints.written, 0),
     addressProblems: [],
+    secretProblems: [],
   };
 }
 
-/** Adds problems with addresses. If the node is not ready, they may be the reason. */
-export function withAddressProblems(status: NodeStatus, addressProblems: readonly string[]): NodeStatus {
-  const missing = status.ready ? status.missing : [...status.missing, ...addressProblems];
-  return { ...status, missing, addressProblems };
+/** Adds problems with addresses and with the secret. If the node is not ready, they may be the reason. */
+export function withProblems(
+  status: NodeStatus,
+  addressProblems: readonly string[],
+  secretProblems: readonly string[],
+): NodeStatus {
+  const missing = status.ready ? status.missing : [...status.missing, ...addressProblems, ...secretProblems];
+  return { ...status, missing, addressProblems, secretProblems };
 }
 
 /** Settings that must be equal on all nodes while reads rely on leases (docs/decisions/0007-reads.md). */

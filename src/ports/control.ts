@@ -48,6 +48,8 @@ export interface ControlFailure {
 }
 
 export interface ControlClient {
+  /** For the port for nodes: both sides prove that they are nodes. Only the client of a node with an authenticator has it. */
+  readonly authenticated?: ControlClient;
   call<M extends ControlMethod>(
     address: string,
     method: M,

@@ -20,11 +20,11 @@ export interface OpenFile {
 export interface Files {
   /**
    * `read`: the file must exist. `create`: an empty file, which replaces an existing one. `update`: an existing
-   * file, or else a new one.
+   * file, or else a new one. `private`: as `create`, and a new file can be read by its owner alone.
    */
   open(
     path: string,
-    mode: 'read' | 'create' | 'update',
+    mode: 'read' | 'create' | 'update' | 'private',
     done: (error: Error | null, file: OpenFile | null) => void,
   ): void;
   /** A whole small file, or null when there is none. */

@@ -119,10 +119,15 @@ const REPORT_RESPONSE = message({
   state: [1, BYTES],
 });
 
+const JOIN_TOKEN_REQUEST = message({ validMs: [1, ROUNDED64] });
+const JOIN_TOKEN_RESPONSE = message({ token: [1, STRING], expiresMs: [2, ROUNDED64] });
+
 export const MEMBERSHIP_CALLS = {
   hello: { request: HELLO_REQUEST, response: HELLO_RESPONSE },
   /** Makes an instance a node of the cluster, or reports another start of one. */
   join: { request: JOIN_REQUEST, response: JOIN_RESPONSE },
+  /** For administrators only: with the token a server can become a node. */
+  joinToken: { request: JOIN_TOKEN_REQUEST, response: JOIN_TOKEN_RESPONSE },
   init: { request: INIT_REQUEST, response: INIT_RESPONSE },
   /** From the node that founds a cluster to those that are to be in it. */
   found: { request: FOUND_REQUEST, response: FOUND_RESPONSE },

@@ -70,3 +70,53 @@ export interface PeerNetwork {
   send(to: NodeId, channel: PeerChannel, frame: Uint8Array): boolean;
   stop(done: () => void): void;
 }
+
+/** docs/decisions/0046-cluster-secret.md explains the stages. Their order gives their numbers on the wire. */
+export const SECRET_STAGES = ['unused', 'upgrading', 'proposed', 'agreed'] as const;
+export type SecretStage = (typeof SECRET_STAGES)[number];
+
+/** The key that only the nodes of a cluster know, or a node's proposal for it. */
+export interface ClusterSecret {
+  readonly clusterId: string;
+  readonly stage: SecretStage;
+  /** The proposal of the node with the lowest id wins. */
+  readonly drawnBy: NodeId;
+  readonly key: Uint8Array;
+}
+
+export interface NodeCredentials {
+  /** The address for nodes that this node advertises. */
+  readonly address: string;
+  /** 0 while the server is no member of a cluster. */
+  readonly nodeId: NodeId;
+  readonly secret: ClusterSecret | null;
+}
+
+/** The secret of another member. */
+export interface FetchedSecret {
+  readonly from: NodeId;
+  readonly secret: ClusterSecret;
+}
+
+/**
+ * Checks the other side of every connection between nodes, for links and control calls. It holds the server's join token,
+ * and the node gives it the cluster secret.
+ */
+export interface NodeAuthenticator {
+  /** Whether the operator named a join token, usable or not. */
+  readonly isTokenGiven: boolean;
+  /** Whether the server is neither on loopback nor has the certificate of a node. */
+  readonly needsToken: boolean;
+  /** New connections use these. Open ones without proof are closed if they would be refused now. */
+  setCredentials(credentials: NodeCredentials): void;
+  /** Whether builds from before the cluster secret are served, which prove nothing. */
+  servesOlderBuilds(): boolean;
+  /** `done` gets null when there is no answer, or a refusal. */
+  fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void;
+  /** Returns the text of a new join token; null without an agreed secret. */
+  createToken(expiresMs: number): string | null;
+  /** Why this server and those that it dialled lately don't accept each other, one sentence each. */
+  problems(): string[];
+  /** The same, only for servers that may be members of this node's cluster. */
+  refusalsByMembers(): string[];
+}

@@ -45,6 +45,12 @@ export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host);
 }
 
+/** Whether only servers on this machine can reach the node. One that advertises another host is behind a proxy. */
+export function isLocalNode({ grpc, peer, advertiseHost }: NodeSettings): boolean {
+  const addresses = [grpc, peer, ...(advertiseHost === '' ? [] : [`${advertiseHost}:0`])];
+  return addresses.every((address) => isLoopback(splitAddress(address).host));
+}
+
 /** All interfaces: valid for listening, but other nodes can't connect to it. */
 export function isUnspecified(host: string): boolean {
   return /^0+(\.0+){0,3}$/.test(host) || /^[0:]*:[0:]*(\.?0)*$/.test(host);

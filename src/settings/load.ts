@@ -9,7 +9,7 @@ import { parse as parseYaml } from 'yaml';
 
 import { checkAddresses, deriveAddress, LISTENERS } from './addresses.js';
 import { checkTls } from './listener-tls.js';
-import { environmentVariableOf, flagOf, isSettingName, SETTING_NAMES } from './names.js';
+import { environmentVariableOf, flagOf, isSettingName, JOIN_TOKEN_VARIABLE, SETTING_NAMES } from './names.js';
 import type { SettingName } from './names.js';
 import { nearestName } from './nearest.js';
 import { nodeSettingsSchema } from './schema.js';
@@ -53,9 +53,12 @@ export type LoadResult =
 
 const STORED_FORMAT = 1;
 
+const JOIN_TOKEN = /quorate-join-[0-9a-f]{48}/;
+
 const PREFIX = 'QUORATE_';
 /** Variables with the prefix that are no settings. */
 const OTHER_VARIABLES = new Set([
+  JOIN_TOKEN_VARIABLE,
   'QUORATE_CONFIG',
   'QUORATE_NODES_HERE',
   'QUORATE_ENDPOINTS',
@@ -83,7 +86,12 @@ class Collector {
 
   /** A later call replaces the value of an earlier one. */
   put(name: SettingName, value: unknown, origin: SettingOrigin, source: string): void {
-    this.given.set(name, { value, origin, source });
+    // The value is left out of the message, and of the settings, since both are logged.
+    if (JOIN_TOKEN.test(JSON.stringify(value))) {
+      this.problems.push(
+        `${name} (${source}): got a join token; put it into a file for --join-token-file, or into ${JOIN_TOKEN_VARIABLE}`,
+      );
+    } else this.given.set(name, { value, origin, source });
   }
 
   putText(name: SettingName, text: string, origin: SettingOrigin, source: string): void {

@@ -36,6 +36,9 @@ function tuning(kind: SettingKind, argument: string, help: string): SettingDescr
   return { kind, argument, help, everyday: false };
 }
 
+/** The variable that holds a join token. It is no setting, so that it is never logged or stored. */
+export const JOIN_TOKEN_VARIABLE = 'QUORATE_JOIN_TOKEN';
+
 export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   data: everyday('text', 'DIR', 'data directory; holds identity, settings and all data'),
   grpc: everyday('text', 'HOST:PORT', 'gRPC address for clients and administrators'),
@@ -59,6 +62,11 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'host under which others reach this node (default: the listening host)',
   ),
   join: everyday('list', 'HOST:PORT,…', 'gRPC addresses of nodes to ask for a cluster'),
+  joinTokenFile: everyday(
+    'text',
+    'FILE',
+    'file with a token of `quorate join-token`, to join or found a cluster beyond 127.0.0.1 without TLS; QUORATE_JOIN_TOKEN may hold the token itself',
+  ),
   single: everyday('boolean', 'true|false', 'found a cluster of this one node, without `quorate init`'),
   shards: everyday('integer', 'COUNT', 'with --single: number of shards'),
   label: everyday(

@@ -65,6 +65,8 @@ export const nodeSettingsSchema = z.strictObject({
   advertiseHost: z.string().default(''),
   /** gRPC addresses of nodes of the cluster to join. */
   join: z.array(addressSchema).max(64).default([]),
+  /** File with a join token. The token itself is no setting, since settings are logged and stored. */
+  joinTokenFile: z.string().default(''),
   /** The node founds a cluster of its own. */
   single: z.boolean().default(false),
   /** With `single`: number of shards. */

@@ -29,9 +29,10 @@ export function writeAtomically(
   name: string,
   bytes: Uint8Array,
   done: Done,
+  mode: 'create' | 'private' = 'create',
 ): void {
   const temporary = `${folder}/${name}.tmp`;
-  files.open(temporary, 'create', (error, file) => {
+  files.open(temporary, mode, (error, file) => {
     if (error || !file) return done(error);
     runSteps([(next) => file.write(0, bytes, next), (next) => file.sync(next)], (writeError) =>
       closeAfter(file, writeError, (failure) => {

@@ -10,3 +10,4 @@ export { FolderGuard, type FolderGuardDeps } from './folder-guard.js';
 export { FORMAT_NUMBER, raiseFormat } from './format-file.js';
 export { powerLossOf } from './log/power-loss.js';
 export { openLogStore, type LogStoreDeps } from './log/open-log-store.js';
+export { readSecretFile, writeSecretFile } from './secret-file.js';

@@ -5,13 +5,14 @@ import type { Done, Files, OpenFile } from '../../ports/index.js';
 const FLAGS = {
   read: fs.constants.O_RDONLY,
   create: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_TRUNC,
+  private: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_TRUNC,
   update: fs.constants.O_RDWR | fs.constants.O_CREAT,
 } as const;
 const NOTHING = new Uint8Array(0);
 
 export const nodeFiles: Files = {
   open(path, mode, done) {
-    fs.open(path, FLAGS[mode], 0o644, (error, descriptor) => {
+    fs.open(path, FLAGS[mode], mode === 'private' ? 0o600 : 0o644, (error, descriptor) => {
       if (error) done(error, null);
       else done(null, new NodeFile(descriptor));
     });

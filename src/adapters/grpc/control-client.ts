@@ -39,16 +39,17 @@ export interface ClosableControlClient extends ControlClient {
   close(): void;
 }
 
-/** `tlsOf`: null for calls without TLS. */
+/** `tlsOf`: null for calls without TLS. `wrap` may add a step to the opening of each connection. */
 export function createGrpcControlClient(
   tlsOf: (method: ControlMethod) => CallTls | null = () => null,
   authorization = '',
+  wrap: (inner: ChannelCredentials) => ChannelCredentials = (inner) => inner,
 ): ClosableControlClient {
   setLogVerbosity(logVerbosity.NONE);
-  const plain = new Channels(credentials.createInsecure(), authorization);
+  const plain = new Channels(wrap(credentials.createInsecure()), authorization);
   const encrypted = new Map<ChannelCredentials, Channels>();
   const channelsOf = (tls: CallTls): Channels => {
-    const known = encrypted.get(tls.credentials) ?? new Channels(tls.credentials, authorization);
+    const known = encrypted.get(tls.credentials) ?? new Channels(wrap(tls.credentials), authorization);
     encrypted.set(tls.credentials, known);
     return known;
   };

@@ -1,6 +1,6 @@
 /**
  * The gRPC server for control calls of other nodes, at the port of the peer links (tcp/node-port.ts). It serves
- * neither the cache nor reflection. If nodes get credentials, they belong here and into control-client.ts.
+ * neither the cache nor reflection. The port has authenticated a connection before it gets here.
  */
 import type { Socket } from 'node:net';
 import { logVerbosity, Server, ServerCredentials, setLogVerbosity, type ServerOptions } from '@grpc/grpc-js';

@@ -7,12 +7,15 @@
  * protocol without a listener are closed. With TLS, which nodes speak at this port if they have certificates, these are the first
  * bytes inside it.
  *
- * Invariant: at most `UNIDENTIFIED_MAX` connections have not sent four bytes yet, each for at most
- * `UNIDENTIFIED_MS`.
+ * Before either protocol, the other side proves that it is a node (node-auth/handshake.ts).
+ *
+ * Invariant: at most `UNIDENTIFIED_MAX` connections have not reached a listener yet, and each step on the way has a time limit.
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import { equalBytes } from '../../base/index.js';
+import { OFFER_MAGIC } from '../../codec/index.js';
 import type { CloseListener } from '../../ports/index.js';
+import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { peekFirstBytes } from './first-bytes.js';
 import { closeServer, listenOn } from './listen.js';
@@ -44,6 +47,7 @@ export class NodePort {
   constructor(
     private readonly protect: Protect | null = null,
     private readonly admit: Admit = () => true,
+    private readonly authenticator: SocketAuthenticator | null = null,
   ) {}
 
   /** `done` gets the bound address. Closing ends no connection that was accepted. */
@@ -60,7 +64,7 @@ export class NodePort {
 
   private openAddress(address: string): OpenAddress {
     const asked = parseAddress(address);
-    const identify = (socket: Socket): void => this.identify(at, socket);
+    const identify = (socket: Socket): void => this.authenticate(socket, () => this.identify(at, socket));
     const begin = this.protect?.(identify) ?? identify;
     const server = createServer({ noDelay: true }, (socket) => this.accept(at, socket, begin));
     const at: OpenAddress = { server, listeners: {}, unidentified: new Map(), outcome: null, waiting: [] };
@@ -77,16 +81,23 @@ export class NodePort {
     // Every error is followed by 'close', which is handled.
     socket.on('error', () => undefined);
     if (!this.admit(socket, false)) return;
-    if (at.unidentified.size >= UNIDENTIFIED_MAX) {
-      socket.destroy();
-      return;
-    }
+    if (at.unidentified.size >= UNIDENTIFIED_MAX) closeOneOf(at.unidentified);
     const from = addressOf(socket);
     at.unidentified.set(from, socket);
     socket.once('close', () => {
       if (at.unidentified.get(from) === socket) at.unidentified.delete(from);
     });
     begin(socket);
+  }
+
+  private authenticate(socket: Socket, accepted: () => void): void {
+    const { authenticator } = this;
+    if (authenticator === null) return accepted();
+    peekFirstBytes(socket, OFFER_MAGIC.length, UNIDENTIFIED_MS, (bytes) => {
+      if (bytes !== null && equalBytes(bytes, OFFER_MAGIC)) authenticator.check(socket, accepted);
+      else if (bytes !== null && authenticator.admitUnproven(socket)) accepted();
+      else socket.destroy();
+    });
   }
 
   private identify(at: OpenAddress, socket: Socket): void {
@@ -108,6 +119,20 @@ export class NodePort {
     if (this.open.get(address) === at) this.open.delete(address);
     for (const socket of at.unidentified.values()) socket.destroy();
     closeServer(at.server, closed);
+  }
+}
+
+/** Closes the oldest connection of the host that has the most, so that a flood from one host keeps no node out. */
+function closeOneOf(unidentified: Map<string, Socket>): void {
+  const counts = new Map<string | undefined, number>();
+  for (const { remoteAddress } of unidentified.values())
+    counts.set(remoteAddress, (counts.get(remoteAddress) ?? 0) + 1);
+  const most = Math.max(...counts.values());
+  for (const [from, socket] of unidentified) {
+    if (counts.get(socket.remoteAddress) !== most) continue;
+    unidentified.delete(from);
+    socket.destroy();
+    return;
   }
 }
 

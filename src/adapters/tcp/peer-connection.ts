@@ -55,8 +55,8 @@ export class PeerConnection {
   wasRefused = false;
   /** Why the certificate of the other side, or of this one, was refused; empty: it was not. */
   tlsProblem = '';
-  /** The other side is not checked yet, so nothing is sent. */
-  private isHeld = false;
+  /** The other side is not checked yet, so nothing is sent or read. */
+  private isHeld = true;
 
   constructor(
     private readonly socket: Socket,
@@ -80,7 +80,6 @@ export class PeerConnection {
     };
     this.parser = new FrameParser(deps.crc32, sink, deps.frameBytesMax);
     socket.setNoDelay(true);
-    socket.on('data', (bytes) => this.onData(plainBytes(bytes)));
     // Every error is followed by 'close'.
     socket.on('error', (error: NodeJS.ErrnoException) => {
       this.wasRefused = error.code === 'ECONNREFUSED';
@@ -90,13 +89,11 @@ export class PeerConnection {
     socket.on('close', () => this.onSocketClosed());
   }
 
-  /** Sends nothing before the TLS handshake is over. */
-  holdUntilSecure(): void {
-    this.isHeld = true;
-    this.socket.once('secureConnect', () => {
-      this.isHeld = false;
-      this.flush();
-    });
+  /** Begins to read and to send. Until then the socket belongs to TLS and to the authenticator. */
+  release(): void {
+    this.isHeld = false;
+    this.socket.on('data', (bytes) => this.onData(plainBytes(bytes)));
+    this.flush();
   }
 
   sendHello(hello: Hello): void {

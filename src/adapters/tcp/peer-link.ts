@@ -20,6 +20,7 @@ import type { MonoMs, NodeId } from '../../base/index.js';
 import { decodeWelcome, framedBytes, MalformedFrame, type HandshakeGuard } from '../../codec/index.js';
 import type { CancelTimer, Clock, Entropy, PeerChannel, PeerHandlers, Timers } from '../../ports/index.js';
 import { parseAddress } from './address.js';
+import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
 import { PeerConnection, type ConnectionDeps } from './peer-connection.js';
 
@@ -48,6 +49,7 @@ export interface LinkDeps {
   readonly handlers: PeerHandlers;
   /** Null: without TLS. */
   readonly tls: PeerTls | null;
+  readonly authenticator: SocketAuthenticator | null;
   /** Flushes the connection at the end of this turn. */
   markDirty(connection: PeerConnection): void;
   track(connection: PeerConnection): void;
@@ -243,7 +245,13 @@ export class PeerLink {
     });
     this.out = connection;
     deps.track(connection);
-    if (isSecure) connection.holdUntilSecure();
+    socket.once(isSecure ? 'secureConnect' : 'connect', () => {
+      if (deps.authenticator?.authenticatesLinks !== true) connection.release();
+      else
+        deps.authenticator.prove(socket, this.address, (problem) => {
+          if (problem === null) connection.release();
+        });
+    });
     connection.sendHello(deps.guard.hello(this.channel, this.node));
   }
 

@@ -34,6 +34,7 @@ import {
   type PeerStart,
   type Timers,
 } from '../../ports/index.js';
+import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import type { PeerTls } from '../tls/peer-dialer.js';
 import { parseAddress } from './address.js';
 import { NodePort } from './node-port.js';
@@ -73,6 +74,8 @@ export interface TcpPeersOptions {
   readonly port?: NodePort;
   /** Undefined: links are not encrypted. */
   readonly tls?: PeerTls | null;
+  /** The one that `port` has; undefined: nothing is proven. */
+  readonly authenticator?: SocketAuthenticator;
 }
 
 export function createTcpPeers(options: TcpPeersOptions): PeerNetwork {
@@ -85,6 +88,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   readonly entropy: Entropy;
   readonly connectionDeps: ConnectionDeps;
   readonly tls: PeerTls | null;
+  readonly authenticator: SocketAuthenticator | null;
   private readonly logger: Logger;
   private readonly port: NodePort;
   private closePort: CloseListener | null = null;
@@ -111,6 +115,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     this.logger = options.logger;
     this.port = options.port ?? new NodePort();
     this.tls = options.tls ?? null;
+    this.authenticator = options.authenticator ?? null;
     this.counts = new PeerCounters(options.metrics, () => this.queuedBytes());
     this.connectionDeps = {
       crc32: options.crc32,
@@ -277,6 +282,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     });
     this.unidentified.add(accepted);
     this.track(accepted);
+    accepted.release();
   }
 
   /** Returns the link to the node that sent the hello; null if that node was refused. */

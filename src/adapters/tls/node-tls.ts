@@ -27,6 +27,8 @@ export interface NodeTls {
   readonly respAt: (address: string) => Protect | null;
   readonly links: PeerTls | null;
   readonly callTls: (method: ControlMethod) => CallTls | null;
+  /** For any call at the port for nodes. */
+  readonly atNodesPort: CallTls | null;
   /** Loads all files again at once; null: there are none. */
   readonly reload: (() => void) | null;
 }
@@ -42,7 +44,7 @@ const HTTP_PROTOCOLS = ['http/1.1'];
 const RESP_REFUSAL = '-ERR this port speaks TLS only: connect with rediss://, or with redis-cli --tls\r\n';
 const HTTP_REFUSAL =
   'HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\nthis port speaks TLS only: use https://\n';
-/** Calls that nodes make at the port for clients. */
+/** Calls that nodes make at the port for clients: `status` only to builds from before cluster version 6. */
 const AT_CLIENTS_PORT: ReadonlySet<ControlMethod> = new Set(['hello', 'status']);
 
 /** The certificates of all listeners, each set of files once. */
@@ -150,6 +152,7 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
     respAt: (address) => resp.get(address) ?? null,
     links: peer === null ? null : { certificates: all.of(peer), isOptional: peer.isOptional },
     callTls: (method) => (AT_CLIENTS_PORT.has(method) ? atClientsPort : atNodesPort),
+    atNodesPort,
     reload: all.list().length === 0 ? null : watch(all, deps),
   };
 }

@@ -45,6 +45,12 @@ export function addressProblemsOf(status: StatusResponse): readonly string[] {
   return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];
 }
 
+/** Problems with the cluster secret or the join token; none for older builds. */
+export function secretProblemsOf(status: StatusResponse): readonly string[] {
+  const { secretProblems } = parseStatus(status);
+  return Array.isArray(secretProblems) ? secretProblems.filter(isText) : [];
+}
+
 export function describeStatus(status: StatusResponse): string[] {
   const lines = [
     `cluster  ${status.clusterId === '' ? 'none: waits to be part of one (quorate init)' : status.clusterId}`,
@@ -52,6 +58,7 @@ export function describeStatus(status: StatusResponse): string[] {
     `ready    ${status.ready ? 'yes' : 'no'}`,
     ...status.missing.map((missing) => `missing  ${missing}`),
     ...(status.ready ? addressProblemsOf(status).map((problem) => `address  ${problem}`) : []),
+    ...(status.ready ? secretProblemsOf(status).map((problem) => `secret   ${problem}`) : []),
   ];
   const { unserved } = parseStatus(status);
   if (Array.isArray(unserved) && unserved.length > 0)

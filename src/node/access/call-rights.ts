@@ -24,6 +24,8 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     status: () => toRead(ACTS.status),
     cluster: () => toRead(ACTS.status),
     init: () => toChange(ACTS.changeAccess),
+    // A node may do everything, so a join token is worth as much as the rights of an administrator.
+    joinToken: () => toChange(ACTS.changeAccess),
     users: ({ action }) => (action === 'list' ? toRead(ACTS.listUsers) : toChange(ACTS.changeAccess)),
     config: ({ action, name }) => {
       if (action !== 'set' && action !== 'reset') return toRead(ACTS.readSettings);

@@ -139,10 +139,9 @@ export class Administration {
       this.answer(null, running.id, reply);
       return;
     }
-    const nodes = view.replicasOf(group).flatMap(({ node }) => {
-      const address = view.map.node(node)?.addresses.grpc;
-      return address === undefined ? [] : [{ node, address }];
-    });
+    const nodes = view
+      .replicasOf(group)
+      .flatMap(({ node }) => view.state.nodes.filter(({ id }) => id === node));
     surveyReplicas(ports.controlClient, group, nodes, (reportOf) => {
       const stateNow = coordination.state();
       if (stateNow === null) reply(NOT_COORDINATOR, null);

@@ -12,6 +12,7 @@ import { answerTransfer } from './leader-transfer.js';
 import { leadingMetaReplica } from '../cluster/meta-history.js';
 import { isPassedOn, noLeaderOf } from '../cluster/node-calls.js';
 import { STILL_STARTING } from '../cluster/advertised-address.js';
+import { answerJoinToken } from '../secret/join-tokens.js';
 import type { ClusterNode } from '../cluster-node.js';
 import type { UninitialisedNode } from '../bootstrap.js';
 import { isUserTable } from '../access/user-administration.js';
@@ -41,6 +42,7 @@ export class ControlService {
       init: (request, reply) => this.init(request, reply),
       found: (request, reply) => this.found(request, reply),
       join: this.byMetaLeader(join),
+      joinToken: this.byMember(answerJoinToken),
       report: this.byMetaLeader(report),
       transfer: this.byMember(answerTransfer),
       config: this.byMetaLeader(answerConfig),

@@ -47,7 +47,7 @@ function problemWith(
 ): string | null {
   const { grpc } = self.addresses;
   if (response === null) return failure?.message ?? `${grpc} does not answer`;
-  return response.self.instanceId === self.instanceId ? null : `another node answers at ${grpc}`;
+  return response.self.profile.nonce === self.profile.nonce ? null : `another node answers at ${grpc}`;
 }
 
 export function advertisedAddress(listening: string, advertiseHost: string): string {

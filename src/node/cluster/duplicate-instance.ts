@@ -8,6 +8,7 @@
  */
 import type { MetaState } from '../../meta/index.js';
 import type { ControlClient, ControlFailure, Instance } from '../../ports/index.js';
+import { callNode } from './node-calls.js';
 
 /** A process that runs answers at once. A host that is gone never does, and then the new start has to wait for this time. */
 const ANSWER_MS = 1000;
@@ -36,9 +37,7 @@ export function findDuplicateInstance(
     return;
   }
   const request = { from: self, clusterId: state.clusterId };
-  client.call(node.addresses.grpc, 'hello', request, ANSWER_MS, (_, response) =>
-    answered(response?.self ?? null),
-  );
+  callNode(client, node, 'hello', request, ANSWER_MS, (_, response) => answered(response?.self ?? null));
 }
 
 function refusalOf(node: number, address: string): ControlFailure {

@@ -5,6 +5,8 @@
  *   - a call that changes nothing can be repeated: the caller gets `UNAVAILABLE`
  */
 import {
+  CLUSTER_SECRET_SINCE,
+  isAddress,
   META_GROUP,
   NODE_PORT_SINCE,
   type GroupId,
@@ -26,6 +28,12 @@ export type Answered<M extends ControlMethod> = (
   failure: ControlFailure | null,
   response: ControlMethods[M]['response'] | null,
 ) => void;
+
+/** The versions that a node's build knows decide how it is called. */
+export interface CalledNode {
+  readonly addresses: NodeAddresses;
+  readonly versions: VersionRange;
+}
 
 export interface NodeCallsDeps {
   readonly host: Pick<Host, 'nodeId' | 'replica'>;
@@ -76,7 +84,7 @@ export class NodeCalls {
       return;
     }
     const leader = this.otherLeader(group);
-    if (isPassedOn(request) || this.addressOf(leader) === null) done(noLeaderOf(group), null);
+    if (isPassedOn(request) || this.memberOf(leader) === null) done(noLeaderOf(group), null);
     else if (PASSED_ON.has(method))
       this.ask(leader, method, { ...request, forwarded: true }, deadlineMs, done);
     else this.ask(leader, method, request, deadlineMs, done);
@@ -90,10 +98,10 @@ export class NodeCalls {
     deadlineMs: number,
     done: Answered<M>,
   ): void {
-    const address = this.addressOf(node);
-    if (address === null)
+    const member = this.memberOf(node);
+    if (member === null)
       done({ code: 'UNAVAILABLE', message: `the address of node ${node} is unknown` }, null);
-    else this.call(address, method, request, deadlineMs, done);
+    else this.call(member, method, request, deadlineMs, done);
   }
 
   /**
@@ -108,28 +116,32 @@ export class NodeCalls {
     deadlineMs: number,
     done: Answered<M>,
   ): void {
-    this.call(address, 'hello', hello, deadlineMs, (failure, response) => {
-      if (response === null) done(failure, null);
-      else this.call(addressForNodes(response.self), method, request, deadlineMs, done);
+    const { client, view } = this.deps;
+    client.call(address, 'hello', hello, deadlineMs, (failure, response) => {
+      if (response === null) done(asRepeatable(failure), null);
+      else if (avoidsProof(response.self, view.state.clusterVersion))
+        done(
+          { code: 'UNAVAILABLE', message: `${address} runs a build that is too old for this cluster` },
+          null,
+        );
+      else this.call(response.self, method, request, deadlineMs, done);
     });
   }
 
   private call<M extends ControlMethod>(
-    address: string,
+    node: CalledNode,
     method: M,
     request: ControlMethods[M]['request'],
     deadlineMs: number,
     done: Answered<M>,
   ): void {
-    this.deps.client.call(address, method, request, deadlineMs, (failure, response) => {
-      const isRepeatable = failure?.code === 'OUTCOME_UNKNOWN' && changesNothing(method, request);
-      done(isRepeatable ? { ...failure, code: 'UNAVAILABLE' } : failure, response);
+    callNode(this.deps.client, node, method, request, deadlineMs, (failure, response) => {
+      done(changesNothing(method, request) ? asRepeatable(failure) : failure, response);
     });
   }
 
-  private addressOf(node: NodeId): string | null {
-    const known = this.deps.view.state.nodes.find(({ id, state }) => id === node && state !== 'removed');
-    return known === undefined ? null : addressForNodes(known);
+  private memberOf(node: NodeId): CalledNode | null {
+    return this.deps.view.state.nodes.find(({ id, state }) => id === node && state !== 'removed') ?? null;
   }
 }
 
@@ -138,15 +150,51 @@ export function isPassedOn(request: object): boolean {
   return 'forwarded' in request && request.forwarded === true;
 }
 
-/** The address where a node takes control calls of other nodes. Older builds take them where clients call. */
-export function addressForNodes({
-  addresses,
-  versions,
-}: {
-  readonly addresses: NodeAddresses;
-  readonly versions: VersionRange;
-}): string {
-  return versions.max >= NODE_PORT_SINCE ? addresses.peer : addresses.grpc;
+/** Calls a node at its port for nodes, where both sides prove what they are. Older builds are called as they expect it. */
+export function callNode<M extends ControlMethod>(
+  client: ControlClient,
+  node: CalledNode,
+  method: M,
+  request: ControlMethods[M]['request'],
+  deadlineMs: number,
+  done: Answered<M>,
+): void {
+  const authenticated = authenticatedClient(client, node);
+  const isForClients = node.versions.max < NODE_PORT_SINCE || method === 'hello' || method === 'status';
+  const address = authenticated === undefined && isForClients ? node.addresses.grpc : node.addresses.peer;
+  if (isAddress(address)) (authenticated ?? client).call(address, method, request, deadlineMs, done);
+  else done({ code: 'UNAVAILABLE', message: 'a node has an address that is not HOST:PORT' }, null);
+}
+
+/**
+ * Says hello at an address for clients. The answer there proves nothing, and has little more than the cluster's id and the address
+ * for nodes. So if that id is the caller's, the hello is repeated at the address for nodes.
+ */
+export function greet(
+  client: ControlClient,
+  address: string,
+  hello: HelloRequest,
+  deadlineMs: number,
+  done: Answered<'hello'>,
+): void {
+  client.call(address, 'hello', hello, deadlineMs, (failure, response) => {
+    if (response?.clusterId === hello.clusterId && authenticatedClient(client, response.self) !== undefined)
+      callNode(client, response.self, 'hello', hello, deadlineMs, done);
+    else done(failure, response);
+  });
+}
+
+/** Whether a server claims a build that proves nothing, though no member of the cluster can have one. */
+export function avoidsProof({ versions }: CalledNode, clusterVersion: number): boolean {
+  return clusterVersion >= CLUSTER_SECRET_SINCE && versions.max < CLUSTER_SECRET_SINCE;
+}
+
+function authenticatedClient(client: ControlClient, { versions }: CalledNode): ControlClient | undefined {
+  return versions.max >= CLUSTER_SECRET_SINCE ? client.authenticated : undefined;
+}
+
+function asRepeatable(failure: ControlFailure | null): ControlFailure | null {
+  return failure?.code === 'OUTCOME_UNKNOWN' ? { ...failure, code: 'UNAVAILABLE' } : failure;
 }
 
 export function noLeaderOf(group: GroupId): ControlFailure {

@@ -1,17 +1,13 @@
 /** Asks nodes for the state of their replicas of one group, to decide whether the group needs a recovery. */
 import type { GroupId, NodeId, ReplicaId } from '../../base/index.js';
 import type { ReplicaReport, ReportOf } from '../../coordinator/index.js';
+import type { MetaNode } from '../../meta/index.js';
 import type { ControlClient } from '../../ports/index.js';
 import type { NodeStatus } from '../api.js';
+import { callNode } from './node-calls.js';
 
 /** A node that runs answers far sooner. One that seems dead gets this much time. */
 const CALL_MS = 3_000;
-
-export interface SurveyedNode {
-  readonly node: NodeId;
-  /** The address for clients. */
-  readonly address: string;
-}
 
 export interface FoundReplica {
   readonly node: NodeId;
@@ -22,7 +18,7 @@ export interface FoundReplica {
 export function surveyReplicas(
   client: ControlClient,
   group: GroupId,
-  nodes: readonly SurveyedNode[],
+  nodes: readonly MetaNode[],
   done: (reportOf: ReportOf, found: readonly FoundReplica[]) => void,
 ): void {
   const found: FoundReplica[] = [];
@@ -34,8 +30,9 @@ export function surveyReplicas(
       found,
     );
   if (waiting === 0) finish();
-  for (const { node, address } of nodes) {
-    client.call(address, 'status', {}, CALL_MS, (_, response) => {
+  for (const member of nodes) {
+    const node = member.id;
+    callNode(client, member, 'status', {}, CALL_MS, (_, response) => {
       // Another node may have the address now.
       if (response !== null && response.nodeId === node) {
         const { replicas } = JSON.parse(response.json) as NodeStatus;

@@ -8,6 +8,7 @@ import type { Clock, ControlClient, HelloResponse, Instance } from '../../ports/
 import type { NodeSettings } from '../../settings/index.js';
 import type { AddressProblems } from './address-problems.js';
 import type { ClusterView } from './cluster-view.js';
+import { avoidsProof, greet } from './node-calls.js';
 import type { PeerBook } from './peer-book.js';
 
 const ASK_EVERY_MS = 1000;
@@ -75,7 +76,7 @@ export class SeedNodes {
     this.asked.add(address);
     const { self, view, controlClient, addressProblems: problems } = this.deps;
     const request = { from: self, clusterId: view.state.clusterId };
-    controlClient.call(address, 'hello', request, isStart ? FIRST_CALL_MS : CALL_MS, (failure, response) => {
+    greet(controlClient, address, request, isStart ? FIRST_CALL_MS : CALL_MS, (failure, response) => {
       this.asked.delete(address);
       if (this.isStopped) return;
       if (response !== null) this.onAnswer(address, response, isStart);
@@ -98,6 +99,7 @@ export class SeedNodes {
       return;
     }
     problems.clear(address);
+    if (clusterId === '' || avoidsProof(self, view.state.clusterVersion)) return;
     const node = view.state.nodes.find(({ instanceId }) => instanceId === self.instanceId);
     const { addresses, profile } = self;
     if (node !== undefined) book.learn({ node: node.id, bootNumber: profile.bootNumber, addresses });

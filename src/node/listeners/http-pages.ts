@@ -19,10 +19,11 @@ export function httpPage(
       answer({ status: 200, contentType: 'text/plain', body: 'ok\n' });
       return;
     case '/readyz': {
-      const { ready, missing, unserved, addressProblems } = status;
+      const { ready, missing, unserved, addressProblems, secretProblems } = status;
       const others = unserved.length === 0 ? {} : { unserved: nameGroups(unserved) };
       const problems = addressProblems.length === 0 ? {} : { addressProblems };
-      const body = JSON.stringify({ ready, missing, ...others, ...problems }) + '\n';
+      const secrets = secretProblems.length === 0 ? {} : { secretProblems };
+      const body = JSON.stringify({ ready, missing, ...others, ...problems, ...secrets }) + '\n';
       answer({ status: status.ready ? 200 : 503, contentType: 'application/json', body });
       return;
     }

@@ -24,6 +24,7 @@ import type { ControlClient, Logger } from '../../ports/index.js';
 import type { Configuration } from '../../raft/index.js';
 import { powerLossOf, type LogStore } from '../../storage/index.js';
 import type { NodeStatus } from '../api.js';
+import { callNode } from '../cluster/node-calls.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import type { Lifecycle } from './lifecycle.js';
 
@@ -95,8 +96,9 @@ export class PowerLoss {
     const found = new Map<NodeId, NodeStatus>();
     let waiting = others.length;
     if (waiting === 0) done(found);
-    for (const { id, addresses } of others) {
-      controlClient.call(addresses.grpc, 'status', {}, CALL_MS, (_, response) => {
+    for (const other of others) {
+      const { id } = other;
+      callNode(controlClient, other, 'status', {}, CALL_MS, (_, response) => {
         if (response?.nodeId === id) found.set(id, JSON.parse(response.json) as NodeStatus);
         if (--waiting === 0) done(found);
       });

@@ -202,7 +202,7 @@ function untilClosed(port: number, bytes: Uint8Array): Promise<void> {
 describe('the peer port', () => {
   it('E100 garbage, a length without end and silence close that connection, and the node goes on', async () => {
     const beforeBytes = residentBytes(node);
-    const beforeMalformed = await figureOf(node, 'quorate_peer_malformed_total');
+    const beforeRefused = await figureOf(node, 'quorate_peer_authentication_failures_total');
     const prng = new Prng(100);
     const lengths = Buffer.alloc(64);
     lengths.writeUInt32LE(0xffffffff, 0);
@@ -217,9 +217,9 @@ describe('the peer port', () => {
     }
     // Strangers that say nothing are dropped, however many they are.
     await Promise.all(Array.from({ length: 400 }, () => untilClosed(node.ports.peer, new Uint8Array(0))));
-    expect((await figureOf(node, 'quorate_peer_malformed_total')) - beforeMalformed).toBeGreaterThanOrEqual(
-      80,
-    );
+    expect(
+      (await figureOf(node, 'quorate_peer_authentication_failures_total')) - beforeRefused,
+    ).toBeGreaterThanOrEqual(80);
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
     await expectServes();
   });

@@ -55,6 +55,8 @@ async function traceWrites(extra: readonly string[]): Promise<Traced> {
     'all nodes are ready',
     40_000,
   );
+  const hasSecret = (node: ServerNode): boolean => node.log().includes('this node has the cluster secret');
+  await until(() => nodes.every(hasSecret), 'the secret is fsynced everywhere');
 
   const client = await RespClient.connect(first.resp);
   const windows: [number, number][] = [];

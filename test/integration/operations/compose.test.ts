@@ -49,9 +49,11 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-/** `n2:7600` as this machine knows it. */
+/** `n2:7600`, and the file in the volume `token`, as this machine knows them. */
 function here(text: string): string {
-  return text.replace(/\bn([123]):7600\b/g, (_, n) => `127.0.0.1:${ports[Number(n) - 1]?.grpc}`);
+  return text
+    .replace(/^\/\w+\/join-token$/, sandbox.path('join-token'))
+    .replace(/\bn([123]):7600\b/g, (_, n) => `127.0.0.1:${ports[Number(n) - 1]?.grpc}`);
 }
 
 function start(
@@ -100,6 +102,7 @@ it('is understood by docker-compose, which needs no engine for that', (context) 
 });
 
 it('becomes one cluster by its one init, serves, is healthy, and ends when asked', async () => {
+  expect(await start('token').ended).toMatchObject({ code: 0 });
   for (const [i, name] of NODES.entries()) {
     const { grpc, peer, resp, http } = ports[i] as Ports;
     const own = { QUORATE_GRPC: grpc, QUORATE_PEER: peer, QUORATE_RESP: resp, QUORATE_HTTP: http };

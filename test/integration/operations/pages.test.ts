@@ -10,6 +10,8 @@ import { RespClient } from '../../support/clients/resp-client.js';
 const SETS = 30;
 const HITS = 20;
 const MISSES = 7;
+/** Read first: on a busy machine this blocks for so long that the node closes an idle HTTP connection unnoticed. */
+const KINDS = new Map(metricsCatalogue().map(({ name, kind }) => [name, kind]));
 
 let sandbox: Sandbox;
 let node: ServerNode;
@@ -75,10 +77,9 @@ it('counts a known workload exactly', async () => {
   expect(figure(body, 'quorate_ready')).toBe(1);
   expect(figure(body, 'quorate_log_fsync_seconds_count')).toBeGreaterThanOrEqual(SETS);
   expect(figure(body, 'quorate_log_bytes')).toBeGreaterThan(0);
-  const kinds = new Map(metricsCatalogue().map(({ name, kind }) => [name, kind]));
   const shown = [...body.matchAll(/^# TYPE (quorate_\w+) (\w+)$/gm)];
   expect(shown.length).toBeGreaterThan(50);
-  for (const [, name = '', kind] of shown) expect(kinds.get(name), name).toBe(kind);
+  for (const [, name = '', kind] of shown) expect(KINDS.get(name), name).toBe(kind);
 });
 
 it('counts what comes by gRPC under the same names', async () => {

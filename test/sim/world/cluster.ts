@@ -224,6 +224,7 @@ export class SimCluster {
         streams: network.streams(owner),
         http: network.http(owner),
         rpcServer: control.server,
+        authenticator: null,
         nodeCallServer: control.nodeCalls,
         controlClient: control.client,
         renderMetrics: (done) => done('', 'text/plain'),

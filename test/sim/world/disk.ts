@@ -351,14 +351,14 @@ class SimFiles implements Files {
 
   open(
     path: string,
-    mode: 'read' | 'create' | 'update',
+    mode: 'read' | 'create' | 'update' | 'private',
     done: (error: Error | null, file: OpenFile | null) => void,
   ): void {
     this.disk.submit(this.owner, `open ${path} ${mode}`, 'readMs', null, () => {
       const found = this.tree.get(path);
       if (mode === 'read' && !found) return done(coded('ENOENT', path), null);
       if (!found && !this.tree.hasFolder(folderOf(path))) return done(coded('ENOENT', path), null);
-      const inode = found && mode !== 'create' ? found : this.tree.create(path);
+      const inode = found && (mode === 'read' || mode === 'update') ? found : this.tree.create(path);
       done(null, new SimFile(this.disk, this.owner, path, inode, this.tree));
     });
   }

@@ -53,6 +53,7 @@ export function recoverMetaOf(world: LosingWorld, machine: Machine, isDry = fals
     crc32,
     entropy: new SeededEntropy(new Prng(machine.nodeId)),
     compressor: plainCompressor,
+    authenticator: null,
     controlClient: world.network.control(owner).client,
   };
   recoverMeta(ports, machine.settings.data, isDry, (error, recovery) => {

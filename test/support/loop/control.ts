@@ -118,7 +118,8 @@ export class TestServer {
       logger: quietLogger,
       client: net.clientOf(address),
       problems: this.problems,
-      becomeMember: (clusterId, nodeId, state, done) => {
+      authenticator: null,
+      becomeMember: ({ clusterId, nodeId, state }, _isFounder, done) => {
         if (this.becoming !== null) throw new Error(`${address} becomes a member twice`);
         this.becoming = { clusterId, nodeId, state };
         net.world.loop.schedule(0, this.becomeMs, () => {

@@ -154,6 +154,7 @@ class FakeNode implements Node {
       replicas: founded && this.nodeId <= REPLICAS ? replicas : [],
       openPlans: 0,
       addressProblems: [],
+      secretProblems: [],
       snapshotsInstalled: 0,
       checkpointsWritten: 1,
     };

@@ -3,7 +3,7 @@ import { QuorateError, type NodeId } from '../../../base/index.js';
 import type { ClusterResponse, StatusResponse } from '../../../ports/index.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import { MetricsPage } from '../../runtime/metrics-page.js';
-import { addressProblemsOf, parseStatus } from '../../output/node-status.js';
+import { addressProblemsOf, parseStatus, secretProblemsOf } from '../../output/node-status.js';
 
 export interface NodeFacts {
   readonly id: NodeId;
@@ -27,7 +27,9 @@ export interface Facts {
 export async function collectFacts(run: CommandRun): Promise<Facts> {
   const asked = await run.call('status', {});
   if (asked.clusterId === '') {
-    const problems = addressProblemsOf(asked).map((problem) => `; ${problem}`);
+    const problems = [...addressProblemsOf(asked), ...secretProblemsOf(asked)].map(
+      (problem) => `; ${problem}`,
+    );
     throw new QuorateError('NOT_INITIALISED', `the node belongs to no cluster yet${problems.join('')}`);
   }
   const cluster = await orNull(run.call('cluster', { forwarded: false }));

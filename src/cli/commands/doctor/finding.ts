@@ -12,6 +12,7 @@ export const FINDING_KINDS = [
   'connection_broken',
   'address_taken',
   'address_wrong',
+  'secret_missing',
   'node_away',
   'node_joining',
   'node_unsteady',

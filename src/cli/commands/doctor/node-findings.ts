@@ -5,7 +5,7 @@
 import type { ClusterResponse } from '../../../ports/index.js';
 import { count } from '../../output/text.js';
 import type { MetricsPage } from '../../runtime/metrics-page.js';
-import { addressProblemsOf } from '../../output/node-status.js';
+import { addressProblemsOf, secretProblemsOf } from '../../output/node-status.js';
 import { findWeakShards } from '../../output/problems.js';
 import { judgeCertificates } from './certificate-findings.js';
 import { judgeDisk, judgeFailures } from './disk-findings.js';
@@ -26,10 +26,12 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
   const dead = new Set(cluster?.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
   return nodes.flatMap((node) => {
     const isSilent = dead.has(node.id) || (cluster === null && node.status === null);
-    if (isSilent) return []; // there is a finding about the cluster already
+    // There is a finding about the cluster already, but the secret may be the reason.
+    if (isSilent) return judgeSecret(node);
     const { id, metrics } = node;
     const failing = judgeFailures(node, cluster);
     const found = [
+      ...judgeSecret(node),
       ...judgeStatus(node, clusterId, cluster, isExplained),
       ...(failing === null ? [] : [failing]),
     ];
@@ -44,6 +46,13 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
       ...judgeCertificates(id, metrics),
     ];
   });
+}
+
+function judgeSecret({ id, status }: NodeFacts): Finding[] {
+  const next =
+    'the nodes connect by themselves once that is done; a file with a join token is read without a restart';
+  const problems = status === null ? [] : secretProblemsOf(status);
+  return problems.map((problem) => wrong('secret_missing', `node ${id}: ${problem}`, next));
 }
 
 function judgeStatus(
@@ -69,7 +78,7 @@ function judgeStatus(
   const problems = addressProblemsOf(status);
   const judge = status.ready ? notice : wrong;
   const found = problems.map((problem) => judge('address_wrong', `node ${id}: ${problem}`, CORRECT_ADDRESS));
-  const missing = status.missing.filter((what) => !problems.includes(what));
+  const missing = status.missing.filter((what) => ![...problems, ...secretProblemsOf(status)].includes(what));
   if (missing.length > 0 && !isExplained) {
     const next = 'it gets ready by itself once that is done';
     found.push(

@@ -75,6 +75,10 @@ const SAMPLES: {
     request: { from: INSTANCE, clusterId: 'c' },
     response: { clusterId: 'c', nodeId: 3, state: STATE },
   },
+  joinToken: {
+    request: { validMs: 3_600_000 },
+    response: { token: 'a token', expiresMs: 1_800_000_000_000 },
+  },
   init: {
     request: { shards: 16, replicas: 3, waitMs: 30_000, allowFewer: true },
     response: { clusterId: 'c', nodes: [{ id: 1, addresses: ADDRESSES }], shards: 16, replicas: 3 },

@@ -1,16 +1,17 @@
 /** `quorate node`: the nodes of a cluster, from admission to removal. */
 import type { Command } from 'commander';
 
-import { QuorateError } from '../../base/errors/index.js';
-import { describeNodes } from '../output/cluster-text.js';
-import { describeStatus, parseStatus, wholeStatus } from '../output/node-status.js';
-import { idNumber } from '../runtime/arguments.js';
-import type { CommandRun } from '../runtime/command-run.js';
-import type { CommandSetup } from '../runtime/command-setup.js';
-import { requestPlan } from '../runtime/request-plan.js';
+import { QuorateError } from '../../../base/errors/index.js';
+import { describeNodes } from '../../output/cluster-text.js';
+import { describeStatus, parseStatus, wholeStatus } from '../../output/node-status.js';
+import { idNumber } from '../../runtime/arguments.js';
+import type { CommandRun } from '../../runtime/command-run.js';
+import type { CommandSetup } from '../../runtime/command-setup.js';
+import { requestPlan } from '../../runtime/request-plan.js';
 
 const HELP = `
-A node joins when it is started with --join. To take one away, \`drain\` it: that moves its leaders and replicas
+A node joins when it is started with --join, and with a token where it needs one (\`quorate join-token\`).
+To take one away, \`drain\` it: that moves its leaders and replicas
 to other nodes, while it still forwards requests. \`remove\` drains it and then ends its membership: it can't
 come back with the same data directory.`;
 

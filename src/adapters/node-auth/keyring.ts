@@ -1,0 +1,194 @@
+/**
+ * Holds the keys of a server, decides what it offers in a handshake, and reports refusals. It knows no sockets:
+ * socket-authenticator.ts adds them, and the simulator its own network.
+ */
+import type { MetricsRegistry, MonoMs } from '../../base/index.js';
+import {
+  CHALLENGE_BYTES,
+  encodeTokenId,
+  expiresMsOf,
+  formatJoinToken,
+  SECRET_ID_BYTES,
+  TOKEN_NONCE_BYTES,
+} from '../../codec/index.js';
+import type {
+  Clock,
+  Entropy,
+  FetchedSecret,
+  Logger,
+  NodeAuthenticator,
+  NodeCredentials,
+} from '../../ports/index.js';
+import { dialerHandshake, listenerHandshake, type Handshake, type OwnSide, type Send } from './handshake.js';
+import { digestOf, secretIdOf, tokenKeyOf } from './keys.js';
+import { GIVE_TOKEN, type Refusal } from './refusals.js';
+import type { TokenSource } from './token-source.js';
+
+/** A refused node dials again every second. A refusal that is older than this is no longer reported. */
+const PROBLEM_MS = 10_000;
+const PROBLEMS_MAX = 64;
+/** Each reason is logged once in this time, whatever the number of addresses. */
+const WARN_EVERY_MS = 60_000;
+
+export interface KeyringDeps {
+  /** Null: the operator named no token. */
+  readonly token: TokenSource | null;
+  /** Only programs on this machine can reach the server. */
+  readonly isLocal: boolean;
+  /** The port for nodes speaks TLS. */
+  readonly hasCertificate: boolean;
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+}
+
+export interface Dial {
+  readonly address: string;
+  readonly isFetch: boolean;
+  /** The other side showed the certificate of a node. */
+  readonly isCertified: boolean;
+}
+
+export abstract class Keyring implements NodeAuthenticator {
+  readonly isTokenGiven: boolean;
+  readonly needsToken: boolean;
+  /** A private field of the language, so that no dump of this object shows the secret. */
+  #credentials: NodeCredentials = { address: '', nodeId: 0, secret: null };
+  private readonly refusedAt = new Map<string, Refusal & { readonly atMs: MonoMs }>();
+  private readonly warnedAtMs = new Map<string, MonoMs>();
+
+  constructor(private readonly deps: KeyringDeps) {
+    this.isTokenGiven = deps.token !== null;
+    this.needsToken = !deps.isLocal && !deps.hasCertificate;
+  }
+
+  abstract fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void;
+
+  setCredentials(credentials: NodeCredentials): void {
+    this.#credentials = credentials;
+    this.refusedAt.clear();
+  }
+
+  servesOlderBuilds(isCertified = false): boolean {
+    return this.isUpgrading || (this.#credentials.nodeId === 0 && this.trusts(isCertified));
+  }
+
+  /** Whether links begin with the handshake. Below cluster version 6 the other node may not know it. */
+  get authenticatesLinks(): boolean {
+    return this.#credentials.secret?.stage !== 'unused';
+  }
+
+  createToken(expiresMs: number): string | null {
+    const { secret } = this.#credentials;
+    if (secret?.stage !== 'agreed') return null;
+    const id = encodeTokenId(secretIdOf(secret.key), expiresMs, this.deps.entropy.bytes(TOKEN_NONCE_BYTES));
+    return formatJoinToken({ id, key: tokenKeyOf(secret.key, id) });
+  }
+
+  problems(): string[] {
+    const own = this.tokenProblem();
+    return own === null ? this.refusals(true) : [`${own}; ${GIVE_TOKEN}`];
+  }
+
+  refusalsByMembers(): string[] {
+    return this.refusals(false);
+  }
+
+  private refusals(withStrangers: boolean): string[] {
+    const sinceMs = this.deps.clock.monoMs() - PROBLEM_MS;
+    return [...this.refusedAt]
+      .filter(([, { atMs, isStranger }]) => atMs > sinceMs && (withStrangers || isStranger !== true))
+      .map(([address, { text }]) => `no connection to ${address}: ${text}`);
+  }
+
+  *dial({ address, isFetch, isCertified }: Dial, send: Send): Handshake {
+    // A server with no key at all has nothing to lose, and may be joining a cluster from before version 6.
+    const hasNoKey = !this.isTokenGiven && this.#credentials.secret === null;
+    const side = this.side(address, isFetch, hasNoKey || this.isOpen(isCertified, isFetch));
+    const outcome = yield* dialerHandshake(side, send);
+    this.refusedAt.delete(address);
+    // Right after `init` or an upgrade, some members have not heard of it yet.
+    if (outcome.kind !== 'refused' || (isFetch && outcome.reason === 'other_cluster')) return outcome;
+    if (this.refusedAt.size >= PROBLEMS_MAX) this.refusedAt.clear();
+    this.refusedAt.set(address, { ...outcome, atMs: this.deps.clock.monoMs() });
+    this.report('to', address, outcome);
+    return outcome;
+  }
+
+  *listen(from: string, isCertified: boolean, send: Send): Handshake {
+    const sideFor = (isFetch: boolean): OwnSide =>
+      this.side(this.#credentials.address, isFetch, this.isOpen(isCertified, isFetch));
+    const outcome = yield* listenerHandshake(sideFor, send);
+    const isEarly = this.#credentials.nodeId === 0 || !this.authenticatesLinks;
+    if (outcome.kind !== 'refused' || (isEarly && outcome.reason === 'other_cluster')) return outcome;
+    this.report('from', from, outcome);
+    return outcome;
+  }
+
+  /** Whether the other side needs no key. With a token, the secret is given and taken only by a key, even during an upgrade. */
+  protected isOpen(isCertified: boolean, isFetch = false): boolean {
+    if (isFetch && this.isTokenGiven) return false;
+    return this.trusts(isCertified) || this.isUpgrading;
+  }
+
+  protected report(direction: 'from' | 'to', address: string, { reason, text }: Refusal): void {
+    const { metrics, clock, logger } = this.deps;
+    metrics
+      .counter(
+        'peer_authentication_failures_total',
+        'Connections between nodes that ended for lack of a proof.',
+        { reason },
+      )
+      .inc();
+    const kind = `${direction} ${reason}`;
+    if (clock.monoMs() - (this.warnedAtMs.get(kind) ?? -Infinity) < WARN_EVERY_MS) return;
+    this.warnedAtMs.set(kind, clock.monoMs());
+    logger.warn('a connection between nodes was refused', { [direction]: address, reason, text });
+  }
+
+  private get isUpgrading(): boolean {
+    const stage = this.#credentials.secret?.stage;
+    return stage === 'unused' || stage === 'upgrading';
+  }
+
+  private trusts(isCertified: boolean): boolean {
+    return !this.isTokenGiven && (this.deps.isLocal || isCertified);
+  }
+
+  /** A node that has the secret needs no token any more. */
+  private tokenProblem(): string | null {
+    const stage = this.#credentials.secret?.stage;
+    if (stage === 'agreed' || stage === 'unused') return null;
+    const token = this.deps.token?.();
+    if (token === undefined)
+      return this.needsToken && !this.isUpgrading
+        ? 'this server has neither the cluster secret nor a join token'
+        : null;
+    if (typeof token === 'string') return token;
+    const expiresMs = expiresMsOf(token.id);
+    if (expiresMs > this.deps.clock.wallMs()) return null;
+    return `the join token of this server expired at ${new Date(expiresMs).toISOString()}`;
+  }
+
+  private side(address: string, isFetch: boolean, isOpen: boolean): OwnSide {
+    const { nodeId, secret: held } = this.#credentials;
+    // A proposal is given to no one before the upgrade is finished.
+    const secret = held?.stage === 'unused' ? null : held;
+    const read = this.deps.token?.();
+    const token = typeof read === 'object' ? read : null;
+    const offer = {
+      isOpen,
+      isFetch,
+      stage: secret?.stage ?? null,
+      nodeId,
+      wallMs: Math.floor(this.deps.clock.wallMs()),
+      cluster: digestOf(secret?.clusterId ?? ''),
+      secretId: secret === null ? new Uint8Array(SECRET_ID_BYTES) : secretIdOf(secret.key),
+      tokenId: token?.id ?? null,
+      address: digestOf(address),
+      challenge: this.deps.entropy.bytes(CHALLENGE_BYTES),
+    };
+    return { offer, secret, token };
+  }
+}

@@ -1,0 +1,124 @@
+/**
+ * Runs the handshake between nodes (handshake.ts) on sockets, before links or gRPC use them.
+ *
+ * Invariant: a handshake ends within `HANDSHAKE_MS`, and its socket is closed unless the other side was accepted.
+ */
+import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
+import { EMPTY_BYTES } from '../../base/index.js';
+import type { FetchedSecret, NodeCredentials } from '../../ports/index.js';
+import { parseAddress } from '../tcp/address.js';
+import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
+import type { Handshake, Outcome } from './handshake.js';
+import { Keyring, type KeyringDeps } from './keyring.js';
+import { NO_PROOF } from './refusals.js';
+
+const HANDSHAKE_MS = 2000;
+
+export class SocketAuthenticator extends Keyring {
+  /** Connections on which no key was proven. The limits of the links and of the gRPC server bound their number. */
+  private readonly keyless = new Set<Socket>();
+  /** For fetching the secret, by the addresses of members. */
+  private readonly dialers = new Map<string, PeerDialer>();
+
+  constructor(
+    deps: Omit<KeyringDeps, 'hasCertificate'>,
+    private readonly tls: PeerTls | null,
+  ) {
+    super({ ...deps, hasCertificate: tls !== null });
+  }
+
+  override setCredentials(credentials: NodeCredentials): void {
+    super.setCredentials(credentials);
+    this.dialers.clear();
+    for (const socket of this.keyless) if (!this.isOpen(isCertified(socket))) socket.destroy();
+  }
+
+  fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void {
+    const dialer = this.dialers.get(address) ?? new PeerDialer(this.tls);
+    this.dialers.set(address, dialer);
+    const { socket, isSecure } = dialer.dial(parseAddress(address));
+    let fetched: FetchedSecret | null = null;
+    socket.on('error', () => undefined); // 'close' follows
+    socket.once('close', () => done(fetched));
+    socket.setTimeout(HANDSHAKE_MS, () => socket.destroy());
+    socket.once(isSecure ? 'secureConnect' : 'connect', () =>
+      run(socket, this.dialOn(socket, address, true), (outcome) => {
+        if (outcome?.kind === 'fetched') fetched = outcome.fetched;
+      }),
+    );
+  }
+
+  /** For a connection that this node opened, once it is connected and TLS is checked. `done` gets null on success. */
+  prove(socket: Socket, address: string, done: (problem: string | null) => void): void {
+    run(socket, this.dialOn(socket, address, false), (outcome) => {
+      if (outcome?.kind !== 'accepted')
+        done(outcome?.kind === 'refused' ? outcome.text : 'it did not finish the handshake between nodes');
+      else {
+        if (!outcome.hasKey) this.trackKeyless(socket);
+        done(null);
+      }
+    });
+  }
+
+  /** For an accepted connection that begins with an offer. */
+  check(socket: Socket, accepted: () => void): void {
+    const handshake = this.listen(socket.remoteAddress ?? '', isCertified(socket), (bytes) =>
+      socket.write(bytes),
+    );
+    run(socket, handshake, (outcome) => {
+      if (outcome?.kind !== 'accepted') return;
+      if (!outcome.hasKey) this.trackKeyless(socket);
+      // An upgrade may have ended during the handshake.
+      if (outcome.hasKey || this.isOpen(isCertified(socket))) accepted();
+      else socket.destroy();
+    });
+  }
+
+  /** Returns whether an accepted connection that begins without an offer is served. */
+  admitUnproven(socket: Socket): boolean {
+    const isServed = this.servesOlderBuilds(isCertified(socket));
+    if (isServed) this.trackKeyless(socket);
+    else this.report('from', socket.remoteAddress ?? '', NO_PROOF);
+    return isServed;
+  }
+
+  private dialOn(socket: Socket, address: string, isFetch: boolean): Handshake {
+    return this.dial({ address, isFetch, isCertified: isCertified(socket) }, (bytes) => socket.write(bytes));
+  }
+
+  private trackKeyless(socket: Socket): void {
+    this.keyless.add(socket);
+    socket.once('close', () => this.keyless.delete(socket));
+  }
+}
+
+/** At the port for nodes, TLS lets only certificates of nodes through (tls/tls-acceptor.ts, tls/peer-dialer.ts). */
+function isCertified(socket: Socket): boolean {
+  return socket instanceof TLSSocket && socket.authorized;
+}
+
+/** `done` gets null when the connection ends first. Bytes that follow the handshake stay in the socket. */
+function run(socket: Socket, handshake: Handshake, done: (outcome: Outcome | null) => void): void {
+  let step = handshake.next(EMPTY_BYTES);
+  const finish = (outcome: Outcome | null): void => {
+    clearTimeout(timer);
+    socket.off('readable', read).off('close', fail);
+    if (outcome === null) socket.destroy();
+    else if (outcome.kind !== 'accepted') socket.destroySoon();
+    done(outcome);
+  };
+  const fail = (): void => finish(null);
+  const read = (): void => {
+    while (step.done !== true) {
+      const bytes = socket.read(step.value) as Buffer | null;
+      if (bytes === null) return;
+      if (bytes.length < step.value) return fail();
+      step = handshake.next(bytes);
+    }
+    finish(step.value);
+  };
+  const timer = setTimeout(fail, HANDSHAKE_MS).unref();
+  socket.on('readable', read).once('close', fail);
+  read();
+}

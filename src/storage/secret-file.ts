@@ -1,0 +1,50 @@
+/**
+ * The file with the cluster secret (docs/formats.md). Only its owner may read it. It stands apart from the log, so that it
+ * survives a damaged log, and so that an operator can remove it.
+ */
+import { fromHex, decodeUtf8, toHex, encodeUtf8, equalBytes } from '../base/index.js';
+import { SECRET_STAGES, type ClusterSecret, type Crc32, type Done, type Files } from '../ports/index.js';
+import { writeAtomically } from './atomic-file.js';
+
+const NAME = 'cluster-secret';
+const LINES =
+  /^quorate cluster secret 1\ncluster (.*)\nstage (\w+)\ndrawn by (\d{1,10})\nkey ([0-9a-f]{64})\n/;
+
+export interface SecretFileDeps {
+  readonly files: Files;
+  readonly crc32: Crc32;
+}
+
+/** `done` gets no secret when the file is missing or damaged. */
+export function readSecretFile(
+  { files, crc32 }: SecretFileDeps,
+  folder: string,
+  done: (error: Error | null, secret: ClusterSecret | null) => void,
+): void {
+  files.readAll(`${folder}/${NAME}`, (error, bytes) => done(error, bytes && decodeSecretFile(bytes, crc32)));
+}
+
+export function writeSecretFile(
+  { files, crc32 }: SecretFileDeps,
+  folder: string,
+  secret: ClusterSecret,
+  done: Done,
+): void {
+  writeAtomically(files, folder, NAME, encodeSecretFile(secret, crc32), done, 'private');
+}
+
+export function encodeSecretFile(
+  { clusterId, stage, drawnBy, key }: ClusterSecret,
+  crc32: Crc32,
+): Uint8Array {
+  const text = `quorate cluster secret 1\ncluster ${clusterId}\nstage ${stage}\ndrawn by ${drawnBy}\nkey ${toHex(key)}\n`;
+  return encodeUtf8(`${text}crc32 ${crc32(encodeUtf8(text))}\n`);
+}
+
+export function decodeSecretFile(bytes: Uint8Array, crc32: Crc32): ClusterSecret | null {
+  const [, clusterId = '', stageName, drawnBy, key = ''] = LINES.exec(decodeUtf8(bytes)) ?? [];
+  const stage = SECRET_STAGES.find((known) => known === stageName);
+  if (stage === undefined) return null;
+  const secret = { clusterId, stage, drawnBy: Number(drawnBy), key: fromHex(key) };
+  return equalBytes(encodeSecretFile(secret, crc32), bytes) ? secret : null;
+}

@@ -1,0 +1,181 @@
+/** How nodes come to have one cluster secret, and who is kept out (docs/decisions/0046-cluster-secret.md). */
+import { expect, test } from 'vitest';
+import { KNOWN_VERSIONS } from '../../../src/base/index.js';
+import { parseJoinToken, type JoinToken } from '../../../src/codec/index.js';
+import type { ControlMethod, ControlMethods, Instance } from '../../../src/ports/index.js';
+import { foundingToken } from '../../support/handshakes.js';
+import type { Machine } from '../world/cluster.js';
+import { DoctorWorld } from '../worlds/doctor-world.js';
+import { GuardedNetwork } from '../worlds/guarded-network.js';
+
+const RUN = { timeout: 120_000 };
+const FIRST_TOKEN = foundingToken('a', 2 ** 50);
+const STRANGER: Instance = {
+  instanceId: 'stranger',
+  addresses: { grpc: 'x:7600', peer: 'x:7650', http: 'x:7700', resp: '', respMoved: '' },
+  versions: KNOWN_VERSIONS,
+  profile: { bootNumber: 1, nonce: 'n', labels: [], weight: 100 },
+};
+
+function begin(seed: number, isUnfounded = false, network = new GuardedNetwork(FIRST_TOKEN)) {
+  const world = new DoctorWorld(1, seed, { createNode: network.createNode, isUnfounded });
+  const { cluster } = world;
+  const call = <M extends ControlMethod>(method: M, request: ControlMethods[M]['request']) => {
+    let answer: ControlMethods[M]['response'] | string | null = null;
+    cluster.call(
+      world.three[0],
+      method,
+      request,
+      (failure, response) => (answer = response ?? `${failure?.code}`),
+    );
+    world.until(method, 10_000, () => (answer === null ? 'no answer' : null));
+    return answer as ControlMethods[M]['response'] | string | null;
+  };
+  const settle = (): void => {
+    world.until('one secret', 60_000, () => network.disagreement() ?? (cluster.ready ? null : 'not ready'));
+    expect([...network.agreed.values()].filter((keys) => keys.size !== 1)).toEqual([]);
+    expect(cluster.failure).toBeNull();
+  };
+  /** Without a token only the secret can connect them. */
+  const restartAll = (token: JoinToken | null = null, meanwhile?: (machine: Machine) => void): void => {
+    network.usualToken = token;
+    network.tokens.clear();
+    for (const machine of cluster.machines) {
+      cluster.crash(machine, 'power');
+      meanwhile?.(machine);
+    }
+    for (const machine of cluster.machines) cluster.start(machine);
+    settle();
+  };
+  const problemsOf = (machine: Machine): string => cluster.status(machine)?.secretProblems.join() ?? '';
+  return { world, cluster, network, call, settle, restartAll, problemsOf };
+}
+
+/** A cluster of the version before the secret, whose nodes all run the present build by now. */
+function beginUpgrade(seed: number) {
+  const begun = begin(seed, false, new GuardedNetwork(null, true));
+  begun.network.startsOlderBuild = false;
+  for (const machine of begun.world.three) begun.world.restart(machine);
+  begun.world.run(2_000);
+  return begun;
+}
+
+test('the first servers share a token, and need none once they have the secret', RUN, () => {
+  const { world, network, settle, restartAll } = begin(1);
+  settle();
+  restartAll();
+  world.manage({ action: 'recover', group: 1, replica: 1 }, true);
+  expect([...network.unprovenCalls]).toEqual(['hello']);
+});
+
+test(
+  'a server joins only with a token of the cluster that has not expired, and says what it lacks',
+  RUN,
+  () => {
+    const { world, cluster, network, call, settle, restartAll, problemsOf } = begin(2);
+    const tokenFor = (validMs: number) =>
+      parseJoinToken((call('joinToken', { validMs }) as { token: string }).token);
+    const expired = tokenFor(1);
+    network.tokens.set('n4:7650', null);
+    const added = cluster.add();
+    for (const [token, problem] of [
+      [null, 'neither the cluster secret nor a join token'],
+      [foundingToken('b', 2 ** 50), 'is not one of this cluster'],
+      [expired, 'expired at'],
+    ] as const) {
+      cluster.crash(added, 'kill');
+      network.tokens.set('n4:7650', token);
+      cluster.start(added);
+      world.run(1_500);
+      expect(problemsOf(added)).toContain(problem);
+      expect(world.look()?.nodes).toHaveLength(3);
+    }
+    network.tokens.set('n4:7650', tokenFor(3_600_000));
+    settle();
+    expect(problemsOf(added)).toBe('');
+    restartAll();
+  },
+);
+
+test(
+  'at the port for clients a stranger learns the way to the port for nodes, and changes nothing',
+  RUN,
+  () => {
+    const { world, cluster, call, settle } = begin(3, true);
+    world.run(1_000);
+    for (const versions of [KNOWN_VERSIONS, { min: 1, max: 4 }]) {
+      const from = { ...STRANGER, versions };
+      expect(call('hello', { from, clusterId: '' })).toMatchObject({
+        self: { instanceId: '', addresses: { peer: 'n1:7650', http: '' } },
+        waiting: [],
+      });
+      expect(call('found', { step: 'claim', founder: from, nodeId: 0, state: new Uint8Array(0) })).toBe(
+        'REFUSED',
+      );
+    }
+    cluster.init(() => undefined);
+    settle();
+    expect(call('join', { from: STRANGER, clusterId: '' })).toBe('REFUSED');
+    expect(call('hello', { from: { ...STRANGER, versions: { min: 1, max: 5 } }, clusterId: '' })).toBe(
+      'UNSUPPORTED_VERSION',
+    );
+    world.run(1_000);
+    expect(world.look()?.nodes).toHaveLength(3);
+  },
+);
+
+test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during the founding leaves one secret (%i)', RUN, (seed) => {
+  const { world, cluster, network, settle, restartAll } = begin(seed, true);
+  const victim = world.three[seed % 2] as Machine;
+  cluster.init(() => undefined);
+  world.stepUntil('the secret is drawn', 30_000, () => network.agreed.size > 0);
+  world.run((seed % 8) ** 2 * 2);
+  // This tells the checkers which node will start again.
+  cluster.status(victim);
+  cluster.crash(victim, 'power');
+  cluster.start(victim);
+  settle();
+  restartAll();
+});
+
+test.for([0, 1, 2, 3, 4, 5, 6, 7])(
+  'an upgrade gives a cluster its secret, despite a power loss (%i)',
+  RUN,
+  (seed) => {
+    const { world, cluster, network, call, settle, restartAll } = beginUpgrade(seed);
+    const victim = world.three[seed % 3] as Machine;
+    expect(call('joinToken', { validMs: 1000 })).toBe('REFUSED');
+    expect(call('upgrade', { action: 'finish' })).toMatchObject({ clusterVersion: KNOWN_VERSIONS.max });
+    world.run((seed % 8) * 300);
+    cluster.crash(victim, 'power');
+    world.run((seed % 2) * 2_000);
+    cluster.start(victim);
+    settle();
+    expect([...network.keyrings.values()].filter((keyring) => keyring.servesOlderBuilds())).toEqual([]);
+    restartAll();
+  },
+);
+
+test('an upgrade says that it waits for a dead node, which can be replaced meanwhile', RUN, () => {
+  const { world, cluster, network, call, settle, problemsOf } = beginUpgrade(1);
+  cluster.leaveOut(world.three[2]);
+  network.stages.delete('n3:7650');
+  world.run(3_000);
+  call('upgrade', { action: 'finish' });
+  world.run(3_000);
+  cluster.add();
+  world.run(10_000);
+  expect(problemsOf(world.three[0])).toContain('still takes everybody: it waits for node 3,');
+  world.manage({ action: 'remove', node: 3 });
+  settle();
+});
+
+test('the secret is replaced when all nodes start without its file, and with a common token', RUN, () => {
+  const { network, settle, restartAll } = begin(4);
+  settle();
+  const before = [...network.agreed.values()];
+  network.agreed.clear();
+  restartAll(foundingToken('b', 2 ** 50), ({ disk }) => disk.removeFile('/data/cluster-secret'));
+  expect([...network.agreed.values()]).not.toEqual(before);
+  restartAll();
+});

@@ -1,0 +1,134 @@
+/**
+ * Gives simulated nodes the real keyring, as on a network beyond loopback and without TLS. A control call at a port for nodes and
+ * a Raft frame get through only if the real handshake between the two keyrings succeeds.
+ */
+import type { Outcome } from '../../../src/adapters/node-auth/handshake.js';
+import { Keyring } from '../../../src/adapters/node-auth/keyring.js';
+import { CLUSTER_SECRET_SINCE, toHex, type NodeId } from '../../../src/base/index.js';
+import type { JoinToken } from '../../../src/codec/index.js';
+import { createNode, type NodePorts } from '../../../src/node/index.js';
+import type { ControlClient, FetchedSecret, NodeCredentials, PeerNetwork } from '../../../src/ports/index.js';
+import { shakeHands } from '../../support/handshakes.js';
+import type { CreateSimNode } from '../world/cluster.js';
+import { nodeUnderTest } from './node-under-test.js';
+
+const CALL_MS = 2000;
+/** How long the outcome of a link's handshake is used. */
+const LINK_MS = 500;
+
+export class GuardedNetwork {
+  /** The keyring of the latest life, by address for nodes. */
+  readonly keyrings = new Map<string, SimKeyring>();
+  /** Tokens that differ from the usual one, by address for nodes. */
+  readonly tokens = new Map<string, JoinToken | null>();
+  /** Every key that a node ever took for agreed, by cluster. */
+  readonly agreed = new Map<string, Set<string>>();
+  /** The last stage of each node. */
+  readonly stages = new Map<string, string>();
+  /** Calls that nodes made without a proof. */
+  readonly unprovenCalls = new Set<string>();
+
+  constructor(
+    public usualToken: JoinToken | null,
+    /** Nodes that start now have the last build without a secret. */
+    public startsOlderBuild = false,
+  ) {}
+
+  readonly createNode: CreateSimNode = (ports, settings, ...observers) => {
+    if (this.startsOlderBuild) {
+      const versions = { min: 1, max: CLUSTER_SECRET_SINCE - 1 };
+      return createNode(ports, settings, { versions });
+    }
+    const authenticator = new SimKeyring(this, ports, settings.peer);
+    const guarded = { authenticator, controlClient: authenticator.client(), peers: authenticator.peers() };
+    return nodeUnderTest(null)({ ...ports, ...guarded }, settings, ...observers);
+  };
+
+  tokenOf(address: string): JoinToken | null {
+    return this.tokens.has(address) ? (this.tokens.get(address) ?? null) : this.usualToken;
+  }
+
+  /** Null once all nodes have an agreed secret. */
+  readonly disagreement = (): string | null =>
+    [...this.stages.values()].every((stage) => stage === 'agreed') ? null : [...this.stages].join(' ');
+}
+
+class SimKeyring extends Keyring {
+  constructor(
+    private readonly network: GuardedNetwork,
+    private readonly ports: NodePorts,
+    private readonly address: string,
+  ) {
+    const token = network.tokenOf(address) && (() => network.tokenOf(address) ?? 'the file is gone');
+    super({ ...ports, token, isLocal: false, hasCertificate: false });
+    network.stages.set(address, 'starting');
+  }
+
+  override setCredentials(credentials: NodeCredentials): void {
+    super.setCredentials(credentials);
+    const { secret } = credentials;
+    const { keyrings, stages, agreed } = this.network;
+    keyrings.set(this.address, this);
+    stages.set(this.address, secret?.stage ?? 'none');
+    if (secret?.stage !== 'agreed') return;
+    agreed.set(secret.clusterId, new Set(agreed.get(secret.clusterId)).add(toHex(secret.key)));
+  }
+
+  /** A call stands in for the connection, so that delays, losses and partitions apply. */
+  fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void {
+    this.ports.controlClient.call(address, 'status', {}, CALL_MS, (failure) => {
+      const outcome = failure === null ? this.shake(address, true) : null;
+      done(outcome?.kind === 'fetched' ? outcome.fetched : null);
+    });
+  }
+
+  client(): ControlClient {
+    const { controlClient, timers } = this.ports;
+    const callWith =
+      (isProven: boolean): ControlClient['call'] =>
+      (address, method, request, deadlineMs, done) => {
+        if (!isProven) this.network.unprovenCalls.add(method);
+        if (this.getsThrough(address, isProven))
+          controlClient.call(address, method, request, deadlineMs, done);
+        else timers.after(1, () => done({ code: 'UNAVAILABLE', message: `${address} refuses` }, null));
+      };
+    return { call: callWith(false), authenticated: { call: callWith(true) } };
+  }
+
+  peers(): PeerNetwork {
+    const { peers, clock } = this.ports;
+    const links = new Map<NodeId, { address: string; isUp: boolean; untilMs: number }>();
+    return {
+      setVersions: (...given) => peers.setVersions(...given),
+      start: (...given) => peers.start(...given),
+      setLastStart: (...given) => peers.setLastStart(...given),
+      stop: (done) => peers.stop(done),
+      setAddress: (node, address) => {
+        links.set(node, { address, isUp: false, untilMs: -Infinity });
+        peers.setAddress(node, address);
+      },
+      send: (to, channel, frame) => {
+        const link = channel === 'raft' ? links.get(to) : undefined;
+        if (link !== undefined && clock.monoMs() > link.untilMs) {
+          link.isUp = this.getsThrough(link.address, this.authenticatesLinks);
+          link.untilMs = clock.monoMs() + LINK_MS;
+        }
+        return link?.isUp !== false && peers.send(to, channel, frame);
+      },
+    };
+  }
+
+  private getsThrough(address: string, isProven: boolean): boolean {
+    if (isProven) return this.shake(address, false)?.kind === 'accepted';
+    return this.network.keyrings.get(address)?.servesOlderBuilds() ?? true;
+  }
+
+  private shake(address: string, isFetch: boolean): Outcome | null {
+    const other = this.network.keyrings.get(address);
+    if (other === undefined) return null;
+    return shakeHands(
+      (send) => this.dial({ address, isFetch, isCertified: false }, send),
+      (send) => other.listen(this.address, false, send),
+    ).dialer;
+  }
+}

@@ -1,0 +1,112 @@
+/** What a program without a key can learn at the port for nodes, and make a node hold. */
+import net from 'node:net';
+import { afterEach, expect, test } from 'vitest';
+import { parseAddress } from '../../../../src/adapters/tcp/address.js';
+import { NodePort } from '../../../../src/adapters/tcp/node-port.js';
+import { EMPTY_BYTES } from '../../../../src/base/index.js';
+import { OFFER_BYTES } from '../../../../src/codec/index.js';
+import type { CloseListener, SecretStage } from '../../../../src/ports/index.js';
+import { silentLogger } from '../../../support/silent-logger.js';
+import { authenticatorOf, secretOf } from './authenticators.js';
+
+const PATIENT = { timeout: 20_000 };
+const sockets: net.Socket[] = [];
+let close: CloseListener;
+
+afterEach(async () => {
+  for (const socket of sockets.splice(0)) socket.destroy();
+  await new Promise<void>((resolve) => close(resolve));
+});
+
+async function listen(stage: SecretStage) {
+  const served: net.Socket[] = [];
+  const warnings: unknown[] = [];
+  const authenticator = authenticatorOf({
+    logger: { ...silentLogger, warn: (_, fields) => warnings.push(fields) },
+  });
+  /** For each connection, how many were open when it was accepted. */
+  const held: number[] = [];
+  const accepted: net.Socket[] = [];
+  const port = new NodePort(
+    (serve) => (socket) => {
+      sockets.push(socket);
+      accepted.push(socket);
+      held.push(accepted.filter(({ destroyed }) => !destroyed).length);
+      serve(socket);
+    },
+    () => true,
+    authenticator,
+  );
+  const address = await new Promise<string>((resolve) =>
+    port.listen(
+      'links',
+      '127.0.0.1:0',
+      (socket) => served.push(socket),
+      (_, bound, closing) => {
+        close = closing;
+        resolve(bound);
+      },
+    ),
+  );
+  const setStage = (now: SecretStage): void =>
+    authenticator.setCredentials({ address, nodeId: 1, secret: secretOf(1, now) });
+  setStage(stage);
+  const connect = (): net.Socket => {
+    const socket = net.connect(parseAddress(address)).on('error', () => undefined);
+    sockets.push(socket);
+    return socket;
+  };
+  const connectAsNode = (): void => {
+    const socket = connect();
+    authenticatorOf({ secret: secretOf(1) }, 2).prove(socket, address, () => socket.write('link'));
+  };
+  return { address, served, warnings, held, accepted, setStage, connect, connectAsNode };
+}
+
+test('strangers get at most an offer and zeros, are closed, and cause one line for each reason', async () => {
+  const { address, served, warnings, accepted, connect } = await listen('agreed');
+  // An offer can be recorded, or put together from the node's own.
+  let offer: Uint8Array = EMPTY_BYTES;
+  authenticatorOf({ secret: secretOf(1) })
+    .dial({ address, isFetch: false, isCertified: false }, (bytes) => (offer = bytes))
+    .next(EMPTY_BYTES);
+  const flood = Buffer.alloc(4 << 20, 0xff);
+  const attempts = [
+    [],
+    [offer.subarray(0, 50)],
+    [offer],
+    [offer, flood],
+    [offer.subarray(0, 4), flood],
+    [flood],
+  ];
+  await Promise.all(
+    [...attempts, ...attempts].map((parts) => {
+      const socket = connect().resume();
+      for (const part of parts) socket.write(part);
+      return new Promise((resolve) => socket.once('close', resolve));
+    }),
+  );
+  expect(served).toEqual([]);
+  expect(Math.max(...accepted.map(({ bytesWritten }) => bytesWritten))).toBe(OFFER_BYTES + 32);
+  expect(Math.max(...accepted.map(({ bytesRead }) => bytesRead))).toBeLessThanOrEqual(256 * 1024);
+  expect(warnings).toHaveLength(2);
+});
+
+test('a node holds 256 connections of strangers at most, and another node still gets in', async () => {
+  const { served, held, connect, connectAsNode } = await listen('agreed');
+  for (let i = 0; i < 300; i++) connect();
+  await expect.poll(() => held, PATIENT).toHaveLength(300);
+  connectAsNode();
+  await expect.poll(() => served, PATIENT).toHaveLength(1);
+  expect(Math.max(...held)).toBeLessThanOrEqual(256);
+});
+
+test('the end of an upgrade closes the connections without proof, and no others', async () => {
+  const { served, setStage, connect, connectAsNode } = await listen('upgrading');
+  connect().write('link');
+  await expect.poll(() => served, PATIENT).toHaveLength(1);
+  connectAsNode();
+  await expect.poll(() => served, PATIENT).toHaveLength(2);
+  setStage('agreed');
+  expect(served.map(({ destroyed }) => destroyed)).toEqual([true, false]);
+});

@@ -1,0 +1,146 @@
+/** Which servers accept each other, and what recording, changing or passing on a handshake achieves. */
+import { readFileSync } from 'node:fs';
+import { inspect } from 'node:util';
+import { expect, test } from 'vitest';
+import { crc32 } from '../../../../src/adapters/disk/crc32.js';
+import type { Outcome } from '../../../../src/adapters/node-auth/handshake.js';
+import type { Dial } from '../../../../src/adapters/node-auth/keyring.js';
+import { KeyExchange } from '../../../../src/adapters/node-auth/keys.js';
+import { decodeUtf8, toHex, encodeUtf8, must } from '../../../../src/base/index.js';
+import { formatJoinToken, parseJoinToken } from '../../../../src/codec/index.js';
+import { decodeSecretFile, encodeSecretFile } from '../../../../src/storage/secret-file.js';
+import { foundingToken, shakeHands, type Side } from '../../../support/handshakes.js';
+import { ADDRESS, authenticatorOf, NOW_MS, secretOf, type Server } from './authenticators.js';
+
+const MEMBER = { secret: secretOf(1) };
+const TOKEN = must(parseJoinToken(authenticatorOf(MEMBER).createToken(NOW_MS + 1) ?? ''), 'a token');
+const FIRST = { token: foundingToken('a', NOW_MS + 1) };
+const JOINED = { secret: secretOf(4, 'proposed'), token: TOKEN };
+const UPGRADING = { secret: secretOf(2, 'upgrading') };
+
+function sides(dialer: Server, listener: Server, how: Partial<Dial> = {}): [Side, Side] {
+  const dial = { address: ADDRESS, isFetch: false, isCertified: false, ...how };
+  const [first, second] = [authenticatorOf(dialer, 2), authenticatorOf(listener, 1)];
+  return [(send) => first.dial(dial, send), (send) => second.listen('n2', dial.isCertified, send)];
+}
+
+function nameOf(outcome: Outcome | null): string {
+  return outcome?.kind === 'refused' ? outcome.reason : (outcome?.kind ?? 'waits');
+}
+
+function flipped(bytes: Uint8Array, at: number): Uint8Array {
+  return bytes.map((byte, i) => (i === at ? byte ^ 1 : byte));
+}
+
+test.for<[string, string, Server, Server, Partial<Dial>?]>([
+  ['the same secret', 'accepted', MEMBER, MEMBER],
+  ['a token of the cluster', 'accepted', { token: TOKEN }, MEMBER],
+  ['a token of the cluster at the listener', 'accepted', MEMBER, JOINED],
+  ['the same first token', 'accepted', FIRST, FIRST],
+  ['nothing, on loopback', 'accepted', { isLocal: true }, { ...MEMBER, isLocal: true }],
+  ['the certificate of a node', 'accepted', {}, MEMBER, { isCertified: true }],
+  ['nothing', 'no_token', {}, MEMBER],
+  ['nothing, before init', 'no_token', {}, {}],
+  ['a listener with nothing', 'no_token', MEMBER, { isLocal: true }],
+  ['nothing, on loopback where tokens are used', 'no_token', {}, { ...MEMBER, ...FIRST, isLocal: true }],
+  ['nothing, for the secret', 'no_token', UPGRADING, MEMBER, { isFetch: true }],
+  [
+    'nothing, in an upgrade with tokens',
+    'no_token',
+    UPGRADING,
+    { secret: secretOf(1, 'upgrading'), ...FIRST },
+    { isFetch: true },
+  ],
+  ['another token', 'unknown_token', FIRST, MEMBER],
+  [
+    'an old token and a clock that was set back',
+    'expired_token',
+    { token: TOKEN },
+    { ...MEMBER, wallMs: NOW_MS + 1 },
+  ],
+  ['a token whose end was moved', 'wrong_proof', { token: { ...TOKEN, id: flipped(TOKEN.id, 9) } }, MEMBER],
+  [
+    'the id of a token without its key',
+    'wrong_proof',
+    { token: { ...TOKEN, key: new Uint8Array(32) } },
+    MEMBER,
+  ],
+  ['another secret', 'other_secret', { secret: secretOf(2) }, MEMBER],
+  ['another cluster', 'other_cluster', { secret: secretOf(2, 'agreed', 'd') }, MEMBER],
+  [
+    'a handshake that is passed on from another address',
+    'other_address',
+    MEMBER,
+    MEMBER,
+    { address: 'x:7650' },
+  ],
+])('%s: %s', ([, expected, dialer, listener, how]) => {
+  const shaken = shakeHands(...sides(dialer, listener, how));
+  expect([nameOf(shaken.dialer), nameOf(shaken.listener)]).toEqual([expected, expected]);
+});
+
+test.for([0, 1])('recorded messages of side %i are refused by the other side', (side) => {
+  const both = sides(MEMBER, MEMBER);
+  const { messages } = shakeHands(...both);
+  const again = shakeHands(...both, (message, i) => (i % 2 === side ? (messages[i] ?? message) : message));
+  expect(nameOf(side === 0 ? again.listener : again.dialer)).toBe('wrong_proof');
+});
+
+test('a dialer refuses its own messages', () => {
+  let last: Uint8Array;
+  const { dialer } = shakeHands(...sides(MEMBER, MEMBER), (message, i) =>
+    i % 2 === 0 ? (last = message) : last,
+  );
+  expect(nameOf(dialer)).toBe('wrong_proof');
+});
+
+test('a fetch delivers the secret, and no key is on the wire', () => {
+  const { dialer, messages } = shakeHands(...sides(JOINED, MEMBER, { isFetch: true }));
+  expect(dialer).toEqual({ kind: 'fetched', fetched: { from: 1, ...MEMBER } });
+  for (const { key } of [MEMBER.secret, JOINED.secret, TOKEN])
+    expect(messages.map(toHex).join('')).not.toContain(toHex(key.subarray(0, 8)));
+});
+
+test('no byte of a fetch can be changed, and without a proof the listener sends only its offer and zeros', () => {
+  const both = sides(JOINED, MEMBER, { isFetch: true });
+  for (const [number, { length }] of shakeHands(...both).messages.entries()) {
+    for (let at = 0; at < length; at++) {
+      const { dialer, messages } = shakeHands(...both, (message, i) =>
+        i === number ? flipped(message, at) : message,
+      );
+      expect(nameOf(dialer)).not.toMatch(/fetched|accepted/);
+      if (number < 3) expect(messages[3]?.some((byte) => byte !== 0)).not.toBe(true);
+    }
+  }
+});
+
+test('a public key that would make the shared key known is refused', () => {
+  expect(new KeyExchange().encrypt(new Uint8Array(32), TOKEN.key, MEMBER.secret.key)).toBeNull();
+});
+
+test('a dump of an authenticator shows no key', () => {
+  expect(inspect(authenticatorOf(JOINED), { depth: null, showHidden: true })).not.toMatch(/\bkey:/);
+});
+
+test('a refusal counts for a recovery only if a member of the cluster may be behind it', () => {
+  const refusalsBy = (listener: Server): string[] => {
+    const own = authenticatorOf(MEMBER);
+    shakeHands(
+      (send) => own.dial({ address: ADDRESS, isFetch: false, isCertified: false }, send),
+      sides({}, listener)[1],
+    );
+    return own.refusalsByMembers();
+  };
+  expect(refusalsBy({ secret: secretOf(2) })).toHaveLength(1);
+  expect([...refusalsBy({}), ...refusalsBy({ secret: secretOf(2, 'agreed', 'd') })]).toEqual([]);
+});
+
+test('the handshake, a token and the file have their pinned bytes, and any damage of the file is noticed', () => {
+  const file = decodeUtf8(encodeSecretFile(MEMBER.secret, crc32));
+  const handshake = shakeHands(...sides({ token: TOKEN }, MEMBER)).messages.map(toHex);
+  const made = { file, token: formatJoinToken(TOKEN), handshake };
+  expect(made).toEqual(JSON.parse(readFileSync('test/golden/cluster-secret-v1.json', 'utf8')));
+  expect(decodeSecretFile(encodeUtf8(file), crc32)).toEqual(MEMBER.secret);
+  for (let at = 0; at < file.length; at++)
+    expect(decodeSecretFile(flipped(encodeUtf8(file), at), crc32)).toBeNull();
+});

@@ -1,0 +1,52 @@
+/** A join token comes from a file or the environment, and appears in no message. */
+import { expect, test } from 'vitest';
+import { openTokenSource } from '../../../../src/adapters/node-auth/token-source.js';
+import { formatJoinToken } from '../../../../src/codec/index.js';
+import { isLocalNode, loadSettings, nodeSettingsSchema } from '../../../../src/settings/index.js';
+import { foundingToken } from '../../../support/handshakes.js';
+
+const TOKEN = foundingToken('a', 1);
+const TEXT = formatJoinToken(TOKEN);
+const clock = { monoMs: () => 0, wallMs: () => 0 };
+
+test('the variable is read, and removed from the environment', () => {
+  const environment = { QUORATE_JOIN_TOKEN: `${TEXT}\n` };
+  expect(openTokenSource('', environment, clock)?.()).toEqual(TOKEN);
+  expect(openTokenSource('', environment, clock)).toBeNull();
+});
+
+test('what is no token is named, and not shown', () => {
+  expect(openTokenSource('', { QUORATE_JOIN_TOKEN: TEXT.slice(1) }, clock)?.()).toBe(
+    'QUORATE_JOIN_TOKEN holds no join token',
+  );
+  expect(openTokenSource('package.json', {}, clock)?.()).toBe('the file package.json holds no join token');
+  expect(openTokenSource('nowhere', {}, clock)?.()).toBe("the join token in nowhere can't be read (ENOENT)");
+});
+
+test.for(['joinTokenFile', 'join'] as const)(
+  'a token as the value of %s is refused, and not shown',
+  (name) => {
+    const read = JSON.stringify(
+      loadSettings({ flags: new Map([[name, TEXT]]), environment: {}, file: null, stored: null }),
+    );
+    expect(read).toContain('got a join token');
+    expect(read).not.toContain(TEXT);
+  },
+);
+
+test('only a node that listens and advertises on loopback does without a token', () => {
+  const all = [
+    {},
+    { advertiseHost: '::1' },
+    { advertiseHost: 'n1' },
+    { peer: '0.0.0.0:1' },
+    { grpc: '10.0.0.1:1' },
+  ];
+  expect(all.map((given) => isLocalNode(nodeSettingsSchema.parse(given)))).toEqual([
+    true,
+    true,
+    false,
+    false,
+    false,
+  ]);
+});
