@@ -42,8 +42,8 @@ export interface Files {
   space(path: string, done: (error: Error | null, freeBytes: number, totalBytes: number) => void): void;
 }
 
-/** `admin`: administrative acts. `access`: refusals, and commands on data. */
-export type AuditFileName = 'admin' | 'access';
+/** `admin`: administrative acts. `access`: refusals. `data`: commands on data. */
+export type AuditFileName = 'admin' | 'access' | 'data';
 
 export interface AuditLine {
   readonly wallMs: number;

@@ -1,7 +1,11 @@
 /** Finds the existing name that is most like a wrong one, to suggest it to the user. */
 
+/** No name is nearly as long, and a comparison takes time for each letter. */
+const LENGTH_MAX = 128;
+
 /** Returns the name with the fewest changed letters; null if even that has too many. */
 export function nearestName<Name extends string>(wanted: string, names: readonly Name[]): Name | null {
+  if (wanted.length > LENGTH_MAX) return null;
   const plain = plainOf(wanted);
   let nearest: Name | null = null;
   let fewest = Math.max(1, Math.floor(plain.length / 4)) + 1;

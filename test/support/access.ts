@@ -36,7 +36,7 @@ export class FakeHasher implements PasswordHasher {
 }
 
 export class MemoryAuditFiles implements AuditFiles {
-  readonly lines: Record<AuditFileName, AuditLine['fields'][]> = { admin: [], access: [] };
+  readonly lines: Record<AuditFileName, AuditLine['fields'][]> = { admin: [], access: [], data: [] };
   /** Every write fails with this. */
   error: Error | null = null;
 

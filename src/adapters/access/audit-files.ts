@@ -1,5 +1,5 @@
 /**
- * The files of the audit trail, `admin.jsonl` and `access.jsonl`. A full file becomes `.1`, that one `.2`, and so on; the oldest is
+ * The files of the audit trail, such as `admin.jsonl`. A full file becomes `.1`, that one `.2`, and so on; the oldest is
  * replaced. A file is opened for each batch of lines, so other programs may move it away.
  */
 import { mkdir, open, rename, stat } from 'node:fs/promises';

@@ -21,6 +21,18 @@ export function countInput(call: ServerInterceptingCallInterface, budget: InputB
   new MessageInput(call, stream, budget);
 }
 
+/**
+ * Lets a call receive only small messages, compressed or not: for calls whose requests are read before a login. The library has
+ * one limit for a whole server, so this sets its fields. A test fails if their names change.
+ */
+export function acceptOnlySmallMessages(call: ServerInterceptingCallInterface): void {
+  const fields = call as unknown as {
+    maxReceiveMessageSize: number;
+    decoder: { maxReadMessageLength: number };
+  };
+  fields.maxReceiveMessageSize = fields.decoder.maxReadMessageLength = SMALL_INPUT_BYTES;
+}
+
 class MessageInput implements PartialInput {
   receivedBytes = 0;
   /** Received bytes of the current message's header. */

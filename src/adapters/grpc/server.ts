@@ -20,7 +20,7 @@ import { acceptGrpcConnections, PREFACE_MS, type OutputLedger } from './connecti
 import { ignoreClosedStreams } from './closed-streams.js';
 import { addControlServices } from './control-services.js';
 import { addHealthService } from './health.js';
-import { countInput } from './message-input.js';
+import { acceptOnlySmallMessages, countInput } from './message-input.js';
 import { addReflection } from './reflection.js';
 import { asIs } from '../tcp/buffers.js';
 import type { Admit, Protect } from '../tcp/streams.js';
@@ -111,7 +111,9 @@ function serverOptions(
     interceptors: [
       (method, call) => {
         countInput(call, input);
-        return interceptCacheCall(method.path, call, logIn, output()) ?? new ServerInterceptingCall(call);
+        const cacheCall = interceptCacheCall(method.path, call, logIn, output());
+        if (cacheCall === null) acceptOnlySmallMessages(call);
+        return cacheCall ?? new ServerInterceptingCall(call);
       },
     ],
   };

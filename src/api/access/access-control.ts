@@ -23,6 +23,7 @@ import type { UserTable } from './user-table.js';
 
 /** A password that was right needs no scrypt for this long after its last use. */
 const REMEMBER_MS = 10 * 60_000;
+const SHARING_MAX = 10_000;
 const NO_PROOF: Proof = { kind: 'none', value: '' };
 
 export interface Credentials {
@@ -67,6 +68,11 @@ export interface AccessOptions {
 
 type LoginDone = (outcome: Login | LoginRefusal) => void;
 
+interface WaitingLogin {
+  readonly client: Client;
+  readonly done: LoginDone;
+}
+
 export class AccessControl {
   table: UserTable = NO_USERS;
   readonly audit: AuditTrail;
@@ -79,6 +85,8 @@ export class AccessControl {
   /** The scrypt of passwords that were right, by a fast hash of salt and password. */
   private readonly remembered = new Map<string, { readonly hash: string; readonly usedMs: MonoMs }>();
   private readonly queue: LoginQueue;
+  /** Logins with the same host, user and secret share a place in the queue: all connections of a program may come at once. */
+  private readonly sharing = new Map<string, WaitingLogin[]>();
   /** When the first token of an open login expires. */
   private nextExpiryMs = Infinity;
 
@@ -136,6 +144,7 @@ export class AccessControl {
   /** To be called a few times a second. */
   poll(nowMs: MonoMs): void {
     this.queue.forgetIdle(nowMs);
+    this.audit.poll(nowMs);
     for (const [key, { usedMs }] of this.remembered)
       if (nowMs - usedMs > REMEMBER_MS) this.remembered.delete(key);
     if (this.nextExpiryMs === Infinity || this.deps.clock.wallMs() < this.nextExpiryMs) return;
@@ -173,19 +182,35 @@ export class AccessControl {
       decodeUtf8(secret, 0, Math.min(secret.length, TOKEN_PREFIX.length)) === TOKEN_PREFIX
         ? 'token'
         : 'password';
+    const key = `${host} ${digest} ${user}`;
+    const others = this.sharing.get(key);
+    if (others !== undefined && others.length < SHARING_MAX) return void others.push({ client, done });
+    const waiting = [{ client, done }];
+    this.sharing.set(key, waiting);
+    const answer = (outcome: Login | LoginRefusal): void => {
+      this.sharing.delete(key);
+      for (const each of waiting) {
+        if (!('code' in outcome)) {
+          each.done(this.open({ ...outcome, client: each.client }));
+          continue;
+        }
+        this.refusals.login.inc();
+        this.audit.record(
+          'access',
+          { user: name, client: each.client, act: 'login', details: [proof] },
+          outcome.code,
+        );
+        each.done(outcome);
+      }
+    };
     this.queue.add(host, {
       user: this.principals.has(user) ? user : '',
       check: (checked) =>
         this.checkPassword(client, user, digest, (login) => {
           checked(login !== null);
-          if (login !== null) done(this.open(login));
+          if (login !== null) answer(login);
         }),
-      refuse: (isChecked) => {
-        const refusal = isChecked ? WRONG : TOO_MANY;
-        this.refusals.login.inc();
-        this.audit.record('access', { user: name, client, act: 'login', details: [proof] }, refusal.code);
-        done(refusal);
-      },
+      refuse: (isChecked) => answer(isChecked ? WRONG : TOO_MANY),
     });
   }
 

@@ -1,18 +1,28 @@
 /**
  * The audit trail of a node: a line of JSON for each event, never with a value or a secret.
  *
- * Administrative acts have a file of their own, so that no flood of failed logins can push them out. No command waits for the
+ * Administrative acts, refusals and commands on data have a file each, so that a flood of one kind pushes out no other. A
+ * flood of refusals is summed up. No command waits for the
  * trail. Lines that find no room, or can't be written, are counted, and the next line that can be written says how many they were.
  */
-import { encodeUtf8, equalBytes, type Counter, type MetricsRegistry } from '../../base/index.js';
+import { encodeUtf8, equalBytes, type Counter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import type { AuditFileName, AuditFiles, AuditLine, Clock, Logger } from '../../ports/index.js';
-import type { AuditRule } from '../../settings/index.js';
+import { splitAddress, type AuditRule } from '../../settings/index.js';
 import type { Client } from './principal.js';
 
 /** Lines of one file that wait to be written. */
 const WAITING_MAX = 4096;
-const DETAILS_MAX = 64;
-const DETAIL_LENGTH_MAX = 256;
+/** Characters of all details in one line. */
+export const ADMIN_DETAILS_LENGTH_MAX = 8192;
+const DETAILS_LENGTH_MAX: Readonly<Record<AuditFileName, number>> = {
+  admin: ADMIN_DETAILS_LENGTH_MAX,
+  access: 256,
+  data: 2048,
+};
+/** Refusals of one host in one period that get a line each. */
+const REFUSALS_OF_HOST_MAX = 20;
+const PERIOD_MS = 10_000;
+const HOSTS_MAX = 1024;
 const WARN_EVERY_MS = 60_000;
 
 export interface AuditEvent {
@@ -40,9 +50,16 @@ interface CountingRule {
 export class AuditTrail {
   private readonly writers: Readonly<Record<AuditFileName, Writer>>;
   private rules: readonly CountingRule[] = [];
+  /** Refusals in this period, by host. */
+  private readonly refusals = new Map<string, number>();
+  private periodEndMs: MonoMs = 0;
 
   constructor(private readonly deps: AuditDeps) {
-    this.writers = { admin: new Writer('admin', deps), access: new Writer('access', deps) };
+    this.writers = {
+      admin: new Writer('admin', deps),
+      access: new Writer('access', deps),
+      data: new Writer('data', deps),
+    };
   }
 
   /** Says which commands on data are recorded. */
@@ -58,12 +75,12 @@ export class AuditTrail {
     return this.rules.some(({ rule }) => rule.user === '' || rule.user === user);
   }
 
-  /** Whether this use of a key is to be recorded. */
-  samples(user: string, bytes: Uint8Array, start: number, end: number): boolean {
+  /** Whether this use of a key is to be recorded. `bytes`: null for a command that may touch any key. */
+  samples(user: string, bytes: Uint8Array | null, start = 0, end = 0): boolean {
     for (const counting of this.rules) {
       const { rule, prefix } = counting;
-      if ((rule.user !== '' && rule.user !== user) || end - start < prefix.length) continue;
-      if (!equalBytes(bytes, prefix, start, start + prefix.length)) continue;
+      if (rule.user !== '' && rule.user !== user) continue;
+      if (bytes !== null && !equalBytes(bytes, prefix, start, Math.min(end, start + prefix.length))) continue;
       if (counting.seen++ % rule.oneIn === 0) return true;
     }
     return false;
@@ -71,16 +88,54 @@ export class AuditTrail {
 
   /** `result`: `ok`, or the code of the error. */
   record(file: AuditFileName, { user, client, act, details }: AuditEvent, result: string): void {
-    const shown = details.slice(0, DETAILS_MAX).map((detail) => detail.slice(0, DETAIL_LENGTH_MAX));
-    if (details.length > DETAILS_MAX) shown.push('(and more)');
+    if (file === 'access' && this.countRefusal(client.address) > REFUSALS_OF_HOST_MAX) return;
+    const shown = shorten(details, DETAILS_LENGTH_MAX[file]);
     const fields = { user, from: client.address, protocol: client.protocol, act, details: shown, result };
     this.writers[file].add({ wallMs: this.deps.clock.wallMs(), fields });
   }
 
   /** Calls `done` once nothing waits to be written. */
   flush(done: () => void): void {
-    this.writers.admin.flush(() => this.writers.access.flush(done));
+    const { admin, access, data } = this.writers;
+    this.sumUpRefusals();
+    admin.flush(() => access.flush(() => data.flush(done)));
   }
+
+  poll(nowMs: MonoMs): void {
+    if (nowMs >= this.periodEndMs) this.sumUpRefusals();
+  }
+
+  /** Returns the number of the host's refusals in this period. */
+  private countRefusal(address: string): number {
+    const { refusals } = this;
+    const nowMs = this.deps.clock.monoMs();
+    this.poll(nowMs);
+    if (refusals.size === 0) this.periodEndMs = nowMs + PERIOD_MS;
+    const host = refusals.size < HOSTS_MAX ? splitAddress(address).host : 'others';
+    const count = (refusals.get(host) ?? 0) + 1;
+    refusals.set(host, count);
+    return count;
+  }
+
+  private sumUpRefusals(): void {
+    for (const [from, all] of this.refusals) {
+      const fields = { from, act: 'more', count: all - REFUSALS_OF_HOST_MAX };
+      if (fields.count > 0) this.writers.access.add({ wallMs: this.deps.clock.wallMs(), fields });
+    }
+    this.refusals.clear();
+  }
+}
+
+/** The details that fit, without control characters, which JSON would make six times as long. */
+function shorten(details: readonly string[], lengthMax: number): string[] {
+  const shown: string[] = [];
+  let room = lengthMax;
+  for (const detail of details) {
+    shown.push(detail.slice(0, room).replace(/\p{Cc}/gu, '?'));
+    room -= detail.length + 1;
+    if (room < 0) return [...shown, '(and more)'];
+  }
+  return shown;
 }
 
 class Writer {

@@ -14,9 +14,8 @@ const DELAY_MS_MAX = 1_000;
 /** A host's failures are forgotten this long after the last one. */
 const FORGET_MS = 60_000;
 const HOSTS_MAX = 4096;
-/** All connections of a program may come at once. */
 const WAITING_MAX = 20_000;
-const WAITING_OF_HOST_MAX = 10_000;
+const WAITING_OF_HOST_MAX = 256;
 /** After this many failures a host's line is no longer than this. */
 const FAILURES_TOLERATED = 4;
 

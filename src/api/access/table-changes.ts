@@ -5,23 +5,18 @@
 import { encodeUtf8, QuorateError, toHex } from '../../base/index.js';
 import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../../ports/index.js';
 import { ACTS } from './acts.js';
+import { ADMIN_DETAILS_LENGTH_MAX } from './audit-trail.js';
 import { BUILT_IN_ROLES } from './roles.js';
 import { RuleError, withRule, type IsRedisName } from './rules.js';
 import { hideSecret, isPasswordWord, joinSelectors, LIST_LENGTH_MAX, withUserRule } from './user-rules.js';
-import {
-  blankUser,
-  DEFAULT_USER,
-  OPEN_DEFAULT_USER,
-  permissionsOf,
-  TOKEN_PREFIX,
-  usersOf,
-} from './user-table.js';
+import { blankUser, DEFAULT_USER, permissionsOf, TOKEN_PREFIX, usersOf } from './user-table.js';
 import type { User, UserTable } from './user-table.js';
 
 const NAME = /^[\w.@+-]{1,64}$/;
 const SALT_BYTES = 16;
 const TOKEN_BYTES = 32;
-const WORDS_MAX = 1024;
+/** A change must fit into a line of the audit trail. */
+const RULES_LENGTH_MAX = ADMIN_DETAILS_LENGTH_MAX / 2;
 const TOKEN_LIFETIME_MS_MAX = 3650 * 86_400_000;
 
 /** A request of the control call `users` that changes something. */
@@ -47,7 +42,7 @@ type Done = (outcome: ChangedTable | QuorateError) => void;
 
 /** The table of a cluster that is founded with a password for the user `admin`. */
 export function firstTable(password: string, deps: ChangeDeps, done: Done): void {
-  const closed = { users: [{ ...OPEN_DEFAULT_USER, isEnabled: false }], roles: [] };
+  const closed = { users: [blankUser(DEFAULT_USER)], roles: [] };
   changeTable(
     closed,
     { action: 'addUser', name: 'admin', rules: ['on', `>${password}`, 'role=admin'] },
@@ -62,8 +57,12 @@ export function changeTable(table: UserTable, change: UserChange, deps: ChangeDe
   const user = { ...known, salt: known.salt || toHex(deps.entropy.bytes(SALT_BYTES)) };
   const words = change.rules ?? [];
   const passwordWords = words.filter(isPasswordWord);
-  if (words.length > WORDS_MAX || passwordWords.length > LIST_LENGTH_MAX) {
-    return done(invalid(`a change has at most ${WORDS_MAX} rules and ${LIST_LENGTH_MAX} passwords`));
+  if (words.join(' ').length > RULES_LENGTH_MAX || passwordWords.length > LIST_LENGTH_MAX) {
+    return done(
+      invalid(
+        `a change has at most ${RULES_LENGTH_MAX} characters of rules and ${LIST_LENGTH_MAX} passwords`,
+      ),
+    );
   }
   hashPasswords(passwordWords, user, deps.passwords, (hashes) => {
     const token =

@@ -35,7 +35,16 @@ export function isPasswordWord(word: string): boolean {
   return /^[><#!]/.test(word);
 }
 
-/** The word as errors and the audit trail may show it. */
+/** The word as the audit trail shows it. One that is no rule may be a password that lacks its `>`. */
+export function auditedRule(word: string): string {
+  const isRule =
+    /^([-+~%&(]|(role|subject|connections|requests|bytes)=|((reset|all|no)(keys|channels|commands)?\)?|\))$)/i.test(
+      word,
+    );
+  return isRule || isPasswordWord(word) || KEYWORDS.has(word.toLowerCase()) ? hideSecret(word) : '(redacted)';
+}
+
+/** The word as errors may show it. */
 export function hideSecret(word: string): string {
   return word.replace(/(^|[ (])([><#!]).*/s, '$1$2(redacted)');
 }

@@ -47,7 +47,7 @@ export class OperationGuard {
     const { act, uses } = NEEDS[op.kind];
     if (!principal.permissions.allowsOnKey(act, uses, bytes, op.keyStart, op.keyEnd)) {
       this.access.refusals.permission.inc();
-      this.record(this.eventOf(op, bytes), 'PERMISSION_DENIED');
+      this.access.audit.record('access', this.eventOf(op, bytes), 'PERMISSION_DENIED');
       return {
         reason: 'PERMISSION_DENIED',
         message: `user ${principal.name} may not run '${act.name}' on this key`,
@@ -72,7 +72,7 @@ export class OperationGuard {
   }
 
   record(event: AuditEvent | null, failure: ErrorReason | null): void {
-    if (event !== null) this.access.audit.record('access', event, failure ?? 'ok');
+    if (event !== null) this.access.audit.record('data', event, failure ?? 'ok');
   }
 
   private eventOf({ kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): AuditEvent {

@@ -289,7 +289,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     while (output.length > 0 && (!this.flow.isFull || isLast)) {
       const bytes = output.take();
       this.deps.metrics.bytesOut.inc(bytes.length);
-      this.client.user?.chargeReply(bytes.length);
+      this.runner.login.chargeReply(bytes.length, count === 0 && output.length === 0);
       this.flow.write(bytes);
     }
     this.checkOutput();

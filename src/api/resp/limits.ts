@@ -18,6 +18,9 @@ export const DUMP_OVERHEAD_BYTES = 16;
 /** The longest pattern of SCAN and KEYS; the state machine refuses longer ones. */
 export const PATTERN_BYTES_MAX = 1024;
 
+/** The name of a connection, or of its library. */
+export const NAME_BYTES_MAX = 1024;
+
 // What a client gets.
 
 /** The part of `limits.outputBytesMax` that all replies kept for one client may take. */
@@ -41,6 +44,9 @@ export const SUBSCRIPTION_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Memory of the table that says which clients have read which keys (CLIENT TRACKING): some 200,000 keys. */
 export const TRACKED_KEYS_BYTES_MAX = 32 * 1024 * 1024;
+
+/** Prefixes of one client with CLIENT TRACKING … BCAST. Each changed key is compared with all of them. */
+export const TRACKED_PREFIXES_MAX = 256;
 
 // Scans.
 

@@ -1,5 +1,5 @@
 /** Which right each control call needs at the port for clients, and how the audit trail names it. A missing row does not compile. */
-import { ACTS, hideSecret, type Act } from '../../api/access/index.js';
+import { ACTS, auditedRule, type Act } from '../../api/access/index.js';
 import type { ControlMethod, ControlMethods } from '../../ports/index.js';
 
 export interface CallRight {
@@ -60,8 +60,8 @@ export function describeCall(method: ControlMethod, request: object): { act: str
   return {
     act: action === undefined ? method : `${method}|${action}`,
     details: [
-      ...given.map(([name, value]) => `${name}=${String(value)}`),
-      ...rules.slice(0, 128).map(hideSecret),
+      ...given.map(([name, value]) => `${name}=${String(value).slice(0, 1024)}`),
+      ...rules.map(auditedRule),
     ],
   };
 }

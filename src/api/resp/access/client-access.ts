@@ -4,7 +4,7 @@
  * A connection is closed when its login ends, as in Redis: libraries then connect and log in again. It is also closed when it
  * gets messages that its user may no longer have.
  */
-import { KeyUse } from '../../access/index.js';
+import { KeyUse, type Principal } from '../../access/index.js';
 import type {
   AccessControl,
   Client,
@@ -52,6 +52,8 @@ export class ClientAccess implements Client, ConnectionLogin {
   private refusal = NOT_LOGGED_IN;
   /** The rights under which commands were queued, and messages were asked for. */
   private rights = '';
+  /** The user with a quota whose replies are under way. It pays for them, although the client may have another one by then. */
+  private payer: Principal | null = null;
 
   constructor(
     private readonly deps: ClientAccessDeps,
@@ -119,11 +121,18 @@ export class ClientAccess implements Client, ConnectionLogin {
   admit(rights: CommandRights, args: RespParser, nowMs: MonoMs): string {
     const { login } = this;
     if (login === null) return '';
+    if (login.principal.user.bytesPerSecondMax > 0) this.payer = login.principal;
     const isFree = !rights.needsLogin || FREE_OF_CHARGE.has(rights.name);
     const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs);
     if (problem === '') this.audit.begin(login, rights, args);
     else this.deps.access.refusals.quota.inc();
     return problem && `TRYAGAIN ${problem}; nothing was applied`;
+  }
+
+  /** `isLast`: no other reply is under way. */
+  chargeReply(bytes: number, isLast: boolean): void {
+    (this.payer ?? this.login?.principal)?.chargeReply(bytes);
+    if (isLast) this.payer = null;
   }
 
   onLoginEnded(): void {
@@ -137,7 +146,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     if ((permissions?.text ?? '') === this.rights) return;
     this.rights = permissions?.text ?? '';
     if (permissions?.allowsEverything === true) return;
-    // EXEC may be running its commands, so the queue stays.
+    // An EXEC under way still needs the queue, so that stays.
     client.transaction.isFailed = client.transaction.isOpen;
     if (!this.mayGetItsMessages(permissions)) this.owner.expel();
   }
@@ -166,8 +175,6 @@ export class ClientAccess implements Client, ConnectionLogin {
 
   private take(outcome: Login | LoginRefusal): void {
     const { client } = this.owner;
-    // Several logins may be under way in one transaction.
-    this.logOut();
     if ('code' in outcome) {
       this.refusal = outcome.code === 'QUOTA_EXCEEDED' ? `TRYAGAIN ${outcome.message}` : NOT_LOGGED_IN;
     } else {

@@ -1,14 +1,24 @@
 /** Records the commands of one connection in the audit trail, each when its reply is known. */
-import { hideSecret, type AuditEvent, type AuditTrail, type Login } from '../../access/index.js';
-import { decodeUtf8, EMPTY_BYTES } from '../../../base/index.js';
+import {
+  ADMIN_DETAILS_LENGTH_MAX,
+  auditedRule,
+  type AuditEvent,
+  type AuditTrail,
+  type Login,
+} from '../../access/index.js';
+import { decodeUtf8 } from '../../../base/index.js';
 import type { AuditFileName } from '../../../ports/index.js';
+import { isWord } from '../dispatch/arguments.js';
 import type { Arguments } from '../protocol/parser.js';
 import { secretsOf } from '../statistics/shown-arguments.js';
 import { firstKeyAt, lastKeyAt, type CommandRights } from './command-rights.js';
 
-/** One more than the trail shows, so that it can say that there are more. */
-const DETAILS_MAX = 65;
+/** More than fit into a line, so that the trail says that there are more. */
+const KEYS_MAX = 2049;
 const DETAIL_BYTES_MAX = 256;
+/** A script can reply with any word, also with a value. Other words than these count as ERR. */
+const CODE =
+  /^-(OUTCOMEUNKNOWN|TRYAGAIN|CLUSTERDOWN|OOM|MISCONF|NOPERM|NOSCRIPT|EXECABORT|CROSSSLOT|WRONGTYPE) /;
 const MINUS = 0x2d;
 const CODE_BYTES_MAX = 20;
 
@@ -32,20 +42,24 @@ export class CommandAudit {
   /** A command is about to run, or to be queued. */
   begin({ principal: { name: user }, client }: Login, rights: CommandRights, args: Arguments): void {
     const { name: act } = rights;
-    if (rights.isAdministrative && rights.subcommands.length === 0) {
+    if (
+      rights.isAdministrative &&
+      rights.subcommands.length === 0 &&
+      (act !== 'acl|log' || isWord(args, args.count - 1, 'reset'))
+    ) {
       this.atHand = {
         file: 'admin',
         user,
         client,
         act,
-        details: argumentsOf(args, act.includes('|') ? 2 : 1),
+        details: argumentsOf(act, args),
       };
     } else if (this.queuedIn !== null && (act === 'exec' || act === 'discard' || act === 'reset')) {
       this.atHand = { file: this.queuedIn, user, client, act, details: [] };
       this.queuedIn = null;
     } else if (this.trail.hasRules) {
       const details = this.sampledKeys(user, rights, args);
-      if (details !== null) this.atHand = { file: 'access', user, client, act, details };
+      if (details !== null) this.atHand = { file: 'data', user, client, act, details };
     }
   }
 
@@ -73,11 +87,7 @@ export class CommandAudit {
     const text = decodeUtf8(bytes, start, Math.min(bytes.length, start + CODE_BYTES_MAX));
     // EXEC answers null when a watched key has changed.
     const success = event.act === 'exec' && /^(\*-1|_)/.test(text) ? 'aborted' : 'ok';
-    this.trail.record(
-      event.file,
-      event,
-      bytes[start] === MINUS ? (/^-([A-Z]+)/.exec(text)?.[1] ?? 'ERR') : success,
-    );
+    this.trail.record(event.file, event, bytes[start] === MINUS ? (CODE.exec(text)?.[1] ?? 'ERR') : success);
   }
 
   /** A client can't hide a command by leaving before the reply. */
@@ -86,29 +96,39 @@ export class CommandAudit {
     this.sent = null;
   }
 
-  /** Null if the command is not to be recorded. A command on data that names no key counts as one on the empty key. */
+  /** Null if the command is not to be recorded. Scripts and scans may touch any key, so they fit every prefix. */
   private sampledKeys(user: string, { keys, categories }: CommandRights, args: Arguments): string[] | null {
     let sampled: string[] | null = null;
-    let hasKeys = false;
+    const touchesAny = keys.length > 0 ? categories.includes('scripting') : categories.includes('read');
+    if (touchesAny && !this.trail.samples(user, null)) return null;
     for (const key of keys) {
       for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step) {
-        hasKeys = true;
-        if (!this.trail.samples(user, args.bytes, args.start(at), args.end(at))) continue;
-        if ((sampled ??= []).push(detailOf(args, at)) === DETAILS_MAX) return sampled;
+        if (!touchesAny && !this.trail.samples(user, args.bytes, args.start(at), args.end(at))) continue;
+        if ((sampled ??= []).push(detailOf(args, at)) === KEYS_MAX) return sampled;
       }
     }
-    const isOnData = keys.length > 0 || categories.includes('read');
-    return !hasKeys && isOnData && this.trail.samples(user, EMPTY_BYTES, 0, 0) ? [] : sampled;
+    return sampled ?? (touchesAny ? [] : null);
   }
 }
 
-export function detailOf(args: Arguments, at: number): string {
-  return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + DETAIL_BYTES_MAX));
+export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MAX): string {
+  return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + bytesMax));
 }
 
-function argumentsOf(args: Arguments, first: number): string[] {
+/** The arguments of an administrative command, as many as a line can show. */
+function argumentsOf(act: string, args: Arguments): string[] {
   const isSecret = secretsOf(args);
-  return Array.from({ length: Math.min(args.count - first, DETAILS_MAX) }, (_, i) =>
-    isSecret(first + i) ? '(redacted)' : hideSecret(detailOf(args, first + i)),
-  );
+  const details: string[] = [];
+  for (
+    let at = act.includes('|') ? 2 : 1, room = ADMIN_DETAILS_LENGTH_MAX;
+    at < args.count && room >= 0;
+    at++
+  ) {
+    const isRule = act === 'acl|setuser' && at > 2;
+    const text = detailOf(args, at, isRule ? room : DETAIL_BYTES_MAX);
+    const shown = isRule ? auditedRule(text) : isSecret(at) ? '(redacted)' : text;
+    details.push(shown);
+    room -= shown.length + 1;
+  }
+  return details;
 }

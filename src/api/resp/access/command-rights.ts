@@ -27,7 +27,7 @@ type Check = (grant: Grant, args: Arguments) => number;
 const ADMINISTRATIVE: ReadonlySet<string> = new Set(
   (
     'acl|setuser acl|deluser config|set config|resetstat client|kill client|pause client|unpause flushall flushdb swapdb ' +
-    'save bgsave bgrewriteaof monitor script|flush slowlog|reset latency|reset'
+    'save bgsave bgrewriteaof monitor script|flush slowlog|reset latency|reset acl|log'
   ).split(' '),
 );
 

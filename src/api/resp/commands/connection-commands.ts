@@ -26,6 +26,7 @@ import {
   writeSimple,
 } from '../protocol/reply-writer.js';
 import { Shape } from '../protocol/result-encoder.js';
+import { NAME_BYTES_MAX } from '../limits.js';
 
 /** The version of Redis whose replies are given here; HELLO and INFO show it. */
 export const REDIS_VERSION = '7.0.15';
@@ -126,8 +127,9 @@ export function replySetName(c: CommandContext, index: number): void {
   c.replyOk();
 }
 
-/** Whether the argument is printable ASCII without blanks: CLIENT LIST separates its fields by blanks. */
+/** Whether the argument is short, printable ASCII without blanks: CLIENT LIST separates its fields by blanks. */
 export function isPrintable(args: Arguments, index: number): boolean {
+  if (args.end(index) - args.start(index) > NAME_BYTES_MAX) return false;
   for (let i = args.start(index); i < args.end(index); i++) {
     const character = args.bytes[i] as number;
     if (character < 33 || character > 126) return false;

@@ -15,6 +15,7 @@ import {
 import { holdReplies } from '../pubsub/hold-replies.js';
 import { bytesOfName } from '../pubsub/subscriptions.js';
 import { TrackingClient, type TrackingOptions } from '../pubsub/tracking-client.js';
+import { PATTERN_BYTES_MAX, TRACKED_PREFIXES_MAX } from '../limits.js';
 
 const OTHER_MODE =
   'before disabling tracking for this client, and then re-enabling it with a different mode.';
@@ -57,8 +58,15 @@ function readOptions(c: CommandContext): TrackingOptions | null {
     const hasMore = i + 1 < args.count;
     const flag = (['bcast', 'optin', 'optout', 'noloop'] as const).find((word) => isWord(args, i, word));
     if (flag !== undefined) flags[flag] = true;
-    else if (isWord(args, i, 'prefix') && hasMore) prefixes.add(textOf(args, ++i, Infinity));
-    else if (isWord(args, i, 'redirect') && hasMore) {
+    else if (isWord(args, i, 'prefix') && hasMore) {
+      const prefix = textOf(args, ++i, PATTERN_BYTES_MAX + 1);
+      const count = prefixes.add(prefix).size + (c.client.tracking?.options.prefixes.length ?? 0);
+      if (count > TRACKED_PREFIXES_MAX || prefix.length > PATTERN_BYTES_MAX) {
+        return fail(
+          `ERR a client may track ${TRACKED_PREFIXES_MAX} prefixes of at most ${PATTERN_BYTES_MAX} bytes`,
+        );
+      }
+    } else if (isWord(args, i, 'redirect') && hasMore) {
       i++;
       if (redirect !== null) return fail('ERR A client can only redirect to a single other client');
       const id = parseInteger(args.bytes, args.start(i), args.end(i));

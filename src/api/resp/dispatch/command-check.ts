@@ -6,7 +6,7 @@
  * commands that were meant for another user or a transaction must not run as if nothing had been asked. A command that is refused here was not sent to any shard.
  */
 import type { Arguments } from '../protocol/parser.js';
-import { fitsArity, textOf, wrongArityText } from './arguments.js';
+import { fitsArity, isWord, textOf, wrongArityText } from './arguments.js';
 import type { ClientState } from './client-state.js';
 import type { CommandSpec } from './command-spec.js';
 import { isRedisCommand, notServedText } from './redis-command-names.js';
@@ -24,7 +24,8 @@ export function refusalOf(spec: CommandSpec | undefined, args: Arguments, client
   if (client.isMonitor && spec !== undefined && touchesKeys(spec)) return IS_MONITOR;
   if (spec === undefined) return unknownCommandText(args);
   if (!fitsArity(spec.arity, args.count)) return wrongArityText(spec.name);
-  if (client.transaction.isOpen && spec.flags.includes('no_multi')) return NOT_IN_TRANSACTION;
+  if (client.transaction.isOpen && (spec.flags.includes('no_multi') || isLogin(spec, args)))
+    return NOT_IN_TRANSACTION;
   // A transaction that can't run as it was sent is refused as a whole, so its errors have to be found before EXEC.
   if (client.transaction.isOpen && spec.subcommands !== undefined && args.count > 1) {
     const refusal = subcommandRefusalOf(spec.name, spec.subcommands, args);
@@ -40,6 +41,12 @@ function subscriberRefusalOf({ name, runsWhenSubscribed }: CommandSpec, client: 
     `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET ` +
     'are allowed in this context'
   );
+}
+
+/** The commands of a transaction are checked when they are queued, so its user must stay the same. */
+function isLogin({ name }: CommandSpec, args: Arguments): boolean {
+  if (name === 'hello') for (let at = 2; at < args.count; at++) if (isWord(args, at, 'auth')) return true;
+  return name === 'auth';
 }
 
 function touchesKeys(spec: CommandSpec): boolean {

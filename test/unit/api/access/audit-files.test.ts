@@ -13,7 +13,7 @@ const EVENT = {
   user: 'ann',
   client: { protocol: 'resp', address: 'a:1' },
   act: 'get',
-  details: ['a\n"b'],
+  details: ['a"b'],
 } as const;
 
 function openTrail(fileBytesMax: number) {
@@ -29,11 +29,11 @@ function openTrail(fileBytesMax: number) {
     clock: { wallMs: () => 0, monoMs: () => 0 },
   });
   const record = (count: number): Promise<void> => {
-    for (let i = 0; i < count; i++) trail.record('access', EVENT, 'ok');
+    for (let i = 0; i < count; i++) trail.record('data', EVENT, 'ok');
     return new Promise((resolve) => trail.flush(resolve));
   };
   const lines = (): unknown[] =>
-    readFileSync(path.join(folder, 'access.jsonl'), 'utf8')
+    readFileSync(path.join(folder, 'data.jsonl'), 'utf8')
       .trim()
       .split('\n')
       .map((line) => JSON.parse(line) as unknown);
@@ -44,7 +44,7 @@ it('full files are rotated, and a flood does not push administrative acts out', 
   const { folder, trail, record } = openTrail(4096);
   trail.record('admin', EVENT, 'ok');
   for (let i = 0; i < 20; i++) await record(10);
-  expect(readdirSync(folder)).toEqual(['access.jsonl', 'access.jsonl.1', 'access.jsonl.2', 'admin.jsonl']);
+  expect(readdirSync(folder)).toEqual(['admin.jsonl', 'data.jsonl', 'data.jsonl.1', 'data.jsonl.2']);
   for (const name of readdirSync(folder)) {
     const { size, mode } = statSync(path.join(folder, name));
     expect([size <= 4096, mode & 0o777]).toEqual([true, 0o600]);

@@ -36,11 +36,11 @@ it.each(Object.entries(WAYS))('%s: each operation is checked, counted and record
   harness.access.audit.setRules([{ prefix: 'own', user: '', oneIn: 1 }]);
   set({ rules: ['+get', '+set', '~own'], requestsPerSecondMax: 2 });
   expect(run(harness)).toEqual(['ok', 'PERMISSION_DENIED', 'ok', 'QUOTA_EXCEEDED']);
-  expect(harness.auditFiles.lines.access.map(({ result }) => result).sort()).toEqual([
-    'PERMISSION_DENIED',
-    'ok',
-    'ok',
-  ]);
+  expect(
+    Object.values(harness.auditFiles.lines)
+      .flat()
+      .map(({ result }) => result),
+  ).toEqual(['PERMISSION_DENIED', 'ok', 'ok']);
   set({ isEnabled: false });
   expect(run(harness)).toEqual(KEYS.map(() => 'UNAUTHENTICATED'));
 });

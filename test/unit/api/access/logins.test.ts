@@ -101,8 +101,11 @@ it('a token logs its own user in until it expires or is revoked, also on open co
   expect(attempts[0]?.result).toContain('token one, which has expired');
 });
 
-it('a thousand connections with one password cost one scrypt', () => {
+it('a thousand connections with one password cost one scrypt, also at an address where others fail', () => {
   const logins = new Logins();
+  for (let i = 0; i < 5; i++) logins.attempt('a', 'eve', `guess ${i}`);
+  logins.run(5000);
+  logins.passwords.scryptCount = 0;
   const attempts = Array.from({ length: 1000 }, () => logins.attempt('a', 'ann', 'ann-pw'));
   logins.run(SCRYPT_MS);
   expect(new Set(attempts.map(({ result }) => result))).toEqual(new Set(['ann']));

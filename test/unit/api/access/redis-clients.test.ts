@@ -156,6 +156,14 @@ describe('rights', () => {
     expect(server.say(server.admin, 'EXISTS a')).toBe(':0\r\n');
   });
 
+  it.each(['AUTH default any', 'HELLO 2 AUTH default any'])(
+    'a transaction has one user: %s is refused',
+    (login) => {
+      const server = new Server();
+      expect(server.say(server.admin, 'MULTI', login, 'PSUBSCRIBE *', 'EXEC')).toContain('-EXECABORT');
+    },
+  );
+
   it('other rights end queued commands and forbidden subscriptions', () => {
     const server = new Server();
     const [queuing, kept, lost] = [server.app('+@all ~* &a &b'), server.app('on'), server.app('on')];
@@ -203,6 +211,23 @@ describe('quotas', () => {
     expect(server.say(client, 'GET a')).toMatch(/^\$4000/);
     expect(server.say(client, 'GET a')).toContain('quota of 1000 bytes a second');
     expect(server.say(client, 'GET a')).toMatch(/^\$4000/);
+  });
+
+  it('a client pays for its replies although it has logged out before they come', () => {
+    const server = new Server();
+    const client = server.app('role=reader bytes=1000');
+    server.say(server.admin, `SET a ${'x'.repeat(4000)}`);
+    server.say(client, 'GET a', 'RESET');
+    expect(server.say(client, 'AUTH app secret', 'GET a')).toContain('quota of 1000 bytes a second');
+  });
+
+  it('no single request makes the node keep long names or many prefixes', () => {
+    const server = new Server();
+    const prefixes = Array.from({ length: 300 }, (_, i) => `PREFIX ${i}:`).join(' ');
+    expect(server.say(server.admin, `CLIENT TRACKING ON BCAST ${prefixes}`)).toContain(
+      'may track 256 prefixes',
+    );
+    expect(server.say(server.admin, `HELLO 2 SETNAME ${'n'.repeat(2000)}`)).toMatch(/^-ERR Client names/);
   });
 
   it('a connection beyond the limit gets in when another one has gone', () => {
@@ -258,9 +283,11 @@ it('the audit trail has acts, refusals and chosen commands with their results; n
     { prefix: 'b', user: '', oneIn: 3 },
   ]);
   const client = server.app(`${DATA} ~a ~b ~c`);
-  const commands = 'SET a value,INCR a,GET c,GET b,GET b,GET b,GET b,GET d,MULTI,DEL a,EXEC,AUTH app secret2';
+  const commands =
+    'SET a value,INCR a,GET c,GET b,GET b,GET b,GET b,GET d,MULTI,DEL a,EXEC,EVAL return{err="VALUE"} 1 c,AUTH app secret2';
   for (const command of commands.split(',')) server.say(client, command);
-  const { admin, access } = server.auditFiles.lines;
+  const { admin, data, access: refused } = server.auditFiles.lines;
+  const access = [...data, ...refused];
   expect(admin.map(({ act }) => act)).toEqual(['config|set', 'monitor', 'acl|setuser']);
   expect(access[0]).toEqual({
     user: 'app',
@@ -274,9 +301,10 @@ it('the audit trail has acts, refusals and chosen commands with their results; n
     'incr a ERR',
     'get b ok',
     'get b ok',
-    'get d NOPERM',
     'del a queued',
     'exec ok',
+    'eval c ERR',
+    'get d NOPERM',
     'login password UNAUTHENTICATED',
   ]);
   const shown =
@@ -284,4 +312,15 @@ it('the audit trail has acts, refusals and chosen commands with their results; n
   expect(shown).toContain('SETUSER');
   expect(shown).not.toContain('secret');
   expect(JSON.stringify([admin, access, server.access.table])).not.toMatch(/secret|value/);
+});
+
+it('neither padding nor a flood of refusals hides anything from the audit trail', () => {
+  const server = new Server();
+  const client = server.app(`${'on '.repeat(1000)}role=monitor`);
+  server.say(server.admin, 'ACL SETUSER app secret');
+  const { admin, access } = server.auditFiles.lines;
+  expect(admin.map(({ details }) => (details as string[]).at(-1))).toEqual(['role=monitor', '(redacted)']);
+  server.ask(client, multibulk('GET', 'a').repeat(1000));
+  server.access.poll(server.time.mono + 10_000);
+  expect(access.slice(20)).toEqual([{ from: '127.0.0.1', act: 'more', count: 980 }]);
 });
