@@ -34,6 +34,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: shards led by the node refuse writes because memory is full"
           description: "Next: `quorate doctor` says whether more memory or another eviction policy is needed."
+      - alert: QuoratePrefixFull
+        expr: quorate_rule_full_shards > 0
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: writes to a key prefix are refused, because it has reached the memory limit of its rule"
+          description: "Next: `quorate rules list` shows the usage; delete keys with that prefix, or raise its limit."
       - alert: QuorateEvicting
         expr: sum by (node) (increase(quorate_cache_evicted_total[15m])) > 0
         for: 5m

@@ -49,6 +49,14 @@ export const ALERTS: readonly Alert[] = [
     todo: '`quorate doctor` says whether more memory or another eviction policy is needed',
   },
   {
+    name: 'QuoratePrefixFull',
+    expr: 'quorate_rule_full_shards > 0',
+    holds: '1m',
+    severity: 'ticket',
+    means: 'writes to a key prefix are refused, because it has reached the memory limit of its rule',
+    todo: '`quorate rules list` shows the usage; delete keys with that prefix, or raise its limit',
+  },
+  {
     name: 'QuorateEvicting',
     expr: 'sum by (node) (increase(quorate_cache_evicted_total[15m])) > 0',
     holds: '5m',

@@ -64,6 +64,8 @@ export const CLUSTER_SECRET_SINCE = 6;
 
 /** From this version on shards run transactions, scripts, and the commands that came with them. */
 export const TRANSACTIONS_SINCE = 6;
+/** From this version on shards have rules by key prefix (docs/decisions/0047-rules-by-prefix.md). */
+export const RULES_SINCE = 6;
 
 /** From this version on the meta group stores users (docs/decisions/0045-users.md). */
 export const USERS_SINCE = 6;

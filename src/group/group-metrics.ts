@@ -36,6 +36,7 @@ export interface GroupMetrics {
   readonly leaderTenure: Histogram;
   readonly expired: Counter;
   readonly evicted: (reason: 'memory' | 'items') => Counter;
+  readonly evictedByRules: Counter;
   readonly feedResyncs: (reason: 'too_old' | 'other_history') => Counter;
   readonly snapshotStreamBytes: (direction: 'in' | 'out') => Counter;
   readonly migrationBytes: Counter;
@@ -83,6 +84,10 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
     ),
     leaderChanges: registry.counter('shard_leader_changes_total', 'Changes of leader seen by this node'),
     expired: registry.counter('cache_expired_total', 'Items dropped because their time was over'),
+    evictedByRules: registry.counter(
+      'rule_evicted_total',
+      'Items dropped because their prefix was above its limit',
+    ),
     evicted: (reason) =>
       registry.counter(
         'cache_evicted_total',

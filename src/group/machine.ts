@@ -10,6 +10,8 @@ import type {
   EvictionPolicy,
   Evictor,
   Item,
+  Rule,
+  ShardRules,
   ValueLengths,
 } from '../kv/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
@@ -96,6 +98,10 @@ export interface MachineMemory extends ValueLengths {
    */
   readonly pinnedBytes: number;
   readonly budget: Budget;
+  /** The rules by key prefix, with their usage. */
+  readonly rules: ShardRules;
+  /** Writes the next command that a rule needs, if it can. Returns false when the next call should wait for a tick. */
+  encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict; null when none may be evicted, and writes are refused when memory is full. */
   readonly evictor: Evictor | null;
   setEviction(policy: EvictionPolicy, seed: number): void;

@@ -53,6 +53,7 @@ import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-c
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
 import { WriteQueue } from './writes/write-queue.js';
 import { Proposals } from './writes/proposals.js';
+import { RuleUpkeep } from './writes/rule-upkeep.js';
 import { WriteAdmission } from './writes/write-admission.js';
 
 /**
@@ -131,6 +132,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly writes: WriteQueue;
   private readonly applier: EntryApplier;
   private readonly reaper: ExpiryReaper;
+  private readonly ruleUpkeep: RuleUpkeep;
   private readonly lostTailCheck = new LostTailCheck();
   private readonly lostCommitCheck: LostCommitCheck | null;
   /** Set when the host will visit this replica in its next turn. */
@@ -180,6 +182,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     );
     this.reaper = new ExpiryReaper(this, host.metrics.expired, (command) =>
       this.submitWrite(command.buffer, 0, command.length, this.reaper, 0, CommandFlag.alone),
+    );
+    this.ruleUpkeep = new RuleUpkeep(this, host.metrics.evictedByRules, (command) =>
+      this.submitWrite(command.buffer, 0, command.length, this.ruleUpkeep, 0, CommandFlag.alone),
     );
     this.quiescence = new ReplicaQuiescence(this, host, () => this.hasWork);
     this.feed.place(this.appliedIndex, this.raft.termAt(this.appliedIndex));
@@ -240,6 +245,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.reads.hasAny ||
       this.applier.hasEntries ||
       this.reaper.isBusy ||
+      this.ruleUpkeep.isBusy ||
       this.admission.isBusy ||
       this.isInstalling ||
       !this.checkpoints.isQuiet
@@ -334,6 +340,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (this.raft.role === 'leader') {
       this.replicationLag.note(this.raft.lastIndex, nowMs);
       this.reaper.poll();
+      this.ruleUpkeep.tick();
       this.admission.tick();
       if (this.quiescence.tick()) this.checkpoints.streams.onQuiesced();
     }
@@ -390,7 +397,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   applyCommitted(untilMonoMs: MonoMs): boolean {
     if (this.stopped) return false;
     try {
-      return this.applier.run(untilMonoMs);
+      const hasMore = this.applier.run(untilMonoMs);
+      this.ruleUpkeep.poll();
+      return hasMore;
     } catch (error) {
       // This build does not know what the entry means. The node ends, and applies no later entry.
       const unknown = unknownVersionIn(error);
@@ -481,6 +490,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.logClock.restart(this.machine.timestampMs(), host.trustedWallMs(), this.leadsSinceMs);
     this.replicationLag.clear();
     this.reaper.restart();
+    this.ruleUpkeep.restart();
     this.writes.resetHold();
     this.admission.restart();
   }

@@ -31,7 +31,7 @@ import type {
   StateRehash,
 } from '../ports/index.js';
 import type { Budget } from './eviction/budget.js';
-import { DATABASE_COUNT, databaseOf, isNewOp, isWriteOp } from './encoding/command-encoding.js';
+import { databaseOf, isNewOp, isWriteOp } from './encoding/command-encoding.js';
 import { Digest } from './table/digest.js';
 import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evictor.js';
 import type { FeedLimits } from './feed/feed-window.js';
@@ -53,6 +53,9 @@ import type { ItemRef } from './table/table.js';
 import { beginVersioned, finishVersioned, wantsVersion } from './commands/with-version.js';
 import { makeExpiriesRelative } from './encoding/relative-expiry.js';
 import { runCommand } from './commands/run-command.js';
+import { encodeRuleCommand } from './rules/rule-commands.js';
+import type { Rule } from './rules/rule.js';
+import type { ShardRules } from './rules/shard-rules.js';
 
 export interface KvOptions {
   /** A safe, non-negative integer. Replicated state: drawn when the shard is created, equal on every replica. */
@@ -122,7 +125,10 @@ export interface Kv extends StateMachine, ValueLengths {
   /** The sum of the items' charges. */
   readonly charge: number;
   readonly budget: Budget;
-  /** Chooses the items to evict; null with policy `none`, or without a budget. */
+  readonly rules: ShardRules;
+  /** See `encodeRuleCommand` in rules/rule-commands.ts. */
+  encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
+  /** Chooses the items to evict; null without a budget, or if neither the policy nor a rule lets any go. */
   readonly evictor: Evictor | null;
   /** Not part of the state. Replaces the evictor, and with it all access statistics. `seed` is for its random choices. */
   setEviction(policy: EvictionPolicy, seed: number): void;
@@ -248,7 +254,7 @@ class ShardKv implements Kv {
 
   private applyCommands(data: Uint8Array, results: EntryResults | null): void {
     const { state } = this;
-    const { budget } = state;
+    const { budget, rules } = state;
     const readable = this.readFrame(data);
     // The commands of a malformed entry don't run, but their callers still get results.
     const count = readable ? readU32(data, ENTRY_HEADER_BYTES - 4) : declaredCount(data);
@@ -267,6 +273,7 @@ class ShardKv implements Kv {
       }
       if (results !== null) results.onResult(position, out.buffer, 0, out.length);
     }
+    if (state.rules !== rules) this.onRules(rules);
     if (state.budget !== budget) this.onBudget();
     if (out.buffer.length > OUT_BYTES_KEPT_MAX) this.applyOut = new ByteWriter(4096);
   }
@@ -308,8 +315,8 @@ class ShardKv implements Kv {
   }
 
   get memoryBytes(): number {
-    const { databases, evictor } = this.state;
-    return databases.memoryBytes + (evictor?.memoryBytes ?? 0);
+    const { databases, evictor, rules } = this.state;
+    return databases.memoryBytes + (evictor?.memoryBytes ?? 0) + rules.memoryBytes;
   }
 
   get pinnedBytes(): number {
@@ -324,8 +331,17 @@ class ShardKv implements Kv {
     return this.state.budget;
   }
 
+  get rules(): ShardRules {
+    return this.state.rules;
+  }
+
+  encodeRuleCommand(rule: Rule, out: ByteWriter): boolean {
+    return encodeRuleCommand(this.state, rule, out);
+  }
+
   get evictor(): Evictor | null {
-    return this.state.evictor;
+    const { evictor, rules } = this.state;
+    return evictor !== null && (this.policy !== 'none' || rules.hasItemsToEvict) ? evictor : null;
   }
 
   setEviction(policy: EvictionPolicy, seed: number): void {
@@ -336,12 +352,20 @@ class ShardKv implements Kv {
     this.onBudget();
   }
 
+  private onRules(former: ShardRules): void {
+    if (this.policy === 'none' && former.evictionPolicy !== this.rules.evictionPolicy)
+      this.setEviction(this.policy, this.evictionSeed);
+  }
+
   /** The evictor takes memory, so it exists only while there is a budget. */
   private onBudget(): void {
-    const { policy, state } = this;
+    const { state } = this;
+    const evictsByDefault = this.policy !== 'none';
+    const policy = evictsByDefault ? this.policy : state.rules.evictionPolicy;
+    const mayEvict = (item: Item): boolean => state.rules.mayEvict(item, evictsByDefault);
     const { bytesMax, itemsMax } = state.budget;
     if (policy === 'none' || (bytesMax === 0 && itemsMax === 0)) state.evictor = null;
-    else state.evictor ??= createEvictor(policy, state.databases, this.evictionSeed);
+    else state.evictor ??= createEvictor(policy, state.databases, this.evictionSeed, mayEvict);
   }
 
   figures(): { items: number; bytes: number; sessions: number; sessionDuplicates: number } {
@@ -368,10 +392,7 @@ class ShardKv implements Kv {
   }
 
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
-    const { found } = this.state;
-    if (database >= DATABASE_COUNT) return 0;
-    this.state.select(database, true);
-    return this.state.find(bytes, start, end, this.state.timestampMs) ? found.valueEnd - found.valueStart : 0;
+    return this.state.valueLengthOf(database, bytes, start, end);
   }
 
   close(): void {
@@ -431,6 +452,7 @@ class ShardKv implements Kv {
       digest.integer(state.budget.bytesMax);
       digest.integer(state.budget.itemsMax);
     }
+    if (state.rules.version !== 0) state.rules.mixInto(digest);
     digest.end();
     digest.a = (digest.a + state.sessions.sumA) | 0;
     digest.b = (digest.b + state.sessions.sumB) | 0;

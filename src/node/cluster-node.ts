@@ -59,6 +59,7 @@ import { FirstElections, MetaBootstrap } from './replicas/founding.js';
 import { Lifecycle } from './replicas/lifecycle.js';
 import { Memory } from './replicas/memory.js';
 import { PowerLoss } from './replicas/power-loss.js';
+import { PrefixRules } from './replicas/prefix-rules.js';
 import { ReplicaLoader } from './replicas/replica-loader.js';
 import { ShardCheckpoints } from './replicas/shard-checkpoints.js';
 import { ShardVerifier } from './replicas/shard-verify.js';
@@ -83,6 +84,7 @@ export class ClusterNode {
   readonly cache: CacheServer;
   readonly firstElections: FirstElections;
   readonly powerLoss: PowerLoss;
+  readonly rules: PrefixRules;
   readonly verifier: ShardVerifier;
   readonly checkpoints: ShardCheckpoints;
   readonly coordination: Coordination;
@@ -165,6 +167,7 @@ export class ClusterNode {
     this.repair = new SuspectRepair(host, logger);
     this.powerLoss = new PowerLoss({ ...common, lifecycle: this.lifecycle });
     this.firstElections = new FirstElections(common);
+    this.rules = new PrefixRules(common);
     this.verifier = new ShardVerifier(common);
     this.checkpoints = new ShardCheckpoints({ ...common, intervalMs: settings.log.checkpointIntervalMs });
 
@@ -252,6 +255,7 @@ export class ClusterNode {
       memory,
       redisOperations,
       new ShardVersions(host, options.state.clusterVersion),
+      this.rules,
       new MetaBootstrap(host, options.state),
       this.book,
       this.seeds,

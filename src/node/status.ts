@@ -96,6 +96,7 @@ function statusJson(clusterNode: ClusterNode | null, status: NodeStatus): string
       ? {}
       : { settings: leaseSettings(clusterNode.options.settings), diskFailures: diskFailuresOf(clusterNode) }),
     access: clusterNode?.options.access.status(),
+    rules: clusterNode?.rules.reports() ?? [],
     mapVersion: state?.mapVersion ?? 0,
     coordinator: clusterNode?.leaderOf(META_GROUP) ?? 0,
     nodes: (state?.nodes ?? []).map(({ id, state, addresses }) => ({

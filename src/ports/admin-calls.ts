@@ -186,7 +186,7 @@ export interface TransferResponse extends MessageOf<typeof TRANSFER_RESPONSE> {}
 const CONFIG_REQUEST = message({
   /** `get` and `list` change nothing; `reset` restores the default. */
   action: [1, enumOf({ get: 1, list: 2, set: 3, reset: 4 })],
-  /** Empty with `list`. */
+  /** Empty with `list`; or `rule:`, to list the rules by key prefix. */
   name: [2, STRING],
   /** The new value, with `set`. */
   value: [3, STRING],

@@ -5,6 +5,7 @@ export { describeRespListener, RESP_ROUTINGS } from './resp-listeners.js';
 export type { RespListener, RespRouting } from './resp-listeners.js';
 export * from './names.js';
 export * from './cluster-settings.js';
+export * from './rules/index.js';
 export { readKeyspaceEvents, wantsKeyspaceEvents } from './keyspace-events.js';
 export { isLabels, weightInHundredths } from './labels.js';
 export { feedBytesMax, memoryPlan, tailBytesMax, type MemoryPlan } from './memory-plan.js';

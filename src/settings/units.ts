@@ -38,3 +38,10 @@ export function parseDurationMs(text: string): number | null {
   const ms = Number(digits) * (UNIT_MS[unit] ?? NaN);
   return Number.isSafeInteger(ms) ? ms : null;
 }
+
+/** The shortest exact form, with a unit. */
+export function describeDurationMs(ms: number): string {
+  const units = Object.entries(UNIT_MS).reverse();
+  const [unit, unitMs] = units.find(([, size]) => ms % size === 0) ?? ['ms', 1];
+  return `${ms / unitMs}${unit}`;
+}

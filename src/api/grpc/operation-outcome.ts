@@ -33,6 +33,10 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   },
   [KvError.noSuchKey]: { reason: 'INVALID_ARGUMENT', message: 'the key does not exist' },
   [KvError.outOfMemory]: { reason: 'OUT_OF_MEMORY', message: 'the memory of the shard is full' },
+  [KvError.prefixFull]: {
+    reason: 'PREFIX_FULL',
+    message: 'the prefix of the key has reached its memory limit (see quorate rules list)',
+  },
   [KvError.tooMuchWork]: { reason: 'TOO_LARGE', message: 'the values are too long for this command' },
   [KvError.transactionTooLarge]: {
     reason: 'TOO_LARGE',

@@ -11,6 +11,7 @@ import type { OperationOutcome } from './operation-outcome.js';
 /** Where waiting helps, but the usual time would be too short. */
 const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
   OUT_OF_MEMORY: 200,
+  PREFIX_FULL: 200,
   DISK_FULL: 1000,
   NOT_INITIALISED: 500,
   SHARD_LEADER_UNKNOWN: 100,

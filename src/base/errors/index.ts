@@ -102,6 +102,8 @@ export const ERROR_REASONS = {
    * A replica that is to become a voter is too far behind, or a leader transfer would take too long: try again later.
    */
   TARGET_TOO_SLOW: { number: 34, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'TRYAGAIN' },
+  /** The key's prefix has reached the memory limit of its rule. The write was in the log, and changed nothing. */
+  PREFIX_FULL: { number: 40, retry: 'backoff', definite: true, grpc: 'RESOURCE_EXHAUSTED', resp: 'OOM' },
   /** The client has not logged in, or its password or token is not accepted. */
   UNAUTHENTICATED: { number: 45, retry: 'never', definite: true, grpc: 'UNAUTHENTICATED', resp: 'NOAUTH' },
   PERMISSION_DENIED: {

@@ -11,6 +11,7 @@ import { findCoordinators } from './doctor/coordinator-findings.js';
 import { collectFacts, type Facts } from './doctor/facts.js';
 import type { Finding } from './doctor/finding.js';
 import { findInNodes } from './doctor/node-findings.js';
+import { findFullPrefixes } from './doctor/rule-findings.js';
 
 const HELP = `
 It asks the coordinator, and every node for its status and its metrics, and changes nothing.
@@ -36,6 +37,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findInAccess(facts),
     ...findUnequalSettings(facts),
     ...findInNodes(facts),
+    ...findFullPrefixes(facts),
   ];
   return [
     ...found.filter(({ severity }) => severity === 'wrong'),

@@ -5,6 +5,13 @@ import type { ErrorMessage } from '../../codec/cache/index.js';
 import { isRead } from '../connections/operation.js';
 import type { ClientOperation } from '../connections/operation.js';
 
+const STATE_MACHINE_ERRORS: ReadonlySet<ErrorReason> = new Set([
+  'NOT_A_NUMBER',
+  'OVERFLOW',
+  'WRONG_TYPE',
+  'PREFIX_FULL',
+]);
+
 /**
  * Whether the operation may be sent again after this error. A read may always; a write may after a definite refusal (the
  * command was in no log), and in a session also when its outcome is unknown. Neither may when no repetition helps.
@@ -12,6 +19,8 @@ import type { ClientOperation } from '../connections/operation.js';
 export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSession: boolean): boolean {
   const { retry, definite } = ERROR_REASONS[reason];
   if (retry === 'never') return false;
+  // The session would give the same answer again, and operations on other prefixes would wait behind this one.
+  if (reason === 'PREFIX_FULL') return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');
 }
 
@@ -39,9 +48,7 @@ export function errorOf(operation: ClientOperation, message: ErrorMessage): Quor
  * attempt, too; any other refusal says nothing of the first attempt.
  */
 export function errorInDoubt(error: QuorateError, doubt: QuorateError): QuorateError {
-  return error.code === 'NOT_A_NUMBER' || error.code === 'OVERFLOW' || error.code === 'WRONG_TYPE'
-    ? error
-    : doubt;
+  return STATE_MACHINE_ERRORS.has(error.code) ? error : doubt;
 }
 
 /**

@@ -26,7 +26,15 @@ import {
   type LogIndex,
   type MonoMs,
 } from '../../base/index.js';
-import { encodeEvict, growth, growthOf, Tag, type Budget, type ItemRef } from '../../kv/index.js';
+import {
+  encodeEvict,
+  growth,
+  growthOf,
+  limitGrowth,
+  Tag,
+  type Budget,
+  type ItemRef,
+} from '../../kv/index.js';
 import type { CommandSink } from '../command-sink.js';
 import type { HostServices } from '../host-services.js';
 import type { MachineMemory } from '../machine.js';
@@ -254,7 +262,9 @@ export class WriteAdmission implements CommandSink {
     while (item.next < batch.count) {
       const start = item.offset + 4;
       const end = start + readU32(batch.data, item.offset);
-      const verdict = growthOf(batch.data, start, end, this.memory) ? this.judge(item) : 'admitted';
+      const verdict = growthIn(this.memory as MachineMemory, batch.data, start, end)
+        ? this.judge(item)
+        : 'admitted';
       if (verdict === 'waits') break;
       // A script that frees memory must run while there is none.
       if (verdict === 'admitted' || growth.isEstimate) {
@@ -350,6 +360,13 @@ const EMPTY_BATCH: WriteBatch = {
   reservation: null,
 };
 
+/** As `growthOf`, but no more than the rules of the command's key allow. */
+function growthIn(memory: MachineMemory, bytes: Uint8Array, start: number, end: number): boolean {
+  if (!growthOf(bytes, start, end, memory)) return false;
+  if (memory.rules.hasLimits) limitGrowth(memory.rules, bytes, start, end);
+  return true;
+}
+
 /** Whether the command for which `growthOf` was called last exceeds the budget alone. */
 function isTooLarge(budget: Budget): boolean {
   const { itemsMax } = budget;
@@ -361,7 +378,7 @@ function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory
   const sum = { bytes: 0, items: 0 };
   for (let i = next, from = offset; i < batch.count; i++) {
     const end = from + 4 + readU32(batch.data, from);
-    if (growthOf(batch.data, from + 4, end, memory) && !isTooLarge(memory.budget)) {
+    if (growthIn(memory, batch.data, from + 4, end) && !isTooLarge(memory.budget)) {
       sum.bytes += growth.bytes;
       sum.items += growth.items;
     }

@@ -38,7 +38,7 @@ export function runExpire(context: CommandContext): void {
 }
 
 export function runPersist(context: CommandContext): void {
-  if (!findOnlyKey(context) || context.state.found.expiryMs === 0) return putInt(context.out, 0);
+  if (!findOnlyKey(context) || !canPersistFound(context)) return putInt(context.out, 0);
   context.state.putFoundWithExpiry(0);
   putInt(context.out, 1);
 }
@@ -56,7 +56,12 @@ export function runGetEx(context: CommandContext): void {
   if (expiryMs === INVALID_EXPIRY) return putError(context.out, KvError.invalidExpire);
   putFoundValue(context);
   if (expiryMs !== NO_EXPIRY) moveFoundTo(context, expiryMs);
-  else if (persist && state.found.expiryMs !== 0) state.putFoundWithExpiry(0);
+  else if (persist && canPersistFound(context)) state.putFoundWithExpiry(0);
+}
+
+/** Whether the item has an expiry, and its rules let it be without one. */
+function canPersistFound({ state }: CommandContext): boolean {
+  return state.found.expiryMs !== 0 && state.rules.mayPersist(state.found);
 }
 
 function moveFoundTo(context: CommandContext, expiryMs: number): void {

@@ -3,6 +3,7 @@
  *
  * - `reap` removes expired items, `evict` removes items that the eviction policy chose. Both list items of any database by
  *   hash and version. An item that was written again since the leader made the list has another version, and stays.
+ *   `evictForRules` is `evict` for prefixes above their limits, and removes no more items than these need.
  * - `setBudget` sets the shard's memory budget. Its version never goes back, so a late or repeated command changes nothing.
  * - `mark` changes nothing: it gives replicas an index at which they compare their states.
  * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build that
@@ -33,6 +34,10 @@ export function encodeEvict(w: ByteWriter, items: readonly ItemRef[]): void {
   encodeItemRefs(w, Op.evict, items);
 }
 
+export function encodeEvictForRules(w: ByteWriter, items: readonly ItemRef[]): void {
+  encodeItemRefs(w, Op.evictForRules, items);
+}
+
 export function encodeSetBudget(w: ByteWriter, budget: Budget): void {
   beginCommand(w, Op.setBudget);
   w.u64(budget.version);
@@ -54,7 +59,7 @@ export function encodeRecovered(w: ByteWriter): void {
 }
 
 /** Removes the listed items that still have the listed version. `reap` removes only those that are expired. */
-export function runRemoveItems(context: CommandContext, kind: 'reap' | 'evict'): void {
+export function runRemoveItems(context: CommandContext, kind: 'reap' | 'evict' | 'evictForRules'): void {
   const { reader, state } = context;
   const { found, timestampMs } = state;
   const count = readItemRefCount(reader, kind);
@@ -64,6 +69,9 @@ export function runRemoveItems(context: CommandContext, kind: 'reap' | 'evict'):
     const version = reader.u64();
     if (!state.findVersion(hash, version)) continue;
     if (kind === 'reap' && (found.expiryMs === 0 || found.expiryMs > timestampMs)) continue;
+    // The rules may have changed since the leader chose the item.
+    if (kind === 'evict' && !state.rules.mayEvict(found, true)) continue;
+    if (kind === 'evictForRules' && !state.rules.isExcess(found)) continue;
     state.removeFound(kind === 'reap' ? EventKind.expired : EventKind.evicted);
     removed++;
   }

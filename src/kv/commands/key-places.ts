@@ -8,7 +8,16 @@ import type { CommandContext } from './command-context.js';
 import { malformed, readKey, readValue } from './operands.js';
 
 /** Only a leader proposes these, and never in a transaction. */
-type InternalOp = 'reap' | 'evict' | 'setBudget' | 'mark' | 'raiseVersion' | 'recovered';
+type InternalOp =
+  | 'reap'
+  | 'evict'
+  | 'setBudget'
+  | 'mark'
+  | 'raiseVersion'
+  | 'recovered'
+  | 'setRules'
+  | 'scanForRules'
+  | 'evictForRules';
 
 interface KeyPlace {
   /** Bytes of the operands before the first key, or before their number. */
@@ -90,6 +99,19 @@ export function checkKeySlots(context: CommandContext, op: number): void {
     context.checkSlot(readKey(reader), reader.position);
     if (hasValues) readValue(reader);
   }
+}
+
+/**
+ * Moves the reader from the operands of a write to the key that it stores a value under. Returns false for a command that may
+ * store several values, or none.
+ */
+export function skipToWrittenKey(reader: ByteReader, op: number): boolean {
+  const place = PLACES_BY_OP[op];
+  if (place === undefined) return false;
+  reader.skip(place.skipped);
+  if (op === Op.bitOp) return reader.u32() > 0;
+  if (op === Op.copy) readKey(reader);
+  return op === Op.copy || place.keys === 1;
 }
 
 function keyCount({ keys }: KeyPlace, reader: ByteReader): number {

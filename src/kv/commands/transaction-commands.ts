@@ -9,6 +9,7 @@ import { readU32 } from '../../base/index.js';
 import { DATABASE_COUNT, isWriteOp } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError } from '../encoding/result.js';
 import { NESTED_LENGTH_BYTES } from '../encoding/transaction-encoding.js';
+import { commandsFit } from '../rules/planned-writes.js';
 import type { CommandContext } from './command-context.js';
 import { checkKeySlots } from './key-places.js';
 import { runNested } from './nested-command.js';
@@ -19,7 +20,7 @@ import { runReadOrScript, runWriteOrScript } from './script-commands.js';
 const ABSENT = 0;
 
 export function runTransaction(context: CommandContext, isRead: boolean): void {
-  const { reader } = context;
+  const { reader, state } = context;
   const watched = reader.u32();
   const watchedAt = reader.position;
   for (let left = watched; left > 0; left--) {
@@ -34,6 +35,8 @@ export function runTransaction(context: CommandContext, isRead: boolean): void {
 
   reader.position = watchedAt;
   if (!areUnchanged(context, watched)) return context.putNil();
+  if (!isRead && state.rules.hasLimits && !commandsFit(state, reader.buffer, commandsAt, reader.end))
+    return putError(context.out, KvError.prefixFull);
   runAll(context, count, commandsAt, isRead);
 }
 

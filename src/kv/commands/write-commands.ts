@@ -5,6 +5,9 @@
 import { DATABASE_COUNT, Op } from '../encoding/command-encoding.js';
 import { KvError, putError, putInt } from '../encoding/result.js';
 import { EventKind } from '../feed/feed-events.js';
+import { pairsFit } from '../rules/planned-writes.js';
+import { runScanForRules, runSetRules } from '../rules/rule-commands.js';
+import { PREFIX_FULL } from '../rules/shard-rules.js';
 import { runAppend, runSetRange } from './append-commands.js';
 import { runBitField } from './bits/bit-field.js';
 import { runBitOp } from './bits/bit-op.js';
@@ -20,6 +23,20 @@ import { findOnlyKey, putFoundValue } from './items/found-value.js';
 import { runCad, runCas, runSet } from './set-commands.js';
 
 export function runWrite(context: CommandContext, op: number): void {
+  const { state, out } = context;
+  if (!state.rules.hasLimits) return runByOp(context, op);
+  const mark = out.length;
+  try {
+    runByOp(context, op);
+  } catch (error) {
+    if (error !== PREFIX_FULL) throw error;
+    state.draft.release();
+    out.length = mark;
+    putError(out, KvError.prefixFull);
+  }
+}
+
+function runByOp(context: CommandContext, op: number): void {
   switch (op) {
     case Op.set:
       return runSet(context);
@@ -79,6 +96,12 @@ export function runWrite(context: CommandContext, op: number): void {
       return runRaiseVersion(context);
     case Op.recovered:
       return runRecovered(context);
+    case Op.setRules:
+      return runSetRules(context);
+    case Op.scanForRules:
+      return runScanForRules(context);
+    case Op.evictForRules:
+      return runRemoveItems(context, 'evictForRules');
     default:
       throw malformed(`op ${op} is unknown`);
   }
@@ -103,6 +126,7 @@ function runGetDel(context: CommandContext): void {
 /** With `ifNone` (MSETNX) nothing is set if one of the keys exists. */
 function runMset(context: CommandContext, ifNone: boolean): void {
   const { reader, state } = context;
+  const countAt = reader.position;
   const count = reader.u32();
   const start = reader.position;
   let longest = 0;
@@ -116,6 +140,8 @@ function runMset(context: CommandContext, ifNone: boolean): void {
 
   reader.position = start;
   if (ifNone && hasOneOf(context, count)) return putInt(context.out, 0);
+  if (state.rules.hasLimits && !pairsFit(state, reader.buffer, countAt, reader.end))
+    return putError(context.out, KvError.prefixFull);
   reader.position = start;
   for (let i = 0; i < count; i++) {
     context.find(readKey(reader), reader.position);

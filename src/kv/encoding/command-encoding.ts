@@ -29,8 +29,9 @@
  *
  * Internal commands, which only a leader proposes (commands/internal-commands.ts):
  *
- *   reap, evict: u32 count | (u64 hash | u64 version)…
+ *   reap, evict, evictForRules: u32 count | (u64 hash | u64 version)…
  *   setBudget: u64 version | u64 bytesMax | u64 itemsMax
+ *   setRules: rules/rule-encoding.ts             scanForRules: nothing
  *   raiseVersion: u32 cluster version            mark, recovered: nothing
  *
  * `expiryKind`: 0 none, 1 relative to the entry's timestamp, 2 absolute (ms since the epoch).
@@ -149,6 +150,11 @@ export const Op = {
   raiseVersion: 202,
   /** int index of the entry. */
   recovered: 204,
+  /** int: the version of the rules in force. */
+  setRules: 206,
+  scanForRules: 207,
+  /** int: items dropped. */
+  evictForRules: 208,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 
@@ -158,6 +164,7 @@ export function isWriteOp(op: number): boolean {
 
 /** Whether the command came with cluster version `TRANSACTIONS_SINCE`. Builds before that don't know it. */
 export function isNewOp(op: number): boolean {
+  if (op >= Op.setRules) return op <= Op.evictForRules;
   return (op > Op.randomKey && op < Op.set) || (op > Op.incrByFloat && op < Op.reap);
 }
 

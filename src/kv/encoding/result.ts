@@ -68,6 +68,8 @@ export const KvError = {
   frequencyNotCounted: 24,
   /** Nobody knows when a key was used last. */
   idleTimeNotMeasured: 25,
+  /** The write would take its key's prefix above the memory limit of a rule. Not applied. */
+  prefixFull: 30,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 

@@ -2,6 +2,8 @@
  * A shard's memory budget, and what each item is charged against it. Both are functions of replicated state alone, so
  * that every replica computes the same sum.
  */
+import type { Item } from '../table/item.js';
+
 export interface Budget {
   /** Version of the share in the meta group's state from which the budget was taken; 0 before the first. */
   readonly version: number;
@@ -18,6 +20,10 @@ export const ITEM_CHARGE_BYTES = 16;
 
 export function chargeOf(keyBytes: number, valueBytes: number): number {
   return keyBytes + valueBytes + ITEM_CHARGE_BYTES;
+}
+
+export function chargeOfItem(item: Item): number {
+  return chargeOf(item.keyEnd - item.keyStart, item.valueEnd - item.valueStart);
 }
 
 /** No shard is larger, with or without a budget: a table has only as many segments as this needs. */

@@ -9,7 +9,7 @@
  * It takes memory only once it is first asked to choose, or learns another replica's access stats: then about 4 bytes
  * for each item. The work of each call is bounded.
  */
-import { chargeOf } from './budget.js';
+import { chargeOfItem } from './budget.js';
 import { FrequencyRanking } from './frequency-ranking.js';
 import { Item } from '../table/item.js';
 import type { Ranking } from './ranking.js';
@@ -61,8 +61,9 @@ export function createEvictor(
   policy: Exclude<EvictionPolicy, 'none'>,
   source: SweepSource,
   seed: number,
+  mayEvict: (item: Item) => boolean = () => true,
 ): Evictor {
-  return new SamplingEvictor(policy, source, seed);
+  return new SamplingEvictor(policy, source, seed, mayEvict);
 }
 
 class SamplingEvictor implements Evictor {
@@ -90,11 +91,14 @@ class SamplingEvictor implements Evictor {
   private nextVictim = 0;
   /** Fraction of an item to be added to the next page's number of victims. */
   private carry = 0;
+  /** Pages that `takeLowest` may still visit in this call. Most may have no item that rules let go. */
+  private pagesLeft = 0;
 
   constructor(
     private readonly policy: Exclude<EvictionPolicy, 'none'>,
     private readonly source: SweepSource,
     private readonly seed: number,
+    private readonly mayEvict: (item: Item) => boolean,
   ) {}
 
   get memoryBytes(): number {
@@ -130,6 +134,7 @@ class SamplingEvictor implements Evictor {
       if (pages++ === PAGES_MAX) break;
       this.samplePage(share);
     }
+    this.pagesLeft = PAGES_MAX + MORE_MAX;
     for (let more = 0; more < MORE_MAX && charge < chargeMin && into.length - first < countMax; more++) {
       const found = this.takeLowest(into);
       if (found === 0) break;
@@ -203,11 +208,11 @@ class SamplingEvictor implements Evictor {
   /** Called for each item of the page. */
   private visitItem(): void {
     const { item } = this;
-    if (this.count === PAGE_ITEMS_MAX || this.recentVictims.has(item.version)) return;
+    if (this.count === PAGE_ITEMS_MAX || this.recentVictims.has(item.version) || !this.mayEvict(item)) return;
     const i = this.count++;
     if (item.version > this.highestVersion) this.highestVersion = item.version;
     const score = (this.ranking as Ranking).score(item, this.youthOf(item.version));
-    const charge = chargeOf(item.keyEnd - item.keyStart, item.valueEnd - item.valueStart);
+    const charge = chargeOfItem(item);
     this.hashes[i] = item.hash;
     this.versions[i] = item.version;
     this.charges[i] = charge;
@@ -239,7 +244,7 @@ class SamplingEvictor implements Evictor {
 
   /** For when too few items have a low score: chooses the lowest of the next page that has an item not chosen yet. */
   private takeLowest(into: ItemRef[]): number {
-    for (let pages = 0; pages < PAGES_MAX; pages++) {
+    for (let pages = 0; pages < PAGES_MAX && this.pagesLeft-- > 0; pages++) {
       this.samplePage(0);
       const lowest = this.victims.length > 0 ? (this.victims[0] as number) : this.lowest();
       if (lowest < 0) continue;

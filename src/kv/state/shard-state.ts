@@ -6,10 +6,12 @@
  * version is ever used twice.
  */
 import { assert, KNOWN_VERSIONS } from '../../base/index.js';
+import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import { ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from '../eviction/budget.js';
 import type { Evictor } from '../eviction/evictor.js';
 import { EventKind } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
+import { NO_RULES } from '../rules/shard-rules.js';
 import { Item } from '../table/item.js';
 import { KeyHasher } from '../table/key-hash.js';
 import { Sessions } from '../sessions/sessions.js';
@@ -42,6 +44,7 @@ export class ShardState {
   lastVersion = 0;
   readonly sessions = new Sessions();
   budget: Budget = NO_BUDGET;
+  rules = NO_RULES;
   /** Learns of reads and writes, to choose items to evict; null while nothing is to be evicted. Not part of the state. */
   evictor: Evictor | null = null;
   /** Whether the eviction policy is about how often keys are used, also while there is no evictor. Not part of the state. */
@@ -94,14 +97,23 @@ export class ShardState {
    * with a slower clock could return an item that this read reported as expired.
    */
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
-    const { found, evictor } = this;
+    const { found, evictor, rules } = this;
     const hash = (this.lookupHash = this.hash(bytes, start, end));
     const isThere = this.table.find(hash, bytes, start, end, found) && this.isLive(nowMs);
-    if (evictor !== null && this.isReading) {
-      evictor.onRead(hash, isThere);
+    if (this.isReading && (evictor !== null || rules.hasEvictors)) {
+      evictor?.onRead(hash, isThere);
+      if (rules.hasEvictors) rules.onRead(hash, bytes, start, end, isThere);
       if (isThere) this.table.countRead(found);
     }
     return isThere;
+  }
+
+  /** See `ValueLengths`. Selects the database. */
+  valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
+    const { found } = this;
+    if (database >= DATABASE_COUNT) return 0;
+    this.select(database, true);
+    return this.find(bytes, start, end, this.timestampMs) ? found.valueEnd - found.valueStart : 0;
   }
 
   /** Whether the item in `found` is not expired, by the same rule as in `find`. */
@@ -113,10 +125,14 @@ export class ShardState {
     return true;
   }
 
-  /** Stores `draft`, whose key is that of the last `find`, under a new version. */
-  putDraft(): void {
+  /**
+   * Stores `draft`, whose key is that of the last `find`, under a new version. Throws `PREFIX_FULL` before it changes
+   * anything; `ShardRules.beforePut` explains `moved`.
+   */
+  putDraft(moved: Item | null = null): void {
     const { draft, evictor, table } = this;
     draft.hash = this.lookupHash;
+    if (!this.rules.isEmpty) this.rules.beforePut(table, this.database, draft, this.timestampMs, moved);
     draft.version = ++this.lastVersion;
     this.onChange(EventKind.set, draft);
     const before = table.itemCount;
@@ -126,11 +142,13 @@ export class ShardState {
 
   /**
    * Writes bytes over the value that was found, from `offset` on, under a new version. Returns false, and does nothing, where
-   * `putDraft` is as cheap.
+   * `putDraft` is as cheap. Throws `PREFIX_FULL`.
    */
   editFound(offset: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { found, evictor, table } = this;
     if (this.journal !== null || !table.canEdit(found)) return false;
+    const addedBytes = Math.max(0, offset + end - start - (found.valueEnd - found.valueStart));
+    if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, addedBytes);
     this.feed.record(EventKind.set, ++this.lastVersion, this.database, found);
     table.editAtLookup(this.lastVersion, offset, bytes, start, end);
     if (evictor !== null) evictor.onWrite(found.hash, false);
@@ -141,6 +159,7 @@ export class ShardState {
   putFoundWithExpiry(expiryMs: number): void {
     const { found } = this;
     found.expiryMs = expiryMs;
+    if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found);
     this.table.putAtLookup(found);
@@ -150,6 +169,7 @@ export class ShardState {
   removeFound(kind: EventKind): void {
     this.lastVersion++;
     this.onChange(kind, this.found);
+    if (!this.rules.isEmpty) this.rules.count(this.database, this.found, -1);
     this.table.remove(this.found);
   }
 
@@ -175,12 +195,14 @@ export class ShardState {
     assert(this.journal === null, 'a script can not remove all items');
     this.feed.record(EventKind.flushed, ++this.lastVersion, this.database, NO_ITEM);
     this.table.clear();
+    this.rules.onCleared(this.database);
   }
 
   /** Removes all items of all databases. */
   clearAll(): void {
     this.feed.record(EventKind.allFlushed, ++this.lastVersion, 0, NO_ITEM);
     this.databases.clear();
+    for (let database = 0; database < DATABASE_COUNT; database++) this.rules.onCleared(database);
   }
 
   /** Exchanges the items of two databases. They keep their versions. */
@@ -190,6 +212,7 @@ export class ShardState {
     other.setKey(Uint8Array.of(b), 0, 1);
     this.feed.record(EventKind.swapped, ++this.lastVersion, a, other);
     this.databases.swap(a, b);
+    this.rules.onSwapped(a, b);
     this.table = this.databases.toWrite(this.database);
   }
 }

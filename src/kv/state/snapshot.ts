@@ -5,6 +5,7 @@
  *                 | u64 timestampMs | u64 lastVersion | u64 itemCount | u32 sum a | u32 sum b
  *                 | u64 budget version | u64 bytesMax | u64 itemsMax
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
+ *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if any:       u8 3 (sessions), see session-chunks.ts; before the items
  *   each other:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
  *   before them:  u8 4 (items of another database than 0) | u8 database | u64 items in it | items as above
@@ -17,6 +18,7 @@ import {
   ByteReader,
   ByteWriter,
   knowsVersion,
+  RULES_SINCE,
   SLOT_COUNT,
   UnknownSnapshotFormat,
   UnknownVersionError,
@@ -24,6 +26,7 @@ import {
 } from '../../base/index.js';
 import type { SnapshotLoader, SnapshotSource } from '../../ports/index.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
+import { ShardRules } from '../rules/shard-rules.js';
 import { Digest } from '../table/digest.js';
 import { Item } from '../table/item.js';
 import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions/session-chunks.js';
@@ -191,6 +194,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     expected.sessionsA = reader.u32();
     expected.sessionsB = reader.u32();
     this.expected = expected;
+    if (reader.remaining > 0 && clusterVersion >= RULES_SINCE) state.rules = ShardRules.load(reader);
     refuseIf(reader.remaining !== 0, 'header of another length');
     this.state = state;
   }
@@ -245,6 +249,7 @@ function encodeHeader(state: ShardState): Uint8Array {
   w.u32(sessions.count);
   w.u32(sessions.sumA);
   w.u32(sessions.sumB);
+  if (state.rules.version !== 0) state.rules.encode(w);
   return w.take();
 }
 

@@ -9,6 +9,7 @@
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
 import type { EventKind } from '../feed/feed-events.js';
 import type { ChangeFeed } from '../feed/feed.js';
+import type { ShardRules } from '../rules/shard-rules.js';
 import { Item } from '../table/item.js';
 import type { Table } from '../table/table.js';
 
@@ -19,6 +20,7 @@ const INITIAL_BYTES = 256;
 /** The table of the selected database. */
 interface SelectedTable {
   readonly table: Table;
+  readonly rules: ShardRules;
   select(database: number): void;
 }
 
@@ -68,15 +70,19 @@ export class UndoJournal {
     for (let i = starts.length - 1; i >= 0; i--) {
       this.readChange(starts[i] as number);
       state.select(this.database);
-      const { table } = state;
+      const { table, rules } = state;
       const { hash, keyBytes, keyStart, keyEnd } = item;
       const exists = table.find(hash, keyBytes, keyStart, keyEnd, this.present);
-      if (exists) table.remove(this.present);
+      if (exists) {
+        rules.count(this.database, this.present, -1);
+        table.remove(this.present);
+      }
       if (reader.u8() === 1) {
         item.version = reader.u64();
         item.expiryMs = reader.u64();
         const length = reader.u32();
         item.setValue(reader.buffer, reader.position, reader.position + length);
+        rules.count(this.database, item, 1);
         table.put(item);
       }
     }

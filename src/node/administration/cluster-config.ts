@@ -8,15 +8,18 @@ import {
   describeClusterSetting,
   isClusterSettingName,
   readClusterSetting,
+  RULE_SETTING,
   unknownSetting,
   type ClusterSettingName,
 } from '../../settings/index.js';
 import type { ClusterNode } from '../cluster-node.js';
+import { answerRuleConfig } from './rule-config.js';
 
 type Reply = (failure: ControlFailure | null, response: ConfigResponse | null) => void;
 
 export function answerConfig(clusterNode: ClusterNode, request: ConfigRequest, reply: Reply): void {
   const { action, name } = request;
+  if (name.startsWith(RULE_SETTING)) return answerRuleConfig(clusterNode, request, reply);
   const done = (failure: ControlFailure | null, state: MetaState | null): void => {
     if (state === null) {
       reply(failure, null);

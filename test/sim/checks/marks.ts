@@ -48,6 +48,8 @@ export const MARKS = [
   'outcome_unknown',
   'forward_failed',
   'evicted',
+  'prefix_full',
+  'evicted_by_rule',
   'feed_resync',
   'feed_ahead',
   'plan_begun',
@@ -89,6 +91,8 @@ const OF_FIGURES: Readonly<Record<string, Mark>> = {
   raft_proposals_failed_total: 'proposal_refused',
   forward_failures_total: 'forward_failed',
   cache_evicted_total: 'evicted',
+  rule_refused_total: 'prefix_full',
+  rule_evicted_total: 'evicted_by_rule',
   feed_resyncs_total: 'feed_resync',
 };
 

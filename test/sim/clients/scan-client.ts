@@ -9,6 +9,7 @@ import { must, type Prng } from '../../../src/base/index.js';
 import type { ByteStream } from '../../../src/ports/index.js';
 import { UnexpectedReply, type ClientWorld } from './clients.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
+import { isRuledKey } from './rule-client.js';
 import { isTransactionKey } from './transaction-client.js';
 import { ALL_KEYS } from './workload.js';
 import type { Owner } from '../world/loop.js';
@@ -147,7 +148,8 @@ export class SimScanner {
       const text = key.kind === 'bulk' ? key.text : null;
       // A key whose SET is under way may be there already, too.
       const isOurs = text !== null && /^k\d+$/.test(text) && Number(text.slice(1)) <= this.staying.length;
-      const isOthers = text !== null && (ALL_KEYS.includes(text) || isTransactionKey(text));
+      const isOthers =
+        text !== null && (ALL_KEYS.includes(text) || isTransactionKey(text) || isRuledKey(text));
       if (text === null || !(isOurs || isOthers)) return this.unexpected(request, key);
       this.owed.delete(text);
     }

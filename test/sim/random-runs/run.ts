@@ -23,6 +23,8 @@ import { Faults } from '../faults/faults.js';
 import { FeedReaders } from '../clients/feed-readers.js';
 import { MarkingObserver, Marks, type Mark } from '../checks/marks.js';
 import { Orphans } from '../checks/orphans.js';
+import { watchRuleUsage } from '../checks/rule-usage.js';
+import { SimRuleClient } from '../clients/rule-client.js';
 import { SimScanner } from '../clients/scan-client.js';
 import { SimTransactionClient, TransactionTally } from '../clients/transaction-client.js';
 import { SdkCounters, SimSdkClient, type CreateEngine, type SdkWorld } from '../clients/sdk-client.js';
@@ -138,6 +140,7 @@ function describeError(error: Error): string {
     'ScanViolation',
     'TransactionViolation',
     'FeedViolation',
+    'RuleViolation',
     'UnexpectedReply',
   ].includes(error.name);
   return ours ? `${error.name}: ${error.message}` : (error.stack ?? `${error.name}: ${error.message}`);
@@ -157,6 +160,7 @@ class Run {
   private readonly sdkClients: SimSdkClient[] = [];
   private readonly scanners: SimScanner[] = [];
   private readonly transactors: SimTransactionClient[] = [];
+  private readonly ruleClients: SimRuleClient[] = [];
   private readonly tally = new TransactionTally();
   private readonly sdk = new SdkCounters();
   private readonly marks = new Marks();
@@ -174,6 +178,7 @@ class Run {
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
       options.createNode(ports, settings, onRaft, (kv) => {
         this.evictions.watch(kv);
+        if (swarm.hasRules) watchRuleUsage(kv);
         onKv(kv);
       });
     this.cluster = new SimCluster(loop, this.network, prng.stream('nodes'), createNode, observer, {
@@ -236,6 +241,8 @@ class Run {
     for (let i = 0; i < this.swarm.transactionClients; i++) {
       this.transactors.push(new SimTransactionClient(world, prng.stream(`transactions ${i}`), this.tally));
     }
+    if (this.swarm.hasRules)
+      this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules')));
   }
 
   play(): void {
@@ -389,8 +396,8 @@ class Run {
   }
 
   /** Those who check the answers themselves. */
-  private get checkingClients(): (SimScanner | SimTransactionClient)[] {
-    return [...this.scanners, ...this.transactors];
+  private get checkingClients(): (SimScanner | SimTransactionClient | SimRuleClient)[] {
+    return [...this.scanners, ...this.transactors, ...this.ruleClients];
   }
 
   // ---- helpers ---------------------------------------------------------------------------------------------------

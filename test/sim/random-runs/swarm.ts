@@ -21,6 +21,8 @@ export interface Swarm {
   readonly clients: ClientCounts;
   /** How many more clients send transactions. */
   readonly transactionClients: number;
+  /** Whether one more client changes rules by key prefix, and writes to their keys. */
+  readonly hasRules: boolean;
   /** Longest pause of a client between two requests. */
   readonly thinkMsMax: number;
   readonly network: NetworkProfile;
@@ -68,6 +70,7 @@ const KIND_ON = 0.5;
 const DAMAGE_ON = 0.3;
 const LEFT_OUT = 0.25;
 const BUDGET_ON = 0.3;
+const RULES_ON = 0.3;
 const UNSYNCED = 0.1;
 /** How early a key may go says less in such runs. */
 const CLOCKS_STEP_ON = 0.2;
@@ -122,11 +125,12 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     memory,
     sync,
     weakMachine: sync ? drawnFirst.weakMachine : weakMachine,
+    hasRules: only === null && prng.chance(RULES_ON),
     ...fixed,
   };
   if (swarm.memory === null) return swarm;
-  // Scanners and clients of transactions keep keys of their own that nobody may take away.
-  return { ...swarm, clients: { ...swarm.clients, scanners: 0 }, transactionClients: 0 };
+  // Scanners and clients of transactions and rules keep keys of their own that nobody may take away.
+  return { ...swarm, clients: { ...swarm.clients, scanners: 0 }, transactionClients: 0, hasRules: false };
 }
 
 /** So little that a handful of keys are too many for a shard, and so much that one value of the workload has room. */
@@ -187,6 +191,7 @@ export function describeSwarm(swarm: Swarm): string {
       ? []
       : [`memory ${swarm.memory.bytesMax} bytes ${swarm.memory.itemsMax} items`]),
     ...(swarm.inflightBytesMax < 1024 * 1024 ? [`in flight ${swarm.inflightBytesMax} bytes`] : []),
+    ...(swarm.hasRules ? ['rules by prefix'] : []),
     ...(swarm.sync ? [] : ['without fsync']),
     `weak disk ${weak}${swarm.isWeakLeftOut ? ' (left out at the end)' : ''}`,
     `${swarm.faultsPerSecond} faults/s of ${swarm.kinds.join(' ')}`,

@@ -60,7 +60,7 @@ export class DoctorWorld extends LosingWorld {
 
   /** Simulated time passes only while the command waits for an answer, or for time. */
   async type(command: string): Promise<RanCommand> {
-    const [, ...words] = command.split(' ');
+    const [, ...words] = command.split(' ').map((word) => word.replace(/^'(.*)'$/, '$1'));
     const endMs = this.loop.now() + COMMAND_MS_MAX;
     const tty = { monoMs: () => this.loop.now(), sleep: (ms: number) => this.sleep(ms) };
     const readPage = (address: string): Promise<string | null> => Promise.resolve(this.pageAt(address));

@@ -17,6 +17,8 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   STALE_MAP: 'CLUSTERDOWN the shard map has changed; nothing was applied',
   OVERLOADED: 'TRYAGAIN the node is overloaded; nothing was applied',
   OUT_OF_MEMORY: "OOM command not allowed when used memory > 'maxmemory'.",
+  PREFIX_FULL:
+    'OOM the prefix of the key has reached its memory limit (see quorate rules list); nothing was applied',
   DISK_FULL: 'MISCONF the disk is nearly full, writes are refused; nothing was applied',
   DEADLINE_EXCEEDED: 'TRYAGAIN the command was not started in time; nothing was applied',
   TOO_MANY_HOPS: 'CLUSTERDOWN the shard has no settled leader; nothing was applied',
@@ -69,6 +71,7 @@ const KV_ERROR_TEXTS: Readonly<Record<Exclude<KvError, typeof KvError.invalidExp
     'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +
     'Use a hash tag, or a cluster with one shard (--shards 1)',
   [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
+  [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
   [KvError.idleTimeNotMeasured]: 'ERR Quorate does not track when keys were used last',
   [KvError.frequencyNotCounted]:
     'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +

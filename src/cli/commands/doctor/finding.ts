@@ -51,6 +51,7 @@ export const FINDING_KINDS = [
   'loop_slow',
   'memory_full',
   'keys_evicted',
+  'prefix_full',
   'certificate_expires',
   'certificates_unusable',
 ] as const;

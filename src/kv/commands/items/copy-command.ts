@@ -2,14 +2,18 @@
  * Copies a value with its expiry to another key, or moves it there: COPY, RENAME, RENAMENX and MOVE. The new item has a new
  * version.
  */
+import { EMPTY_BYTES } from '../../../base/index.js';
 import { DATABASE_COUNT } from '../../encoding/command-encoding.js';
 import { CopyFlag } from '../../encoding/string-encoding.js';
 import { KvError, putError, putInt } from '../../encoding/result.js';
 import { EventKind } from '../../feed/feed-events.js';
+import { Item } from '../../table/item.js';
 import type { CommandContext } from '../command-context.js';
 import { expectEnd, malformed, readKey } from '../operands.js';
 
 const COPY_FLAGS = CopyFlag.replace | CopyFlag.move | CopyFlag.sourceRequired;
+/** The key and the length of the item that is being moved, for the rules of its prefix. */
+const moved = new Item();
 
 /** A key that is moved to itself stays as it is; that counts as a success only with `replace`, as in Redis. */
 export function runCopy(context: CommandContext): void {
@@ -49,7 +53,10 @@ export function runCopy(context: CommandContext): void {
     return putError(out, hasMemory ? KvError.tooMuchWork : KvError.outOfMemory);
   }
   draft.setKey(reader.buffer, targetStart, targetEnd);
-  state.putDraft();
+  moved.setKey(reader.buffer, sourceStart, sourceEnd);
+  moved.setValue(EMPTY_BYTES, 0, length);
+  state.putDraft(isMove ? moved : null);
+  moved.release();
   draft.release();
   state.select(sourceDatabase);
   if (isMove && context.find(sourceStart, sourceEnd)) state.removeFound(EventKind.deleted);

@@ -11,6 +11,7 @@ import { SHARD_BYTES_MAX } from '../../../../src/group/writes/memory-reservation
 import { ADMISSION_WAIT_MS, EVICT_COUNT_MAX } from '../../../../src/group/writes/write-admission.js';
 import { delCommand, getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
+import { setRules } from '../../kv/rules/rule-driver.js';
 
 /** Of an item with a key of two bytes and a value of 82. */
 const ITEM_BYTES = 100;
@@ -427,4 +428,15 @@ describe('while a checkpoint keeps what is overwritten', () => {
     shard.settle();
     expect(shard.told()).toEqual(['1: ok']);
   });
+});
+
+test('writes to a full prefix evict no other keys from a full shard', () => {
+  const shard = new Shard(10 * ITEM_BYTES);
+  shard.write(0, setRules(1, { z: { bytesMax: ITEM_BYTES } }));
+  shard.set(0, 'zz');
+  shard.fill(9);
+  const { lastVersion } = shard.t.kv;
+  for (let i = 0; i < 5; i++) shard.set(i, `z${i}`);
+  shard.settle();
+  expect([shard.told().length, shard.t.kv.itemCount, shard.t.kv.lastVersion]).toEqual([5, 10, lastVersion]);
 });

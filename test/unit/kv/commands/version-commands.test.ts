@@ -213,6 +213,9 @@ describe('a result wrapped with its key’s version', () => {
       Op.mark,
       Op.raiseVersion,
       Op.recovered,
+      Op.setRules,
+      Op.scanForRules,
+      Op.evictForRules,
     ]);
   });
 

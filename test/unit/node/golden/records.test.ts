@@ -79,6 +79,7 @@ describe('bytes of state machines and nodes, version 1', () => {
       'kv-transactions-v1.json',
       'kv-scripts-v1.json',
       'kv-bits-v1.json',
+      'kv-rules-v1.json',
       'kv-databases-v1.json',
       'kv-budget-v1.json',
       'kv-sessions-v1.json',

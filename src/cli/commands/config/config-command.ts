@@ -4,11 +4,11 @@
  */
 import type { Command } from 'commander';
 
-import type { ConfigRequest, ConfigResponse } from '../../ports/index.js';
-import type { CommandRun } from '../runtime/command-run.js';
-import type { CommandSetup } from '../runtime/command-setup.js';
-import { withExamples } from '../runtime/examples.js';
-import { EXIT_HELP } from '../runtime/exit-codes.js';
+import type { ConfigRequest, ConfigResponse } from '../../../ports/index.js';
+import type { CommandRun } from '../../runtime/command-run.js';
+import type { CommandSetup } from '../../runtime/command-setup.js';
+import { withExamples } from '../../runtime/examples.js';
+import { EXIT_HELP } from '../../runtime/exit-codes.js';
 
 type Setting = ConfigResponse['settings'][number];
 
@@ -54,7 +54,7 @@ export function define(config: Command, { cluster, deps }: CommandSetup): void {
     .addHelpText('after', `\n${EXIT_HELP}`)
     .action(async ({ config: file, json }: { config?: string; json?: boolean }) => {
       // The schema of settings takes longer to load than most commands take.
-      const { printSettings } = await import('../runtime/print-settings.js');
+      const { printSettings } = await import('../../runtime/print-settings.js');
       await printSettings(deps, { flags: new Map(), configPath: file ?? null }, json);
     });
 }
@@ -112,7 +112,7 @@ async function lossOfItems(
   { action, name, value }: ConfigRequest,
 ): Promise<string | null> {
   if (action === 'reset') return null;
-  const { parseByteSize, readClusterSetting } = await import('../../settings/index.js');
+  const { parseByteSize, readClusterSetting } = await import('../../../settings/index.js');
   const wanted = readClusterSetting(name, value);
   // A number of items parses as a number of bytes.
   const limit = wanted.ok ? parseByteSize(wanted.value) : null;

@@ -1,0 +1,27 @@
+/** Prefixes that have reached the memory limit of their rule, and refuse writes. */
+import { ruleArguments, ruleReportsOf, usageOf } from '../../output/rule-reports.js';
+import { bytesText, count } from '../../output/text.js';
+import type { Facts } from './facts.js';
+import { wrong, type Finding } from './finding.js';
+
+export function findFullPrefixes({ nodes }: Facts): Finding[] {
+  const reports = ruleReportsOf(nodes.map(({ status }) => status));
+  const full = new Map(
+    reports.filter(({ fullShards }) => fullShards > 0).map((rule) => [rule.pattern, rule]),
+  );
+  return [...full.values()].flatMap((rule) => {
+    const { pattern, usedBytes, fullShards, fullestShardRatio, maxMemoryBytes } = usageOf(rule, reports);
+    if (maxMemoryBytes === null) return [];
+    const raised = {
+      ...rule,
+      maxMemoryBytes: maxMemoryBytes * Math.max(2, Math.floor(fullestShardRatio) + 1),
+    };
+    return wrong(
+      'prefix_full',
+      `writes to ${pattern} are refused: the prefix is full in ${count(fullShards, 'shard')}, ` +
+        `and uses ${bytesText(usedBytes)} of ${bytesText(maxMemoryBytes)} in all`,
+      'each shard has its part of the limit. Delete keys with this prefix, or raise the limit',
+      `quorate rules set ${ruleArguments(raised)}`,
+    );
+  });
+}

@@ -1,0 +1,226 @@
+/**
+ * The rules by key prefix of one shard (docs/decisions/0047-rules-by-prefix.md). It finds the rules of a key, refuses writes
+ * beyond their limits, and keeps their usage. A key is subject to every rule that matches it: the one with the longest
+ * prefix, and that rule's parents. When the rules change, the shard gets a new object.
+ */
+import { ByteWriter, type ByteReader } from '../../base/index.js';
+import { chargeOfItem } from '../eviction/budget.js';
+import type { EvictionPolicy } from '../eviction/evictor.js';
+import { Digest } from '../table/digest.js';
+import { Item } from '../table/item.js';
+import type { Table } from '../table/table.js';
+import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
+import { Rule } from './rule.js';
+
+/** Thrown before a write changes anything. There is only this one, since a stack trace costs more than a write. */
+export const PREFIX_FULL = new Error('the prefix of the key has reached its memory limit');
+
+export class ShardRules {
+  /** 0 until the shard gets its first rules. It never goes back. */
+  readonly version: number;
+  /** By prefix, ascending. */
+  readonly list: Rule[] = [];
+  readonly isEmpty: boolean;
+  readonly hasLimits: boolean;
+  /** Whether reads have to be reported (`onRead`). */
+  readonly hasEvictors: boolean;
+  private readonly encodedList: Uint8Array;
+  private readonly listDigest = new Digest();
+  private readonly present = new Item();
+
+  /** Rules take over the usage of `former` rules with the same prefixes. */
+  constructor(list: RuleList, former: ShardRules | null = null) {
+    this.version = list.version;
+    for (const options of list.rules) {
+      const { prefix } = options;
+      this.list.push(
+        new Rule(options, this.match(prefix, 0, prefix.length), former?.withPrefix(prefix) ?? null),
+      );
+    }
+    this.isEmpty = this.list.length === 0;
+    this.hasLimits = list.rules.some(({ bytesMax }) => bytesMax > 0);
+    this.hasEvictors = this.list.some(({ evictor }) => evictor !== null);
+    const w = new ByteWriter(64);
+    putRuleList(w, list);
+    this.encodedList = w.take();
+    this.listDigest.bytes(this.encodedList, 0, this.encodedList.length);
+  }
+
+  /** Reads what `encode` wrote. */
+  static load(reader: ByteReader): ShardRules {
+    const rules = new ShardRules(readRuleList(reader));
+    for (const { usage } of rules.list) usage.load(reader);
+    return rules;
+  }
+
+  encode(w: ByteWriter): void {
+    w.bytes(this.encodedList, 0, this.encodedList.length);
+    for (const { usage } of this.list) usage.encode(w);
+  }
+
+  /** Mixes the rules and their usage into the hash of the state. */
+  mixInto(digest: Digest): void {
+    digest.word(this.listDigest.a);
+    digest.word(this.listDigest.b);
+    for (const { usage } of this.list) digest.integer(usage.bytes);
+  }
+
+  get memoryBytes(): number {
+    let sum = 0;
+    for (const { evictor } of this.list) sum += evictor?.memoryBytes ?? 0;
+    return sum;
+  }
+
+  /** The rule with the longest prefix that the key `bytes[start, end)` begins with. */
+  match(bytes: Uint8Array, start: number, end: number): Rule | null {
+    const { list } = this;
+    // The last prefix that doesn't sort behind the key begins with every prefix that matches the key.
+    let rule: Rule | null = null;
+    let order = 0;
+    for (let low = 0, high = list.length; low < high;) {
+      const middle = (low + high) >>> 1;
+      const compared = comparePrefix((list[middle] as Rule).options.prefix, bytes, start, end);
+      if (compared > 0) high = middle;
+      else {
+        low = middle + 1;
+        rule = list[middle] as Rule;
+        order = compared;
+      }
+    }
+    if (rule === null || order === 0) return rule;
+    do rule = rule.parent;
+    while (rule !== null && comparePrefix(rule.options.prefix, bytes, start, end) !== 0);
+    return rule;
+  }
+
+  ruleOf(item: Item): Rule | null {
+    return this.match(item.keyBytes, item.keyStart, item.keyEnd);
+  }
+
+  withPrefix(prefix: Uint8Array): Rule | null {
+    const rule = this.match(prefix, 0, prefix.length);
+    return rule?.options.prefix.length === prefix.length ? rule : null;
+  }
+
+  /** Whether the item may be evicted; `byDefault` if no rule says so. */
+  mayEvict(item: Item, byDefault: boolean): boolean {
+    return this.ruleOf(item)?.mayEvict(item.expiryMs, byDefault) ?? byDefault;
+  }
+
+  /** Whether the item may be evicted, and one of its rules has to evict. */
+  isExcess(item: Item): boolean {
+    let rule = this.ruleOf(item);
+    if (rule?.mayEvict(item.expiryMs, false) !== true) return false;
+    while (rule !== null && rule.excessBytes === 0) rule = rule.parent;
+    return rule !== null;
+  }
+
+  /** Whether the item may be without an expiry. */
+  mayPersist(item: Item): boolean {
+    return (this.ruleOf(item)?.ttlMs ?? Infinity) === Infinity;
+  }
+
+  /** How a full shard ranks the items that rules let go, when the cluster's policy evicts nothing. */
+  get evictionPolicy(): EvictionPolicy {
+    if (this.list.some(({ eviction }) => eviction === 'lfu')) return 'lfu';
+    return this.list.some(({ evicts }) => evicts) ? 'lru' : 'none';
+  }
+
+  /** Whether a rule that lets items go has any. */
+  get hasItemsToEvict(): boolean {
+    for (const { evicts, usage } of this.list) if (evicts && usage.items > 0) return true;
+    return false;
+  }
+
+  /** The charge of the item with this key, expired or not; 0 if there is none. */
+  chargeIn(table: Table, hash: number, bytes: Uint8Array, start: number, end: number): number {
+    const charge = table.find(hash, bytes, start, end, this.present) ? chargeOfItem(this.present) : 0;
+    this.present.release();
+    return charge;
+  }
+
+  /**
+   * To be called before `item` is stored: shortens its expiry, and counts it. Throws `PREFIX_FULL`. `moved` is an item that the
+   * same command removes afterwards; only its key and the length of its value are read.
+   */
+  beforePut(table: Table, database: number, item: Item, nowMs: number, moved: Item | null): void {
+    const rule = this.ruleOf(item);
+    if (rule === null) return;
+    const replaced = this.chargeIn(table, item.hash, item.keyBytes, item.keyStart, item.keyEnd);
+    grow(rule, database, item.hash, chargeOfItem(item) - replaced, replaced === 0, moved);
+    limitExpiry(rule, item, nowMs);
+  }
+
+  /** To be called before the item's value is edited in place, and becomes longer by `addedBytes`. Throws `PREFIX_FULL`. */
+  beforeEdit(database: number, item: Item, addedBytes: number): void {
+    grow(this.ruleOf(item), database, item.hash, addedBytes, false, null);
+  }
+
+  /** To be called before the item is stored with another expiry: shortens that. */
+  beforeExpiry(item: Item, nowMs: number): void {
+    const rule = this.ruleOf(item);
+    if (rule !== null) limitExpiry(rule, item, nowMs);
+  }
+
+  /** Counts an item that is removed (-1), or put back (1), whatever the limits are. */
+  count(database: number, item: Item, change: 1 | -1): void {
+    for (let rule = this.ruleOf(item); rule !== null; rule = rule.parent) {
+      if (rule.usage.isCounted(database, item.hash))
+        rule.usage.add(database, change * chargeOfItem(item), change);
+    }
+  }
+
+  onRead(hash: number, bytes: Uint8Array, start: number, end: number, hit: boolean): void {
+    for (let rule = this.match(bytes, start, end); rule !== null; rule = rule.parent)
+      rule.evictor?.onRead(hash, hit);
+  }
+
+  onCleared(database: number): void {
+    for (const { usage } of this.list) usage.clear(database);
+  }
+
+  onSwapped(a: number, b: number): void {
+    for (const { usage, evictor } of this.list) {
+      usage.swap(a, b);
+      evictor?.searchAgain();
+    }
+  }
+}
+
+export const NO_RULES = new ShardRules({ version: 0, rules: [] });
+
+export function hasPrefixOf(rule: Rule, item: Item): boolean {
+  return comparePrefix(rule.options.prefix, item.keyBytes, item.keyStart, item.keyEnd) === 0;
+}
+
+/** Whether the item would live longer than its rule allows. */
+export function outlives(rule: Rule, item: Item, nowMs: number): boolean {
+  return (item.expiryMs || Infinity) > nowMs + rule.ttlMs;
+}
+
+function limitExpiry(longest: Rule, item: Item, nowMs: number): void {
+  if (outlives(longest, item, nowMs)) item.expiryMs = nowMs + longest.ttlMs;
+  if (!longest.mayEvict(item.expiryMs, false)) return;
+  for (let rule: Rule | null = longest; rule !== null; rule = rule.parent) rule.evictor?.searchAgain();
+}
+
+/** Adds `bytes` to the usage of a rule and its parents, or to none of them. A write that adds nothing is never refused. */
+function grow(
+  longest: Rule | null,
+  database: number,
+  hash: number,
+  bytes: number,
+  isNew: boolean,
+  moved: Item | null,
+): void {
+  for (let rule = longest; rule !== null; rule = rule.parent) {
+    const added = moved !== null && hasPrefixOf(rule, moved) ? bytes - chargeOfItem(moved) : bytes;
+    if (added <= 0 || rule.usage.bytes + added <= rule.ceilingBytes) continue;
+    rule.refusedWrites++;
+    throw PREFIX_FULL;
+  }
+  for (let rule = longest; rule !== null; rule = rule.parent) {
+    if (rule.usage.isCounted(database, hash)) rule.usage.add(database, bytes, isNew ? 1 : 0);
+    rule.evictor?.onWrite(hash, isNew);
+  }
+}

@@ -1,0 +1,165 @@
+/**
+ * Brings the cluster's rules by key prefix into the logs of the shards that this node leads, and reports their usage
+ * (docs/decisions/0047-rules-by-prefix.md).
+ */
+import {
+  ByteWriter,
+  encodeUtf8,
+  RULES_SINCE,
+  SLOT_COUNT,
+  type Counter,
+  type GroupId,
+  type MetricsRegistry,
+  type MonoMs,
+} from '../../base/index.js';
+import { CommandFlag, type CommandSink, type Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import { encodeSetRules, type Rule, type RuleOptions, type ShardRules } from '../../kv/index.js';
+import type { MetaState } from '../../meta/index.js';
+import { rulesOf, sumOfReports, type PrefixRule, type RuleReport } from '../../settings/index.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+
+/** Time until the command is proposed again. */
+const RETRY_MS = 2000;
+/** A prefix counts as full for this long after it refused a write. */
+const FULL_MS = 60_000;
+/** All keys with such a prefix are in one slot. */
+const HASH_TAG = /^[^{]*\{[^}]+\}/;
+
+export interface PrefixRulesDeps {
+  readonly host: Pick<Host, 'all'>;
+  readonly view: ClusterView;
+  readonly metrics: MetricsRegistry;
+}
+
+export class PrefixRules {
+  private rules: readonly PrefixRule[] = [];
+  private slotCounts = new Map<GroupId, number>();
+  /** When to compare a shard's rules with those of the present map again; Infinity if they are equal. */
+  private compareAtMs = new WeakMap<Replica, { readonly version: number; readonly atMs: MonoMs }>();
+  private readonly refusedAtMs = new WeakMap<Rule, MonoMs>();
+  private readonly refused: Counter;
+  private polledAtMs: MonoMs = 0;
+  /** The reports since the last poll: one scrape reads them for several metrics. */
+  private scraped: readonly RuleReport[] | null = null;
+
+  constructor(private readonly deps: PrefixRulesDeps) {
+    this.onMap(deps.view.state);
+    const { metrics } = deps;
+    this.refused = metrics.counter(
+      'rule_refused_total',
+      'Writes that were refused because their prefix was full',
+    );
+    const gauge = (name: string, help: string, of: (report: RuleReport) => number): void =>
+      metrics.gauge(name, help, () =>
+        (this.scraped ??= this.reports()).map((report) => ({
+          labels: { rule: report.pattern },
+          value: of(report),
+        })),
+      );
+    gauge(
+      'rule_used_bytes',
+      'Memory of the keys of a rule, in the shards that this node leads',
+      (r) => r.usedBytes,
+    );
+    gauge('rule_keys', 'Keys of a rule, in the shards that this node leads', (r) => r.keys);
+    gauge(
+      'rule_limit_bytes',
+      'The memory limit of a rule in the whole cluster; 0: none',
+      (r) => r.maxMemoryBytes ?? 0,
+    );
+    gauge(
+      'rule_full_shards',
+      'Shards led here in which a rule refused a write within the last minute',
+      (r) => r.fullShards,
+    );
+  }
+
+  onMap({ settings, shards }: MetaState): void {
+    this.rules = rulesOf(settings);
+    this.slotCounts = new Map(shards.map(({ id, firstSlot, lastSlot }) => [id, lastSlot - firstSlot + 1]));
+    this.compareAtMs = new WeakMap();
+  }
+
+  poll(nowMs: MonoMs): void {
+    this.polledAtMs = nowMs;
+    this.scraped = null;
+    for (const replica of this.deps.host.all()) {
+      const applied = replica.machine.memory?.rules;
+      if (applied === undefined || (applied.isEmpty && this.rules.length === 0)) continue;
+      for (const rule of applied.list) {
+        if (rule.refusedWrites === 0) continue;
+        // Every replica refuses the same writes; only the leader counts them.
+        if (replica.serves) {
+          this.refused.inc(rule.refusedWrites);
+          this.refusedAtMs.set(rule, nowMs);
+        }
+        rule.refusedWrites = 0;
+      }
+      if (replica.serves) this.propose(replica, applied, nowMs);
+    }
+  }
+
+  /** Each rule, with its usage in the shards that this node leads. */
+  reports(): RuleReport[] {
+    const led = [...this.deps.host.all()].filter(({ serves }) => serves);
+    return this.rules.map((rule) =>
+      sumOfReports(
+        rule,
+        led.flatMap((replica) => this.reportOf(rule, replica) ?? []),
+      ),
+    );
+  }
+
+  private reportOf(rule: PrefixRule, { group, machine }: Replica): RuleReport | null {
+    const wanted = this.optionsOf(rule, group);
+    const applied = machine.memory?.rules.withPrefix(wanted.prefix) ?? null;
+    if (applied === null) return null;
+    const { bytes, items, isScanning } = applied.usage;
+    return {
+      ...rule,
+      usedBytes: bytes,
+      keys: items,
+      appliedShards: hasOptions(applied, wanted) && !isScanning ? 1 : 0,
+      fullShards: this.polledAtMs - (this.refusedAtMs.get(applied) ?? -Infinity) < FULL_MS ? 1 : 0,
+      fullestShardRatio: wanted.bytesMax === 0 ? 0 : bytes / wanted.bytesMax,
+    };
+  }
+
+  /** Proposes the cluster's rules, if the shard has other and older ones. */
+  private propose(replica: Replica, applied: ShardRules, nowMs: MonoMs): void {
+    const { mapVersion } = this.deps.view.state;
+    const { group, machine } = replica;
+    if (applied.version >= mapVersion || (machine.clusterVersion ?? 0) < RULES_SINCE) return;
+    const next = this.compareAtMs.get(replica);
+    if (next?.version === applied.version && nowMs < next.atMs) return;
+    const rules = this.rules.map((rule) => this.optionsOf(rule, group));
+    const isEqual =
+      rules.length === applied.list.length &&
+      rules.every((wanted) => hasOptions(applied.withPrefix(wanted.prefix), wanted));
+    this.compareAtMs.set(replica, { version: applied.version, atMs: isEqual ? Infinity : nowMs + RETRY_MS });
+    if (isEqual) return;
+    const w = new ByteWriter(256);
+    encodeSetRules(w, { version: mapVersion, rules });
+    replica.submitWrite(w.buffer, 0, w.length, NO_ANSWER, 0, CommandFlag.alone);
+  }
+
+  /** The rule with one shard's part of the limit. */
+  private optionsOf({ pattern, ttlMs, maxMemoryBytes, evict }: PrefixRule, group: GroupId): RuleOptions {
+    const share = HASH_TAG.test(pattern) ? 1 : (this.slotCounts.get(group) ?? SLOT_COUNT) / SLOT_COUNT;
+    return {
+      prefix: encodeUtf8(pattern.slice(0, -1)),
+      bytesMax: maxMemoryBytes === null ? 0 : Math.max(1, Math.floor(maxMemoryBytes * share)),
+      ttlMs: ttlMs ?? 0,
+      eviction: evict ?? 'inherited',
+    };
+  }
+}
+
+function hasOptions(rule: Rule | null, { bytesMax, ttlMs, eviction }: RuleOptions): boolean {
+  return (
+    rule?.options.bytesMax === bytesMax && rule.options.ttlMs === ttlMs && rule.options.eviction === eviction
+  );
+}
+
+const NO_ANSWER: CommandSink = { onResult: () => undefined, onRefused: () => undefined };

@@ -1,0 +1,178 @@
+/** Rules by key prefix against a model that keeps no counts: it adds up all keys for each write. */
+import fc from 'fast-check';
+import { expect, it } from 'vitest';
+import { CopyFlag } from '../../../src/kv/index.js';
+import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
+import { chunksOf, cmd, loadedFrom, Op } from '../../unit/kv/kv-driver.js';
+import { RuleDriver, SCAN_FOR_RULES, type Rules } from '../../unit/kv/rules/rule-driver.js';
+import { stringCmd } from '../../unit/kv/string-cmd.js';
+
+const KEYS = ['a', 'a1', 'ab', 'ab1', 'abc', 'ac', 'b', 'b1', 'c'];
+const KINDS = [
+  'set',
+  'set',
+  'set',
+  'append',
+  'del',
+  'copy',
+  'rename',
+  'expire',
+  'persist',
+  'flush',
+  'swap',
+  'rules',
+  'undone',
+  'time',
+] as const;
+
+const rulesArbitrary: fc.Arbitrary<Rules> = fc.dictionary(
+  fc.constantFrom('', 'a', 'ab', 'abc', 'b'),
+  fc.record({ bytesMax: fc.constantFrom(0, 40, 90, 200), ttlMs: fc.constantFrom(0, 0, 50, 500) }),
+);
+const stepArbitrary = fc.record({
+  kind: fc.constantFrom(...KINDS),
+  database: fc.constantFrom(0, 0, 1),
+  key: fc.constantFrom(...KEYS),
+  target: fc.constantFrom(...KEYS),
+  length: fc.nat(40),
+  ttlMs: fc.constantFrom(Infinity, 20, 5000),
+  rules: rulesArbitrary,
+});
+type Step = typeof stepArbitrary extends fc.Arbitrary<infer T> ? T : never;
+const stepsArbitrary = fc.array(stepArbitrary, { minLength: 20, maxLength: 60 });
+
+interface ModelItem {
+  readonly database: number;
+  readonly key: string;
+  readonly length: number;
+  readonly ttlMs: number;
+}
+
+const usedBytes = (items: readonly ModelItem[], prefix: string): number =>
+  items.reduce((sum, { key, length }) => sum + (key.startsWith(prefix) ? key.length + length + 16 : 0), 0);
+
+class Model {
+  items: readonly ModelItem[] = [];
+
+  constructor(public rules: Rules) {}
+
+  /** Returns whether the step is refused. */
+  run(step: Step): boolean {
+    if (step.kind === 'rules') this.rules = step.rules;
+    const items = this.withoutRules(step);
+    const isRefused = Object.entries(this.rules).some(
+      ([prefix, { bytesMax }]) =>
+        usedBytes(items, prefix) > Math.max(bytesMax || Infinity, usedBytes(this.items, prefix)),
+    );
+    if (!isRefused)
+      this.items = items.map((item) => ({ ...item, ttlMs: Math.min(item.ttlMs, this.ttlMsMax(item.key)) }));
+    return isRefused;
+  }
+
+  private ttlMsMax(key: string): number {
+    return Math.min(
+      ...Object.entries(this.rules).map(
+        ([prefix, { ttlMs }]) => (key.startsWith(prefix) && ttlMs) || Infinity,
+      ),
+    );
+  }
+
+  private withoutRules({ kind, database, key, target, length, ttlMs }: Step): readonly ModelItem[] {
+    const { items } = this;
+    const old = items.find((item) => item.database === database && item.key === key);
+    const others = items.filter((item) => item !== old);
+    if (kind === 'set') return [...others, { database, key, length, ttlMs }];
+    if (kind === 'append')
+      return [
+        ...others,
+        { database, key, length: length + (old?.length ?? 0), ttlMs: old?.ttlMs ?? Infinity },
+      ];
+    if (kind === 'del') return others;
+    if (kind === 'flush') return items.filter((item) => item.database !== database);
+    if (kind === 'swap') return items.map((item) => ({ ...item, database: 1 - item.database }));
+    if (kind === 'time')
+      return items.map((item) => ({ ...item, ttlMs: item.ttlMs - length })).filter((item) => item.ttlMs > 0);
+    if (old === undefined) return items;
+    if (kind === 'expire') return [...others, { ...old, ttlMs: 100 }];
+    if (kind === 'persist' && this.ttlMsMax(key) === Infinity)
+      return [...others, { ...old, ttlMs: Infinity }];
+    if (kind !== 'copy' && kind !== 'rename') return items;
+    const kept = (kind === 'copy' ? items : others).filter(
+      (item) => item.database !== 0 || item.key !== target,
+    );
+    return [...kept, { ...old, database: 0, key: target }];
+  }
+}
+
+/** Returns whether the step is refused. */
+function play(shard: RuleDriver, { kind, database, key, target, length, ttlMs, rules }: Step): boolean {
+  const value = 'v'.repeat(length);
+  if (kind === 'rules') shard.setRules(rules);
+  else if (kind === 'undone')
+    shard.script(`redis.call('DEL', '${key}') redis.call('SET', '${target}', '${value}') error('undo')`);
+  else if (kind === 'time') {
+    shard.nowMs += length;
+    shard.run(SCAN_FOR_RULES);
+    shard.reap();
+  } else {
+    const command = {
+      set: cmd.set(key, value, ttlMs === Infinity ? {} : { px: ttlMs }),
+      append: cmd.append(key, value),
+      del: cmd.many(Op.del, [key]),
+      copy: stringCmd.copy(key, target, CopyFlag.replace),
+      rename: stringCmd.copy(key, target, CopyFlag.replace | CopyFlag.move),
+      expire: cmd.expire(key, { px: 100 }),
+      persist: cmd.persist(key),
+      flush: cmd.flush(),
+      swap: cmd.swapDatabases(0, 1),
+    }[kind];
+    return shard.run(cmd.inDatabase(database, command)) === '-prefixFull';
+  }
+  return false;
+}
+
+it('refusals, usage and expiries are those of the model', () => {
+  const property = fc.property(rulesArbitrary, stepsArbitrary, (rules, steps) => {
+    const [shard, model] = [new RuleDriver(rules), new Model(rules)];
+    for (const step of steps) {
+      expect(play(shard, step)).toBe(model.run(step));
+      const { items } = model;
+      for (const prefix of Object.keys(model.rules))
+        expect(shard.usedBytes(prefix)).toBe(usedBytes(items, prefix));
+      const ttls = items.map(({ database, key }) =>
+        Number(shard.read(cmd.inDatabase(database, cmd.ttl(key)))),
+      );
+      expect([shard.kv.itemCount, ttls]).toEqual([
+        items.length,
+        items.map(({ ttlMs }) => (ttlMs === Infinity ? -1 : ttlMs)),
+      ]);
+    }
+    shard.kv.close();
+  });
+  fc.assert(property, { numRuns: 100 });
+});
+
+it('writes during a scan are counted once, also by a replica that starts from a snapshot meanwhile', () => {
+  const existing = Array.from({ length: 3000 }, (_, i) =>
+    cmd.inDatabase(i % 2, cmd.set(`${KEYS[i % KEYS.length]}${i < 18 ? '' : i}`, 'value')),
+  );
+  const property = fc.property(rulesArbitrary, stepsArbitrary, fc.nat(10), (rules, steps, snapshotAt) => {
+    const shard = new RuleDriver();
+    shard.apply(...existing);
+    shard.setRules(rules);
+    for (const step of steps.slice(0, snapshotAt)) play(shard, step);
+    // Without an engine this replica runs no script, and those of the other one must leave no trace.
+    const follower = loadedFrom(chunksOf(shard.kv), { valueBytesMax: 1 << 20 });
+    const snapshotIndex = shard.log.length;
+    for (const step of steps.slice(snapshotAt)) {
+      play(shard, step);
+      checkRuleUsage(shard.kv);
+    }
+    shard.settle();
+    checkRuleUsage(shard.kv);
+    shard.log.slice(snapshotIndex).forEach((entry, i) => follower.apply(i + 1, 1, entry, null));
+    expect(follower.stateHash()).toBe(shard.kv.stateHash());
+    for (const kv of [shard.kv, follower]) kv.close();
+  });
+  fc.assert(property, { numRuns: 8 });
+});

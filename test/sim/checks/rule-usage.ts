@@ -1,0 +1,47 @@
+/** Checks the rules by key prefix of a shard against its items: the usage is their sum, and none outlives its rule. */
+import { chargeOf, DATABASE_COUNT, Item, type Kv, type Rule } from '../../../src/kv/index.js';
+import type { ShardState } from '../../../src/kv/state/shard-state.js';
+
+/** A wrong count stays wrong, so it needn't be looked for after every entry. */
+const CHECKED_EVERY = 16;
+
+export class RuleViolation extends Error {
+  override readonly name = 'RuleViolation';
+}
+
+export function watchRuleUsage(kv: Kv): void {
+  const apply = kv.apply.bind(kv);
+  kv.apply = (index, term, data, results) => {
+    apply(index, term, data, results);
+    if (index % CHECKED_EVERY === 0) checkRuleUsage(kv);
+  };
+}
+
+export function checkRuleUsage(kv: Kv): void {
+  for (const rule of kv.rules.list) checkRule((kv as unknown as { readonly state: ShardState }).state, rule);
+}
+
+function checkRule({ databases, timestampMs }: ShardState, { options, usage }: Rule): void {
+  const { prefix, ttlMs } = options;
+  const name = `the rule ${Buffer.from(prefix).toString()}*`;
+  const item = new Item();
+  let [bytes, items] = [0, 0];
+  for (let database = 0; database < DATABASE_COUNT; database++) {
+    const visit = (): void => {
+      const { keyBytes, keyStart, keyEnd } = item;
+      if (!prefix.every((byte, i) => keyStart + i < keyEnd && keyBytes[keyStart + i] === byte)) return;
+      if (usage.isScanning && !usage.isCounted(database, item.hash)) return;
+      bytes += chargeOf(keyEnd - keyStart, item.valueEnd - item.valueStart);
+      items++;
+      if (!usage.isScanning && ttlMs > 0 && (item.expiryMs || Infinity) > timestampMs + ttlMs)
+        throw new RuleViolation(`a key outlives ${name}`);
+    };
+    let cursor = 0;
+    do cursor = databases.toRead(database).sweep(cursor, item, visit);
+    while (cursor !== 0);
+  }
+  if (bytes !== usage.bytes || items !== usage.items)
+    throw new RuleViolation(
+      `${name} counts ${usage.items} keys of ${usage.bytes} bytes, and has ${items} of ${bytes}`,
+    );
+}

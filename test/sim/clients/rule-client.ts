@@ -1,0 +1,89 @@
+/**
+ * A simulated client that changes rules by key prefix, and writes more keys than they allow. It reads no replies: replicas
+ * are compared by their hashes, and with their items (checks/rule-usage.ts). The other clients must notice nothing of it.
+ */
+import type { Prng } from '../../../src/base/index.js';
+import type { SimCluster } from '../world/cluster.js';
+import type { Owner } from '../world/loop.js';
+import type { ClientWorld } from './clients.js';
+import { encodeRequest } from './resp-replies.js';
+
+const PREFIXES = ['ruled:', 'ruled:a', 'ruled:{b}'];
+/** The empty one removes the rule. */
+const RULES = [
+  '',
+  'max-memory=1kb',
+  'max-memory=2kb ttl=2s',
+  'max-memory=1kb evict=lru',
+  'max-memory=2kb evict=lfu',
+  'max-memory=1kb evict=volatile',
+  'ttl=500ms',
+  'evict=never',
+];
+const RULE_CHANCE = 0.3;
+const BURST_COMMANDS = 6;
+const BURST_MS = 200;
+
+export function isRuledKey(key: string): boolean {
+  return key.startsWith('ruled:');
+}
+
+export class SimRuleClient {
+  readonly owner: Owner;
+  idle = false;
+
+  constructor(
+    private readonly world: ClientWorld,
+    private readonly cluster: SimCluster,
+    private readonly prng: Prng,
+  ) {
+    this.owner = world.loop.owner();
+  }
+
+  /** Sends a burst of commands over a new connection, again and again. */
+  start(): void {
+    const { world, prng, owner } = this;
+    if (prng.chance(RULE_CHANCE)) this.changeRule();
+    const ignore = (): void => undefined;
+    const stream = world.connect(owner, prng.pick(world.addresses), {
+      onData: ignore,
+      onDrain: ignore,
+      onClose: ignore,
+    });
+    for (let i = 0; i < BURST_COMMANDS; i++) stream.write(encodeRequest(this.drawCommand()));
+    world.loop.schedule(owner, BURST_MS, () => {
+      stream.destroy();
+      if (!this.idle) this.start();
+    });
+  }
+
+  stop(): void {
+    this.idle = true;
+  }
+
+  private changeRule(): void {
+    const { cluster, prng } = this;
+    const value = prng.pick(RULES);
+    const request = {
+      action: value === '' ? 'reset' : 'set',
+      name: `rule:${prng.pick(PREFIXES)}*`,
+      value,
+    } as const;
+    cluster.call(prng.pick(cluster.machines), 'config', request, () => undefined);
+  }
+
+  private drawCommand(): string[] {
+    const { prng } = this;
+    const drawKey = (): string => prng.pick(PREFIXES) + prng.below(10);
+    const [key, other, value] = [drawKey(), drawKey(), 'v'.repeat(prng.below(200))];
+    return prng.pick([
+      ['SET', key, value],
+      ['SET', key, value, 'PX', '1000'],
+      ['MSET', key, value, other, value],
+      ['APPEND', key, value],
+      ['RENAME', key, other],
+      ['MOVE', key, '5'],
+      ['DEL', key],
+    ]);
+  }
+}

@@ -1,0 +1,136 @@
+/** Rules by key prefix in one shard's state machine: limits, times to live and eviction. */
+import { describe, expect, it } from 'vitest';
+import { CopyFlag, encodeEvict, encodeSetBudget, SetFlag, type ItemRef } from '../../../../src/kv/index.js';
+import { cmd, Op } from '../kv-driver.js';
+import { stringCmd } from '../string-cmd.js';
+import { encoded, RuleDriver, setRules } from './rule-driver.js';
+
+/** A write whose item has a charge of 100. */
+const set100 = (key: string, options = {}): Uint8Array => cmd.set(key, '1'.repeat(84 - key.length), options);
+const keys = (prefix: string, count: number): string[] => Array.from({ length: count }, (_, i) => prefix + i);
+const fill = (shard: RuleDriver, names: string[], options = {}): unknown =>
+  shard.apply(...names.map((key) => set100(key, options)));
+const existing = (shard: RuleDriver, names: string[]): number =>
+  Number(shard.read(cmd.many(Op.exists, names)));
+
+describe('a full prefix', () => {
+  function full(): RuleDriver {
+    const shard = new RuleDriver({ 'a:': { bytesMax: 200 } });
+    expect(fill(shard, ['a:0', 'a:1', 'b:0'])).toEqual(['OK', 'OK', 'OK']);
+    return shard;
+  }
+
+  it.each(
+    Object.entries({
+      set: cmd.set('a:2', ''),
+      'set with the old value': cmd.set('a:0', 'x'.repeat(82), { flags: SetFlag.returnOld }),
+      'set with a version': cmd.versioned(cmd.set('a:2', '')),
+      'set in another database': cmd.inDatabase(9, cmd.set('a:0', '')),
+      cas: cmd.cas('a:2', 0, ''),
+      incrby: cmd.incrby('a:2', 1n),
+      incrByFloat: cmd.incrByFloat('a:2', '1.5'),
+      append: cmd.append('a:0', 'x'),
+      setRange: cmd.setRange('a:0', 81, 'x'),
+      setBit: stringCmd.setBit('a:0', 9999, 1),
+      bitOp: stringCmd.bitOp(1, ['a:2', 'b:0']),
+      copy: stringCmd.copy('a:0', 'a:2'),
+      'a rename into it': stringCmd.copy('b:0', 'a:2', CopyFlag.move),
+      mset: cmd.mset([
+        ['b:1', ''],
+        ['a:2', ''],
+      ]),
+      'a transaction': cmd.transaction([cmd.set('b:1', ''), cmd.incrby('a:2', 1n)]),
+      'a transaction that copies': cmd.transaction([cmd.set('b:1', ''), stringCmd.copy('b:0', 'a:2')]),
+    }),
+  )('refuses %s, and changes nothing', (_, command) => {
+    const shard = full();
+    const hash = shard.kv.stateHash();
+    expect([shard.run(command), shard.kv.stateHash()]).toEqual(['-prefixFull', hash]);
+  });
+
+  it('takes writes that need no more memory, and those of other prefixes', () => {
+    const commands = [set100('a:0'), stringCmd.copy('a:1', 'a:2', CopyFlag.move), set100('a'), set100('b:1')];
+    expect(full().apply(...commands)).toEqual(['OK', 1n, 'OK', 'OK']);
+    expect(full().run(cmd.transaction(commands))).toEqual(['OK', 1n, 'OK', 'OK']);
+  });
+
+  it('fails a script, whose earlier writes are undone with their usage', () => {
+    const shard = full();
+    const hash = shard.kv.stateHash();
+    const text = "redis.call('DEL', 'a:0') redis.call('SET', 'a:2', '') redis.call('COPY', 'b:0', 'a:3')";
+    expect(shard.script(text)).toContain('-OOM the prefix of the key');
+    expect([shard.usedBytes('a:'), shard.kv.stateHash()]).toEqual([200, hash]);
+  });
+
+  it('refuses a late copy of a refused write in a session, also when there is memory by then', () => {
+    const write = cmd.inSession(set100('a:2'), { sequence: 1 });
+    expect(full().apply(write, cmd.flushAll(), write)).toEqual(['-prefixFull', 'OK', '-prefixFull']);
+  });
+
+  it('stays full while the keys of another rule are counted, in bounded steps', () => {
+    const shard = full();
+    fill(shard, keys('c:', 5000));
+    shard.setRules({ 'a:': { bytesMax: 200 }, 'c:': { bytesMax: 1000 } });
+    expect(shard.run(set100('a:2'))).toBe('-prefixFull');
+    expect([shard.settle(), shard.usedBytes('c:')]).toEqual([4, 500_000]);
+  });
+});
+
+it('a value that a transaction edits many times counts once, and so do edits in place', () => {
+  const shard = new RuleDriver({ a: { bytesMax: 100_020 } });
+  const edits = [1, 2, 3].map((i) => stringCmd.setBit('a', 800_000 - i, 1));
+  expect(shard.run(cmd.transaction(edits))).toEqual([0n, 0n, 0n]);
+  expect(shard.apply(cmd.append('a', 'xyz'), cmd.append('a', 'x'))).toEqual([100_003n, '-prefixFull']);
+});
+
+it('older rules change nothing, and a shard of cluster version 5 takes none', () => {
+  const shard = new RuleDriver();
+  expect(shard.apply(setRules(7, {}), setRules(6, { a: { bytesMax: 1 } }), set100('a'))).toEqual([
+    7n,
+    7n,
+    'OK',
+  ]);
+  expect(new RuleDriver({}, { initialClusterVersion: 5 }).run(setRules(7, {}))).toBe('-notServedYet');
+});
+
+describe('eviction', () => {
+  it.each(['lru', 'lfu'] as const)(
+    '%s keeps a prefix at its limit, with the keys that are read',
+    (eviction) => {
+      const shard = new RuleDriver({ 'a:': { bytesMax: 20_000, eviction }, 'a:lock': { eviction: 'never' } });
+      const staying = [...keys('b:', 300), ...keys('a:lock', 10)];
+      const hot = keys('a:hot', 20);
+      fill(shard, [...staying, ...hot]);
+      for (let round = 0; round < 100; round++) {
+        expect(existing(shard, hot)).toBe(20);
+        expect(fill(shard, keys(`a:${round}:`, 10))).toEqual(Array(10).fill('OK'));
+        shard.settle();
+      }
+      expect([shard.usedBytes('a:'), existing(shard, staying)]).toEqual([20_000, 310]);
+    },
+  );
+
+  it('volatile takes only keys with an expiry; without any, writes end at the overdraft', () => {
+    const shard = new RuleDriver({ a: { bytesMax: 500, eviction: 'volatile' } });
+    expect(fill(shard, keys('a', 11))).toEqual([...Array<string>(10).fill('OK'), '-prefixFull']);
+    shard.settle();
+    shard.run(cmd.expire('a3', { px: 9000 }));
+    shard.settle();
+    expect([shard.usedBytes('a'), existing(shard, ['a3'])]).toEqual([900, 0]);
+  });
+
+  it.each([
+    ['none', 20],
+    ['lru', 0],
+  ] as const)('a full shard with the policy %s evicts only what the rules let go', (policy, othersLeft) => {
+    const shard = new RuleDriver({ lock: { eviction: 'never' }, page: { eviction: 'lfu' } });
+    shard.kv.setEviction(policy, 1);
+    shard.run(encoded((w) => encodeSetBudget(w, { version: 1, bytesMax: 100, itemsMax: 0 })));
+    const groups = ['lock', 'page', 'other'].map((prefix) => keys(prefix, 20));
+    fill(shard, groups.flat());
+    const victims: ItemRef[] = [];
+    shard.kv.evictor?.choose(6000, 60, victims);
+    expect(shard.run(encoded((w) => encodeEvict(w, victims)))).toBe(BigInt(victims.length));
+    expect(groups.map((names) => existing(shard, names))).toEqual([20, 0, othersLeft]);
+  });
+});
