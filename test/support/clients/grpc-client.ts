@@ -49,7 +49,11 @@ function decodeError(bytes: Buffer): Fields {
 export class GrpcClient {
   private readonly client: Client;
 
-  constructor(address: string) {
+  /** `authorization` is sent with unary calls. */
+  constructor(
+    address: string,
+    private readonly authorization = '',
+  ) {
     this.client = new Client(address, credentials.createInsecure(), {
       'grpc.max_receive_message_length': 64 * 1024 * 1024,
       'grpc.max_send_message_length': 64 * 1024 * 1024,
@@ -107,6 +111,7 @@ export class GrpcClient {
   ): Promise<CallOutcome> {
     const { path: at, requestSerialize, responseDeserialize } = definition(methods, method);
     const metadata = new Metadata();
+    if (this.authorization !== '') metadata.set('authorization', this.authorization);
     const deadline = options.deadlineMs === undefined ? {} : { deadline: Date.now() + options.deadlineMs };
     return new Promise((resolve) => {
       const call = this.client.makeUnaryRequest(

@@ -1,0 +1,75 @@
+/** Inputs for the gRPC port, from calls of the SDK, of a plain gRPC client and of the command line. */
+import { connect } from '../../src/sdk.js';
+import { GrpcClient, reflectedServices } from '../support/clients/grpc-client.js';
+import type { FuzzedCluster } from './cluster.js';
+import { callsIn, drawCalls } from './grpc-calls.js';
+import type { InputSource } from './input.js';
+import { basicLogin } from './logins.js';
+import { RECORDER_HOST } from './recorder.js';
+
+const METHODS = [
+  'Set',
+  'Get',
+  'Increment',
+  'Touch',
+  'Persist',
+  'CompareAndSet',
+  'CompareAndDelete',
+  'Delete',
+  'BatchGet',
+  'BatchWrite',
+  'GetShardMap',
+  'OpenSession',
+];
+
+export async function recordGrpc(cluster: FuzzedCluster): Promise<InputSource> {
+  const port = cluster.target.ports.grpc;
+  const address = `${RECORDER_HOST}:${port}`;
+  await playSdk(address, cluster.token);
+  for (const user of ['unrestricted', 'restricted'] as const)
+    await playPlainClient(new GrpcClient(address, basicLogin(user)));
+  await reflectedServices(address);
+  await cluster.command('user', 'add', 'sample', '--role', 'reader', '--new-password-file', 'password');
+  const all = await callsIn(cluster.recorder.take(port));
+  // A changed call about one of the fuzzer's own users could remove that user.
+  const methods = all.map((calls) =>
+    calls.filter(({ messages }) => !Buffer.concat(messages).includes('unrestricted')),
+  );
+  return { recorded: `calls of ${methods.length} methods`, draw: (prng) => drawCalls(prng, methods, port) };
+}
+
+async function playSdk(address: string, token: string): Promise<void> {
+  const cache = await connect({ endpoints: [address], token, deadline: '60s' });
+  const { version } = await cache.set('a', '1', { ttl: '1m' });
+  await Promise.all([
+    cache.compareAndSet('a', version, '2'),
+    cache.increment('n'),
+    cache.touch('a', '2m'),
+    cache.persist('a'),
+    cache.getMany(['a', 'b', 'c']),
+    cache.compareAndDelete('a', version),
+    cache.delete('a'),
+  ]);
+  await cache.close();
+}
+
+async function playPlainClient(client: GrpcClient): Promise<void> {
+  const key = Buffer.from('key');
+  const set = { value: Buffer.from('1'), expiry: { ttlMs: 1000 } };
+  // Each method takes the fields that it knows.
+  const request = {
+    ...set,
+    header: { deadlineMs: 5000 },
+    key,
+    keys: [key, key],
+    withMeta: true,
+    expectedVersion: 1,
+    delta: 1,
+    operations: [{ id: 1, key, set }],
+  };
+  for (const method of METHODS) await client.call(method, request);
+  await client.admin('GetCluster', {});
+  await client.admin('Config', {});
+  await client.health('');
+  client.close();
+}

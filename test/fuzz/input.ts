@@ -1,0 +1,52 @@
+/** An input is everything that one connection sends. It is sent in parts, and the connection ends in one of several ways. */
+import net from 'node:net';
+import { setTimeout as pause } from 'node:timers/promises';
+
+import type { Prng } from '../../src/base/index.js';
+
+export interface Input {
+  readonly port: number;
+  readonly bytes: Buffer;
+  /** A handshake that comes before the bytes, and can't be replayed. */
+  readonly logIn?: (socket: net.Socket) => Promise<unknown>;
+  /** Such inputs are sent one after the other, because a node keeps only the newest link from another one. */
+  readonly isAlone?: boolean;
+  /** Whether it has only whole requests. Then the node must answer them or close the connection, while it is still open here. */
+  readonly isWhole?: boolean;
+  /** Gets each part of the answer, and says when nothing more has to come. */
+  readonly isAnswered?: (received: Buffer) => boolean;
+}
+
+/** Makes inputs from a recording. The same random numbers give the same mutations. */
+export interface InputSource {
+  readonly recorded: string;
+  draw(prng: Prng): Input;
+}
+
+/** Resolves with the number of bytes received, once the connection is closed: never, if the node hangs. */
+export async function sendInput(
+  { port, bytes, logIn, isWhole = false, isAnswered }: Input,
+  prng: Prng,
+): Promise<number> {
+  // A node delays the logins of an address after a wrong one, so inputs come from many addresses.
+  const localAddress = `127.1.${prng.below(256)}.${prng.between(1, 254)}`;
+  const socket = net.connect({ port, localAddress, host: '127.0.0.1', noDelay: true });
+  socket.on('error', () => undefined); // the node may reset the connection
+  const closed = new Promise((resolve) => socket.once('close', resolve));
+  await logIn?.(socket);
+  const handshakeBytes = socket.bytesRead;
+  socket.resume().on('data', (received) => {
+    if (isAnswered?.(received) === true) socket.destroy();
+  });
+  for (let at = 0; at < bytes.length && socket.writable;) {
+    const end = prng.chance(0.5) ? bytes.length : prng.between(at + 1, bytes.length);
+    await new Promise((resolve) => socket.write(bytes.subarray(at, end), resolve));
+    // So the node reads the parts one by one, and the end meets requests at different stages.
+    await pause(prng.below(10));
+    at = end;
+  }
+  if (socket.writable && prng.chance(0.15)) socket.resetAndDestroy();
+  else if (!isWhole) socket.end();
+  await closed;
+  return socket.bytesRead - handshakeBytes;
+}

@@ -1,0 +1,136 @@
+/**
+ * Inputs for the port between nodes, from what the nodes sent each other. Strangers send changed recordings. Other inputs
+ * prove the cluster secret first, and speak as the last node, which is stopped for that.
+ */
+import { readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
+
+import { crc32 } from '../../src/adapters/disk/crc32.js';
+import { MAC_BYTES } from '../../src/adapters/node-auth/keys.js';
+import { must, type Prng } from '../../src/base/index.js';
+import { decodeHello, OFFER_BYTES, PieceKind } from '../../src/codec/index.js';
+import { ForwardKind } from '../../src/codec/peer/forward-kind.js';
+import { PIECE_HEADER_BYTES, putPiece } from '../../src/codec/peer/framing.js';
+import { decodeSecretFile } from '../../src/storage/secret-file.js';
+import { until, type ServerNode } from '../support/processes/process-cluster.js';
+import { authenticatorOf } from '../unit/adapters/node-auth/authenticators.js';
+import type { FuzzedCluster } from './cluster.js';
+import { callsIn, drawCalls, isHttp2 } from './grpc-calls.js';
+import type { Input, InputSource } from './input.js';
+import { splitter } from './length-prefixed.js';
+import { connectAs } from './logins.js';
+import { mutateBytes, mutateList } from './mutations.js';
+import { RECORDER_HOST } from './recorder.js';
+import { playRespSession } from './resp-inputs.js';
+
+const PIECE = { headerBytes: PIECE_HEADER_BYTES, lengthAt: 0, lengthBytes: 4 };
+const PROOF_BYTES = OFFER_BYTES + MAC_BYTES;
+/**
+ * Nodes believe each other, so a well-formed lie about terms, leaders or addresses does affect clients. Only these kinds
+ * of frames and calls are changed freely. Other frames are made too short or too long.
+ */
+const FREE_KINDS: readonly unknown[] = [
+  ForwardKind.request,
+  ForwardKind.response,
+  ForwardKind.mapRequest,
+  ForwardKind.accessStats,
+  ForwardKind.bus,
+];
+const FREE_CALLS = /\/(Hello|Status)$/;
+
+interface Link {
+  readonly hello: Buffer;
+  readonly isForward: boolean;
+  /** One list for each kind. */
+  readonly frames: readonly Buffer[][];
+}
+
+export async function recordPeer(cluster: FuzzedCluster): Promise<InputSource> {
+  const port = cluster.target.ports.peer;
+  const last = must(cluster.nodes.at(-1), 'the last node');
+  const nodeId = Number(/"nodeId":(\d+),"event":"node is a member"/.exec(last.log())?.[1]);
+  await makeTraffic(cluster, last);
+  const connections = cluster.recorder.take(...cluster.nodes.map(({ ports }) => ports.peer));
+  const calls = await callsIn(connections.map((bytes) => bytes.subarray(PROOF_BYTES)));
+  const freeCalls = calls.filter(([call]) => FREE_CALLS.test(call?.path ?? ''));
+  const links = cluster.recorder.take(port).flatMap((bytes) => linkOf(bytes.subarray(PROOF_BYTES), nodeId));
+  links.sort((a, b) => a.hello.compare(b.hello));
+  await last.kill('SIGTERM');
+  cluster.recorder.stopListening(last.ports.peer);
+  cluster.nodes = cluster.nodes.slice(0, -1);
+
+  const secret = must(
+    decodeSecretFile(readFileSync(`${last.folder}/cluster-secret`), crc32),
+    'the cluster secret',
+  );
+  const authenticator = authenticatorOf({ secret, wallMs: Date.now() }, nodeId);
+  const logIn = (socket: Socket): Promise<unknown> =>
+    new Promise((done) => authenticator.prove(socket, `${RECORDER_HOST}:${port}`, done));
+  const draw = (prng: Prng): Input => {
+    if (prng.chance(0.25)) return { port, logIn, isAlone: true, bytes: drawLink(prng, prng.pick(links)) };
+    if (prng.chance(0.2)) return { ...drawCalls(prng, freeCalls, port), logIn };
+    if (prng.chance(0.1)) return drawCalls(prng, calls, port);
+    const bytes = prng.pick(connections);
+    const parts = [
+      bytes.subarray(0, OFFER_BYTES),
+      bytes.subarray(OFFER_BYTES, PROOF_BYTES),
+      bytes.subarray(PROOF_BYTES),
+    ];
+    return { port, bytes: Buffer.concat(mutateList(prng, parts, parts, mutateBytes)) };
+  };
+  const frameCount = links.flatMap(({ frames }) => frames.flat()).length;
+  return {
+    recorded: `${connections.length} handshakes, ${frameCount} frames, calls of ${calls.length} methods`,
+    draw,
+  };
+}
+
+async function makeTraffic(cluster: FuzzedCluster, last: ServerNode): Promise<void> {
+  for (const node of cluster.nodes.slice(1)) {
+    await until(() => node.log().includes('this node has the cluster secret'), 'all nodes have the secret');
+  }
+  const subscriber = await connectAs('bystander', cluster.target.resp);
+  await subscriber.call('SUBSCRIBE', 'c');
+  for (const node of [cluster.target, last]) await playRespSession(node);
+  subscriber.close();
+  await cluster.command('status');
+}
+
+/** Empty unless the connection is a link from this node. */
+function linkOf(bytes: Buffer, nodeId: number): Link[] {
+  const [hello, ...pieces] = isHttp2(bytes) ? [] : splitter(PIECE)(bytes);
+  if (hello?.[4] !== PieceKind.hello) return [];
+  const { identity, channel } = decodeHello(hello.subarray(PIECE_HEADER_BYTES));
+  const all = pieces
+    .filter((piece) => piece[4] === PieceKind.whole)
+    .map((piece) => piece.subarray(PIECE_HEADER_BYTES));
+  const frames = [...new Set(all.map((frame) => frame[1]))]
+    .sort()
+    .map((kind) => all.filter((frame) => frame[1] === kind));
+  return identity.nodeId === nodeId && all.length > 0
+    ? [{ hello, isForward: channel === 'forward', frames }]
+    : [];
+}
+
+function drawLink(prng: Prng, { hello, isForward, frames }: Link): Buffer {
+  const isFree = (frame: Buffer): boolean => isForward && FREE_KINDS.includes(frame[1]);
+  const resized = (bytes: Buffer): Buffer => Buffer.concat([bytes], prng.below(bytes.length + 8));
+  if (prng.chance(0.05)) return pieceOf(PieceKind.hello, resized(hello.subarray(PIECE_HEADER_BYTES)));
+  const pieces = Array.from({ length: prng.between(1, 40) }, () => {
+    const frame = prng.pick(prng.pick(frames));
+    const changed = mutateBytes(prng, frame);
+    return pieceOf(PieceKind.whole, isFree(frame) && isFree(changed) ? changed : resized(frame));
+  });
+  const odd = pieceOf(
+    prng.pick([PieceKind.first, PieceKind.more, PieceKind.keepAlive]),
+    mutateBytes(prng, Buffer.alloc(8)),
+  );
+  return Buffer.concat([hello, ...mutateList(prng, pieces, [hello, odd], mutateBytes)]);
+}
+
+/** With the right checksum, so that the node reads what is inside. */
+function pieceOf(kind: PieceKind, payload: Buffer): Buffer {
+  const piece = Buffer.alloc(PIECE_HEADER_BYTES + payload.length);
+  putPiece(piece, 0, kind, payload, crc32);
+  return piece;
+}

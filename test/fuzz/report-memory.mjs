@@ -1,0 +1,8 @@
+/** Loaded into each node: at SIGUSR2 it collects garbage, and writes to the log how much memory is still in use. */
+process.on('SIGUSR2', () => {
+  // Buffers are freed after the collection that finds them.
+  globalThis.gc();
+  globalThis.gc();
+  const { heapUsed, arrayBuffers } = process.memoryUsage();
+  console.error(`memory in use: heap ${heapUsed} buffers ${arrayBuffers}`);
+});

@@ -1,0 +1,86 @@
+/** A round of the fuzzer at each port, and a fault for each of its checks. The tests share one cluster, which the last one ends. */
+import { afterAll, beforeAll, expect, it } from 'vitest';
+
+import { LIMITS, MIB } from '../../fuzz/checks.js';
+import { FuzzedCluster } from '../../fuzz/cluster.js';
+import { Fuzzer, inputsOf } from '../../fuzz/fuzzer.js';
+import { recordGrpc } from '../../fuzz/grpc-inputs.js';
+import { recordHttp } from '../../fuzz/http-inputs.js';
+import type { InputSource } from '../../fuzz/input.js';
+import { connectAs, PASSWORD } from '../../fuzz/logins.js';
+import { recordPeer } from '../../fuzz/peer-inputs.js';
+import { recordResp } from '../../fuzz/resp-inputs.js';
+
+/** For waiting for something that never comes. */
+const IMPATIENT = { ...LIMITS, patienceMs: 200 };
+
+const cluster = new FuzzedCluster();
+let sources: Record<'resp' | 'grpc' | 'http' | 'peer', InputSource>;
+let fuzzer: Fuzzer;
+
+beforeAll(async () => {
+  await cluster.start();
+  sources = {
+    resp: await recordResp(cluster),
+    grpc: await recordGrpc(cluster),
+    http: await recordHttp(cluster),
+    peer: await recordPeer(cluster),
+  };
+  fuzzer = await Fuzzer.begin(cluster);
+});
+afterAll(async () => {
+  await cluster.close();
+  fuzzer?.close();
+});
+
+function sending(text: string): InputSource {
+  return {
+    recorded: '',
+    draw: () => ({ port: cluster.target.ports.resp, bytes: Buffer.from(text), isWhole: true }),
+  };
+}
+
+it('a seed gives the same inputs again, and another seed gives others', () => {
+  for (const source of Object.values(sources)) {
+    const bytesOf = (seed: number): Buffer => Buffer.concat(inputsOf(source, seed).map(({ bytes }) => bytes));
+    expect([bytesOf(1).equals(bytesOf(1)), bytesOf(1).equals(bytesOf(2))]).toEqual([true, false]);
+  }
+});
+
+it('inputs for RESP and HTTP do no harm, and leave nothing behind', async () => {
+  await fuzzer.playRound(sources.resp, 1);
+  await fuzzer.playRound(sources.http, 1);
+  await fuzzer.checkGrowth();
+});
+
+it('finds memory and sockets that a node keeps', async () => {
+  const open = () => connectAs('unrestricted', cluster.target.resp);
+  const holder = await open();
+  await holder.call('MULTI');
+  for (let i = 0; i < 16; i++) await holder.call('SET', 'a', 'x'.repeat(MIB));
+  await expect(fuzzer.checkGrowth({ ...LIMITS, bufferGrowthBytesMax: 12 * MIB })).rejects.toThrow(
+    /^growth: .* has grown by/,
+  );
+  const others = await Promise.all(Array.from({ length: 30 }, open));
+  await expect(fuzzer.checkGrowth(IMPATIENT)).rejects.toThrow(/^growth: .* more sockets/);
+  for (const client of [holder, ...others]) client.close();
+});
+
+// Growth is not checked from here on: the sockets of broken HTTP/2 connections stay for most of a minute.
+it('inputs for gRPC and for the port between nodes do no harm, and get past the handshake', async () => {
+  await fuzzer.playRound(sources.grpc, 1);
+  await fuzzer.playRound(sources.peer, 1);
+  expect(cluster.target.log()).toContain('malformed forward frame dropped');
+});
+
+it('finds an effect on another connection', async () => {
+  const harmful = sending(`AUTH unrestricted ${PASSWORD}\r\nINCR bystander{a}\r\nQUIT\r\n`);
+  await expect(fuzzer.playRound(harmful, 1)).rejects.toThrow(/^effect on another connection/);
+});
+
+it('finds a node that hangs, and one that has ended', async () => {
+  cluster.target.running?.process.kill('SIGSTOP');
+  await expect(fuzzer.playRound(sources.http, 1, IMPATIENT)).rejects.toThrow(/^hang/);
+  await cluster.target.kill();
+  await expect(fuzzer.playRound(sources.http, 1)).rejects.toThrow(/^crash/);
+});
