@@ -128,8 +128,8 @@ const STATE_MUTANTS: readonly Mutant[] = [
     },
     file: 'src/kv/commands/internal-commands.ts',
     find: '    if (!state.findVersion(hash, version)) continue;\n',
-    replace: `    let isThere = false;
-    state.table.scan(hash, found, () => {
+    replace: `    let isThere = state.findVersion(hash, version);
+    if (!isThere) state.table.scan(hash, found, () => {
       isThere = true;
       return false;
     });

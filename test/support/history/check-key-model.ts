@@ -114,7 +114,7 @@ export function fade(state: KeyState, untilNs: number): KeyState | null {
 export function stepKey(state: KeyState, o: HistoryLine, bounds: ExpiryBounds): KeyState | null {
   const known = o.status === 'ok';
   const isAbsent = state.value === null;
-  const isPresent = !isAbsent && o.call_ns <= state.latestNs;
+  const isPresent = !isAbsent && (o.call_ns <= state.latestNs || o.eviction === true);
   switch (o.op) {
     case 'get':
       if (!known) return state;

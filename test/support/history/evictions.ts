@@ -3,7 +3,8 @@
  *
  * An eviction is written as what it is: the cluster's own comparison with the value that was there, and its deletion. Its
  * moment is when the first replica applied it. Before that nobody can have seen the key gone, and a read that was called
- * later is answered from a log that has the eviction.
+ * later is answered from a log that has the eviction. Its entry may have waited long for a majority, so the item's time to live
+ * may be over by then.
  */
 import type { History, HistoryValue, OpenOperation, RecordedOperation } from './history-record.js';
 
@@ -22,7 +23,7 @@ export function toOperation(
   const client = history.freshClient();
   const asked: OpenOperation = {
     ...{ client, op: 'cad', key, value: null, expected: value, ttlMs: 0, callNs: atNs },
-    ...{ connection: client, position: 0, order: 'none' },
+    ...{ connection: client, position: 0, order: 'none', isEviction: true },
   };
   return { asked, status: 'ok', output: 1, returnNs: atNs, version: undefined };
 }

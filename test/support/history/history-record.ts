@@ -18,6 +18,8 @@ export type HistoryStatus = 'ok' | 'fail' | 'unknown';
 export type HistoryValue = string | number | null;
 
 export interface HistoryLine {
+  /** A `cad` of the cluster itself (evictions.ts). */
+  readonly eviction?: true | undefined;
   readonly client: number;
   readonly op: HistoryOp;
   readonly key: string;
@@ -54,6 +56,7 @@ export type OrderPromise = 'all' | 'writes' | 'none';
 
 /** An operation in the making. `connection` and `position` (order of sending on it) are for the order check alone. */
 export interface OpenOperation {
+  readonly isEviction?: true;
   readonly client: number;
   readonly op: HistoryOp;
   readonly key: string;
@@ -141,6 +144,7 @@ export function toHistoryLine(operation: RecordedOperation, callNs = operation.a
     expected_version: asked.expectedVersion,
     version,
     stale_ms: asked.staleMs,
+    eviction: asked.isEviction,
   };
 }
 

@@ -7,6 +7,7 @@ import { History, type HistoryOp, type HistoryValue } from '../../support/histor
 interface Told {
   readonly value?: HistoryValue;
   readonly output?: HistoryValue;
+  readonly ttlMs?: number;
   readonly unknown?: boolean;
 }
 type Step = readonly [HistoryOp | 'evicted', Told];
@@ -14,12 +15,12 @@ type Step = readonly [HistoryOp | 'evicted', Told];
 /** One step after the other, a millisecond each; null when an order explains them. */
 function problem(...steps: readonly Step[]): string | null {
   const history = new History();
-  const evictions = steps.flatMap(([op, { value = null, output = null, unknown = false }], i) => {
+  const evictions = steps.flatMap(([op, { value = null, output = null, unknown = false, ttlMs = 0 }], i) => {
     const atNs = 2 * i * 1e6;
     if (op === 'evicted') return [toOperation({ key: 'k', value, atNs }, history)];
     const client = history.freshClient();
     const asked = {
-      ...{ client, op, key: 'k', value, expected: null, ttlMs: 0, callNs: atNs },
+      ...{ client, op, key: 'k', value, expected: null, ttlMs, callNs: atNs },
       ...({ connection: client, position: i, order: 'none' } as const),
     };
     history.begin(asked);
@@ -75,4 +76,11 @@ test('the eviction of a counter tells whether an INCR of unknown outcome was app
   // Applied behind the eviction.
   expect(problem(...start, evicted('1'), ['get', { output: '1' }])).toBe(null);
   expect(problem(...start, evicted('2'), ['get', { output: '1' }])).toContain('no order explains');
+});
+
+test('an eviction may be committed after the end of its item, which no client may see by then', () => {
+  const written: Step = ['put', { value: 'a', ttlMs: 0.1 }];
+  expect(problem(written, evicted('a'))).toBe(null);
+  expect(problem(written, evicted('b'))).toContain('no order explains');
+  expect(problem(written, ['get', { output: 'a' }], evicted('a'))).toContain('no order explains');
 });
