@@ -11,8 +11,8 @@ export interface CallRight {
 const toRead = (act: Act): CallRight => ({ act, isChange: false });
 const toChange = (act: Act): CallRight => ({ act, isChange: true });
 
-/** Settings that decide who gets in, or what is recorded. */
-const ACCESS_SETTING = /^(allow|audit)\.|^admission$/;
+/** Settings that decide who gets in or what is recorded, and the quotas of prefixes, whose rules can delete keys. */
+const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^rule:/;
 
 /** Only builds that know no users make the calls of nodes at this port (node-only-calls.ts). */
 const ofNodes = (): CallRight => toRead(ACTS.changeAccess);

@@ -98,6 +98,7 @@ test('roles decide about control calls, answers hold no hashes, and a node that 
     'admin',
     'operator',
   ]);
+  expect(allowedTo('config', { action: 'reset', name: 'rule:a*', value: '' })).toEqual(['admin']);
   expect(allowedTo('config', { action: 'reset', name: 'audit.data', value: '' })).toEqual(['admin']);
   expect(world.cluster.auditFiles.lines.admin.at(-1)).toMatchObject({
     user: 'admin',
