@@ -3,7 +3,7 @@
  * of one.
  */
 import { isAddress, META_GROUP } from '../../base/index.js';
-import { encodeMetaState, readMetaState } from '../../meta/index.js';
+import { encodeMetaState, knowsStart, readMetaState, type MetaState } from '../../meta/index.js';
 import type { ControlFailure, ControlMethod, ControlMethods, Instance } from '../../ports/index.js';
 import { isLabels } from '../../settings/index.js';
 import { answerConfig } from './cluster-config.js';
@@ -41,7 +41,7 @@ export class ControlService {
       hello: (request, reply) => this.hello(request, reply),
       init: (request, reply) => this.init(request, reply),
       found: (request, reply) => this.found(request, reply),
-      join: this.byMetaLeader(join),
+      join: this.byMetaLeader((clusterNode, request, reply) => join(clusterNode, deps.self, request, reply)),
       joinToken: this.byMember(answerJoinToken),
       report: this.byMetaLeader(report),
       transfer: this.byMember(answerTransfer),
@@ -137,6 +137,7 @@ export class ControlService {
 
 function join(
   clusterNode: ClusterNode,
+  self: Instance | null,
   request: ControlMethods['join']['request'],
   reply: Reply<'join'>,
 ): void {
@@ -144,6 +145,14 @@ function join(
   if (request.clusterId !== '' && request.clusterId !== clusterId) {
     const message = `the caller is a node of cluster ${request.clusterId}, and this one of cluster ${clusterId}`;
     reply({ code: 'WRONG_CLUSTER', message }, null);
+    return;
+  }
+  const missed =
+    request.clusterId === '' && self !== null
+      ? missedGenesis(clusterNode.view.state, self, request.from)
+      : null;
+  if (missed !== null) {
+    reply(null, missed);
     return;
   }
   clusterNode.meta.register(request.from, '', (failure, outcome) => {
@@ -166,6 +175,21 @@ function storeUsers(
   meta.storeUsers(request, (failure, outcome) =>
     reply(failure, outcome && { state: encodeMetaState(outcome.state) }),
   );
+}
+
+/**
+ * A founder that crashed before it told the others has no quorum to let them join. So after its restart it gives the first state
+ * to the very processes that it had claimed: they have not been members, and can't have forgotten a vote.
+ */
+function missedGenesis(
+  state: MetaState,
+  self: Instance,
+  from: Instance,
+): ControlMethods['join']['response'] | null {
+  const node = state.nodes.find(({ instanceId }) => instanceId === from.instanceId);
+  const isInterrupted = state.mapVersion === 1 && state.profiles.length > 0 && !knowsStart(state, self);
+  if (node === undefined || !isInterrupted || !knowsStart(state, from)) return null;
+  return { clusterId: state.clusterId, nodeId: node.id, state: encodeMetaState(state) };
 }
 
 function report(

@@ -124,6 +124,22 @@ test(
   },
 );
 
+test(
+  'a founder that crashes before it has told the others gives them the first state after its restart',
+  RUN,
+  () => {
+    const { world, cluster, settle } = begin(1, true);
+    const [founder] = world.three;
+    cluster.init(() => undefined);
+    world.stepUntil('the founder is a member', 30_000, () => cluster.status(founder)?.nodeId === 1);
+    cluster.crash(founder, 'kill');
+    world.run(1_000);
+    expect(world.three.map((machine) => cluster.status(machine)?.nodeId)).toEqual([undefined, 0, 0]);
+    cluster.start(founder);
+    settle();
+  },
+);
+
 test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during the founding leaves one secret (%i)', RUN, (seed) => {
   const { world, cluster, network, settle, restartAll } = begin(seed, true);
   const victim = world.three[seed % 2] as Machine;
