@@ -72,6 +72,14 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   },
 };
 
+const SEQUENCE_REUSED: Refusal = {
+  reason: 'INVALID_ARGUMENT',
+  message: 'the sequence was used for another kind of write in this session: give each write its own',
+};
+
+/** The result is not that of this kind of operation. */
+class UnexpectedResult extends Error {}
+
 export class OperationOutcome {
   /** Null when the operation succeeded. Then the fields below are valid, except `message` and `suggestedLeader`. */
   failure: ErrorReason | null = null;
@@ -103,7 +111,16 @@ export class OperationOutcome {
     } else if (tag === Tag.error) {
       const refusal = KV_REFUSALS[reader.u8() as KvError];
       this.refuse(refusal ?? { reason: 'INTERNAL', message: 'refused for an unknown reason' });
-    } else this.readAnswer(kind, flags, tag, reader);
+    } else {
+      try {
+        this.readAnswer(kind, flags, tag, reader);
+      } catch (error) {
+        // A session answers a write with the first result under its sequence, and the client chooses the sequence.
+        if (!(error instanceof UnexpectedResult) || kind === OperationKind.get) throw error;
+        this.refuse(SEQUENCE_REUSED);
+        return;
+      }
+    }
     if (reader.remaining !== 0)
       assert(false, `a result of kind ${kind} has ${reader.remaining} bytes left over`);
   }
@@ -142,7 +159,7 @@ export class OperationOutcome {
         return;
       case OperationKind.set:
         expectPair(tag, reader, 2);
-        this.applied = reader.u8() === Tag.ok;
+        this.applied = expectOkOrNil(reader.u8()) === Tag.ok;
         this.version = this.readNumber(reader);
         return;
       case OperationKind.compareAndSet:
@@ -191,11 +208,18 @@ export class OperationOutcome {
 
 function expectPair(tag: number, reader: ByteReader, count: number): void {
   const found = tag === Tag.array ? reader.u32() : -1;
-  if (found !== count) assert(false, `tag ${tag} with ${found} parts where ${count} were expected`);
+  if (found !== count)
+    throw new UnexpectedResult(`tag ${tag} with ${found} parts where ${count} were expected`);
+}
+
+function expectOkOrNil(tag: number): number {
+  if (tag !== Tag.ok && tag !== Tag.nil)
+    throw new UnexpectedResult(`tag ${tag} where ok or nil was expected`);
+  return tag;
 }
 
 /** Reads the integer behind its tag. */
 function expectInt(tag: number, reader: ByteReader): number | bigint {
-  if (tag !== Tag.int) assert(false, `tag ${tag} where an int was expected`);
+  if (tag !== Tag.int) throw new UnexpectedResult(`tag ${tag} where an int was expected`);
   return reader.safeI64();
 }

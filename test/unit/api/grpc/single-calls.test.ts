@@ -198,6 +198,29 @@ describe('single calls', () => {
     expect(UNARY_RESPONSES.Get.decode(get.response).value).toEqual(utf8('5'));
   });
 
+  it.each([
+    ['Set', 'Increment'],
+    ['Increment', 'Set'],
+    ['Set', 'Delete'],
+    ['Delete', 'Set'],
+  ] as const)('refuse a sequence of a %s that is used again for a %s', (first, second) => {
+    const harness = new GrpcHarness();
+    const header = {
+      session: 1,
+      sessionGrantedMs: harness.gateway.nowMs,
+      sessionLifetimeMs: 1000,
+      sequence: 1,
+    } as RequestHeader;
+    const request = { header, key: utf8('n') };
+    expect(harness.call(first, UNARY_REQUESTS[first].encode(request)).failure).toBeNull();
+    const before = get(harness, 'n', true);
+    expect(harness.call(second, UNARY_REQUESTS[second].encode(request)).failure).toMatchObject({
+      code: 'INVALID_ARGUMENT',
+      message: expect.stringContaining('the sequence was used'),
+    });
+    expect(get(harness, 'n', true)).toEqual(before);
+  });
+
   it.each<Partial<RequestHeader>>([
     { session: 1 },
     { sequence: 1 },
