@@ -10,7 +10,8 @@ import type { ServerNode } from '../../support/processes/process-cluster.js';
 import { RespClient } from '../../support/clients/resp-client.js';
 
 const WRITES = 5;
-const SYNC_CALL = /\b(fsync|fdatasync)\(\d+.*\)\s+= 0|<\.\.\. (fsync|fdatasync) resumed>.*= 0/;
+/** Only the store's log file holds writes. Other files, such as the watermark, are synced at times of their own. */
+const SYNC_CALL = /\b(fsync|fdatasync)\(\d+<[^>]*\/log\/\d+\.log>\)\s+= 0/;
 const HAS_STRACE = hasTool('strace');
 
 let sandbox: Sandbox;
@@ -36,6 +37,7 @@ async function traceWrites(extra: readonly string[]): Promise<Traced> {
       '-ff',
       '-ttt',
       '-T',
+      '-y',
       '-e',
       'trace=fsync,fdatasync',
       '-o',

@@ -19,7 +19,10 @@ afterAll(() => sandbox.close());
 it('E171 a server whose data directory is removed ends with 74, and says why', async () => {
   const { running, folder } = node;
   if (running === null) throw new Error('it does not run');
+  // Else the node may create a file meanwhile, and the folder can't be removed.
+  running.process.kill('SIGSTOP');
   rmSync(folder, { recursive: true });
+  running.process.kill('SIGCONT');
   await until(() => running.isEnded, 'it ends', END_MS);
   const { code } = await running.ended;
   expect(code).toBe(DISK);
