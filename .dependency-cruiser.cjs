@@ -21,6 +21,7 @@ const LEVELS = {
   client: 7,
   node: 8,
   cli: 8,
+  roots: 9,
 };
 
 /** The replicated state machines are told of the world by its types alone. */
@@ -101,13 +102,13 @@ module.exports = {
     {
       name: 'adapters-from-roots',
       severity: 'error',
-      from: { path: '^src/[^/]+/', pathNot: '^src/adapters/' },
+      from: { path: '^src/[^/]+/', pathNot: anyOf(['adapters', 'roots']) },
       to: { path: '^src/adapters/' },
     },
     {
       name: 'nobody-imports-roots',
       severity: 'error',
-      from: { path: '^src/[^/]+/' },
+      from: { path: '^src/[^/]+/', pathNot: anyOf(['roots']) },
       to: { path: '^src/[^/]+\\.ts$' },
     },
     {
@@ -120,7 +121,7 @@ module.exports = {
       name: 'through-the-index-from-roots',
       severity: 'error',
       from: { path: '^src/[^/]+\\.ts$' },
-      to: { path: '^src/[^/]+/.', pathNot: ['^src/[^/]+/index\\.ts$', SECOND_ENTRIES] },
+      to: { path: '^src/[^/]+/.', pathNot: [anyOf(['roots']), '^src/[^/]+/index\\.ts$', SECOND_ENTRIES] },
     },
     {
       name: 'cache-codec-sees-base-alone',
@@ -151,7 +152,7 @@ module.exports = {
       name: 'node-at-the-edge',
       severity: 'error',
       comment: 'Only adapters, the command line and the roots touch Node',
-      from: { path: '^src/[^/]+/', pathNot: anyOf(['adapters', 'cli']) },
+      from: { path: '^src/[^/]+/', pathNot: anyOf(['adapters', 'cli', 'roots']) },
       to: { dependencyTypes: ['core'] },
     },
     {

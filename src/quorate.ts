@@ -92,9 +92,9 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     const { lowerHelperPriority, lowerPriorityWhileStarting } = await import('./adapters/start/index.js');
     lowerPriorityWhileStarting();
     lowerHelperPriority();
-    return (await import('./server.js')).runServer(request);
+    return (await import('./roots/server.js')).runServer(request);
   },
-  recoverMeta: async (folder, isDry) => (await import('./server.js')).recoverMetaIn(folder, isDry),
+  recoverMeta: async (folder, isDry) => (await import('./roots/server.js')).recoverMetaIn(folder, isDry),
   loadCertificateMaker: () => import('./adapters/certificates/index.js'),
   self: [process.execPath, ...process.execArgv, fileURLToPath(import.meta.url)],
 });

@@ -2,16 +2,9 @@
  * Composition root of the SDK, the package's entry `quorate/client`: the client with the real clock, timers and
  * gRPC. It imports nothing of the server, directly or indirectly (test/unit/client/import-graph.test.ts).
  */
-import {
-  authorizationOf,
-  createClientCredentials,
-  createGrpcClientTransport,
-  createSystemEntropy,
-  systemClock,
-  systemTimers,
-} from './adapters/sdk/index.js';
-import { connectWith, readLoginOptions, readTlsOptions } from './client/index.js';
+import { connectWith } from './client/index.js';
 import type { CacheClient, ConnectOptions } from './client/index.js';
+import { createSdkPorts } from './roots/sdk-ports.js';
 
 export { QuorateError, type ErrorReason, type RetryClass } from './base/index.js';
 export { BatchError } from './client/index.js';
@@ -44,17 +37,5 @@ export type {
  * the endpoints, when none of them has answered by the deadline (default 5 s).
  */
 export async function connect(options: ConnectOptions): Promise<CacheClient> {
-  const tls = readTlsOptions(options?.tls);
-  return connectWith(
-    {
-      clock: systemClock,
-      timers: systemTimers,
-      entropy: createSystemEntropy(),
-      transport: createGrpcClientTransport(
-        tls && createClientCredentials(tls),
-        authorizationOf(readLoginOptions(options)),
-      ),
-    },
-    options,
-  );
+  return connectWith(createSdkPorts(options), options);
 }

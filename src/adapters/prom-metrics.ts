@@ -19,9 +19,10 @@ interface Sample {
 
 export type RenderMetrics = (done: (text: string, contentType: string) => void) => void;
 
-export function createPromRenderer(metrics: MetricsRegistry): RenderMetrics {
+/** prom-client's sampling of the process can't be stopped. So it is only for a node that has its process to itself. */
+export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = true } = {}): RenderMetrics {
   const processMetrics = new Registry();
-  collectDefaultMetrics({ register: processMetrics });
+  if (ownsProcess) collectDefaultMetrics({ register: processMetrics });
   return (done) => {
     const ours = new Registry();
     for (const family of metrics.list()) ours.registerMetric(asPromMetric(family));

@@ -92,7 +92,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.sessionForwards = new SessionForwards({
       table,
       forwarder: this.forwarder,
-      session: new NodeSession(deps.sessions),
+      session: new NodeSession(deps.sessions, clock),
       repeated: metrics.forwardsRepeated,
       now: () => clock.monoMs(),
       isStopped: () => this.isStopped,

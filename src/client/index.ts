@@ -22,7 +22,7 @@ export type {
 } from './client-options.js';
 export { readLoginOptions, readTlsOptions } from './client-options.js';
 export { connectWith } from './connect.js';
-export type { Duration } from './durations.js';
+export { parseDuration, type Duration } from './durations.js';
 export {
   RequestDispatcher,
   type RequestDispatcherOptions,

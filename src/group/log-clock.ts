@@ -8,6 +8,7 @@
  * the median of the peers' clocks agrees (`trustedWallMs`).
  */
 import type { MonoMs, WallMs } from '../base/index.js';
+import type { Clock } from '../ports/index.js';
 import type { HostServices } from './host-services.js';
 
 /** The speed while the clock is ahead of the wall clock. */
@@ -36,6 +37,11 @@ export function aheadOfMostClocks(
 function aheadOf(wallMs: WallMs, logTimeMs: number): number {
   const aheadMs = Math.round(logTimeMs - wallMs);
   return aheadMs > CLOCKS_APART_MS_MAX ? aheadMs : 0;
+}
+
+/** The monotonic time that a `LogClock` follows. */
+export function logMonoMs(clock: Clock): MonoMs {
+  return clock.monoMs() + (clock.skippedMs ?? 0);
 }
 
 export class LogClock {

@@ -39,7 +39,7 @@ import type { CommandSink } from './command-sink.js';
 import { EntryApplier } from './entry-applier.js';
 import { ExpiryReaper } from './expiry-reaper.js';
 import type { HostServices } from './host-services.js';
-import { aheadOfMostClocks, LogClock } from './log-clock.js';
+import { aheadOfMostClocks, LogClock, logMonoMs } from './log-clock.js';
 import { LostCommitCheck, LostTailCheck } from './lost-entries.js';
 import type { Machine } from './machine.js';
 import { Membership } from './membership.js';
@@ -259,7 +259,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   logTimeMs(): WallMs {
     const { host, machine } = this;
     const wallMs = host.trustedWallMs();
-    const nowMs = this.logClock.now(host.clock.monoMs(), wallMs, machine.timestampMs());
+    const nowMs = this.logClock.now(logMonoMs(host.clock), wallMs, machine.timestampMs());
     machine.aheadOfWallMs = aheadOfMostClocks(nowMs, wallMs, host);
     return nowMs;
   }
@@ -487,7 +487,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     const { host } = this;
     host.metrics.elections('won').inc();
     this.leadsSinceMs = host.clock.monoMs();
-    this.logClock.restart(this.machine.timestampMs(), host.trustedWallMs(), this.leadsSinceMs);
+    this.logClock.restart(this.machine.timestampMs(), host.trustedWallMs(), logMonoMs(host.clock));
     this.replicationLag.clear();
     this.reaper.restart();
     this.ruleUpkeep.restart();

@@ -13,6 +13,7 @@
  * with this node, only they count.
  */
 import type { MonoMs, NodeId, WallMs } from '../base/index.js';
+import type { Clock } from '../ports/index.js';
 
 /** A clock that is further from the median than this is wrong. */
 export const CLOCK_OFFSET_MAX_MS = 500;
@@ -32,6 +33,9 @@ export class ClockOffsets {
   /** When this node's wall clock jumped last. */
   private jumpedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
 
+  constructor(private readonly clock: Pick<Clock, 'skippedMs'> = {}) {}
+
+  /** `theirWallMs` is without skipped time, since the frame may have been under way while time was skipped. */
   note(node: NodeId, theirWallMs: WallMs, monoMs: MonoMs): void {
     this.peers.set(node, { wallMinusMonoMs: theirWallMs - monoMs, heardAtMs: monoMs, isEnded: false });
   }
@@ -68,7 +72,7 @@ export class ClockOffsets {
       for (const peer of this.peers.values()) {
         if (isSilent(peer, monoMs) && (last === null || peer.heardAtMs > last.heardAtMs)) last = peer;
       }
-      if (last !== null) all.push(last.wallMinusMonoMs + monoMs - ownWallMs);
+      if (last !== null) all.push(this.offsetOf(last, ownWallMs, monoMs));
     }
     return medianOf(all);
   }
@@ -98,15 +102,19 @@ export class ClockOffsets {
     const median = this.medianMs(ownWallMs, monoMs);
     const peer = this.peers.get(node);
     if (median === null || peer === undefined || isSilent(peer, monoMs)) return false;
-    return Math.abs(peer.wallMinusMonoMs + monoMs - ownWallMs - median) > CLOCK_OFFSET_MAX_MS;
+    return Math.abs(this.offsetOf(peer, ownWallMs, monoMs) - median) > CLOCK_OFFSET_MAX_MS;
   }
 
   /** How far each peer's clock is ahead of this node's, for metrics. */
   rows(ownWallMs: WallMs, monoMs: MonoMs): { node: NodeId; offsetMs: number }[] {
-    return [...this.peers].map(([node, { wallMinusMonoMs }]) => ({
+    return [...this.peers].map(([node, peer]) => ({
       node,
-      offsetMs: wallMinusMonoMs + monoMs - ownWallMs,
+      offsetMs: this.offsetOf(peer, ownWallMs, monoMs),
     }));
+  }
+
+  private offsetOf(peer: PeerClock, ownWallMs: WallMs, monoMs: MonoMs): number {
+    return peer.wallMinusMonoMs + monoMs + (this.clock.skippedMs ?? 0) - ownWallMs;
   }
 
   /** How far the clocks that count are ahead of this node's clock. The first element is this node's own, 0. */
@@ -115,7 +123,7 @@ export class ClockOffsets {
     const heardSinceJump = [0];
     for (const peer of this.peers.values()) {
       if (isSilent(peer, monoMs)) continue;
-      const offsetMs = peer.wallMinusMonoMs + monoMs - ownWallMs;
+      const offsetMs = this.offsetOf(peer, ownWallMs, monoMs);
       all.push(offsetMs);
       if (peer.heardAtMs > this.jumpedAtMs) heardSinceJump.push(offsetMs);
     }

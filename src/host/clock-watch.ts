@@ -79,7 +79,7 @@ export class ClockWatch {
 
   private noteStep(wallMs: WallMs, monoMs: MonoMs): void {
     const { step } = this;
-    const wallMinusMonoMs = wallMs - monoMs;
+    const wallMinusMonoMs = wallMs - (this.deps.clock.skippedMs ?? 0) - monoMs;
     const movedMs = this.wallMinusMonoMs === null ? 0 : wallMinusMonoMs - this.wallMinusMonoMs;
     this.wallMinusMonoMs = wallMinusMonoMs;
     if (Math.abs(movedMs) > CLOCK_OFFSET_MAX_MS) {

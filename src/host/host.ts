@@ -94,7 +94,7 @@ export class Host implements ReplicaHost {
   readonly metrics: GroupMetrics;
   readonly observer: ReplicaObserver | null;
   readonly fatal: Fatal;
-  readonly clockOffsets = new ClockOffsets();
+  readonly clockOffsets: ClockOffsets;
   readonly snapshotTraffic: SnapshotTraffic;
   readonly leaderTransfers: LeaderTransfers;
   private readonly replicas = new Map<GroupId, Replica>();
@@ -113,6 +113,7 @@ export class Host implements ReplicaHost {
   private lastTransferId = 0;
 
   constructor(private readonly options: HostOptions) {
+    this.clockOffsets = new ClockOffsets(options.clock);
     const { clock, logger, metrics, store, tickMs } = options;
     const { replicas } = this;
     this.nodeId = options.nodeId;
@@ -401,7 +402,7 @@ export class Host implements ReplicaHost {
     return {
       node: this.nodeId,
       bootNumber: this.options.bootNumber,
-      wallMs: this.clock.wallMs(),
+      wallMs: this.clock.wallMs() - (this.clock.skippedMs ?? 0),
       mapVersion: this.options.mapVersion(),
       endings: this.quiescence.leadershipEndings(this.clock.monoMs()),
       isShortOfDisk: this.isShortOfDisk,

@@ -6,6 +6,11 @@ import type { MonoMs, WallMs } from '../base/index.js';
 export interface Clock {
   wallMs(): WallMs;
   monoMs(): MonoMs;
+  /**
+   * The time that a test has skipped, on all nodes at the same moment (`quorate/testing`); absent elsewhere. `wallMs` includes it,
+   * so items and sessions age by it. `monoMs` does not, so no node seems to have been silent. It is no step of the wall clock.
+   */
+  readonly skippedMs?: number;
 }
 
 /** Cancels a timer. Does nothing if it has fired or was cancelled. */

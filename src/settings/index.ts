@@ -17,3 +17,4 @@ export type { ClientAuth } from './tls-override.js';
 export { dataFolderOf, loadSettings } from './load.js';
 export type { LoadedSettings, LoadResult, SettingOrigin, SettingsSources, SettingsText } from './load.js';
 export { parseNetworks, type AuditRule } from './access-settings.js';
+export { flattenSettings } from './values.js';

@@ -23,6 +23,8 @@ const CHANNEL_OPTIONS = {
   // A node may have another address after a restart. The library would look its name up again after 30 s.
   'grpc.dns_min_time_between_resolutions_ms': 1000,
   'grpc.enable_http_proxy': 0,
+  // Nodes in one process don't share connections, so that those of a node end with it.
+  'grpc.use_local_subchannel_pool': 1,
   'grpc.max_send_message_length': CONTROL_MESSAGE_BYTES_MAX,
   'grpc.max_receive_message_length': CONTROL_MESSAGE_BYTES_MAX,
 } as const;

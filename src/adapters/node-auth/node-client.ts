@@ -1,20 +1,24 @@
 /** The client for control calls of a node: its connections to the port for nodes begin with the handshake (handshake.ts). */
 import { ChannelCredentials, type experimental } from '@grpc/grpc-js';
-import type { ControlClient } from '../../ports/index.js';
-import { createGrpcControlClient } from '../grpc/control-client.js';
+import { createGrpcControlClient, type ClosableControlClient } from '../grpc/control-client.js';
 import type { NodeTls } from '../tls/node-tls.js';
 import type { SocketAuthenticator } from './socket-authenticator.js';
 
 export function createNodeControlClient(
   authenticator: SocketAuthenticator,
   tls: Pick<NodeTls, 'callTls' | 'atNodesPort'>,
-): ControlClient {
+): ClosableControlClient {
   const authenticated = createGrpcControlClient(
     () => tls.atNodesPort,
     '',
     (inner) => new ProvingCredentials(inner, authenticator),
   );
-  return { ...createGrpcControlClient(tls.callTls), authenticated };
+  const plain = createGrpcControlClient(tls.callTls);
+  const close = (): void => {
+    plain.close();
+    authenticated.close();
+  };
+  return { ...plain, authenticated, close };
 }
 
 /** Runs the handshake on each connection that the inner credentials have set up, with or without TLS. */

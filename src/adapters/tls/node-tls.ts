@@ -11,7 +11,7 @@ import {
 import type { CallTls } from '../grpc/control-client.js';
 import type { Protect } from '../tcp/streams.js';
 import { isIssuedBy, isValidFor } from './certificate-files.js';
-import { watchCertificates } from './certificate-watch.js';
+import { watchCertificates, type CertificateWatch } from './certificate-watch.js';
 import { Certificates } from './certificates.js';
 import { createChannelCredentials } from './channel-credentials.js';
 import type { PeerTls } from './peer-dialer.js';
@@ -31,6 +31,8 @@ export interface NodeTls {
   readonly atNodesPort: CallTls | null;
   /** Loads all files again at once; null: there are none. */
   readonly reload: (() => void) | null;
+  /** Stops looking whether the files change. */
+  readonly stop: () => void;
 }
 
 export interface NodeTlsDeps {
@@ -142,6 +144,7 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
   );
   const atClientsPort = callTlsOf(grpc, all);
   const atNodesPort = callTlsOf(peer, all);
+  const watching = all.list().length === 0 ? null : watch(all, deps);
   return {
     grpc: protectWith(grpc, 'grpc', { protocols: GRPC_PROTOCOLS }),
     http: protectWith(tlsOfListener(settings, 'http'), 'http', {
@@ -153,7 +156,8 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
     links: peer === null ? null : { certificates: all.of(peer), isOptional: peer.isOptional },
     callTls: (method) => (AT_CLIENTS_PORT.has(method) ? atClientsPort : atNodesPort),
     atNodesPort,
-    reload: all.list().length === 0 ? null : watch(all, deps),
+    reload: watching?.reload ?? null,
+    stop: () => watching?.stop(),
   };
 }
 
@@ -162,8 +166,7 @@ function callTlsOf(tls: ListenerTls | null, all: NodeCertificates): CallTls | nu
   return { credentials: createChannelCredentials(all.of(tls)), isOptional: tls.isOptional };
 }
 
-/** Returns the function that loads all files at once. */
-function watch(all: NodeCertificates, { metrics, logger, clock }: NodeTlsDeps): () => void {
+function watch(all: NodeCertificates, { metrics, logger, clock }: NodeTlsDeps): CertificateWatch {
   for (const certificates of all.list()) {
     const file = certificates.files.cert;
     metrics.gaugeRow('tls_certificate_seconds_left', 'Time until a certificate expires', { file }, () =>
@@ -176,7 +179,7 @@ function watch(all: NodeCertificates, { metrics, logger, clock }: NodeTlsDeps): 
       () => (certificates.problems.length > 0 ? 1 : 0),
     );
   }
-  const { reload } = watchCertificates(all.list(), ({ files, problems, expiresMs }, hasChanged) => {
+  return watchCertificates(all.list(), ({ files, problems, expiresMs }, hasChanged) => {
     if (problems.length > 0) {
       logger.error('new certificates can not be used, the old ones stay in force', { problems });
     } else if (hasChanged) {
@@ -186,5 +189,4 @@ function watch(all: NodeCertificates, { metrics, logger, clock }: NodeTlsDeps): 
       });
     }
   });
-  return reload;
 }

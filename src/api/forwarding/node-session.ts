@@ -7,6 +7,7 @@
  */
 import { ByteWriter, SequenceWindow, type GroupId, type MonoMs } from '../../base/index.js';
 import { appendWithSession, SESSION_WINDOW, SessionFieldsSlot } from '../../kv/index.js';
+import type { Clock } from '../../ports/index.js';
 import type { SessionGrants } from '../session-grants.js';
 
 /** How long writes are forwarded without a session after a refusal. */
@@ -21,12 +22,16 @@ export class NodeSession {
   private renewAtMs: MonoMs = -Infinity;
   private withoutUntilMs: MonoMs = -Infinity;
 
-  constructor(private readonly grants: SessionGrants) {}
+  constructor(
+    private readonly grants: SessionGrants,
+    private readonly clock: Pick<Clock, 'skippedMs'>,
+  ) {}
 
   /** Writes the command with its place in the session to `wrapped`. Returns false when it is to be sent without a session. */
   wrap(shard: GroupId, nowMs: MonoMs, bytes: Uint8Array, start: number, end: number): boolean {
     if (nowMs < this.withoutUntilMs) return false;
-    if (nowMs >= this.renewAtMs && !this.renew(nowMs)) return false;
+    const agedMs = nowMs + (this.clock.skippedMs ?? 0);
+    if (agedMs >= this.renewAtMs && !this.renew(agedMs)) return false;
     let window = this.windows.get(shard);
     if (window === undefined) this.windows.set(shard, (window = new SequenceWindow(SESSION_WINDOW)));
     if (window.isFull) return false;

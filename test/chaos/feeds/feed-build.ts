@@ -4,12 +4,12 @@ import { buildSync } from 'esbuild';
 
 import { makeEditedBuild, type Edit } from '../../support/processes/edited-build.js';
 
-const NODE = 'const node = createNode(createPorts(settings, plan, logger, fatal, metrics, tls), settings);';
-const DOOR = "void import('./feed-door.js').then((door) => door.openFeedDoor(node, settings.data));";
+const NODE = 'const node = createNode(ports, settings);';
+const DOOR = "void import('../feed-door.js').then((door) => door.openFeedDoor(node, settings.data));";
 
 /** Makes it in a folder, with more edits if given; returns the script to run. */
 export function makeFeedBuild(folder: string, ...more: readonly Edit[]): string {
-  const door: Edit = { file: 'server.js', from: NODE, to: `${NODE}\n    ${DOOR}` };
+  const door: Edit = { file: 'roots/server.js', from: NODE, to: `${NODE}\n    ${DOOR}` };
   const program = makeEditedBuild(folder, door, ...more);
   buildSync({
     entryPoints: [path.resolve('test/chaos/feeds/feed-door.ts')],

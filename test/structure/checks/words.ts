@@ -10,8 +10,8 @@ import ts from 'typescript';
 import type { CheckResult } from './tree.js';
 import { folderOf, sourceFiles } from './tree.js';
 
-/** They touch the outside; a root has no folder. */
-const EDGES = ['adapters', 'cli', ''];
+/** They touch the outside; the roots of the program and of the SDK have no folder. */
+const EDGES = ['adapters', 'cli', 'roots', ''];
 /** They may speak in promises as well. */
 const MAY_PROMISE = [...EDGES, 'api', 'client'];
 /** Replicated state and the rules it follows. */

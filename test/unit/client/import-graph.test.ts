@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { graphOf } from '../../support/runner/import-graph.js';
 
 const SDK_FILES = [
-  /^src\/sdk\.ts$/,
+  /^src\/(sdk|roots\/sdk-ports)\.ts$/,
   /^src\/(base|ports|topology|client)\//,
   /^src\/codec\/cache\//,
   /^src\/adapters\/(sdk\/index|clock|timers|entropy|tcp\/(address|buffers))\.ts$/,
@@ -32,7 +32,7 @@ describe('the import graph of the SDK', () => {
   });
 
   it('is judged by a walk that finds a server where there is one', () => {
-    const strangers = strangersOf(graphOf('src/server.ts'));
+    const strangers = strangersOf(graphOf('src/roots/server.ts'));
     for (const name of ['src/node/create-node.ts', 'src/adapters/disk/level-store.ts', 'classic-level']) {
       expect(strangers).toContain(name);
     }

@@ -4,21 +4,13 @@
  * after a fatal error (base/fatal.ts).
  */
 import {
-  ClientSockets,
   crc32,
-  createAuditFiles,
   createFatal,
-  createGrpcNodeServer,
-  createGrpcServer,
-  createHttpListeners,
   createNodeControlClient,
   createNodeTls,
-  createLuaEngine,
   createPinoLogger,
   createPromRenderer,
   createSystemEntropy,
-  createTcpPeers,
-  createTcpStreams,
   describeStartFailure,
   endOnUncaught,
   fatalReasonOf,
@@ -28,37 +20,23 @@ import {
   keepYoungGenerationSmall,
   levelStores,
   lz4Compressor,
-  machineMemoryBytes,
   nodeFiles,
-  NodePort,
   type NodeCertificates,
-  type NodeTls,
   onStopRequest,
-  openFilesLimit,
-  openFilesPlan,
-  openTokenSource,
-  passwordHasher,
-  readProcessFigures,
   readSettings,
   registerProcessMetrics,
-  SocketAllowLists,
-  SocketAuthenticator,
   storeSettings,
   systemClock,
   systemTimers,
-} from './adapters/index.js';
-import { TOO_MANY_CLIENTS } from './api/index.js';
-import { EXIT_CODES, InputBudget, MetricsRegistry, QuorateError, VERSION } from './base/index.js';
-import type { Fatal } from './base/index.js';
-import type { ServerRequest } from './cli/index.js';
-import { createNode, recoverMeta } from './node/index.js';
-import type { MetaRecovery, NodePorts } from './node/index.js';
-import { STORE_BUFFER_BYTES, type Logger } from './ports/index.js';
-import { describeRespListener, isLocalNode, memoryPlan } from './settings/index.js';
-import type { LoadedSettings, MemoryPlan, NodeSettings } from './settings/index.js';
-
-/** Added to `shutdown.timeoutMs`, for closing files and connections. Acknowledged writes are safe without it. */
-const CLOSE_MS_MAX = 5_000;
+} from '../adapters/index.js';
+import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION } from '../base/index.js';
+import type { ServerRequest } from '../cli/index.js';
+import { createNode, recoverMeta } from '../node/index.js';
+import type { MetaRecovery } from '../node/index.js';
+import { STORE_BUFFER_BYTES } from '../ports/index.js';
+import { describeRespListener, memoryPlan } from '../settings/index.js';
+import type { LoadedSettings } from '../settings/index.js';
+import { createAuthenticator, createNodePorts, resolveMemory, stopMsMaxOf } from './node-ports.js';
 
 /** Runs a node until it has ended; resolves with the exit code. */
 export function runServer(request: ServerRequest): Promise<number> {
@@ -85,7 +63,7 @@ function runNode(
   watchParent: boolean,
   ended: (exitCode: number) => void,
 ): void {
-  const settings = resolveMemory(loaded.settings);
+  const settings = resolveMemory(loaded.settings, Number(process.env['QUORATE_NODES_HERE']) || 1);
   const plan = memoryPlan(settings.memory.max);
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
   else collectOldGenerationRarely();
@@ -108,10 +86,21 @@ function runNode(
 
   const metrics = new MetricsRegistry();
   const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
-  const node = createNode(createPorts(settings, plan, logger, fatal, metrics, tls), settings);
+  registerProcessMetrics(metrics, VERSION);
+  const ports = createNodePorts(settings, {
+    clock: systemClock,
+    timers: systemTimers,
+    environment: process.env,
+    logger,
+    fatal,
+    metrics,
+    renderMetrics: createPromRenderer(metrics),
+    tls,
+  });
+  const node = createNode(ports, settings);
   onStopRequest(watchParent, tls.reload, (why) => {
     logger.info('stopping', { why });
-    const stopMsMax = settings.shutdown.timeoutMs + CLOSE_MS_MAX;
+    const stopMsMax = stopMsMaxOf(settings);
     const timer = setTimeout(() => {
       logger.warn('the stop took too long', { stopMsMax });
       ended(0);
@@ -154,7 +143,13 @@ export async function recoverMetaIn(folder: string, isDry: boolean): Promise<Met
   const metrics = new MetricsRegistry();
   const certificates = loadNodeCertificates(settings, systemClock.wallMs);
   const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
-  const authenticator = createAuthenticator(settings, tls, logger, metrics);
+  const authenticator = createAuthenticator(settings, {
+    clock: systemClock,
+    environment: process.env,
+    tls,
+    logger,
+    metrics,
+  });
   const ports = {
     clock: systemClock,
     timers: systemTimers,
@@ -178,103 +173,4 @@ export async function recoverMetaIn(folder: string, isDry: boolean): Promise<Met
       }
     });
   });
-}
-
-/**
- * Replaces `auto`: half of the machine's memory, divided by the number of nodes that `quorate dev` runs on it.
- */
-function resolveMemory(settings: NodeSettings): NodeSettings {
-  if (settings.memory.max !== 'auto') return settings;
-  const nodesHere = Math.max(1, Number(process.env['QUORATE_NODES_HERE']) || 1);
-  return {
-    ...settings,
-    memory: { ...settings.memory, max: Math.floor(machineMemoryBytes() / 2 / nodesHere) },
-  };
-}
-
-function createAuthenticator(
-  settings: NodeSettings,
-  tls: NodeTls,
-  logger: Logger,
-  metrics: MetricsRegistry,
-): SocketAuthenticator {
-  const token = openTokenSource(settings.joinTokenFile, process.env, systemClock);
-  const deps = { clock: systemClock, entropy: createSystemEntropy(), logger, metrics };
-  return new SocketAuthenticator({ ...deps, token, isLocal: isLocalNode(settings) }, tls.links);
-}
-
-function createPorts(
-  settings: NodeSettings,
-  plan: MemoryPlan,
-  logger: Logger,
-  fatal: Fatal,
-  metrics: MetricsRegistry,
-  tls: NodeTls,
-): NodePorts {
-  registerProcessMetrics(metrics, VERSION);
-  const entropy = createSystemEntropy();
-  const openFiles = openFilesPlan(openFilesLimit());
-  const clients = new ClientSockets({
-    clientsMax: openFiles.clientsMax,
-    openFilesMax: openFiles.limit,
-    metrics,
-    logger,
-    clock: systemClock,
-  });
-  const input = new InputBudget(plan.inputBytesMax, (ms, run) => void systemTimers.after(ms, run));
-  const authenticator = createAuthenticator(settings, tls, logger, metrics);
-  const allowLists = new SocketAllowLists({ metrics, logger });
-  const port = new NodePort(tls.peer, (socket) => allowLists.admit('peer', socket), authenticator);
-  return {
-    clock: systemClock,
-    timers: systemTimers,
-    entropy,
-    logger,
-    metrics,
-    input,
-    openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax),
-    files: nodeFiles,
-    crc32,
-    compressor: lz4Compressor,
-    scriptEngine: createLuaEngine(),
-    peers: createTcpPeers({
-      crc32,
-      logger,
-      metrics,
-      timers: systemTimers,
-      clock: systemClock,
-      entropy,
-      port,
-      tls: tls.links,
-      authenticator,
-    }),
-    authenticator,
-    streams: createTcpStreams(
-      (socket, isPlain) =>
-        allowLists.admit('resp', socket) && clients.admit('resp', socket, isPlain ? TOO_MANY_CLIENTS : null),
-      tls.respAt,
-    ),
-    http: createHttpListeners(openFiles.httpConnectionsMax, tls.http, (socket) =>
-      allowLists.admit('http', socket),
-    ),
-    rpcServer: createGrpcServer({
-      limits: settings.limits,
-      metrics,
-      admit: (socket) => allowLists.admit('grpc', socket) && clients.admit('grpc', socket, null),
-      input,
-      protect: tls.grpc,
-    }),
-    nodeCallServer: createGrpcNodeServer(port),
-    controlClient: createNodeControlClient(authenticator, tls),
-    renderMetrics: createPromRenderer(metrics),
-    allowLists,
-    passwords: passwordHasher,
-    auditFiles: createAuditFiles({
-      ...settings.audit,
-      folder: settings.audit.folder || `${settings.data}/audit`,
-    }),
-    readProcess: readProcessFigures,
-    fatal,
-    observer: null,
-  };
 }

@@ -1,0 +1,256 @@
+/** The implementation of `testCluster` (../testing.ts): nodes in this process, with their data in a temporary folder. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import os from 'node:os';
+import path from 'node:path';
+
+import { createGrpcControlClient } from '../../adapters/index.js';
+import { encodeUtf8, QuorateError, slotOfKey, type GroupId } from '../../base/index.js';
+import { connectWith, parseDuration, type CacheClient, type Key } from '../../client/index.js';
+import { createSdkPorts } from '../sdk-ports.js';
+import { ClusterMember, findLeaders, groupsOf } from './cluster-member.js';
+import { reserveAddresses, type ReservedAddresses } from './free-ports.js';
+import { waitUntil } from './in-process-node.js';
+import { checkOptionNames, readNodeSettings } from './node-settings.js';
+import type { ClientOptions } from './options.js';
+import { SkippingClock } from './skipping-clock.js';
+import type { TestClock, TestCluster, TestClusterOptions, TestNode } from './test-cluster.js';
+
+const NODES_MAX = 9;
+const SHARDS_MAX = 256;
+const DEADLINE_MS_DEFAULT = 30_000;
+
+/** The data need not survive the machine, and the test needs the memory and the disk more than the nodes do. */
+const DEFAULT_SETTINGS = {
+  log: { sync: false },
+  raft: { diskStallMs: 60_000 }, // all nodes have the same disk, so another leader would not help
+  memory: { max: '256mb' },
+  disk: { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 },
+};
+/** Settings that the cluster chooses for each node. */
+const OWN_SETTINGS = [
+  'data',
+  'grpc',
+  'peer',
+  'resp',
+  'http',
+  'advertiseHost',
+  'join',
+  'single',
+  'shards',
+  'tls.cert',
+] as const;
+
+export class LocalCluster implements TestCluster {
+  nodes: readonly TestNode[] = [];
+  private readonly members: ClusterMember[] = [];
+  private readonly reserved: ReservedAddresses[] = [];
+  private readonly clients: CacheClient[] = [];
+  private readonly time = new SkippingClock();
+  private folder: string | null = null;
+  private closing: Promise<void> | null = null;
+
+  readonly clock: TestClock = {
+    now: () => this.time.forNodes.wallMs(),
+    advance: async (duration) => {
+      this.time.skip(parseDuration('duration', duration));
+      await new Promise<void>((resolve) => this.time.forClients.timers.soon(resolve));
+    },
+  };
+
+  private constructor(private readonly deadlineMs: number) {}
+
+  static async start(options: TestClusterOptions): Promise<LocalCluster> {
+    checkOptionNames(options, ['nodes', 'shards', 'replicas', 'settings', 'log', 'deadline']);
+    const nodes = readCount('nodes', options.nodes ?? 3, NODES_MAX);
+    const shards = readCount('shards', options.shards ?? 4, SHARDS_MAX);
+    const replicas = readCount('replicas', options.replicas ?? Math.min(3, nodes), nodes);
+    const cluster = new LocalCluster(parseDuration('deadline', options.deadline ?? DEADLINE_MS_DEFAULT));
+    try {
+      await cluster.addMembers(nodes, options);
+      await cluster.found(shards, replicas);
+      return cluster;
+    } catch (error) {
+      await cluster.close().catch(() => undefined); // the first error says more
+      throw error;
+    }
+  }
+
+  get endpoints(): string[] {
+    return this.nodes.map(({ endpoint }) => endpoint);
+  }
+
+  get redisUrl(): string {
+    return (this.nodes.find(({ isRunning }) => isRunning) ?? this.node(1)).redisUrl;
+  }
+
+  async connect(given: ClientOptions = {}): Promise<CacheClient> {
+    this.checkOpen();
+    const options = { endpoints: this.endpoints, ...given };
+    const client = await connectWith({ ...createSdkPorts(options), ...this.time.forClients }, options);
+    if (this.closing !== null) await client.close();
+    this.checkOpen();
+    this.clients.push(client);
+    return client;
+  }
+
+  async kill(node: TestNode | number): Promise<void> {
+    await this.member(node).kill();
+  }
+
+  async stop(node: TestNode | number): Promise<void> {
+    await this.member(node).stop();
+  }
+
+  async restart(node: TestNode | number): Promise<void> {
+    this.checkOpen();
+    await this.member(node).start();
+  }
+
+  partition(...sides: readonly (TestNode | number | readonly (TestNode | number)[])[]): void {
+    const named = sides.map((side) => [side].flat().map((node) => this.member(node)));
+    if (new Set(named.flat()).size < named.flat().length)
+      throw invalid('sides', 'a node can be on only one side');
+    for (const member of this.members) member.side = named.findIndex((side) => side.includes(member)) + 1;
+    for (const member of this.members) member.onSidesChanged();
+  }
+
+  heal(): void {
+    this.partition();
+  }
+
+  async leaderOf(key: Key): Promise<TestNode> {
+    const shard = this.shardOf(key);
+    let id = 0;
+    await this.waitUntil(`shard ${shard} has no leader`, () => {
+      id = findLeaders(this.members)(shard)?.id ?? 0;
+      return id === 0
+        ? ['restart nodes or heal the partition, so that a majority of its replicas reach each other']
+        : [];
+    });
+    return this.node(id);
+  }
+
+  shardOf(key: Key): GroupId {
+    const slot = slotOfKey(typeof key === 'string' ? encodeUtf8(key) : key);
+    return (
+      this.members[0]?.map?.shards.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot)
+        ?.id ?? 0
+    );
+  }
+
+  ready(): Promise<void> {
+    return this.waitUntil('the cluster is not ready', () => {
+      const leaderOf = findLeaders(this.members);
+      const leaderless = groupsOf(this.members).filter((group) => leaderOf(group) === null);
+      return [
+        ...(leaderless.length > 0 ? [`no leader for the groups ${leaderless.join(', ')}`] : []),
+        ...this.members.flatMap((member) =>
+          (member.status()?.missing ?? []).map((why) => `node ${member.id}: ${why}`),
+        ),
+      ];
+    });
+  }
+
+  close(): Promise<void> {
+    return (this.closing ??= this.closeAll());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  private async addMembers(
+    count: number,
+    { settings = {}, log = () => undefined }: TestClusterOptions,
+  ): Promise<void> {
+    const { origins } = readNodeSettings(settings);
+    const own = OWN_SETTINGS.find((name) => origins.get(name) === 'file');
+    if (own !== undefined) throw invalid('settings', `${own} can't be set in a test cluster: leave it out`);
+    this.folder = await mkdtemp(path.join(os.tmpdir(), 'quorate-test-'));
+    const memberAt = (address: string): ClusterMember | undefined =>
+      this.members.find((member) => member.listensAt(address));
+    for (let i = 0; i < count; i++) {
+      const reserved = await reserveAddresses();
+      this.reserved.push(reserved);
+      // The last one founds the cluster, with all that it is told to join.
+      const join = i === count - 1 ? this.members.map(({ urls }) => urls.endpoint) : [];
+      const data = path.join(this.folder, String(i));
+      const loaded = readNodeSettings(DEFAULT_SETTINGS, settings, { ...reserved.addresses, data, join });
+      this.members.push(new ClusterMember(loaded, { clock: this.time.forNodes, log, memberAt }));
+    }
+  }
+
+  private async found(shards: number, replicas: number): Promise<void> {
+    const { members, deadlineMs } = this;
+    const founder = members.at(-1) as ClusterMember;
+    await Promise.all(members.slice(0, -1).map((member) => member.start()));
+    await founder.start();
+    const control = createGrpcControlClient();
+    await new Promise<void>((resolve, reject) => {
+      const request = { shards, replicas, waitMs: deadlineMs, allowFewer: false };
+      control.call(founder.urls.endpoint, 'init', request, deadlineMs, (failure) => {
+        control.close();
+        if (failure === null) resolve();
+        else reject(new QuorateError(failure.code, `the cluster was not founded: ${failure.message}`));
+      });
+    });
+    await this.ready();
+    this.nodes = members
+      .toSorted((a, b) => a.id - b.id)
+      .map((member) => ({
+        id: member.id,
+        ...member.urls,
+        get isRunning() {
+          return member.isRunning;
+        },
+      }));
+  }
+
+  /** The nodes are killed: there is nothing that an orderly stop could save. */
+  private async closeAll(): Promise<void> {
+    await Promise.allSettled(this.clients.map((client) => client.close()));
+    await Promise.all(this.members.map((member) => member.kill()));
+    await Promise.all(this.reserved.map((reserved) => reserved.release()));
+    if (this.folder !== null) await rm(this.folder, { recursive: true, force: true });
+    this.checkNoFailure();
+  }
+
+  private waitUntil(what: string, missing: () => readonly string[]): Promise<void> {
+    return waitUntil(what, this.deadlineMs, () => {
+      this.checkOpen();
+      this.checkNoFailure();
+      return missing();
+    });
+  }
+
+  private checkOpen(): void {
+    if (this.closing !== null) throw new QuorateError('UNAVAILABLE', 'the test cluster is closed');
+  }
+
+  /** A node that was removed from its cluster ends too, but the test has asked for that. */
+  private checkNoFailure(): void {
+    for (const { failure } of this.members)
+      if (failure !== null && failure.code !== 'NODE_REMOVED') throw failure;
+  }
+
+  private node(id: number): TestNode {
+    return this.nodes.find((node) => node.id === id) as TestNode;
+  }
+
+  private member(node: TestNode | number): ClusterMember {
+    const member = this.members.find(({ id, urls }) =>
+      typeof node === 'number' ? id === node : urls.endpoint === node?.endpoint,
+    );
+    if (member !== undefined) return member;
+    throw invalid('node', `expected one of cluster.nodes, or an id from 1 to ${this.members.length}`);
+  }
+}
+
+function readCount(name: string, given: number, max: number): number {
+  if (Number.isInteger(given) && given >= 1 && given <= max) return given;
+  throw invalid(name, `expected an integer from 1 to ${max}, got ${String(given)}`);
+}
+
+function invalid(argument: string, problem: string): QuorateError {
+  return new QuorateError('INVALID_ARGUMENT', `${argument}: ${problem}`, { argument });
+}

@@ -1,0 +1,150 @@
+/** The real ports of a node: sockets, disk and random numbers. A server has the same as a node inside an application. */
+import type { Socket } from 'node:net';
+
+import {
+  ClientSockets,
+  crc32,
+  createAuditFiles,
+  createGrpcNodeServer,
+  createGrpcServer,
+  createHttpListeners,
+  createLuaEngine,
+  createNodeControlClient,
+  createSystemEntropy,
+  createTcpPeers,
+  createTcpStreams,
+  levelStores,
+  lz4Compressor,
+  machineMemoryBytes,
+  nodeFiles,
+  NodePort,
+  openFilesLimit,
+  openFilesPlan,
+  openTokenSource,
+  passwordHasher,
+  readProcessFigures,
+  SocketAllowLists,
+  SocketAuthenticator,
+} from '../adapters/index.js';
+import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
+import { TOO_MANY_CLIENTS } from '../api/index.js';
+import { InputBudget } from '../base/index.js';
+import type { NodePorts } from '../node/index.js';
+import type { ListenerKind } from '../ports/index.js';
+import { isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js';
+
+/** Added to `shutdown.timeoutMs`, for closing files and connections. Acknowledged writes are safe without it. */
+const CLOSE_MS_MAX = 5_000;
+
+/** What depends on the process that the node runs in. */
+export interface NodePortsDeps extends Pick<
+  NodePorts,
+  'clock' | 'timers' | 'logger' | 'fatal' | 'metrics' | 'renderMetrics'
+> {
+  readonly tls: NodeTls;
+  /** Where the join token may be. It is removed from there. */
+  readonly environment: Record<string, string | undefined>;
+  /** Sees each connection that a listener accepts. Returns false if it has closed the connection. */
+  readonly admit?: (socket: Socket) => boolean;
+}
+
+export interface RealNodePorts extends NodePorts {
+  readonly controlClient: ClosableControlClient;
+}
+
+/** Replaces `auto`: half of the machine's memory, divided by the number of nodes that run on it. */
+export function resolveMemory(settings: NodeSettings, nodesHere: number): NodeSettings {
+  if (settings.memory.max !== 'auto') return settings;
+  const max = Math.floor(machineMemoryBytes() / 2 / Math.max(1, nodesHere));
+  return { ...settings, memory: { ...settings.memory, max } };
+}
+
+/** How long an orderly stop is waited for. */
+export function stopMsMaxOf(settings: NodeSettings): number {
+  return settings.shutdown.timeoutMs + CLOSE_MS_MAX;
+}
+
+export function createAuthenticator(
+  settings: NodeSettings,
+  {
+    clock,
+    environment,
+    tls,
+    logger,
+    metrics,
+  }: Pick<NodePortsDeps, 'clock' | 'environment' | 'tls' | 'logger' | 'metrics'>,
+): SocketAuthenticator {
+  const token = openTokenSource(settings.joinTokenFile, environment, clock);
+  const deps = { clock, entropy: createSystemEntropy(), logger, metrics };
+  return new SocketAuthenticator({ ...deps, token, isLocal: isLocalNode(settings) }, tls.links);
+}
+
+export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): RealNodePorts {
+  const { clock, timers, logger, fatal, metrics, renderMetrics, tls } = deps;
+  const plan = memoryPlan(settings.memory.max);
+  const entropy = createSystemEntropy();
+  const openFiles = openFilesPlan(openFilesLimit());
+  const clients = new ClientSockets({
+    clientsMax: openFiles.clientsMax,
+    openFilesMax: openFiles.limit,
+    metrics,
+    logger,
+    clock,
+  });
+  const input = new InputBudget(plan.inputBytesMax, (ms, run) => void timers.after(ms, run));
+  const authenticator = createAuthenticator(settings, deps);
+  const allowLists = new SocketAllowLists({ metrics, logger });
+  const admit = (listener: ListenerKind, socket: Socket): boolean =>
+    (deps.admit?.(socket) ?? true) && allowLists.admit(listener, socket);
+  const port = new NodePort(tls.peer, (socket) => admit('peer', socket), authenticator);
+  return {
+    clock,
+    timers,
+    entropy,
+    logger,
+    metrics,
+    input,
+    openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax),
+    files: nodeFiles,
+    crc32,
+    compressor: lz4Compressor,
+    scriptEngine: createLuaEngine(),
+    peers: createTcpPeers({
+      crc32,
+      logger,
+      metrics,
+      timers,
+      clock,
+      entropy,
+      port,
+      tls: tls.links,
+      authenticator,
+    }),
+    authenticator,
+    streams: createTcpStreams(
+      (socket, isPlain) =>
+        admit('resp', socket) && clients.admit('resp', socket, isPlain ? TOO_MANY_CLIENTS : null),
+      tls.respAt,
+    ),
+    http: createHttpListeners(openFiles.httpConnectionsMax, tls.http, (socket) => admit('http', socket)),
+    rpcServer: createGrpcServer({
+      limits: settings.limits,
+      metrics,
+      admit: (socket) => admit('grpc', socket) && clients.admit('grpc', socket, null),
+      input,
+      protect: tls.grpc,
+    }),
+    nodeCallServer: createGrpcNodeServer(port),
+    controlClient: createNodeControlClient(authenticator, tls),
+    renderMetrics,
+    allowLists,
+    passwords: passwordHasher,
+    auditFiles: createAuditFiles({
+      ...settings.audit,
+      folder: settings.audit.folder || `${settings.data}/audit`,
+    }),
+    readProcess: readProcessFigures,
+    fatal,
+    observer: null,
+  };
+}
