@@ -2,6 +2,7 @@
  * The certificate, key and CAs that one or more listeners use, and what replaces them when their files change. New connections
  * use the new ones; open connections stay as they are. If the new files can't be used, the old ones stay in force.
  */
+import { constants } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { QuorateError } from '../../base/index.js';
 import { readCertificateFiles, type CertificateFiles, type LoadedFiles } from './certificate-files.js';
@@ -65,10 +66,13 @@ export function tlsFilesOf({ cert, key, ca }: LoadedFiles): {
   readonly key?: string;
   readonly ca?: string;
   readonly minVersion: 'TLSv1.2';
+  readonly secureOptions: number;
 } {
   return {
     ...(cert === '' ? {} : { cert, key }),
     ...(ca === '' ? {} : { ca }),
     minVersion: 'TLSv1.2',
+    // In a second handshake a client could show any certificate, and Node.js would still call the connection `authorized`.
+    secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
   };
 }

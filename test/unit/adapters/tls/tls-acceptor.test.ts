@@ -1,4 +1,5 @@
 /** Which connections a listener with TLS accepts, and what it tells the others. */
+import { once } from 'node:events';
 import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls, type ConnectionOptions } from 'node:tls';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
@@ -129,6 +130,27 @@ describe('a listener with TLS', () => {
     expect(await askTls(address, await authority.issue(['db2.example']))).toBe('served');
     expect(await askTls(address, await authority.issue())).toBe('');
     expect(warnings).toEqual(['its certificate is for clients, not for nodes']);
+  });
+
+  it('refuses a second handshake, in which a client could show the certificate of another user', async () => {
+    const certificates = new Certificates({ ...own }, Date.now);
+    const address = await listen({ certificates, clientAuth: 'request' });
+    const renegotiate = async (): Promise<string> => {
+      const socket = connectTls({
+        ...parseAddress(address),
+        ...(await authority.issue()),
+        maxVersion: 'TLSv1.2',
+      });
+      await once(socket.resume(), 'secureConnect');
+      return new Promise<string>((resolve) => {
+        socket.on('error', ({ message }: Error) => resolve(message));
+        socket.renegotiate({}, (error) => resolve(error?.message ?? 'accepted'));
+      }).finally(() => socket.destroy());
+    };
+    expect(await renegotiate()).toContain('no renegotiation');
+    Object.assign(certificates.files, await authority.issue(['127.0.0.1']));
+    expect(certificates.reload()).toBe(true);
+    expect(await renegotiate()).toContain('no renegotiation');
   });
 
   it('E179 uses new certificates for new connections, and leaves the open ones alone', async () => {
