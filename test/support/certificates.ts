@@ -8,6 +8,8 @@ import { issueCertificate, makeAuthority } from '../../src/adapters/certificates
 import type { CertificateFiles } from '../../src/adapters/tls/certificate-files.js';
 import { Certificates, type TlsFiles } from '../../src/adapters/tls/certificates.js';
 
+const ECDSA = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
+
 export class TestAuthority {
   private constructor(private readonly own: { readonly cert: string; readonly key: string }) {}
 
@@ -25,9 +27,10 @@ export class TestAuthority {
   }
 }
 
-/** A certificate that was signed with its own key. */
-export async function selfSigned(): Promise<{ readonly cert: string; readonly key: string }> {
-  const signingAlgorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
+/** A certificate that was signed with its own key. It names neither hosts nor purposes. */
+export async function selfSigned(
+  signingAlgorithm: webcrypto.EcKeyGenParams | webcrypto.RsaHashedKeyGenParams = ECDSA,
+): Promise<{ readonly cert: string; readonly key: string }> {
   const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ['sign', 'verify']);
   const made = await X509CertificateGenerator.createSelfSigned({
     name: 'CN=self-signed',

@@ -79,7 +79,7 @@ export function isPem(text: string): boolean {
 }
 
 /** `fallback`: for content that was given without a file. */
-function nameOf(fileOrPem: string, fallback: string): string {
+export function nameOf(fileOrPem: string, fallback: string): string {
   return isPem(fileOrPem) ? fallback : path.resolve(fileOrPem);
 }
 
@@ -87,7 +87,10 @@ function readText(fileOrPem: string, what: string, problems: string[]): string {
   if (fileOrPem === '' || isPem(fileOrPem)) return fileOrPem;
   const file = path.resolve(fileOrPem);
   try {
-    return readFileSync(file, 'utf8');
+    const text = readFileSync(file, 'utf8');
+    // An empty text stands for no file at all, and without a CA of its own Node.js trusts the public ones.
+    if (text === '') problems.push(`${what} ${file}: the file is empty`);
+    return text;
   } catch (error) {
     const code = error instanceof Error && 'code' in error ? String(error.code) : String(error);
     const why =

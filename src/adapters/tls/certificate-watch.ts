@@ -45,11 +45,11 @@ export function watchCertificates(
 }
 
 function createLooker(certificates: Certificates, load: () => void): () => Promise<void> {
+  // The files may have changed before the first look, so they are loaded once in any case.
   let inForce: string | null = null;
   let before: string | null = null;
   return async () => {
     const now = await stateOf(certificates);
-    inForce ??= now;
     if (now !== inForce && now === before) {
       inForce = now;
       load();

@@ -5,13 +5,27 @@
 import { constants } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { QuorateError } from '../../base/index.js';
-import { readCertificateFiles, type CertificateFiles, type LoadedFiles } from './certificate-files.js';
+import {
+  nameOf,
+  readCertificateFiles,
+  type CertificateFiles,
+  type LoadedFiles,
+} from './certificate-files.js';
+
+/** Returns why the files can't be used; null if they can. */
+export type CertificateCheck = (files: LoadedFiles) => string | null;
+
+interface Usable {
+  readonly loaded: LoadedFiles;
+  readonly context: SecureContext;
+}
 
 export class Certificates {
   loaded: LoadedFiles;
   context: SecureContext;
   /** Why the files on disk are not in force; empty: they are. */
   problems: readonly string[] = [];
+  private readonly checks: CertificateCheck[] = [];
   private readonly listeners = new Set<() => void>();
 
   /** Throws INVALID_ARGUMENT with all problems if the files can't be used. */
@@ -19,21 +33,28 @@ export class Certificates {
     readonly files: CertificateFiles,
     private readonly wallMs: () => number,
   ) {
-    const read = readCertificateFiles(files, wallMs());
-    if (!read.ok) throw new QuorateError('INVALID_ARGUMENT', read.problems.join('; '));
-    this.loaded = read.files;
-    this.context = contextOf(read.files);
+    const read = this.read();
+    if (!('loaded' in read)) throw new QuorateError('INVALID_ARGUMENT', read.join('; '));
+    this.loaded = read.loaded;
+    this.context = read.context;
+  }
+
+  /** Files have to pass this check from now on. Throws INVALID_ARGUMENT if those in force don't. */
+  addCheck(check: CertificateCheck): void {
+    const problem = check(this.loaded);
+    if (problem !== null) throw new QuorateError('INVALID_ARGUMENT', problem);
+    this.checks.push(check);
   }
 
   /** Returns whether other content is in force now. */
   reload(): boolean {
-    const read = readCertificateFiles(this.files, this.wallMs());
-    this.problems = read.ok ? [] : read.problems;
-    if (!read.ok) return false;
+    const read = this.read();
+    this.problems = 'loaded' in read ? [] : read;
+    if (!('loaded' in read)) return false;
     const { cert, key, ca } = this.loaded;
-    if (read.files.cert === cert && read.files.key === key && read.files.ca === ca) return false;
-    this.context = contextOf(read.files);
-    this.loaded = read.files;
+    if (read.loaded.cert === cert && read.loaded.key === key && read.loaded.ca === ca) return false;
+    this.context = read.context;
+    this.loaded = read.loaded;
     for (const listener of this.listeners) listener();
     return true;
   }
@@ -48,16 +69,26 @@ export class Certificates {
   get expiresMs(): number {
     return Math.min(...this.loaded.chain.map(({ validTo }) => Date.parse(validTo)));
   }
+
+  /** Returns the problems if the files can't be used. */
+  private read(): Usable | readonly string[] {
+    const read = readCertificateFiles(this.files, this.wallMs());
+    if (!read.ok) return read.problems;
+    const problems = new Set(this.checks.flatMap((check) => check(read.files) ?? []));
+    if (problems.size > 0) return [...problems];
+    try {
+      return { loaded: read.files, context: createSecureContext(tlsFilesOf(read.files)) };
+    } catch (error) {
+      const name = nameOf(this.files.cert, 'the certificate');
+      return [`OpenSSL refuses ${name} (${(error as Error).message}): make a new one with \`quorate cert\``];
+    }
+  }
 }
 
 export interface TlsFiles {
   readonly cert?: string | undefined;
   readonly key?: string | undefined;
   readonly ca?: string | undefined;
-}
-
-function contextOf(files: LoadedFiles): SecureContext {
-  return createSecureContext(tlsFilesOf(files));
 }
 
 /** As `node:tls` takes them. */

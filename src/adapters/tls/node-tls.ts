@@ -10,7 +10,7 @@ import {
 } from '../../settings/index.js';
 import type { CallTls } from '../grpc/control-client.js';
 import type { Protect } from '../tcp/streams.js';
-import { isIssuedBy, isValidFor } from './certificate-files.js';
+import { isIssuedBy, isValidFor, type LoadedFiles } from './certificate-files.js';
 import { watchCertificates, type CertificateWatch } from './certificate-watch.js';
 import { Certificates } from './certificates.js';
 import { createChannelCredentials } from './channel-credentials.js';
@@ -79,8 +79,9 @@ export function loadNodeCertificates(settings: NodeSettings, wallMs: () => numbe
   if (http !== null) all.of(http);
   for (const name of ['grpc', 'peer'] as const) {
     const tls = tlsOfListener(settings, name);
-    if (tls !== null)
-      checkForNodes(all.of(tls), tls, settings.advertiseHost || splitAddress(settings[name]).host);
+    if (tls === null) continue;
+    const host = settings.advertiseHost || splitAddress(settings[name]).host;
+    all.of(tls).addCheck((loaded) => problemForNodes(loaded, tls, host));
   }
   return all;
 }
@@ -96,24 +97,17 @@ export function certificateProblem(settings: NodeSettings): string | null {
   }
 }
 
-function checkForNodes({ loaded }: Certificates, { cert, ca }: ListenerTls, host: string): void {
+/** Why other nodes would refuse these files; null: they would not. */
+function problemForNodes(loaded: LoadedFiles, { cert, ca }: ListenerTls, host: string): string | null {
   const [own] = loaded.chain;
-  if (own === undefined) return;
-  if (ca !== '' && !isIssuedBy(loaded)) {
-    throw invalid(
-      `the certificate ${cert} is not from the CA in ${ca}, so other nodes would refuse this one`,
-    );
-  }
-  if (!isValidFor(own, host)) {
-    throw invalid(
-      `the certificate ${cert} is valid for ${own.subjectAltName ?? 'no host'}, and not for ${host}, where others reach this ` +
-        `node: make one for it (quorate cert node ${host}), or name another host with --advertise-host`,
-    );
-  }
-}
-
-function invalid(message: string): QuorateError {
-  return new QuorateError('INVALID_ARGUMENT', message);
+  if (own === undefined) return null;
+  if (ca !== '' && !isIssuedBy(loaded))
+    return `the certificate ${cert} is not from the CA in ${ca}, so other nodes would refuse this one`;
+  if (isValidFor(own, host)) return null;
+  return (
+    `the certificate ${cert} is valid for ${own.subjectAltName ?? 'no host'}, and not for ${host}, where others reach this ` +
+    `node: make one for it (quorate cert node ${host}), or name another host with --advertise-host`
+  );
 }
 
 export function createNodeTls(settings: NodeSettings, all: NodeCertificates, deps: NodeTlsDeps): NodeTls {

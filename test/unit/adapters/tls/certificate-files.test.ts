@@ -9,9 +9,17 @@ import {
   readCertificateFiles,
   type CertificateFiles,
 } from '../../../../src/adapters/tls/certificate-files.js';
+import type { Certificates } from '../../../../src/adapters/tls/certificates.js';
 import { loadNodeCertificates } from '../../../../src/adapters/tls/node-tls.js';
 import { nodeSettingsSchema, type NodeSettings } from '../../../../src/settings/index.js';
-import { daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
+import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
+
+const SHORT_RSA = {
+  name: 'RSASSA-PKCS1-v1_5',
+  hash: 'SHA-256',
+  modulusLength: 512,
+  publicExponent: Uint8Array.of(1, 0, 1),
+};
 
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-tls-'));
 afterAll(() => rmSync(folder, { recursive: true }));
@@ -67,6 +75,8 @@ describe('files with certificates', () => {
     expect(problemsOf({ key: locked })).toMatch(/locked\.key is encrypted, .+openssl pkey/);
     expect(problemsOf({ key: file('no.key', node.cert) })).toMatch(/holds no private key in PEM$/);
     expect(problemsOf({ ca: file('no.crt', 'hello') })).toMatch(/no\.crt holds no certificate in PEM/);
+    for (const name of ['cert', 'key', 'ca'])
+      expect(problemsOf({ [name]: file('empty', '') })).toMatch(/empty: the file is empty$/);
     const damaged = node.cert.replace(/\n.{20}/, '\nAAAAAAAAAAAAAAAAAAAA');
     expect(problemsOf({ cert: damaged })).toBe('the certificate holds a damaged certificate');
   });
@@ -94,5 +104,38 @@ describe('files with certificates', () => {
       /is valid for .*DNS:db1\.example.*, and not for db2\.example, .+quorate cert node db2/,
     );
     expect(() => load(settings({ advertiseHost: 'db1.example' }))).not.toThrow();
+  });
+
+  it('E179 that a node would not start with do not replace those in force', async () => {
+    const write = ({ cert, key, ca }: CertificateFiles): CertificateFiles => ({
+      cert: file('r.crt', cert),
+      key: file('r.key', key),
+      ca: file('r-ca.crt', ca),
+    });
+    const settings = nodeSettingsSchema.parse({ tls: write(node) });
+    const [certificates] = loadNodeCertificates(settings, Date.now).list() as [Certificates];
+    const stranger = await TestAuthority.create('another');
+    const unusable: [Partial<CertificateFiles>, RegExp][] = [
+      [{ ca: '' }, /^CA certificate .+ the file is empty$/],
+      [{ cert: '' }, /^certificate .+ the file is empty$/],
+      [{ ca: stranger.cert }, /^the certificate \S+ is not from the CA in/],
+      [await authority.issue(['db2.example']), /and not for 127\.0\.0\.1/],
+    ];
+    for (const [files, problem] of unusable) {
+      write({ ...node, ...files });
+      expect(certificates.reload()).toBe(false);
+      expect(certificates.problems).toEqual([expect.stringMatching(problem)]);
+      expect(certificates.loaded).toMatchObject(node);
+    }
+    write(await stranger.issue(['127.0.0.1']));
+    expect(certificates.reload()).toBe(true);
+    expect(certificates.problems).toEqual([]);
+  });
+
+  it('E179 with a key that is too short for OpenSSL are a problem, and no exception', async () => {
+    const certificates = certificatesOf(node);
+    Object.assign(certificates.files, await selfSigned(SHORT_RSA));
+    expect(certificates.reload()).toBe(false);
+    expect(certificates.problems.join()).toMatch(/^OpenSSL refuses the certificate .+key too small/);
   });
 });

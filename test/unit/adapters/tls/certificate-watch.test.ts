@@ -34,7 +34,7 @@ it('E179 loads files again once they have changed and come to rest', async () =>
     ({ problems }, hasChanged) => void events.push(`${hasChanged} ${problems.length}`),
     20,
   );
-  await expect.poll(() => watch?.looks, { timeout: 10_000 }).toBeGreaterThan(2);
+  // Before the first look.
   write(second);
   await expect.poll(() => events, { timeout: 10_000 }).toEqual(['true 0']);
   expect(certificates.loaded.cert).toBe(second.cert);
