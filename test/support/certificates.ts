@@ -1,7 +1,7 @@
 /** Certificates for tests: a CA of their own, and what it issues. All are PEM texts, which settings accept in place of files. */
 import 'reflect-metadata';
 import { KeyObject, webcrypto } from 'node:crypto';
-import { X509CertificateGenerator } from '@peculiar/x509';
+import { SubjectAlternativeNameExtension, X509CertificateGenerator } from '@peculiar/x509';
 import { vi } from 'vitest';
 
 import { issueCertificate, makeAuthority } from '../../src/adapters/certificates/index.js';
@@ -27,15 +27,24 @@ export class TestAuthority {
   }
 }
 
-/** A certificate that was signed with its own key. It names neither hosts nor purposes. */
+interface SelfSignedOptions {
+  /** Default: it names no host. */
+  readonly host?: string;
+  readonly signingAlgorithm?: webcrypto.EcKeyGenParams | webcrypto.RsaHashedKeyGenParams;
+}
+
+/** A certificate that was signed with its own key. It names no purposes. */
 export async function selfSigned(
-  signingAlgorithm: webcrypto.EcKeyGenParams | webcrypto.RsaHashedKeyGenParams = ECDSA,
+  options: SelfSignedOptions = {},
 ): Promise<{ readonly cert: string; readonly key: string }> {
+  const { host, signingAlgorithm = ECDSA } = options;
   const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ['sign', 'verify']);
   const made = await X509CertificateGenerator.createSelfSigned({
-    name: 'CN=self-signed',
+    name: `CN=${host ?? 'self-signed'}`,
     keys,
     signingAlgorithm,
+    extensions:
+      host === undefined ? [] : [new SubjectAlternativeNameExtension([{ type: 'dns', value: host }])],
   });
   const key = KeyObject.from(keys.privateKey).export({ type: 'pkcs8', format: 'pem' }) as string;
   return { cert: made.toString('pem'), key };

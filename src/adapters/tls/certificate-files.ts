@@ -31,6 +31,8 @@ export type ReadFiles =
 
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const ENCRYPTED = /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/;
+/** The purpose `serverAuth` of a certificate, and the one that stands for all. */
+const SERVER_PURPOSES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
 const DAY_MS = 86_400_000;
 
 export function readCertificateFiles(from: CertificateFiles, nowMs: number): ReadFiles {
@@ -72,6 +74,16 @@ export function isIssuedBy({ chain, authorities }: LoadedFiles): boolean {
 /** Whether the certificate is valid for a host name or an IP address. */
 export function isValidFor(certificate: X509Certificate, host: string): boolean {
   return (isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined;
+}
+
+/**
+ * Clients have certificates of the same CA, but only those of nodes are made for servers. `openssl x509 -req` writes no purposes
+ * unless it is told to; such a certificate counts as a node's only if it has an alternative name that is a host.
+ */
+export function isOfNode(certificate: X509Certificate): boolean {
+  const purposes = certificate.keyUsage as readonly string[] | undefined;
+  if (purposes !== undefined) return purposes.some((purpose) => SERVER_PURPOSES.includes(purpose));
+  return /(^|, )(DNS|IP Address):/.test(certificate.subjectAltName ?? '');
 }
 
 export function isPem(text: string): boolean {

@@ -12,6 +12,7 @@ import { createServer, type TLSSocket } from 'node:tls';
 import type { MetricsRegistry } from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
 import { peekFirstBytes } from '../tcp/first-bytes.js';
+import { isOfNode } from './certificate-files.js';
 import { tlsFilesOf, type Certificates } from './certificates.js';
 
 const HANDSHAKE_MS = 10_000;
@@ -20,8 +21,6 @@ const NODE_HANDSHAKE_MS = 2_000;
 /** The first byte of a TLS connection: a record that holds a handshake. */
 const HANDSHAKE_RECORD = 0x16;
 const WARN_EVERY_MS = 60_000;
-/** The purpose `serverAuth` of a certificate, and the one that stands for all. */
-const SERVER_PURPOSES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
 const UNTRUSTED = 'is not from a CA that is trusted here';
 /** By the code of OpenSSL. */
 const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
@@ -118,11 +117,8 @@ export class TlsAcceptor {
       const code = String(socket.authorizationError);
       return `its certificate ${CERTIFICATE_PROBLEMS[code] ?? `is not valid: ${code}`}`;
     }
-    // Certificates of clients are from the same CA. Only those of nodes are made for servers, too.
-    const purposes = certificate.keyUsage as readonly string[] | undefined;
-    const isOfServer =
-      purposes === undefined || purposes.some((purpose) => SERVER_PURPOSES.includes(purpose));
-    return isForNodes === true && !isOfServer ? 'its certificate is for clients, not for nodes' : null;
+    if (isForNodes !== true || isOfNode(certificate)) return null;
+    return 'its certificate is for clients, not for nodes';
   }
 
   private count(kind: 'encrypted' | 'plain'): void {

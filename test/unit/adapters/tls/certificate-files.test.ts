@@ -134,7 +134,7 @@ describe('files with certificates', () => {
 
   it('E179 with a key that is too short for OpenSSL are a problem, and no exception', async () => {
     const certificates = certificatesOf(node);
-    Object.assign(certificates.files, await selfSigned(SHORT_RSA));
+    Object.assign(certificates.files, await selfSigned({ signingAlgorithm: SHORT_RSA }));
     expect(certificates.reload()).toBe(false);
     expect(certificates.problems.join()).toMatch(/^OpenSSL refuses the certificate .+key too small/);
   });

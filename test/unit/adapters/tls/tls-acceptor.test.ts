@@ -108,7 +108,7 @@ describe('a listener with TLS', () => {
 
   it.each([
     ['has expired', () => daysAgo(100, () => authority.issue([], 90))],
-    ['is self-signed, and is not from a CA that is trusted here', selfSigned],
+    ['is self-signed, and is not from a CA that is trusted here', () => selfSigned()],
     ['is not from a CA that is trusted here', async () => (await TestAuthority.create('another')).issue()],
   ])('E177 logs that the certificate of a client %s', async (why, make) => {
     const address = await listen({ clientAuth: 'require' });
@@ -129,6 +129,15 @@ describe('a listener with TLS', () => {
     const address = await listen({ clientAuth: 'require', isForNodes: true });
     expect(await askTls(address, await authority.issue(['db2.example']))).toBe('served');
     expect(await askTls(address, await authority.issue())).toBe('');
+    expect(warnings).toEqual(['its certificate is for clients, not for nodes']);
+  });
+
+  it('E178 takes a certificate without purposes for that of a node only if it names a host', async () => {
+    const [ofNode, ofClient] = [await selfSigned({ host: 'db2.example' }), await selfSigned()];
+    const certificates = certificatesOf({ ...own, ca: ofNode.cert + '\n' + ofClient.cert });
+    const address = await listen({ certificates, clientAuth: 'require', isForNodes: true });
+    expect(await askTls(address, ofNode)).toBe('served');
+    expect(await askTls(address, ofClient)).toBe('');
     expect(warnings).toEqual(['its certificate is for clients, not for nodes']);
   });
 
