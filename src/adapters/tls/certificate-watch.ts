@@ -11,8 +11,6 @@ import type { Certificates } from './certificates.js';
 const LOOK_EVERY_MS = 5_000;
 
 export interface CertificateWatch {
-  /** How often all files were looked at. */
-  readonly looks: number;
   /** Loads all files again, whether they have changed or not. */
   reload(): void;
   stop(): void;
@@ -29,16 +27,9 @@ export function watchCertificates(
     onReload(certificates, hasChanged);
   };
   const lookers = all.map((certificates) => createLooker(certificates, () => load(certificates)));
-  let looks = 0;
-  const timer = setInterval(
-    () => void Promise.all(lookers.map((look) => look())).then(() => looks++),
-    everyMs,
-  );
+  const timer = setInterval(() => lookers.forEach((look) => void look()), everyMs);
   timer.unref();
   return {
-    get looks() {
-      return looks;
-    },
     reload: () => all.forEach(load),
     stop: () => clearInterval(timer),
   };
