@@ -31,7 +31,7 @@ export interface Files {
   readAll(path: string, done: (error: Error | null, bytes: Uint8Array | null) => void): void;
   /** Names in a folder, sorted; empty when there is no such folder. */
   list(folder: string, done: (error: Error | null, names: string[]) => void): void;
-  /** Creates parents, too. No error if the folder exists. */
+  /** Creates parents, too, all for this user alone. A folder that exists stays as it is, and is no error. */
   makeFolder(folder: string, done: Done): void;
   /** Replaces the target atomically. */
   rename(from: string, to: string, done: Done): void;

@@ -1,7 +1,7 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe } from 'vitest';
+import { afterAll, describe, expect, it } from 'vitest';
 import { nodeFiles } from '../../src/adapters/disk/node-files.js';
 import { simDiskHost } from './disk-hosts.js';
 import { filesSuite } from './files.js';
@@ -25,4 +25,10 @@ describe('files, real', () => {
       wait: (outcome) => outcome,
     }),
   );
+
+  it('other users of the machine can not look into a new folder', async () => {
+    const folder = join(root, 'data');
+    expect(await new Promise((resolve) => nodeFiles.makeFolder(folder, resolve))).toBeNull();
+    expect(statSync(folder).mode & 0o777).toBe(0o700);
+  });
 });

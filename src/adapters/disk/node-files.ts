@@ -34,7 +34,7 @@ export const nodeFiles: Files = {
   },
 
   makeFolder(folder, done) {
-    fs.mkdir(folder, { recursive: true }, (error) => done(error));
+    fs.mkdir(folder, { recursive: true, mode: 0o700 }, (error) => done(error));
   },
 
   rename(from, to, done) {
