@@ -160,6 +160,9 @@ it('E177 real clients use every port with TLS, and those without it are told', a
   expect(`${code} ${err}`).toMatch(/^5 .*or speaks TLS only/);
   const http = await fetch(`http://127.0.0.1:${ports.http}/healthz`);
   expect(`${http.status} ${await http.text()}`).toBe('400 this port speaks TLS only: use https://\n');
+  const healthCheck =
+    /CMD \["node", "-e", "(.+)"\]/.exec(readFileSync('Dockerfile', 'utf8'))?.[1] ?? 'missing';
+  expect(spawnSync(process.execPath, ['-e', healthCheck.replace(':7700', `:${ports.http}`)]).status).toBe(0);
 });
 
 it('E179 a cluster changes to TLS node by node, and to another CA, and no client notices', async () => {
