@@ -170,3 +170,11 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: new certificates can not be used, and the old ones stay in force"
           description: "Next: the node's log names the files and the reason."
+      - alert: QuorateAuditLost
+        expr: sum by (node) (increase(quorate_audit_lost_total[1h])) > 0
+        for: 0s
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: the audit trail has lost lines"
+          description: "Next: the node's log says why: make `audit.folder` writable, or record less (`audit.data`)."

@@ -184,6 +184,14 @@ export const ALERTS: readonly Alert[] = [
     means: 'new certificates can not be used, and the old ones stay in force',
     todo: "the node's log names the files and the reason",
   },
+  {
+    name: 'QuorateAuditLost',
+    expr: 'sum by (node) (increase(quorate_audit_lost_total[1h])) > 0',
+    holds: '0s',
+    severity: 'ticket',
+    means: 'the audit trail has lost lines',
+    todo: "the node's log says why: make `audit.folder` writable, or record less (`audit.data`)",
+  },
 ];
 
 export function alertRules(): string {

@@ -98,6 +98,10 @@ const CASES: Readonly<Record<string, Case>> = {
     ...gauge('quorate_tls_files_unusable{file="n.crt"}', 1, 0),
     labels: { file: 'n.crt' },
   },
+  QuorateAuditLost: {
+    ill: { 'quorate_audit_lost_total{file="data"}': '0x20 1x400' },
+    well: { 'quorate_audit_lost_total{file="data"}': flat(3) },
+  },
 };
 
 const rules = (parse(readFileSync(RULES, 'utf8')) as { groups: { rules: Rule[] }[] }).groups.flatMap(
