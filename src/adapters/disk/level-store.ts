@@ -9,6 +9,7 @@
  * After a failed write every further call fails. LevelDB itself would continue: it was seen to acknowledge
  * synced writes that were gone when the store was opened again.
  */
+import { mkdir } from 'node:fs/promises';
 import { ClassicLevel } from 'classic-level';
 import { assert } from '../../base/index.js';
 import { CrashLoopGuard } from './crash-loop-guard.js';
@@ -43,6 +44,8 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
     const guard = new CrashLoopGuard(path);
     const open = async (): Promise<Level> => {
       await guard.begin();
+      // The library would let all users read it, and the data directory may have been made by somebody else.
+      await mkdir(path, { recursive: true, mode: 0o700 });
       const level: Level = new ClassicLevel<Uint8Array, Uint8Array>(path, options);
       await level.open();
       return level;

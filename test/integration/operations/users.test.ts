@@ -1,7 +1,7 @@
 /** A real node with TLS and users, as real clients meet it at each listener (docs/security.md). The tests share the node. */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import net from 'node:net';
 import tls from 'node:tls';
@@ -214,6 +214,8 @@ it('a lost password is replaced at the node, and no secret is in a file, a log, 
   );
   expect(shown.join() + node.log()).not.toMatch(/the-secret|qrt_/);
   expect(spawnSync('grep', ['-rE', 'the-secret|qrt_', node.folder]).status).toBe(1);
+  // The log has the hashes of passwords.
+  expect(statSync(`${node.folder}/log`).mode & 0o777).toBe(0o700);
 });
 
 it('a node that other machines could reach does not start without users, or with a missing password', async () => {
