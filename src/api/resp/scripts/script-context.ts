@@ -94,6 +94,12 @@ export class ScriptContext extends DirectReplies implements CommandContext {
     this.routing = new ListenerRouting('forward', gateway, NO_DIRECTORY);
   }
 
+  /** The script that is running. */
+  get call(): ScriptCall {
+    assert(this.script, 'no script is running');
+    return this.script;
+  }
+
   /** A script begins, or ended (null). */
   begin(call: ScriptCall | null): void {
     this.script = call;
@@ -196,11 +202,6 @@ export class ScriptContext extends DirectReplies implements CommandContext {
 
   private get prng(): Prng {
     return (this.random ??= new Prng(this.call.seed));
-  }
-
-  private get call(): ScriptCall {
-    assert(this.script, 'no script is running');
-    return this.script;
   }
 
   /** Runs the command in `scratch`; its result is in `result`. */

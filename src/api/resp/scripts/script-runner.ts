@@ -21,6 +21,7 @@ import type { CommandSpec } from '../dispatch/command-spec.js';
 import { isRedisCommand, notServedText } from '../dispatch/redis-command-names.js';
 import { writeError, type RespVersion } from '../protocol/reply-writer.js';
 import { ScriptContext } from './script-context.js';
+import { needsOtherShards, otherShardsText } from './script-keyspace.js';
 
 /** Besides those on keys. */
 const ALLOWED: ReadonlySet<string> = new Set(['ping', 'echo', 'time', 'select']);
@@ -106,6 +107,9 @@ class RedisScriptRunner implements ScriptRunner, ScriptHost {
     }
     if (use !== Use.read && this.isReadOnly) {
       return writeError(reply, 'ERR Write commands are not allowed from read-only scripts.');
+    }
+    if (needsOtherShards(spec.name, args, this.context.call)) {
+      return writeError(reply, otherShardsText(spec.name));
     }
     if (use === Use.publish) this.context.publish(spec.name === 'spublish', args, reply);
     else this.context.run(spec, args, version, reply);

@@ -73,12 +73,39 @@ describe('the shard of a script', () => {
     expect(evaluate(`return redis.call('SET', '{a}b', 1)`, 'a')).toBe('+OK\r\n');
   });
 
+  const call = (words: string): string =>
+    ask('EVAL', 'return redis.call(unpack(ARGV))', '1', 'a', ...words.split(' '));
+
+  it.each([
+    'KEYS *',
+    'KEYS *{a}',
+    'KEYS {a*}',
+    'KEYS {}{a}*',
+    'KEYS \\{a}*',
+    `KEYS {${other}}*`,
+    'SCAN 0',
+    'SCAN 0 MATCH {a}* MATCH *',
+    'SCAN 0 TYPE match {a}*',
+    'RANDOMKEY',
+    'DBSIZE',
+  ])('never stands for all shards: %s is refused', (words) => {
+    expect(call(words)).toMatch(/^-ERR '\w+' in a script would miss the keys of other shards.*--shards 1/);
+  });
+
+  it('can be searched for keys that no other shard can have', () => {
+    ask('MSET', 'a', '1', 'user:{a}:name', '2');
+    expect(call('KEYS a')).toBe('*1\r\n$1\r\na\r\n');
+    expect(call('KEYS user:{a}*')).toBe('*1\r\n$13\r\nuser:{a}:name\r\n');
+    expect(call('SCAN 0 COUNT 5 MATCH user:{a}*')).toBe('*2\r\n$1\r\n0\r\n*1\r\n$13\r\nuser:{a}:name\r\n');
+  });
+
   it('is the only one there is, if the cluster has one shard', () => {
     harness = new RespHarness({}, new KvGateway(1));
     client = harness.connect();
     expect(
       evaluate(`return redis.call('MSET', KEYS[1], 1, KEYS[2], 2, 'third', 3)`, 'a', other as string),
     ).toBe('+OK\r\n');
+    expect([call('DBSIZE'), call('KEYS t*')]).toEqual([':3\r\n', '*1\r\n$5\r\nthird\r\n']);
   });
 });
 
