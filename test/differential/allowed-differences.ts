@@ -1,5 +1,5 @@
 /**
- * Which differences between the replies of Redis and Quorate are allowed. They stand in one place: the table of
+ * Which differences between the replies of Redis and Quorate are allowed. They stand in one place: the tables of
  * `docs/redis.md`, "Compared with Redis". Every other reply has to be the same, byte for byte.
  */
 import { readFileSync } from 'node:fs';
@@ -16,19 +16,44 @@ export const Verdict = {
 } as const;
 export type Verdict = (typeof Verdict)[keyof typeof Verdict];
 
-/** What the table may say in its second column: whether replies that are not equal are allowed. */
+/** A command, and what the two servers replied. */
+export interface Exchange {
+  readonly command: Command;
+  readonly redis: string;
+  readonly quorate: string;
+  /** From before the first command of the stream until after these replies. */
+  readonly elapsedMs: number;
+}
+
+/** What the table of differences may say in its second column: whether replies that are not equal are allowed. */
 const COMPARISONS = {
-  'within two seconds': sameTime,
+  'but for the time that has passed': sameTime,
   'in any order': sameElements,
-  'unless Redis looks at the key first': (redis: string, quorate: string) =>
+  'unless Redis looks at the key first': ({ redis, quorate }: Exchange) =>
     (NOTHING.test(redis) || redis.startsWith('-BUSYKEY ')) && isError(quorate),
-  'unless only Redis aborts': (redis: string) => NOTHING.test(redis),
+  'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
   'errors only': bothSucceed,
-  'errors of any text': (redis: string, quorate: string) => isError(redis) && isError(quorate),
+  'errors of any text': ({ redis, quorate }: Exchange) => isError(redis) && isError(quorate),
   'until they differ': bothSucceed,
   'not at all': () => true,
 } as const;
 type Comparison = keyof typeof COMPARISONS;
+
+/** What the table of refusals may say in its second column, and the error that Quorate then answers. */
+const REFUSALS = {
+  'with several shards': { error: /^-CROSSSLOT /, needsScript: false, needsShards: true },
+  'in scripts': {
+    error: /^-ERR This Redis command is not allowed from script/,
+    needsScript: true,
+    needsShards: false,
+  },
+  'in scripts, with several shards': {
+    error: /^-ERR '\w+' in a script would miss the keys of other shards/,
+    needsScript: true,
+    needsShards: true,
+  },
+} as const;
+type Refusal = keyof typeof REFUSALS;
 
 /** After these differences the servers may have different data. */
 const ENDING: readonly Comparison[] = ['until they differ', 'unless only Redis aborts'];
@@ -36,32 +61,30 @@ const ENDING: readonly Comparison[] = ['until they differ', 'unless only Redis a
 /** What Redis replies when a key is missing, or a watched one has changed: null, or a count of none. */
 const NOTHING = /^([$*]-1|_|:0|:-1)\r/;
 
-const SECONDS_MAX = 2;
-const MS_MAX = 1000 * SECONDS_MAX;
+/** The servers round times, and read their clocks once for many commands. */
+const ROUNDING_MS = 1000;
 
 /** A script that runs the command in its arguments. */
-const CALL = /^return redis\./;
-
-/** Quorate knows the command and does not serve it: at all, for keys of several shards, or in scripts. */
-const NOT_SERVED = new RegExp(
-  [
-    "^-ERR command '[^']+' is known to Redis but not served by Quorate",
-    '^-CROSSSLOT ',
-    '^-ERR This Redis command is not allowed from script',
-    '^-ERR Script attempted to access a non local key',
-    "^-ERR '[^']+' found more than one step of a transaction can read",
-  ].join('|'),
-);
+const CALL = /^return redis\.p?call\(unpack\(ARGV\)\)$/;
+/** A script has used a key that it didn't name, and that is in another shard. */
+const KEY_OF_OTHER_SHARD = /^-ERR Script attempted to access a non local key/;
 
 export class AllowedDifferences {
   private readonly comparisons = new Map<string, Comparison>();
+  private readonly refusals = new Map<string, Refusal>();
 
-  constructor(page = readFileSync('docs/redis.md', 'utf8')) {
+  /** `shards`: how many Quorate has. */
+  constructor(
+    private readonly shards: number,
+    page = readFileSync('docs/redis.md', 'utf8'),
+  ) {
     const [, section = ''] = page.split('\n## Compared with Redis\n');
-    for (const [, names = '', comparison = ''] of section.matchAll(/^\| (`.+?) \| (.+?) \|/gm)) {
-      if (!isComparison(comparison)) throw new Error(`docs/redis.md says of ${names}: "${comparison}"`);
-      for (const [, name = ''] of names.matchAll(/`(.+?)`/g)) {
-        this.comparisons.set(name.toLowerCase().replace(' ', '|'), comparison);
+    for (const [, names = '', rule = ''] of section.matchAll(/^\| (`.+?) \| (.+?) \|/gm)) {
+      for (const [, words = ''] of names.matchAll(/`(.+?)`/g)) {
+        const name = words.toLowerCase().replace(' ', '|');
+        if (isKeyOf(COMPARISONS, rule)) this.comparisons.set(name, rule);
+        else if (isKeyOf(REFUSALS, rule)) this.refusals.set(name, rule);
+        else throw new Error(`docs/redis.md says of ${names}: "${rule}"`);
       }
     }
     if (this.comparisons.size === 0) throw new Error('docs/redis.md has no table of allowed differences');
@@ -74,49 +97,57 @@ export class AllowedDifferences {
   }
 
   /** `queued` are the commands of the transaction that the command ends. */
-  compare(command: Command, redis: string, quorate: string, queued: readonly Command[]): Verdict {
+  compare(exchange: Exchange, queued: readonly Command[] = [], isInScript = false): Verdict {
+    const { command, redis, quorate } = exchange;
     if (redis === quorate) return Verdict.same;
-    if (NOT_SERVED.test(quorate)) return Verdict.ends;
     const [name = '', subcommand = ''] = command.map((word) => word.toLowerCase());
-    if (name === 'exec' && !NOTHING.test(redis))
-      return this.compareEach(queued, elementsOf(redis), elementsOf(quorate));
-    if (CALL.test(command[1] ?? '')) return this.compare(command.slice(3), redis, quorate, []);
+    if (this.mayRefuse(name, subcommand, quorate, isInScript)) return Verdict.ends;
+    if (name === 'exec' && !NOTHING.test(redis)) return this.compareEach(exchange, queued);
+    if (CALL.test(command[1] ?? ''))
+      return this.compare({ ...exchange, command: command.slice(3) }, [], true);
     const comparison = this.comparisons.get(`${name}|${subcommand}`) ?? this.comparisons.get(name);
-    if (comparison === undefined || !COMPARISONS[comparison](redis, quorate)) return Verdict.different;
+    if (comparison === undefined || !COMPARISONS[comparison](exchange)) return Verdict.different;
     return ENDING.includes(comparison) ? Verdict.ends : Verdict.same;
   }
 
-  private compareEach(
-    commands: readonly Command[],
-    redis: readonly string[],
-    quorate: readonly string[],
-  ): Verdict {
+  private mayRefuse(name: string, subcommand: string, reply: string, isInScript: boolean): boolean {
+    if (KEY_OF_OTHER_SHARD.test(reply)) return this.shards > 1 && name.startsWith('eval');
+    const refusal = this.refusals.get(`${name}|${subcommand}`) ?? this.refusals.get(name);
+    if (refusal === undefined) return false;
+    const { error, needsScript, needsShards } = REFUSALS[refusal];
+    return error.test(reply) && (isInScript || !needsScript) && (this.shards > 1 || !needsShards);
+  }
+
+  private compareEach(exchange: Exchange, commands: readonly Command[]): Verdict {
+    const [redis, quorate] = [elementsOf(exchange.redis), elementsOf(exchange.quorate)];
     if (redis.length !== commands.length || quorate.length !== commands.length) return Verdict.different;
-    const verdicts = commands.map((one, i) => this.compare(one, redis[i] ?? '', quorate[i] ?? '', []));
+    const verdicts = commands.map((command, i) =>
+      this.compare({ ...exchange, command, redis: redis[i] ?? '', quorate: quorate[i] ?? '' }),
+    );
     return verdicts.find((verdict) => verdict !== Verdict.same) ?? Verdict.same;
   }
 }
 
-function isComparison(text: string): text is Comparison {
-  return Object.hasOwn(COMPARISONS, text);
+function isKeyOf<T extends object>(table: T, text: string): text is string & keyof T {
+  return Object.hasOwn(table, text);
 }
 
 function isError(reply: string): boolean {
   return reply.startsWith('-');
 }
 
-function bothSucceed(redis: string, quorate: string): boolean {
+function bothSucceed({ redis, quorate }: Exchange): boolean {
   return !isError(redis) && !isError(quorate);
 }
 
-function sameTime(redis: string, quorate: string): boolean {
-  const [theirs, ours] = [redis, quorate].map((reply) =>
-    reply.startsWith(':') ? Number(reply.slice(1)) : NaN,
-  );
-  const difference = Math.abs((theirs ?? NaN) - (ours ?? NaN));
-  return difference <= ((theirs ?? 0) > 1e9 ? MS_MAX : SECONDS_MAX);
+/** Negative replies are no times: they say that there is no key, or no end. */
+function sameTime({ command, redis, quorate, elapsedMs }: Exchange): boolean {
+  const timeOf = (reply: string): number => (/^:\d/.test(reply) ? Number(reply.slice(1)) : NaN);
+  const unitMs = /^p/i.test(command[0] ?? '') ? 1 : 1000;
+  return Math.abs(timeOf(redis) - timeOf(quorate)) * unitMs <= elapsedMs + ROUNDING_MS;
 }
 
-function sameElements(redis: string, quorate: string): boolean {
-  return elementsOf(redis).sort().join('') === elementsOf(quorate).sort().join('');
+function sameElements({ redis, quorate }: Exchange): boolean {
+  const sorted = (reply: string): string => elementsOf(reply).sort().join('');
+  return redis.startsWith('*') && quorate.startsWith('*') && sorted(redis) === sorted(quorate);
 }

@@ -1,5 +1,5 @@
 /** Sends a stream of commands to Redis and to Quorate, and returns the first reply that differs. */
-import { AllowedDifferences, Verdict } from './allowed-differences.js';
+import { Verdict, type AllowedDifferences } from './allowed-differences.js';
 import type { Command } from './raw-client.js';
 import { RawClient } from './raw-client.js';
 import type { Stream } from './streams.js';
@@ -15,19 +15,20 @@ const ENDS_MS = 5;
 const ENDED_MS = 25;
 
 export class Comparison {
-  private readonly allowed = new AllowedDifferences();
-  /** The commands since MULTI. */
-  private queued: Command[] = [];
+  /** The commands since MULTI; null outside a transaction. */
+  private queued: Command[] | null = null;
 
   /** The ports of the two servers, which have no other clients. */
   constructor(
     private readonly redis: number,
     private readonly quorate: number,
+    private readonly allowed: AllowedDifferences,
   ) {}
 
   /** Null when all replies are the same. */
   async play(stream: Stream): Promise<Difference | null> {
-    this.queued = [];
+    this.queued = null;
+    const startMs = performance.now();
     const clients = await Promise.all([this.redis, this.quorate].map((port) => RawClient.connect(port)));
     try {
       const ask = async (commands: readonly Command[]): Promise<string[][]> =>
@@ -38,13 +39,11 @@ export class Comparison {
           replies.slice(first.length),
         );
         first = [];
-        const difference = this.firstDifference(commands, redis, quorate);
+        const difference = this.firstDifference(commands, redis, quorate, performance.now() - startMs);
         if (difference !== null) return difference === Verdict.ends ? null : difference;
-        if (ending.length === 0) continue;
-        const expiries = ending.map((key) => ['PEXPIRE', key, String(ENDS_MS)]);
-        const [answers = []] = await ask(expiries);
-        // In a transaction they are queued like any other command.
-        this.queued.push(...expiries.filter((_, i) => answers[i]?.startsWith('+QUEUED')));
+        // In a transaction PEXPIRE would be queued, and the keys would end in the middle of the next batch.
+        if (ending.length === 0 || this.queued !== null) continue;
+        await ask(ending.map((key) => ['PEXPIRE', key, String(ENDS_MS)]));
         await new Promise((resolve) => setTimeout(resolve, ENDED_MS));
       }
       return null;
@@ -58,15 +57,26 @@ export class Comparison {
     commands: readonly Command[],
     redis: readonly string[],
     quorate: readonly string[],
+    elapsedMs: number,
   ): Difference | typeof Verdict.ends | null {
     for (const [i, command] of commands.entries()) {
       const [theirs = 'closed', ours = 'closed'] = [redis[i], quorate[i]];
-      const verdict = this.allowed.compare(command, theirs, ours, this.queued);
+      const verdict = this.allowed.compare(
+        { command, redis: theirs, quorate: ours, elapsedMs },
+        this.queued ?? [],
+      );
       if (verdict === Verdict.ends) return verdict;
       if (verdict === Verdict.different) return { command, redis: theirs, quorate: ours };
-      if (theirs.startsWith('+QUEUED')) this.queued.push(command);
-      else if (/^(exec|discard)$/i.test(command[0] ?? '')) this.queued = [];
+      this.followTransaction(command, theirs);
     }
     return null;
+  }
+
+  /** Every EXEC ends a transaction, also one with wrong arguments. */
+  private followTransaction(command: Command, reply: string): void {
+    const name = command[0]?.toLowerCase();
+    if (reply === '+QUEUED\r\n') this.queued?.push(command);
+    else if (name === 'multi' && reply === '+OK\r\n') this.queued = [];
+    else if (name === 'exec' || (name === 'discard' && reply === '+OK\r\n')) this.queued = null;
   }
 }

@@ -39,7 +39,6 @@ try {
     if (!result.failed || result.counterexample === null) continue;
     const [stream] = result.counterexample;
     const difference = await comparison.play(stream);
-    if (difference === null) continue;
     const show = (reply: string): string => JSON.stringify(reply.slice(0, 300));
     console.log(`seed ${seed}, RESP${stream.version}`);
     for (const { commands, ending } of stream.batches) {
@@ -47,9 +46,13 @@ try {
         console.log(`  ${command.map((word) => JSON.stringify(word)).join(' ')}`);
       if (ending.length > 0) console.log(`  (${ending.join(' ')} ends)`);
     }
+    differences++;
+    if (difference === null) {
+      console.log(`  not in every run: ${String(result.errorInstance)}`);
+      continue;
+    }
     console.log(`  redis:   ${show(difference.redis)}\n  quorate: ${show(difference.quorate)}`);
     left.add((difference.command[0] ?? '').toLowerCase());
-    differences++;
   }
 } finally {
   await sandbox.close();

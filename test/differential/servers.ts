@@ -56,7 +56,7 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
     node.resp,
     async (client) => new Set((await client.call('COMMAND', 'LIST')) as string[]),
   );
-  const allowed = new AllowedDifferences();
+  const allowed = new AllowedDifferences(shards);
   const names = [...syntax.keys()].filter(
     (name) =>
       served.has(name.split('|')[0] ?? '') &&
@@ -64,7 +64,7 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
       (only === '' || only.split(',').includes(name)),
   );
   return {
-    comparison: new Comparison(port, node.ports.resp),
+    comparison: new Comparison(port, node.ports.resp, allowed),
     streamsWithout: (without) => {
       const kept = names.filter((name) => !without.has(name.split('|')[0] ?? ''));
       return streamsOf(new Map(kept.map((name) => [name, syntax.get(name) as fc.Arbitrary<Command>])));

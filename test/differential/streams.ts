@@ -23,10 +23,14 @@ const BEFORE_END = /^(ex|px)(at)?$/i;
 const SOON = /^[+ ]?0*[1-9]\d{0,4}$/;
 const LATE = '9223372036854775807';
 const LATER = '1000000';
+/** The times to live that are valid. */
+const FAR = /^[15]000000$/;
 
-/** Streams of these commands, by name. */
+/** Streams of these commands, by name. A seed decides them, whatever the order of the commands. */
 export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>): fc.Arbitrary<Stream> {
-  const one = fc.oneof(...commands.values()).map(withFirmEnds);
+  // Redis lists its commands in another order at each start.
+  const sorted = [...commands].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, command]) => command);
+  const one = fc.oneof(...sorted).map(withFirmEnds);
   const changed = fc
     .tuple(one, fc.nat(), fc.constantFrom('drop', 'add', 'replace'), ANY_WORD)
     .map(([words, at, change, word]) => withFirmEnds(changeWord(words, at, change, word)));
@@ -54,8 +58,21 @@ export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>):
   });
   return fc.record({
     version: fc.constantFrom(2, 3),
-    batches: fc.array(batch, { minLength: 1, maxLength: 2 }),
+    batches: fc.array(batch, { minLength: 1, maxLength: 2 }).map(withDistinctEnds),
   });
+}
+
+/**
+ * GT and LT compare two ends. If both came from the same time to live, the reply would tell whether the clock has moved in
+ * between. So each such command gets a time that is a little longer than those before it.
+ */
+function withDistinctEnds(batches: readonly Batch[]): Batch[] {
+  let added = 0;
+  const lengthen = (words: Command): Command =>
+    words.includes('GT') || words.includes('LT')
+      ? words.map((word) => (FAR.test(word) ? String(Number(word) + ++added) : word))
+      : words;
+  return batches.map(({ commands, ending }) => ({ commands: commands.map(lengthen), ending }));
 }
 
 function changeWord(words: Command, at: number, change: string, word: string): Command {

@@ -1,0 +1,50 @@
+/** The comparison with Redis allows what docs/redis.md allows and no more, and nothing in it depends on luck. */
+import fc from 'fast-check';
+import { expect, it } from 'vitest';
+
+import { AllowedDifferences, Verdict } from '../differential/allowed-differences.js';
+import { streamsOf } from '../differential/streams.js';
+
+const CROSS_SLOT = '-CROSSSLOT no\r\n';
+const NOT_IN_SCRIPT = '-ERR This Redis command is not allowed from script\r\n';
+const PARTIAL = "-ERR 'keys' in a script would miss the keys of other shards\r\n";
+const NON_LOCAL = '-ERR Script attempted to access a non local key\r\n';
+const CALL = 'EVAL|return redis.call(unpack(ARGV))|0';
+
+it.each([
+  [8, 'RENAME|a|b', '+OK\r\n', CROSS_SLOT, Verdict.ends],
+  [1, 'RENAME|a|b', '+OK\r\n', CROSS_SLOT, Verdict.different],
+  [8, 'DEL|a|b', ':0\r\n', CROSS_SLOT, Verdict.different],
+  [1, `${CALL}|FLUSHDB`, '+OK\r\n', NOT_IN_SCRIPT, Verdict.ends],
+  [1, `${CALL}|GET|a`, '$-1\r\n', NOT_IN_SCRIPT, Verdict.different],
+  [8, `${CALL}|GET|a`, '$-1\r\n', NON_LOCAL, Verdict.ends],
+  [1, `${CALL}|GET|a`, '$-1\r\n', NON_LOCAL, Verdict.different],
+  [8, `${CALL}|KEYS|*`, '*0\r\n', PARTIAL, Verdict.ends],
+  [1, `${CALL}|KEYS|*`, '*0\r\n', PARTIAL, Verdict.different],
+  [8, `${CALL}|KEYS|*`, '*1\r\n$1\r\na\r\n', '*0\r\n', Verdict.different],
+  [1, 'PTTL|a', ':1000000\r\n', ':996000\r\n', Verdict.same],
+  [1, 'PTTL|a', ':1000000\r\n', ':990000\r\n', Verdict.different],
+  [1, 'EXPIRETIME|a', ':4102444800\r\n', ':4102444810\r\n', Verdict.different],
+  [1, 'TTL|a', ':-1\r\n', ':-2\r\n', Verdict.different],
+])('with %i shards and after 5 s, %s: %j and %j', (shards, words, redis, quorate, verdict) => {
+  const exchange = { command: words.split('|'), redis, quorate, elapsedMs: 5000 };
+  expect(new AllowedDifferences(shards).compare(exchange)).toBe(verdict);
+});
+
+function sample(...commands: string[]): (readonly string[])[][] {
+  const syntax = new Map(commands.map((command) => [command, fc.constant(command.split(' '))]));
+  return fc
+    .sample(streamsOf(syntax), { seed: 1, numRuns: 20 })
+    .map(({ batches }) => batches.flatMap((batch) => batch.commands));
+}
+
+it('a seed gives the same streams, in whatever order Redis lists its commands', () => {
+  expect(sample('get a', 'del a', 'incr a')).toEqual(sample('incr a', 'get a', 'del a'));
+});
+
+it('GT never compares two equal times to live', () => {
+  for (const commands of sample('pexpire a 1000000 GT')) {
+    const times = commands.filter((words) => /^pexpire a 1\d{6} GT$/.test(words.join(' '))).map(String);
+    expect(new Set(times).size).toBe(times.length);
+  }
+});
