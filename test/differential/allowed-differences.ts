@@ -66,6 +66,7 @@ const ROUNDING_MS = 1000;
 
 /** A script that runs the command in its arguments. */
 const CALL = /^return redis\.p?call\(unpack\(ARGV\)\)$/;
+const LOADS_SCRIPTS = /^(script|eval|eval_ro)$/i;
 /** A script has used a key that it didn't name, and that is in another shard. */
 const KEY_OF_OTHER_SHARD = /^-ERR Script attempted to access a non local key/;
 
@@ -99,8 +100,14 @@ export class AllowedDifferences {
   /** `queued` are the commands of the transaction that the command ends. */
   compare(exchange: Exchange, queued: readonly Command[] = [], isInScript = false): Verdict {
     const { command, redis, quorate } = exchange;
-    if (redis === quorate) return Verdict.same;
     const [name = '', subcommand = ''] = command.map((word) => word.toLowerCase());
+    // Quorate loads and flushes the scripts of a transaction before it knows that a watched key has changed.
+    if (redis === quorate) {
+      const isAborted = name === 'exec' && NOTHING.test(redis);
+      return isAborted && queued.some(([first = '']) => LOADS_SCRIPTS.test(first))
+        ? Verdict.ends
+        : Verdict.same;
+    }
     if (this.mayRefuse(name, subcommand, quorate, isInScript)) return Verdict.ends;
     if (name === 'exec' && !NOTHING.test(redis)) return this.compareEach(exchange, queued);
     if (CALL.test(command[1] ?? ''))

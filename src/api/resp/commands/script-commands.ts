@@ -232,6 +232,7 @@ export const SCRIPT_COMMANDS: readonly CommandSpec[] = [
     complexity: 'O(N) for N scripts, or the length of the script',
     summary: 'Load, look for and forget scripts, at all nodes',
     subcommands: SCRIPT_SERVED,
+    usesScriptStore: true,
     prepare: (server, args, done) =>
       !isWord(args, 1, 'exists') || findScripts(server, args, 2, args.count - 1, done),
     run: (c) => runSubcommand(c, 'script', SCRIPT_SERVED, ['debug']),

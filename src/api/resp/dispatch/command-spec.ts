@@ -38,6 +38,8 @@ export interface CommandSpec {
   readonly runsInTransaction?: true;
   /** Changes what the next commands of its connection mean, so that EXEC runs it in its place (SELECT). */
   readonly selectsDatabase?: true;
+  /** Reads or changes which scripts the node knows, as EVAL and EVALSHA do. So EXEC runs it in its place, too (SCRIPT). */
+  readonly usesScriptStore?: true;
   /** Runs other commands, which may write, though its own flags don't say so. */
   readonly runsCommands?: true;
   /** May run while a client of RESP2 has subscriptions. */

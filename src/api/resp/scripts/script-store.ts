@@ -47,6 +47,8 @@ export class ScriptStore implements BusListener {
   private readonly scripts = new Map<string, StoredScript>();
   /** The same scripts by a hash of their text, to recognise one without computing its digest. */
   private readonly byHash = new Map<number, StoredScript>();
+  /** The last one of `scripts`, which needn't be moved when it is used again. */
+  private newest: StoredScript | null = null;
   private bytes = 0;
   private readonly searches = new Map<string, Search>();
   /** Why the last script was refused. */
@@ -64,16 +66,17 @@ export class ScriptStore implements BusListener {
     return { count: this.scripts.size, bytes: this.bytes };
   }
 
-  /** The script with this digest, in any case. */
+  /** The script with this digest, in any case. It counts as used. */
   find(digest: string): StoredScript | undefined {
-    return this.scripts.get(digest.toLowerCase());
+    const script = this.scripts.get(digest.toLowerCase());
+    return script && this.markUsed(script);
   }
 
   /** The script `bytes[start, end)`, which is stored if it is new. Undefined if it can't be compiled; see `error`. */
   learn(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
     const hash = hashBytes(bytes, start, end);
     const known = this.byHash.get(hash);
-    if (known !== undefined && isEqual(known.text, bytes, start, end)) return known;
+    if (known !== undefined && isEqual(known.text, bytes, start, end)) return this.markUsed(known);
     const script = this.compile(bytes, start, end);
     if (script === undefined) return undefined;
     if (!this.scripts.has(script.digest)) this.sendToAll(BusTopic.script, script.text);
@@ -146,10 +149,18 @@ export class ScriptStore implements BusListener {
     return { digest: sha1Hex(text), text, writesNothing, mayWrite: isDeclared && !writesNothing };
   }
 
+  private markUsed(script: StoredScript): StoredScript {
+    if (script === this.newest) return script;
+    this.scripts.delete(script.digest);
+    this.scripts.set(script.digest, script);
+    return (this.newest = script);
+  }
+
   private add(script: StoredScript, hash: number): void {
     const { scripts } = this;
     if (scripts.has(script.digest)) return;
     scripts.set(script.digest, script);
+    this.newest = script;
     this.byHash.set(hash, script);
     this.bytes += script.text.length;
     for (const oldest of scripts.values()) {
@@ -163,6 +174,7 @@ export class ScriptStore implements BusListener {
   private clear(): void {
     this.scripts.clear();
     this.byHash.clear();
+    this.newest = null;
     this.bytes = 0;
   }
 }

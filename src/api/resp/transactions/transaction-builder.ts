@@ -4,8 +4,8 @@
  *
  * It runs the functions of the commands, and stands in for the connection: what a function sends to a shard becomes a
  * part of the transaction. Commands that need no shard run when the shards have answered (late-commands.ts). So a message
- * is published only if the transaction took effect, and after that. SELECT runs at once, because it decides what the later
- * commands mean.
+ * is published only if the transaction took effect, and after that. SELECT and SCRIPT run at once, because they decide
+ * what the later commands mean.
  */
 import type { Slot } from '../../../base/index.js';
 import { putDatabase } from '../../../kv/index.js';
@@ -95,7 +95,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const { reply, args, server } = this;
     this.row = row;
     const { spec } = this;
-    if (server.commands.accessOf(row) === ShardAccess.none && !spec.selectsDatabase) {
+    const runsInPlace = spec.selectsDatabase ?? spec.usesScriptStore;
+    if (server.commands.accessOf(row) === ShardAccess.none && !runsInPlace) {
       this.late ??= new LateCommands(server, this.caller, reply);
       this.late.add({ spec, index: reply.length, position: args.position });
       return reply.addStep(null);

@@ -166,7 +166,31 @@ describe('EVALSHA at another node', () => {
   });
 });
 
+it('a node that knows too many scripts forgets the one that was used longest ago', () => {
+  const load = (text: string): string => ask('SCRIPT', 'LOAD', text.padEnd(1_000_000)).slice(5, -2);
+  const [byDigest = '', byText = '', unused = ''] = ['return 1', 'return 2', 'return 3'].map(load);
+  for (let i = 0; i < 16; i++) {
+    load(`return -${i}`);
+    load('return 2');
+    ask('SCRIPT', 'EXISTS', byDigest);
+  }
+  expect(ask('SCRIPT', 'EXISTS', byDigest, byText, unused)).toBe('*3\r\n:1\r\n:1\r\n:0\r\n');
+});
+
 describe('in a transaction', () => {
+  it('a script can be loaded, called by its digest, and flushed, in this order', () => {
+    const digest = 'e0e1f9fabfc9d4800c877a703b823ac0578ff8db';
+    ask('MULTI');
+    ask('SCRIPT', 'EXISTS', digest);
+    ask('SCRIPT', 'LOAD', 'return 1');
+    ask('EVALSHA', digest, '0');
+    ask('SCRIPT', 'FLUSH');
+    ask('EVALSHA', digest, '0');
+    expect(ask('EXEC')).toBe(
+      `*5\r\n*1\r\n:0\r\n$40\r\n${digest}\r\n:1\r\n+OK\r\n-NOSCRIPT No matching script. Please use EVAL.\r\n`,
+    );
+  });
+
   it('scripts run with the other commands, and one that fails undoes only itself', () => {
     ask('MULTI');
     ask('INCR', 'a');
