@@ -27,7 +27,7 @@ beforeAll(async () => {
   nodes = await createNodes(sandbox, 4);
   await startCluster(sandbox, nodes, 8);
   const client = new Redis(portOf(0));
-  const sets = Array.from({ length: KEYS }, (_, i) => client.set(`key:${i}`, 'v'.repeat(i), 'EX', 1000));
+  const sets = Array.from({ length: KEYS }, (_, i) => client.set(`key:${i}`, 'v'.repeat(i), 'EX', 1_000_000));
   await Promise.all(sets);
   client.disconnect();
 });
@@ -56,8 +56,11 @@ it.skipIf(!hasTool('redis-cli'))(
   async () => {
     for (let i = 0; i < nodes.length; i++) {
       const port = String(portOf(i));
-      expect(await runCli(['-p', port, 'INFO', 'keyspace'])).toMatch(
-        new RegExp(`db0:keys=${KEYS},expires=${KEYS},avg_ttl=9\\d{5}`),
+      const all = new RegExp(`db0:keys=${KEYS},expires=${KEYS},avg_ttl=99\\d{7}\\b`);
+      // INFO leaves out the shards of a node that is slow to answer.
+      await until(
+        async () => all.test(await runCli(['-p', port, 'INFO', 'keyspace'])),
+        `${port} counts all keys`,
       );
     }
     const port = String(portOf(3));
@@ -78,10 +81,9 @@ it.skipIf(!hasTool(EXPORTER))('the exporter understands every figure', async () 
         (response) => response.text(),
         () => '',
       );
-      return page !== '';
-    }, 'the exporter answers');
+      return page.includes(`redis_db_keys{db="db0"} ${KEYS}\n`);
+    }, 'the exporter shows all keys');
     expect(page).toContain('redis_exporter_last_scrape_error{err=""} 0');
-    expect(page).toContain(`redis_db_keys{db="db0"} ${KEYS}`);
     expect(page).toContain(`redis_commands_total{cmd="set"} ${KEYS}`);
   } finally {
     exporter.kill();

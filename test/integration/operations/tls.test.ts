@@ -8,7 +8,7 @@ import { Redis } from 'ioredis';
 import { createClient } from 'redis';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { connect, type CacheClient } from '../../../src/sdk.js';
+import { connect, type CacheClient, type ConnectOptions } from '../../../src/sdk.js';
 import { Counter } from '../../support/clients/counter.js';
 import { RespClient } from '../../support/clients/resp-client.js';
 import {
@@ -58,6 +58,16 @@ async function client(nodes: readonly ServerNode[], ca?: string): Promise<CacheC
   const connected = await connect({ endpoints, ...(ca === undefined ? {} : { tls: { ca } }) });
   clients.push(connected);
   return connected;
+}
+
+/** A call that fails names the reason only if a handshake has ended before its deadline. No call may succeed. */
+async function untilRefused(options: ConnectOptions, reason: RegExp): Promise<void> {
+  await until(async () => {
+    const outcome = await connect({ ...options, deadline: '500ms' }).catch(String);
+    if (typeof outcome === 'string') return reason.test(outcome);
+    clients.push(outcome);
+    throw new Error('the client was let in');
+  }, `the client is told ${reason}`);
 }
 
 function countWith(cache: CacheClient, name: string): Counter {
@@ -114,8 +124,8 @@ it('E177 real clients use every port with TLS, and those without it are told', a
     '--tls-key',
     file('client.alice.key'),
   ];
-  const shown = await run('node', 'show', '--endpoint', node.grpc, ...flags);
-  expect(shown).toMatch(/^ready +yes$/m);
+  const show = () => sandbox.run('node', 'show', '--endpoint', node.grpc, ...flags);
+  await until(async () => /^ready +yes$/m.test((await show()).out), 'the command line finds it ready');
 
   const { ports } = node;
   const io = new Redis(`rediss://${node.resp}`, { tls });
@@ -177,30 +187,30 @@ it('E179 a cluster changes to TLS node by node, and to another CA, and no client
   const encrypted = countWith(await client(nodes, ca), 'encrypted');
   await finish([plain]);
   await restartEach(nodes, [encrypted], ['--tls-mode', 'required']);
-  await expect(connect({ endpoints: [nodes[0]?.grpc ?? ''], deadline: '500ms' })).rejects.toThrow(/TLS/);
+  const endpoints = [nodes[0]?.grpc ?? ''];
+  await untilRefused({ endpoints }, /TLS/);
 
   const loaded = (node: ServerNode): number => node.log().split('new certificates are in force').length;
-  const load = async (): Promise<void> => {
+  // A node may find the changed files by itself, before the signal.
+  const load = async (change: () => void): Promise<void> => {
     const before = nodes.map(loaded);
+    change();
     for (const node of nodes) node.running?.process.kill('SIGHUP');
     await until(() => nodes.every((node, i) => loaded(node) > (before[i] ?? 0)), 'the files are loaded');
   };
   const counters = [encrypted];
   const newCa = sandbox.path('new', 'ca.crt');
   const oldCa = readFileSync(ca, 'utf8');
-  writeFileSync(ca, `${readFileSync(newCa, 'utf8')}${oldCa}`);
-  await load();
+  await load(() => writeFileSync(ca, `${readFileSync(newCa, 'utf8')}${oldCa}`));
   counters.push(countWith(await client(nodes, ca), 'both'));
-  for (const name of ['127.0.0.1.crt', '127.0.0.1.key']) {
-    copyFileSync(sandbox.path('new', name), sandbox.path('certs', name));
-  }
-  await load();
+  await load(() => {
+    for (const name of ['127.0.0.1.crt', '127.0.0.1.key']) {
+      copyFileSync(sandbox.path('new', name), sandbox.path('certs', name));
+    }
+  });
   counters.push(countWith(await client(nodes, newCa), 'new'));
-  copyFileSync(newCa, ca);
-  await load();
-  await expect(
-    connect({ endpoints: [nodes[0]?.grpc ?? ''], tls: { ca: oldCa }, deadline: '500ms' }),
-  ).rejects.toThrow(/not from a CA that is trusted/);
+  await load(() => copyFileSync(newCa, ca));
+  await untilRefused({ endpoints, tls: { ca: oldCa } }, /not from a CA that is trusted/);
   await restartEach(nodes.slice(0, 1), counters, []);
   await finish(counters);
 });

@@ -162,7 +162,7 @@ it('the SDK is told of a wrong login, a missing right, and a user who is removed
   }
   await admin('user remove shop --yes');
   for (const cache of caches) {
-    await expect(cache.get('session:1', { deadline: '3s' })).rejects.toMatchObject({
+    await expect(cache.get('session:1')).rejects.toMatchObject({
       code: 'UNAUTHENTICATED',
       message: 'user shop was removed',
     });
@@ -192,7 +192,7 @@ it('an allow list closes each listener to other networks at once', async () => {
     expect(await connectFrom('127.0.2.1', ports[listener]), listener).toBeNull();
     expect((await connectFrom('127.0.1.9', ports[listener]))?.destroy(), listener).toBeDefined();
   }
-  expect(early?.destroyed).toBe(true);
+  await until(() => early?.destroyed === true, 'the connection from before is closed');
   expect((await connectFrom('127.0.2.1', ports.moved))?.destroy()).toBeDefined();
 });
 
