@@ -2,7 +2,10 @@
 import { BentoCache, bentostore } from 'bentocache';
 import { memoryDriver } from 'bentocache/drivers/memory';
 import { redisBusDriver, redisDriver } from 'bentocache/drivers/redis';
-import { afterAll, expect, inject, it } from 'vitest';
+import { Redis } from 'ioredis';
+import { afterAll, beforeAll, expect, inject, it } from 'vitest';
+
+import { until } from '../support/processes/process-cluster.js';
 
 const caches = inject('nodes').map(
   (connection) =>
@@ -17,13 +20,21 @@ const caches = inject('nodes').map(
       },
     }),
 );
+// A cache subscribes at its first use, without saying when it is done, and would miss what is published before.
+beforeAll(async () => {
+  for (const cache of caches) cache.use();
+  const redis = new Redis(inject('nodes')[0].url);
+  const subscribers = async () => (await redis.pubsub('NUMSUB', 'bentocache.notifications:myCache'))[1];
+  await until(async () => (await subscribers()) === caches.length, 'all caches have subscribed');
+  redis.disconnect();
+});
 afterAll(() => Promise.all(caches.map((cache) => cache.disconnectAll())));
 
 it('a change in one program reaches the memory of the others', async () => {
   const [writer, ...readers] = caches;
-  const read = (cache) => cache.getOrSet({ key: 'user', ttl: '1m', factory: () => 'from the database' });
+  const read = (cache) => cache.getOrSet({ key: 'user', ttl: '1h', factory: () => 'from the database' });
   for (const cache of caches) expect(await read(cache)).toBe('from the database');
-  await writer.set({ key: 'user', value: 'changed', ttl: '1m' });
+  await writer.set({ key: 'user', value: 'changed', ttl: '1h' });
   for (const reader of readers) await expect.poll(() => read(reader)).toBe('changed');
 });
 

@@ -11,7 +11,7 @@ it('a value is computed once for all programs', async () => {
   let computed = 0;
   const row = () => Promise.resolve({ name: 'Ada', computed: ++computed });
   for (const cache of caches) {
-    expect(await cache.wrap('cm:user', row, 60_000)).toEqual({ name: 'Ada', computed: 1 });
+    expect(await cache.wrap('cm:user', row, 600_000)).toEqual({ name: 'Ada', computed: 1 });
   }
   await caches[0].mset([
     { key: 'cm:a', value: 1 },

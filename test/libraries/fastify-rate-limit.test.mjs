@@ -5,9 +5,9 @@ import { Redis } from 'ioredis';
 import { expect, inject, it } from 'vitest';
 
 async function startServer({ url }) {
-  const redis = new Redis(url, { connectTimeout: 5_000, maxRetriesPerRequest: 1 });
+  const redis = new Redis(url, { maxRetriesPerRequest: 1 });
   const fastify = Fastify();
-  await fastify.register(rateLimit, { max: 3, timeWindow: '1 minute', redis });
+  await fastify.register(rateLimit, { max: 3, timeWindow: '10 minutes', redis });
   fastify.get('/', () => 'welcome');
   fastify.addHook('onClose', () => redis.disconnect());
   return fastify;

@@ -5,40 +5,87 @@
  * The clients are connected to the nodes that stay. Their commands wait for a new leader; only one that was on its way to the
  * dead node may fail, because nobody knows whether it was applied.
  */
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
+import { createKeyv } from '@keyv/redis';
+import { createAdapter } from '@socket.io/redis-adapter';
+import { BentoCache, bentostore } from 'bentocache';
+import { memoryDriver } from 'bentocache/drivers/memory';
+import { redisBusDriver, redisDriver } from 'bentocache/drivers/redis';
+import { createCache } from 'cache-manager';
 import { RedisStore } from 'connect-redis';
+import { RedisPubSub } from 'graphql-redis-subscriptions';
 import { Redis } from 'ioredis';
+import { RedisStore as LimitStore } from 'rate-limit-redis';
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible';
 import { createClient } from 'redis';
 import Redlock from 'redlock';
+import { Server } from 'socket.io';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { createNodes, Sandbox, startCluster, until } from '../support/processes/process-cluster.js';
 
 /** What each program does before the node is killed, and again after it. */
 const ROUNDS = 15;
-const MAY_FAIL = /OUTCOMEUNKNOWN|Exceeded \d+ attempts|Unable to fully release/;
+const MAY_BE_APPLIED = /OUTCOMEUNKNOWN/;
+/** The election may take longer than a command waits, and a lock may end before it is released. */
+const NOT_APPLIED = /TRYAGAIN|CLUSTERDOWN|Unable to fully release/;
+
+const PYTHON = '/usr/bin/python3';
+/** Plays a round for each line that it reads, and prints "done" or the error. */
+const PYTHON_PROGRAM = `
+import sys
+import redis
+
+client = redis.Redis(port=int(sys.argv[1]))
+for line in sys.stdin:
+    tag = "py:{%s}" % line.strip()
+    try:
+        with client.lock(tag, timeout=600):
+            assert not client.lock(tag, blocking=False).acquire()
+            assert client.pipeline().incr(tag + "a").incr(tag + "a").execute() == [1, 2]
+        print("done", flush=True)
+    except Exception as error:
+        print(repr(error), flush=True)
+`;
 
 const sandbox = new Sandbox();
+/** Functions that close what the programs have opened. */
+const closing = [];
 /** The node that leads the shard of the lock; it is killed. */
 let leader;
+/** The nodes that stay, and a client at each. */
+let others;
 let clients;
-let nodeRedis;
 beforeAll(async () => {
   const nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, 8);
-  const leads = await Promise.all(nodes.map(leadsLock));
-  leader = nodes[leads.indexOf(true)];
-  const others = nodes.filter((node) => node !== leader);
-  clients = others.map(({ ports }) => new Redis(ports.resp));
-  nodeRedis = createClient({ url: `redis://${others[0].resp}` });
-  await nodeRedis.connect();
-}, 90_000);
+  await until(async () => {
+    const leads = await Promise.all(nodes.map(leadsLock));
+    leader = nodes[leads.indexOf(true)];
+    return leader !== undefined;
+  }, 'a node leads the shard of the lock');
+  others = nodes.filter((node) => node !== leader);
+  clients = others.map(clientAt);
+});
 afterAll(async () => {
-  for (const client of clients) client.disconnect();
-  nodeRedis.destroy();
+  for (const close of closing.reverse()) await close();
   await sandbox.close();
 });
+
+function clientAt({ ports }) {
+  const client = new Redis(ports.resp);
+  closing.push(() => client.disconnect());
+  return client;
+}
+
+async function nodeRedisAt({ resp }) {
+  const client = await createClient({ url: `redis://${resp}` }).connect();
+  closing.push(() => client.close());
+  return client;
+}
 
 /** Where clients of Redis Cluster connect, a node serves only the keys whose shards it leads. */
 async function leadsLock({ ports }) {
@@ -54,7 +101,11 @@ async function leadsLock({ ports }) {
 /** Does one thing again and again until it is stopped. */
 class Program {
   rounds = 0;
+  /** Rounds that succeeded, and those whose outcome is unknown. */
+  done = 0;
   unknown = 0;
+  /** The error that has ended the program. */
+  failure = null;
   #isStopped = false;
   #end;
 
@@ -64,12 +115,14 @@ class Program {
   }
 
   async #run(work) {
-    while (!this.#isStopped) {
+    while (!this.#isStopped && this.failure === null) {
       try {
         await work(this.rounds);
+        this.done++;
       } catch (error) {
-        if (!MAY_FAIL.test(error.message)) throw error;
-        this.unknown++;
+        const text = `${error.message} ${error.cause?.message}`;
+        if (MAY_BE_APPLIED.test(text)) this.unknown++;
+        else if (!NOT_APPLIED.test(text)) this.failure ??= error;
       }
       this.rounds++;
     }
@@ -81,34 +134,23 @@ class Program {
   }
 }
 
-function programs() {
-  const [first, second] = clients;
+function lockPrograms() {
   let holders = 0;
-  const lock = async (client) => {
-    const redlock = new Redlock([client], { retryCount: 3000, retryDelay: 10 });
-    const held = await redlock.lock('lock', 5_000);
-    expect(++holders).toBe(1);
-    await new Promise(setImmediate);
-    holders--;
-    await held.unlock();
-  };
+  return clients.map((client, i) => {
+    const redlock = new Redlock([client], { retryCount: -1, retryDelay: 10 });
+    return new Program(`redlock ${i}`, async () => {
+      const held = await redlock.lock('lock', 5_000);
+      expect(++holders).toBe(1);
+      await new Promise(setImmediate);
+      holders--;
+      await held.unlock();
+    });
+  });
+}
 
-  const store = new RedisStore({ client: nodeRedis });
-  const [save, load] = [promisify(store.set.bind(store)), promisify(store.get.bind(store))];
-
-  const heard = [];
-  const subscriber = second.duplicate();
-  clients.push(subscriber);
-  subscriber.on('message', (_, text) => heard.push(Number(text)));
-
+function clientPrograms() {
+  const [first, second] = clients;
   return [
-    new Program('lock of one', () => lock(first)),
-    new Program('lock of another', () => lock(second)),
-    new Program('session', async (round) => {
-      const id = `session ${round % 10}`;
-      await save(id, { round, cookie: {} });
-      expect((await load(id)).round).toBe(round);
-    }),
     new Program('transaction', async () => {
       await second.multi().incr('{t}:a').incr('{t}:b').exec();
       const [a, b] = await first.mget('{t}:a', '{t}:b');
@@ -119,20 +161,119 @@ function programs() {
       for (const [error] of results) if (error !== null) throw error;
       expect(results[1][1]).toBe(String(round));
     }),
-    new Program('messages', async (round) => {
-      if (round === 0) await subscriber.subscribe('news');
-      await first.publish('news', round);
-      await until(() => heard.at(-1) === round, `message ${round} is heard`);
+  ];
+}
+
+/** None where redis-py is not installed; redis-py.test.mjs then says so. */
+function pythonPrograms() {
+  if (spawnSync(PYTHON, ['-c', 'import redis']).status !== 0) return [];
+  const words = ['-c', PYTHON_PROGRAM, String(others[0].ports.resp)];
+  const python = spawn(PYTHON, words, { stdio: ['pipe', 'pipe', 'inherit'] });
+  closing.push(() => python.kill());
+  const lines = createInterface(python.stdout);
+  const playRound = async (round) => {
+    python.stdin.write(`${round}\n`);
+    const [line] = await once(lines, 'line');
+    if (line !== 'done') throw new Error(line);
+  };
+  return [new Program('redis-py', playRound)];
+}
+
+async function storePrograms() {
+  const sessions = new RedisStore({ client: await nodeRedisAt(others[0]) });
+  const [save, load] = [sessions.set, sessions.get].map((method) => promisify(method.bind(sessions)));
+
+  const limits = new LimitStore({ sendCommand: (...words) => clients[0].call(...words) });
+  await limits.init({ windowMs: 600_000 });
+
+  const keyvs = others.map(({ resp }) => createKeyv(`redis://${resp}`, { throwOnErrors: true }));
+  for (const keyv of keyvs) keyv.on('error', () => undefined);
+  const managers = keyvs.map((keyv) => createCache({ stores: [keyv] }));
+  const bentos = others.map(({ ports }) => {
+    const connection = { host: '127.0.0.1', port: ports.resp };
+    const store = bentostore({ suppressL2Errors: false })
+      .useL1Layer(memoryDriver())
+      .useL2Layer(redisDriver({ connection }))
+      .useBus(redisBusDriver({ connection }));
+    return new BentoCache({ default: 'cache', stores: { cache: store } });
+  });
+  closing.push(() => Promise.all([...keyvs, ...bentos].map((cache) => cache.disconnect())));
+  for (const bento of bentos) bento.use();
+  const subscribers = async () => (await clients[0].pubsub('NUMSUB', 'bentocache.notifications:cache'))[1];
+  await until(async () => (await subscribers()) === bentos.length, 'the caches have subscribed');
+
+  return [
+    new Program('connect-redis', async (round) => {
+      const id = `session ${round % 10}`;
+      await save(id, { round, cookie: {} });
+      expect((await load(id)).round).toBe(round);
+    }),
+    new Program('rate-limit-redis', async (round) => {
+      expect((await limits.increment(`user ${round}`)).totalHits).toBe(1);
+      expect((await limits.increment(`user ${round}`)).totalHits).toBe(2);
+    }),
+    new Program('keyv', async (round) => {
+      await keyvs[0].set(`keyv:${round}`, round);
+      expect(await keyvs[1].get(`keyv:${round}`)).toBe(round);
+    }),
+    // It takes a read that fails for a miss.
+    new Program('cache-manager', async (round) => {
+      await managers[0].set(`manager:${round}`, round);
+      await expect.poll(() => managers[1].get(`manager:${round}`)).toBe(round);
+    }),
+    // The reader has an older value in its memory until the bus tells it.
+    new Program('bentocache', async (round) => {
+      const key = `bento ${round % 10}`;
+      await bentos[0].set({ key, value: round });
+      await expect.poll(() => bentos[1].get({ key })).toBe(round);
     }),
   ];
 }
 
-it('locks, limits, sessions, transactions and messages outlive a leader', async () => {
+/** The nodes of publishers and subscribers stay, so no message may be lost. */
+async function messagePrograms() {
+  const last = {};
+  const sending = (name, send) =>
+    new Program(name, async (round) => {
+      await send(round);
+      await until(() => last[name] === round, `message ${round} of ${name} is heard`);
+    });
+
+  const subscriber = clientAt(others[1]);
+  subscriber.on('message', (_, text) => (last.ioredis = Number(text)));
+  await subscriber.subscribe('news');
+
+  const graphql = new RedisPubSub({ publisher: clientAt(others[0]), subscriber: clientAt(others[1]) });
+  await graphql.subscribe('changed', ({ round }) => (last.graphql = round));
+
+  const servers = [];
+  for (const node of others) {
+    const [publisher, listener] = [await nodeRedisAt(node), await nodeRedisAt(node)];
+    servers.push(new Server({ adapter: createAdapter(publisher, listener) }));
+  }
+  servers[1].on('round', (round) => (last['socket.io'] = round));
+  await until(
+    async () => (await servers[0].of('/').adapter.serverCount()) === 2,
+    'both servers have subscribed',
+  );
+
+  return [
+    sending('ioredis', (round) => clients[0].publish('news', round)),
+    sending('graphql', (round) => graphql.publish('changed', { round })),
+    sending('socket.io', (round) => servers[0].serverSideEmit('round', round)),
+  ];
+}
+
+it('locks, limits, sessions, caches, transactions and messages outlive a leader', async () => {
   const limit = { keyPrefix: 'limit', points: 2 * ROUNDS, duration: 600 };
   const limiters = clients.map((storeClient) => new RateLimiterRedis({ storeClient, ...limit }));
   let passed = 0;
   const all = [
-    ...programs(),
+    ...(await storePrograms()),
+    ...(await messagePrograms()),
+    ...pythonPrograms(),
+    ...lockPrograms(),
+    ...clientPrograms(),
     ...limiters.map(
       (limiter, i) =>
         new Program(`limiter ${i}`, async () => {
@@ -145,17 +286,21 @@ it('locks, limits, sessions, transactions and messages outlive a leader', async 
         }),
     ),
   ];
+  const failures = () =>
+    all.flatMap(({ name, failure }) => (failure === null ? [] : `${name}: ${failure.stack}`));
   const untilMoreRounds = async () => {
-    const before = all.map(({ rounds }) => rounds);
-    const late = () => all.filter(({ rounds }, i) => rounds < before[i] + ROUNDS).map(({ name }) => name);
-    await until(() => late().length === 0, 'all programs go on', 40_000).catch((error) => {
+    const before = all.map(({ done }) => done);
+    const late = () => all.filter(({ done }, i) => done < before[i] + ROUNDS).map(({ name }) => name);
+    await until(() => late().length === 0 || failures().length > 0, 'all programs go on').catch((error) => {
       throw new Error(`${error.message}, but not: ${late().join(', ')}`);
     });
+    expect(failures()).toEqual([]);
   };
   await untilMoreRounds();
   await leader.kill();
   await untilMoreRounds();
   await Promise.all(all.map((program) => program.stop()));
+  expect(failures()).toEqual([]);
 
   const unknown = all.slice(-limiters.length).reduce((sum, program) => sum + program.unknown, 0);
   expect(passed).toBeLessThanOrEqual(limit.points);

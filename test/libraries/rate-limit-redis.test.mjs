@@ -20,7 +20,7 @@ afterAll(() => {
 function limited(sendCommand) {
   const app = express();
   const store = new RedisStore({ prefix: 'rlr:', sendCommand });
-  app.use(rateLimit({ windowMs: 60_000, limit: 5, standardHeaders: true, legacyHeaders: false, store }));
+  app.use(rateLimit({ windowMs: 600_000, limit: 5, standardHeaders: true, legacyHeaders: false, store }));
   app.get('/', (_, response) => response.send('welcome'));
   return serve(app);
 }

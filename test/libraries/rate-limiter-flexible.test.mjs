@@ -24,7 +24,7 @@ const limiters = (options) => [
 ];
 
 it('of many requests at once, as many pass as there are points', async () => {
-  const both = limiters({ keyPrefix: 'rlf', points: 10, duration: 60 });
+  const both = limiters({ keyPrefix: 'rlf', points: 10, duration: 600 });
   const results = await Promise.allSettled(Array.from({ length: 30 }, (_, i) => both[i % 2].consume('ada')));
   expect(results.filter(({ status }) => status === 'fulfilled')).toHaveLength(10);
   for (const { status, reason } of results)
@@ -36,8 +36,8 @@ it('of many requests at once, as many pass as there are points', async () => {
 });
 
 it('a key that was too eager is blocked', async () => {
-  const [first, second] = limiters({ keyPrefix: 'rlf-block', points: 1, duration: 1, blockDuration: 60 });
+  const [first, second] = limiters({ keyPrefix: 'rlf-block', points: 1, duration: 600, blockDuration: 6000 });
   await first.consume('eve');
   await expect(second.consume('eve')).rejects.toBeInstanceOf(RateLimiterRes);
-  expect((await first.get('eve')).msBeforeNext).toBeGreaterThan(50_000);
+  expect((await first.get('eve')).msBeforeNext).toBeGreaterThan(600_000);
 });

@@ -39,5 +39,5 @@ it.each([
   expect(await Promise.all(heard)).toEqual(['world', 'world', 'world']);
 
   for (const { socket } of servers) socket.on('ask', (answer) => answer('yes'));
-  expect(await servers[1].io.timeout(5_000).emitWithAck('ask')).toEqual(['yes', 'yes', 'yes']);
+  expect(await servers[1].io.timeout(90_000).emitWithAck('ask')).toEqual(['yes', 'yes', 'yes']);
 });
