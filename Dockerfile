@@ -5,6 +5,7 @@ COPY package.json package-lock.json ./
 RUN npm ci
 COPY tsconfig.json tsconfig.build.json ./
 COPY scripts/build.mjs scripts/
+COPY scripts/packages scripts/packages
 COPY scripts/dependencies scripts/dependencies
 COPY src src
 RUN node scripts/build.mjs && npm run sbom && npm prune --omit=dev

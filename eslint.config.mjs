@@ -2,7 +2,7 @@
 import tseslint from 'typescript-eslint';
 
 export default tseslint.config(
-  { ignores: ['dist/**', 'data/**', 'node_modules/**', 'test/structure/breaking/**'] },
+  { ignores: ['**/dist/**', 'data/**', 'node_modules/**', 'test/structure/breaking/**'] },
   ...tseslint.configs.recommended,
   {
     files: ['**/*.ts'],

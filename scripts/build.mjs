@@ -1,6 +1,7 @@
 /**
  * Builds dist/ from src/. `dist/src` has a file for each module, for the SDK and for debugging. `dist/bin` is the program, with
- * its modules joined into a few files, since Node.js needs about a millisecond to load each file.
+ * its modules joined into a few files, since Node.js needs about a millisecond to load each file. `dist/entries` has what users
+ * import as `quorate/NAME`. packages/build.mjs adds what only the packed packages need.
  *
  * The types are not checked here, so that a build is fast: `npm run typecheck` and `npm test` do that. With `--if-needed` it
  * builds only if a source file is newer than the last build.
@@ -12,8 +13,8 @@ import { spawnSync } from 'node:child_process';
 import {
   chmodSync,
   existsSync,
+  mkdirSync,
   readdirSync,
-  readFileSync,
   renameSync,
   rmSync,
   statSync,
@@ -21,12 +22,19 @@ import {
   writeFileSync,
 } from 'node:fs';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { buildSync } from 'esbuild';
 
-const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
+import { CLIENT_ENTRIES, SERVER_ENTRIES } from './packages/entries.mjs';
+import { APART, licencesOf, root } from './packages/joining.mjs';
+
 const stamp = path.join(root, 'dist', '.built');
-const inputs = ['src', 'package.json', 'tsconfig.json', 'tsconfig.build.json'];
+const inputs = [
+  'src',
+  'scripts/packages/entries.mjs',
+  'package.json',
+  'tsconfig.json',
+  'tsconfig.build.json',
+];
 const modules = path.join(root, 'dist', 'src');
 const programFolder = path.join(root, 'dist', 'bin');
 const program = path.join(programFolder, 'quorate.js');
@@ -57,11 +65,6 @@ function sweepStale() {
   }
 }
 
-/**
- * Packages that are not joined into the program: the first has native code, and the others are loaded only when a client asks for
- * gRPC reflection.
- */
-const APART = ['classic-level', '@grpc/reflection', '@grpc/proto-loader', 'grpc-health-check'];
 /** CommonJS modules need `require`. */
 const REQUIRE = `import { createRequire as makeRequire } from 'node:module';
 const require = makeRequire(import.meta.url);`;
@@ -87,19 +90,13 @@ function joinModules(entry, folder) {
   writeFileSync(path.join(folder, 'LICENSES'), licencesOf(Object.keys(metafile.inputs)));
 }
 
-/** The licences of all packages that are joined into the program. */
-function licencesOf(files) {
-  const folders = new Set(files.map((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/u.exec(file)?.[0]));
-  folders.delete(undefined);
-  const texts = [...folders].sort().map((folder) => {
-    const { name, version, license } = JSON.parse(
-      readFileSync(path.resolve(root, folder, 'package.json'), 'utf8'),
-    );
-    const file = readdirSync(path.resolve(root, folder)).find((entry) => /^licen[cs]e/iu.test(entry));
-    const text = file ? readFileSync(path.resolve(root, folder, file), 'utf8').trim() : `License: ${license}`;
-    return `${name} ${version}\n\n${text}\n`;
-  });
-  return texts.join(`\n${'-'.repeat(80)}\n\n`);
+/** For each entry of the package, a module and its types that pass on what its file in dist/src exports. */
+function writeEntries(folder) {
+  mkdirSync(folder);
+  for (const [name, file] of Object.entries({ ...CLIENT_ENTRIES, ...SERVER_ENTRIES })) {
+    for (const ending of ['.js', '.d.ts'])
+      writeFileSync(path.join(folder, `${name}${ending}`), `export * from '../src/${file}.js';\n`);
+  }
 }
 
 function build() {
@@ -111,8 +108,10 @@ function build() {
   const result = spawnSync(process.execPath, words, { cwd: root, stdio: 'inherit' });
   if (result.status === 0) {
     joinModules(path.join(beside, 'src', 'quorate.js'), path.join(beside, 'bin'));
+    writeEntries(path.join(beside, 'entries'));
     rmSync(stamp, { force: true });
-    for (const folder of [modules, programFolder]) {
+    rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was made from the last build
+    for (const folder of [modules, programFolder, path.join(root, 'dist', 'entries')]) {
       rmSync(folder, { recursive: true, force: true });
       renameSync(path.join(beside, path.basename(folder)), folder);
     }

@@ -1,5 +1,5 @@
 /** The error of a call for many keys, of which some items failed. It has the result of each item. */
-import { QuorateError } from '../base/index.js';
+import { QuorateError, recogniseInAllCopies } from '../base/index.js';
 import type { ErrorReason } from '../base/index.js';
 
 export type ItemResult<T> =
@@ -35,6 +35,7 @@ export class BatchError<T = unknown> extends QuorateError {
     return `BatchError: ${this.message}`;
   }
 }
+recogniseInAllCopies(BatchError, 'BatchError');
 
 interface FailuresOfReason {
   count: number;

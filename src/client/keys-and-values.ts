@@ -1,5 +1,5 @@
 /** Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. */
-import { copyBytes, QuorateError } from '../base/index.js';
+import { copyBytes, QuorateError, isBytes } from '../base/index.js';
 import { invalidArgument } from './invalid-argument.js';
 
 /** A string is its UTF-8 bytes. At most 65,535 bytes. */
@@ -21,7 +21,7 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 /** Throws INVALID_ARGUMENT. */
 export function encodeKey(key: unknown, name = 'key'): Uint8Array {
   const bytes = typeof key === 'string' ? encoder.encode(key) : key;
-  if (!(bytes instanceof Uint8Array)) throw invalidArgument(name, key, 'a string or a Uint8Array');
+  if (!isBytes(bytes)) throw invalidArgument(name, key, 'a string or a Uint8Array');
   if (bytes.length > KEY_BYTES_MAX) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
@@ -35,7 +35,7 @@ export function encodeKey(key: unknown, name = 'key'): Uint8Array {
 /** Throws INVALID_ARGUMENT. */
 export function encodeValue(value: unknown, name = 'value'): Uint8Array {
   if (typeof value === 'string') return encoder.encode(value);
-  if (value instanceof Uint8Array) return value;
+  if (isBytes(value)) return value;
   if (!isJson(value)) throw invalidArgument(name, value, VALUE_ACCEPTED);
   let text: unknown;
   try {

@@ -14,6 +14,7 @@ import {
   knowsVersion,
   QuorateError,
   UnknownVersionError,
+  isError,
   type Fatal,
   type GroupId,
   type NodeId,
@@ -241,7 +242,7 @@ class QuorateNode implements Node {
     try {
       identity = identityOf(store);
     } catch (error) {
-      return done(error instanceof Error ? error : new Error(String(error)));
+      return done(isError(error) ? error : new Error(String(error)));
     }
     this.access.start(identity.membership?.state ?? null, (error) => {
       if (this.stopped) return;
@@ -563,7 +564,7 @@ class QuorateNode implements Node {
 }
 
 function isDiskFull(cause: unknown): boolean {
-  return cause instanceof Error && 'code' in cause && cause.code === 'ENOSPC';
+  return isError(cause) && 'code' in cause && cause.code === 'ENOSPC';
 }
 
 function portInUse(error: Error): boolean {

@@ -2,6 +2,7 @@
  * Watches the data folder: that the disk has space, that the folder is still the one that was opened, and that the file FORMAT
  * has the cluster's version.
  */
+import { isError } from '../base/index.js';
 import type { ErrorReason, Fatal } from '../base/index.js';
 import type { NodeSettings } from '../settings/index.js';
 import { DiskGuard, FolderGuard, raiseFormat, StorageError } from '../storage/index.js';
@@ -41,7 +42,7 @@ export class DataFolder {
 
   /** Finds out whether a disk error means that the whole folder is gone. `done` gets null when it is there. */
   explain(cause: unknown, done: (gone: StorageError | null) => void): void {
-    const isMissing = cause instanceof Error && /ENOENT|No such file/.test(cause.message);
+    const isMissing = isError(cause) && /ENOENT|No such file/.test(cause.message);
     if (isMissing) this.presence.isGone((isGone) => done(isGone ? this.goneError() : null));
     else done(null);
   }

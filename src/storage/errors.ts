@@ -1,4 +1,5 @@
 /** Errors of storage. The composition root decides by `code`; the message is for operators. */
+import { isError } from '../base/index.js';
 export type StorageErrorCode =
   /** The folder was written by a newer version of the program. */
   | 'NEWER_FORMAT'
@@ -45,5 +46,5 @@ export class StorageError extends Error {
 
 /** For `catch`: turns what was thrown into an `Error`. */
 export function toError(thrown: unknown): Error {
-  return thrown instanceof Error ? thrown : new Error(String(thrown));
+  return isError(thrown) ? thrown : new Error(String(thrown));
 }

@@ -1,5 +1,5 @@
 /** How a node's process ends: reasons and exit codes, signals, and the end of the process that started it. */
-import { EXIT_CODES, QuorateError } from '../../base/index.js';
+import { EXIT_CODES, QuorateError, isError } from '../../base/index.js';
 import type { Fatal, FatalReason } from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
 import { describeDenied } from '../disk/denied-files.js';
@@ -35,7 +35,7 @@ const DISK_PROBLEMS: ReadonlySet<string> = new Set([
 
 /** The reason why a node could not start. */
 export function fatalReasonOf(error: unknown): FatalReason {
-  for (let cause: unknown = error; cause instanceof Error; cause = cause.cause) {
+  for (let cause: unknown = error; isError(cause); cause = cause.cause) {
     const code = 'code' in cause && typeof cause.code === 'string' ? cause.code : '';
     // EACCES of `listen` means a port below 1024, and not a file.
     if (PORT_PROBLEMS.has(code) || ('syscall' in cause && cause.syscall === 'listen')) return 'port_in_use';
@@ -55,7 +55,7 @@ export function describeStartFailure(error: Error, dataFolder: string): string {
 }
 
 function hasCode(error: unknown, codes: ReadonlySet<string>): boolean {
-  for (let cause: unknown = error; cause instanceof Error; cause = cause.cause) {
+  for (let cause: unknown = error; isError(cause); cause = cause.cause) {
     if ('code' in cause && codes.has(String(cause.code))) return true;
   }
   return false;
@@ -101,7 +101,7 @@ export function createFatal(logger: Logger): Fatal {
 
 function describeCause(cause: unknown): Record<string, unknown> {
   if (cause === undefined || cause === null) return {};
-  if (!(cause instanceof Error)) return { cause: String(cause) };
+  if (!isError(cause)) return { cause: String(cause) };
   const code = QuorateError.is(cause) || 'code' in cause ? { code: cause.code } : {};
   return { cause: cause.message, ...code, stack: cause.stack };
 }

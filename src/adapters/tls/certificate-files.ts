@@ -6,6 +6,7 @@ import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import path from 'node:path';
+import { isError } from '../../base/index.js';
 
 /** Empty: there is none. A text that begins with `-----BEGIN` is no path but the content. */
 export interface CertificateFiles {
@@ -104,7 +105,7 @@ function readText(fileOrPem: string, what: string, problems: string[]): string {
     if (text === '') problems.push(`${what} ${file}: the file is empty`);
     return text;
   } catch (error) {
-    const code = error instanceof Error && 'code' in error ? String(error.code) : String(error);
+    const code = isError(error) && 'code' in error ? String(error.code) : String(error);
     const why =
       code === 'ENOENT' ? 'there is no such file' : code === 'EACCES' ? 'this user may not read it' : code;
     problems.push(`${what} ${file}: ${why}`);

@@ -163,12 +163,32 @@ export function reasonFromNumber(number: number): ErrorReason {
   return BY_NUMBER.get(number) ?? 'INTERNAL';
 }
 
-const BRAND = Symbol.for('quorate.QuorateError');
+/**
+ * Has `instanceof` recognise errors of this class that another copy of the SDK has made: its ES module and its CommonJS build, or
+ * `quorate` and `@quorate/client`, may be loaded side by side. Subclasses are not affected.
+ */
+export function recogniseInAllCopies(
+  kind: abstract new (...parameters: never[]) => Error,
+  name: string,
+): void {
+  const brand = Symbol.for(`quorate.${name}`);
+  Object.defineProperty(kind.prototype, brand, { value: true });
+  Object.defineProperty(kind, Symbol.hasInstance, {
+    value(this: unknown, value: unknown): boolean {
+      if (this !== kind) return Function.prototype[Symbol.hasInstance].call(this, value);
+      return typeof value === 'object' && value !== null && brand in value;
+    },
+  });
+}
+
+/** Unlike `instanceof Error`, this is also true for the errors of Node.js when the code runs in another realm, as under Jest. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || Object.prototype.toString.call(value) === '[object Error]';
+}
 
 /** The error class of all public and asynchronous interfaces. `details` names what the error is about. */
 export class QuorateError extends Error {
   override readonly name = 'QuorateError';
-  readonly [BRAND] = true;
 
   constructor(
     readonly code: ErrorReason,
@@ -183,8 +203,9 @@ export class QuorateError extends Error {
     return ERROR_REASONS[this.code].retry;
   }
 
-  /** Also recognises errors of another copy of this package. */
+  /** The same as `instanceof`: both also recognise errors of another copy of this package. */
   static is(value: unknown): value is QuorateError {
-    return typeof value === 'object' && value !== null && BRAND in value;
+    return value instanceof QuorateError;
   }
 }
+recogniseInAllCopies(QuorateError, 'QuorateError');

@@ -28,6 +28,9 @@ import { guardPorts } from './guarded-ports.js';
 import { Lifetime } from './lifetime.js';
 import type { LogEntry } from './options.js';
 
+/** How long a start waits for the cluster. */
+export const READY_MS_DEFAULT = 30_000;
+
 const LEVELS: readonly LogEntry['level'][] = ['debug', 'info', 'warn', 'error'];
 const POLL_MS = 10;
 const CODES: Readonly<Record<FatalReason, ErrorReason>> = {

@@ -9,15 +9,14 @@ import { connectWith, parseDuration, type CacheClient, type Key } from '../../cl
 import { createSdkPorts } from '../sdk-ports.js';
 import { ClusterMember, findLeaders, groupsOf } from './cluster-member.js';
 import { reserveAddresses, type ReservedAddresses } from './free-ports.js';
-import { waitUntil } from './in-process-node.js';
-import { checkOptionNames, readNodeSettings } from './node-settings.js';
+import { READY_MS_DEFAULT, waitUntil } from './in-process-node.js';
+import { checkOptionNames, invalidOption, namesGiven, readNodeSettings } from './node-settings.js';
 import type { ClientOptions } from './options.js';
 import { SkippingClock } from './skipping-clock.js';
 import type { TestClock, TestCluster, TestClusterOptions, TestNode } from './test-cluster.js';
 
 const NODES_MAX = 9;
 const SHARDS_MAX = 256;
-const DEADLINE_MS_DEFAULT = 30_000;
 
 /** The data need not survive the machine, and the test needs the memory and the disk more than the nodes do. */
 const DEFAULT_SETTINGS = {
@@ -38,7 +37,7 @@ const OWN_SETTINGS = [
   'single',
   'shards',
   'tls.cert',
-] as const;
+];
 
 export class LocalCluster implements TestCluster {
   nodes: readonly TestNode[] = [];
@@ -64,7 +63,7 @@ export class LocalCluster implements TestCluster {
     const nodes = readCount('nodes', options.nodes ?? 3, NODES_MAX);
     const shards = readCount('shards', options.shards ?? 4, SHARDS_MAX);
     const replicas = readCount('replicas', options.replicas ?? Math.min(3, nodes), nodes);
-    const cluster = new LocalCluster(parseDuration('deadline', options.deadline ?? DEADLINE_MS_DEFAULT));
+    const cluster = new LocalCluster(parseDuration('deadline', options.deadline ?? READY_MS_DEFAULT));
     try {
       await cluster.addMembers(nodes, options);
       await cluster.found(shards, replicas);
@@ -109,7 +108,7 @@ export class LocalCluster implements TestCluster {
   partition(...sides: readonly (TestNode | number | readonly (TestNode | number)[])[]): void {
     const named = sides.map((side) => [side].flat().map((node) => this.member(node)));
     if (new Set(named.flat()).size < named.flat().length)
-      throw invalid('sides', 'a node can be on only one side');
+      throw invalidOption('sides', 'a node can be on only one side');
     for (const member of this.members) member.side = named.findIndex((side) => side.includes(member)) + 1;
     for (const member of this.members) member.onSidesChanged();
   }
@@ -163,9 +162,10 @@ export class LocalCluster implements TestCluster {
     count: number,
     { settings = {}, log = () => undefined }: TestClusterOptions,
   ): Promise<void> {
-    const { origins } = readNodeSettings(settings);
-    const own = OWN_SETTINGS.find((name) => origins.get(name) === 'file');
-    if (own !== undefined) throw invalid('settings', `${own} can't be set in a test cluster: leave it out`);
+    const given = namesGiven(settings);
+    const own = OWN_SETTINGS.find((name) => given.has(name));
+    if (own !== undefined)
+      throw invalidOption('settings', `${own} can't be set in a test cluster: leave it out`);
     this.folder = await mkdtemp(path.join(os.tmpdir(), 'quorate-test-'));
     const memberAt = (address: string): ClusterMember | undefined =>
       this.members.find((member) => member.listensAt(address));
@@ -242,15 +242,11 @@ export class LocalCluster implements TestCluster {
       typeof node === 'number' ? id === node : urls.endpoint === node?.endpoint,
     );
     if (member !== undefined) return member;
-    throw invalid('node', `expected one of cluster.nodes, or an id from 1 to ${this.members.length}`);
+    throw invalidOption('node', `expected one of cluster.nodes, or an id from 1 to ${this.members.length}`);
   }
 }
 
 function readCount(name: string, given: number, max: number): number {
   if (Number.isInteger(given) && given >= 1 && given <= max) return given;
-  throw invalid(name, `expected an integer from 1 to ${max}, got ${String(given)}`);
-}
-
-function invalid(argument: string, problem: string): QuorateError {
-  return new QuorateError('INVALID_ARGUMENT', `${argument}: ${problem}`, { argument });
+  throw invalidOption(name, `expected an integer from 1 to ${max}, got ${String(given)}`);
 }

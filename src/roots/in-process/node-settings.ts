@@ -12,18 +12,38 @@ import type { NodeUrls, Settings } from './options.js';
 export function readNodeSettings(...layers: readonly Settings[]): LoadedSettings {
   const flat: Record<string, unknown> = {};
   for (const layer of layers) {
-    const { known, unknown } = flattenSettings(JSON.parse(JSON.stringify(layer)));
+    const { known, unknown } = flatten(layer);
     for (const [name, value] of known) flat[name] = value;
     for (const name of unknown) flat[name] = null; // the loader suggests a name
   }
   const file = { name: 'settings', text: JSON.stringify(flat) };
   const read = loadSettings({ flags: new Map(), environment: {}, file, stored: null });
-  if (read.ok) return read.loaded;
-  throw new QuorateError('INVALID_ARGUMENT', read.problems.join('\n'), { argument: 'settings' });
+  if (!read.ok)
+    throw new QuorateError('INVALID_ARGUMENT', read.problems.join('\n'), { argument: 'settings' });
+  const { grpc, peer, resp, http } = read.loaded.settings;
+  if ([grpc, peer, http, ...resp.map(({ address }) => address)].some((address) => address.endsWith(':0'))) {
+    throw invalidOption('settings', 'an address has port 0: for free ports leave the addresses out');
+  }
+  return read.loaded;
+}
+
+/** The dotted names of the settings that have a value. */
+export function namesGiven(settings: Settings): ReadonlySet<string> {
+  return new Set(flatten(settings).known.keys());
+}
+
+/** A setting that is undefined is left out. */
+function flatten(settings: Settings): ReturnType<typeof flattenSettings> {
+  return flattenSettings(JSON.parse(JSON.stringify(settings)));
+}
+
+export function invalidOption(argument: string, problem: string): QuorateError {
+  return new QuorateError('INVALID_ARGUMENT', `${argument}: ${problem}`, { argument });
 }
 
 /** Throws INVALID_ARGUMENT if there is an option that is not among `names`. */
-export function checkOptionNames(options: object, names: readonly string[]): void {
+export function checkOptionNames(options: unknown, names: readonly string[]): void {
+  if (typeof options !== 'object' || options === null) throw invalidOption('options', 'expected an object');
   const unknown = Object.keys(options).find((name) => !names.includes(name));
   if (unknown === undefined) return;
   const message = `${unknown} is no option: expected ${names.join(', ')}; settings of a node go into "settings"`;

@@ -1,0 +1,161 @@
+/**
+ * `npm run build:packages`: builds from dist/src what only users of the packages need. `npm pack` runs it, and `npm run build`
+ * does not.
+ *
+ *   packages/client/dist   the client's entries as ES modules and as CommonJS, with their libraries joined in
+ *   dist/cjs               all entries of the package `quorate` as CommonJS, for Jest and other loaders that can't require ES modules
+ *
+ * Each of the two has the types that its entries reach. The libraries that packages/client/package.json names are not joined in.
+ */
+import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
+import path from 'node:path';
+import { build } from 'esbuild';
+
+import { CLIENT_ENTRIES, SERVER_ENTRIES } from './entries.mjs';
+import { APART, licencesOf, root } from './joining.mjs';
+
+const modules = path.join(root, 'dist', 'src');
+const clientFolder = path.join(root, 'packages', 'client');
+const manifest = JSON.parse(readFileSync(path.join(clientFolder, 'package.json'), 'utf8'));
+const clientApart = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
+
+const ENDINGS = { cjs: '.js', esm: '.mjs' };
+const isIn = (packages, name) => packages.some((each) => name === each || name.startsWith(`${each}/`));
+
+/** An entry that imports another one loads that one's file. */
+function sharedEntries(entries, format) {
+  const names = new Map(
+    Object.entries(entries).map(([name, file]) => [path.join(modules, `${file}.js`), name]),
+  );
+  return {
+    name: 'shared entries',
+    setup({ onResolve }) {
+      onResolve({ filter: /^\./ }, ({ path: imported, resolveDir }) => {
+        const name = names.get(path.resolve(resolveDir, imported));
+        return name === undefined ? undefined : { path: `./${name}${ENDINGS[format]}`, external: true };
+      });
+    },
+  };
+}
+
+/**
+ * Turns `require('node:net')` of a joined library into an import. The other way, `createRequire(import.meta.url)`, fails when an
+ * application's bundler makes CommonJS of the module.
+ */
+const importedBuiltins = {
+  name: 'imported builtins',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^[^.]/ }, ({ path: name, kind }) =>
+      kind === 'require-call' && isBuiltin(name)
+        ? { path: name.replace(/^node:/, ''), namespace: 'builtin' }
+        : undefined,
+    );
+    onLoad({ filter: /^/, namespace: 'builtin' }, ({ path: name }) => ({
+      contents: `import builtin from 'node:${name}'; module.exports = builtin;`,
+    }));
+  },
+};
+
+/** grpc-js loads it only to serve channelz and to read load reports. The client does neither, and it would bring protobufjs. */
+const withoutProtoLoader = {
+  name: 'without proto-loader',
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^@grpc\/proto-loader$/ }, ({ path: name }) => ({
+      path: name,
+      namespace: 'left-out',
+    }));
+    onLoad({ filter: /^/, namespace: 'left-out' }, ({ path: name }) => ({
+      contents: `throw new Error('${name} is no part of ${manifest.name}');`,
+    }));
+  },
+};
+
+/** Returns the files that were joined. */
+async function join(entries, folder, format, { plugins = [], ...options }) {
+  const { metafile } = await build({
+    absWorkingDir: root,
+    entryPoints: Object.entries(entries).map(([name, file]) => ({
+      in: path.join(modules, `${file}.js`),
+      out: name,
+    })),
+    outdir: folder,
+    outExtension: { '.js': ENDINGS[format] },
+    bundle: true,
+    platform: 'node',
+    format,
+    target: 'node20',
+    plugins: [sharedEntries(entries, format), ...plugins],
+    legalComments: 'none', // whole licences stand beside
+    metafile: true,
+    logLevel: 'warning',
+    ...options,
+  });
+  return Object.keys(metafile.inputs);
+}
+
+/** Copies the types that a file reaches. Throws if they need a package that users don't get. */
+function copyTypes(file, folder, copied) {
+  if (copied.has(file)) return;
+  copied.add(file);
+  const text = readFileSync(path.join(modules, `${file}.d.ts`), 'utf8');
+  cpSync(path.join(modules, `${file}.d.ts`), path.join(folder, `${file}.d.ts`));
+  const code = text.replaceAll(/\/\*[^]*?\*\//g, '');
+  for (const [, , imported] of code.matchAll(/\b(?:from |import[ (])(['"])(.+?)\1/g)) {
+    if (imported.startsWith('.'))
+      copyTypes(path.join(path.dirname(file), imported.replace(/\.js$/, '')), folder, copied);
+    else if (!isBuiltin(imported) && !isIn(clientApart, imported)) {
+      throw new Error(
+        `the public types in src/${file}.ts need ${imported}: do without it, or name it in packages/client/package.json`,
+      );
+    }
+  }
+}
+
+/** There is one set of types, as CommonJS, which ES modules can import too. So a class is the same type in both. */
+function writeTypes(entries, folder, endings) {
+  const copied = new Set();
+  for (const [name, file] of Object.entries(entries)) {
+    copyTypes(file, path.join(folder, 'types'), copied);
+    for (const ending of endings)
+      writeFileSync(path.join(folder, `${name}${ending}`), `export * from './types/${file}.js';\n`);
+  }
+}
+
+function emptyFolder(folder) {
+  rmSync(folder, { recursive: true, force: true });
+  mkdirSync(folder, { recursive: true });
+  return folder;
+}
+
+async function buildClient() {
+  const folder = emptyFolder(path.join(clientFolder, 'dist'));
+  const external = clientApart;
+  const joined = await Promise.all([
+    join(CLIENT_ENTRIES, folder, 'cjs', { external, plugins: [withoutProtoLoader] }),
+    join(CLIENT_ENTRIES, folder, 'esm', { external, plugins: [withoutProtoLoader, importedBuiltins] }),
+  ]);
+  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(joined.flat()));
+  writeTypes(CLIENT_ENTRIES, folder, ['.d.ts', '.d.mts']);
+  cpSync(path.join(root, 'LICENSE'), path.join(clientFolder, 'LICENSE'));
+}
+
+async function buildCommonJs() {
+  const folder = emptyFolder(path.join(root, 'dist', 'cjs'));
+  const entries = { ...CLIENT_ENTRIES, ...SERVER_ENTRIES };
+  const joined = await join(entries, folder, 'cjs', {
+    external: [...APART, ...clientApart],
+    define: { 'import.meta.url': 'importMetaUrl' },
+    banner: {
+      js: `'use strict';\nconst importMetaUrl = require('node:url').pathToFileURL(__filename).href;`,
+    },
+  });
+  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(joined));
+  writeFileSync(path.join(folder, 'package.json'), '{ "type": "commonjs" }\n');
+  writeTypes(entries, folder, ['.d.ts']);
+}
+
+const BUILDS = { client: buildClient, server: buildCommonJs };
+const wanted = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(BUILDS);
+await Promise.all(wanted.map((name) => BUILDS[name]()));
+console.log(`build: packages for ${wanted.join(' and ')}`);

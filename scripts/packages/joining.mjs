@@ -1,0 +1,27 @@
+/** What the builds share that join modules and libraries into a few files. */
+import { readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+export const root = path.resolve(fileURLToPath(import.meta.url), '../../..');
+
+/**
+ * Packages that are not joined into the program: the first has native code, and the others are loaded only when a client asks for
+ * gRPC reflection.
+ */
+export const APART = ['classic-level', '@grpc/reflection', '@grpc/proto-loader', 'grpc-health-check'];
+
+/** The licences of all packages that these files belong to. */
+export function licencesOf(files) {
+  const folders = new Set(files.map((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/u.exec(file)?.[0]));
+  folders.delete(undefined);
+  const texts = [...folders].sort().map((folder) => {
+    const { name, version, license } = JSON.parse(
+      readFileSync(path.resolve(root, folder, 'package.json'), 'utf8'),
+    );
+    const file = readdirSync(path.resolve(root, folder)).find((entry) => /^licen[cs]e/iu.test(entry));
+    const text = file ? readFileSync(path.resolve(root, folder, file), 'utf8').trim() : `License: ${license}`;
+    return `${name} ${version}\n\n${text}\n`;
+  });
+  return texts.join(`\n${'-'.repeat(80)}\n\n`);
+}
