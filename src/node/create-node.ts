@@ -1,5 +1,5 @@
 /**
- * Creates a node from its ports and settings. The server and the simulator both use this, and add nothing.
+ * Creates a node from its ports and settings. The server, an embedded node and the simulator all use this, and add nothing.
  *
  *   1. Open the log store. Refuse the directory if it is that of another node, or damaged.
  *   2. Store a higher boot number, durably.

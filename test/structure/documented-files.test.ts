@@ -2,11 +2,11 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-const FOLDERS = ['src', 'test', 'docs', 'scripts', 'proto', 'deploy', '.ci'];
+const FOLDERS = ['src', 'test', 'docs', 'scripts', 'packages', 'proto', 'deploy', '.ci'];
 const files = FOLDERS.flatMap((folder) =>
   readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => `/${folder}/${name}`),
 )
-  .filter((name) => !name.includes('/node_modules/'))
+  .filter((name) => !/\/(node_modules|dist)\//.test(name))
   .concat(readdirSync('.').map((name) => `/${name}`));
 const pages = files.filter((name) => name.endsWith('.md') && name !== '/CHANGELOG.md');
 

@@ -24,6 +24,7 @@ import { createNode, type Node, type NodePorts, type NodeStatus } from '../../no
 import type { Clock, LogFields, Logger } from '../../ports/index.js';
 import { JOIN_TOKEN_VARIABLE, type LoadedSettings, type NodeSettings } from '../../settings/index.js';
 import { createNodePorts, resolveMemory, stopMsMaxOf } from '../node-ports.js';
+import { claimDataDirectory } from './data-directories.js';
 import { guardPorts } from './guarded-ports.js';
 import { Lifetime } from './lifetime.js';
 import type { LogEntry } from './options.js';
@@ -63,13 +64,14 @@ export class InProcessNode {
   private readonly node: Node;
   private onEnded: (failure: QuorateError | null) => void = () => undefined;
 
-  /** Throws INVALID_ARGUMENT if the certificates can't be used. */
+  /** Throws INVALID_ARGUMENT if the certificates can't be used, and REFUSED if the data directory is in use. */
   constructor(loaded: LoadedSettings, { clock, log, joinToken, changePorts }: InProcessNodeDeps) {
     const { life } = this;
     const settings = (this.settings = resolveMemory(loaded.settings, 1));
     const logger = (this.logger = loggerOver(log, settings.logLevel, {}));
     const certificates = loadNodeCertificates(settings, clock.wallMs);
     for (const warning of loaded.warnings) logger.warn('settings', { warning });
+    const freeDirectory = claimDataDirectory(settings.data);
     const metrics = new MetricsRegistry();
     const tls = createNodeTls(settings, certificates, { metrics, logger, clock });
     const stopSampling = registerProcessMetrics(metrics, VERSION);
@@ -92,7 +94,9 @@ export class InProcessNode {
     });
     const ports = guardPorts(real, life);
     this.node = createNode(changePorts?.(ports) ?? ports, settings);
-    this.ended = new Promise((resolve) => (this.onEnded = resolve));
+    this.ended = new Promise<QuorateError | null>((resolve) => (this.onEnded = resolve)).finally(
+      freeDirectory,
+    );
   }
 
   get isRunning(): boolean {
@@ -132,6 +136,7 @@ export class InProcessNode {
   async kill(): Promise<void> {
     await this.life.end();
     this.onEnded(this.failure);
+    await this.ended;
   }
 
   private fail(reason: FatalReason, message: string, cause?: unknown): void {

@@ -1,121 +1,263 @@
 /**
- * The package as its users get it: the files that `npm pack` would take, below another folder's node_modules.
- * `import`, `require` and the types of `quorate/client` work there.
+ * The two packages as their users get them: packed in a fresh clone, and unpacked below the node_modules of two projects. One has
+ * only `@quorate/client`, the other `quorate` too. The recipes of their documents run there.
  */
-import { spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import ts from 'typescript';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { build } from 'esbuild';
+import { afterAll, beforeAll, describe, expect, it, type TestContext } from 'vitest';
 
-/** Nobody listens on port 1. */
-const USE = `
-  try {
-    await connect({ endpoints: ['127.0.0.1:1'], deadline: '300ms' });
-  } catch (error) {
-    console.log(error instanceof QuorateError, error.code, error.message.includes('127.0.0.1:1'));
-  }
-`;
+import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
+import { Running } from '../../support/processes/process-cluster.js';
 
-/** It is written when the package is made, not by a build. */
-const BILL = 'dist/sbom.cdx.json';
+interface Manifest {
+  readonly version: string;
+  readonly files: readonly string[];
+  readonly dependencies: Readonly<Record<string, string>>;
+}
+
+const CLIENT_BYTES_MAX = 3_000_000;
+const JEST = path.resolve('test/libraries/node_modules/jest/bin/jest.js');
+const VITEST = path.resolve('node_modules/vitest/vitest.mjs');
+/** TypeScript 7 has no `moduleResolution` node10. */
+const TSC_6 = path.resolve('node_modules/typescript/bin/tsc');
+const TSC_7 = path.resolve('node_modules/typescript-native/bin/tsc');
+
+/** Writes and reads, and fails to connect: nobody listens on port 1. The process has to end by itself. */
+const USE = `(async () => {
+  const cache = await connect({ endpoints: [process.env.ENDPOINT], deadline: '60s' });
+  await cache.set('k', Buffer.from('v'));
+  console.log(await cache.get('k', { as: 'string' }));
+  await cache.close();
+  const error = await connect({ endpoints: ['127.0.0.1:1'], deadline: '100ms' }).catch((error) => error);
+  console.log(error instanceof QuorateError, error.code, error.message.includes('127.0.0.1:1'));
+})();`;
+const USED = { code: 0, out: 'v\ntrue UNAVAILABLE true\n', err: '' };
+const importing = (name: string): string => `import { connect, QuorateError } from '${name}';\n${USE}`;
+const requiring = (name: string): string => `const { connect, QuorateError } = require('${name}');\n${USE}`;
 
 let folder = '';
+let cluster: TestCluster | undefined;
+/** The folders of the projects. */
+let withClient = '';
+let withBoth = '';
 
-beforeAll(() => {
-  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-user-'));
-  const inside = path.join(folder, 'node_modules', 'quorate');
-  mkdirSync(inside, { recursive: true });
-  const { files } = JSON.parse(readFileSync('package.json', 'utf8')) as { files: string[] };
-  for (const file of [...files.filter((name) => name !== BILL), 'package.json']) {
-    cpSync(file, path.join(inside, file), { recursive: true });
+const manifestOf = (at: string): Manifest =>
+  JSON.parse(readFileSync(path.join(at, 'package.json'), 'utf8')) as Manifest;
+
+function run(cwd: string, command: string, ...words: string[]): Running['ended'] {
+  const env = { ...process.env, ENDPOINT: cluster?.endpoints[0], NO_COLOR: '1' };
+  return new Running(spawn(command, words, { cwd, env })).ended;
+}
+
+function runFile(project: string, file: string, text: string, ...before: string[]): Running['ended'] {
+  writeFileSync(path.join(project, file), text);
+  return run(project, process.execPath, ...before, file);
+}
+
+async function runJest(context: TestContext, project: string, file: string, text: string): Promise<void> {
+  if (!existsSync(JEST)) context.skip('Jest is not installed (npm run test:libraries installs it)');
+  const { code, err } = await runFile(
+    project,
+    file,
+    text,
+    JEST,
+    '--testTimeout=120000',
+    `--cacheDirectory=${folder}/jest`,
+  );
+  expect(err).toMatch(/^Tests: +1 passed, 1 total$/m);
+  expect(err).not.toContain('did not exit');
+  expect(code).toBe(0);
+}
+
+/** Returns the path of the archive. */
+async function pack(clone: string, what: string): Promise<string> {
+  const { code, out, err } = await run(clone, 'npm', 'pack', '--silent', '--offline', what);
+  expect([code, err]).toEqual([0, '']);
+  return path.join(clone, String(out.trim().split('\n').at(-1)));
+}
+
+/** Makes a project with the packages of these archives, and links to those that they depend on. */
+async function install(name: string, archives: Readonly<Record<string, string>>): Promise<string> {
+  const project = path.join(folder, name);
+  for (const [packageName, archive] of Object.entries(archives)) {
+    const inside = path.join(project, 'node_modules', packageName);
+    mkdirSync(inside, { recursive: true });
+    expect((await run(inside, 'tar', '-xzf', archive, '--strip-components=1')).code).toBe(0);
+    for (const dependency of Object.keys(manifestOf(inside).dependencies)) link(project, dependency);
   }
-  symlinkSync(path.resolve('node_modules/@grpc'), path.join(folder, 'node_modules', '@grpc'));
-});
-
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
-
-function run(file: string, text: string): { out: string; err: string; code: number | null } {
-  writeFileSync(path.join(folder, file), text);
-  const { stdout, stderr, status } = spawnSync(process.execPath, [file], {
-    cwd: folder,
-    encoding: 'utf8',
-    timeout: 30_000,
-  });
-  return { out: stdout, err: stderr, code: status };
+  writeFileSync(path.join(project, 'package.json'), '{}');
+  return project;
 }
 
-function typeErrors(file: string, text: string): string[] {
-  const whole = path.join(folder, file);
-  writeFileSync(whole, text);
-  const program = ts.createProgram([whole], {
-    module: ts.ModuleKind.NodeNext,
-    moduleResolution: ts.ModuleResolutionKind.NodeNext,
-    target: ts.ScriptTarget.ES2023,
-    strict: true,
-    noEmit: true,
-    types: [],
-  });
-  return ts
-    .getPreEmitDiagnostics(program)
-    .map(({ messageText }) => ts.flattenDiagnosticMessageText(messageText, ' '));
+function link(project: string, name: string): void {
+  const at = path.join(project, 'node_modules', name);
+  mkdirSync(path.dirname(at), { recursive: true });
+  if (!existsSync(at)) symlinkSync(path.resolve('node_modules', name), at);
 }
 
-describe('npm pack', () => {
-  it('builds what is packed where nothing was built yet, as in a fresh clone', () => {
-    const clone = path.join(folder, 'clone');
-    const { files } = JSON.parse(readFileSync('package.json', 'utf8')) as { files: string[] };
-    const sources = files.filter((file) => !file.startsWith('dist/'));
-    for (const file of [
-      'src',
-      'scripts',
-      'package.json',
-      'package-lock.json',
-      'tsconfig.json',
-      'tsconfig.build.json',
-      ...sources,
-    ]) {
-      cpSync(file, path.join(clone, file), { recursive: true });
-    }
-    symlinkSync(path.resolve('node_modules'), path.join(clone, 'node_modules'));
-    const options = { cwd: clone, encoding: 'utf8', timeout: 120_000 } as const;
-    const { stdout, stderr, status } = spawnSync('npm', ['pack', '--silent', '--offline'], options);
-    expect([status, stderr]).toEqual([0, '']);
-    const archive = String(stdout.trim().split('\n').at(-1));
-    const packed = spawnSync('tar', ['-tzf', archive], options).stdout.split('\n');
-    for (const file of [
-      'dist/src/sdk.js',
-      'dist/src/sdk.d.ts',
-      'dist/bin/quorate.js',
-      'package.json',
-      BILL,
-    ]) {
-      expect(packed).toContain(`package/${file}`);
-    }
-  }, 150_000);
+beforeAll(async () => {
+  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-user-'));
+  const clone = path.join(folder, 'clone');
+  for (const file of [
+    ...manifestOf('.').files.filter((name) => !name.startsWith('dist/')),
+    ...['src', 'scripts', 'package.json', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json'],
+    ...['packages/client/package.json', 'packages/client/README.md'],
+  ]) {
+    cpSync(file, path.join(clone, file), { recursive: true });
+  }
+  symlinkSync(path.resolve('node_modules'), path.join(clone, 'node_modules'));
+  const client = { '@quorate/client': await pack(clone, './packages/client') };
+  withClient = await install('with-client', client);
+  withBoth = await install('with-both', { ...client, quorate: await pack(clone, '.') });
+  link(withBoth, 'vitest');
+  cluster = await testCluster({ nodes: 1, deadline: '60s' });
 });
 
-describe('quorate/client', () => {
-  it('is imported, and a failed connect leaves nothing that keeps the process up', () => {
-    const text = `import { connect, QuorateError } from 'quorate/client';\n${USE}`;
-    expect(run('esm.mjs', text)).toEqual({ out: 'true UNAVAILABLE true\n', err: '', code: 0 });
+afterAll(async () => {
+  await cluster?.close();
+  rmSync(folder, { recursive: true, force: true });
+});
+
+/** The programs of a document, each with the heading above it and the lines that it says it prints. */
+function recipesOf(page: string): { title: string; program: string; out: string }[] {
+  const found = readFileSync(page, 'utf8').matchAll(/^#+ (.+)\n(?:(?!#).*\n)*?```js\n([^]*?)^```$/gm);
+  return [...found].map(([, title = '', program = '']) => ({
+    title,
+    program,
+    out: [...program.matchAll(/\/\/ prints: (.*)$/gm)].map(([, line]) => `${line}\n`).join(''),
+  }));
+}
+
+describe('@quorate/client', () => {
+  it('is small, has its licences, and has the versions of the repository', () => {
+    const inside = path.join(withClient, 'node_modules', '@quorate/client');
+    const files = readdirSync(inside, { recursive: true, encoding: 'utf8' });
+    expect(files).toEqual(expect.arrayContaining(['README.md', 'LICENSE']));
+    const bytes = files.reduce((sum, file) => sum + statSync(path.join(inside, file)).size, 0);
+    expect(bytes).toBeLessThan(CLIENT_BYTES_MAX);
+    expect(readFileSync(path.join(inside, 'dist/LICENSES'), 'utf8')).toMatch(/^@grpc\/grpc-js \d/m);
+    expect(manifestOf(inside)).toMatchObject({ version: manifestOf('.').version });
+    expect(manifestOf(inside).dependencies).toEqual({
+      '@opentelemetry/api': manifestOf('node_modules/@opentelemetry/api').version,
+    });
   });
 
-  it('is required', () => {
-    const text = `const { connect, QuorateError } = require('quorate/client');\n(async () => {${USE}})();`;
-    const { out, code } = run('cjs.cjs', text);
-    expect([out, code]).toEqual(['true UNAVAILABLE true\n', 0]);
+  it('is imported, as its README shows', async () => {
+    const [{ program = '', out = '' } = {}] = recipesOf('packages/client/README.md');
+    const text = program.replace("['127.0.0.1:7600']", "[process.env.ENDPOINT], deadline: '60s'");
+    expect(out).not.toBe('');
+    expect(await runFile(withClient, 'readme.mjs', text)).toEqual({ code: 0, out, err: '' });
   });
 
-  it('is the only way in', () => {
-    const text = `import { connect } from 'quorate/dist/src/sdk.js'; connect();`;
-    expect(run('wrong.mjs', text).err).toContain('ERR_PACKAGE_PATH_NOT_EXPORTED');
+  it('is required, also by a loader that can not require ES modules', async () => {
+    const flag = '--no-experimental-require-module';
+    expect(await runFile(withClient, 'required.cjs', requiring('@quorate/client'), flag)).toEqual(USED);
   });
 
-  it('has types', () => {
-    const good = `
-      import { connect, type CacheClient, type QuorateError } from 'quorate/client';
+  it.each([
+    ['esm', 'bundle.mjs', importing],
+    ['cjs', 'bundle.cjs', importing],
+    ['cjs', 'required-bundle.cjs', requiring],
+  ] as const)(
+    'is bundled by esbuild as %s (%s), and then needs no package',
+    async (format, file, program) => {
+      const stdin = { contents: program('@quorate/client'), resolveDir: withClient };
+      const { warnings } = await build({
+        stdin,
+        bundle: true,
+        minify: true,
+        platform: 'node',
+        format,
+        outfile: path.join(folder, file),
+      });
+      expect(warnings).toEqual([]);
+      expect(await run(folder, process.execPath, file)).toEqual(USED);
+    },
+  );
+
+  it('works under Jest, with bytes of any realm', (context) =>
+    runJest(
+      context,
+      withClient,
+      'client.test.js',
+      `const { connect, QuorateError } = require('@quorate/client');
+      test('bytes and objects', async () => {
+        const cache = await connect({ endpoints: [process.env.ENDPOINT], deadline: '60s' });
+        const foreign = require('node:vm').runInNewContext('new Uint8Array([97])');
+        for (const bytes of ['a', Buffer.from('a'), new TextEncoder().encode('a'), new Uint8Array([97]), foreign]) {
+          await cache.delete('a');
+          await cache.set(bytes, bytes);
+          expect(await cache.get('a')).toEqual(new Uint8Array([97]));
+        }
+        await cache.set('object', { list: [1] });
+        expect(await cache.get('object', { as: 'json' })).toStrictEqual({ list: [1] });
+        await expect(cache.increment('object')).rejects.toBeInstanceOf(QuorateError);
+        await cache.close();
+      });`,
+    ));
+});
+
+describe('quorate', () => {
+  it('has the program and its bill of materials', async () => {
+    const inside = path.join(withBoth, 'node_modules', 'quorate');
+    expect(existsSync(path.join(inside, 'dist/sbom.cdx.json'))).toBe(true);
+    const { out } = await run(inside, process.execPath, 'dist/bin/quorate.js', '--version');
+    expect(out).toContain(manifestOf('.').version);
+  });
+
+  it('has the client for import and for require', async () => {
+    expect(await runFile(withBoth, 'imported.mjs', importing('quorate/client'))).toEqual(USED);
+    expect(await runFile(withBoth, 'required.cjs', requiring('quorate/client'))).toMatchObject({
+      code: 0,
+      out: USED.out,
+    });
+  });
+
+  it('is entered only by its entries', async () => {
+    const { err } = await runFile(withBoth, 'wrong.mjs', `import 'quorate/dist/src/sdk.js';`);
+    expect(err).toContain('ERR_PACKAGE_PATH_NOT_EXPORTED');
+  });
+
+  it('shares its classes of errors with both builds of @quorate/client', async () => {
+    const text = `
+      import { createRequire } from 'node:module';
+      const copies = [await import('quorate/client'), await import('@quorate/client'), createRequire(import.meta.url)('@quorate/client')];
+      const verdicts = copies.flatMap((maker) => {
+        const error = new maker.QuorateError('UNAVAILABLE', 'away');
+        const batch = Object.create(maker.BatchError.prototype);
+        return copies.map(({ QuorateError, BatchError }) =>
+          [error instanceof QuorateError, batch instanceof QuorateError, batch instanceof BatchError, error instanceof BatchError, new Error() instanceof QuorateError].join());
+      });
+      console.log(new Set(copies.map((copy) => copy.QuorateError)).size, ...new Set(verdicts));`;
+    expect(await runFile(withBoth, 'copies.mjs', text)).toEqual({
+      code: 0,
+      out: '3 true,true,true,false,false\n',
+      err: '',
+    });
+  });
+});
+
+describe('the types', () => {
+  const program = `
+    import { connect, QuorateError, type CacheClient } from '@quorate/client';
+    import { connect as connectToo } from 'quorate/client';
+    import { startNode } from 'quorate/embedded';
+    import { testCluster } from 'quorate/testing';
+    export async function use(): Promise<unknown[]> {
       const cache: CacheClient = await connect({ endpoints: ['a:1'], deadline: '2s' });
       const bytes: Uint8Array | null = await cache.get('k');
       const text: string | null = await cache.get('k', { as: 'string', consistency: 'stale' });
@@ -123,16 +265,64 @@ describe('quorate/client', () => {
       const { version }: { version: number } = await cache.set('k', { a: 1 }, { ttl: '30s' });
       const sum: number | bigint = await cache.increment('n', 2n);
       const many: (string | null)[] = await cache.getMany(['a', 'b'], { as: 'string' });
-      export const all = [bytes, text, user, version, sum, many];
-      export const codeOf = (error: QuorateError): string => error.code;
-    `;
-    expect(typeErrors('good.mts', good)).toEqual([]);
-    const bad = `
-      import { connect } from 'quorate/client';
-      const cache = await connect({ endpoints: ['a:1'] });
+      await using cluster = await testCluster({ nodes: 3 });
+      await using node = await startNode({ dataDir: 'data' });
+      // An application that has the one package is tested with clients of the other.
+      const others: CacheClient[] = [await cluster.connect(), node.client, await connectToo({ endpoints: [] })];
+      const failure: QuorateError | null = await node.ended;
+      // @ts-expect-error
       await cache.set('k', 'v', { ttl: '30 parsecs' });
+      // @ts-expect-error
       await cache.get(5);
-    `;
-    expect(typeErrors('bad.mts', bad)).toHaveLength(2);
+      // @ts-expect-error
+      await cluster.clock.advance('soon');
+      return [bytes, text, user, version, sum, many, others, failure?.code];
+    }`;
+
+  it.each([
+    ['node10', TSC_6, { module: 'commonjs', ignoreDeprecations: '6.0' }, ['use.ts']],
+    ['node16', TSC_7, { module: 'node16' }, ['use.cts', 'use.mts']],
+    ['bundler', TSC_7, { module: 'esnext' }, ['use.ts']],
+  ])(
+    'hold with moduleResolution %s, without skipLibCheck and without the types of Node.js',
+    async (moduleResolution, tsc, more, files) => {
+      for (const file of files) writeFileSync(path.join(withBoth, file), program);
+      const strict = { strict: true, skipLibCheck: false, types: [], noEmit: true };
+      const compilerOptions = { ...strict, target: 'es2021', lib: ['es2021'], moduleResolution, ...more };
+      const config = JSON.stringify({ compilerOptions, files });
+      expect(await runFile(withBoth, 'tsconfig.types.json', config, tsc, '-p')).toEqual({
+        code: 0,
+        out: '',
+        err: '',
+      });
+    },
+  );
+});
+
+describe('the recipes of docs/embedding.md', () => {
+  const recipes = recipesOf('docs/embedding.md');
+
+  it('are five', () => expect(recipes).toHaveLength(5));
+
+  it.for(recipes)('$title', async ({ title, program, out }, context) => {
+    if (title.includes('Jest')) return runJest(context, withBoth, 'jest.test.js', program);
+    if (title.includes('Vitest')) {
+      const ended = await runFile(
+        withBoth,
+        'vitest.test.mjs',
+        program,
+        VITEST,
+        'run',
+        '--hookTimeout=120000',
+        '--testTimeout=120000',
+      );
+      expect(ended).toMatchObject({ code: 0, out: expect.stringMatching(/Tests +1 passed/) as string });
+    } else if (title.includes('node:test')) {
+      const ended = await runFile(withBoth, 'node.test.mjs', program, '--test-reporter=tap');
+      expect(ended).toMatchObject({ code: 0, out: expect.stringContaining('# pass 1\n') as string, err: '' });
+    } else {
+      expect(out).not.toBe('');
+      expect(await runFile(withBoth, 'recipe.mjs', program)).toMatchObject({ code: 0, out });
+    }
   });
 });

@@ -142,7 +142,9 @@ describe('the clock of a test cluster', () => {
       expect(await cache.increment('days')).toBe(day);
       for (const node of cluster.nodes) await withRedis(node, (redis) => redis.incr('forwarded'));
       // Each of three replicas has a new session of the client, and of the two nodes that forward. The old ones have ended.
-      await expect.poll(() => sumOf(cluster, 'sessions'), { timeout: 60_000 }).toBe(9);
+      // The client goes on writing, since it waits only a second for its session.
+      const sessions = (): Promise<number> => cache.set('k', 'v').then(() => sumOf(cluster, 'sessions'));
+      await expect.poll(sessions, { timeout: 60_000 }).toBe(9);
     }
     // A node would judge a step of its clock after a second. This item ends later, by real time.
     await cache.set('second', 'v', { ttl: '1500ms' });

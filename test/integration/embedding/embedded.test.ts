@@ -1,0 +1,125 @@
+/** `quorate/embedded`: a node in the process of this test. The recipes of docs/embedding.md show restarts and joins. */
+import { mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+
+import { freePorts } from '../../../scripts/own-ports.js';
+import { TurnLoop } from '../../../src/host/turn-loop.js';
+import { startNode } from '../../../src/roots/embedded.js';
+import type { EmbeddedNode, LogEntry, StartNodeOptions } from '../../../src/roots/embedded.js';
+
+const AS_STRING = { as: 'string' } as const;
+
+let folder = '';
+let nodes: EmbeddedNode[] = [];
+let log: LogEntry[] = [];
+
+beforeEach(() => {
+  folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-embedded-'));
+  nodes = [];
+  log = [];
+});
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await Promise.all(nodes.map((node) => node.stop()));
+  rmSync(folder, { recursive: true, force: true });
+});
+
+async function start({ settings, ...options }: Partial<StartNodeOptions> = {}): Promise<EmbeddedNode> {
+  const node = await startNode({
+    dataDir: path.join(folder, 'data'),
+    settings: { shards: 2, disk: { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 }, ...settings },
+    client: { deadline: '60s' },
+    deadline: '60s',
+    log: (entry) => log.push(entry),
+    ...options,
+  });
+  nodes.push(node);
+  return node;
+}
+
+it('listens where its settings say, and leaves the process alone', async () => {
+  const stateOfProcess = (): unknown => [
+    process.eventNames().map((name) => [name, process.listenerCount(name)]),
+    os.getPriority(),
+    { ...process.env },
+  ];
+  const before = stateOfProcess();
+  const [grpc, peer, resp, http] = (await freePorts(4)).map((port) => `127.0.0.1:${port}`);
+  const node = await start({ settings: { grpc, peer, resp, http } });
+  expect(node).toMatchObject({
+    id: 1,
+    endpoint: grpc,
+    redisUrl: `redis://${resp}`,
+    httpUrl: `http://${http}`,
+  });
+  expect((await fetch(`${node.httpUrl}/readyz`)).status).toBe(200);
+  expect(stateOfProcess()).toEqual(before);
+  await expect(start({ dataDir: path.join(folder, 'other'), settings: { http } })).rejects.toMatchObject({
+    code: 'UNAVAILABLE',
+    details: { reason: 'port_in_use' },
+  });
+});
+
+it('answers the calls under way before it stops', async () => {
+  const node = await start();
+  const writes = Array.from({ length: 100 }, () => node.client.increment('count'));
+  await writes[0];
+  await Promise.all([node.stop(), node[Symbol.asyncDispose](), ...writes]);
+  expect(await node.ended).toBeNull();
+  await expect(node.client.get('count')).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+  expect(await (await start()).client.get('count', AS_STRING)).toBe('100');
+});
+
+it('refuses a data directory that is in use, also by another name, and does not disturb its node', async () => {
+  const { client } = await start();
+  symlinkSync(folder, path.join(folder, 'link'));
+  for (const dataDir of [path.join(folder, 'data'), path.join(folder, 'link', 'data')]) {
+    await expect(start({ dataDir })).rejects.toMatchObject({
+      code: 'REFUSED',
+      message: expect.stringContaining('is in use by another node of this process') as string,
+    });
+  }
+  await client.set('k', 'v');
+});
+
+it('tells the application when its data directory is gone', async () => {
+  const node = await start();
+  renameSync(path.join(folder, 'data'), path.join(folder, 'moved'));
+  expect(await node.ended).toMatchObject({ code: 'UNAVAILABLE', details: { reason: 'disk' } });
+  expect(log.filter(({ event }) => event === 'fatal')).toHaveLength(1);
+  await expect(fetch(`${node.httpUrl}/healthz`)).rejects.toThrow();
+});
+
+it('ends alone when its code throws, and has all that it acknowledged at the next start', async () => {
+  const node = await start();
+  await node.client.set('k', 'v');
+  const bug = new Error('a broken invariant');
+  vi.spyOn(TurnLoop.prototype, 'schedule').mockImplementationOnce(() => {
+    throw bug;
+  });
+  expect(await node.ended).toMatchObject({ code: 'INTERNAL', cause: bug });
+  expect(await (await start()).client.get('k', AS_STRING)).toBe('v');
+});
+
+it('gives up on a cluster that is not there, and frees its directory', async () => {
+  await expect(start({ join: ['127.0.0.1:1'], deadline: '100ms' })).rejects.toMatchObject({
+    code: 'UNAVAILABLE',
+    message: expect.stringContaining('the node is not ready after 100 ms') as string,
+  });
+  expect((await start()).id).toBe(1);
+});
+
+it.each<[object, string]>([
+  [{ dataDir: '' }, 'dataDir: expected the path of a directory'],
+  [{ memory: '1gb' }, 'memory is no option'],
+  [{ settings: { single: true } }, 'single follows from the options'],
+  [{ settings: { grpc: '127.0.0.1:0' } }, 'for free ports leave the addresses out'],
+  [{ settings: { grpc: '0.0.0.0:7600' } }, 'can be reached from other machines'],
+])('refuses %j', async (options, message) => {
+  await expect(start(options)).rejects.toMatchObject({
+    code: 'INVALID_ARGUMENT',
+    message: expect.stringContaining(message) as string,
+  });
+});
