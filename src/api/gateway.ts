@@ -9,6 +9,7 @@
  * write that was sent and whose result is lost is OUTCOME_UNKNOWN. Order within a shard: shard-route.ts.
  */
 import {
+  ANY_STALENESS_MS,
   ERROR_REASONS,
   isForAnyReplica,
   type ErrorReason,
@@ -16,7 +17,7 @@ import {
   type NodeId,
   type Slot,
 } from '../base/index.js';
-import { CommandFlag, consistencyOf, isInLog, type CommandSink } from '../group/index.js';
+import { CommandFlag, consistencyOf, isInLog, maxStalenessMsOf, type CommandSink } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { isWriteOp } from '../kv/index.js';
 import type { Clock, Timers } from '../ports/index.js';
@@ -148,7 +149,9 @@ export class Gateway implements CommandGateway, CommandSink {
     const shard = this.shardOf(slot);
     const isWrite = isWriteOp(bytes[start] as number);
     const asked = isWrite ? CommandFlag.write : readFlags;
-    const flags = sink.unanswered.withOrder(asked, shard);
+    // A read that takes any age doesn't wait behind writes: they may be waiting for a leader.
+    const isOfAnyAge = maxStalenessMsOf(asked) >= ANY_STALENESS_MS;
+    const flags = isOfAnyAge ? asked : sink.unanswered.withOrder(asked, shard);
     const sequence = router.routeOf(shard).nextSequence();
     const handle = table.add(sink, token, shard, asked, deadline, sequence, end - start);
     if (!this.isPolling) this.startPolling();

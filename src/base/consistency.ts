@@ -20,3 +20,6 @@ export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 export function isForAnyReplica(consistency: Consistency): boolean {
   return consistency === Consistency.follower || consistency === Consistency.stale;
 }
+
+/** As the bound of a `stale` read: any age will do. A replica then answers by what it has applied, also without a leader. */
+export const ANY_STALENESS_MS = 0xffff_ffff;

@@ -1,11 +1,12 @@
 /** Options of `connect` and of single calls: their types, checks and defaults. */
-import { QuorateError } from '../base/index.js';
+import { ANY_STALENESS_MS, QuorateError } from '../base/index.js';
 import type { LoginOptions } from '../ports/index.js';
 import { Consistency as ConsistencyNumber } from '../codec/cache/index.js';
-import type { AbortSource } from './abort-signals.js';
+import type { AbortSource } from './calls/abort-signals.js';
+import type { ClientLogger } from './client-events.js';
 import { parseDuration } from './durations.js';
 import type { Duration } from './durations.js';
-import { checkOptions, invalidArgument } from './invalid-argument.js';
+import { checkFunction, checkOptions, invalidArgument, readFlag, readInteger } from './invalid-argument.js';
 import { PENDING_COUNT_LIMIT } from './dispatch/pending-limits.js';
 
 export interface ConnectOptions extends LoginOptions {
@@ -24,6 +25,14 @@ export interface ConnectOptions extends LoginOptions {
   readonly sessions?: boolean;
   /** Encrypts all connections; `true` trusts the CAs that Node.js knows. Without it they are not encrypted. */
   readonly tls?: boolean | ClientTlsOptions;
+  /** `connect` resolves at once, also without a cluster. Calls wait for it until their deadlines. Default false. */
+  readonly lazy?: boolean;
+  /** Default true: while a shard is known to be away, calls for it fail at once with UNAVAILABLE. */
+  readonly breaker?: boolean;
+  /** Gets a line when something goes wrong that no call is told, such as a load in the background. Default: none. */
+  readonly logger?: ClientLogger;
+  /** Makes an OpenTelemetry span for each call and loader, and sends its context along. Default false. */
+  readonly tracing?: boolean;
 }
 
 /** Each is the path of a file in PEM, or its content. Files that change are used for new connections. */
@@ -53,11 +62,23 @@ export interface CallOptions {
   readonly signal?: AbortSource;
 }
 
+export interface ManyOptions extends CallOptions {
+  /** Called after every thousand items, and after the last. `done` includes those that `failed`. */
+  readonly onProgress?: (progress: {
+    readonly done: number;
+    readonly failed: number;
+    readonly total: number;
+  }) => void;
+}
+
 export interface ReadOptions extends CallOptions {
   /** Default `linearizable`. */
   readonly consistency?: Consistency;
-  /** With `stale`, and only then: how old the answer may be. Default: the server's, 10 s. At most a day. */
-  readonly maxStaleness?: Duration;
+  /**
+   * With `stale`, and only then: how old the answer may be. Default: the server's, 10 s. At most a day. With `'any'` a replica
+   * answers by what it knows, also while its shard has no leader.
+   */
+  readonly maxStaleness?: Duration | 'any';
 }
 
 /** When a value ends: at most one of the three; none: never. */
@@ -78,6 +99,9 @@ export interface ClientSettings {
   readonly pendingCountMax: number;
   readonly pendingBytesMax: number;
   readonly sessions: boolean;
+  readonly isLazy: boolean;
+  readonly hasBreakers: boolean;
+  readonly logger: ClientLogger | null;
 }
 
 const DEADLINE_MS_DEFAULT = 5000;
@@ -92,6 +116,10 @@ const CONNECT_OPTIONS = [
   'pendingBytesMax',
   'sessions',
   'tls',
+  'lazy',
+  'breaker',
+  'logger',
+  'tracing',
   'user',
   'password',
   'token',
@@ -102,10 +130,10 @@ const ENDPOINT = /^(\[[0-9A-Fa-f:.]+\]|[^:\s/[\]]+):([0-9]{1,5})$/;
 export function readConnectOptions(options: ConnectOptions): ClientSettings {
   if (options === undefined) throw invalidArgument('options', options, 'an object with endpoints');
   checkOptions(options, CONNECT_OPTIONS);
-  const { endpoints, deadline, pendingCountMax, pendingBytesMax, sessions } = options;
-  if (sessions !== undefined && typeof sessions !== 'boolean') {
-    throw invalidArgument('sessions', sessions, 'true or false');
-  }
+  const { endpoints, deadline, pendingCountMax, pendingBytesMax, logger } = options;
+  readFlag('tracing', options.tracing, false);
+  if (logger !== undefined)
+    for (const level of ['info', 'warn'] as const) checkFunction(`logger.${level}`, logger?.[level]);
   if (!Array.isArray(endpoints)) {
     throw invalidArgument('endpoints', endpoints, "an array of addresses such as ['127.0.0.1:7600']");
   }
@@ -120,19 +148,17 @@ export function readConnectOptions(options: ConnectOptions): ClientSettings {
     endpoints: [...new Set(endpoints as readonly string[])],
     deadlineMs:
       deadline === undefined ? DEADLINE_MS_DEFAULT : parseDuration('deadline', deadline, DEADLINE_MS_MAX),
-    pendingCountMax: readLimit(
+    pendingCountMax: readInteger(
       'pendingCountMax',
-      pendingCountMax,
-      PENDING_COUNT_DEFAULT,
+      pendingCountMax ?? PENDING_COUNT_DEFAULT,
+      1,
       PENDING_COUNT_LIMIT,
     ),
-    pendingBytesMax: readLimit(
-      'pendingBytesMax',
-      pendingBytesMax,
-      PENDING_BYTES_DEFAULT,
-      Number.MAX_SAFE_INTEGER,
-    ),
-    sessions: sessions ?? true,
+    pendingBytesMax: readInteger('pendingBytesMax', pendingBytesMax ?? PENDING_BYTES_DEFAULT, 1),
+    sessions: readFlag('sessions', options.sessions, true),
+    isLazy: readFlag('lazy', options.lazy, false),
+    hasBreakers: readFlag('breaker', options.breaker, true),
+    logger: logger ?? null,
   };
 }
 
@@ -170,14 +196,6 @@ export function readTlsOptions(tls: unknown): ClientTlsOptions | null {
   return tls;
 }
 
-function readLimit(name: string, given: unknown, byDefault: number, max: number): number {
-  if (given === undefined) return byDefault;
-  if (typeof given !== 'number' || !Number.isSafeInteger(given) || given < 1 || given > max) {
-    throw invalidArgument(name, given, `an integer from 1 to ${max}`);
-  }
-  return given;
-}
-
 const CONSISTENCIES: ReadonlyMap<unknown, ConsistencyNumber> = new Map([
   ['linearizable', ConsistencyNumber.linearizable],
   ['lease', ConsistencyNumber.lease],
@@ -202,7 +220,12 @@ export function readMaxStaleness(given: unknown, consistency: ConsistencyNumber)
   if (consistency !== ConsistencyNumber.stale) {
     throw invalidArgument('maxStaleness', given, "no value unless consistency is 'stale'");
   }
-  return parseDuration('maxStaleness', given, MAX_STALENESS_MS_MAX);
+  return given === 'any' ? ANY_STALENESS_MS : parseDuration('maxStaleness', given, MAX_STALENESS_MS_MAX);
+}
+
+/** Deadline and signal alone, for the calls that a method makes. */
+export function callOptionsOf({ deadline, signal }: CallOptions = {}): CallOptions {
+  return { ...(deadline !== undefined && { deadline }), ...(signal !== undefined && { signal }) };
 }
 
 /** Throws INVALID_ARGUMENT if it is no signal. */

@@ -1,4 +1,4 @@
-/** The error for a wrong argument. It names the argument, what was given, and what is accepted. */
+/** Checks of arguments, and the error for a wrong one (INVALID_ARGUMENT). It names the argument, what was given, and what is accepted. */
 import { QuorateError } from '../base/index.js';
 
 export function invalidArgument(
@@ -48,4 +48,44 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
   for (const name of Object.keys(options)) {
     if (!known.includes(name)) throw invalidArgument('options', name, `any of ${known.join(', ')}`);
   }
+}
+
+export function checkFunction(name: string, given: unknown): void {
+  if (typeof given !== 'function') throw invalidArgument(name, given, 'a function');
+}
+
+/** The first choice is the default. */
+export function readChoice<const Choice extends string>(
+  name: string,
+  given: unknown,
+  choices: readonly Choice[],
+): Choice {
+  const choice = given === undefined ? choices[0] : choices.find((one) => one === given);
+  if (choice === undefined) throw invalidArgument(name, given, `one of '${choices.join("', '")}'`);
+  return choice;
+}
+
+export function readFlag(name: string, given: unknown, byDefault: boolean): boolean {
+  if (given !== undefined && typeof given !== 'boolean') throw invalidArgument(name, given, 'true or false');
+  return given ?? byDefault;
+}
+
+export function readInteger(
+  name: string,
+  given: unknown,
+  min: number,
+  max = Number.MAX_SAFE_INTEGER,
+): number {
+  if (typeof given === 'number' && Number.isSafeInteger(given) && given >= min && given <= max) return given;
+  throw invalidArgument(
+    name,
+    given,
+    `an integer from ${min}${max === Number.MAX_SAFE_INTEGER ? '' : ` to ${max}`}`,
+  );
+}
+
+export function listOf<T>(name: string, given: Iterable<T>): T[] {
+  const isList = typeof given === 'object' && given !== null && Symbol.iterator in given;
+  if (!isList) throw invalidArgument(name, given, 'an array, or anything else that can be iterated');
+  return [...given];
 }

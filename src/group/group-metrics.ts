@@ -14,6 +14,7 @@ const KINDS: Readonly<Record<ReadIndexSource, string>> = {
   [ReadIndexSource.leaderForStale]: 'follower',
   [ReadIndexSource.learned]: 'stale',
   [ReadIndexSource.learnedNotApplied]: 'stale',
+  [ReadIndexSource.applied]: 'stale',
 };
 
 export interface GroupMetrics {

@@ -36,6 +36,14 @@ export {
 export { RESULT_BYTES_MAX } from './commands/read-commands.js';
 export { chargeOf, ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from './eviction/budget.js';
 export type { EvictionPolicy, Evictor } from './eviction/evictor.js';
+export { CHANGES_FILTERS_MAX } from './feed/changes-command.js';
+export {
+  ChangesStatus,
+  decodeChanges,
+  encodeChanges,
+  type Change,
+  type ChangesFilter,
+} from './feed/changes-encoding.js';
 export { EventKind, FeedEvents } from './feed/feed-events.js';
 export type { FeedLimits } from './feed/feed-window.js';
 export { FEED_START, NO_FEED, type ChangeFeed, type FeedAnswer, type FeedPosition } from './feed/feed.js';

@@ -194,13 +194,14 @@ export class ClusterNode {
     const replicas = (): Iterable<Replica> => host.all();
     const streams = new KeyChangeStreams({ ...common, bus, interests, changes, replicas });
     directory.onChange(() => streams.update());
-    const frontEnd = { ...common, gateway, directory, limits: settings.limits };
+    const clusterVersion = (): number => view.state.clusterVersion;
+    const frontEnd = { ...common, gateway, directory, changes, clusterVersion, limits: settings.limits };
     const resp = createRespServer({
       ...frontEnd,
-      ...{ ...frontEnd, bus, interests, changes },
+      bus,
+      interests,
       scripts: new ScriptStore({ ...common, engine: ports.scriptEngine, bus }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
-      clusterVersion: () => view.state.clusterVersion,
       access: options.access.control,
       node: redisOperations,
     });

@@ -20,3 +20,19 @@ export interface PasswordHasher {
   /** Runs off the event loop. Its N is two to the power of `cost`. */
   scrypt(text: string, salt: string, cost: number, done: (hash: string) => void): void;
 }
+
+/** A way to write values as bytes. Both functions throw for what they can't handle. */
+export interface ValueFormat {
+  readonly encode: (value: unknown) => Uint8Array;
+  readonly decode: (bytes: Uint8Array) => unknown;
+}
+
+/** What the SDK's namespaces get from libraries. */
+export interface ValueFormats {
+  /** Keeps dates, maps, sets, bigints, bytes and cycles, and refuses instances of other classes. */
+  readonly structured: ValueFormat;
+  readonly msgpack: ValueFormat;
+  /** Raw DEFLATE (RFC 1951). `inflate` throws for malformed input, and for a result of more than 256 MiB. */
+  deflate(bytes: Uint8Array): Uint8Array;
+  inflate(bytes: Uint8Array): Uint8Array;
+}

@@ -65,6 +65,7 @@ export interface CacheHandler {
     answer: (failure: CacheFailure | null, response: Uint8Array | null) => void,
   ): () => void;
   pipeline(stream: MessageStream): MessageStreamHandler;
+  watch(stream: MessageStream): MessageStreamHandler;
   /** `request`: the only message of the client. */
   watchShardMap(request: Uint8Array, stream: MessageStream): MessageStreamHandler;
 }

@@ -46,6 +46,8 @@ export interface ClientStream {
 export interface ClientTransport {
   /** Opens `Cache.Pipeline` at HOST:PORT. Messages can be written at once, and wait for the connection. */
   openPipeline(address: string, handler: ClientStreamHandler): ClientStream;
+  /** Opens `Cache.Watch` in the same way. */
+  openWatch(address: string, handler: ClientStreamHandler): ClientStream;
   /**
    * Opens `Cache.WatchShardMap` at HOST:PORT: `onMessage` gets one encoded `ShardMap` at once and after each
    * change.
@@ -53,4 +55,19 @@ export interface ClientTransport {
   watchShardMap(address: string, handler: ClientStreamHandler): { close(): void };
   /** Closes every connection; `onEnd` is not called. */
   close(): void;
+}
+
+/** Makes the spans of a client's calls, whose context the transport sends along. */
+export interface ClientTracer {
+  /** A child of the span that is active in the caller. */
+  begin(operation: string): ClientSpan;
+}
+
+export interface ClientSpan {
+  /** W3C `traceparent`; empty if the span is not sampled. */
+  readonly traceParent: string;
+  /** Runs `work` with this span as the active one. */
+  run<T>(work: () => T): T;
+  /** `error` is undefined after a success. */
+  end(error: unknown): void;
 }

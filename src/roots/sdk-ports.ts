@@ -4,16 +4,20 @@ import {
   createClientCredentials,
   createGrpcClientTransport,
   createSystemEntropy,
+  loadTracer,
   systemClock,
   systemTimers,
+  valueFormats,
 } from '../adapters/sdk/index.js';
 import { readLoginOptions, readTlsOptions } from '../client/index.js';
-import type { ConnectOptions, RequestDispatcherPorts } from '../client/index.js';
+import type { ClientPorts, ConnectOptions } from '../client/index.js';
 
-/** Throws INVALID_ARGUMENT. */
-export function createSdkPorts(options: ConnectOptions): RequestDispatcherPorts {
+/** Rejects with INVALID_ARGUMENT. */
+export async function createSdkPorts(options: ConnectOptions): Promise<ClientPorts> {
   const tls = readTlsOptions(options?.tls);
   return {
+    tracer: options?.tracing === true ? await loadTracer() : null,
+    formats: valueFormats,
     clock: systemClock,
     timers: systemTimers,
     entropy: createSystemEntropy(),

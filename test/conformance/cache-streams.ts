@@ -66,6 +66,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
     const cache: CacheHandler = {
       unary: () => () => undefined,
       pipeline: (stream) => serve(stream, null),
+      watch: (stream) => serve(stream, null),
       watchShardMap: (request, stream) => serve(stream, request),
     };
 

@@ -60,6 +60,7 @@ export const CACHE_PATHS: readonly {
 }[] = [
   ...CACHE_UNARY_METHODS.map((method) => ({ path: SERVICE + method, type: 'unary' as const })),
   { path: `${SERVICE}Pipeline`, type: 'bidi' },
+  { path: `${SERVICE}Watch`, type: 'bidi' },
   { path: `${SERVICE}WatchShardMap`, type: 'serverStream' },
 ];
 
@@ -76,7 +77,7 @@ export function interceptCacheCall(
   if (!path.startsWith(SERVICE)) return null;
   const method = path.slice(SERVICE.length);
   if (Object.hasOwn(UNARY, method)) return new UnaryCall(base, output, logIn, method as CacheUnaryMethod);
-  return method === 'Pipeline' || method === 'WatchShardMap'
+  return method === 'Pipeline' || method === 'Watch' || method === 'WatchShardMap'
     ? new StreamCall(base, output, logIn, method)
     : null;
 }
@@ -188,8 +189,8 @@ function releaseLater(output: OutputLedger, peer: string, bytes: number): void {
 }
 
 /**
- * With `Pipeline` the client sends a stream of messages to the handler; with `WatchShardMap` its only message opens
- * the stream.
+ * With `Pipeline` and `Watch` the client sends a stream of messages to the handler; with `WatchShardMap` its only
+ * message opens the stream.
  */
 class StreamCall extends ServerInterceptingCall implements MessageStream {
   readonly remoteAddress: string;
@@ -208,7 +209,7 @@ class StreamCall extends ServerInterceptingCall implements MessageStream {
     private readonly base: ServerInterceptingCallInterface,
     private readonly output: OutputLedger,
     private readonly logIn: LogIn,
-    private readonly method: 'Pipeline' | 'WatchShardMap',
+    private readonly method: 'Pipeline' | 'Watch' | 'WatchShardMap',
   ) {
     super(base);
     this.remoteAddress = base.getPeer();
@@ -227,6 +228,7 @@ class StreamCall extends ServerInterceptingCall implements MessageStream {
       // The headers are sent at once, so that the client knows that its stream is open.
       this.base.sendMetadata(new Metadata());
       if (this.method === 'Pipeline') this.handler = cache.pipeline(this);
+      else if (this.method === 'Watch') this.handler = cache.watch(this);
       this.read();
     });
   }
@@ -235,7 +237,7 @@ class StreamCall extends ServerInterceptingCall implements MessageStream {
     this.isAwaiting = false;
     if (this.hasEnded || this.isClosed) return;
     const bytes = plainBytes(message);
-    if (this.method === 'Pipeline') this.handler?.onMessage(bytes);
+    if (this.method !== 'WatchShardMap') this.handler?.onMessage(bytes);
     else this.handler ??= this.cache?.watchShardMap(bytes, this) ?? null;
     this.read();
   }

@@ -1,6 +1,6 @@
 /**
  * The SDK's connection to nodes over gRPC (grpc-js). Messages are bytes. Each client has one connection per
- * address, for the stream of operations and the stream of shard maps.
+ * address, for the stream of operations, the stream of shard maps, and its watches.
  *
  * Invariant: `onOpen` is called when the server's headers arrive, which it sends once it has the stream. The
  * library never sends twice what is written after that, since it does not retry a call that has headers.
@@ -8,14 +8,15 @@
 import { Client, credentials, logVerbosity, setLogVerbosity, status } from '@grpc/grpc-js';
 import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js';
 import type { ErrorReason } from '../../base/index.js';
-import type { ClientStreamHandler, ClientTransport } from '../../ports/index.js';
+import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../ports/index.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 import { withAuthorization } from './authorization.js';
 import { connectionFailureText } from './connection-failures.js';
 import type { ClientCredentials } from '../tls/client-tls.js';
 
 const PIPELINE_PATH = '/quorate.v1.Cache/Pipeline';
-const WATCH_PATH = '/quorate.v1.Cache/WatchShardMap';
+const WATCH_PATH = '/quorate.v1.Cache/Watch';
+const SHARD_MAP_PATH = '/quorate.v1.Cache/WatchShardMap';
 /** A response holds the results of many operations; a server's own limit is 16 MiB unless set otherwise. */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
 
@@ -92,14 +93,16 @@ export function createGrpcClientTransport(
     });
     return stream;
   };
+  const openStream = (path: string, address: string, handler: ClientStreamHandler): ClientStream => {
+    const call = channelTo(address).makeBidiStreamRequest(path, toBuffer, asIs);
+    const { close } = follow(call, handler);
+    return { write: (bytes) => call.write(bytes), close };
+  };
   return {
-    openPipeline(address, handler) {
-      const call = channelTo(address).makeBidiStreamRequest(PIPELINE_PATH, toBuffer, asIs);
-      const { close } = follow(call, handler);
-      return { write: (bytes) => call.write(bytes), close };
-    },
+    openPipeline: (address, handler) => openStream(PIPELINE_PATH, address, handler),
+    openWatch: (address, handler) => openStream(WATCH_PATH, address, handler),
     watchShardMap(address, handler) {
-      const call = channelTo(address).makeServerStreamRequest(WATCH_PATH, toBuffer, asIs, NO_BYTES);
+      const call = channelTo(address).makeServerStreamRequest(SHARD_MAP_PATH, toBuffer, asIs, NO_BYTES);
       return follow(call, handler);
     },
     close() {
@@ -113,6 +116,7 @@ export function createGrpcClientTransport(
 
 function reasonOf(code: status): ErrorReason {
   if (code === status.UNAUTHENTICATED) return 'UNAUTHENTICATED';
+  if (code === status.PERMISSION_DENIED) return 'PERMISSION_DENIED';
   if (code === status.RESOURCE_EXHAUSTED) return 'OVERLOADED';
   return code === status.INVALID_ARGUMENT ? 'INVALID_ARGUMENT' : 'UNAVAILABLE';
 }

@@ -5,3 +5,5 @@ export { createGrpcClientTransport } from '../grpc/client-transport.js';
 export { systemTimers } from '../timers.js';
 export { createClientCredentials } from '../tls/client-tls.js';
 export { authorizationOf } from '../grpc/authorization.js';
+export { loadTracer } from './open-telemetry.js';
+export { valueFormats } from './value-formats.js';

@@ -18,6 +18,8 @@ export const ACTS = {
   increment: { name: 'incrby', categories: ['write', 'string', 'fast'] },
   touch: { name: 'pexpire', categories: ['keyspace', 'write', 'fast'] },
   persist: { name: 'persist', categories: ['keyspace', 'write', 'fast'] },
+  scan: { name: 'scan', categories: ['keyspace', 'read', 'slow'] },
+  clear: { name: 'flushdb', categories: ['keyspace', 'write', 'slow', 'dangerous'] },
 
   readSettings: administrative('config|get'),
   changeSettings: administrative('config|set'),

@@ -1,5 +1,5 @@
 /**
- * Tells this node which keys change, in all shards of the cluster: for keyspace notifications, and for clients with near caches.
+ * Tells this node which keys change, in all shards of the cluster: for keyspace notifications, near caches and watches.
  * The leaders of the shards send them (key-change-streams.ts), as long as this node says that it wants them.
  *
  *   keyChangesFrom   u32 shard | u64 from | u64 newest    a leader begins: the changes after version `from` follow
@@ -22,8 +22,8 @@ const IDLE_CHECKS = 10;
 export interface KeyChangeListener {
   /** The key is `bytes[start, end)`, valid during the call. */
   onKeyChange(kind: EventKind, database: number, bytes: Uint8Array, start: number, end: number): void;
-  /** The changes of a turn have been told. */
-  onKeyChangesEnd?(): void;
+  /** The changes of a turn, all of this shard, have been told. */
+  onKeyChangesEnd?(shard: GroupId): void;
   /** Changes were missed, or may have been. */
   onChangesLost?(): void;
 }
@@ -114,7 +114,7 @@ export class KeyChanges implements BusListener {
       }
     }
     if (version > last) this.versions.set(shard, version);
-    for (const listener of this.listeners) listener.onKeyChangesEnd?.();
+    for (const listener of this.listeners) listener.onKeyChangesEnd?.(shard);
   }
 
   private lose(): void {

@@ -23,6 +23,7 @@ import {
   encodeWithSession,
   KEY_TOO_LARGE,
   readFlagsOf,
+  readOf,
   refusalOfHeader,
   ResultFlag,
   resultFlags,
@@ -101,7 +102,7 @@ export class BatchCall implements ResultSink {
     const flags = withMeta ? ResultFlag.withMeta : 0;
     const byShard = new Map<number, { keys: Uint8Array[]; items: Item[] }>();
     for (const [place, key] of keys.entries()) {
-      const get = { kind: OperationKind.get, keyStart: 0, keyEnd: key.length, valueStart: 0, valueEnd: 0 };
+      const get = readOf(key);
       const item = newItem(
         place,
         OperationKind.get,

@@ -10,6 +10,8 @@ import type { OutcomeEncoder } from './outcome-encoder.js';
 
 export interface GrpcLimits {
   readonly valueBytesMax: number;
+  /** The largest transaction. */
+  readonly commandBytesMax: number;
   /** Results that the client of a stream may leave unread; above it the stream ends. */
   readonly outputBytesMax: number;
   /** Default and maximum of a request's deadline. */
@@ -31,6 +33,7 @@ export interface CallDeps {
   readonly sessionFields: SessionFieldsSlot;
   /** The outcome read last; valid until the next one. */
   readonly outcome: OperationOutcome;
+  clusterVersion(): number;
   /** Writes one line to the debug log. `traceParent` is what the client sent to trace the call by. */
   logFailure(call: string, reason: ErrorReason, message: string, traceParent: string): void;
 }

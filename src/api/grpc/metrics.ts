@@ -16,6 +16,9 @@ const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
   [OperationKind.increment]: 'increment',
   [OperationKind.touch]: 'touch',
   [OperationKind.persist]: 'persist',
+  [OperationKind.transaction]: 'transaction',
+  [OperationKind.scan]: 'scan',
+  [OperationKind.clear]: 'clear',
 };
 
 /** Reasons of the state machine: the command ran, and was refused. They count as `error`, not as `failed`. */
@@ -37,6 +40,9 @@ const CACHE_USES: Readonly<Record<OperationKind, CacheUse>> = {
   [OperationKind.increment]: 'none',
   [OperationKind.touch]: 'none',
   [OperationKind.persist]: 'none',
+  [OperationKind.transaction]: 'none',
+  [OperationKind.scan]: 'none',
+  [OperationKind.clear]: 'none',
 };
 
 export class GrpcMetrics extends FrontEndMetrics {

@@ -2,14 +2,18 @@
 import { ACTS, KeyUse, type AccessControl, type Act, type AuditEvent, type Login } from '../access/index.js';
 import { decodeUtf8, type ErrorReason, type MonoMs } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
-import type { OperationFields, Refusal } from './operation.js';
+import type { KeyOperation, Refusal } from './operation.js';
 
 const KEY_BYTES_SHOWN_MAX = 256;
 
 /** Each operation counts as the Redis command that does the same. */
 const NEEDS: Readonly<Record<OperationKind, { readonly act: Act; readonly uses: number }>> = {
-  // Refused as invalid before it gets here.
+  // These never get here: they are invalid, or checked by their parts (shard-operations.ts).
   [OperationKind.none]: { act: ACTS.set, uses: KeyUse.both },
+  [OperationKind.transaction]: { act: ACTS.set, uses: KeyUse.both },
+  [OperationKind.scan]: { act: ACTS.scan, uses: KeyUse.both },
+  [OperationKind.clear]: { act: ACTS.clear, uses: KeyUse.both },
+
   [OperationKind.get]: { act: ACTS.get, uses: KeyUse.read },
   [OperationKind.set]: { act: ACTS.set, uses: KeyUse.write },
   [OperationKind.compareAndSet]: { act: ACTS.set, uses: KeyUse.write },
@@ -19,9 +23,6 @@ const NEEDS: Readonly<Record<OperationKind, { readonly act: Act; readonly uses: 
   [OperationKind.touch]: { act: ACTS.touch, uses: KeyUse.write },
   [OperationKind.persist]: { act: ACTS.persist, uses: KeyUse.write },
 };
-
-/** The key is in the bytes that are given beside it. */
-type KeyOperation = Pick<OperationFields, 'kind' | 'keyStart' | 'keyEnd' | 'valueStart' | 'valueEnd'>;
 
 export class OperationGuard {
   /** Why nothing is served any more; null while the login lasts. */
@@ -40,20 +41,41 @@ export class OperationGuard {
     for (const endStream of [...this.streams]) endStream(this.ended);
   }
 
-  /** Null: the operation may run, and was counted. */
+  /** Null: the operation may run, and was counted. Its key is in `bytes`. */
   admit(op: KeyOperation, bytes: Uint8Array, nowMs: MonoMs): Refusal | null {
+    if (this.ended !== null || !this.login.principal.isChecked) return this.ended;
+    return this.check(op, bytes) ?? this.charge(op.keyEnd - op.keyStart + op.valueEnd - op.valueStart, nowMs);
+  }
+
+  /** The same for an act on all keys with this prefix. */
+  admitPrefix(act: Act, uses: number, prefix: Uint8Array, nowMs: MonoMs): Refusal | null {
+    return this.ended ?? this.checkPrefix(act, uses, prefix) ?? this.charge(prefix.length, nowMs);
+  }
+
+  /** Null: the user has the right. */
+  check({ kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Refusal | null {
+    const { isChecked, permissions } = this.login.principal;
+    const { act, uses } = NEEDS[kind];
+    if (!isChecked || permissions.allowsOnKey(act, uses, bytes, keyStart, keyEnd)) return null;
+    return this.deny(act, bytes.subarray(keyStart, keyEnd), 'this key');
+  }
+
+  checkPrefix(act: Act, uses: number, prefix: Uint8Array): Refusal | null {
+    const { isChecked, permissions } = this.login.principal;
+    if (!isChecked) return null;
+    const grants = permissions.grantsFor(act);
+    if (grants.some((grant) => grant.allowsKeysLike(uses, prefix, 0, prefix.length))) return null;
+    return this.deny(
+      act,
+      prefix,
+      prefix.length === 0 ? 'all keys' : `all keys that begin with "${shown(prefix)}"`,
+    );
+  }
+
+  /** Counts a request of so many bytes. Null: the user's quota allows it. */
+  charge(bytes: number, nowMs: MonoMs): Refusal | null {
     const { principal } = this.login;
-    if (this.ended !== null || !principal.isChecked) return this.ended;
-    const { act, uses } = NEEDS[op.kind];
-    if (!principal.permissions.allowsOnKey(act, uses, bytes, op.keyStart, op.keyEnd)) {
-      this.access.refusals.permission.inc();
-      this.access.audit.record('access', this.eventOf(op, bytes), 'PERMISSION_DENIED');
-      return {
-        reason: 'PERMISSION_DENIED',
-        message: `user ${principal.name} may not run '${act.name}' on this key`,
-      };
-    }
-    const message = principal.chargeRequest(op.keyEnd - op.keyStart + op.valueEnd - op.valueStart, nowMs);
+    const message = principal.isChecked ? principal.chargeRequest(bytes, nowMs) : '';
     if (message === '') return null;
     this.access.refusals.quota.inc();
     return { reason: 'QUOTA_EXCEEDED', message };
@@ -64,20 +86,37 @@ export class OperationGuard {
   }
 
   /** The event to `record` once the operation has its result; null if the audit trail doesn't want it. */
-  sample(op: KeyOperation, bytes: Uint8Array): AuditEvent | null {
-    const { name, isChecked } = this.login.principal;
-    return isChecked && this.access.audit.samples(name, bytes, op.keyStart, op.keyEnd)
-      ? this.eventOf(op, bytes)
-      : null;
+  sample({ kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): AuditEvent | null {
+    if (!this.isSampled(bytes, keyStart, keyEnd)) return null;
+    return this.eventOf(NEEDS[kind].act, bytes.subarray(keyStart, keyEnd));
+  }
+
+  samplePrefix(act: Act, prefix: Uint8Array): AuditEvent | null {
+    return this.isSampled(prefix, 0, prefix.length) ? this.eventOf(act, prefix) : null;
+  }
+
+  eventOf(act: Act, key: Uint8Array): AuditEvent {
+    const { principal, client } = this.login;
+    return { user: principal.name, client, act: act.name, details: [shown(key)] };
   }
 
   record(event: AuditEvent | null, failure: ErrorReason | null): void {
     if (event !== null) this.access.audit.record('data', event, failure ?? 'ok');
   }
 
-  private eventOf({ kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): AuditEvent {
-    const { principal, client } = this.login;
-    const key = decodeUtf8(bytes, keyStart, Math.min(keyEnd, keyStart + KEY_BYTES_SHOWN_MAX));
-    return { user: principal.name, client, act: NEEDS[kind].act.name, details: [key] };
+  private isSampled(bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
+    const { name, isChecked } = this.login.principal;
+    return isChecked && this.access.audit.samples(name, bytes, keyStart, keyEnd);
   }
+
+  private deny(act: Act, key: Uint8Array, what: string): Refusal {
+    this.access.refusals.permission.inc();
+    this.access.audit.record('access', this.eventOf(act, key), 'PERMISSION_DENIED');
+    const message = `user ${this.login.principal.name} may not run '${act.name}' on ${what}`;
+    return { reason: 'PERMISSION_DENIED', message };
+  }
+}
+
+function shown(key: Uint8Array): string {
+  return decodeUtf8(key, 0, Math.min(key.length, KEY_BYTES_SHOWN_MAX));
 }

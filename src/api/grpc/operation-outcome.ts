@@ -72,13 +72,13 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   },
 };
 
-const SEQUENCE_REUSED: Refusal = {
+export const SEQUENCE_REUSED: Refusal = {
   reason: 'INVALID_ARGUMENT',
   message: 'the sequence was used for another kind of write in this session: give each write its own',
 };
 
 /** The result is not that of this kind of operation. */
-class UnexpectedResult extends Error {}
+export class UnexpectedResult extends Error {}
 
 export class OperationOutcome {
   /** Null when the operation succeeded. Then the fields below are valid, except `message` and `suggestedLeader`. */
@@ -132,6 +132,14 @@ export class OperationOutcome {
     this.message = message;
   }
 
+  /** Sets the outcome of an operation on a whole shard. `body` is the message that is its result. */
+  succeed(applied: boolean, body: Uint8Array | null): void {
+    this.clear();
+    this.applied = applied;
+    this.bytes = body;
+    this.valueEnd = body?.length ?? 0;
+  }
+
   private clear(): void {
     this.failure = null;
     this.message = '';
@@ -146,21 +154,22 @@ export class OperationOutcome {
   }
 
   private readAnswer(kind: OperationKind, flags: number, tag: number, reader: ByteReader): void {
+    const isNested = (flags & ResultFlag.nested) !== 0;
     switch (kind) {
       case OperationKind.get:
+        if ((flags & ResultFlag.ttlOnly) !== 0) return this.readTtl(Number(expectInt(tag, reader)));
         if (tag === Tag.nil) return;
         if ((flags & ResultFlag.withMeta) !== 0) {
           expectPair(tag, reader, 3);
           this.readValue(reader.u8(), reader);
           this.version = this.readNumber(reader);
-          this.ttlMs = Math.max(0, this.readNumber(reader));
+          this.readTtl(this.readNumber(reader));
         } else this.readValue(tag, reader);
         this.found = true;
         return;
       case OperationKind.set:
-        expectPair(tag, reader, 2);
-        this.applied = expectOkOrNil(reader.u8()) === Tag.ok;
-        this.version = this.readNumber(reader);
+        this.applied = expectOkOrNil(isNested ? tag : enterPair(tag, reader)) === Tag.ok;
+        if (!isNested) this.version = this.readNumber(reader);
         return;
       case OperationKind.compareAndSet:
       case OperationKind.compareAndDelete:
@@ -175,24 +184,31 @@ export class OperationOutcome {
         this.found = this.applied = expectInt(tag, reader) === 1;
         return;
       case OperationKind.increment:
-        expectPair(tag, reader, 2);
-        this.number = expectInt(reader.u8(), reader);
-        this.version = this.readNumber(reader);
+        this.number = expectInt(isNested ? tag : enterPair(tag, reader), reader);
+        if (!isNested) this.version = this.readNumber(reader);
         this.applied = true;
         return;
       case OperationKind.persist:
-        expectPair(tag, reader, 2);
-        this.applied = this.readNumber(reader) === 1;
-        this.version = this.readNumber(reader);
-        this.found = this.version !== 0;
+        this.applied = expectInt(isNested ? tag : enterPair(tag, reader), reader) === 1;
+        if (!isNested) this.version = this.readNumber(reader);
+        this.found = this.applied || this.version !== 0;
         return;
+      case OperationKind.transaction:
+      case OperationKind.scan:
+      case OperationKind.clear:
       case OperationKind.none:
-        assert(false, 'an operation without a kind has no result');
+        assert(false, `the result of kind ${kind} is not read here`);
     }
   }
 
+  /** The state machine says -2 for an absent key, and -1 for one without an expiry. For clients that is 0. */
+  private readTtl(ttlMs: number): void {
+    this.found = ttlMs !== -2;
+    this.ttlMs = ttlMs < 0 ? 0 : Math.max(1, ttlMs);
+  }
+
   private readValue(tag: number, reader: ByteReader): void {
-    if (tag !== Tag.bytes) assert(false, `tag ${tag} where a value was expected`);
+    if (tag !== Tag.bytes) throw new UnexpectedResult(`tag ${tag} where a value was expected`);
     const count = reader.u32();
     this.valueStart = reader.position;
     reader.skip(count);
@@ -210,6 +226,12 @@ function expectPair(tag: number, reader: ByteReader, count: number): void {
   const found = tag === Tag.array ? reader.u32() : -1;
   if (found !== count)
     throw new UnexpectedResult(`tag ${tag} with ${found} parts where ${count} were expected`);
+}
+
+/** Begins a result with its version. Returns the tag of the result. */
+function enterPair(tag: number, reader: ByteReader): number {
+  expectPair(tag, reader, 2);
+  return reader.u8();
 }
 
 function expectOkOrNil(tag: number): number {

@@ -7,6 +7,7 @@ import {
   CacheExpiryKind,
   CacheSetCondition,
   Consistency,
+  isReadKind,
   OperationKind,
   type PipelineRequestReader,
   type RequestHeader,
@@ -41,12 +42,21 @@ export interface OperationFields {
   readonly valueStart: number;
   readonly valueEnd: number;
   readonly withMeta: boolean;
+  readonly ttlOnly: boolean;
   readonly condition: number;
   readonly keepTtl: boolean;
   readonly expiryKind: CacheExpiryKind;
   readonly expiryMs: number;
   readonly expectedVersion: number;
   readonly delta: number | bigint;
+}
+
+/** An operation as far as rights and quotas look at it. */
+export type KeyOperation = Pick<OperationFields, 'kind' | 'keyStart' | 'keyEnd' | 'valueStart' | 'valueEnd'>;
+
+/** A `get` of the key. */
+export function readOf(key: Uint8Array): KeyOperation {
+  return { kind: OperationKind.get, keyStart: 0, keyEnd: key.length, valueStart: 0, valueEnd: 0 };
 }
 
 /** Why an operation is not submitted. */
@@ -60,6 +70,9 @@ export function invalid(message: string): Refusal {
 }
 
 const NO_KIND = invalid('the operation has no kind, or this server does not know it');
+const ONLY_ON_STREAM = invalid(
+  'transaction, scan and clear are served by Pipeline, and not inside a transaction',
+);
 export const KEY_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
   message: `a key has at most ${KEY_BYTES_MAX} bytes`,
@@ -115,9 +128,10 @@ export function readFlagsOf({ consistency, maxStalenessMs }: RequestHeader): num
 }
 
 /** What `OperationOutcome.read` needs to know of the operation. */
-export const ResultFlag = { withMeta: 1, expectsAbsent: 2 } as const;
+export const ResultFlag = { withMeta: 1, expectsAbsent: 2, ttlOnly: 4, nested: 8 } as const;
 
 export function resultFlags(op: OperationFields): number {
+  if (op.ttlOnly) return ResultFlag.ttlOnly;
   return (op.withMeta ? ResultFlag.withMeta : 0) | (op.expectedVersion === 0 ? ResultFlag.expectsAbsent : 0);
 }
 
@@ -128,18 +142,28 @@ export function encodeOperation(
   keySource: Uint8Array,
   valueSource: Uint8Array,
   valueBytesMax: number,
-  /** Leaves room for the session's fields, which the caller puts in; only for writes. */
-  inSession = false,
+  /**
+   * `inSession`, for writes, leaves room for the session's fields, which the caller puts in. A `nested` command is part of a
+   * transaction, and has no version in its result.
+   */
+  form: 'plain' | 'inSession' | 'nested',
 ): Refusal | null {
   const { keyStart, keyEnd } = op;
-  const flags = inSession ? HeaderFlag.session : 0;
+  const flags = form === 'inSession' ? HeaderFlag.session : 0;
+  const versioned = form === 'nested' ? 0 : flags | HeaderFlag.withVersion;
   if (keyEnd - keyStart > KEY_BYTES_MAX) return KEY_TOO_LARGE;
   switch (op.kind) {
     case OperationKind.get:
-      encodeKeyCommand(w, op.withMeta ? Op.getMeta : Op.get, keySource, keyStart, keyEnd);
+      encodeKeyCommand(
+        w,
+        op.ttlOnly ? Op.ttl : op.withMeta ? Op.getMeta : Op.get,
+        keySource,
+        keyStart,
+        keyEnd,
+      );
       return null;
     case OperationKind.set:
-      return encodeSet(w, op, keySource, valueSource, valueBytesMax, flags);
+      return encodeSet(w, op, keySource, valueSource, valueBytesMax, versioned);
     case OperationKind.compareAndSet:
       return encodeCompareAndSet(w, op, keySource, valueSource, valueBytesMax, flags);
     case OperationKind.compareAndDelete:
@@ -150,7 +174,7 @@ export function encodeOperation(
       putKey(w, keySource, keyStart, keyEnd);
       return null;
     case OperationKind.increment:
-      encodeIncrBy(w, BigInt(op.delta), keySource, keyStart, keyEnd, HeaderFlag.withVersion | flags);
+      encodeIncrBy(w, BigInt(op.delta), keySource, keyStart, keyEnd, versioned);
       return null;
     case OperationKind.touch:
       if (op.expiryKind === CacheExpiryKind.none) return NO_EXPIRY;
@@ -158,8 +182,12 @@ export function encodeOperation(
       encodeExpire(w, 0, EXPIRY_KINDS[op.expiryKind], op.expiryMs, keySource, keyStart, keyEnd, flags);
       return null;
     case OperationKind.persist:
-      encodeKeyCommand(w, Op.persist, keySource, keyStart, keyEnd, HeaderFlag.withVersion | flags);
+      encodeKeyCommand(w, Op.persist, keySource, keyStart, keyEnd, versioned);
       return null;
+    case OperationKind.transaction:
+    case OperationKind.scan:
+    case OperationKind.clear:
+      return ONLY_ON_STREAM;
     case OperationKind.none:
       return NO_KIND;
   }
@@ -167,19 +195,23 @@ export function encodeOperation(
 
 /**
  * Writes the command of the operation that the reader holds to the empty scratch buffer, with its place in the header's
- * session.
+ * session. `encodeOwn` encodes an operation that `encodeOperation` doesn't know.
  */
 export function encodeWithSession(
   scratch: ByteWriter,
   reader: PipelineRequestReader,
   valueBytesMax: number,
   sessionFields: SessionFieldsSlot,
+  encodeOwn: ((headerFlags: number) => Refusal | null) | null = null,
 ): Refusal | null {
   const { header, bytes, sequence, lowestUnanswered } = reader;
-  const inSession = sequence !== 0 && reader.kind !== OperationKind.get;
+  const inSession = sequence !== 0 && !isReadKind(reader.kind);
   if (inSession && header.session === 0) return NO_SESSION;
   if (lowestUnanswered > sequence) return BAD_SEQUENCE;
-  const refusal = encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession);
+  const refusal =
+    encodeOwn === null
+      ? encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession ? 'inSession' : 'plain')
+      : encodeOwn(inSession ? HeaderFlag.session : 0);
   if (refusal !== null || !inSession) return refusal;
   sessionFields.session = header.session;
   sessionFields.grantedMs = header.sessionGrantedMs;
@@ -221,7 +253,7 @@ function encodeSet(
   if (op.condition === CacheSetCondition.ifAbsent) flags |= SetFlag.ifAbsent;
   else if (op.condition === CacheSetCondition.ifPresent) flags |= SetFlag.ifPresent;
   else if (op.condition !== CacheSetCondition.none) return BAD_CONDITION;
-  beginSet(w, flags, EXPIRY_KINDS[op.expiryKind], op.expiryMs, HeaderFlag.withVersion | headerFlags);
+  beginSet(w, flags, EXPIRY_KINDS[op.expiryKind], op.expiryMs, headerFlags);
   putKey(w, keySource, op.keyStart, op.keyEnd);
   putValue(w, valueSource, op.valueStart, op.valueEnd);
   return null;

@@ -16,6 +16,7 @@
 import type { AuditEvent } from '../access/index.js';
 import { assert, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
 import {
+  isShardKind,
   MalformedMessage,
   PipelineRequestReader,
   PipelineResponseWriter,
@@ -39,6 +40,7 @@ import {
 } from './operation.js';
 import { NO_SHARD } from './outcome-encoder.js';
 import { PendingOperations } from './pending-operations.js';
+import { ShardOperation } from './shard-operations.js';
 import type { OperationGuard } from './operation-guard.js';
 
 const CALL = 'Pipeline';
@@ -76,7 +78,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private isInMessage = false;
   private nowMs: MonoMs = 0;
   /** Operations that the audit trail records once they have their results, by token. */
-  private readonly audited = new Map<number, AuditEvent>();
+  private readonly audited = new Map<number, readonly AuditEvent[]>();
+  /** Transactions, scans and clears without a result, by token. */
+  private readonly shardOperations = new Map<number, ShardOperation>();
   private readonly onLoginEnded = (): void => this.closeWhenIdle();
 
   // From the header of the message that is being read.
@@ -204,12 +208,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   /** Sends the operation that the reader holds to its shard, or refuses it. */
   private runOperation(): void {
     const { reader, deps } = this;
-    const { scratch, gateway, outcome, limits, sessionFields } = deps;
+    const { scratch, gateway, outcome } = deps;
     scratch.reset();
-    const refusal =
-      this.refusal ??
-      encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
-      this.guard.admit(reader, reader.bytes, this.nowMs);
+    const ofShard = isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard) : null;
+    const refusal = this.refusal ?? (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
     if (refusal !== null) {
       outcome.refuse(refusal);
       return this.answer(reader.id, reader.kind, NO_SHARD, this.nowMs);
@@ -219,9 +221,31 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     const flags = resultFlags(reader);
     const token = this.operations.add(reader.id, reader.kind, flags, shard, scratch.length, this.nowMs);
-    const event = this.guard.sample(reader, reader.bytes);
-    if (event !== null) this.audited.set(token, event);
+    if (ofShard === null) {
+      const event = this.guard.sample(reader, reader.bytes);
+      if (event !== null) this.audited.set(token, [event]);
+    } else {
+      this.shardOperations.set(token, ofShard);
+      this.audited.set(token, ofShard.audited);
+    }
     gateway.submit(slot, scratch.buffer, 0, scratch.length, this.deadline, this, token, this.readFlags);
+  }
+
+  private encodeOfKey(): Refusal | null {
+    const { reader } = this;
+    const { scratch, limits, sessionFields } = this.deps;
+    return (
+      encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
+      this.guard.admit(reader, reader.bytes, this.nowMs)
+    );
+  }
+
+  private encodeOfShard(operation: ShardOperation): Refusal | null {
+    const { reader } = this;
+    const { scratch, limits, sessionFields } = this.deps;
+    return encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields, (headerFlags) =>
+      operation.encode(scratch, reader, headerFlags, this.nowMs),
+    );
   }
 
   private isLedElsewhere(shard: number): boolean {
@@ -234,11 +258,14 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (this.phase === 'closed' || this.phase === 'ended') return;
     const { operations, deps } = this;
     const kind = operations.kindOf(token);
-    deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
+    if (isShardKind(kind)) {
+      this.shardOperations.get(token)?.readResult(bytes, start, end);
+      this.shardOperations.delete(token);
+    } else deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
     operations.remove(token);
     this.guard.chargeReply(end - start);
     if (this.audited.size > 0) {
-      this.guard.record(this.audited.get(token) ?? null, deps.outcome.failure);
+      for (const event of this.audited.get(token) ?? []) this.guard.record(event, deps.outcome.failure);
       this.audited.delete(token);
     }
     this.answer(operations.idOf(token), kind, operations.shardOf(token), operations.startedMsOf(token));
@@ -249,10 +276,15 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { deps, responses } = this;
     const { outcome } = deps;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
-    if (valueBytes + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax) outcome.refuse(RESULT_TOO_LARGE);
-    else if (this.hasNoRoomFor(valueBytes)) outcome.refuse(TOO_MUCH_UNREAD);
-    else if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush(); // a large value goes alone: two may not fit one message
-    deps.encoder.writeOutcome(responses, id, outcome, shard);
+    const isTooLarge = valueBytes + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax;
+    if (isTooLarge || this.hasNoRoomFor(valueBytes)) {
+      // A refusal would say that the transaction had no effect.
+      if (outcome.applied) outcome.succeed(true, null);
+      else outcome.refuse(isTooLarge ? RESULT_TOO_LARGE : TOO_MUCH_UNREAD);
+    } else if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush(); // a large value goes alone: two may not fit one message
+    if (isShardKind(kind) && outcome.bytes !== null)
+      responses.resultOfShard(id, kind, outcome.applied, outcome.bytes);
+    else deps.encoder.writeOutcome(responses, id, outcome, shard);
     if (outcome.failure !== null) {
       deps.logFailure(CALL, outcome.failure, outcome.message, this.reader.header.traceParent);
     }
@@ -305,8 +337,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   private drop(): void {
-    for (const event of this.audited.values()) this.guard.record(event, 'OUTCOME_UNKNOWN');
+    for (const event of [...this.audited.values()].flat()) this.guard.record(event, 'OUTCOME_UNKNOWN');
     this.audited.clear();
+    this.shardOperations.clear();
     this.guard.streams.delete(this.onLoginEnded);
     this.deps.gateway.forget(this);
     this.operations = new PendingOperations();

@@ -26,6 +26,7 @@ import { ShardMapCalls } from './shard-map-calls.js';
 import { SingleCall, type Answer } from './single-call.js';
 import type { OperationGuard } from './operation-guard.js';
 import type { Refusal } from './operation.js';
+import { Watches, type WatchesDeps } from './watches.js';
 
 export interface CacheServerDeps {
   readonly gateway: CommandGateway;
@@ -36,6 +37,8 @@ export interface CacheServerDeps {
   readonly metrics: MetricsRegistry;
   readonly limits: GrpcLimits;
   readonly sessions: SessionGrants;
+  readonly changes: WatchesDeps['changes'];
+  readonly clusterVersion: () => number;
 }
 
 export interface CacheServer {
@@ -76,6 +79,7 @@ class Server implements CacheServer, PipelineDeps {
   private readonly calls = new Set<SingleCall | BatchCall>();
   private readonly pipelines = new Set<Pipeline>();
   private readonly maps: ShardMapCalls;
+  private readonly watches: Watches;
   private acceptsStreams = true;
   private onAllClosed: (() => void) | null = null;
 
@@ -89,6 +93,7 @@ class Server implements CacheServer, PipelineDeps {
     this.metrics = new GrpcMetrics(deps.metrics, () => this.pendingCount);
     this.turns = new StreamTurns({ gateway, timers, afterTurn: () => this.shrinkScratch() });
     this.maps = new ShardMapCalls({ directory, timers, encoder: this.encoder });
+    this.watches = new Watches(this, deps);
   }
 
   get streamCount(): number {
@@ -106,6 +111,7 @@ class Server implements CacheServer, PipelineDeps {
     return {
       unary: (method, request, deadlineMs, answer) => this.unary(guard, method, request, deadlineMs, answer),
       pipeline: (stream) => this.pipeline(guard, stream),
+      watch: (stream) => this.watches.open(stream, guard),
       watchShardMap: (request, stream) => this.watchShardMap(guard, request, stream),
     };
   }
@@ -187,6 +193,7 @@ class Server implements CacheServer, PipelineDeps {
   closeWhenIdle(): void {
     this.acceptsStreams = false;
     this.maps.stop();
+    this.watches.stop();
     for (const pipeline of this.pipelines) pipeline.closeWhenIdle();
   }
 
@@ -195,6 +202,7 @@ class Server implements CacheServer, PipelineDeps {
     this.acceptsStreams = false;
     this.onAllClosed = done;
     this.maps.stop();
+    this.watches.stop();
     for (const pipeline of this.pipelines) pipeline.quit();
     if (this.pipelines.size === 0) return this.deps.timers.soon(() => this.reportClosed());
     this.deps.timers.after(CLOSE_WAIT_MS, () => this.reportClosed());
@@ -207,6 +215,10 @@ class Server implements CacheServer, PipelineDeps {
   }
 
   // For calls and streams.
+
+  clusterVersion(): number {
+    return this.deps.clusterVersion();
+  }
 
   grantSession(): SessionGrant | null {
     return this.deps.sessions.grant();
@@ -263,6 +275,7 @@ export function refuseCalls(failure: CacheFailure): CacheHandler {
       return ignore;
     },
     pipeline: refuse,
+    watch: refuse,
     watchShardMap: (_request, stream) => refuse(stream),
   };
 }

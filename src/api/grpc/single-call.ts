@@ -102,6 +102,7 @@ function requestOf(
       valueStart: 0,
       valueEnd: value.length,
       withMeta: false,
+      ttlOnly: false,
       condition: 0,
       keepTtl: false,
       expiryKind: expiry.kind,
@@ -176,8 +177,14 @@ export class SingleCall implements ResultSink {
     scratch.reset();
     const inSession = header.session !== 0 && fields.kind !== OperationKind.get;
     const refusal =
-      encodeOperation(scratch, fields, key, value, deps.limits.valueBytesMax, inSession) ??
-      this.guard.admit(fields, key, this.startedMs);
+      encodeOperation(
+        scratch,
+        fields,
+        key,
+        value,
+        deps.limits.valueBytesMax,
+        inSession ? 'inSession' : 'plain',
+      ) ?? this.guard.admit(fields, key, this.startedMs);
     if (refusal !== null) return this.fail(refusal.reason, refusal.message);
     if (inSession) {
       const { session, sequence, lowestUnanswered } = header;

@@ -27,6 +27,8 @@ export interface MapWatchOwner {
   onMap(map: MapMessage): string;
   /** A node has refused the login, and no other one has sent a map. The nodes are still asked. */
   onLoginRefused(why: string): void;
+  /** All addresses were tried, and none has sent a map. They are still asked. */
+  onUnreachable(why: string): void;
 }
 
 export class MapWatch {
@@ -143,6 +145,7 @@ export class MapWatch {
       const waitMs = backoffMs(this.ports.entropy, rounds, RETRY_MS_MIN, RETRY_MS_MAX);
       this.cancelTimer = this.ports.timers.after(waitMs, again);
       if (this.loginRefusal !== '') this.owner.onLoginRefused(this.loginRefusal);
+      this.owner.onUnreachable(why);
     }
   }
 

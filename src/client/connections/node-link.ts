@@ -73,6 +73,7 @@ export class NodeLink {
     session: 0,
     consistency: 0,
     mapVersion: 0,
+    traceParent: '',
     maxStalenessMs: 0,
     sessionGrantedMs: 0,
     sessionLifetimeMs: 0,
@@ -192,6 +193,7 @@ export class NodeLink {
       this.header.deadlineMs = Math.max(1, Math.min(DEADLINE_MS_MAX, serverMs(leftMs)));
       this.header.consistency = operation.consistency;
       this.header.maxStalenessMs = operation.maxStalenessMs ?? 0;
+      this.header.traceParent = operation.traceParent ?? '';
       this.header.mapVersion = mapVersion;
       this.setSession(session);
       this.writer.begin(this.header);
@@ -239,6 +241,7 @@ export class NodeLink {
       this.batchBytes + bytes <= BATCH_BYTES_MAX &&
       operation.consistency === this.header.consistency &&
       (operation.maxStalenessMs ?? 0) === this.header.maxStalenessMs &&
+      (operation.traceParent ?? '') === this.header.traceParent &&
       leftMs >= this.batchLeftMs * SHARED_DEADLINE_MIN &&
       leftMs <= this.batchLeftMs * SHARED_DEADLINE_MAX
     );

@@ -10,7 +10,7 @@ import type {
   Consistency,
   PipelineRequestWriter,
 } from '../../codec/cache/index.js';
-import { OperationKind } from '../../codec/cache/index.js';
+import { isReadKind, OperationKind } from '../../codec/cache/index.js';
 
 /** The answer to an operation. It is read from the response: valid only during `onAnswer`. */
 export interface OperationAnswer {
@@ -30,6 +30,7 @@ export interface OperationAnswer {
 export interface ClientOperation {
   readonly kind: OperationKind;
   readonly key: Uint8Array;
+  /** Of a transaction or a scan: the encoded message of its kind. */
   readonly value: Uint8Array;
   readonly expiryKind: CacheExpiryKind;
   readonly expiryMs: number;
@@ -38,9 +39,14 @@ export interface ClientOperation {
   readonly expectedVersion: number;
   readonly delta: number | bigint;
   readonly withMeta: boolean;
+  readonly ttlOnly?: boolean;
   readonly consistency: Consistency;
   /** With `stale`; absent or 0: the server's default. */
   readonly maxStalenessMs?: number;
+  /** W3C `traceparent` of the call's span; absent or empty without one that is sampled. */
+  readonly traceParent?: string;
+  /** The caller can do without this write: when there is no space, it fails at once, and is not repeated until its deadline. */
+  readonly isOptional?: boolean;
   /** One of the two is called, once, and never from inside `submit` or `cancel`. */
   onAnswer(answer: OperationAnswer): void;
   onFailure(error: QuorateError): void;
@@ -48,7 +54,7 @@ export interface ClientOperation {
 
 /** Reads may be sent again whatever became of the first attempt. */
 export function isRead(operation: ClientOperation): boolean {
-  return operation.kind === OperationKind.get;
+  return isReadKind(operation.kind);
 }
 
 /** A read that any replica may answer: it has no order with the other operations on its key. */
@@ -69,7 +75,7 @@ export function writeOperation(w: PipelineRequestWriter, id: number, operation: 
     operation;
   switch (kind) {
     case OperationKind.get:
-      w.get(id, key, withMeta);
+      w.get(id, key, withMeta, operation.ttlOnly);
       return;
     case OperationKind.set:
       w.set(id, key, value, expiryKind, expiryMs, condition, keepTtl);
@@ -91,6 +97,11 @@ export function writeOperation(w: PipelineRequestWriter, id: number, operation: 
       return;
     case OperationKind.persist:
       w.persist(id, key);
+      return;
+    case OperationKind.transaction:
+    case OperationKind.scan:
+    case OperationKind.clear:
+      w.ofShard(id, key, kind, value);
       return;
     case OperationKind.none:
       assert(false, 'an operation has a kind');

@@ -21,6 +21,8 @@ export type MapChange = 'none' | 'leaders' | 'slots';
 export class RouteTable {
   version: MapVersion = 0;
   clusterId = '';
+  /** In the order of their slots; none until a map comes. */
+  shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot'>[] = [];
   private readonly shardBySlot = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly addresses = new Map<NodeId, string>();
   private readonly leaders = new Map<GroupId, KnownLeader>();
@@ -42,6 +44,7 @@ export class RouteTable {
     if (isNewer) {
       this.addresses.clear();
       for (const node of map.nodes) if (node.grpc !== '') this.addresses.set(node.id, node.grpc);
+      this.shards = map.shards;
       this.replicas.clear();
       for (const { id, nodes } of map.shards) this.replicas.set(id, nodes);
     }

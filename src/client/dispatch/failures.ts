@@ -21,6 +21,7 @@ export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSes
   if (retry === 'never') return false;
   // The session would give the same answer again, and operations on other prefixes would wait behind this one.
   if (reason === 'PREFIX_FULL') return false;
+  if (operation.isOptional === true && (reason === 'OUT_OF_MEMORY' || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');
 }
 
@@ -73,7 +74,7 @@ export function notSentInTime(refusal: QuorateError | null): QuorateError {
   if (refusal.code === 'OUTCOME_UNKNOWN' || refusal.code === 'UNAUTHENTICATED') return refusal;
   return new QuorateError(
     'DEADLINE_EXCEEDED',
-    `the deadline passed while the operation was refused: ${refusal.message}`,
+    `the deadline passed while the operation was refused with ${refusal.code}: ${refusal.message}`,
     { ...refusal.details, lastReason: refusal.code },
     { cause: refusal },
   );
@@ -102,6 +103,6 @@ export function lostWithStream(address: string, why: string): QuorateError {
   );
 }
 
-export function clientIsClosed(): QuorateError {
-  return new QuorateError('UNAVAILABLE', 'the client is closed');
+export function clientIsClosed(what: 'client' | 'namespace' = 'client'): QuorateError {
+  return new QuorateError('UNAVAILABLE', `the ${what} is closed`);
 }

@@ -53,8 +53,13 @@ export interface RequestDispatcherOptions extends PendingLimits {
 }
 
 export class RequestDispatcher {
+  readonly routes = new RouteTable();
+  /** Whether some node sends the shard map. */
+  isConnected = false;
+  /** Called when that changes, and when the first attempts have all failed. `detail`: the node's address, or what went wrong. */
+  onConnection: ((isConnected: boolean, detail: string) => void) | null = null;
+  private hasToldUnreachable = false;
   private readonly queues: ShardQueues<NodeLink>;
-  private readonly routes = new RouteTable();
   private readonly reader = new PipelineResponseReader();
   private readonly links: LinkPool;
   private readonly watch: MapWatch;
@@ -79,9 +84,10 @@ export class RequestDispatcher {
       onLost: (link, why) => this.onLinkLost(link, why),
     });
     this.watch = new MapWatch(ports, {
-      addresses: () => this.mapAddresses(),
+      addresses: () => this.addresses(),
       onMap: (map) => this.onMap(map),
       onLoginRefused: (why) => this.onLoginRefused(why),
+      onUnreachable: (why) => this.onUnreachable(why),
     });
     this.deadlineTimer = new SingleTimer(clock, timers, () => this.failOverdue());
     this.sendTimer = new SingleTimer(clock, timers, () => this.wakeAll());
@@ -403,7 +409,13 @@ export class RequestDispatcher {
 
   // The map
 
-  private mapAddresses(): readonly string[] {
+  /** The node that sent the map last. */
+  get mapAddress(): string {
+    return this.links.mapAddress;
+  }
+
+  /** The addresses of all nodes, and the endpoints. */
+  addresses(): readonly string[] {
     const nodes = this.routes.nodeAddresses();
     return nodes.length > 0 ? [...new Set([...nodes, ...this.options.endpoints])] : this.options.endpoints;
   }
@@ -412,6 +424,13 @@ export class RequestDispatcher {
     this.loginRefusal = new QuorateError('UNAUTHENTICATED', why);
     this.onReady?.(this.loginRefusal);
     this.onReady = null;
+  }
+
+  private onUnreachable(why: string): void {
+    this.isConnected = false;
+    if (this.hasToldUnreachable) return;
+    this.hasToldUnreachable = true;
+    this.onConnection?.(false, why);
   }
 
   private onMap(map: MapMessage): string {
@@ -424,6 +443,10 @@ export class RequestDispatcher {
     if (change === 'slots') this.queues.onSlotsMoved();
     if (change !== 'none') this.wakeAll();
     this.loginRefusal = null;
+    const wasConnected = this.isConnected;
+    this.isConnected = true;
+    this.hasToldUnreachable = false;
+    if (!wasConnected) this.onConnection?.(true, this.watch.address);
     this.onReady?.(null);
     this.onReady = null;
     return '';

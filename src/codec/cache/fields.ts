@@ -17,9 +17,10 @@ export const OPERATION_ID = varint(1);
 export const OPERATION_KEY = bytes(2);
 export const OPERATION_SEQUENCE = varint(11);
 export const OPERATION_LOWEST_UNANSWERED = varint(12);
-export const OPERATION_FIELD_MAX = 12;
+export const OPERATION_FIELD_MAX = 15;
 
 export const GET_WITH_META = varint(1);
+export const GET_TTL_ONLY = varint(2);
 
 export const SET_VALUE = bytes(1);
 export const SET_EXPIRY = bytes(2);
@@ -53,7 +54,9 @@ export const RESULT_VALUE = bytes(5);
 export const RESULT_VERSION = varint(6);
 export const RESULT_NUMBER = varint(7);
 export const RESULT_TTL_MS = varint(8);
-export const RESULT_FIELD_MAX = 8;
+export const RESULT_TRANSACTION = bytes(9);
+export const RESULT_PAGE = bytes(10);
+export const RESULT_FIELD_MAX = 10;
 
 /** `LeaderHint`. */
 export const HINT_SHARD = varint(1);

@@ -16,6 +16,8 @@ export {
 } from './messages.js';
 export type * from './messages.js';
 export * from './numbers.js';
+export * from './shard-messages.js';
+export * from './watch-messages.js';
 export { PipelineRequestReader } from './pipeline-request-reader.js';
 export { PipelineRequestWriter } from './pipeline-request-writer.js';
 export { PipelineResponseReader } from './pipeline-response-reader.js';

@@ -11,8 +11,20 @@ export const OperationKind = {
   increment: 8,
   touch: 9,
   persist: 10,
+  transaction: 13,
+  scan: 14,
+  clear: 15,
 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
+
+export function isReadKind(kind: OperationKind): boolean {
+  return kind === OperationKind.get || kind === OperationKind.scan;
+}
+
+/** Whether the operation concerns more than one key of its shard (shard-messages.ts). */
+export function isShardKind(kind: number): boolean {
+  return kind >= OperationKind.transaction && kind <= OperationKind.clear;
+}
 
 /**
  * `ttl`: milliseconds from now; `at`: milliseconds since the epoch. The same numbers as in the encoding of commands.

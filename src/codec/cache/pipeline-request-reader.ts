@@ -14,6 +14,7 @@ import {
   CAS_EXPIRY,
   CAS_KEEP_TTL,
   CAS_VALUE,
+  GET_TTL_ONLY,
   GET_WITH_META,
   INCREMENT_DELTA,
   OPERATION_FIELD_MAX,
@@ -31,7 +32,7 @@ import {
   TOUCH_EXPIRY,
 } from './fields.js';
 import { REQUEST_HEADER, type RequestHeader } from './messages.js';
-import { CacheExpiryKind, OperationKind } from './numbers.js';
+import { CacheExpiryKind, isShardKind, OperationKind } from './numbers.js';
 import { WireReader, WireType } from '../../base/protobuf/index.js';
 
 export class PipelineRequestReader implements ExpirySlots {
@@ -47,9 +48,11 @@ export class PipelineRequestReader implements ExpirySlots {
   kind: OperationKind = OperationKind.none;
   keyStart = 0;
   keyEnd = 0;
+  /** The value; of a transaction, a scan or a clear, the message of its kind (shard-messages.ts). */
   valueStart = 0;
   valueEnd = 0;
   withMeta = false;
+  ttlOnly = false;
   /** A `CacheSetCondition`, or a number of a later version. */
   condition = 0;
   keepTtl = false;
@@ -120,17 +123,18 @@ export class PipelineRequestReader implements ExpirySlots {
       else if (tag === OPERATION_LOWEST_UNANSWERED) this.lowestUnanswered = r.uint64();
       else {
         const field = tag >>> 3;
-        if (field < OperationKind.get || field > OperationKind.persist || (tag & 7) !== WireType.bytes) {
-          r.skipUnknown(tag, OPERATION_FIELD_MAX);
-        } else this.readKind(r, field as OperationKind);
+        const isKind = (field >= OperationKind.get && field <= OperationKind.persist) || isShardKind(field);
+        if (!isKind || (tag & 7) !== WireType.bytes) r.skipUnknown(tag, OPERATION_FIELD_MAX);
+        else this.readKind(r, field as OperationKind);
       }
     }
     r.leave(outerEnd);
   }
 
-  /** The last of several alternatives counts. One that occurs twice is merged. */
+  /** The last of several alternatives counts. One of a single key that occurs twice is merged. */
   private readKind(r: WireReader, kind: OperationKind): void {
     if (kind !== this.kind) this.clearKind(kind);
+    if (isShardKind(kind)) return this.readValue(r);
     const outerEnd = r.enter();
     while (!r.atEnd) {
       const tag = r.tag();
@@ -143,8 +147,9 @@ export class PipelineRequestReader implements ExpirySlots {
   private readKindField(r: WireReader, kind: OperationKind, tag: number): boolean {
     switch (kind) {
       case OperationKind.get:
-        if (tag !== GET_WITH_META) return false;
-        this.withMeta = r.bool();
+        if (tag === GET_WITH_META) this.withMeta = r.bool();
+        else if (tag === GET_TTL_ONLY) this.ttlOnly = r.bool();
+        else return false;
         return true;
       case OperationKind.set:
         if (tag === SET_VALUE) this.readValue(r);
@@ -175,6 +180,9 @@ export class PipelineRequestReader implements ExpirySlots {
       case OperationKind.none:
       case OperationKind.delete:
       case OperationKind.persist:
+      case OperationKind.transaction:
+      case OperationKind.scan:
+      case OperationKind.clear:
         return false;
     }
   }
@@ -190,6 +198,7 @@ export class PipelineRequestReader implements ExpirySlots {
     this.valueStart = 0;
     this.valueEnd = 0;
     this.withMeta = false;
+    this.ttlOnly = false;
     this.condition = 0;
     this.keepTtl = false;
     this.expiryKind = CacheExpiryKind.none;
@@ -202,7 +211,7 @@ export class PipelineRequestReader implements ExpirySlots {
 /** The highest field number of each kind's message. A field up to it with another wire type is refused. */
 const FIELD_MAX: Readonly<Record<OperationKind, number>> = {
   [OperationKind.none]: 0,
-  [OperationKind.get]: 1,
+  [OperationKind.get]: 2,
   [OperationKind.set]: 4,
   [OperationKind.delete]: 0,
   [OperationKind.compareAndSet]: 4,
@@ -210,4 +219,7 @@ const FIELD_MAX: Readonly<Record<OperationKind, number>> = {
   [OperationKind.increment]: 1,
   [OperationKind.touch]: 1,
   [OperationKind.persist]: 0,
+  [OperationKind.transaction]: 0,
+  [OperationKind.scan]: 0,
+  [OperationKind.clear]: 0,
 };

@@ -11,6 +11,7 @@ import {
   CAS_EXPIRY,
   CAS_KEEP_TTL,
   CAS_VALUE,
+  GET_TTL_ONLY,
   GET_WITH_META,
   INCREMENT_DELTA,
   OPERATION_ID,
@@ -81,9 +82,10 @@ export class PipelineRequestWriter {
     this.lowestUnanswered = lowestUnanswered;
   }
 
-  get(id: number, key: Uint8Array, withMeta: boolean): void {
-    const at = this.open(id, key, OperationKind.get, flagFieldBytes(withMeta));
-    this.close(putFlagField(this.w.buffer, at, GET_WITH_META, withMeta));
+  get(id: number, key: Uint8Array, withMeta: boolean, ttlOnly = false): void {
+    let at = this.open(id, key, OperationKind.get, flagFieldBytes(withMeta) + flagFieldBytes(ttlOnly));
+    at = putFlagField(this.w.buffer, at, GET_WITH_META, withMeta);
+    this.close(putFlagField(this.w.buffer, at, GET_TTL_ONLY, ttlOnly));
   }
 
   /** `condition` is a `CacheSetCondition`; `expiryMs` counts only with a kind. */
@@ -160,6 +162,13 @@ export class PipelineRequestWriter {
 
   persist(id: number, key: Uint8Array): void {
     this.close(this.open(id, key, OperationKind.persist, 0));
+  }
+
+  /** A transaction, a scan or a clear in the shard of `key`. `body` is the encoded message of that kind. */
+  ofShard(id: number, key: Uint8Array, kind: OperationKind, body: Uint8Array): void {
+    const at = this.open(id, key, kind, body.length);
+    this.w.buffer.set(body, at);
+    this.close(at + body.length);
   }
 
   /** Returns the message as bytes that the writer doesn't keep. Then the writer waits for the next `begin`. */

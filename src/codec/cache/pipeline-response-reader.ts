@@ -22,6 +22,8 @@ import {
   RESULT_FOUND,
   RESULT_ID,
   RESULT_NUMBER,
+  RESULT_PAGE,
+  RESULT_TRANSACTION,
   RESULT_TTL_MS,
   RESULT_VALUE,
   RESULT_VERSION,
@@ -48,6 +50,7 @@ export class PipelineResponseReader {
   readonly error: ErrorMessage = ERROR_MESSAGE.create();
   found = false;
   applied = false;
+  /** The value; of a transaction or a scan, its `TransactionResult` or `ScanPage`. */
   valueStart = 0;
   valueEnd = 0;
   version = 0;
@@ -151,7 +154,9 @@ export class PipelineResponseReader {
       case RESULT_APPLIED:
         this.applied = r.bool();
         return;
-      case RESULT_VALUE: {
+      case RESULT_VALUE:
+      case RESULT_TRANSACTION:
+      case RESULT_PAGE: {
         const count = r.byteCount();
         this.valueStart = r.position;
         this.valueEnd = r.position += count;

@@ -16,11 +16,14 @@ import {
   RESULT_FOUND,
   RESULT_ID,
   RESULT_NUMBER,
+  RESULT_PAGE,
+  RESULT_TRANSACTION,
   RESULT_TTL_MS,
   RESULT_VALUE,
   RESULT_VERSION,
 } from './fields.js';
 import { ERROR_MESSAGE, SESSION_MESSAGE, type ErrorMessage, type SessionMessage } from './messages.js';
+import { OperationKind } from './numbers.js';
 import {
   bytesFieldBytes,
   flagFieldBytes,
@@ -99,6 +102,21 @@ export class PipelineResponseWriter {
     at = putIntegerField(target, at, RESULT_TTL_MS, ttlMs);
     if (at !== end) assert(false, `result ends at ${at}, not ${end}`);
     w.length = at;
+    this.results++;
+  }
+
+  /** The result of a transaction or a scan. `body` is its encoded `TransactionResult` or `ScanPage`. */
+  resultOfShard(id: number, kind: OperationKind, applied: boolean, body: Uint8Array): void {
+    const w = this.w;
+    const bytes = integerFieldBytes(id) + flagFieldBytes(applied) + bytesFieldBytes(body.length);
+    w.reserve(1 + varintBytes(bytes) + bytes);
+    const target = w.buffer;
+    target[w.length] = RESPONSE_RESULT;
+    let at = putVarint(target, w.length + 1, bytes);
+    at = putUint32Field(target, at, RESULT_ID, id);
+    at = putFlagField(target, at, RESULT_APPLIED, applied);
+    const tag = kind === OperationKind.scan ? RESULT_PAGE : RESULT_TRANSACTION;
+    w.length = putBytesField(target, at, tag, body, 0, body.length);
     this.results++;
   }
 

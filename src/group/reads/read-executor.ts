@@ -62,7 +62,7 @@ export class ReadExecutor {
       const token = batch.tokens[i] as number;
       out.reset();
       const mustWait = !batch.isTimeRead && (timeReads?.hasSink(sink) === true || this.hasTimeReadOf(sink));
-      const isDone = !mustWait && machine.read(batch.commands.buffer, start, end, nowMs, out) === 'done';
+      const isDone = !mustWait && this.read(batch, start, end, nowMs);
       // After each read: a single one may take milliseconds (a large value, a page of a scan).
       const clockMs = host.clock.monoMs();
       isTimeOver = clockMs >= untilMonoMs;
@@ -92,6 +92,15 @@ export class ReadExecutor {
     if (batch.answered === batch.count) return true;
     this.reads.putBack(batch);
     return false;
+  }
+
+  /** Returns false for a time read. A read of any age can't wait for a leader, and goes by this node's clock. */
+  private read({ source, commands }: ReadBatch, start: number, end: number, nowMs: number): boolean {
+    const { machine } = this.replica;
+    if (source !== ReadIndexSource.applied)
+      return machine.read(commands.buffer, start, end, nowMs, this.out) === 'done';
+    machine.readAt(commands.buffer, start, end, nowMs, this.out);
+    return true;
   }
 
   private hasTimeReadOf(sink: CommandSink): boolean {

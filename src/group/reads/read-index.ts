@@ -5,7 +5,7 @@
  * Reads with a bound on their staleness use an index that the replica learned before. The age of that index
  * is measured with this node's monotonic clock alone, so no other node's clock has to be trusted. Once the
  * newest index is older than half of the bound, the replica asks the leader for another one, and answers
- * without waiting for it.
+ * without waiting for it. A read that takes any age needs no index, and so no leader.
  *
  * The entries up to an index of a remote leader may not arrive: the link is slow, or a snapshot takes their
  * place. Reads that wait for them are refused after `APPLY_WAIT_MS_MAX`.
@@ -13,7 +13,13 @@
  * A lease is checked again after the state was read (`isLeaseValid`): the process may have been stopped in
  * between. What happens after that check does no harm, since the answer was true at the time of the check.
  */
-import { Consistency, type ErrorReason, type MonoMs, type WallMs } from '../../base/index.js';
+import {
+  ANY_STALENESS_MS,
+  Consistency,
+  type ErrorReason,
+  type MonoMs,
+  type WallMs,
+} from '../../base/index.js';
 import type { ReadOutcome } from '../../raft/index.js';
 import { consistencyOf, maxStalenessMsOf } from '../command-flags.js';
 import type { HostServices } from '../host-services.js';
@@ -54,6 +60,7 @@ export class ReadIndex {
   }
 
   private sourceOfStale(boundMs: number): ReadIndexSource {
+    if (boundMs >= ANY_STALENESS_MS) return ReadIndexSource.applied;
     const nowMs = this.host.clock.monoMs();
     const applied = this.learned.applied(this.replica.appliedIndex);
     const ageMs = nowMs - this.learned.confirmed.asOfMs;
@@ -74,7 +81,10 @@ export class ReadIndex {
     const nowMs = this.host.clock.monoMs();
     batch.requestedAtMs = nowMs;
     if (this.usesLeases) raft.noteTime(nowMs);
-    if (isLearned(batch)) {
+    if (batch.source === ReadIndexSource.applied) {
+      batch.index = this.replica.appliedIndex;
+      this.confirm(batch);
+    } else if (isLearned(batch)) {
       const { learned } = this;
       const { index, asOfMs } =
         batch.source === ReadIndexSource.learned

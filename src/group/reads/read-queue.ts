@@ -34,6 +34,8 @@ export const ReadIndexSource = {
   learned: 4,
   /** As `learned`, but this replica has not applied it yet. */
   learnedNotApplied: 5,
+  /** Whatever this replica has applied, for a stale read of any age. */
+  applied: 6,
 } as const;
 export type ReadIndexSource = (typeof ReadIndexSource)[keyof typeof ReadIndexSource];
 
@@ -44,6 +46,7 @@ const SOURCES: readonly ReadIndexSource[] = [
   ReadIndexSource.leaderForStale,
   ReadIndexSource.learned,
   ReadIndexSource.learnedNotApplied,
+  ReadIndexSource.applied,
 ];
 
 /** Whether the index came from a leader on another node: the entries up to it may arrive late, or never. */

@@ -77,9 +77,10 @@ const KEY_PLACES: Readonly<Record<Exclude<keyof typeof Op, InternalOp>, KeyPlace
   setIf: { skipped: 11, keys: 1 },
   flushAll: NO_KEY,
   swapDatabases: NO_KEY,
-  // These check their keys themselves, and can't be part of a transaction.
+  // These check their keys themselves or have none, and can't be part of a transaction.
   transaction: NO_KEY,
   readTransaction: NO_KEY,
+  changes: NO_KEY,
 };
 
 const PLACES_BY_OP: (KeyPlace | undefined)[] = [];

@@ -1,5 +1,6 @@
 /** Runs any command of a shard's log: one by itself, or one that has other commands inside. */
 import { isWriteOp, Op } from '../encoding/command-encoding.js';
+import { runChanges } from '../feed/changes-command.js';
 import type { CommandContext } from './command-context.js';
 import { malformed } from './operands.js';
 import { runRead } from './read-commands.js';
@@ -11,6 +12,7 @@ import { runWrite } from './write-commands.js';
 export function runCommand(context: CommandContext, op: number, writesAllowed: boolean): void {
   if (op === Op.readTransaction) runTransaction(context, true);
   else if (op === Op.evalRead) runEval(context, true);
+  else if (op === Op.changes && !writesAllowed) runChanges(context);
   else if (!isWriteOp(op)) runRead(context, op);
   else if (!writesAllowed) throw malformed(`op ${op} is no read`);
   else if (op === Op.transaction) runTransaction(context, false);

@@ -25,7 +25,7 @@
  *   randomKey: u32 atHash
  *   incrByFloat: key | u16 length + decimal text
  *   transaction, readTransaction: transaction-encoding.ts
- *   eval, evalRead: script-encoding.ts
+ *   eval, evalRead: script-encoding.ts           changes: feed/changes-encoding.ts
  *
  * Internal commands, which only a leader proposes (commands/internal-commands.ts):
  *
@@ -92,6 +92,8 @@ export const Op = {
   readTransaction: 25,
   /** As `eval`, of a script that may only read. */
   evalRead: 26,
+  /** bytes: events of the change feed. Only outside the log. */
+  changes: 27,
   set: 64,
   del: 65,
   mset: 66,

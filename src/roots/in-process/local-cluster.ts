@@ -85,7 +85,10 @@ export class LocalCluster implements TestCluster {
   async connect(given: ClientOptions = {}): Promise<CacheClient> {
     this.checkOpen();
     const options = { endpoints: this.endpoints, ...given };
-    const client = await connectWith({ ...createSdkPorts(options), ...this.time.forClients }, options);
+    const client = await connectWith(
+      { ...(await createSdkPorts(options)), ...this.time.forClients },
+      options,
+    );
     if (this.closing !== null) await client.close();
     this.checkOpen();
     this.clients.push(client);

@@ -165,7 +165,10 @@ const NO_FIELDS = {
   delta: 0,
 };
 
-const KIND_FIELDS: Readonly<Record<keyof typeof OperationKind, readonly (keyof typeof NO_FIELDS)[]>> = {
+/** The kinds of one key. The others are tables (cache-wire.test.ts). */
+type KindName = Exclude<keyof typeof OperationKind, 'transaction' | 'scan' | 'clear'>;
+
+const KIND_FIELDS: Readonly<Record<KindName, readonly (keyof typeof NO_FIELDS)[]>> = {
   none: [],
   get: ['withMeta'],
   set: ['value', 'expiry', 'condition', 'keepTtl'],
@@ -176,7 +179,7 @@ const KIND_FIELDS: Readonly<Record<keyof typeof OperationKind, readonly (keyof t
   touch: ['expiry'],
   persist: [],
 };
-const KIND_NAMES = (Object.keys(OperationKind) as (keyof typeof OperationKind)[]).filter((n) => n !== 'none');
+const KIND_NAMES = (Object.keys(KIND_FIELDS) as KindName[]).filter((n) => n !== 'none');
 
 export const operation: fc.Arbitrary<OperationFields> = fc
   .record({
@@ -204,7 +207,7 @@ export const operation: fc.Arbitrary<OperationFields> = fc
   }));
 
 export function operationToTheirs(op: OperationFields): Plain {
-  const name = KIND_NAMES.find((each) => OperationKind[each] === op.kind) as keyof typeof OperationKind;
+  const name = KIND_NAMES.find((each) => OperationKind[each] === op.kind) as KindName;
   const fields = Object.fromEntries(KIND_FIELDS[name].map((field) => [field, op[field]]));
   const { id, key, sequence, lowestUnanswered } = op;
   return { ...toTheirs({ id, key }), [name]: toTheirs(fields), ...toTheirs({ sequence, lowestUnanswered }) };

@@ -18,6 +18,8 @@ import {
   PipelineResponseReader,
   UNARY_REQUESTS,
   UNARY_RESPONSES,
+  WATCH_REQUEST,
+  WATCH_RESPONSE,
   type MessageCodec,
 } from '../../../src/codec/cache/index.js';
 import {
@@ -148,6 +150,17 @@ describe('the response of Pipeline', () => {
 const KEY = { header, key: bytes };
 const APPLIED = { applied: flag, version: uint64 };
 
+const FEW = { maxLength: 3 };
+const position = fc.record({ index: uint64, term: uint64, version: uint64 });
+const event = fc.record({ type: fc.nat(6), key: bytes, position, hasValue: flag, value: bytes });
+const shardChanges = fc.record({
+  shard: uint32,
+  events: fc.array(event, FEW),
+  position,
+  resync: flag,
+  probe: uint64,
+});
+
 /** Every message that is a plain object, with the method whose request or response it is. */
 const MESSAGES: readonly [
   name: string,
@@ -204,6 +217,21 @@ const MESSAGES: readonly [
   ),
   response_('GetShardMap', UNARY_RESPONSES.GetShardMap, mapMessage, MAP_SHAPE),
   response_('WatchShardMap', { encode: encodeMapMessage, decode: decodeMapMessage }, mapMessage, MAP_SHAPE),
+  request_(
+    'Watch',
+    WATCH_REQUEST,
+    fc.record({
+      prefixes: fc.array(bytes, FEW),
+      keys: fc.array(bytes, FEW),
+      withValues: flag,
+      from: fc.array(fc.record({ shard: uint32, position }), FEW),
+      fromOldest: flag,
+      probe: uint64,
+      probeShards: fc.array(uint32, FEW),
+    }),
+    {},
+  ),
+  response_('Watch', WATCH_RESPONSE, fc.record({ shards: fc.array(shardChanges, FEW) })),
 ];
 
 function request_<T extends object>(

@@ -77,6 +77,8 @@ export interface ClusterOptions {
   readonly reads?: 'lease' | 'quorum';
   /** False: clients' writes go without fsync. */
   readonly sync?: boolean;
+  /** The window of change feeds; drawn for each node when left out. */
+  readonly feed?: NodeSettings['feed'] | undefined;
 }
 
 /** Who notes that rare paths were taken (marks.ts). */
@@ -526,7 +528,7 @@ export class SimCluster {
             sync: options.sync ?? true,
           },
           disk: { ballastBytes: 16 * 1024 },
-          feed: prng.stream(`feed ${name}`).pick(FEEDS),
+          feed: options.feed ?? prng.stream(`feed ${name}`).pick(FEEDS),
           limits: { requestTimeoutMs: 2_000, inflightBytesMax: options.inflightBytesMax },
         }),
       life: null,

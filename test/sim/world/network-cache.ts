@@ -3,7 +3,7 @@
  * that they meet the same delays, resets, partitions and deaths. The server's side is what a node gave its
  * `RpcServer`; the client's side is the port that the SDK uses.
  *
- * On the byte stream: u8 kind | u32 length | payload. Client: `pipeline` or `watch` (with its request) first, then
+ * On the byte stream: u8 kind | u32 length | payload. Client: `pipeline`, `watch` or `shardMap` (with its request) first, then
  * `message`s. Server: `opened`, then `message`s, then `end` (reason, a space, words) before it closes.
  */
 import {
@@ -20,6 +20,7 @@ import {
 import type {
   ByteStream,
   CacheFailure,
+  ClientStream,
   ClientStreamHandler,
   ClientTransport,
   MessageStream,
@@ -31,7 +32,7 @@ import type { Owner } from './loop.js';
 import type { SimStreamWorld } from './network-streams.js';
 import { FakeCaller } from '../../support/access.js';
 
-const Kind = { pipeline: 1, watch: 2, message: 3, opened: 4, end: 5 } as const;
+const Kind = { pipeline: 1, shardMap: 2, message: 3, opened: 4, end: 5, watch: 6 } as const;
 const HEAD_BYTES = 5;
 
 /** Where the cache of the node with this gRPC address listens among the byte streams. */
@@ -146,7 +147,8 @@ class ServerCall implements MessageStream, StreamHandler {
     this.handlers.logIn(this.caller, '', ({ refusal, cache }) => {
       if (refusal !== null) return this.end(refusal);
       this.stream.write(frame(Kind.opened, EMPTY_BYTES));
-      this.handler = kind === Kind.pipeline ? cache.pipeline(this) : cache.watchShardMap(request, this);
+      if (kind === Kind.shardMap) this.handler = cache.watchShardMap(request, this);
+      else this.handler = kind === Kind.pipeline ? cache.pipeline(this) : cache.watch(this);
     });
   }
 }
@@ -176,11 +178,16 @@ export class SimCacheTransport implements ClientTransport {
     private readonly resolve: (address: string) => string,
   ) {}
 
-  openPipeline(
-    address: string,
-    handler: ClientStreamHandler,
-  ): { write(bytes: Uint8Array): boolean; close(): void } {
-    const stream = this.call(address, Kind.pipeline, EMPTY_BYTES, handler);
+  openPipeline(address: string, handler: ClientStreamHandler): ClientStream {
+    return this.openStream(address, Kind.pipeline, handler);
+  }
+
+  openWatch(address: string, handler: ClientStreamHandler): ClientStream {
+    return this.openStream(address, Kind.watch, handler);
+  }
+
+  private openStream(address: string, kind: number, handler: ClientStreamHandler): ClientStream {
+    const stream = this.call(address, kind, EMPTY_BYTES, handler);
     return {
       write: (bytes) => stream.write(frame(Kind.message, bytes)),
       close: () => this.drop(stream),
@@ -188,7 +195,7 @@ export class SimCacheTransport implements ClientTransport {
   }
 
   watchShardMap(address: string, handler: ClientStreamHandler): { close(): void } {
-    const stream = this.call(address, Kind.watch, EMPTY_BYTES, handler);
+    const stream = this.call(address, Kind.shardMap, EMPTY_BYTES, handler);
     return { close: () => this.drop(stream) };
   }
 

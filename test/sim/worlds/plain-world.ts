@@ -3,7 +3,7 @@ import { Prng } from '../../../src/base/index.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import { nodeUnderTest } from './node-under-test.js';
 import { Orphans } from '../checks/orphans.js';
-import { SimCluster, type CreateSimNode, type Machine } from '../world/cluster.js';
+import { SimCluster, type ClusterOptions, type CreateSimNode, type Machine } from '../world/cluster.js';
 import { SimLoop } from '../world/loop.js';
 import { SimNetwork, type SimNetworkOptions } from '../world/network.js';
 
@@ -23,6 +23,7 @@ export class PlainWorld {
       readonly reads?: 'lease' | 'quorum';
       readonly nodes?: number;
       readonly sync?: boolean;
+      readonly feed?: ClusterOptions['feed'];
       /** Another build than the present one, or several. */
       readonly createNode?: CreateSimNode;
       /** The nodes are started, and a test goes on from there. */
@@ -46,6 +47,7 @@ export class PlainWorld {
         inflightBytesMax: 64 << 20,
         print: null,
         sync: options.sync ?? true,
+        feed: options.feed,
         ...(options.reads === undefined ? null : { reads: options.reads }),
       },
     );

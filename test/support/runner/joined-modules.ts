@@ -12,10 +12,16 @@ import type { Plugin } from 'vite';
 const CACHE = path.resolve('dist');
 const SHARED = /^\.\/(joined-\w+\.js)$/;
 
-/** For the test files in `folder`. */
+/** For the test files in `folder` and below. */
 export function joinedModules(folder: string): Plugin {
-  const names = readdirSync(folder).filter((name) => name.endsWith('.test.ts'));
+  const names = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) =>
+    name.endsWith('.test.ts'),
+  );
   const files = new Set(names.map((name) => path.resolve(folder, name)));
+  if (files.size === 0) throw new Error(`${folder} has no test files to join`);
+  /** All joined modules lie side by side. */
+  const nameOf = (file: string): string =>
+    path.relative(folder, file).replaceAll(path.sep, '.').replace(/\.ts$/, '');
   let built: Promise<string> | null = null;
 
   const buildAll = async (): Promise<string> => {
@@ -23,7 +29,7 @@ export function joinedModules(folder: string): Plugin {
     const outdir = mkdtempSync(path.join(CACHE, '.building-tests-'));
     process.once('exit', () => rmSync(outdir, { recursive: true, force: true }));
     await build({
-      entryPoints: [...files],
+      entryPoints: [...files].map((file) => ({ in: file, out: nameOf(file) })),
       outdir,
       bundle: true,
       splitting: true,
@@ -48,7 +54,7 @@ export function joinedModules(folder: string): Plugin {
     async load(id) {
       if (files.has(id)) {
         built ??= buildAll();
-        return readBuilt(path.join(await built, path.basename(id).replace(/\.ts$/, '.js')));
+        return readBuilt(path.join(await built, `${nameOf(id)}.js`));
       }
       return built !== null && id.startsWith(await built) ? readBuilt(id) : null;
     },

@@ -1,7 +1,8 @@
 /**
- * A client, without sessions unless a test says so, over a made-up cluster, in virtual time: nodes that answer from one table, or refuse, hold their answers,
+ * A client, without sessions and breakers unless a test says so, over a made-up cluster, in virtual time: nodes that answer from one table, or refuse, hold their answers,
  * fall silent or break their streams when a test says so. Every message takes one millisecond each way.
  */
+import { valueFormats } from '../../../src/adapters/sdk/index.js';
 import { encodeUtf8, ERROR_REASONS } from '../../../src/base/index.js';
 import type { ErrorReason } from '../../../src/base/index.js';
 import { connectWith } from '../../../src/client/index.js';
@@ -331,6 +332,9 @@ export class FakeCluster {
         },
       };
     },
+    openWatch: () => {
+      throw new Error('these nodes have no watches: test/sim/sdk has real ones');
+    },
     watchShardMap: (address, handler) => {
       const node = this.at(address);
       const stream = new FakeStream(node, handler, this.world);
@@ -399,8 +403,13 @@ export class ClientWorld {
     const { clock, timers, entropy } = this.world;
     return new Outcome(
       connectWith(
-        { clock, timers, entropy, transport: this.cluster.transport },
-        { endpoints: this.cluster.nodes.map(({ address }) => address), sessions: false, ...options },
+        { clock, timers, entropy, transport: this.cluster.transport, formats: valueFormats, tracer: null },
+        {
+          endpoints: this.cluster.nodes.map(({ address }) => address),
+          sessions: false,
+          breaker: false,
+          ...options,
+        },
       ),
     );
   }

@@ -1,5 +1,5 @@
 /**
- * What `quorate/client` brings along when it is loaded: the SDK's own folders and one npm package.
+ * What `quorate/client` brings along when it is loaded: the SDK's own folders and a few npm packages.
  */
 import { describe, expect, it } from 'vitest';
 
@@ -9,11 +9,11 @@ const SDK_FILES = [
   /^src\/(sdk|roots\/sdk-ports)\.ts$/,
   /^src\/(base|ports|topology|client)\//,
   /^src\/codec\/cache\//,
-  /^src\/adapters\/(sdk\/index|clock|timers|entropy|tcp\/(address|buffers))\.ts$/,
+  /^src\/adapters\/(sdk\/.*|clock|timers|entropy|tcp\/(address|buffers))\.ts$/,
   /^src\/adapters\/grpc\/(authorization|client-transport|connection-failures)\.ts$/,
   /^src\/adapters\/tls\/(certificate.*|channel-credentials|client-tls|server-name)\.ts$/,
 ];
-const SDK_PACKAGES = ['@grpc/grpc-js'];
+const SDK_PACKAGES = ['@grpc/grpc-js', '@msgpack/msgpack', '@opentelemetry/api', 'devalue'];
 
 function strangersOf(graph: Set<string>): string[] {
   return [...graph].filter(

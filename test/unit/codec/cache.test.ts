@@ -15,6 +15,7 @@ import {
   encodeError,
   MalformedMessage,
   NO_HEADER,
+  EventType,
   OperationKind,
   PipelineRequestReader,
   PipelineRequestWriter,
@@ -220,7 +221,7 @@ describe('unusual messages, according to proto3', () => {
 
   it('an operation without a kind, or with an unknown one, has none', () => {
     expect(first(operation()).kind).toBe(OperationKind.none);
-    expect(first(operation(field(13, 8, 1))).kind).toBe(OperationKind.none);
+    expect(first(operation(bytes(0x82, 0x01, 2, 8, 1))).kind).toBe(OperationKind.none);
   });
 
   it('unknown enum values are kept', () => {
@@ -258,10 +259,11 @@ describe('named constants', () => {
   it('equal those of the proto', () => {
     expect(named(Consistency, 'CONSISTENCY_')).toEqual(ofEnum('Consistency'));
     expect(named(CacheSetCondition, 'SET_CONDITION_')).toEqual(ofEnum('SetCondition'));
+    expect(named({ none: 0, ...EventType }, 'EVENT_TYPE_')).toEqual(ofEnum('EventType'));
     const { none: _, ...kinds } = OperationKind;
     const fields = Object.fromEntries(
       (described('Operation').field ?? [])
-        .filter(({ number }) => number >= 3 && number <= 10)
+        .filter(({ number }) => number >= 3 && number !== 11 && number !== 12)
         .map((each) => [words(each.name).toUpperCase(), each.number]),
     );
     expect(named(kinds, '')).toEqual(fields);

@@ -16,6 +16,7 @@ const HANDLER: MessageStreamHandler = {
 const CACHE: CacheHandler = {
   unary: () => () => undefined,
   pipeline: () => HANDLER,
+  watch: () => HANDLER,
   watchShardMap: () => HANDLER,
 };
 

@@ -52,6 +52,7 @@ function cacheThat(respond: () => Uint8Array | null, streams: MessageStream[] = 
       return () => undefined;
     },
     pipeline: open,
+    watch: open,
     watchShardMap: (_request, stream) => open(stream),
   };
 }

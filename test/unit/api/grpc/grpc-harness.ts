@@ -6,7 +6,12 @@ import {
   type CacheServer,
   type GrpcLimits,
 } from '../../../../src/api/grpc/index.js';
-import { type Counter, MetricsRegistry, reasonFromNumber } from '../../../../src/base/index.js';
+import {
+  type Counter,
+  KNOWN_VERSIONS,
+  MetricsRegistry,
+  reasonFromNumber,
+} from '../../../../src/base/index.js';
 import {
   decodeError,
   PipelineRequestWriter,
@@ -30,6 +35,7 @@ import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
 
 export const LIMITS: GrpcLimits = {
   valueBytesMax: 8 * 1024 * 1024,
+  commandBytesMax: 16 * 1024 * 1024,
   outputBytesMax: 32 * 1024 * 1024,
   requestTimeoutMs: 5_000,
   grpcMessageBytesMax: 16 * 1024 * 1024,
@@ -133,6 +139,7 @@ export class GrpcHarness {
   /** For the user `default`. */
   readonly handler: CacheHandler;
   readonly log: unknown[] = [];
+  clusterVersion = KNOWN_VERSIONS.max;
 
   constructor(
     limits: Partial<GrpcLimits> = {},
@@ -148,6 +155,8 @@ export class GrpcHarness {
       logger: { ...SILENT, debug: (event, fields) => void this.log.push({ event, ...fields }) },
       metrics: this.metrics,
       limits: { ...LIMITS, ...limits },
+      changes: { listen: () => undefined, want: () => true, release: () => undefined },
+      clusterVersion: () => this.clusterVersion,
       sessions: new SessionGrants(1, ONES, () => gateway.nowMs),
     });
     this.access = createAccess(this.time, this.metrics, this.auditFiles);

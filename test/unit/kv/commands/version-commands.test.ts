@@ -199,6 +199,7 @@ describe('a result wrapped with its key’s version', () => {
       Op.lcs,
       Op.readTransaction,
       Op.evalRead,
+      Op.changes,
       Op.flush,
       Op.transaction,
       Op.eval,

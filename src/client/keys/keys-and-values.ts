@@ -1,6 +1,6 @@
 /** Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. */
-import { copyBytes, QuorateError, isBytes } from '../base/index.js';
-import { invalidArgument } from './invalid-argument.js';
+import { copyBytes, isBytes, QuorateError } from '../../base/index.js';
+import { invalidArgument } from '../invalid-argument.js';
 
 /** A string is its UTF-8 bytes. At most 65,535 bytes. */
 export type Key = string | Uint8Array;
@@ -35,7 +35,11 @@ export function encodeKey(key: unknown, name = 'key'): Uint8Array {
 /** Throws INVALID_ARGUMENT. */
 export function encodeValue(value: unknown, name = 'value'): Uint8Array {
   if (typeof value === 'string') return encoder.encode(value);
-  if (isBytes(value)) return value;
+  return isBytes(value) ? value : encodeJson(value, name);
+}
+
+/** Strings, too, become JSON. Throws INVALID_ARGUMENT. */
+export function encodeJson(value: unknown, name = 'value'): Uint8Array {
   if (!isJson(value)) throw invalidArgument(name, value, VALUE_ACCEPTED);
   let text: unknown;
   try {
@@ -49,10 +53,14 @@ export function encodeValue(value: unknown, name = 'value'): Uint8Array {
 
 /** Whether JSON can represent the value. `JSON.stringify` writes a Map as `{}` and NaN as `null`: such values are refused. */
 function isJson(value: unknown): boolean {
-  if (value === null || typeof value === 'boolean') return true;
+  if (value === null || typeof value === 'boolean' || typeof value === 'string') return true;
   if (typeof value === 'number') return Number.isFinite(value);
   if (typeof value !== 'object') return false;
-  if (Array.isArray(value) || 'toJSON' in value) return true;
+  return Array.isArray(value) || 'toJSON' in value || isPlainObject(value);
+}
+
+export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  if (typeof value !== 'object' || value === null) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === null || prototype === Object.prototype || isForeignPlain(prototype);
 }
@@ -70,6 +78,14 @@ function isForeignPlain(prototype: unknown): boolean {
 /** Copies `bytes[start, end)`: a view would keep the whole message in memory. */
 export function decodeBytes(bytes: Uint8Array, start: number, end: number): Uint8Array {
   return copyBytes(bytes, start, end);
+}
+
+export function decodeValue(bytes: Uint8Array, form: 'bytes' | 'string' | 'json'): unknown {
+  return (form === 'bytes' ? decodeBytes : form === 'string' ? decodeString : decodeJson)(
+    bytes,
+    0,
+    bytes.length,
+  );
 }
 
 export function decodeString(bytes: Uint8Array, start: number, end: number): string {

@@ -1,13 +1,18 @@
 /** One call of the public API: the operation for the dispatcher, and the promise that its answer settles. */
-import { EMPTY_BYTES } from '../base/index.js';
-import type { QuorateError } from '../base/index.js';
-import { Consistency, CacheExpiryKind, CacheSetCondition } from '../codec/cache/index.js';
-import type { OperationKind } from '../codec/cache/index.js';
+import { EMPTY_BYTES } from '../../base/index.js';
+import type { QuorateError } from '../../base/index.js';
+import { Consistency, CacheExpiryKind, CacheSetCondition } from '../../codec/cache/index.js';
+import type { OperationKind } from '../../codec/cache/index.js';
 import type { AbortSignals, AbortSource } from './abort-signals.js';
-import type { ClientOperation, OperationAnswer } from './connections/operation.js';
+import type { ClientOperation, OperationAnswer } from '../connections/operation.js';
 
 /** Makes the caller's result from an answer. What it throws rejects the call. */
 export type AnswerReader<T> = (answer: OperationAnswer) => T;
+
+export interface CallWatcher {
+  /** The call's deadline has passed without an answer. */
+  onLate(call: Call<unknown>): void;
+}
 
 export class Call<T> implements ClientOperation {
   value: Uint8Array = EMPTY_BYTES;
@@ -18,17 +23,36 @@ export class Call<T> implements ClientOperation {
   expectedVersion = 0;
   delta: number | bigint = 0;
   withMeta = false;
+  ttlOnly = false;
   consistency: Consistency = Consistency.linearizable;
   maxStalenessMs = 0;
-  private resolve: ((result: T) => void) | null = null;
+  traceParent = '';
+  isOptional = false;
+  isSettled = false;
+  watcher: CallWatcher | null = null;
+  private resolve: ((result: never) => void) | null = null;
   private reject: ((error: unknown) => void) | null = null;
   private stopListening: (() => void) | null = null;
 
   constructor(
     readonly kind: OperationKind,
     readonly key: Uint8Array,
-    private readonly read: AnswerReader<T>,
+    public read: AnswerReader<T>,
   ) {}
+
+  /** This call with another result. */
+  map<Mapped>(change: (result: T) => Mapped): Call<Mapped> {
+    const { read } = this;
+    const mapped = this as unknown as Call<Mapped>;
+    mapped.read = (answer) => change(read(answer));
+    return mapped;
+  }
+
+  /** See `ClientOperation.isOptional`. */
+  asOptional(): this {
+    this.isOptional = true;
+    return this;
+  }
 
   settleWith(resolve: (result: T) => void, reject: (error: unknown) => void): void {
     this.resolve = resolve;
@@ -44,6 +68,7 @@ export class Call<T> implements ClientOperation {
   }
 
   onAnswer(answer: OperationAnswer): void {
+    this.isSettled = true;
     this.stopListening?.();
     let result: T;
     try {
@@ -52,14 +77,16 @@ export class Call<T> implements ClientOperation {
       this.reject?.(error);
       return;
     }
-    this.resolve?.(result);
+    this.resolve?.(result as never);
   }
 
   onFailure(error: QuorateError): void {
     this.fail(error);
+    if (error.code === 'DEADLINE_EXCEEDED' || error.code === 'OUTCOME_UNKNOWN') this.watcher?.onLate(this);
   }
 
   private fail(reason: unknown): void {
+    this.isSettled = true;
     this.stopListening?.();
     this.reject?.(reason);
   }

@@ -1,6 +1,6 @@
 /** The error of a call for many keys, of which some items failed. It has the result of each item. */
-import { QuorateError, recogniseInAllCopies } from '../base/index.js';
-import type { ErrorReason } from '../base/index.js';
+import { QuorateError, recogniseInAllCopies } from '../../base/index.js';
+import type { ErrorReason } from '../../base/index.js';
 
 export type ItemResult<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: QuorateError };

@@ -1,0 +1,218 @@
+/**
+ * The operations of a stream that concern more than one key of a shard: transactions, pages of a scan, and clearing. This
+ * file checks them, encodes their commands, and turns the results into the messages that clients get.
+ */
+import { ACTS, KeyUse, type AuditEvent } from '../access/index.js';
+import { ByteReader, ByteWriter, slotOfKey, TRANSACTIONS_SINCE, type MonoMs } from '../../base/index.js';
+import {
+  MalformedMessage,
+  OperationKind,
+  PipelineRequestReader,
+  PipelineResponseWriter,
+  SCAN_OPERATION,
+  SCAN_PAGE,
+  TRANSACTION_COMPARISONS,
+} from '../../codec/cache/index.js';
+import {
+  appendCommand,
+  beginCommand,
+  beginNestedCommands,
+  encodeScan,
+  KEY_BYTES_MAX,
+  KvError,
+  Op,
+  putWatchedKey,
+  SCAN_COUNT_MAX,
+  SCAN_PATTERN_BYTES_MAX,
+  skipResult,
+  Tag,
+  TRANSACTION_COMMANDS_MAX,
+} from '../../kv/index.js';
+import type { CallDeps } from './call-deps.js';
+import type { OperationGuard } from './operation-guard.js';
+import { KV_REFUSALS, OperationOutcome, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
+import {
+  encodeOperation,
+  invalid,
+  KEY_TOO_LARGE,
+  readOf,
+  ResultFlag,
+  resultFlags,
+  type Refusal,
+} from './operation.js';
+import { NO_SHARD } from './outcome-encoder.js';
+
+const SCAN_COUNT_DEFAULT = 1000;
+const END_OF_HASHES = 2 ** 32;
+const GLOB_CHARACTERS = [...'*?[]\\'].map((character) => character.charCodeAt(0));
+const BACKSLASH = 0x5c;
+const STAR = 0x2a;
+
+const OTHER_SHARD = invalid(
+  'the keys of a transaction must be in one shard: give them a common hash tag, as in {user:7}:name and {user:7}:mail',
+);
+const TOO_MANY_STEPS: Refusal = {
+  reason: 'TOO_LARGE',
+  message: `a transaction has at most ${TRANSACTION_COMMANDS_MAX} operations, and as many comparisons`,
+};
+const TRANSACTION_TOO_LARGE: Refusal = {
+  reason: 'TOO_LARGE',
+  message: 'the transaction is larger than limits.commandBytesMax allows',
+};
+const PREFIX_TOO_LARGE: Refusal = {
+  reason: 'TOO_LARGE',
+  message: `the prefix of a scan has fewer than ${SCAN_PATTERN_BYTES_MAX} bytes; each of *?[]\\ counts twice`,
+};
+
+/** An operation inside a transaction, as far as its result needs it. */
+interface Step {
+  readonly id: number;
+  readonly kind: OperationKind;
+  readonly flags: number;
+}
+
+/** One such operation, from its request to its result. */
+export class ShardOperation {
+  /** What the audit trail records once the operation has its result. */
+  readonly audited: AuditEvent[] = [];
+  private readonly steps: Step[] = [];
+
+  constructor(
+    private readonly kind: OperationKind,
+    private readonly deps: CallDeps,
+    private readonly guard: OperationGuard,
+  ) {}
+
+  /** Appends the command of the operation that the reader holds. Returns null if it may be submitted. */
+  encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Refusal | null {
+    const body = op.bytes.subarray(op.valueStart, op.valueEnd);
+    try {
+      if (this.kind === OperationKind.scan) return this.encodeScan(w, body, nowMs);
+      if (this.kind === OperationKind.clear) return this.encodeClear(w, headerFlags, nowMs);
+      const shard = this.shardOf(op.bytes, op.keyStart, op.keyEnd);
+      return this.encodeTransaction(w, body, shard, headerFlags, nowMs);
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      return invalid(`malformed operation: ${error.message}`);
+    }
+  }
+
+  /** Puts the result `bytes[start, end)` into `deps.outcome`. */
+  readResult(bytes: Uint8Array, start: number, end: number): void {
+    const { outcome } = this.deps;
+    const reader = new ByteReader(bytes, start, end);
+    const tag = reader.u8();
+    const isTransaction = this.kind === OperationKind.transaction;
+    // Only a transaction that ran has a result that is too long for its session to keep.
+    if (isTransaction && tag === Tag.error && bytes[reader.position] === KvError.replyNotKept) {
+      return outcome.succeed(true, null);
+    }
+    if (tag === Tag.failed || tag === Tag.error) return outcome.read(this.kind, 0, bytes, start, end);
+    try {
+      if (this.kind === OperationKind.scan) outcome.succeed(false, pageOf(reader));
+      else if (!isTransaction && tag === Tag.ok) outcome.succeed(true, null);
+      else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
+      else if (isTransaction && tag === Tag.array) outcome.succeed(true, this.resultsOf(reader));
+      else outcome.refuse(SEQUENCE_REUSED);
+    } catch (error) {
+      if (!(error instanceof UnexpectedResult)) throw error;
+      outcome.refuse(SEQUENCE_REUSED);
+    }
+  }
+
+  private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Refusal | null {
+    const { prefix, cursor, count } = SCAN_OPERATION.decode(body);
+    if (prefix.length >= SCAN_PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
+    const escaped = [...prefix].flatMap((byte) =>
+      GLOB_CHARACTERS.includes(byte) ? [BACKSLASH, byte] : [byte],
+    );
+    if (escaped.length >= SCAN_PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
+    const pattern = prefix.length === 0 ? null : Uint8Array.of(...escaped, STAR);
+    encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern);
+    this.audit(this.guard.samplePrefix(ACTS.scan, prefix));
+    return this.guard.admitPrefix(ACTS.scan, KeyUse.read, prefix, nowMs);
+  }
+
+  private encodeClear(w: ByteWriter, headerFlags: number, nowMs: MonoMs): Refusal | null {
+    const allKeys = new Uint8Array(0);
+    beginCommand(w, Op.flush, headerFlags);
+    this.audit(this.guard.eventOf(ACTS.clear, allKeys));
+    return this.guard.admitPrefix(ACTS.clear, KeyUse.write, allKeys, nowMs);
+  }
+
+  private encodeTransaction(
+    w: ByteWriter,
+    body: Uint8Array,
+    shard: number,
+    headerFlags: number,
+    nowMs: MonoMs,
+  ): Refusal | null {
+    const { guard, deps } = this;
+    if (deps.clusterVersion() < TRANSACTIONS_SINCE) return KV_REFUSALS[KvError.notServedYet];
+    const { comparisons } = TRANSACTION_COMPARISONS.decode(body);
+    const step = new PipelineRequestReader().reset(body);
+    if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
+
+    beginCommand(w, Op.transaction, headerFlags);
+    w.u32(comparisons.length);
+    for (const { key, version } of comparisons) {
+      if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
+      if (this.shardOf(key, 0, key.length) !== shard) return OTHER_SHARD;
+      const refusal = guard.admit(readOf(key), key, nowMs);
+      if (refusal !== null) return refusal;
+      putWatchedKey(w, 0, version, key);
+    }
+    w.putU32(beginNestedCommands(w) - 4, step.count);
+    const command = new ByteWriter(256);
+    while (step.next()) {
+      if (this.shardOf(body, step.keyStart, step.keyEnd) !== shard) return OTHER_SHARD;
+      command.reset();
+      const refusal =
+        encodeOperation(command, step, body, body, deps.limits.valueBytesMax, 'nested') ??
+        guard.admit(step, body, nowMs);
+      if (refusal !== null) return refusal;
+      appendCommand(w, command.buffer, 0, command.length);
+      this.steps.push({ id: step.id, kind: step.kind, flags: resultFlags(step) | ResultFlag.nested });
+      this.audit(guard.sample(step, body));
+    }
+    return w.length > deps.limits.commandBytesMax ? TRANSACTION_TOO_LARGE : null;
+  }
+
+  /** The reader is behind the tag of the transaction's array. Returns a `TransactionResult`. */
+  private resultsOf(reader: ByteReader): Uint8Array {
+    if (reader.u32() !== this.steps.length) throw new UnexpectedResult('another number of results');
+    const outcome = new OperationOutcome();
+    const results = new PipelineResponseWriter();
+    results.begin();
+    for (const { id, kind, flags } of this.steps) {
+      const start = reader.position;
+      skipResult(reader);
+      outcome.read(kind, flags, reader.buffer, start, reader.position);
+      this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
+    }
+    return results.finish(0);
+  }
+
+  private shardOf(bytes: Uint8Array, keyStart: number, keyEnd: number): number {
+    return this.deps.gateway.shardOf(slotOfKey(bytes, keyStart, keyEnd));
+  }
+
+  private audit(event: AuditEvent | null): void {
+    if (event !== null) this.audited.push(event);
+  }
+}
+
+/** The reader is behind the first tag of a result of `scan`. Returns a `ScanPage`. */
+function pageOf(reader: ByteReader): Uint8Array {
+  reader.skip(5); // the count of the array, and the tag of the number
+  const nextHash = reader.u64();
+  reader.skip(1);
+  const keys = Array.from({ length: reader.u32() }, () => {
+    reader.skip(1);
+    const length = reader.u32();
+    reader.skip(length);
+    return reader.buffer.subarray(reader.position - length, reader.position);
+  });
+  const isLast = nextHash === END_OF_HASHES;
+  return SCAN_PAGE.encode({ keys, cursor: isLast ? 0 : nextHash, isLast });
+}

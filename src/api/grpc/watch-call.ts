@@ -1,0 +1,294 @@
+/**
+ * One call of `Watch`: keeps a position in each shard's change feed, reads what has come behind it, and sends that to the
+ * client (docs/decisions/0048-watch.md). watches.ts says when a shard is worth reading.
+ *
+ * Invariants. A shard has one read under way at most, so its events leave in their order. A probe is returned only with a
+ * read that was submitted after the probe came. Nothing is read while the client leaves responses unread.
+ */
+import { ACTS, KeyUse } from '../access/index.js';
+import {
+  ByteWriter,
+  copyBytes,
+  slotOfKey,
+  TRANSACTIONS_SINCE,
+  type GroupId,
+  type Slot,
+} from '../../base/index.js';
+import {
+  EventType,
+  MalformedMessage,
+  WATCH_REQUEST,
+  WATCH_RESPONSE,
+  type EventMessage,
+  type ShardChangesMessage,
+  type WatchRequest,
+} from '../../codec/cache/index.js';
+import {
+  CHANGES_FILTERS_MAX,
+  ChangesStatus,
+  decodeChanges,
+  encodeChanges,
+  EventKind,
+  KvError,
+  Tag,
+  type Change,
+  type ChangesFilter,
+  type FeedPosition,
+} from '../../kv/index.js';
+import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
+import type { ResultSink } from '../gateway-port.js';
+import { PendingCounts } from '../pending-counts.js';
+import type { CallDeps } from './call-deps.js';
+import type { OperationGuard } from './operation-guard.js';
+import { KV_REFUSALS } from './operation-outcome.js';
+import { invalid, readOf, type Refusal } from './operation.js';
+
+const READS_MAX = 64;
+/** A read that takes longer is made again. */
+const READ_MS_MAX = 1000;
+/** The wait after a read that failed, or for which the gateway or the user's quota had no room. */
+const RETRY_MS = 100;
+const FILTER_BYTES_MAX = 65_535;
+/** A response that has become this large is sent at once. */
+const RESPONSE_BYTES_FLUSH = 64 * 1024;
+
+/** For the audit trail. The right that a watch needs is that to `get` its keys. */
+const WATCH = { name: 'watch', categories: [] };
+const NO_FILTER = invalid('a watch needs a prefix or a key; the empty prefix stands for all keys');
+const FILTER_TOO_LARGE: Refusal = {
+  reason: 'TOO_LARGE',
+  message: `a watch has at most ${CHANGES_FILTERS_MAX} prefixes and keys, of ${FILTER_BYTES_MAX} bytes together`,
+};
+
+export interface WatchCallOwner {
+  /** The call knows its keys now. */
+  onStarted(call: WatchCall): void;
+  onEnded(call: WatchCall): void;
+}
+
+interface WatchedShard {
+  readonly id: GroupId;
+  readonly slot: Slot;
+  position: FeedPosition | 'newest' | 'oldest';
+  /** The client has a position of this shard from this call. */
+  isAnnounced: boolean;
+  /** The probe to return with the next read that reaches the end; 0: none. */
+  probe: number;
+  /** The probe that the read under way may return; null without such a read. */
+  probeOfRead: number | null;
+}
+
+export class WatchCall implements MessageStreamHandler, ResultSink {
+  readonly unanswered = new PendingCounts();
+  /** Null until the first message has come. */
+  filter: ChangesFilter | null = null;
+
+  private readonly shards = new Map<GroupId, WatchedShard>();
+  /** Shards that are to be read, in the order in which they became due. */
+  private readonly due = new Set<WatchedShard>();
+  private readCount = 0;
+  private response: ShardChangesMessage[] = [];
+  private responseBytes = 0;
+  private isFull = false;
+  private isOver = false;
+  private isTurnScheduled = false;
+  private cancelRetry: CancelTimer | null = null;
+  private readonly retries = new Set<WatchedShard>();
+
+  constructor(
+    private readonly stream: MessageStream,
+    private readonly deps: CallDeps,
+    private readonly timers: Timers,
+    private readonly guard: OperationGuard,
+    private readonly owner: WatchCallOwner,
+  ) {
+    guard.streams.add(this.end);
+  }
+
+  /** The shard may have changes behind the position. */
+  wake(id: GroupId): void {
+    const shard = this.shards.get(id);
+    if (shard === undefined) return;
+    this.due.add(shard);
+    this.scheduleTurn();
+  }
+
+  wakeAll(): void {
+    for (const id of this.shards.keys()) this.wake(id);
+  }
+
+  /** Ends the call with this status. */
+  readonly end = ({ reason, message }: Refusal): void => {
+    if (this.isOver) return;
+    this.onClose();
+    this.stream.end(this.deps.encoder.callFailure(reason, message));
+  };
+
+  // Events of the stream.
+
+  onMessage(bytes: Uint8Array): void {
+    if (this.isOver) return;
+    this.deps.metrics.bytesIn.inc(bytes.length);
+    let request: WatchRequest;
+    try {
+      request = WATCH_REQUEST.decode(bytes);
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      return this.end(invalid(`malformed request: ${error.message}`));
+    }
+    const refusal = this.filter === null ? this.start(request) : null;
+    if (refusal !== null) return this.end(refusal);
+    if (request.probe === 0) return;
+    for (const id of request.probeShards.length > 0 ? request.probeShards : this.shards.keys()) {
+      const shard = this.shards.get(id);
+      if (shard !== undefined) shard.probe = request.probe;
+      this.wake(id);
+    }
+  }
+
+  onDrain(): void {
+    this.isFull = false;
+    this.scheduleTurn();
+  }
+
+  onHalfClose(): void {
+    if (this.filter === null) this.end(NO_FILTER);
+  }
+
+  onClose(): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.cancelRetry?.();
+    this.guard.streams.delete(this.end);
+    this.deps.gateway.forget(this);
+    this.response = [];
+    this.owner.onEnded(this);
+  }
+
+  private start({ prefixes, keys, withValues, from, fromOldest }: WatchRequest): Refusal | null {
+    const { gateway } = this.deps;
+    const all = [...prefixes, ...keys];
+    if (all.length === 0) return NO_FILTER;
+    const filterBytes = all.reduce((sum, { length }) => sum + length, 0);
+    if (all.length > CHANGES_FILTERS_MAX || filterBytes > FILTER_BYTES_MAX) return FILTER_TOO_LARGE;
+    if (this.deps.clusterVersion() < TRANSACTIONS_SINCE) return KV_REFUSALS[KvError.notServedYet];
+    if (gateway.shards().length === 0) return { reason: 'UNAVAILABLE', message: 'the node is starting' };
+
+    // Copies, because views would keep the whole request in memory.
+    const copies = (list: readonly Uint8Array[]): Uint8Array[] => list.map((bytes) => copyBytes(bytes));
+    const filter = { prefixes: copies(prefixes), keys: copies(keys), withValues };
+    const refusal = this.refusalOf(filter);
+    if (refusal !== null) return refusal;
+    for (const bytes of all) this.guard.record(this.guard.samplePrefix(WATCH, bytes), null);
+
+    const positions = new Map(from.map(({ shard, position }) => [shard, position]));
+    const ofKeys = new Set(keys.map((key) => gateway.shardOf(slotOfKey(key))));
+    for (const { shard: id, firstSlot: slot } of gateway.shards()) {
+      if (prefixes.length === 0 && !ofKeys.has(id)) continue;
+      const position = positions.get(id) ?? (fromOldest ? 'oldest' : 'newest');
+      this.shards.set(id, { id, slot, position, isAnnounced: false, probe: 0, probeOfRead: null });
+    }
+    this.filter = filter;
+    this.owner.onStarted(this);
+    this.wakeAll();
+    return null;
+  }
+
+  private refusalOf({ prefixes, keys }: ChangesFilter): Refusal | null {
+    let refusal = this.guard.ended;
+    for (const prefix of prefixes) refusal ??= this.guard.checkPrefix(ACTS.get, KeyUse.read, prefix);
+    for (const key of keys) refusal ??= this.guard.check(readOf(key), key);
+    return refusal;
+  }
+
+  // Reads.
+
+  private scheduleTurn(): void {
+    if (this.isTurnScheduled || this.isOver) return;
+    this.isTurnScheduled = true;
+    this.timers.soon(() => {
+      this.isTurnScheduled = false;
+      this.flush();
+      this.readDue();
+    });
+  }
+
+  private readDue(): void {
+    const { filter, deps } = this;
+    if (this.isOver || this.isFull || filter === null || this.due.size === 0) return;
+    const refusal = this.refusalOf(filter);
+    if (refusal !== null) return this.end(refusal);
+    const nowMs = deps.clock.monoMs();
+    const mayRead = deps.gateway.hasRoom && this.guard.charge(0, nowMs) === null;
+    const command = new ByteWriter(256);
+    for (const shard of this.due) {
+      if (this.readCount === READS_MAX) return;
+      if (shard.probeOfRead !== null) continue;
+      this.due.delete(shard);
+      if (!mayRead) {
+        this.retryLater(shard);
+        continue;
+      }
+      shard.probeOfRead = shard.probe;
+      this.readCount++;
+      command.reset();
+      encodeChanges(command, shard.position, filter);
+      deps.gateway.submit(shard.slot, command.buffer, 0, command.length, nowMs + READ_MS_MAX, this, shard.id);
+    }
+  }
+
+  onResult(id: GroupId, bytes: Uint8Array, start: number, end: number): void {
+    const shard = this.shards.get(id);
+    if (this.isOver || shard === undefined) return;
+    const probe = shard.probeOfRead ?? 0;
+    shard.probeOfRead = null;
+    this.readCount--;
+    this.scheduleTurn();
+    if (bytes[start] !== Tag.bytes) return this.retryLater(shard);
+    this.guard.chargeReply(end - start);
+
+    const { status, position, changes } = decodeChanges(copyBytes(bytes, start, end), 0, end - start);
+    const isAtEnd = status === ChangesStatus.end;
+    const resync = status === ChangesStatus.resync;
+    const hasMoved = typeof shard.position === 'string' || shard.position.index !== position.index;
+    const isNews = !shard.isAnnounced || hasMoved || resync || changes.length > 0 || (isAtEnd && probe !== 0);
+    shard.position = position;
+    shard.isAnnounced = true;
+    if (!isAtEnd) this.due.add(shard);
+    else if (shard.probe === probe) shard.probe = 0;
+    if (!isNews) return;
+    this.response.push({
+      shard: id,
+      events: changes.map(eventOf),
+      position,
+      resync,
+      probe: isAtEnd ? probe : 0,
+    });
+    this.responseBytes += end - start;
+    if (this.responseBytes > RESPONSE_BYTES_FLUSH) this.flush();
+  }
+
+  private retryLater(shard: WatchedShard): void {
+    this.retries.add(shard);
+    this.cancelRetry ??= this.timers.after(RETRY_MS, () => {
+      this.cancelRetry = null;
+      for (const { id } of this.retries) this.wake(id);
+      this.retries.clear();
+    });
+  }
+
+  private flush(): void {
+    if (this.response.length === 0) return;
+    const bytes = WATCH_RESPONSE.encode({ shards: this.response });
+    this.response = [];
+    this.responseBytes = 0;
+    this.deps.metrics.bytesOut.inc(bytes.length);
+    this.isFull = !this.stream.write(bytes);
+  }
+}
+
+/** The protocol has the numbers of the feed, except that clients of one database need only one kind of clearing. */
+function eventOf({ kind, key, position, value }: Change): EventMessage {
+  const type = kind === EventKind.allFlushed ? EventType.cleared : kind;
+  return { type, key, position, hasValue: value !== null, value: value ?? key.subarray(0, 0) };
+}

@@ -1,0 +1,156 @@
+/**
+ * A circuit breaker for each shard. While a shard is known to be away, calls for it fail at once, and not after a full deadline
+ * each. (Nodes have their own in connections/link-pool.ts: one that is gone or silent is avoided.)
+ *
+ *   closed --a call is slow, or late--> probing --two probes fail--> open --a probe is answered--> closed
+ *
+ * Probes decide, and not the calls of the program. A probe is a read that needs the shard's leader, and doesn't wait behind
+ * writes. So neither a short deadline nor a full memory opens a breaker. One slow call starts probes of all shards, because
+ * shards seldom fail alone.
+ */
+import {
+  concatBytes,
+  encodeUtf8,
+  QuorateError,
+  slotOfKey,
+  type GroupId,
+  type MonoMs,
+} from '../../base/index.js';
+import { Consistency, OperationKind } from '../../codec/cache/index.js';
+import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+import type { ClientEvents } from '../client-events.js';
+import { NO_SHARD } from '../connections/route-table.js';
+import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';
+import { hashTagOf } from '../keys/hash-tags.js';
+import { Call, type CallWatcher } from './call.js';
+
+/** A call without an answer after this time is slow. Probes of all shards begin no more often. */
+const SLOW_MS = 1000;
+const FAILURES_TO_OPEN = 2;
+/** A probe has this part of the client's deadline, so that a breaker is open when the first call has used up its own. */
+const PROBE_RATIO = 0.3;
+const PROBE_MS_MIN = 500;
+
+export interface ShardBreakersDeps {
+  readonly dispatcher: RequestDispatcher;
+  readonly events: ClientEvents;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly deadlineMs: number;
+}
+
+export class ShardBreakers implements CallWatcher {
+  /** For each open breaker the error that calls get. */
+  private readonly open = new Map<GroupId, QuorateError>();
+  private readonly probing = new Set<GroupId>();
+  private probedAt: MonoMs = -Infinity;
+  private lastCall: Call<unknown> | null = null;
+  private cancelCheck: CancelTimer | null = null;
+
+  constructor(private readonly deps: ShardBreakersDeps) {}
+
+  /** Returns the error for a call that must not be sent; null for one that may. */
+  admit(call: Call<unknown>): QuorateError | null {
+    if (this.open.size > 0) {
+      // A stale read needs no leader, only a node.
+      const mayPass = call.consistency === Consistency.stale && this.deps.dispatcher.isConnected;
+      const refusal = this.open.get(this.shardOf(call.key));
+      if (refusal !== undefined) return mayPass ? null : refusal;
+    }
+    call.watcher = this;
+    this.lastCall = call;
+    if (this.cancelCheck === null) this.checkLater(call);
+    return null;
+  }
+
+  onLate(call: Call<unknown>): void {
+    this.probeAll(call.key);
+  }
+
+  close(): void {
+    this.cancelCheck?.();
+    this.cancelCheck = () => undefined;
+    this.open.clear();
+  }
+
+  /** Looks at one call a second, so that other calls cost no timer. */
+  private checkLater(call: Call<unknown>): void {
+    this.cancelCheck = this.deps.timers.after(SLOW_MS, () => {
+      const { lastCall } = this;
+      this.cancelCheck = this.lastCall = null;
+      if (!call.isSettled) this.probeAll(call.key);
+      if (lastCall !== null && lastCall !== call && !lastCall.isSettled) this.checkLater(lastCall);
+    });
+  }
+
+  /** The probes read keys that begin like the key of the call, so that the user has the right to read them. */
+  private probeAll(key: Uint8Array): void {
+    const { dispatcher, clock } = this.deps;
+    const nowMs = clock.monoMs();
+    const mayProbeOthers = nowMs - this.probedAt >= SLOW_MS;
+    if (mayProbeOthers) this.probedAt = nowMs;
+    const others = (mayProbeOthers ? dispatcher.routes.shards : []).map(({ firstSlot }) =>
+      concatBytes([key, encodeUtf8(hashTagOf(firstSlot))]),
+    );
+    for (const probed of [key, ...others]) {
+      const shard = this.shardOf(probed);
+      if (this.probing.has(shard)) continue;
+      this.probing.add(shard);
+      this.probe(shard, probed, 0);
+    }
+  }
+
+  private probe(shard: GroupId, key: Uint8Array, failures: number): void {
+    const { dispatcher, deadlineMs } = this.deps;
+    const call = new Call(OperationKind.get, key, () => undefined);
+    call.ttlOnly = true;
+    call.consistency = Consistency.follower;
+    call.settleWith(
+      () => this.onAnswered(shard),
+      (error) => {
+        if (!isUnavailable(error)) return this.onAnswered(shard);
+        if (failures + 1 === FAILURES_TO_OPEN) this.onAway(shard, error);
+        this.probe(shard, key, failures + 1);
+      },
+    );
+    try {
+      dispatcher.submit(call, Math.max(PROBE_MS_MIN, PROBE_RATIO * deadlineMs));
+    } catch {
+      // The client is closed, full, or not logged in. Calls are told so at once, without a breaker.
+      this.probing.delete(shard);
+      this.open.delete(shard);
+    }
+  }
+
+  private onAway(shard: GroupId, cause: QuorateError): void {
+    const what = shard === NO_SHARD ? 'the cluster' : `shard ${shard}`;
+    const why = this.deps.dispatcher.isConnected ? cause.message : this.deps.dispatcher.lastFailure;
+    const message = `${what} does not answer (${why}); calls fail at once until it does`;
+    const error = new QuorateError('UNAVAILABLE', message, { shard, breaker: 'open' }, { cause });
+    this.open.set(shard, error);
+    this.deps.events.emit('unavailable', { shard, error });
+  }
+
+  private onAnswered(shard: GroupId): void {
+    this.probing.delete(shard);
+    if (this.open.delete(shard)) this.deps.events.emit('available', { shard });
+  }
+
+  private shardOf(key: Uint8Array): GroupId {
+    return this.deps.dispatcher.routes.shardOf(slotOfKey(key));
+  }
+}
+
+/** Whether the call failed because the cluster, or a part of it, did not answer. */
+export function isUnavailable(error: unknown): error is QuorateError {
+  if (!QuorateError.is(error) || isFull(error) || error.details['lastReason'] === 'QUOTA_EXCEEDED')
+    return false;
+  return ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN'].includes(error.code);
+}
+
+/** Whether a write failed because there is no space for it. */
+export function isFull(error: unknown): boolean {
+  if (!QuorateError.is(error)) return false;
+  const reason = error.details['lastReason'] ?? error.code;
+  return reason === 'OUT_OF_MEMORY' || reason === 'PREFIX_FULL' || reason === 'DISK_FULL';
+}

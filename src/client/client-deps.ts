@@ -1,0 +1,21 @@
+/** What the parts of a client share. `connect.ts` puts it together. */
+import type { ClientTracer, ValueFormats } from '../ports/index.js';
+import type { CallRunner } from './calls/call-runner.js';
+import type { Waits } from './calls/waits.js';
+import type { ClientEvents } from './client-events.js';
+import type { RequestDispatcher, RequestDispatcherPorts } from './dispatch/request-dispatcher.js';
+
+export interface ClientPorts extends RequestDispatcherPorts {
+  readonly formats: ValueFormats;
+  /** Null: no spans are made. */
+  readonly tracer: ClientTracer | null;
+}
+
+export interface ClientDeps extends ClientPorts {
+  readonly dispatcher: RequestDispatcher;
+  /** Resolves when the first shard map has come. */
+  readonly mapIsKnown: Promise<void>;
+  readonly runner: CallRunner;
+  readonly waits: Waits;
+  readonly events: ClientEvents;
+}

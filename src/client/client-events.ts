@@ -1,0 +1,116 @@
+/** What a client tells its program: events for listeners and metrics, and lines for a logger. */
+import type { QuorateError } from '../base/index.js';
+import { checkFunction, invalidArgument } from './invalid-argument.js';
+
+/** The events of a client by their names, for `cache.on`. */
+export interface ClientEventMap {
+  /** A node has sent the shard map: for the first time, or after `disconnected`. */
+  connected: { readonly address: string };
+  /** No node can be reached. The client goes on trying. */
+  disconnected: { readonly reason: string };
+  /** A breaker has opened: calls for the shard fail at once. The shard is -1 while no node was ever reached. */
+  unavailable: { readonly shard: number; readonly error: QuorateError };
+  available: { readonly shard: number };
+  /** A call to the cluster has ended. `error` is undefined if it succeeded. */
+  call: { readonly operation: string; readonly durationMs: number; readonly error: unknown };
+  /** A namespace was read. `near`: a hit in the near cache. `stale`: an old copy was returned. */
+  read: { readonly namespace: string; readonly outcome: 'near' | 'hit' | 'stale' | 'miss' };
+  /** A loader has ended. `error` is undefined if it succeeded. */
+  load: KeyEvent & { readonly durationMs: number; readonly error: unknown };
+  /** A value was loaded and returned, but could not be stored. */
+  notStored: KeyEvent & { readonly error: unknown };
+  /** A stored value does not fit the namespace's codec or schema, and counts as missing. */
+  unreadable: KeyEvent & { readonly error: unknown };
+  /** A near cache can't watch its keys, and keeps each value no longer than `maxStale`. */
+  notWatched: { readonly namespace: string; readonly error: QuorateError };
+}
+
+interface KeyEvent {
+  readonly namespace: string;
+  readonly key: string;
+}
+
+/** `console`, and the loggers of pino and winston, fit. */
+export interface ClientLogger {
+  info(message: string): void;
+  warn(message: string): void;
+}
+
+type EventName = keyof ClientEventMap;
+type Line = readonly [level: keyof ClientLogger, message: string] | null;
+
+/** The log line of each event. Lines name no keys, which may be secrets. */
+const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => Line) | null } = {
+  connected: ({ address }) => ['info', `connected to ${address}`],
+  disconnected: ({ reason }) => ['warn', `no node can be reached: ${reason}`],
+  unavailable: ({ error }) => ['warn', error.message],
+  available: ({ shard }) => ['info', `${shard < 0 ? 'the cluster' : `shard ${shard}`} answers again`],
+  call: null,
+  read: null,
+  load: ({ namespace, error }) => (error === undefined ? null : warning(namespace, 'a loader failed', error)),
+  notStored: ({ namespace, error }) => warning(namespace, 'a loaded value was not stored', error),
+  unreadable: ({ namespace, error }) =>
+    warning(namespace, 'a value is unreadable and counts as missing', error),
+  notWatched: ({ namespace, error }) => warning(namespace, 'the near cache can not watch its keys', error),
+};
+
+/** Each kind of event is logged at most once in this time. */
+const LOG_PAUSE_MS = 1000;
+
+export class ClientEvents {
+  private readonly listeners = new Map<EventName, Set<(event: never) => void>>();
+  private readonly loggedAt = new Map<string, number>();
+
+  constructor(
+    private readonly logger: ClientLogger | null,
+    private readonly monoMs: () => number,
+  ) {}
+
+  /** Returns a function that removes the listener. Throws INVALID_ARGUMENT. */
+  on<Name extends EventName>(name: Name, listener: (event: ClientEventMap[Name]) => void): () => void {
+    if (!Object.hasOwn(LINES, name))
+      throw invalidArgument('event', name, `any of ${Object.keys(LINES).join(', ')}`);
+    checkFunction('listener', listener);
+    const listeners = this.listeners.get(name) ?? new Set();
+    this.listeners.set(name, listeners.add(listener));
+    return () => {
+      if (listeners.delete(listener) && listeners.size === 0) this.listeners.delete(name);
+    };
+  }
+
+  hasListeners(name: EventName): boolean {
+    return this.listeners.size > 0 && this.listeners.has(name);
+  }
+
+  emit<Name extends EventName>(name: Name, event: ClientEventMap[Name]): void {
+    if (this.logger !== null) this.log(name, LINES[name]?.(event) ?? null);
+    for (const listener of this.listeners.get(name) ?? []) this.callListener(name, listener, event as never);
+  }
+
+  /** Calls a function of the program. What it throws is logged, and doesn't disturb the client. */
+  callListener<Event>(name: string, listener: (event: Event) => void, event: Event): void {
+    try {
+      listener(event);
+    } catch (error) {
+      this.log('listener', ['warn', `a listener of ${name} threw: ${messageOf(error)}`]);
+    }
+  }
+
+  private log(kind: string, line: Line): void {
+    if (line === null) return;
+    const nowMs = this.monoMs();
+    if (nowMs - (this.loggedAt.get(kind) ?? -Infinity) < LOG_PAUSE_MS) return;
+    this.loggedAt.set(kind, nowMs);
+    this.logger?.[line[0]](`quorate: ${line[1]}`);
+  }
+}
+
+function warning(namespace: string, what: string, error: unknown): Line {
+  return ['warn', `${namespace === '' ? '' : `namespace ${namespace}: `}${what}: ${messageOf(error)}`];
+}
+
+export function messageOf(error: unknown): string {
+  return typeof error === 'object' && error !== null && 'message' in error
+    ? String(error.message)
+    : String(error);
+}

@@ -1,0 +1,138 @@
+/**
+ * Holds a key for one owner: writes a value that nobody else has, with a time to live, and renews it. Locks and idempotent calls
+ * stand on this.
+ *
+ * Each write is followed by a read, and only the read counts. It shows whether the value is ours, whatever the write's outcome
+ * was, and how long it lives, which a rule of the cluster may have shortened. That time is counted from before the read was sent,
+ * by this process' monotonic clock. So the owner gives up before the cluster lets anybody else in.
+ */
+import { encodeUtf8, equalBytes, QuorateError, toHex, type MonoMs } from '../../base/index.js';
+import type { CancelTimer } from '../../ports/index.js';
+import type { ClientDeps } from '../client-deps.js';
+import type { CallOptions } from '../client-options.js';
+import { clientIsClosed } from '../dispatch/failures.js';
+import type { ValueWithMeta } from '../keys/key-client.js';
+import { compareAndDeleteCall, compareAndSetCall, readBytes, readWithMetaCall } from '../keys/operations.js';
+
+/** The owner counts on this part of the time to live, since clocks differ in speed and timers are late. */
+const TRUSTED_RATIO = 0.9;
+const RENEW_RATIO = 1 / 3;
+const RETRY_MS = 100;
+const OWNER_PREFIX = 'held by ';
+
+export class Lease {
+  /** The key's version when it was first seen to be ours. Every later owner has a higher one. */
+  token = 0;
+  private readonly controller = new AbortController();
+  readonly signal: AbortSignal = this.controller.signal;
+
+  private readonly owner: Uint8Array;
+  private version = 0;
+  private heldUntil: MonoMs = 0;
+  private renewal: Promise<void> = Promise.resolve();
+  private stops: CancelTimer[] = [];
+
+  constructor(
+    private readonly deps: ClientDeps,
+    private readonly key: Uint8Array,
+    private readonly ttlMs: number,
+  ) {
+    this.owner = encodeUtf8(OWNER_PREFIX + toHex(deps.entropy.bytes(16)));
+  }
+
+  /** Whether the value is that of any lease. */
+  static isOwner(value: Uint8Array): boolean {
+    const prefix = encodeUtf8(OWNER_PREFIX);
+    return equalBytes(value.subarray(0, prefix.length), prefix);
+  }
+
+  get isHeld(): boolean {
+    return !this.signal.aborted && this.deps.clock.monoMs() < this.heldUntil;
+  }
+
+  /** Takes the key if it is absent. Returns `'taken'`, or else what the key has now: null if that is nothing again. */
+  async take(options: CallOptions): Promise<'taken' | ValueWithMeta<Uint8Array> | null> {
+    const found = await this.writeAndRead(options);
+    if (this.version === 0) return found;
+    this.token = this.version;
+    return 'taken';
+  }
+
+  read(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
+    return this.deps.runner.run('getWithMeta', options, () =>
+      readWithMetaCall(this.key, undefined, readBytes),
+    );
+  }
+
+  /** Ends the lease, and deletes the key or gives it another value. Returns false if the key was not ours any more. */
+  async end(options: CallOptions, replacement?: { value: Uint8Array; ttlMs: number }): Promise<boolean> {
+    const { key, deps } = this;
+    this.abort(new QuorateError('REFUSED', 'the lock was released'));
+    await this.renewal;
+    while (this.version !== 0) {
+      const { applied } = await deps.runner.run('release', options, () =>
+        replacement === undefined
+          ? compareAndDeleteCall(key, this.version)
+          : compareAndSetCall(key, this.version, replacement.value, { ttl: replacement.ttlMs }),
+      );
+      // A renewal whose outcome was unknown may have given the key another version.
+      const found = applied ? null : await this.read(options);
+      this.version = this.versionIfOurs(found);
+      if (applied) return true;
+    }
+    return false;
+  }
+
+  private async writeAndRead(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
+    const { runner, clock } = this.deps;
+    const write = compareAndSetCall(this.key, this.version, this.owner, { ttl: this.ttlMs });
+    await runner.run('lease', options, () => write).catch(ignoreUnknownOutcome);
+    const sentAt = clock.monoMs();
+    const found = await this.read(options);
+    this.version = this.versionIfOurs(found);
+    if (this.version !== 0 && !this.signal.aborted)
+      this.holdFor(sentAt, Math.min(this.ttlMs, found?.ttlMs ?? Infinity));
+    return found;
+  }
+
+  private holdFor(fromMs: MonoMs, ttlMs: number): void {
+    const { clock, waits } = this.deps;
+    this.heldUntil = fromMs + TRUSTED_RATIO * ttlMs;
+    const nowMs = clock.monoMs();
+    const expired = new QuorateError(
+      'DEADLINE_EXCEEDED',
+      'the lock is lost: it could not be renewed in time',
+    );
+    for (const stop of this.stops) stop();
+    this.stops = [
+      waits.after(this.heldUntil - nowMs, () => this.abort(expired)),
+      waits.after(fromMs + RENEW_RATIO * ttlMs - nowMs, () => (this.renewal = this.renew())),
+      waits.onClose(() => this.abort(clientIsClosed())),
+    ];
+  }
+
+  private async renew(): Promise<void> {
+    const { clock, waits } = this.deps;
+    try {
+      await this.writeAndRead({ deadline: Math.max(1, Math.ceil(this.heldUntil - clock.monoMs())) });
+      if (this.version === 0)
+        this.abort(new QuorateError('REFUSED', 'the lock is lost: its key was deleted, or has expired'));
+    } catch {
+      if (this.signal.aborted) return;
+      this.stops.push(waits.after(RETRY_MS, () => (this.renewal = this.renew())));
+    }
+  }
+
+  private abort(reason: QuorateError): void {
+    for (const stop of this.stops.splice(0)) stop();
+    this.controller.abort(reason);
+  }
+
+  private versionIfOurs(found: ValueWithMeta<Uint8Array> | null): number {
+    return found !== null && equalBytes(found.value, this.owner) ? found.version : 0;
+  }
+}
+
+function ignoreUnknownOutcome(error: unknown): void {
+  if (!QuorateError.is(error) || error.code !== 'OUTCOME_UNKNOWN') throw error;
+}

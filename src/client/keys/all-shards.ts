@@ -1,0 +1,131 @@
+/**
+ * Calls that go through all shards: scans, deleting by prefix, and clearing.
+ *
+ * Shards keep their keys in the order of hashes. So a scan in the order of the keys reads all keys with the prefix, and keeps
+ * the lowest ones. If more are wanted than it keeps, it reads them all again for the next ones.
+ */
+import { EMPTY_BYTES, QuorateError, type Slot } from '../../base/index.js';
+import type { ClientDeps } from '../client-deps.js';
+import { readSignal, type CallOptions } from '../client-options.js';
+import { checkOptions, invalidArgument, readChoice, readInteger } from '../invalid-argument.js';
+import { CALL_OPTIONS } from './key-operations.js';
+import { decodeString, encodeKey, type Key } from './keys-and-values.js';
+import { deleteCall } from './operations.js';
+import { clearCall, scanCall } from './shard-calls.js';
+
+/** Keys that one page looks at. */
+const PAGE_KEYS = 5000;
+/** Shards that are read at the same time. */
+const SHARDS_AT_ONCE = 8;
+/** Keys that an ordered scan keeps from one pass over the shards. */
+const PASS_KEYS_MAX = 250_000;
+
+export interface ScanOptions extends CallOptions {
+  /** Default: all keys. */
+  readonly prefix?: Key;
+  /** At most so many keys. */
+  readonly limit?: number;
+  /** Only keys behind this one: the last key of the scan before. Not with the order `none`. */
+  readonly after?: Key;
+  /** `key` (default): ascending by bytes. `none` needs no memory, and returns its first keys at once. */
+  readonly order?: 'key' | 'none';
+  /** The form of the keys. Default `string`. */
+  readonly as?: 'string' | 'bytes';
+}
+
+/** The first slot of each shard. Rejects with UNAVAILABLE if no node has sent the shard map by the deadline. */
+export async function shardSlots(deps: ClientDeps, options: CallOptions | undefined): Promise<Slot[]> {
+  const { dispatcher, runner, waits } = deps;
+  if (!dispatcher.routes.isKnown) {
+    const late = (): Error =>
+      new QuorateError('UNAVAILABLE', `no cluster was found (${dispatcher.lastFailure})`);
+    await waits.within(deps.mapIsKnown, runner.timeoutOf(options), late, readSignal(options?.signal));
+  }
+  return dispatcher.routes.shards.map(({ firstSlot }) => firstSlot);
+}
+
+export async function* scan(
+  deps: ClientDeps,
+  options: ScanOptions = {},
+): AsyncGenerator<string | Uint8Array> {
+  checkOptions(options, [...CALL_OPTIONS, 'prefix', 'limit', 'after', 'order', 'as']);
+  const prefix = encodeKey(options.prefix ?? EMPTY_BYTES, 'prefix');
+  const after = options.after === undefined ? null : sortable(encodeKey(options.after, 'after'));
+  const isOrdered = readChoice('order', options.order, ['key', 'none']) === 'key';
+  const isText = readChoice('as', options.as, ['string', 'bytes']) === 'string';
+  let left = options.limit === undefined ? Infinity : readInteger('limit', options.limit, 1);
+  if (after !== null && !isOrdered)
+    throw invalidArgument('after', options.after, "no value with the order 'none'");
+
+  const pages = (): AsyncIterable<readonly Uint8Array[]> => pagesOf(deps, prefix, options);
+  for await (const keys of isOrdered ? inOrder(pages, after, left) : pages()) {
+    for (const key of keys) {
+      yield isText ? decodeString(key, 0, key.length) : key.slice();
+      if (--left === 0) return;
+    }
+  }
+}
+
+/** Returns how many keys it deleted. */
+export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: CallOptions): Promise<number> {
+  checkOptions(options, CALL_OPTIONS);
+  const bytes = encodeKey(prefix, 'prefix');
+  if (bytes.length === 0)
+    throw invalidArgument('prefix', prefix, 'at least one character; clear() deletes all keys');
+  let count = 0;
+  for await (const keys of pagesOf(deps, bytes, options)) {
+    const existed = await deps.runner.runMany('deletePrefix', options, () =>
+      keys.map((key) => deleteCall(key)),
+    );
+    count += existed.filter(Boolean).length;
+  }
+  return count;
+}
+
+export async function clear(deps: ClientDeps, options?: CallOptions): Promise<void> {
+  checkOptions(options, CALL_OPTIONS);
+  const slots = await shardSlots(deps, options);
+  await Promise.all(slots.map((slot) => deps.runner.run('clear', options, () => clearCall(slot))));
+}
+
+/** All keys with the prefix, each once, in lists that are not empty. */
+async function* pagesOf(
+  deps: ClientDeps,
+  prefix: Uint8Array,
+  options: CallOptions | undefined,
+): AsyncGenerator<readonly Uint8Array[]> {
+  const places = (await shardSlots(deps, options)).map((slot) => ({ slot, cursor: 0 }));
+  while (places.length > 0) {
+    const pages = places.splice(0, SHARDS_AT_ONCE).map(async ({ slot, cursor }) => {
+      const page = await deps.runner.run('scan', options, () => scanCall(slot, prefix, cursor, PAGE_KEYS));
+      if (!page.isLast) places.push({ slot, cursor: page.cursor });
+      return page.keys;
+    });
+    const keys = (await Promise.all(pages)).flat();
+    if (keys.length > 0) yield keys;
+  }
+}
+
+async function* inOrder(
+  pages: () => AsyncIterable<readonly Uint8Array[]>,
+  after: string | null,
+  limit: number,
+): AsyncGenerator<readonly Uint8Array[]> {
+  const count = Math.min(limit, PASS_KEYS_MAX);
+  for (;;) {
+    let lowest: string[] = [];
+    for await (const keys of pages()) {
+      for (const key of keys.map(sortable)) if (after === null || key > after) lowest.push(key);
+      if (lowest.length > 2 * count) lowest = lowest.sort().slice(0, count);
+    }
+    lowest = lowest.sort().slice(0, count);
+    for (const key of lowest) yield [Uint8Array.from(key, (character) => character.charCodeAt(0))];
+    if (lowest.length < count) return;
+    after = lowest.at(-1) as string;
+  }
+}
+
+/** A character for each byte: such strings are small, and sort as the bytes do. */
+function sortable(key: Uint8Array): string {
+  return String.fromCharCode.apply(null, key as unknown as number[]);
+}

@@ -1,0 +1,169 @@
+/** A namespace as the program sees it: checks arguments, asks the near cache first, and counts. namespace.ts describes it. */
+import { isUnavailable } from '../calls/shard-breakers.js';
+import type { ClientDeps } from '../client-deps.js';
+import type { ClientEventMap } from '../client-events.js';
+import { callOptionsOf, type CallOptions } from '../client-options.js';
+import { clientIsClosed } from '../dispatch/failures.js';
+import { checkFunction, checkOptions, invalidArgument } from '../invalid-argument.js';
+import { deletePrefix } from '../keys/all-shards.js';
+import { CALL_OPTIONS } from '../keys/key-operations.js';
+import { EntryStore, ttlOf } from './entry-store.js';
+import { Loading } from './loading.js';
+import {
+  GET_OPTIONS,
+  LOAD_OPTIONS,
+  readKey,
+  readPolicy,
+  SET_OPTIONS,
+  type NamespaceSettings,
+  type Policy,
+} from './namespace-options.js';
+import type {
+  Entry,
+  GetOptions,
+  Loader,
+  LoadOptions,
+  Namespace,
+  NamespaceKey,
+  NamespaceStats,
+  SetOptions,
+} from './namespace.js';
+import type { Copy } from './near-cache.js';
+
+type Outcome = ClientEventMap['read']['outcome'];
+
+export class CachedNamespace<T> implements Namespace<T> {
+  private readonly store: EntryStore;
+  private readonly loading: Loading;
+  private readonly counts: Record<Outcome, number> = { near: 0, hit: 0, stale: 0, miss: 0 };
+  private isClosed = false;
+
+  /** The empty name stands for keys without a prefix. */
+  constructor(
+    private readonly deps: ClientDeps,
+    readonly name: string,
+    readonly settings: NamespaceSettings,
+    private readonly onClosed: () => void,
+  ) {
+    this.store = new EntryStore(deps, name, settings);
+    this.loading = new Loading(deps, this.store, settings);
+  }
+
+  get(key: NamespaceKey, options?: GetOptions): Promise<T | undefined> {
+    const copy = options === undefined ? this.findNear(key, this.settings.policy, 0) : undefined;
+    if (copy !== undefined) return copy.promise as Promise<T | undefined>;
+    return this.getEntry(key, options).then((entry) => entry?.value);
+  }
+
+  async getEntry(given: NamespaceKey, options?: GetOptions): Promise<Entry<T> | undefined> {
+    const key = readKey(given);
+    const policy = this.policyOf(options, GET_OPTIONS);
+    const copy = this.findNear(key, policy, 0);
+    const entry =
+      copy === undefined ? await this.read(key, policy, callOptionsOf(options)) : this.store.entryOf(copy);
+    return entry?.value === undefined ? undefined : (entry as Entry<T>);
+  }
+
+  getOrLoad<Result extends T | undefined = T>(
+    key: NamespaceKey,
+    loader: Loader<T, Result>,
+    options?: LoadOptions,
+  ): Promise<T | Extract<Result, undefined>> {
+    try {
+      checkFunction('loader', loader);
+      return this.obtain(key, loader as Loader<unknown>, this.policyOf(options, LOAD_OPTIONS)) as Promise<T>;
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  async set(key: NamespaceKey, value: T, options?: SetOptions): Promise<void> {
+    if (value === undefined) throw invalidArgument('value', value, 'a value; delete() removes a key');
+    return this.store.set(readKey(key), value, this.policyOf(options, SET_OPTIONS), callOptionsOf(options));
+  }
+
+  async delete(key: NamespaceKey, options?: CallOptions): Promise<boolean> {
+    this.policyOf(options, CALL_OPTIONS);
+    return this.store.delete(readKey(key), callOptionsOf(options));
+  }
+
+  async clear(options?: CallOptions): Promise<void> {
+    this.policyOf(options, CALL_OPTIONS);
+    await deletePrefix(this.deps, this.store.prefix, options).finally(() => this.store.near?.dropAll());
+  }
+
+  stats(): NamespaceStats {
+    const { counts, loading } = this;
+    const { near } = this.store;
+    return {
+      hits: counts.near + counts.hit + counts.stale,
+      nearHits: counts.near,
+      staleHits: counts.stale,
+      misses: counts.miss,
+      loads: loading.loads,
+      loadErrors: loading.loadErrors,
+      nearEntries: near?.size ?? 0,
+      nearBytes: near?.bytes ?? 0,
+    };
+  }
+
+  close(): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.store.near?.close();
+    this.onClosed();
+  }
+
+  /** This process has invalidated a tag, and need not wait for the watch to say so. */
+  onInvalidated(marker: string): void {
+    this.store.near?.dropByMarker(marker);
+  }
+
+  private obtain(key: NamespaceKey, loader: Loader<unknown>, policy: Policy): Promise<unknown> {
+    // A value that is due for a refresh is read from the cluster, where another process may have refreshed it.
+    const copy = this.findNear(key, policy, policy.refreshAheadMs);
+    if (copy !== undefined) return copy.promise as Promise<unknown>;
+    const obtained = this.loading.obtain(readKey(key), loader, policy).then(({ value, outcome }) => {
+      this.count(outcome);
+      return value;
+    });
+    return policy.signal === null ? obtained : this.deps.waits.race(obtained, policy.signal);
+  }
+
+  private findNear(key: NamespaceKey, { maxStaleMs }: Policy, freshMs: number): Copy | undefined {
+    const copy = this.store.near?.find(typeof key === 'number' ? String(key) : key, maxStaleMs, freshMs);
+    if (copy !== undefined) this.count('near');
+    return copy;
+  }
+
+  private async read(key: string, policy: Policy, options: CallOptions): Promise<Entry<unknown> | undefined> {
+    try {
+      const { state, value, version, freshMs } = await this.store.read(key, options);
+      this.count(state === 'fresh' ? 'hit' : 'miss');
+      return state === 'fresh'
+        ? { value, version, ttlMs: ttlOf(freshMs), source: 'cluster', stalenessMs: 0 }
+        : undefined;
+    } catch (error) {
+      if (policy.onUnavailable === 'throw' || !isUnavailable(error) || this.isClosed) throw error;
+      const entry = policy.onUnavailable === 'stale' ? await this.store.readAnyCopy(key, options) : undefined;
+      this.count(entry === undefined ? 'miss' : 'stale');
+      return entry;
+    }
+  }
+
+  private count(outcome: Outcome): void {
+    this.counts[outcome]++;
+    if (this.deps.events.hasListeners('read'))
+      this.deps.events.emit('read', { namespace: this.name, outcome });
+  }
+
+  /** Throws for wrong options, a signal that has fired, and a namespace that is closed. */
+  private policyOf(options: LoadOptions | undefined, known: readonly string[]): Policy {
+    if (this.isClosed) throw clientIsClosed(this.deps.waits.isClosed ? 'client' : 'namespace');
+    if (options === undefined) return this.settings.policy;
+    checkOptions(options, known);
+    const policy = readPolicy(this.settings.policy, options);
+    if (policy.signal?.aborted === true) throw policy.signal.reason;
+    return policy;
+  }
+}

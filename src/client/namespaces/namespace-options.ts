@@ -1,0 +1,176 @@
+/** Checks the options of namespaces and of their calls, and fills in the defaults. Every function throws INVALID_ARGUMENT. */
+import { readSignal, type CallOptions } from '../client-options.js';
+import type { AbortSource } from '../calls/abort-signals.js';
+import { parseDuration } from '../durations.js';
+import { checkOptions, invalidArgument, readChoice, readInteger } from '../invalid-argument.js';
+import { CALL_OPTIONS } from '../keys/key-operations.js';
+import type { LoadOptions, NamespaceOptions } from './namespace.js';
+import type { ValueCoderOptions } from './value-coder.js';
+
+const STALENESS = ['maxStale', 'onUnavailable'];
+const LIFETIME = ['ttl', 'jitter', 'staleWhileRevalidate', 'staleIfError', 'tags'];
+const LOADER = ['loadTimeout', 'wait', 'refreshAhead', 'negativeTtl'];
+export const GET_OPTIONS = [...CALL_OPTIONS, ...STALENESS];
+export const SET_OPTIONS = [...CALL_OPTIONS, ...LIFETIME];
+export const LOAD_OPTIONS = [...GET_OPTIONS, ...LIFETIME, ...LOADER];
+export const NAMESPACE_OPTIONS = [
+  ...[...LIFETIME, ...STALENESS, ...LOADER],
+  ...['codec', 'schema', 'compressOver', 'near', 'loaderBreaker'],
+];
+
+const CODECS = ['structured', 'json', 'msgpack', 'bytes'] as const;
+const TAGS_MAX = 16;
+const NAME_LENGTH_MAX = 256;
+const NEAR_BYTES_DEFAULT = 32 * 1024 * 1024;
+const DAY_MS = 86_400_000;
+const UNIT_BYTES: Readonly<Record<string, number>> = { kb: 2 ** 10, mb: 2 ** 20, gb: 2 ** 30 };
+/** Half of a surrogate pair: UTF-8 can't carry it, so two such strings would be one key. */
+const BROKEN_TEXT = /\p{Surrogate}/u;
+
+/** The options of one call. Times that were not given are 0, except `ttlMs`, which is Infinity then. */
+export interface Policy {
+  readonly ttlMs: number;
+  readonly jitter: number;
+  readonly revalidateMs: number;
+  readonly ifErrorMs: number;
+  readonly tags: readonly string[];
+  readonly maxStaleMs: number;
+  readonly onUnavailable: 'throw' | 'miss' | 'stale';
+  readonly loadTimeoutMs: number;
+  readonly waitMs: number;
+  readonly refreshAheadMs: number;
+  readonly negativeTtlMs: number;
+  /** For calls to the cluster. */
+  readonly call: CallOptions;
+  readonly signal: AbortSource | null;
+}
+
+export const DEFAULT_POLICY: Policy = {
+  ttlMs: Infinity,
+  jitter: 0,
+  revalidateMs: 0,
+  ifErrorMs: 0,
+  tags: [],
+  maxStaleMs: 1000,
+  onUnavailable: 'throw',
+  loadTimeoutMs: 10_000,
+  waitMs: 0,
+  refreshAheadMs: 0,
+  negativeTtlMs: 0,
+  call: {},
+  signal: null,
+};
+
+export interface NamespaceSettings extends ValueCoderOptions {
+  readonly policy: Policy;
+  /** 0: there is no near cache. */
+  readonly nearBytesMax: number;
+  readonly loaderBreaker: { readonly failures: number; readonly pauseMs: number } | null;
+}
+
+export function readNamespaceOptions(options: NamespaceOptions<unknown> = {}): NamespaceSettings {
+  checkOptions(options, NAMESPACE_OPTIONS);
+  const { codec, schema, compressOver, near = false, loaderBreaker = false } = options;
+  if (schema !== undefined && typeof schema?.['~standard']?.validate !== 'function') {
+    throw invalidArgument('schema', schema, 'a Standard Schema, such as one of Zod, Valibot or ArkType');
+  }
+  const nearOptions = readSwitch('near', near, ['bytesMax']);
+  const breaker = readSwitch('loaderBreaker', loaderBreaker, ['failures', 'pause']);
+  return {
+    policy: readPolicy(DEFAULT_POLICY, options),
+    codec: readCodec(codec),
+    schema: schema ?? null,
+    compressOverBytes: compressOver === undefined ? Infinity : parseSize('compressOver', compressOver),
+    nearBytesMax:
+      nearOptions === null ? 0 : parseSize('near.bytesMax', nearOptions['bytesMax'] ?? NEAR_BYTES_DEFAULT),
+    loaderBreaker: breaker && {
+      failures: readInteger('loaderBreaker.failures', breaker['failures'] ?? 5, 1),
+      pauseMs: parseDuration('loaderBreaker.pause', breaker['pause'] ?? 10_000),
+    },
+  };
+}
+
+/** The options on top of `base`. Tags are added to those of `base`. */
+export function readPolicy(base: Policy, options: LoadOptions): Policy {
+  const time = (name: keyof LoadOptions, byDefault: number, maxMs?: number): number =>
+    options[name] === undefined ? byDefault : parseDuration(name, options[name], maxMs);
+  const timeOrZero = (name: keyof LoadOptions, byDefault: number): number =>
+    options[name] === 0 ? 0 : time(name, byDefault);
+  const { jitter = base.jitter, onUnavailable = base.onUnavailable, tags, deadline } = options;
+  if (typeof jitter !== 'number' || !(jitter >= 0 && jitter <= 1))
+    throw invalidArgument('jitter', jitter, 'a number from 0 to 1');
+  const policy = {
+    ttlMs: time('ttl', base.ttlMs),
+    jitter,
+    revalidateMs: timeOrZero('staleWhileRevalidate', base.revalidateMs),
+    ifErrorMs: timeOrZero('staleIfError', base.ifErrorMs),
+    tags: tags === undefined ? base.tags : readTags(base.tags, tags),
+    maxStaleMs: timeOrZero('maxStale', base.maxStaleMs),
+    onUnavailable: readChoice('onUnavailable', onUnavailable, ['throw', 'miss', 'stale']),
+    loadTimeoutMs: time('loadTimeout', base.loadTimeoutMs, DAY_MS),
+    waitMs: time('wait', base.waitMs),
+    refreshAheadMs: timeOrZero('refreshAhead', base.refreshAheadMs),
+    negativeTtlMs: timeOrZero('negativeTtl', base.negativeTtlMs),
+    call: deadline === undefined ? base.call : { deadline: time('deadline', 0, DAY_MS) },
+    signal: readSignal(options.signal),
+  };
+  const isAlwaysDue = policy.refreshAheadMs > 0 && policy.refreshAheadMs >= policy.ttlMs * (1 - jitter);
+  if (isAlwaysDue) throw invalidArgument('refreshAhead', policy.refreshAheadMs, 'less than the shortest ttl');
+  return policy;
+}
+
+export function readKey(key: unknown): string {
+  if (typeof key === 'string' ? !BROKEN_TEXT.test(key) : Number.isFinite(key)) return String(key);
+  throw invalidArgument('key', key, 'a well-formed string or a finite number');
+}
+
+/** The name of a namespace or a tag. */
+export function readName(what: string, name: unknown): string {
+  if (typeof name === 'string' && name !== '' && name.length <= NAME_LENGTH_MAX && !BROKEN_TEXT.test(name))
+    return name;
+  throw invalidArgument(what, name, `a string of 1 to ${NAME_LENGTH_MAX} characters`);
+}
+
+function readTags(base: readonly string[], given: unknown): string[] {
+  if (!Array.isArray(given)) throw invalidArgument('tags', given, 'an array of strings');
+  const tags = [...new Set([...base, ...given.map((tag) => readName('tags', tag))])];
+  if (tags.length > TAGS_MAX) throw invalidArgument('tags', tags.length, `at most ${TAGS_MAX} of them`);
+  return tags;
+}
+
+function readCodec(codec: NamespaceOptions<unknown>['codec']): ValueCoderOptions['codec'] {
+  if (typeof codec !== 'object' || codec === null) return readChoice('codec', codec, CODECS);
+  const isOwnName = !(CODECS as readonly string[]).includes(readName('codec.name', codec.name));
+  if (isOwnName && typeof codec.encode === 'function' && typeof codec.decode === 'function') return codec;
+  throw invalidArgument(
+    'codec',
+    codec,
+    'an object with encode, decode, and a name that no built-in codec has',
+  );
+}
+
+/** An option that is false, true, or an object with details. Returns null, or the details. */
+function readSwitch(
+  name: string,
+  given: unknown,
+  known: readonly string[],
+): Readonly<Record<string, unknown>> | null {
+  if (typeof given === 'boolean') return given ? {} : null;
+  if (typeof given !== 'object' || given === null) {
+    throw invalidArgument(name, given, `true, false, or an object with ${known.join(', ')}`);
+  }
+  checkOptions(given, known);
+  return given as Readonly<Record<string, unknown>>;
+}
+
+function parseSize(name: string, given: unknown): number {
+  const [, digits, unit = ''] =
+    (typeof given === 'string' ? /^([0-9]{1,9})(kb|mb|gb)$/.exec(given) : null) ?? [];
+  const bytes = digits === undefined ? given : Number(digits) * (UNIT_BYTES[unit] ?? NaN);
+  if (typeof bytes === 'number' && Number.isSafeInteger(bytes) && bytes >= 0) return bytes;
+  throw invalidArgument(
+    name,
+    given,
+    "bytes as an integer, or an integer with a unit such as '512kb', '64mb', '1gb'",
+  );
+}

@@ -1,0 +1,277 @@
+/**
+ * The copies of a namespace's values in this process (docs/decisions/0049-namespaces.md).
+ *
+ * The rule: a copy is returned only if it is known to have been the key's value at most `maxStale` ago. That is known of the moment
+ * at which its read was sent. It is also known of the moment at which a probe of the watch was sent, if the watch ran without a gap
+ * from before that read until the probe's answer, and told of no later change of the key or of its tags' markers.
+ *
+ * So nothing has to notice that a stream is lost or a node stands still: without answers to probes the copies grow too old.
+ */
+import { encodeUtf8, slotOfKey, type GroupId, type MonoMs, type QuorateError } from '../../base/index.js';
+import { EventType, type ShardChangesMessage } from '../../codec/cache/index.js';
+import type { CancelTimer } from '../../ports/index.js';
+import type { ClientDeps } from '../client-deps.js';
+import { decodeString, isPlainObject } from '../keys/keys-and-values.js';
+import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
+import { MARKER_PREFIX } from './tags.js';
+
+/** Counted for each copy beside its encoded value and its keys. */
+const COPY_BYTES = 256;
+/** Probes within `maxStale`, so that one may be late. */
+const PROBES_PER_BOUND = 3;
+const PROBE_MS_MIN = 10;
+/** After this time without a read, only the watch's own few probes are sent. */
+const IDLE_MS = 30_000;
+const REWATCH_MS = 10_000;
+
+class WatchedShard {
+  /** Changes when the watch begins, ends or has a gap; 0 while it doesn't run. */
+  run = 0;
+  /** The watch has told all changes that were acknowledged before this time. */
+  completeAt: MonoMs = -Infinity;
+  readonly copies = new Set<Copy>();
+
+  constructor(readonly id: GroupId) {}
+}
+
+/** A value, or at first the read that is to bring it. */
+export class Copy {
+  /** Resolved with `value`: a hit returns it, and allocates nothing. */
+  promise: Promise<unknown> | null = null;
+  value: unknown;
+  /** Of the value; 0 until it is there. */
+  version = 0;
+  /** The highest version of a change that concerns the key, as far as the watch told during the read. */
+  changedVersion = 0;
+  freshUntil: MonoMs = 0;
+  bytes = 0;
+  isUsed = false;
+  readonly markers: string[] = [];
+  readonly run: number;
+
+  constructor(
+    readonly key: string,
+    readonly shard: WatchedShard,
+    readonly readAt: MonoMs,
+  ) {
+    this.run = shard.run;
+  }
+
+  /** The latest time at which this is known to have been the key's value. */
+  get knownAt(): MonoMs {
+    const { shard, run, readAt } = this;
+    return run !== 0 && run === shard.run && shard.completeAt > readAt ? shard.completeAt : readAt;
+  }
+}
+
+export interface NearCacheOptions {
+  readonly namespace: string;
+  readonly prefix: string;
+  readonly bytesMax: number;
+  /** The bound that most reads ask for. */
+  readonly maxStaleMs: number;
+}
+
+export class NearCache implements WatchStreamOwner {
+  bytes = 0;
+  /** The oldest first. */
+  private readonly copies = new Map<string, Copy>();
+  private readonly reads = new Map<string, Copy>();
+  private readonly byMarker = new Map<string, Set<Copy>>();
+  private readonly shards = new Map<GroupId, WatchedShard>();
+  private runs = 0;
+  private stream: WatchStream | null = null;
+  private watchesMarkers = false;
+  private mayWatchAt: MonoMs = -Infinity;
+  private usedAt: MonoMs = 0;
+  private cancelProbe: CancelTimer | null = null;
+
+  constructor(
+    private readonly deps: ClientDeps,
+    private readonly options: NearCacheOptions,
+  ) {}
+
+  get size(): number {
+    return this.copies.size;
+  }
+
+  /** The key's copy if it is no older than `maxStaleMs`, and stays fresh for more than `freshMs`. */
+  find(key: string, maxStaleMs: number, freshMs: number): Copy | undefined {
+    const copy = this.copies.get(key);
+    if (copy === undefined) return undefined;
+    const nowMs = (this.usedAt = this.deps.clock.monoMs());
+    if (nowMs + freshMs >= copy.freshUntil || nowMs - copy.knownAt >= maxStaleMs) return undefined;
+    copy.isUsed = true;
+    return copy;
+  }
+
+  /** To be called before the key is read, and followed by `endRead`. Returns null if the result will not be kept. */
+  beginRead(key: string, fullKey: Uint8Array): Copy | null {
+    const { dispatcher, clock } = this.deps;
+    if (this.reads.has(key) || !dispatcher.routes.isKnown) return null;
+    this.usedAt = clock.monoMs();
+    if (this.stream === null && this.usedAt >= this.mayWatchAt) this.watch();
+    if (this.cancelProbe === null) this.probeLater();
+    const copy = new Copy(key, this.shardOf(dispatcher.routes.shardOf(slotOfKey(fullKey))), this.usedAt);
+    this.reads.set(key, copy);
+    copy.shard.copies.add(copy);
+    return copy;
+  }
+
+  /** To be called before a marker of the value's tags is read. */
+  addMarker(copy: Copy, marker: string): void {
+    if (this.reads.get(copy.key) !== copy) return;
+    copy.markers.push(marker);
+    this.byMarker.set(marker, (this.byMarker.get(marker) ?? new Set<Copy>()).add(copy));
+    // Only now: users without tags need no right to read markers.
+    if (this.watchesMarkers) return;
+    this.watchesMarkers = true;
+    this.watch();
+  }
+
+  /** `found` is a fresh value, `missing` if the key has none, or `unknown` if the read failed. */
+  endRead(
+    copy: Copy,
+    found: { value: unknown; version: number; freshMs: number; bytes: number } | 'missing' | 'unknown',
+  ): void {
+    const { key } = copy;
+    if (this.reads.get(key) !== copy) return;
+    if (found === 'unknown') return this.remove(copy);
+    if (found === 'missing' || copy.changedVersion > found.version) return this.drop(key);
+    copy.bytes = COPY_BYTES + found.bytes + 2 * (key + copy.markers.join()).length;
+    if (copy.bytes > this.options.bytesMax) return this.drop(key);
+    this.remove(this.copies.get(key));
+    this.reads.delete(key);
+    copy.value = freeze(found.value);
+    copy.promise = Promise.resolve(copy.value);
+    copy.version = found.version;
+    copy.freshUntil = copy.readAt + found.freshMs;
+    this.bytes += copy.bytes;
+    this.evict();
+    this.copies.set(key, copy);
+  }
+
+  /** This process changes the key. A read that is under way is not kept either. */
+  drop(key: string): void {
+    this.remove(this.copies.get(key));
+    this.remove(this.reads.get(key));
+  }
+
+  dropByMarker(marker: string): void {
+    for (const copy of this.byMarker.get(marker) ?? []) this.remove(copy);
+  }
+
+  dropAll(): void {
+    for (const shard of this.shards.values()) for (const copy of shard.copies) this.remove(copy);
+  }
+
+  close(): void {
+    this.mayWatchAt = Infinity;
+    this.cancelProbe?.();
+    this.endWatch();
+    this.dropAll();
+  }
+
+  onChanges({ shard: id, events, resync }: ShardChangesMessage, completeAt: MonoMs | null): void {
+    const shard = this.shardOf(id);
+    const { prefix } = this.options;
+    let isInDoubt = resync;
+    for (const { type, key: bytes, position } of events) {
+      if (type === EventType.cleared) isInDoubt = true;
+      const key = decodeString(bytes, 0, bytes.length);
+      if (key.startsWith(prefix)) {
+        this.onChange(this.copies.get(key.slice(prefix.length)), position.version);
+        this.onChange(this.reads.get(key.slice(prefix.length)), position.version);
+      }
+      // A marker is touched whenever an entry needs it to live longer.
+      if (type === EventType.touched) continue;
+      for (const copy of this.byMarker.get(key) ?? []) this.onChange(copy, position.version);
+    }
+    if (isInDoubt) for (const copy of shard.copies) this.remove(copy);
+    if (shard.run === 0) shard.run = ++this.runs;
+    if (completeAt !== null) shard.completeAt = Math.max(shard.completeAt, completeAt);
+  }
+
+  onFailure(error: QuorateError): void {
+    this.endWatch();
+    this.mayWatchAt = this.deps.clock.monoMs() + REWATCH_MS;
+    this.deps.events.emit('notWatched', { namespace: this.options.namespace, error });
+  }
+
+  /** A value shows all changes of its shard up to its own version: the markers were read after it. */
+  private onChange(copy: Copy | undefined, version: number): void {
+    if (copy === undefined) return;
+    if (copy.version === 0) copy.changedVersion = Math.max(copy.changedVersion, version);
+    else if (version > copy.version) this.remove(copy);
+  }
+
+  private remove(copy: Copy | undefined): void {
+    if (copy === undefined || !copy.shard.copies.delete(copy)) return;
+    if (copy.version === 0) this.reads.delete(copy.key);
+    else {
+      this.copies.delete(copy.key);
+      this.bytes -= copy.bytes;
+    }
+    for (const marker of copy.markers) {
+      const copies = this.byMarker.get(marker);
+      if (copies?.delete(copy) === true && copies.size === 0) this.byMarker.delete(marker);
+    }
+  }
+
+  /** The oldest copies go, but one that had a hit gets a second chance. So a hit only has to set a flag. */
+  private evict(): void {
+    if (this.bytes <= this.options.bytesMax) return;
+    // Some more than needed: finding the beginning of a Map takes longer with each deletion there.
+    const bytesLeft = 0.95 * this.options.bytesMax;
+    for (const copy of this.copies.values()) {
+      if (this.bytes <= bytesLeft) return;
+      if (copy.isUsed) {
+        copy.isUsed = false;
+        this.copies.delete(copy.key);
+        this.copies.set(copy.key, copy);
+      } else this.remove(copy);
+    }
+  }
+
+  private watch(): void {
+    if (this.mayWatchAt === Infinity) return;
+    this.endWatch();
+    const prefixes = [this.options.prefix, ...(this.watchesMarkers ? [MARKER_PREFIX] : [])].map(encodeUtf8);
+    const watched = { prefixes, keys: [], withValues: false, fromOldest: false };
+    this.stream = new WatchStream(this.deps, watched, new Map(), this);
+    this.stream.open();
+  }
+
+  private endWatch(): void {
+    this.stream?.close();
+    this.stream = null;
+    for (const shard of this.shards.values()) shard.run = 0;
+  }
+
+  private probeLater(): void {
+    const { clock, waits } = this.deps;
+    const { maxStaleMs } = this.options;
+    if (maxStaleMs === 0) return;
+    this.cancelProbe = waits.after(Math.max(PROBE_MS_MIN, maxStaleMs / PROBES_PER_BOUND), () => {
+      this.cancelProbe = null;
+      if (clock.monoMs() - this.usedAt > IDLE_MS) return;
+      const shards = [...this.shards.values()].filter(({ copies }) => copies.size > 0);
+      if (shards.length > 0) this.stream?.probe(shards.map(({ id }) => id));
+      this.probeLater();
+    });
+  }
+
+  private shardOf(id: GroupId): WatchedShard {
+    let shard = this.shards.get(id);
+    if (shard === undefined) this.shards.set(id, (shard = new WatchedShard(id)));
+    return shard;
+  }
+}
+
+/** All callers get the same object, so none may change it. Dates, maps, sets and bytes can't be frozen. */
+function freeze(value: unknown): unknown {
+  if ((Array.isArray(value) || isPlainObject(value)) && !Object.isFrozen(value)) {
+    Object.values(Object.freeze(value)).forEach(freeze);
+  }
+  return value;
+}

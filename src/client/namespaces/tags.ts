@@ -1,0 +1,142 @@
+/**
+ * Tags (docs/decisions/0049-namespaces.md). In each shard that has entries with a tag, a key of its own, the marker, holds a random
+ * number: the tag's generation. An entry remembers the generation from before its value was loaded, and counts only while the
+ * marker still has it.
+ *
+ * A hard invalidation deletes the markers, and a soft one adds 1 to them. A marker that expires or is evicted invalidates its
+ * entries, which is never wrong.
+ */
+import { encodeUtf8, QuorateError, slotOfKey, type Slot } from '../../base/index.js';
+import { CacheSetCondition } from '../../codec/cache/index.js';
+import type { ClientDeps } from '../client-deps.js';
+import { callOptionsOf, type CallOptions, type ReadOptions } from '../client-options.js';
+import { checkOptions, readFlag } from '../invalid-argument.js';
+import { shardSlots } from '../keys/all-shards.js';
+import { hashTagOf } from '../keys/hash-tags.js';
+import { CALL_OPTIONS } from '../keys/key-operations.js';
+import type { Call } from '../calls/call.js';
+import {
+  deleteCall,
+  persistCall,
+  readApplied,
+  readString,
+  readWithMetaCall,
+  setCall,
+  touchCall,
+} from '../keys/operations.js';
+import { countCall } from '../keys/shard-calls.js';
+import { readName } from './namespace-options.js';
+import type { StoredTag } from './stored-entry.js';
+
+export const MARKER_PREFIX = 'quorate:tag:';
+/** A generation that is higher by less than this came from soft invalidations. Any other was drawn anew. */
+const SOFT_STEPS_MAX = 2n ** 20n;
+/** For the marker that a soft invalidation makes where there was none. */
+const UNUSED_MARKER_MS = 1000;
+
+export interface InvalidateOptions extends CallOptions {
+  /** `getOrLoad` goes on returning the old values while it loads new ones. Default false: nobody gets them any more. */
+  readonly soft?: boolean;
+}
+
+export interface TagState {
+  readonly state: 'valid' | 'soft' | 'hard';
+  /** The marker's time to live; Infinity without one. */
+  readonly ttlMs: number;
+}
+
+/** A key of the client's own, in the shard that begins at this slot. */
+export function ownKey(prefix: string, name: string, firstSlot: Slot): string {
+  return prefix + name.replace(/[%{}]/g, encodeURIComponent) + hashTagOf(firstSlot);
+}
+
+/** The first slot of the key's shard. The shard map must be known. */
+export function firstSlotOf({ dispatcher: { routes } }: ClientDeps, key: Uint8Array): Slot {
+  const shard = routes.shardOf(slotOfKey(key));
+  return routes.shards.find(({ id }) => id === shard)?.firstSlot ?? 0;
+}
+
+export function markerKey(tag: string, firstSlot: Slot): string {
+  return ownKey(MARKER_PREFIX, tag, firstSlot);
+}
+
+/** The present generations of the tags in the key's shard. Their markers live at least `ttlMs` from now on. */
+export async function takeGenerations(
+  deps: ClientDeps,
+  key: Uint8Array,
+  tags: readonly string[],
+  ttlMs: number,
+  options: CallOptions,
+): Promise<StoredTag[]> {
+  if (tags.length === 0) return [];
+  await shardSlots(deps, options);
+  const slot = firstSlotOf(deps, key);
+  const run = <T>(call: Call<T>): Promise<T> => deps.runner.run('tag', options, () => call.asOptional());
+  // Twice as long as needed, so that most entries find a marker that needs no write.
+  const expiry = ttlMs === Infinity ? {} : { ttl: Math.ceil(2 * ttlMs) };
+  const take = async (name: string): Promise<StoredTag> => {
+    const marker = encodeUtf8(markerKey(name, slot));
+    for (;;) {
+      const found = await run(readWithMetaCall(marker, undefined, readString));
+      if (found !== null) {
+        const isShort = (found.ttlMs ?? Infinity) < ttlMs;
+        if (isShort)
+          await run(expiry.ttl === undefined ? persistCall(marker) : touchCall(marker, expiry.ttl));
+        return { name, generation: generationOf(found.value) };
+      }
+      const generation = drawGeneration(deps);
+      const { applied } = await run(
+        setCall(marker, String(generation), expiry, readApplied, CacheSetCondition.ifAbsent),
+      );
+      if (applied) return { name, generation };
+    }
+  };
+  return Promise.all(tags.map(take));
+}
+
+/** Compares the generation that an entry has with that of its marker. */
+export async function checkTag(
+  { runner }: ClientDeps,
+  marker: string,
+  { generation }: StoredTag,
+  options: ReadOptions,
+): Promise<TagState> {
+  const found = await runner.run('tag', options, () => readWithMetaCall(marker, options, readString));
+  if (found === null) return { state: 'hard', ttlMs: 0 };
+  const steps = generationOf(found.value) - BigInt(generation);
+  const state = steps === 0n ? 'valid' : steps > 0n && steps < SOFT_STEPS_MAX ? 'soft' : 'hard';
+  return { state, ttlMs: found.ttlMs ?? Infinity };
+}
+
+/** One write in each shard. `onEnded` gets each marker once its write has ended, however it did. */
+export async function invalidateTag(
+  deps: ClientDeps,
+  tag: string,
+  options: InvalidateOptions | undefined,
+  onEnded: (marker: string) => void,
+): Promise<void> {
+  readName('tag', tag);
+  checkOptions(options, [...CALL_OPTIONS, 'soft']);
+  const isSoft = readFlag('soft', options?.soft, false);
+  const markers = (await shardSlots(deps, options)).map((slot) => markerKey(tag, slot));
+  const write = (marker: string): Call<unknown> =>
+    isSoft ? countCall(marker, 1, UNUSED_MARKER_MS, String(drawGeneration(deps))) : deleteCall(marker);
+  try {
+    await deps.runner.runMany('invalidateTag', callOptionsOf(options), () => markers.map(write));
+  } finally {
+    markers.forEach(onEnded);
+  }
+}
+
+/** 62 random bits. */
+function drawGeneration({ entropy }: ClientDeps): bigint {
+  return (BigInt(entropy.u32() >>> 2) << 32n) + BigInt(entropy.u32());
+}
+
+function generationOf(text: string): bigint {
+  if (/^[0-9]{1,19}$/.test(text) && BigInt(text) < 2n ** 63n) return BigInt(text);
+  throw new QuorateError(
+    'WRONG_TYPE',
+    `a key that begins with ${MARKER_PREFIX} has a value that is no marker of a tag`,
+  );
+}

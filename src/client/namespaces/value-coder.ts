@@ -1,0 +1,132 @@
+/** Turns the values of a namespace into bytes and back: schema, codec and compression. No value changes on the way. */
+import { isBytes, QuorateError } from '../../base/index.js';
+import type { ValueFormat, ValueFormats } from '../../ports/index.js';
+import { messageOf } from '../client-events.js';
+import { decodeJson, encodeJson, isPlainObject } from '../keys/keys-and-values.js';
+import type { Codec, CodecName, StandardSchema } from './namespace.js';
+import type { StoredEntry } from './stored-entry.js';
+
+export type CodedValue = Pick<StoredEntry, 'codec' | 'isCompressed' | 'payload'>;
+
+export interface ValueCoderOptions {
+  readonly codec: CodecName | Codec<unknown>;
+  readonly schema: StandardSchema<unknown> | null;
+  /** Infinity: nothing is compressed. */
+  readonly compressOverBytes: number;
+}
+
+const JSON_FORMAT: ValueFormat = {
+  encode: (value) => encodeJson(checked(value, isJsonLeaf)),
+  decode: (bytes) => decodeJson(bytes, 0, bytes.length),
+};
+
+const BYTES_FORMAT: ValueFormat = {
+  encode: (value) => {
+    if (!isBytes(value)) throw new TypeError('the value is no Uint8Array');
+    return new Uint8Array(value);
+  },
+  decode: (bytes) => new Uint8Array(bytes),
+};
+
+export class ValueCoder {
+  private readonly name: string;
+  private readonly format: ValueFormat;
+  /** Reads values that were stored as they are, perhaps by another kind of client. */
+  private readonly plainFormat: ValueFormat;
+
+  constructor(
+    private readonly formats: ValueFormats,
+    private readonly options: ValueCoderOptions,
+  ) {
+    const { codec } = options;
+    this.name = typeof codec === 'string' ? codec : codec.name;
+    this.format = typeof codec === 'string' ? builtInFormat(formats, codec) : codec;
+    this.plainFormat = typeof codec === 'string' && codec !== 'bytes' ? JSON_FORMAT : this.format;
+  }
+
+  get hasSchema(): boolean {
+    return this.options.schema !== null;
+  }
+
+  /** Returns what the schema makes of the value. Rejects with INVALID_ARGUMENT. */
+  async validate(value: unknown): Promise<unknown> {
+    const { schema } = this.options;
+    if (schema === null) return value;
+    const result = await schema['~standard'].validate(value);
+    if (result.issues === undefined) return result.value;
+    const issues = result.issues.slice(0, 3).map(({ message, path = [] }) => {
+      const names = path.map((part) => String(typeof part === 'object' ? part.key : part));
+      return names.length === 0 ? message : `${names.join('.')}: ${message}`;
+    });
+    throw new QuorateError('INVALID_ARGUMENT', `value: it does not fit the schema (${issues.join('; ')})`, {
+      argument: 'value',
+    });
+  }
+
+  /** Throws INVALID_ARGUMENT. */
+  encode(value: unknown): CodedValue {
+    let payload: Uint8Array;
+    try {
+      payload = this.format.encode(value);
+      if (!isBytes(payload)) throw new TypeError('encode() returned no Uint8Array');
+    } catch (cause) {
+      const message = `value: the codec '${this.name}' can not store it: ${messageOf(cause)}`;
+      throw new QuorateError('INVALID_ARGUMENT', message, { argument: 'value' }, { cause });
+    }
+    const compressed =
+      payload.length > this.options.compressOverBytes ? this.formats.deflate(payload) : payload;
+    const isCompressed = compressed.length < payload.length;
+    return { codec: this.name, isCompressed, payload: isCompressed ? compressed : payload };
+  }
+
+  /** `bytes` is the length before compression. Rejects for a value of another codec, or one that the schema refuses. */
+  async decode({ codec, isCompressed, payload }: CodedValue): Promise<{ value: unknown; bytes: number }> {
+    if (codec !== '' && codec !== this.name) {
+      throw new QuorateError(
+        'WRONG_TYPE',
+        `it was written by the codec '${codec}', and not by '${this.name}'`,
+      );
+    }
+    const bytes = isCompressed ? this.formats.inflate(payload) : payload;
+    const value = (codec === '' ? this.plainFormat : this.format).decode(bytes);
+    return { value: await this.validate(value), bytes: bytes.length };
+  }
+}
+
+function builtInFormat({ structured, msgpack }: ValueFormats, name: CodecName): ValueFormat {
+  if (name === 'structured') return structured;
+  if (name !== 'msgpack') return name === 'json' ? JSON_FORMAT : BYTES_FORMAT;
+  return { encode: (value) => msgpack.encode(checked(value, isMsgpackLeaf)), decode: msgpack.decode };
+}
+
+function isJsonLeaf(value: unknown): boolean {
+  return value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value);
+}
+
+function isMsgpackLeaf(value: unknown): boolean {
+  return isJsonLeaf(value) || typeof value === 'number' || isBytes(value) || kindOf(value) === 'Date';
+}
+
+/**
+ * Returns the value if it consists of arrays, plain objects and such leaves. JSON and MessagePack would quietly turn anything else
+ * into something different. A property that is undefined is left out, and reads the same afterwards.
+ */
+function checked(value: unknown, isLeaf: (value: unknown) => boolean, path = 'value', depth = 0): unknown {
+  if (isLeaf(value)) return value;
+  if (depth > 100) throw new TypeError('it contains itself, or is nested more than 100 deep');
+  const isList = Array.isArray(value);
+  if (!isList && !isPlainObject(value)) {
+    throw new TypeError(
+      `${path} (${kindOf(value)}) would not come back as it is; the codec 'structured' keeps more`,
+    );
+  }
+  for (const [name, part] of isList ? value.entries() : Object.entries(value)) {
+    if (!isLeaf(part) && (isList || part !== undefined)) checked(part, isLeaf, `${path}.${name}`, depth + 1);
+  }
+  return value;
+}
+
+function kindOf(value: unknown): string {
+  if (typeof value === 'number') return String(value);
+  return typeof value === 'object' && value !== null ? (value.constructor?.name ?? 'object') : typeof value;
+}

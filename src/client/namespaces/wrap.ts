@@ -1,0 +1,223 @@
+/**
+ * `wrap`: the same object with a cache in front of it. Reading methods become `getOrLoad`, with a key made of the method's name and
+ * its arguments. Writing methods go through to the object, and then invalidate what they have changed.
+ */
+import { checkFunction, checkOptions, invalidArgument, readFlag } from '../invalid-argument.js';
+import { isPlainObject } from '../keys/keys-and-values.js';
+import { DEFAULT_POLICY, LOAD_OPTIONS, NAMESPACE_OPTIONS, readKey, readPolicy } from './namespace-options.js';
+import type { LoadOptions, Namespace, NamespaceOptions } from './namespace.js';
+import type { Namespaces } from './namespaces.js';
+
+type AsyncMethod = (...args: never[]) => Promise<unknown>;
+type MethodName<Store> = {
+  [Name in keyof Store]: Store[Name] extends AsyncMethod ? Name : never;
+}[keyof Store];
+type ArgumentsOf<Method> = Method extends (...args: infer Args) => unknown ? Args : never;
+
+export interface CachedMethod<Args extends unknown[]> extends Omit<LoadOptions, 'tags' | 'signal'> {
+  /** The key of a call. By default it is made of all arguments, which must be plain data. */
+  readonly key?: (...args: Args) => string | number;
+  readonly tags?: readonly string[] | ((...args: Args) => readonly string[]);
+}
+
+export interface WritingMethod<Store, Args extends unknown[]> {
+  /**
+   * The cached methods whose results a call changes. For each: a function from this call's arguments to those of the call that
+   * is changed, or `'all'`, as for lists. A list of names stands for `'all'` of each.
+   */
+  readonly invalidates:
+    | readonly MethodName<Store>[]
+    | { readonly [Name in MethodName<Store>]?: 'all' | ((...args: Args) => ArgumentsOf<Store[Name]>) };
+  /** Further tags to invalidate. */
+  readonly invalidatesTags?: (...args: Args) => readonly string[];
+  /** Loads the single calls of `invalidates` again before the method returns, so that the next reader finds them. */
+  readonly writeThrough?: boolean;
+}
+
+/** Only methods that return promises can be named. All other members are those of the object. */
+export type WrappedMethods<Store> = {
+  readonly [Name in MethodName<Store>]?:
+    CachedMethod<ArgumentsOf<Store[Name]>> | WritingMethod<Store, ArgumentsOf<Store[Name]>>;
+};
+
+export interface WrapOptions extends Omit<NamespaceOptions<unknown>, 'schema'> {
+  /** The namespace of the results. Default `wrapped`. Objects that have methods of the same name need one each. */
+  readonly name?: string;
+}
+
+type Method = (...args: unknown[]) => Promise<unknown>;
+type Target = readonly [name: string, argumentsOf: 'all' | ((...args: unknown[]) => unknown[])];
+
+const CACHED_OPTIONS = [...LOAD_OPTIONS.filter((name) => name !== 'signal'), 'key'];
+
+export class Wrappers {
+  /** By namespace and method, the object whose results are stored there. */
+  private readonly owners = new WeakMap<Namespace<unknown>, Map<string, object>>();
+
+  constructor(private readonly namespaces: Namespaces) {}
+
+  /** Throws INVALID_ARGUMENT. */
+  wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store {
+    if (typeof store !== 'object' || store === null) throw invalidArgument('store', store, 'an object');
+    if (!isPlainObject(methods))
+      throw invalidArgument('methods', methods, 'an object with options for each method');
+    checkOptions(options, [...NAMESPACE_OPTIONS.filter((name) => name !== 'schema'), 'name']);
+    const { name = 'wrapped', ...rest } = options ?? {};
+    const namespace = this.namespaces.get(name, Object.keys(rest).length === 0 ? undefined : rest);
+    const wrapper = new Wrapper(this.namespaces, namespace, store, methods);
+
+    const owners = this.owners.get(namespace) ?? new Map<string, object>();
+    const taken = [...wrapper.cached.keys()].find((method) => (owners.get(method) ?? store) !== store);
+    if (taken !== undefined)
+      throw invalidArgument('name', name, `another one: it has the results of another object's ${taken}()`);
+    for (const method of wrapper.cached.keys()) owners.set(method, store);
+    this.owners.set(namespace, owners);
+    return wrapper.proxy() as Store;
+  }
+}
+
+class Wrapper {
+  readonly cached = new Map<string, CachedMethod<unknown[]>>();
+  private readonly methods = new Map<string | symbol, Method>();
+  /** Methods of which some writer invalidates all results. These have a tag for that. */
+  private readonly lists = new Set<string>();
+
+  constructor(
+    private readonly namespaces: Namespaces,
+    private readonly namespace: Namespace<unknown>,
+    private readonly store: object,
+    methods: Readonly<Record<string, unknown>>,
+  ) {
+    const writers: [string, WritingMethod<unknown, unknown[]>][] = [];
+    for (const [name, options] of Object.entries(methods)) {
+      checkFunction(`store.${name}`, Reflect.get(store, name));
+      if (!isPlainObject(options))
+        throw invalidArgument(name, options, 'an object with options, such as { ttl } or { invalidates }');
+      if ('invalidates' in options)
+        writers.push([name, options as unknown as WritingMethod<unknown, unknown[]>]);
+      else this.addCached(name, options);
+    }
+    for (const [name, options] of writers) this.addWriter(name, options);
+  }
+
+  /** Other methods run on the object itself, so that its private fields work. The object may be frozen, so it is not the target. */
+  proxy(): object {
+    const { store, methods } = this;
+    return new Proxy(Object.create(store) as object, {
+      get(_, name) {
+        const member: unknown = methods.get(name) ?? Reflect.get(store, name);
+        const isUnbound = typeof member === 'function' && !methods.has(name) && name !== 'constructor';
+        return isUnbound ? (member.bind(store) as unknown) : member;
+      },
+      set: (_, name, value) => Reflect.set(store, name, value),
+    });
+  }
+
+  private addCached(name: string, options: CachedMethod<unknown[]>): void {
+    checkOptions(options, CACHED_OPTIONS);
+    const { key, tags = [], ...rest } = options;
+    if (key !== undefined) checkFunction(`${name}.key`, key);
+    readPolicy(DEFAULT_POLICY, typeof tags === 'function' ? rest : { ...rest, tags });
+    this.cached.set(name, options);
+    this.methods.set(name, async (...args) => {
+      const own = typeof tags === 'function' ? tags(...args) : tags;
+      const all = this.lists.has(name) ? [...own, this.tagOf(name)] : own;
+      return this.namespace.getOrLoad(this.keyOf(name, args), () => this.call(name, args), {
+        ...rest,
+        tags: all,
+      });
+    });
+  }
+
+  private addWriter(name: string, options: WritingMethod<unknown, unknown[]>): void {
+    checkOptions(options, ['invalidates', 'invalidatesTags', 'writeThrough']);
+    const { invalidates, invalidatesTags = () => [] } = options;
+    checkFunction(`${name}.invalidatesTags`, invalidatesTags);
+    const isThrough = readFlag(`${name}.writeThrough`, options.writeThrough, false);
+    const targets = this.readTargets(name, invalidates);
+    this.methods.set(name, async (...args) => {
+      // Before the write: if these functions throw, nothing has changed.
+      const calls = targets.flatMap(([target, of]) =>
+        of === 'all' ? [] : [this.callOf(target, of(...args))],
+      );
+      const tags = [
+        ...targets.flatMap(([target, of]) => (of === 'all' ? [this.tagOf(target)] : [])),
+        ...invalidatesTags(...args),
+      ];
+      const invalidate = (): Promise<unknown> =>
+        Promise.all([
+          ...calls.map(({ key }) => this.namespace.delete(key)),
+          ...tags.map((tag) => this.namespaces.invalidateTag(tag)),
+        ]);
+      const result = await this.call(name, args).catch(async (error: unknown) => {
+        // A write that failed may have changed something all the same.
+        await invalidate().catch(() => undefined);
+        throw error;
+      });
+      await invalidate();
+      // Loaded, and not set to the written value: two writers could set their values in another order than the object got them.
+      if (isThrough)
+        await Promise.allSettled(
+          calls.map(({ target, args }) => (this.methods.get(target) as Method)(...args)),
+        );
+      return result;
+    });
+  }
+
+  private readTargets(name: string, invalidates: unknown): Target[] {
+    const what = `${name}.invalidates`;
+    if (!Array.isArray(invalidates) && !isPlainObject(invalidates))
+      throw invalidArgument(what, invalidates, 'an array or an object');
+    const targets = Array.isArray(invalidates)
+      ? invalidates.map((target: string): Target => [target, 'all'])
+      : (Object.entries(invalidates) as Target[]);
+    for (const [target, argumentsOf] of targets) {
+      if (!this.cached.has(target))
+        throw invalidArgument(
+          what,
+          target,
+          `any of the cached methods: ${[...this.cached.keys()].join(', ')}`,
+        );
+      if (argumentsOf === 'all') this.lists.add(target);
+      else checkFunction(`${what}.${target}`, argumentsOf);
+    }
+    return targets;
+  }
+
+  private callOf(target: string, args: unknown): { target: string; args: unknown[]; key: string } {
+    if (!Array.isArray(args))
+      throw invalidArgument(`invalidates.${target}`, args, 'a function that returns an array of arguments');
+    return { target, args, key: this.keyOf(target, args) };
+  }
+
+  private async call(name: string, args: unknown[]): Promise<unknown> {
+    return (Reflect.get(this.store, name) as Method).apply(this.store, args);
+  }
+
+  private keyOf(name: string, args: unknown[]): string {
+    const key = this.cached.get(name)?.key;
+    if (key !== undefined) return `${name}:${readKey(key(...args))}`;
+    const given = args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1);
+    return `${name}:${given.map(textOf).join()}`;
+  }
+
+  private tagOf(name: string): string {
+    return `${this.namespace.name}:${name}`;
+  }
+}
+
+/** Equal arguments have equal texts, whatever the order of their properties is. No braces: they would be a hash tag. */
+function textOf(value: unknown): string {
+  if (typeof value === 'string') return JSON.stringify(value).replace(/[%{}]/g, encodeURIComponent);
+  if (typeof value === 'bigint') return `${value}n`;
+  if (value === null || ['number', 'boolean', 'undefined'].includes(typeof value)) return String(value);
+  if (Array.isArray(value)) return `[${value.map(textOf).join()}]`;
+  if (Object.prototype.toString.call(value) === '[object Date]') return `@${Number(value)}`;
+  if (!isPlainObject(value))
+    throw invalidArgument('argument', value, "plain data, or the option 'key' for this method");
+  const names = Object.keys(value).filter((name) => value[name] !== undefined);
+  return `(${names
+    .sort()
+    .map((name) => `${textOf(name)}:${textOf(value[name])}`)
+    .join()})`;
+}

@@ -1,0 +1,240 @@
+/**
+ * A watch as the program sees it: events in a queue, for a `for await` loop.
+ *
+ * The queue is bounded. When it is full the stream is closed, and the next changes wait in the cluster. When the loop has taken
+ * half of it, the stream is opened again where it had stopped.
+ */
+import { EMPTY_BYTES, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+import {
+  EventType,
+  type EventMessage,
+  type PositionMessage,
+  type ShardChangesMessage,
+} from '../../codec/cache/index.js';
+import type { ClientDeps } from '../client-deps.js';
+import { readSignal, type CallOptions } from '../client-options.js';
+import { checkOptions, invalidArgument, readChoice } from '../invalid-argument.js';
+import { CALL_OPTIONS } from '../keys/key-operations.js';
+import { decodeString, decodeValue, encodeKey } from '../keys/keys-and-values.js';
+import type { Watch, WatchEvent, WatchOptions } from './watch-events.js';
+import { parsePosition, WatchPosition } from './watch-position.js';
+import { WatchStream, type WatchStreamOwner } from './watch-stream.js';
+
+/** Bytes of the queue, with `ITEM_BYTES` for each item beside its key and value. */
+const QUEUE_BYTES_MAX = 8 * 1024 * 1024;
+const ITEM_BYTES = 256;
+const FILTERS_MAX = 64;
+const TYPE_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, number]) => [number, name]));
+
+/** An event, a gap, or only a new position. */
+interface Item {
+  readonly shard: GroupId;
+  readonly position: PositionMessage;
+  readonly event: EventMessage | 'resync' | null;
+  next: Item | null;
+}
+
+export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
+  pendingCount = 0;
+  private first: Item | null = null;
+  private last: Item | null = null;
+  private queuedBytes = 0;
+  private isSuspended = false;
+
+  private stream: WatchStream | null = null;
+  private readonly form: WatchOptions['as'];
+  private taken = new WatchPosition();
+  /** The cluster of the position that the program gave; empty if it gave none. */
+  private fromCluster = '';
+  /** With such a position: the shards that it has, and those that were told `resync` because it lacks them. */
+  private resumed: Set<GroupId> | null = null;
+  private readonly completeAt = new Map<GroupId, MonoMs>();
+
+  /** Null while the watch lasts. */
+  private end: { readonly error?: unknown } | null = null;
+  /** Those that wait for the next change of this object. */
+  private waiting: (() => void)[] = [];
+  private readonly stops: (() => void)[] = [];
+
+  /** Throws INVALID_ARGUMENT. */
+  constructor(
+    private readonly deps: ClientDeps,
+    options: WatchOptions = {},
+  ) {
+    checkOptions(options, ['prefix', 'key', 'from', 'as', 'signal']);
+    const { from = 'now', as } = options;
+    const hasFilter = options.prefix !== undefined || options.key !== undefined;
+    const prefixes = hasFilter ? keysOf('prefix', options.prefix) : [EMPTY_BYTES];
+    const keys = keysOf('key', options.key);
+    const count = prefixes.length + keys.length;
+    if (count === 0 || count > FILTERS_MAX)
+      throw invalidArgument('prefix and key', count, `1 to ${FILTERS_MAX} of them`);
+    this.form = as === undefined ? undefined : readChoice('as', as, ['bytes', 'string', 'json']);
+    if (from !== 'now' && from !== 'oldest') {
+      ({ clusterId: this.fromCluster, position: this.taken } = parsePosition(from));
+      this.resumed = new Set();
+    }
+    const signal = readSignal(options.signal);
+
+    const closed = new Promise<void>((resolve) => this.stops.push(resolve));
+    deps.waits
+      .race(closed, signal)
+      .catch((error: unknown) => this.stop(deps.waits.isClosed ? {} : { error }));
+    const begin = (): void => {
+      if (this.end !== null) return;
+      // The positions of another cluster mean nothing here.
+      if (this.fromCluster !== deps.dispatcher.routes.clusterId) this.taken = new WatchPosition();
+      const positions = this.taken.toMap();
+      for (const shard of positions.keys()) this.resumed?.add(shard);
+      const watched = { prefixes, keys, withValues: as !== undefined, fromOldest: from === 'oldest' };
+      this.stream = new WatchStream(deps, watched, positions, this);
+      this.stream.open();
+    };
+    if (deps.dispatcher.routes.isKnown) begin();
+    else void deps.mapIsKnown.then(begin);
+  }
+
+  get position(): string {
+    return this.taken.toText(this.deps.dispatcher.routes.clusterId || this.fromCluster);
+  }
+
+  async ready(options?: CallOptions): Promise<void> {
+    checkOptions(options, CALL_OPTIONS);
+    const { clock, runner, waits, dispatcher } = this.deps;
+    const timeoutMs = runner.timeoutOf(options);
+    const signal = readSignal(options?.signal);
+    // Probes count whole milliseconds.
+    const calledAt = Math.ceil(clock.monoMs());
+    await waits.sleep(2, signal);
+    this.stream?.probe([]);
+    const late = (): Error => {
+      const why = this.isSuspended ? 'its events are not taken' : (this.stream ?? dispatcher).lastFailure;
+      return new QuorateError('UNAVAILABLE', `the watch is not ready within ${timeoutMs} ms (${why})`);
+    };
+    await waits.within(this.completeUpTo(calledAt), timeoutMs, late, signal);
+  }
+
+  close(): void {
+    this.stop({});
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<WatchEvent<T>> {
+    try {
+      for (;;) {
+        const event = this.take();
+        if (event !== null) yield event;
+        else if (this.end === null) await this.nextChange();
+        else if ('error' in this.end) throw this.end.error;
+        else return;
+      }
+    } finally {
+      this.close();
+    }
+  }
+
+  onChanges({ shard, events, position, resync }: ShardChangesMessage, completeAt: MonoMs | null): void {
+    const isUnknownStart = this.resumed !== null && !this.resumed.has(shard);
+    this.resumed?.add(shard);
+    for (const event of events) if (TYPE_NAMES.has(event.type)) this.add(shard, event.position, event);
+    const isFirst = !this.completeAt.has(shard) && events.length === 0;
+    if (resync || isUnknownStart) this.add(shard, position, 'resync');
+    else if (this.first === null || isFirst) this.taken = this.taken.with(shard, position);
+    else this.add(shard, position, null);
+    this.completeAt.set(shard, completeAt ?? this.completeAt.get(shard) ?? -Infinity);
+    if (this.queuedBytes > QUEUE_BYTES_MAX) {
+      this.isSuspended = true;
+      this.stream?.close();
+    }
+    this.wake();
+  }
+
+  /** The loop gets the error behind the events that came before it. */
+  onFailure(error: QuorateError): void {
+    this.end = { error };
+    this.wake();
+  }
+
+  private async completeUpTo(time: MonoMs): Promise<void> {
+    const isComplete = (shard: GroupId): boolean => (this.completeAt.get(shard) ?? -Infinity) >= time;
+    while (this.stream?.shards.every(isComplete) !== true) {
+      if (this.end !== null) throw this.end.error ?? new QuorateError('UNAVAILABLE', 'the watch is closed');
+      await this.nextChange();
+    }
+  }
+
+  private add(shard: GroupId, position: PositionMessage, event: Item['event']): void {
+    const item = { shard, position, event, next: null };
+    if (this.last === null) this.first = item;
+    else this.last.next = item;
+    this.last = item;
+    this.queuedBytes += bytesOf(item);
+    if (event !== null) this.pendingCount++;
+  }
+
+  private take(): WatchEvent<T> | null {
+    for (let item = this.first; item !== null; item = this.first) {
+      this.first = item.next;
+      if (this.first === null) this.last = null;
+      this.queuedBytes -= bytesOf(item);
+      this.taken = this.taken.with(item.shard, item.position);
+      if (this.isSuspended && this.queuedBytes <= QUEUE_BYTES_MAX / 2) {
+        this.isSuspended = false;
+        this.stream?.open();
+      }
+      if (item.event === null) continue;
+      this.pendingCount--;
+      return this.eventOf(item.shard, item.position.version, item.event);
+    }
+    return null;
+  }
+
+  private eventOf(shard: GroupId, version: number, message: EventMessage | 'resync'): WatchEvent<T> {
+    const type = message === 'resync' ? message : TYPE_NAMES.get(message.type);
+    const event: object = { type, shard, version };
+    if (message !== 'resync' && message.type !== EventType.cleared) {
+      const { key, hasValue, value } = message;
+      Object.assign(event, {
+        key: decodeString(key, 0, key.length),
+        value: hasValue ? this.decode(value) : undefined,
+      });
+      Object.defineProperty(event, 'keyBytes', { get: () => key.slice() });
+    }
+    const { taken } = this;
+    const { clusterId } = this.deps.dispatcher.routes;
+    return Object.defineProperty(event, 'position', { get: () => taken.toText(clusterId) }) as WatchEvent<T>;
+  }
+
+  private decode(value: Uint8Array): unknown {
+    try {
+      return decodeValue(value, this.form ?? 'bytes');
+    } catch {
+      return undefined;
+    }
+  }
+
+  private nextChange(): Promise<void> {
+    return new Promise((resolve) => this.waiting.push(resolve));
+  }
+
+  private wake(): void {
+    for (const resolve of this.waiting.splice(0)) resolve();
+  }
+
+  private stop(end: { readonly error?: unknown }): void {
+    this.end ??= end;
+    this.stream?.close();
+    this.first = this.last = null;
+    this.pendingCount = 0;
+    for (const stop of this.stops.splice(0)) stop();
+    this.wake();
+  }
+}
+
+function keysOf(name: string, given: WatchOptions['key']): Uint8Array[] {
+  if (given === undefined) return [];
+  return (Array.isArray(given) ? (given as unknown[]) : [given]).map((key) => encodeKey(key, name).slice());
+}
+
+function bytesOf({ event }: Item): number {
+  return ITEM_BYTES + (event === null || event === 'resync' ? 0 : event.key.length + event.value.length);
+}

@@ -1,0 +1,145 @@
+/**
+ * Keeps one call of `Watch` open, at one node after the other, and hands on each shard's changes without a gap or a repeat
+ * (docs/decisions/0048-watch.md).
+ *
+ * Every two seconds it sends a probe. A node that has said nothing of some shard by the next one may be cut off from the
+ * others, and is left for the next node.
+ */
+import { slotOfKey, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+import {
+  MalformedMessage,
+  WATCH_REQUEST,
+  WATCH_RESPONSE,
+  type PositionMessage,
+  type ShardChangesMessage,
+} from '../../codec/cache/index.js';
+import type { CancelTimer, ClientStream, TransportFailure } from '../../ports/index.js';
+import type { ClientDeps } from '../client-deps.js';
+import { backoffMs } from '../connections/backoff.js';
+
+const PROBE_MS = 2000;
+const REOPEN_MS_MIN = 50;
+const REOPEN_MS_MAX = 1000;
+/** When every node gives one of these, asking again does not help. */
+const FINAL_REASONS: readonly string[] = ['INVALID_ARGUMENT', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
+
+export interface WatchedKeys {
+  readonly prefixes: readonly Uint8Array[];
+  readonly keys: readonly Uint8Array[];
+  readonly withValues: boolean;
+  /** Where shards without a position begin. */
+  readonly fromOldest: boolean;
+}
+
+export interface WatchStreamOwner {
+  /**
+   * `completeAt` is a time of this client's monotonic clock: with these changes the owner has all of the shard that were
+   * acknowledged before it. Null if the node didn't say.
+   */
+  onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void;
+  /** The stream has ended for good. */
+  onFailure(error: QuorateError): void;
+}
+
+export class WatchStream {
+  /** What went wrong last, for error messages. */
+  lastFailure = 'no node has answered yet';
+  private stream: ClientStream | null = null;
+  private cancelTimer: CancelTimer | null = null;
+  private address = '';
+  private turn: number;
+  private failures = 0;
+  /** The shards that were not heard of since the last regular probe. */
+  private silent = new Set<GroupId>();
+
+  /** `positions` says where to begin, and belongs to the stream from now on. */
+  constructor(
+    private readonly deps: ClientDeps,
+    private readonly watched: WatchedKeys,
+    private readonly positions: Map<GroupId, PositionMessage>,
+    private readonly owner: WatchStreamOwner,
+  ) {
+    this.turn = deps.entropy.u32();
+  }
+
+  /** The shards that have watched keys; none while the shard map is unknown. */
+  get shards(): GroupId[] {
+    const { routes } = this.deps.dispatcher;
+    if (this.watched.prefixes.length > 0 || !routes.isKnown) return routes.shards.map(({ id }) => id);
+    return this.watched.keys.map((key) => routes.shardOf(slotOfKey(key)));
+  }
+
+  /** Begins, or goes on after `close`. `address`: by default that of the node which sent the shard map. */
+  open(address = this.deps.dispatcher.mapAddress): void {
+    if (this.deps.waits.isClosed) return;
+    const addresses = this.deps.dispatcher.addresses();
+    this.address = address || (addresses[this.turn++ % addresses.length] as string);
+    const stream = this.deps.transport.openWatch(this.address, {
+      onOpen: () => undefined,
+      onDrain: () => undefined,
+      onMessage: (bytes) => {
+        if (stream === this.stream) this.onResponse(bytes, stream);
+      },
+      onEnd: (failure) => {
+        if (stream === this.stream) this.onLost(failure);
+      },
+    });
+    this.stream = stream;
+    const from = [...this.positions].map(([shard, position]) => ({ shard, position }));
+    stream.write(WATCH_REQUEST.encode({ ...this.watched, from }));
+    this.probeRegularly();
+  }
+
+  /** Asks for a `completeAt` of these shards; of all if the list is empty. */
+  probe(shards: readonly GroupId[]): void {
+    // The number is the time, so nothing has to be remembered. It must not be 0.
+    const probe = Math.floor(this.deps.clock.monoMs()) + 1;
+    this.stream?.write(WATCH_REQUEST.encode({ probe, probeShards: shards }));
+  }
+
+  /** The owner is not called any more. */
+  close(): void {
+    this.cancelTimer?.();
+    this.cancelTimer = null;
+    this.stream?.close();
+    this.stream = null;
+  }
+
+  private probeRegularly(): void {
+    this.silent = new Set(this.shards);
+    this.probe([]);
+    this.cancelTimer = this.deps.waits.after(PROBE_MS, () => {
+      const [shard] = this.silent;
+      if (shard === undefined) return this.probeRegularly();
+      this.onLost({ code: 'UNAVAILABLE', message: `shard ${shard} did not answer within ${PROBE_MS} ms` });
+    });
+  }
+
+  private onResponse(bytes: Uint8Array, stream: ClientStream): void {
+    let shards: readonly ShardChangesMessage[];
+    try {
+      ({ shards } = WATCH_RESPONSE.decode(bytes));
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      return this.onLost({ code: 'UNAVAILABLE', message: `malformed response: ${error.message}` });
+    }
+    this.failures = 0;
+    for (const changes of shards) {
+      if (stream !== this.stream) return;
+      this.silent.delete(changes.shard);
+      this.positions.set(changes.shard, changes.position);
+      this.owner.onChanges(changes, changes.probe === 0 ? null : changes.probe - 1);
+    }
+  }
+
+  private onLost({ code, message }: TransportFailure): void {
+    const { dispatcher, entropy, waits } = this.deps;
+    this.close();
+    this.lastFailure = `${this.address}: ${message}`;
+    const rounds = Math.floor(++this.failures / dispatcher.addresses().length);
+    if (rounds > 0 && FINAL_REASONS.includes(code))
+      return this.owner.onFailure(new QuorateError(code, message));
+    const waitMs = rounds === 0 ? 0 : backoffMs(entropy, rounds, REOPEN_MS_MIN, REOPEN_MS_MAX);
+    this.cancelTimer = waits.after(waitMs, () => this.open(''));
+  }
+}

@@ -1,0 +1,251 @@
+/** Locks, limits, idempotent calls, updates and transactions, with several processes on real nodes in simulated time. */
+import { describe, expect, test } from 'vitest';
+import type { CacheClient } from '../../../src/client/index.js';
+import { gate, playing, type CacheWorld } from '../worlds/cache-world.js';
+
+const PATIENT = { deadline: '60s' } as const;
+
+/** Runs `step` again and again in three processes, while each node in turn is killed and started again. */
+async function whileNodesDie(
+  world: CacheWorld,
+  step: (client: CacheClient) => Promise<unknown>,
+): Promise<void> {
+  let isOver = false;
+  const work = async (): Promise<void> => {
+    const client = await world.connect(PATIENT);
+    while (!isOver) await step(client).then(() => world.sleep(world.prng.below(30)));
+  };
+  const workers = Promise.all([work(), work(), work()]);
+  for (const machine of world.cluster.machines) {
+    await world.sleep(1500);
+    world.cluster.crash(machine, 'kill');
+    await world.sleep(1500);
+    world.cluster.start(machine);
+  }
+  isOver = true;
+  await workers;
+}
+
+describe('a lock', () => {
+  test(
+    'has one holder at a time and growing tokens, while nodes die',
+    playing(async (_, world) => {
+      const tokens: number[] = [];
+      let holders = 0;
+      await whileNodesDie(world, (client) =>
+        client.withLock('lock', async ({ token }) => {
+          expect(++holders).toBe(1);
+          tokens.push(token);
+          await world.sleep(20);
+          holders--;
+        }),
+      );
+      expect(tokens.length).toBeGreaterThan(50);
+      expect(tokens).toEqual([...new Set(tokens)].sort((a, b) => a - b));
+    }),
+  );
+
+  test(
+    'is renewed for as long as it is held',
+    playing(async (cache, world) => {
+      const lock = await cache.lock('lock', { ttl: '1s' });
+      await expect(cache.lock('lock', { wait: '5s' })).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+      expect([await cache.tryLock('lock'), lock.isHeld]).toEqual([null, true]);
+      expect([await lock.release(), await lock.release(), lock.isHeld, await cache.has('lock')]).toEqual([
+        true,
+        false,
+        false,
+        false,
+      ]);
+      await world.sleep(2000);
+      expect(await cache.has('lock')).toBe(false);
+    }),
+  );
+
+  test.for([false, true])(
+    'tells a holder that is cut off before anybody else gets it, ttl cut by a rule: %s',
+    (hasRule) =>
+      playing(async (cache, world) => {
+        if (hasRule) world.set('rule:lock*', 'ttl=2s');
+        await world.sleep(3000);
+        const other = await world.connect();
+        const lock = await cache.lock('lock', { ttl: hasRule ? '1m' : '2s' });
+        world.network.hideClient(world.ownerOf(cache));
+        const next = await other.lock('lock');
+        expect([lock.signal.aborted, lock.isHeld, next.token > lock.token]).toEqual([true, false, true]);
+        world.network.showClient(world.ownerOf(cache));
+        await world.sleep(2000);
+        expect([await lock.release(), next.isHeld]).toEqual([false, true]);
+      })(),
+  );
+
+  test(
+    'is lost when its key is deleted or its client closed, and work under it then fails',
+    playing(async (cache, world) => {
+      const work = cache.withLock('lock', () => cache.delete('lock').then(() => world.sleep(1000)), {
+        ttl: '1s',
+      });
+      await expect(work).rejects.toThrow('the lock is lost');
+      const lock = await cache.lock('lock');
+      await cache.close();
+      expect(lock.signal.aborted).toBe(true);
+    }),
+  );
+});
+
+describe('a counter', () => {
+  test(
+    'allows exactly its limit in a window, over all processes and while nodes die',
+    playing(async (cache, world) => {
+      const outcomes: boolean[] = [];
+      await whileNodesDie(world, async (client) => {
+        outcomes.push((await client.rateLimit('limit', { limit: 400, window: '1m' })).allowed);
+      });
+      expect(outcomes.filter(Boolean)).toHaveLength(400);
+      expect(await cache.get('limit', { as: 'json' })).toBe(outcomes.length);
+      await world.sleep((await cache.rateLimit('limit', { limit: 400, window: '1m' })).resetMs + 10);
+      expect(await cache.rateLimit('limit', { limit: 400, window: '1m', cost: 5 })).toEqual({
+        allowed: true,
+        remaining: 395,
+        resetMs: 60_000,
+      });
+    }),
+  );
+
+  test(
+    'gets its time to live when it is made, and keeps it',
+    playing(async (cache, world) => {
+      expect([await cache.ttl('n'), await cache.increment('n', 2, { ttl: '10s' })]).toEqual([null, 2]);
+      await world.sleep(5000);
+      expect(await cache.increment('n', 1, { ttl: '10s' })).toBe(3);
+      expect(await cache.ttl('n')).toBeLessThan(5100);
+      await cache.set('n', 'text');
+      await expect(cache.increment('n', 1, { ttl: '1s' })).rejects.toMatchObject({ code: 'NOT_A_NUMBER' });
+      expect(await cache.ttl('n')).toBe(Infinity);
+    }),
+  );
+});
+
+describe('an idempotent call', () => {
+  test(
+    'runs once for all processes, while nodes die',
+    playing(async (_, world) => {
+      const runs = new Map<number, number>();
+      await whileNodesDie(world, async (client) => {
+        const order = Math.floor(world.loop.now() / 200);
+        const result = await client.idempotent(`order:${order}`, async () => {
+          runs.set(order, (runs.get(order) ?? 0) + 1);
+          await world.sleep(50);
+          return { order, at: new Date(order) };
+        });
+        expect(result).toEqual({ order, at: new Date(order) });
+      });
+      expect([runs.size > 20, new Set(runs.values())]).toEqual([true, new Set([1])]);
+    }),
+  );
+
+  test(
+    'runs again after it has thrown, or its process has died, but not because its result is unusual',
+    playing(async (cache, world) => {
+      await expect(cache.idempotent('a', () => Promise.reject(new Error('declined')))).rejects.toThrow(
+        'declined',
+      );
+      expect([await cache.idempotent('a', () => undefined), await cache.idempotent('a', () => 2)]).toEqual([
+        undefined,
+        undefined,
+      ]);
+
+      const dying = await world.connect();
+      void dying.idempotent('b', () => gate().promise);
+      await world.sleep(15_000);
+      await expect(cache.idempotent('b', () => 1, { wait: '1s' })).rejects.toMatchObject({
+        code: 'DEADLINE_EXCEEDED',
+      });
+      world.loop.kill(world.ownerOf(dying));
+      expect(await cache.idempotent('b', () => 1)).toBe(1);
+
+      await expect(cache.idempotent('c', () => () => 1)).rejects.toThrow(
+        'has run, but its result can not be stored',
+      );
+      await expect(cache.idempotent('c', () => 1)).rejects.toThrow(
+        'has run, but its result could not be stored',
+      );
+    }),
+  );
+});
+
+describe('an update', () => {
+  test(
+    'loses no change of others, while nodes die',
+    playing(async (cache, world) => {
+      let count = 0;
+      await whileNodesDie(world, (client) =>
+        client.update<number>('n', (n) => (n ?? 0) + 1).then(() => count++),
+      );
+      await Promise.all(
+        Array.from({ length: 100 }, () => cache.update<number>('n', (n) => (n ?? 0) + 1, PATIENT)),
+      );
+      expect(await cache.get('n', { as: 'json' })).toBe(count + 100);
+    }),
+  );
+
+  test(
+    'keeps the time to live, and can leave or delete the value',
+    playing(async (cache) => {
+      expect(await cache.update('k', () => 'a', { ttl: '1m' })).toBe('a');
+      expect(await cache.update<string>('k', (text) => `${text}b`)).toBe('ab');
+      expect(await cache.update('k', () => undefined, { as: 'string' })).toBe('"ab"');
+      expect(await cache.ttl('k')).toBeLessThanOrEqual(60_000);
+      expect([await cache.update('k', () => null), await cache.has('k')]).toEqual([null, false]);
+    }),
+  );
+});
+
+describe('a transaction', () => {
+  const JSON_FORM = { as: 'json' } as const;
+
+  test(
+    'is applied whole and once, and its function never sees half of another, while nodes die',
+    playing(async (cache, world) => {
+      await cache.setMany([
+        ['{bank}:a', 0],
+        ['{bank}:b', 0],
+      ]);
+      let count = 0;
+      await whileNodesDie(world, async (client) => {
+        await client.transaction(async (tx) => {
+          const [a, b] = [
+            await tx.get<number>('{bank}:a', JSON_FORM),
+            await tx.get<number>('{bank}:b', JSON_FORM),
+          ];
+          if (a === null || b === null || a + b !== 0) throw new Error('money has vanished');
+          tx.set('{bank}:a', a + 1);
+          tx.set('{bank}:b', b - 1);
+          // Too many results for a session to keep.
+          for (const key of ['x', 'y', 'z']) tx.delete(`{bank}:${key}`);
+        });
+        count++;
+      });
+      expect(await cache.getMany(['{bank}:a', '{bank}:b'], JSON_FORM)).toEqual([count, -count]);
+    }),
+  );
+
+  test(
+    'reads its own writes, and writes nothing if it throws or has keys in two shards',
+    playing(async (cache) => {
+      const thrown = cache.transaction(async (tx) => {
+        tx.set('a', 1);
+        expect(await tx.get('a', JSON_FORM)).toBe(1);
+        tx.delete('a');
+        expect(await tx.get('a')).toBeNull();
+        tx.set('a', 2);
+        throw new Error('no');
+      });
+      await expect(thrown).rejects.toThrow(/^no$/);
+      await expect(cache.transaction((tx) => ['a', 'b'].forEach((key) => tx.set(key, 1)))).rejects.toThrow(
+        'hash tag',
+      );
+      expect(await cache.getMany(['a', 'b'])).toEqual([null, null]);
+    }),
+  );
+});

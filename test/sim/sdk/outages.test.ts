@@ -1,0 +1,136 @@
+/** What a client does while its cluster is away, on real nodes in simulated time. */
+import { expect, test } from 'vitest';
+import { CacheWorld, playing } from '../worlds/cache-world.js';
+
+const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];
+
+test.for([0, 1])(
+  'with %i of three nodes only the first call waits for its deadline, and all work again by themselves',
+  (left) =>
+    playing(async (_, world) => {
+      const lines: string[] = [];
+      const logger = { info: (line: string) => lines.push(line), warn: (line: string) => lines.push(line) };
+      const cache = await world.connect({ logger });
+      const away = new Set<number>();
+      cache.on('unavailable', ({ shard }) => away.add(shard));
+      cache.on('available', ({ shard }) => away.delete(shard));
+      await cache.set('a', '1');
+      const killed = world.killAllBut(left);
+      await world.sleep(2000);
+      expect(await world.timeOf(cache.get('a'))).toBeGreaterThan(4900);
+      for (const key of KEYS) expect(await world.timeOf(cache.set(key, '2'))).toBeLessThan(5);
+      await expect(cache.get('b')).rejects.toMatchObject({
+        code: 'UNAVAILABLE',
+        details: { breaker: 'open' },
+      });
+      expect(away.size).toBe(4);
+
+      for (const machine of killed) world.cluster.start(machine);
+      await world.sleep(6000);
+      expect([away.size, await cache.get('a', { as: 'string' })]).toEqual([0, '1']);
+      expect(lines.join('\n')).toMatch(/does not answer[^]*answers again/);
+      expect(lines.length).toBeLessThan(10);
+    })(),
+);
+
+test(
+  'no breaker opens for a short deadline, a full memory or the loss of a leader',
+  playing(async (cache, world) => {
+    cache.on('unavailable', () => events.push('unavailable'));
+    const events: string[] = [];
+    await expect(cache.set('a', '1', { deadline: 1 })).rejects.toThrow();
+    world.set('memory.maxItems', '4');
+    await world.sleep(3000);
+    world.cluster.crash(world.leaderOf(world.shardOfKey('a')), 'power');
+    await cache.set('a', '1');
+    await world.sleep(10_000);
+    const keys = Array.from({ length: 100 }, (_, i) => `k${i}`);
+    await expect(
+      cache.setMany(
+        keys.map((key) => [key, '1']),
+        { deadline: '8s' },
+      ),
+    ).rejects.toThrow('refused with OUT_OF_MEMORY');
+    expect(events).toEqual([]);
+
+    // A loader's value is not worth waiting for memory.
+    const loaded = cache.getOrLoad('loaded', () => 'value');
+    expect(await world.timeOf(loaded)).toBeLessThan(2500);
+    expect(await loaded).toBe('value');
+  }),
+);
+
+test(
+  'a replica without a majority answers reads of any age, also behind a write that waits',
+  playing(async (cache, world) => {
+    await cache.setMany(KEYS.map((key) => [key, key]));
+    await cache.set('short', '1', { ttl: '2s' });
+    await world.sleep(500);
+    world.killAllBut(1);
+    await world.sleep(3000);
+    const writes = Promise.allSettled(KEYS.map((key) => cache.set(key, 'lost')));
+    await world.sleep(100);
+    const anyAge = { consistency: 'stale', maxStaleness: 'any', as: 'string', deadline: '1s' } as const;
+    expect(await cache.getMany([...KEYS, 'short'], anyAge)).toEqual([...KEYS, null]);
+    await writes;
+  }),
+);
+
+test(
+  'a namespace throws, misses or answers with old copies, as it was told to',
+  playing(async (cache, world) => {
+    const rows = cache.namespace('rows', { near: true, tags: ['t'] });
+    await Promise.all([rows.set('near', 1), rows.set('far', 2)]);
+    await rows.get('near');
+    await world.sleep(500);
+    world.killAllBut(1);
+    await world.sleep(2000);
+    const [miss, stale] = [{ onUnavailable: 'miss' }, { onUnavailable: 'stale' }] as const;
+    await expect(rows.get('near')).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    await expect(rows.getOrLoad('near', () => 0)).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+    expect([await rows.get('near', miss), await rows.getOrLoad('near', () => 'loaded', miss)]).toEqual([
+      undefined,
+      'loaded',
+    ]);
+    expect(await rows.getEntry('far', stale)).toMatchObject({
+      value: 2,
+      source: 'replica',
+      stalenessMs: Infinity,
+    });
+    expect([
+      await rows.getOrLoad('far', () => 0, stale),
+      await rows.getOrLoad('new', () => 3, stale),
+    ]).toEqual([2, 3]);
+
+    world.cluster.crash(world.cluster.machines[0]!, 'kill');
+    await world.sleep(1000);
+    const entry = rows.getEntry('near', stale);
+    expect(await world.timeOf(entry)).toBeLessThan(5);
+    expect(await entry).toMatchObject({
+      value: 1,
+      source: 'near',
+      stalenessMs: expect.toSatisfy((ms) => ms > 8000),
+    });
+    expect(await rows.get('far', stale)).toBeUndefined();
+    await expect(rows.set('near', 5)).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+  }),
+);
+
+test('a lazy client is there before its cluster, and its calls wait for it', async () => {
+  const world = new CacheWorld();
+  await world.play(async () => {
+    const killed = world.killAllBut(0);
+    const cache = await world.connect({ lazy: true });
+    const events: string[] = [];
+    for (const name of ['connected', 'disconnected'] as const) cache.on(name, () => events.push(name));
+    const watch = cache.watch({ key: 'k' });
+    await expect(cache.get('k')).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    await expect(cache.get('k')).rejects.toThrow(/the cluster does not answer \(.*: .+\)/);
+    await expect(cache.invalidateTag('t')).rejects.toThrow('no cluster was found');
+
+    for (const machine of killed) world.cluster.start(machine);
+    await watch.ready({ deadline: '30s' });
+    await cache.namespace('rows').set(1, 1, { tags: ['t'] });
+    expect(events).toEqual(['disconnected', 'connected']);
+  });
+});

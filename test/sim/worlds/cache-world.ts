@@ -1,0 +1,132 @@
+/**
+ * Real nodes and whole SDK clients, promises included, in simulated time. A test is an async function; `play` lets time pass
+ * until it has ended. Between two steps of time all promises that can be settled are, so a run depends on its seed alone.
+ */
+import { valueFormats } from '../../../src/adapters/sdk/index.js';
+import { encodeUtf8, Prng, slotOfKey } from '../../../src/base/index.js';
+import {
+  connectWith,
+  type CacheClient,
+  type ClientPorts,
+  type ConnectOptions,
+} from '../../../src/client/index.js';
+import type { Machine } from '../world/cluster.js';
+import { WORLD, type Owner } from '../world/loop.js';
+import { NodeClock, NodeTimers, SeededEntropy } from '../world/ports.js';
+import { LosingWorld } from './losing-world.js';
+import type { PlainWorld } from './plain-world.js';
+
+const PLAY_MS_MAX = 600_000;
+const USUAL_FEED = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
+
+type Options = NonNullable<ConstructorParameters<typeof PlainWorld>[2]> & {
+  readonly shards?: number;
+  readonly seed?: number;
+};
+
+export class CacheWorld extends LosingWorld {
+  readonly prng: Prng;
+  private readonly owners = new Map<CacheClient, Owner>();
+
+  constructor({ shards = 4, seed = 1, ...options }: Options = {}) {
+    super(shards, seed, { feed: USUAL_FEED, ...options });
+    this.prng = new Prng(seed).stream('clients');
+    // Until the coordinator takes settings.
+    this.until('founded', 10_000, () =>
+      this.checkers.truth.state?.shards.length === shards && this.look() !== null ? null : 'not yet',
+    );
+    this.run(500);
+  }
+
+  /** Each client stands for a process of its own. */
+  async connect(
+    options: Partial<ConnectOptions> = {},
+    ports: Partial<ClientPorts> = {},
+  ): Promise<CacheClient> {
+    const owner = this.loop.owner();
+    const clock = new NodeClock(this.loop, 1, this.prng.below(1_000_000));
+    const client = await connectWith(
+      {
+        clock,
+        timers: new NodeTimers(this.loop, owner, clock, `client ${owner}`),
+        entropy: new SeededEntropy(this.prng.stream(`client ${owner}`)),
+        transport: this.network.cacheTransport(owner, (address) => this.cluster.resolve(address)),
+        formats: valueFormats,
+        tracer: null,
+        ...ports,
+      },
+      { endpoints: this.cluster.machines.map(({ settings }) => settings.grpc), ...options },
+    );
+    this.owners.set(client, owner);
+    return client;
+  }
+
+  /** For `network.hideClient`, `loop.pause` and `loop.kill`. */
+  ownerOf(client: CacheClient): Owner {
+    return this.owners.get(client) as Owner;
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.loop.schedule(WORLD, ms, resolve));
+  }
+
+  /** The simulated milliseconds that `work` takes, however it ends. */
+  async timeOf(work: Promise<unknown>): Promise<number> {
+    const beganMs = this.loop.now();
+    await work.catch(() => undefined);
+    return this.loop.now() - beganMs;
+  }
+
+  shardOfKey(key: string): number {
+    const slot = slotOfKey(encodeUtf8(key));
+    const shards = this.checkers.truth.state?.shards ?? [];
+    return shards.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot)?.id ?? 0;
+  }
+
+  /** Kills all machines but the first `count`, and returns them. */
+  killAllBut(count: number): Machine[] {
+    const killed = this.cluster.machines.slice(count);
+    for (const machine of killed) this.cluster.crash(machine, 'kill');
+    return killed;
+  }
+
+  async play<T>(scenario: () => Promise<T>): Promise<T> {
+    const endMs = this.loop.now() + PLAY_MS_MAX;
+    let isOver = false;
+    const outcome = scenario().finally(() => (isOver = true));
+    outcome.catch(() => undefined);
+    while (!isOver) {
+      if (this.loop.now() > endMs)
+        throw new Error(`the scenario did not end within ${PLAY_MS_MAX} simulated ms`);
+      await new Promise((resolve) => process.nextTick(resolve));
+      // Time in which nothing happens passes at once.
+      if (!isOver && this.loop.step(endMs + 1)) this.run(0.25);
+    }
+    if (this.cluster.failure !== null) throw new Error(`a node has failed: ${String(this.cluster.failure)}`);
+    return outcome;
+  }
+}
+
+/** Plays a scenario in a new cluster, with one client. */
+export function playing(
+  scenario: (cache: CacheClient, world: CacheWorld) => Promise<void>,
+  options?: Options,
+): () => Promise<void> {
+  return () => {
+    const world = new CacheWorld(options);
+    return world.play(async () => scenario(await world.connect(), world));
+  };
+}
+
+/** A promise that the test settles. */
+export function gate<T = void>(): { promise: Promise<T>; open: (value: T) => void } {
+  let open: (value: T) => void = () => undefined;
+  const promise = new Promise<T>((resolve) => (open = resolve));
+  return { promise, open };
+}
+
+export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const list: T[] = [];
+  for await (const item of items) list.push(item);
+  return list;
+}
