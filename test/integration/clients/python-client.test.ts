@@ -30,6 +30,11 @@ with grpc.insecure_channel(sys.argv[1]) as channel:
     responses = cache.Pipeline(iter([cache_pb2.PipelineRequest(operations=[one])]), timeout=20)
     results = [result for response in responses for result in response.results]
     assert len(results) == 1 and results[0].id == 7 and results[0].number == -5, results
+    wanted = cache_pb2.WatchRequest(keys=[b"from python"], from_oldest=True, with_values=True)
+    watch = cache.Watch(iter([wanted]), timeout=20)
+    event = next(watch).shards[0].events[0]
+    assert (event.type, event.value, event.position.version) == (cache_pb2.EVENT_TYPE_SET, b"hello", put.version), event
+    watch.cancel()
     try:
         cache.Increment(cache_pb2.IncrementRequest(key=b"from python", delta=1), timeout=20)
         raise SystemExit("an increment of text did not fail")
@@ -62,7 +67,7 @@ afterAll(async () => {
   if (MISSING === null) await sandbox.close();
 });
 
-it('a Python client made from the protos sets and gets, streams, and reads why a call failed', (context) => {
+it('a Python client made from the protos sets and gets, streams, watches, and reads why a call failed', (context) => {
   if (MISSING !== null) context.skip(`${MISSING} is not installed (apt-get install ${PACKAGES})`);
   const stubs = sandbox.path('stubs');
   mkdirSync(stubs);

@@ -1,4 +1,4 @@
-/** The recipes of README.md: each is run as it stands there, against a cluster like that of `npm start`. */
+/** The recipes of README.md and docs/sdk.md: each is run as it stands there, against a cluster like that of `npm start`. */
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { spawn, spawnSync } from 'node:child_process';
 import path from 'node:path';
@@ -21,8 +21,10 @@ const BASES = {
 const WEB_SERVER = '3000';
 
 const readme = readFileSync('README.md', 'utf8');
-const recipes = [...readme.matchAll(/^### (.+)\n[^]*?^```js\n([^]*?)^```$/gm)].map(
-  ([, title = '', program = '']) => [title, program] as const,
+const pages = [readme, readFileSync('docs/sdk.md', 'utf8')].map((page) =>
+  [...page.matchAll(/^### (.+)\n[^]*?^```js\n([^]*?)^```$/gm)].map(
+    ([, title = '', program = '']) => [title, program] as const,
+  ),
 );
 
 const sandbox = new Sandbox();
@@ -54,9 +56,9 @@ function withOwnPorts(text: string): string {
   return text.replaceAll(/\b(7\d{3}|3000)\b/g, (port) => ports.get(port) ?? port);
 }
 
-it('there are five', () => expect(recipes).toHaveLength(5));
+it('all are found', () => expect(pages.map(({ length }) => length)).toEqual([5, 7]));
 
-it.for(recipes)('%s', async ([, program], context) => {
+it.for(pages.flat())('%s', async ([, program], context) => {
   const missing = [...program.matchAll(/^import .* from '([\w-]+)';$/gm)].filter(
     ([, name = '']) => !existsSync(sandbox.path('node_modules', name)),
   );

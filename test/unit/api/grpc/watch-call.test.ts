@@ -1,0 +1,110 @@
+/** The call `Watch` at one node. test/sim/sdk has it over whole clusters. */
+import { expect, it } from 'vitest';
+
+import { OPEN_DEFAULT_USER } from '../../../../src/api/access/user-table.js';
+import { TRANSACTIONS_SINCE } from '../../../../src/base/index.js';
+import {
+  UNARY_REQUESTS,
+  WATCH_REQUEST,
+  WATCH_RESPONSE,
+  type WatchRequest,
+} from '../../../../src/codec/cache/index.js';
+import { FakeMessageStream, GrpcHarness, utf8 } from './grpc-harness.js';
+
+const KEY = utf8('own:1');
+
+function open(harness: GrpcHarness, request: Partial<WatchRequest> | Uint8Array) {
+  const stream = new FakeMessageStream();
+  const handler = (stream.handler = harness.handler.watch(stream));
+  const send = (next: Partial<WatchRequest> | Uint8Array): void =>
+    handler.onMessage(next instanceof Uint8Array ? next : WATCH_REQUEST.encode(next));
+  send(request);
+  harness.settle();
+  const take = () => stream.writes.splice(0).flatMap((bytes) => WATCH_RESPONSE.decode(bytes).shards);
+  return { stream, send, take };
+}
+
+function write(harness: GrpcHarness, value = utf8('v')): void {
+  harness.call('Set', UNARY_REQUESTS.Set.encode({ key: KEY, value }));
+}
+
+it('begins in every shard for a prefix, and in its own for a key', () => {
+  const harness = new GrpcHarness();
+  expect(open(harness, { prefixes: [KEY] }).take()).toHaveLength(4);
+  expect(open(harness, { keys: [KEY] }).take()).toHaveLength(1);
+});
+
+it('returns a probe only with a read that began after the probe came', () => {
+  const harness = new GrpcHarness();
+  const { send, take } = open(harness, { keys: [KEY] });
+  take();
+  send({ probe: 1 });
+  harness.time.runTurn();
+  // The first read has its result, which is still under way.
+  const underWay = harness.gateway.waiting.splice(0);
+  write(harness);
+  send({ probe: 2 });
+  harness.gateway.waiting.push(...underWay);
+  harness.settle();
+  expect(take().map(({ probe, events }) => [probe, events.length])).toEqual([
+    [1, 0],
+    [2, 1],
+  ]);
+});
+
+it('reads nothing for a client that does not read, and returns its probe behind the last event', () => {
+  const harness = new GrpcHarness();
+  const { stream, send, take } = open(harness, { prefixes: [KEY], withValues: true });
+  take();
+  stream.takes = false;
+  for (let i = 0; i < 100; i++) {
+    harness.call(
+      'Set',
+      UNARY_REQUESTS.Set.encode({ key: utf8(`own:1{t}${i}`), value: new Uint8Array(20_000) }),
+    );
+  }
+  send({ probe: 1, probeShards: [4] });
+  harness.settle();
+  expect(stream.bufferedBytes()).toBeGreaterThan(0);
+  expect(stream.bufferedBytes()).toBeLessThan(200_000);
+  stream.drain();
+  harness.settle();
+  const changes = take();
+  expect(changes.flatMap(({ events }) => events)).toHaveLength(100);
+  expect(changes.findIndex(({ probe }) => probe === 1)).toBe(changes.length - 1);
+});
+
+it('needs the right to read all its keys, and ends when it loses that', () => {
+  const harness = new GrpcHarness();
+  const allow = (...rules: string[]): void =>
+    harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules }], roles: [] });
+  allow('+get', '%R~own:*', '%W~*');
+  for (const request of [{ prefixes: [utf8('own')] }, { prefixes: [KEY], keys: [utf8('other')] }]) {
+    expect(open(harness, request).stream.ended?.failure?.code).toBe('PERMISSION_DENIED');
+  }
+  const { stream, send, take } = open(harness, { prefixes: [utf8('own:')] });
+  expect([take().length, stream.ended]).toEqual([4, null]);
+  allow('+get', '+set', '%W~*');
+  write(harness);
+  send({ probe: 1 });
+  harness.settle();
+  expect([take(), stream.ended?.failure?.code]).toEqual([[], 'PERMISSION_DENIED']);
+});
+
+it('refuses what it can not serve, and ends when the node stops', () => {
+  const harness = new GrpcHarness();
+  const codeOf = (request: Parameters<typeof open>[1]) => open(harness, request).stream.ended?.failure?.code;
+  expect(
+    [
+      {},
+      Uint8Array.of(0xff),
+      { keys: Array<Uint8Array>(65).fill(KEY) },
+      { keys: [new Uint8Array(70_000)] },
+    ].map(codeOf),
+  ).toEqual(['INVALID_ARGUMENT', 'INVALID_ARGUMENT', 'TOO_LARGE', 'TOO_LARGE']);
+  const { stream } = open(harness, { keys: [KEY] });
+  harness.clusterVersion = TRANSACTIONS_SINCE - 1;
+  expect(codeOf({ keys: [KEY] })).toBe('UNSUPPORTED_VERSION');
+  harness.server.closeWhenIdle();
+  expect([stream.ended?.failure?.code, codeOf({ keys: [KEY] })]).toEqual(['UNAVAILABLE', 'UNAVAILABLE']);
+});

@@ -1,0 +1,91 @@
+/** The read `changes`, where it differs from the feed that it reads (feed.test.ts). */
+import { readFileSync } from 'node:fs';
+import { expect, it } from 'vitest';
+
+import { ByteWriter, encodeUtf8, toHex } from '../../../../src/base/index.js';
+import {
+  appendCommand,
+  beginEntry,
+  beginSet,
+  ChangesStatus,
+  createKv,
+  decodeChanges,
+  encodeChanges,
+  finishEntry,
+  KvError,
+  putKey,
+  putValue,
+  Tag,
+  type Kv,
+} from '../../../../src/kv/index.js';
+
+const FILTER = { prefixes: [encodeUtf8('a')], keys: [encodeUtf8('b')], withValues: true };
+
+function bytesOf(write: (w: ByteWriter) => void): Uint8Array {
+  const w = new ByteWriter();
+  write(w);
+  return w.take();
+}
+
+/** Applies an entry of term 2 with this command, and returns its result. */
+function apply(kv: Kv, command: Uint8Array): Uint8Array {
+  const entry = bytesOf((w) => {
+    beginEntry(w);
+    appendCommand(w, command, 0, command.length);
+    finishEntry(w, 1000, 1);
+  });
+  return bytesOf((w) =>
+    kv.apply(kv.feed.index + 1, 2, entry, { onResult: (_, bytes, start, end) => w.bytes(bytes, start, end) }),
+  );
+}
+
+function shardWith(...keys: string[]): Kv {
+  const kv = createKv({ hashSeed: 1, valueBytesMax: 1000, firstSlot: 0, lastSlot: 16_383 });
+  for (const key of keys.map(encodeUtf8)) {
+    apply(
+      kv,
+      bytesOf((w) => [beginSet(w, 0, 0, 0), putKey(w, key), putValue(w, key)]),
+    );
+  }
+  return kv;
+}
+
+function read(
+  kv: Kv,
+  from: Parameters<typeof encodeChanges>[1],
+): { command: Uint8Array; result: Uint8Array } {
+  const command = bytesOf((w) => encodeChanges(w, from, FILTER));
+  return { command, result: bytesOf((w) => kv.read(command, 0, command.length, 1000, w)) };
+}
+
+it('has the bytes of the golden file', () => {
+  const { command, result } = read(shardWith('b', 'ab', 'bb', 'b', 'b'), { index: 1, term: 2, version: 1 });
+  expect({ command: toHex(command), result: toHex(result) }).toEqual(
+    JSON.parse(readFileSync('test/golden/kv-changes-v1.json', 'utf8')),
+  );
+});
+
+it('goes on from before the window only if no change and no election lies between', () => {
+  const kv = shardWith('a', 'b');
+  kv.feed.restartAt(9, 2);
+  const statuses = [
+    { index: 2, term: 2, version: 2 },
+    { index: 1, term: 2, version: 1 },
+    { index: 2, term: 1, version: 2 },
+    { index: 10, term: 2, version: 2 },
+  ].map((from) => {
+    const { result } = read(kv, from);
+    return decodeChanges(result, 0, result.length).status;
+  });
+  expect(statuses).toEqual([
+    ChangesStatus.end,
+    ChangesStatus.resync,
+    ChangesStatus.resync,
+    ChangesStatus.resync,
+  ]);
+});
+
+it('does not run in the log, where replicas must agree', () => {
+  const kv = shardWith('a');
+  expect([...apply(kv, read(kv, 'oldest').command)]).toEqual([Tag.error, KvError.malformed]);
+});
