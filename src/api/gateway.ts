@@ -87,8 +87,8 @@ export class Gateway implements CommandGateway, CommandSink {
       latency: metrics.forwardLatency,
       onLost: (handle, command, start, end) => this.onLost(handle, command, start, end),
       onUnknown: (handle, command, start, end) => this.sessionForwards.repeat(handle, command, start, end),
-      onSessionRefused: (handle, command, start, end) =>
-        this.sessionForwards.onSessionRefused(handle, command, start, end),
+      onSessionRefused: (isFull, handle, command, start, end) =>
+        this.sessionForwards.onSessionRefused(isFull, handle, command, start, end),
     });
     this.sessionForwards = new SessionForwards({
       table,

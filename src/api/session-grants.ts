@@ -9,7 +9,10 @@ import type { NodeId, WallMs } from '../base/index.js';
 import type { SessionGrant } from '../kv/index.js';
 import type { Entropy } from '../ports/index.js';
 
-/** Much longer than any deadline; short enough that shards do not keep much for clients that are gone. */
+/**
+ * Much longer than any deadline; short enough that shards do not keep much for clients that are gone. A node refuses writes
+ * whose session claims a longer lifetime.
+ */
 export const SESSION_LIFETIME_MS = 600_000;
 
 const NODES = 65_536;

@@ -68,8 +68,14 @@ export interface ForwarderDeps {
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
   /** The leader's node does not know whether the command ran. Returns false when the client is to get that answer. */
   readonly onUnknown: (handle: number, command: Uint8Array, start: number, end: number) => boolean;
-  /** The shard did not accept the command's session. Returns false when the client is to get that answer. */
-  readonly onSessionRefused: (handle: number, command: Uint8Array, start: number, end: number) => boolean;
+  /** The shard had no room for the command's session, or takes it for ended. Returns false when the client is to get that answer. */
+  readonly onSessionRefused: (
+    isFull: boolean,
+    handle: number,
+    command: Uint8Array,
+    start: number,
+    end: number,
+  ) => boolean;
 }
 
 export class Forwarder {
@@ -141,7 +147,12 @@ export class Forwarder {
     if (bytes[start] === Tag.failed) this.onFailed(batch, position, handle, bytes, start, end);
     else if (
       !isSessionRefusal(bytes, start) ||
-      !this.handTo(this.deps.onSessionRefused, batch, position, handle)
+      !this.handTo(
+        this.deps.onSessionRefused.bind(null, bytes[start + 1] === KvError.sessionsFull),
+        batch,
+        position,
+        handle,
+      )
     ) {
       this.deps.sink.onResult(handle, bytes, start, end);
     }

@@ -2,8 +2,8 @@
  * The node's own session, for forwarded writes that have no session of a client. The gateway may send such a write again when a
  * link or a leader is lost. Sequences ascend over all shards and all sessions of the process; each shard has its own window.
  *
- * A shard may refuse the session, because it has too many or its clock is far off. Then writes are forwarded without a session
- * for a while.
+ * A shard may take the session for ended, because its clock is far off. Then writes are forwarded without a session for a while.
+ * If a shard has no room for it, only the writes of that shard are. The session stays, since each new one takes room on all shards.
  */
 import { ByteWriter, SequenceWindow, type GroupId, type MonoMs } from '../../base/index.js';
 import { appendWithSession, SESSION_WINDOW, SessionFieldsSlot } from '../../kv/index.js';
@@ -19,6 +19,7 @@ export class NodeSession {
   wrapped = new ByteWriter(256);
   private readonly fields = new SessionFieldsSlot();
   private windows = new Map<GroupId, SequenceWindow>();
+  private readonly fullUntilMs = new Map<GroupId, MonoMs>();
   private renewAtMs: MonoMs = -Infinity;
   private withoutUntilMs: MonoMs = -Infinity;
 
@@ -29,7 +30,7 @@ export class NodeSession {
 
   /** Writes the command with its place in the session to `wrapped`. Returns false when it is to be sent without a session. */
   wrap(shard: GroupId, nowMs: MonoMs, bytes: Uint8Array, start: number, end: number): boolean {
-    if (nowMs < this.withoutUntilMs) return false;
+    if (nowMs < this.withoutUntilMs || nowMs < (this.fullUntilMs.get(shard) ?? -Infinity)) return false;
     const agedMs = nowMs + (this.clock.skippedMs ?? 0);
     if (agedMs >= this.renewAtMs && !this.renew(agedMs)) return false;
     let window = this.windows.get(shard);
@@ -55,8 +56,13 @@ export class NodeSession {
     this.windows.get(shard)?.complete(sequence);
   }
 
-  /** A shard refused the session. */
-  onRefused(nowMs: MonoMs): void {
+  /** The shard has no room for the session, or for more of its replies. */
+  onShardFull(shard: GroupId, nowMs: MonoMs): void {
+    this.fullUntilMs.set(shard, nowMs + WITHOUT_MS);
+  }
+
+  /** A shard takes the session for ended. */
+  onExpired(nowMs: MonoMs): void {
     this.withoutUntilMs = nowMs + WITHOUT_MS;
     this.renewAtMs = -Infinity;
   }

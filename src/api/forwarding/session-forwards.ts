@@ -76,12 +76,19 @@ export class SessionForwards {
     return true;
   }
 
-  /** The shard has no room for the node's session, or takes it for ended: this attempt was not applied. */
-  onSessionRefused(handle: number, command: Uint8Array, start: number, end: number): boolean {
+  /** The shard has no room for the node's session (`isFull`), or takes it for ended: this attempt was not applied. */
+  onSessionRefused(
+    isFull: boolean,
+    handle: number,
+    command: Uint8Array,
+    start: number,
+    end: number,
+  ): boolean {
     const { table, session } = this.deps;
     const row = table.rowOf(handle);
     if (row < 0 || table.sessionSequenceOf(row) === 0) return false;
-    session.onRefused(this.deps.now());
+    if (isFull) session.onShardFull(table.shardOf(row), this.deps.now());
+    else session.onExpired(this.deps.now());
     if (table.isInDoubt(row)) {
       this.deps.failUnknown(handle);
       return true;

@@ -59,8 +59,8 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     message: 'the session has ended: ask for another one',
   },
   [KvError.sessionsFull]: {
-    reason: 'OVERLOADED',
-    message: 'the shard has no room for more writes in sessions now',
+    reason: 'SESSIONS_FULL',
+    message: 'the shard has no room for more writes in sessions now: send the write without one, or later',
   },
   [KvError.sequenceAnswered]: {
     reason: 'OUTCOME_UNKNOWN',

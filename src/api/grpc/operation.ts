@@ -32,6 +32,7 @@ import {
   type SessionFieldsSlot,
 } from '../../kv/index.js';
 import { EXPIRY_MS_MAX } from '../limits.js';
+import { SESSION_LIFETIME_MS } from '../session-grants.js';
 import { STALENESS_MS_DEFAULT } from './limits.js';
 
 /** One operation. Its key and value are positions in bytes that the caller has; `PipelineRequestReader` has this form. */
@@ -90,6 +91,7 @@ const TWO_EXPIRIES = invalid('keep_ttl and an expiry exclude each other');
 const NO_EXPIRY = invalid('touch needs an expiry; use persist to remove the time to live');
 const BAD_CONDITION = invalid('this server does not know the condition');
 const NO_GRANT = invalid('session, session_granted_ms and session_lifetime_ms must be given together');
+const NOT_GRANTED = invalid('no session is granted for so long: copy session_lifetime_ms from OpenSession');
 const NO_SEQUENCE = invalid('a session needs a sequence, and a lowest_unanswered that is not above it');
 const NO_SESSION = invalid('the operation has a sequence, and the header has no session');
 const BAD_SEQUENCE = invalid('lowest_unanswered is above the sequence');
@@ -106,6 +108,7 @@ export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): R
   const { session, sequence, lowestUnanswered, sessionGrantedMs, sessionLifetimeMs } = header;
   const isInSession = session !== 0;
   if (isInSession !== (sessionGrantedMs !== 0) || isInSession !== (sessionLifetimeMs !== 0)) return NO_GRANT;
+  if (sessionLifetimeMs > SESSION_LIFETIME_MS) return NOT_GRANTED;
   if (hasSequences) {
     if (sequence !== 0 || lowestUnanswered !== 0) return SEQUENCE_IN_HEADER;
   } else if (isInSession !== (sequence !== 0) || lowestUnanswered > sequence) return NO_SEQUENCE;

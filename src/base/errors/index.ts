@@ -121,6 +121,14 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
+  /** The shard has no room for the write's session, or for its reply. The same write without a session would be accepted. */
+  SESSIONS_FULL: {
+    number: 48,
+    retry: 'backoff',
+    definite: true,
+    grpc: 'RESOURCE_EXHAUSTED',
+    resp: 'TRYAGAIN',
+  },
 } as const satisfies Record<string, ErrorRow>;
 
 /** One row of the table. All fields are required for every reason. */

@@ -5,7 +5,8 @@
  *   no session --granted on a stream--> current --half of its lifetime is over--> the next one is asked for, and replaces it
  *
  * A write keeps the session of its first attempt. When no server grants a session within a second, or a shard refuses one,
- * writes go without a session for a while; such a write is never sent again once it may have arrived.
+ * writes go without a session for a while; such a write is never sent again once it may have arrived. When a shard has no room
+ * for the session, only the writes of that shard go without it. The session stays, since each new one takes room on all shards.
  */
 import { SequenceWindow } from '../../base/index.js';
 import type { MonoMs } from '../../base/index.js';
@@ -16,13 +17,14 @@ const WINDOW = 1024;
 /** How long writes wait for the first session. */
 const GRANT_MS_MAX = 1000;
 const ASK_AGAIN_MS = 500;
-/** How long writes are sent without a session after a shard refused a session that should have been valid. */
+/** How long writes are sent without a session after a shard refused a session that should have been valid, or had no room. */
 const WITHOUT_MS = 5000;
 /** A session is not used in the last seconds of its lifetime: the clocks of client and shard may differ. */
 const MARGIN_MS = 2000;
 
 export class ClientSession {
   private readonly windows: (SequenceWindow | undefined)[] = [];
+  private readonly fullUntil: (MonoMs | undefined)[] = [];
 
   constructor(
     /** What the headers of requests say of the session. */
@@ -34,6 +36,15 @@ export class ClientSession {
   /** The sequences of the writes of a shard's queue that have no answer. */
   windowOf(queue: number): SequenceWindow {
     return (this.windows[queue] ??= new SequenceWindow(WINDOW));
+  }
+
+  /** Whether the shard of the queue has lately had no room for this session. */
+  isShardFull(queue: number, now: MonoMs): boolean {
+    return now < (this.fullUntil[queue] ?? -Infinity);
+  }
+
+  onShardFull(queue: number, now: MonoMs): void {
+    this.fullUntil[queue] = now + WITHOUT_MS;
   }
 }
 

@@ -53,11 +53,11 @@ export function errorInDoubt(error: QuorateError, doubt: QuorateError): QuorateE
 }
 
 /**
- * The error for a refused write that was superseded (key-index.ts). Callers know nothing of sessions, so the end of a
+ * The error for a refused write that was superseded (key-index.ts). Callers know nothing of sessions, so the refusal of a
  * session is not given as the reason.
  */
 export function supersededError(refusal: QuorateError): QuorateError {
-  if (refusal.code !== 'SESSION_EXPIRED') return refusal;
+  if (refusal.code !== 'SESSION_EXPIRED' && refusal.code !== 'SESSIONS_FULL') return refusal;
   return new QuorateError(
     'UNAVAILABLE',
     'the write was not run: it was refused at first, and a later operation on its key was answered meanwhile',

@@ -155,7 +155,7 @@ export class ShardQueues<Stream> {
     if (table.refusalOf(row)?.code === 'SESSION_EXPIRED') return 'done';
     const session = this.sessions.current(now);
     if (session === 'wait') return 'wait';
-    if (session === null) return 'done';
+    if (session === null || session.isShardFull(table.queueOf(row), now)) return 'done';
     const window = session.windowOf(table.queueOf(row));
     if (window.isFull) return 'full';
     const sequence = this.sessions.nextSequence();
@@ -213,6 +213,11 @@ export class ShardQueues<Stream> {
     const doubt = this.doubtOf(row);
     if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
       this.sessions.onRefused(session, now);
+      this.leaveSession(row, queue);
+    } else if (session !== null && reason === 'SESSIONS_FULL') {
+      session.onShardFull(queue.index, now);
+      // An earlier attempt may yet be applied. To wait for room would hold up all later operations of the shard.
+      if (doubt !== null) return doubt;
       this.leaveSession(row, queue);
     } else if (!mayRepeat(table.operation(row), reason, session !== null)) {
       return doubt === null ? error : errorInDoubt(error, doubt);

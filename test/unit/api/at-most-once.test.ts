@@ -185,6 +185,27 @@ describe('E69 E117 a forwarded write', () => {
     },
   );
 
+  it('goes without a session only on the shard that has no room, and the node begins no other session', () => {
+    const s = scene(2);
+    const identity = sessionOf(s.handedBytes())?.replace(/\/1$/, '');
+    const leader = s.w.node(2);
+    s.w.lead(2, 2, 1);
+    leader.replica(1).answer(Tag.error, KvError.sessionsFull);
+    s.w.run(200);
+    leader.replica(1).ok();
+    const sessionOn = (shard: number, slot: number): unknown => {
+      let session: unknown;
+      leader.replica(shard).onHanded = ({ bytes }) => (session = sessionOf(bytes));
+      s.w.node(1).submit(new RecordingSink(), 1, WRITE, 5000, slot);
+      s.w.run(10);
+      leader.replica(shard).ok();
+      return session;
+    };
+    expect([sessionOn(1, 0), sessionOn(2, 16_383)]).toEqual([null, `${identity}/2`]);
+    s.w.run(1000);
+    expect(sessionOn(1, 0)).toBe(`${identity}/3`);
+  });
+
   it('whose session ended before it was sent again is unknown', () => {
     const s = scene(2);
     s.w.peers.cut(1, 2);

@@ -74,6 +74,7 @@ describe('a write in a session', () => {
     ['TOO_LARGE', 'OUTCOME_UNKNOWN'],
     ['INVALID_ARGUMENT', 'OUTCOME_UNKNOWN'],
     ['SESSION_EXPIRED', 'OUTCOME_UNKNOWN'],
+    ['SESSIONS_FULL', 'OUTCOME_UNKNOWN'],
     ['OVERFLOW', 'OVERFLOW'],
     ['NOT_A_NUMBER', 'NOT_A_NUMBER'],
   ] as const)('E69 E109 in doubt that is then refused as %s is told %s', async (reason, told) => {
@@ -184,15 +185,39 @@ describe('the session', () => {
     expect(sessionsSeen(world)).toEqual(['1/1', '']);
   });
 
-  it('E109 that ended is no reason to give when a later write of the key was answered first', async () => {
-    const { world, client } = await oneShard();
-    outcomeOf(client.set('warm', 'up'));
-    await world.run(50);
-    world.cluster.node(1).refuse = ({ value }) => (value === '1' ? { reason: 'SESSION_EXPIRED' } : null);
-    const outcomes = [outcomeOf(client.set('k', '1')), outcomeOf(client.set('k', '2'))];
-    await world.run(500);
-    expect(outcomes.map(({ state, code }) => code ?? state)).toEqual(['UNAVAILABLE', 'ok']);
-    expect(world.cluster.store.get('k')?.value).toBe('2');
+  it.each(['SESSION_EXPIRED', 'SESSIONS_FULL'] as const)(
+    'E109 that is refused as %s is no reason to give when a later write of the key was answered first',
+    async (reason) => {
+      const { world, client } = await oneShard();
+      outcomeOf(client.set('warm', 'up'));
+      await world.run(50);
+      world.cluster.node(1).refuse = ({ value }) => (value === '1' ? { reason } : null);
+      const outcomes = [outcomeOf(client.set('k', '1')), outcomeOf(client.set('k', '2'))];
+      await world.run(500);
+      expect(outcomes.map(({ state, code }) => code ?? state)).toEqual(['UNAVAILABLE', 'ok']);
+      expect(world.cluster.store.get('k')?.value).toBe('2');
+    },
+  );
+
+  it('is done without on a shard that has no room for it, kept on the others, and tried again later', async () => {
+    const world = new ClientWorld();
+    world.cluster.map = world.cluster.mapOf(1, 1, [1, 2]);
+    const client = await world.client({ sessions: true });
+    world.cluster.node(1).refuse = ({ session }) => (session === '' ? null : { reason: 'SESSIONS_FULL' });
+    const writeToBoth = async (): Promise<void> => {
+      const outcomes = ['b', 'a'].map((key) => outcomeOf(client.increment(key)));
+      await world.run(500);
+      expect(outcomes.map(({ state }) => state)).toEqual(['ok', 'ok']);
+    };
+    await writeToBoth();
+    await writeToBoth();
+    world.cluster.node(1).refuse = () => null;
+    await world.run(5000);
+    await writeToBoth();
+    const inSession = (node: number) => world.cluster.node(node).seen.map(({ session }) => session !== '');
+    expect(inSession(1)).toEqual([true, false, false, true]);
+    expect(inSession(2)).toEqual([true, true, true]);
+    expect([world.cluster.granted, world.cluster.applied.length]).toEqual([1, 6]);
   });
 
   it('that nobody grants is done without after a second', async () => {

@@ -42,6 +42,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   TARGET_TOO_SLOW: 'TRYAGAIN the replica is too far behind; nothing was applied',
   UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
   PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
+  SESSIONS_FULL: 'TRYAGAIN the shard has no room for more writes in sessions; nothing was applied',
   QUOTA_EXCEEDED: 'TRYAGAIN a quota of the user is used up; nothing was applied',
   INTERNAL: 'OUTCOMEUNKNOWN internal error; the command may or may not have been applied',
 };
@@ -57,7 +58,7 @@ const KV_ERROR_TEXTS: Readonly<Record<Exclude<KvError, typeof KvError.invalidExp
   [KvError.notFloat]: 'ERR value is not a valid float',
   [KvError.infinite]: 'ERR increment would produce NaN or Infinity',
   [KvError.sessionExpired]: FAILURE_TEXTS.SESSION_EXPIRED,
-  [KvError.sessionsFull]: FAILURE_TEXTS.OVERLOADED,
+  [KvError.sessionsFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.sequenceAnswered]: FAILURE_TEXTS.OUTCOME_UNKNOWN,
   [KvError.replyNotKept]: 'OUTCOMEUNKNOWN the command was applied, its reply was lost',
   [KvError.notServedYet]:

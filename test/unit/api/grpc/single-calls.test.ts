@@ -10,6 +10,7 @@ import {
   type SetRequest,
 } from '../../../../src/codec/cache/index.js';
 import { readFlags } from '../../../../src/group/index.js';
+import { SESSIONS_MAX } from '../../../../src/kv/sessions/sessions.js';
 import { Consistency, slotOfKey } from '../../../../src/base/index.js';
 import { GrpcHarness, errorOf, utf8 } from './grpc-harness.js';
 
@@ -235,6 +236,20 @@ describe('single calls', () => {
     expect(failure?.code).toBe('INVALID_ARGUMENT');
     expect(failure?.message).toMatch(/^(session, session_granted_ms|a session needs)/);
     expect(harness.gateway.submitted).toBe(0);
+  });
+
+  it('tell a full shard from overload, serve it without a session, and let nobody keep it full for long', () => {
+    const harness = new GrpcHarness();
+    const set = (header: Partial<RequestHeader>): string =>
+      harness.call('Set', UNARY_REQUESTS.Set.encode({ header: header as RequestHeader, key: utf8('k') }))
+        .failure?.code ?? 'ok';
+    const setIn = (session: number, sessionLifetimeMs = 600_000): string =>
+      set({ session, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs, sequence: 1 });
+    expect(setIn(1, 600_001)).toBe('INVALID_ARGUMENT');
+    expect(new Set(Array.from({ length: SESSIONS_MAX }, (_, i) => setIn(i + 1)))).toEqual(new Set(['ok']));
+    expect([setIn(SESSIONS_MAX + 1), set({})]).toEqual(['SESSIONS_FULL', 'ok']);
+    harness.gateway.nowMs += 605_000;
+    expect(setIn(SESSIONS_MAX + 1)).toBe('ok');
   });
 
   it('pass the consistency in the header to the gateway, with a default bound for stale reads', () => {
