@@ -266,6 +266,7 @@ class QuorateNode implements Node {
     });
     const handlers: RpcHandlers = {
       logIn: (caller, authorization, give) => logins.handlersFor(caller, authorization, give),
+      lacksLogin: (caller) => logins.lacksLogin(caller),
       ready: () => this.isReady(),
     };
     ports.rpcServer.listen(settings.grpc, handlers, (error, bound, close) => {

@@ -78,6 +78,8 @@ export interface CallHandlers {
 export interface RpcHandlers {
   /** Called for each call, with its header `authorization` or ''. `done` may be called before this returns. */
   logIn(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void;
+  /** Whether the connection has no login, and would get none without credentials. Such a connection is closed after a while. */
+  readonly lacksLogin: (caller: Caller) => boolean;
   /** The answer of the standard health service. Called for every check, and a few times a second for watchers. */
   readonly ready: () => boolean;
 }

@@ -2,7 +2,8 @@
  * Accepts the TCP connections of the gRPC listener, because the gRPC library can't limit them.
  *
  * Invariants: at most `connectionsMax` sockets are open, including those that have sent nothing yet. A socket
- * that does not send the preface of HTTP/2 within `prefaceMs` is closed before the library sees it.
+ * that does not send the preface of HTTP/2 within `prefaceMs` is closed before the library sees it. One that lacks a
+ * login for `loginMs` is closed, too, so that strangers keep no places from others.
  */
 import { createServer, type Socket } from 'node:net';
 import { equalBytes, type MetricsRegistry } from '../../base/index.js';
@@ -17,6 +18,10 @@ import { callerOf } from '../access/callers.js';
 const BACKLOG = 1024;
 /** How long a new connection may take for the first 24 bytes of HTTP/2. */
 export const PREFACE_MS = 10_000;
+/** How long a connection may be without a login that it needs, as at the listeners for Redis clients. */
+export const LOGIN_MS = 30_000;
+/** How often the logins are looked at in that time. */
+const LOGIN_CHECKS = 6;
 const PREFACE = new TextEncoder().encode('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 
 /** Counts the queued answers of each connection. `peer` is HOST:PORT as grpc-js writes it. */
@@ -45,6 +50,8 @@ interface Connection {
   unsentBytes: number;
   /** Null until the connection speaks HTTP/2. */
   caller: Caller | null;
+  /** The checks in a row at which it lacked a login. */
+  checksWithoutLogin: number;
 }
 
 interface Options {
@@ -55,6 +62,8 @@ interface Options {
   /** Returns whether the process can take the connection; closes it if not. */
   readonly admit: Admit;
   readonly prefaceMs: number;
+  readonly loginMs: number;
+  readonly lacksLogin: (caller: Caller) => boolean;
   /** Undefined or null: without TLS. */
   readonly protect?: Protect | null;
   /** Takes a connection that speaks HTTP/2. */
@@ -70,12 +79,20 @@ export function acceptGrpcConnections(
   const { metrics } = options;
   const open = new Map<string, Connection>();
   const rejected = metrics.counter('connections_rejected_total', 'Connections refused', { reason: 'limit' });
-  const cutOff = (connection: Connection, reason: 'protocol' | 'output_limit'): void => {
+  const cutOff = (connection: Connection, reason: 'protocol' | 'no_login' | 'output_limit'): void => {
     if (connection.socket.destroyed) return;
     metrics.counter('connections_cut_off_total', 'Client connections closed by the node', { reason }).inc();
     connection.socket.destroy();
   };
   metrics.gaugeRow('connections', 'Open client connections', { protocol: 'grpc' }, () => open.size);
+
+  const loginChecks = setInterval(() => {
+    for (const connection of open.values()) {
+      if (connection.caller === null || !options.lacksLogin(connection.caller))
+        connection.checksWithoutLogin = 0;
+      else if (++connection.checksWithoutLogin > LOGIN_CHECKS) cutOff(connection, 'no_login');
+    }
+  }, options.loginMs / LOGIN_CHECKS).unref();
 
   const identify = (socket: Socket): void =>
     awaitPreface(socket, options.prefaceMs, (isHttp2) => {
@@ -97,7 +114,7 @@ export function acceptGrpcConnections(
     }
     if (!options.admit(socket, false)) return;
     const peer = peerName(socket);
-    const connection = { socket, unsentBytes: 0, caller: null };
+    const connection = { socket, unsentBytes: 0, caller: null, checksWithoutLogin: 0 };
     // One port of a client can be connected to two addresses of this machine. Its calls must not get the other one's login.
     open.get(peer)?.socket.destroy();
     open.set(peer, connection);
@@ -107,6 +124,7 @@ export function acceptGrpcConnections(
     begin(socket);
   });
   listenOn(server, { ...asked, backlog: BACKLOG }, address, (error) => {
+    if (error !== null) clearInterval(loginChecks);
     done(
       error === null ? null : listenError(error, address),
       error === null ? boundAddress(asked, server.address()) : '',
@@ -133,6 +151,7 @@ export function acceptGrpcConnections(
       },
     },
     stop() {
+      clearInterval(loginChecks);
       closeServer(server, () => {
         isFree = true;
         whenFree?.();

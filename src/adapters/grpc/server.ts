@@ -16,7 +16,7 @@ import {
 import type { InputBudget, MetricsRegistry } from '../../base/index.js';
 import type { CloseListener, RpcServer } from '../../ports/index.js';
 import { CACHE_PATHS, interceptCacheCall, type LogIn } from './cache-calls.js';
-import { acceptGrpcConnections, PREFACE_MS, type OutputLedger } from './connections.js';
+import { acceptGrpcConnections, LOGIN_MS, PREFACE_MS, type OutputLedger } from './connections.js';
 import { ignoreClosedStreams } from './closed-streams.js';
 import { addControlServices } from './control-services.js';
 import { addHealthService } from './health.js';
@@ -75,6 +75,8 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
           connectionsMax: limits.grpcConnectionsMax,
           outputBytesMax: limits.outputBytesMax,
           prefaceMs: PREFACE_MS,
+          loginMs: LOGIN_MS,
+          lacksLogin: handlers.lacksLogin,
           metrics,
           admit,
           protect: protect ?? null,

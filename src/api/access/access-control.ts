@@ -154,15 +154,13 @@ export class AccessControl {
 
   /** Logs a client in that has sent no credentials: by its certificate, or else as `default`. */
   logInUnasked(client: Client): Login | LoginRefusal {
-    if (this.options.isRecovery && isLocal(client)) {
-      return this.open({ principal: this.recovery, client, proof: { kind: 'recovery', value: '' } });
-    }
-    const owner = this.bySubject.get(client.subject);
-    const login =
-      owner === undefined
-        ? this.validLogin(this.principals.get(DEFAULT_USER), client, NO_PROOF)
-        : this.validLogin(owner, client, { kind: 'certificate', value: client.subject });
+    const login = this.unaskedLogin(client);
     return login === null ? NO_LOGIN : this.open(login);
+  }
+
+  /** Whether the client needs no credentials. It is not logged in by this. */
+  acceptsUnasked(client: Client): boolean {
+    return this.unaskedLogin(client) !== null;
   }
 
   /** `done` is called before this returns if the credentials are known to be right. Every login needs a `logOut`. */
@@ -216,6 +214,16 @@ export class AccessControl {
 
   logOut(login: Login): void {
     login.principal.logins.delete(login);
+  }
+
+  private unaskedLogin(client: Client): Login | null {
+    if (this.options.isRecovery && isLocal(client)) {
+      return { principal: this.recovery, client, proof: { kind: 'recovery', value: '' } };
+    }
+    const owner = this.bySubject.get(client.subject);
+    return owner === undefined
+      ? this.validLogin(this.principals.get(DEFAULT_USER), client, NO_PROOF)
+      : this.validLogin(owner, client, { kind: 'certificate', value: client.subject });
   }
 
   private open(login: Login): Login | LoginRefusal {

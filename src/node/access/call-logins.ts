@@ -69,6 +69,18 @@ export class CallLogins {
     });
   }
 
+  /** For a gRPC connection. A password that is being checked is no login, or guessing would keep a connection open. */
+  lacksLogin(caller: Caller): boolean {
+    for (const login of this.connections.get(caller)?.values() ?? []) {
+      if (login instanceof OperationGuard) return false;
+    }
+    return !this.deps.access.acceptsUnasked({
+      protocol: 'grpc',
+      address: caller.address,
+      subject: caller.subject,
+    });
+  }
+
   /** For an HTTP request. `done` gets null if it may be served. */
   checkPage(
     caller: Caller,

@@ -2,9 +2,9 @@
 import http2 from 'node:http2';
 import net from 'node:net';
 import { gzipSync } from 'node:zlib';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 
-import { acceptGrpcConnections } from '../../../../src/adapters/grpc/connections.js';
+import { acceptGrpcConnections, LOGIN_MS, PREFACE_MS } from '../../../../src/adapters/grpc/connections.js';
 import type { GrpcServerLimits } from '../../../../src/adapters/grpc/server.js';
 import { type Counter, encodeUtf8, InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
 import type { CacheHandler, CloseListener, MessageStream } from '../../../../src/ports/index.js';
@@ -68,6 +68,36 @@ function listen(
       if (error) return reject(error);
       closers.push(() => new Promise((closed) => close(closed)));
       resolve({ address, port: Number(address.split(':')[1]), metrics });
+    });
+  });
+}
+
+/** Accepts connections without the gRPC library. `served` has those that it would get. */
+function accept(
+  options: Partial<Parameters<typeof acceptGrpcConnections>[1]>,
+): Promise<World & { served: net.Socket[] }> {
+  const metrics = new MetricsRegistry();
+  const served: net.Socket[] = [];
+  return new Promise((resolve, reject) => {
+    const connections = acceptGrpcConnections(
+      '127.0.0.1:0',
+      {
+        connectionsMax: 10,
+        outputBytesMax: MIB,
+        prefaceMs: PREFACE_MS,
+        loginMs: LOGIN_MS,
+        lacksLogin: () => false,
+        metrics,
+        admit: () => true,
+        serve: (socket) => served.push(socket),
+        ...options,
+      },
+      (error, address) =>
+        error ? reject(error) : resolve({ address, port: Number(address.split(':')[1]), metrics, served }),
+    );
+    closers.push(() => {
+      connections.stop();
+      return new Promise((closed) => (connections.close as CloseListener)(closed));
     });
   });
 }
@@ -191,28 +221,35 @@ describe('the gRPC listener', () => {
   });
 
   it('closes a connection that sends nothing', async () => {
-    const metrics = new MetricsRegistry();
-    const served: net.Socket[] = [];
-    const address = await new Promise<string>((resolve, reject) => {
-      const connections = acceptGrpcConnections(
-        '127.0.0.1:0',
-        {
-          connectionsMax: 10,
-          outputBytesMax: MIB,
-          prefaceMs: 20,
-          metrics,
-          admit: () => true,
-          serve: (s) => served.push(s),
-        },
-        (error, bound) => (error ? reject(error) : resolve(bound)),
-      );
-      closers.push(() => {
-        connections.stop();
-        return new Promise((closed) => (connections.close as CloseListener)(closed));
-      });
-    });
-    await closing(await connect(Number(address.split(':')[1])));
+    const { port, metrics, served } = await accept({ prefaceMs: 20 });
+    await closing(await connect(port));
     expect([served.length, counter(metrics, 'connections_cut_off_total', 'protocol')]).toEqual([0, 1]);
+  });
+
+  it('closes a connection that lacks a login for 30 seconds, also after it had one', async () => {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+    closers.push(() => void vi.useRealTimers());
+    const loggedIn = new Set<string>();
+    const { port, metrics, served } = await accept({ lacksLogin: ({ address }) => !loggedIn.has(address) });
+    const greet = async (): Promise<string> => {
+      const count = served.length;
+      const socket = await connect(port);
+      socket.write(PREFACE);
+      while (served.length === count) await new Promise((resolve) => setImmediate(resolve));
+      return `127.0.0.1:${socket.localPort}`;
+    };
+    const closedAfter = (ms: number): boolean[] => {
+      vi.advanceTimersByTime(ms);
+      return served.map(({ destroyed }) => destroyed);
+    };
+    loggedIn.add(await greet());
+    await greet();
+    expect(closedAfter(25_000)).toEqual([false, false]);
+    expect(closedAfter(10_000)).toEqual([false, true]);
+    loggedIn.clear();
+    expect(closedAfter(25_000)).toEqual([false, true]);
+    expect(closedAfter(10_000)).toEqual([true, true]);
+    expect(counter(metrics, 'connections_cut_off_total', 'no_login')).toBe(2);
   });
 
   it('E98 refuses a message over its limit, and one that inflates over it, as RESOURCE_EXHAUSTED', async () => {

@@ -1,11 +1,18 @@
 /** Logins, whatever the listener: tokens, certificates, who needs no password, and what guessing costs. */
 import { expect, it } from 'vitest';
 
-import { changeTable, credentialsOf, type UserChange } from '../../../../src/api/access/index.js';
+import { changeTable, credentialsOf, NO_USERS, type UserChange } from '../../../../src/api/access/index.js';
 import { authorizationOf } from '../../../../src/adapters/index.js';
 import { isRedisName } from '../../../../src/api/index.js';
 import { encodeUtf8, MetricsRegistry } from '../../../../src/base/index.js';
-import { createAccess, MemoryAuditFiles, SCRYPT_MS, type FakeHasher } from '../../../support/access.js';
+import { CallLogins } from '../../../../src/node/access/call-logins.js';
+import {
+  createAccess,
+  FakeCaller,
+  MemoryAuditFiles,
+  SCRYPT_MS,
+  type FakeHasher,
+} from '../../../support/access.js';
 import { ManualTime, PrngEntropy } from '../resp/resp-harness.js';
 
 class Logins {
@@ -153,4 +160,26 @@ it('the header authorization is read as clients write it', () => {
   expect(credentialsOf('bearer qrt_1')).toEqual({ user: 'default', secret: encodeUtf8('qrt_1') });
   for (const header of ['', 'Basic', 'Basic YWJj', 'Digest a', 'Bearer a b'])
     expect(credentialsOf(header)).toBeNull();
+});
+
+it('a gRPC connection lacks a login until its password was right, and after its user is gone, unless it needs none', () => {
+  const logins = new Logins();
+  const calls = new CallLogins({
+    access: logins.access,
+    clock: logins.time,
+    cache: () => null,
+    control: () => undefined,
+  });
+  const [local, remote] = [new FakeCaller('127.0.0.1:1'), new FakeCaller('10.0.0.9:1')];
+  const lacksLoginAround = (password: string): boolean[] => {
+    calls.handlersFor(remote, authorizationOf({ user: 'ann', password }), () => undefined);
+    const meanwhile = calls.lacksLogin(remote);
+    logins.run(2000);
+    return [meanwhile, calls.lacksLogin(remote)];
+  };
+  expect([calls.lacksLogin(local), calls.lacksLogin(remote)]).toEqual([false, true]);
+  expect(lacksLoginAround('wrong')).toEqual([true, true]);
+  expect(lacksLoginAround('ann-pw')).toEqual([true, false]);
+  logins.access.setTable(NO_USERS);
+  expect(calls.lacksLogin(remote)).toBe(true);
 });
