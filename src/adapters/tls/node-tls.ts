@@ -15,7 +15,7 @@ import { watchCertificates, type CertificateWatch } from './certificate-watch.js
 import { Certificates } from './certificates.js';
 import { createChannelCredentials } from './channel-credentials.js';
 import type { PeerTls } from './peer-dialer.js';
-import { TlsAcceptor } from './tls-acceptor.js';
+import { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.js';
 
 /** Null stands for a listener without TLS. */
 export interface NodeTls {
@@ -114,7 +114,7 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
   const protectWith = (
     tls: ListenerTls | null,
     listener: string,
-    more: { protocols?: readonly string[]; refusal?: string; isForNodes?: boolean },
+    more: Pick<TlsAcceptorOptions, 'protocols' | 'refusal' | 'hasHealthCheck' | 'isForNodes'>,
   ): Protect | null => {
     if (tls === null) return null;
     const { isOptional, clientAuth } = tls;
@@ -144,6 +144,7 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
     http: protectWith(tlsOfListener(settings, 'http'), 'http', {
       protocols: HTTP_PROTOCOLS,
       refusal: HTTP_REFUSAL,
+      hasHealthCheck: true,
     }),
     peer: protectWith(peer, 'peer', { protocols: GRPC_PROTOCOLS, isForNodes: true }),
     respAt: (address) => resp.get(address) ?? null,

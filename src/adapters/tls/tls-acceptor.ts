@@ -11,6 +11,7 @@ import type { Socket } from 'node:net';
 import { createServer, type TLSSocket } from 'node:tls';
 import type { MetricsRegistry } from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
+import { isLoopback } from '../../settings/index.js';
 import { peekFirstBytes } from '../tcp/first-bytes.js';
 import { isOfNode } from './certificate-files.js';
 import { tlsFilesOf, type Certificates } from './certificates.js';
@@ -43,6 +44,8 @@ export interface TlsAcceptorOptions {
   readonly isForNodes?: boolean;
   /** What a client without TLS is told, in the listener's protocol. */
   readonly refusal?: string;
+  /** A health check on this machine takes the refusal for a sign of life. So refusals of that kind are not logged or counted. */
+  readonly hasHealthCheck?: boolean;
   readonly metrics: MetricsRegistry;
   readonly logger: Logger;
 }
@@ -91,13 +94,15 @@ export class TlsAcceptor {
   }
 
   private acceptPlain(socket: Socket, serve: Serve): void {
-    const { isOptional, refusal } = this.options;
+    const { isOptional, refusal, hasHealthCheck } = this.options;
     if (isOptional) {
       this.count('plain');
       serve(socket);
       return;
     }
-    this.refuse(socket, 'it does not speak TLS');
+    const mayBeHealthCheck =
+      hasHealthCheck === true && isLoopback((socket.remoteAddress ?? '').replace(/^::ffff:/, ''));
+    if (!mayBeHealthCheck) this.refuse(socket, 'it does not speak TLS');
     if (refusal === undefined) socket.destroy();
     else {
       // What has arrived is read, since closing a socket with unread bytes would take the refusal away.

@@ -89,6 +89,12 @@ describe('a listener with TLS', () => {
     expect(warnings).toEqual(['it does not speak TLS']);
   });
 
+  it('does not warn of a health check without TLS from this machine, and serves it no more than others', async () => {
+    const address = await listen({ refusal: 'use TLS', hasHealthCheck: true });
+    expect(await askPlain(address)).toBe('use TLS');
+    expect(warnings).toEqual([]);
+  });
+
   it('serves both kinds of clients while the cluster changes to TLS', async () => {
     const address = await listen({ isOptional: true });
     expect(await askTls(address)).toBe('served');
