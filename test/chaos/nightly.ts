@@ -1,7 +1,7 @@
 /**
- * `npm run chaos:nightly`: three long runs with every kind of fault, each with a report of its own; in the last the change
- * feeds are read, too, for which nodes run an edited build. Passed only when each run passed and no kind of fault was too rare
- * to say anything.
+ * `npm run chaos:nightly`: three long runs with every kind of fault, each with a report of its own. The second has TLS and
+ * users. In the last the change feeds are read, too, for which nodes run an edited build. Passed only when each run passed and no
+ * kind of fault was too rare to say anything.
  */
 import path from 'node:path';
 import { parseArgs } from 'node:util';
@@ -12,7 +12,8 @@ import { readCommandLine, type CommandLine } from './options.js';
 import { play } from './play.js';
 import { hasPassed, type Report } from './report/report.js';
 
-const RUNS = 3;
+/** The arguments by which the runs differ. */
+const RUNS = [[], ['--secure'], ['--workload', WORKLOADS.join(',')]];
 const TIMES_MIN = 20;
 
 const { values } = parseArgs({
@@ -24,11 +25,10 @@ const { values } = parseArgs({
 });
 
 const reports: Report[] = [];
-for (let i = 0; i < RUNS; i++) {
+for (const [i, own] of RUNS.entries()) {
   const seed = String(Number(values.seed) + i);
   const folder = path.join(values.report, seed);
-  const args = ['--seed', seed, '--minutes', values.minutes, '--report', folder];
-  if (i === RUNS - 1) args.push('--workload', WORKLOADS.join(','));
+  const args = ['--seed', seed, '--minutes', values.minutes, '--report', folder, ...own];
   reports.push(await play(readCommandLine(args, () => 0) as CommandLine));
 }
 
@@ -39,5 +39,5 @@ process.stdout.write(`faults: ${counts.map(({ kind, times }) => `${kind} ${times
 for (const { kind, times } of rare)
   process.stdout.write(`${kind} was played ${times} times only, of at least ${TIMES_MIN}\n`);
 const passed = reports.filter(hasPassed).length;
-process.stdout.write(`${passed} of ${RUNS} runs passed\n`);
-process.exitCode = passed === RUNS && rare.length === 0 ? 0 : 1;
+process.stdout.write(`${passed} of ${RUNS.length} runs passed\n`);
+process.exitCode = passed === RUNS.length && rare.length === 0 ? 0 : 1;
