@@ -77,6 +77,9 @@ export const SEQUENCE_REUSED: Refusal = {
   message: 'the sequence was used for another kind of write in this session: give each write its own',
 };
 
+/** The time to live that the state machine gives for an absent key. For a key without an expiry it gives -1. */
+const TTL_OF_ABSENT = -2;
+
 /** The result is not that of this kind of operation. */
 export class UnexpectedResult extends Error {}
 
@@ -157,13 +160,14 @@ export class OperationOutcome {
     const isNested = (flags & ResultFlag.nested) !== 0;
     switch (kind) {
       case OperationKind.get:
-        if ((flags & ResultFlag.ttlOnly) !== 0) return this.readTtl(Number(expectInt(tag, reader)));
+        if ((flags & ResultFlag.ttlOnly) !== 0)
+          return this.readTtl(expectSafeInt(tag, reader, TTL_OF_ABSENT));
         if (tag === Tag.nil) return;
         if ((flags & ResultFlag.withMeta) !== 0) {
           expectPair(tag, reader, 3);
           this.readValue(reader.u8(), reader);
           this.version = this.readNumber(reader);
-          this.readTtl(this.readNumber(reader));
+          this.readTtl(expectSafeInt(reader.u8(), reader, TTL_OF_ABSENT));
         } else this.readValue(tag, reader);
         this.found = true;
         return;
@@ -201,9 +205,9 @@ export class OperationOutcome {
     }
   }
 
-  /** The state machine says -2 for an absent key, and -1 for one without an expiry. For clients that is 0. */
+  /** Clients get 0 for an absent key, and for one without an expiry. */
   private readTtl(ttlMs: number): void {
-    this.found = ttlMs !== -2;
+    this.found = ttlMs !== TTL_OF_ABSENT;
     this.ttlMs = ttlMs < 0 ? 0 : Math.max(1, ttlMs);
   }
 
@@ -216,9 +220,9 @@ export class OperationOutcome {
     this.bytes = reader.buffer;
   }
 
-  /** Reads an int that is always a safe integer: a version, a flag, a time to live. */
+  /** Reads a version or a flag. */
   private readNumber(reader: ByteReader): number {
-    return Number(expectInt(reader.u8(), reader));
+    return expectSafeInt(reader.u8(), reader, 0);
   }
 }
 
@@ -244,4 +248,11 @@ function expectOkOrNil(tag: number): number {
 function expectInt(tag: number, reader: ByteReader): number | bigint {
   if (tag !== Tag.int) throw new UnexpectedResult(`tag ${tag} where an int was expected`);
   return reader.safeI64();
+}
+
+/** With a sequence that is used again, any number that the client has counted to can stand in this place. */
+function expectSafeInt(tag: number, reader: ByteReader, min: number): number {
+  const value = Number(expectInt(tag, reader));
+  if (!Number.isSafeInteger(value) || value < min) throw new UnexpectedResult(`${value} is out of range`);
+  return value;
 }

@@ -51,6 +51,8 @@ const STAR = 0x2a;
 const OTHER_SHARD = invalid(
   'the keys of a transaction must be in one shard: give them a common hash tag, as in {user:7}:name and {user:7}:mail',
 );
+/** Rights and quotas are checked for each key, so a transaction without keys would pass them all. */
+const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
 const TOO_MANY_STEPS: Refusal = {
   reason: 'TOO_LARGE',
   message: `a transaction has at most ${TRANSACTION_COMMANDS_MAX} operations, and as many comparisons`,
@@ -151,6 +153,7 @@ export class ShardOperation {
     if (deps.clusterVersion() < TRANSACTIONS_SINCE) return KV_REFUSALS[KvError.notServedYet];
     const { comparisons } = TRANSACTION_COMPARISONS.decode(body);
     const step = new PipelineRequestReader().reset(body);
+    if (comparisons.length + step.count === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
 
     beginCommand(w, Op.transaction, headerFlags);
