@@ -42,7 +42,10 @@ export interface CacheClient extends KeyClient {
   namespace<T = unknown>(name: string, options?: NamespaceOptions<T>): Namespace<T>;
   /** As that of a namespace with the default options, for a key without a prefix. Read such a key only with this method. */
   getOrLoad<T>(key: NamespaceKey, loader: Loader<T>, options?: LoadOptions): Promise<T>;
-  /** The same object with a cache in front of the methods that are named. Throws INVALID_ARGUMENT. */
+  /**
+   * The same object with a cache in front of the methods that are named. Throws INVALID_ARGUMENT. A writing method rejects with
+   * OUTCOME_UNKNOWN if it has run and its invalidation failed.
+   */
   wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store;
   /**
    * Invalidates all values with this tag, in all namespaces and processes, by one write in each shard. Near caches of other
@@ -58,14 +61,17 @@ export interface CacheClient extends KeyClient {
   /** The keys in ascending order. Each that exists during the whole scan comes once. `deadline` is that of each page. */
   scan(options?: ScanOptions & { readonly as?: 'string' }): AsyncIterable<string>;
   scan(options: ScanOptions & { readonly as: 'bytes' }): AsyncIterable<Uint8Array>;
-  /** Deletes the keys with this prefix, page by page, and returns their number. Keys that are written meanwhile may stay. */
+  /**
+   * Deletes the keys with this prefix, page by page, and returns their number. Keys that are written meanwhile may stay. If it
+   * rejects, some keys may be deleted all the same.
+   */
   deletePrefix(prefix: Key, options?: CallOptions): Promise<number>;
-  /** Deletes all keys, by one write in each shard. */
+  /** Deletes all keys, by one write in each shard. If it rejects, some shards may be cleared all the same. */
   clear(options?: CallOptions): Promise<void>;
 
   /** Waits for the lock, and renews it until it is released. Rejects with DEADLINE_EXCEEDED after `wait`. */
   lock(key: Key, options?: LockOptions): Promise<Lock>;
-  /** The lock, or null if another one holds it. */
+  /** The lock, or null if another caller holds it. */
   tryLock(key: Key, options?: TryLockOptions): Promise<Lock | null>;
   /** Runs `work` under the lock, and releases it. Rejects if the lock was lost before the work had ended. */
   withLock<T>(key: Key, work: (lock: Lock) => Awaitable<T>, options?: LockOptions): Promise<T>;
@@ -149,7 +155,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 
   clear(options?: CallOptions): Promise<void> {
-    return clear(this.deps, options);
+    return clear(this.deps, options).finally(() => this.namespaces.dropNearCopies());
   }
 
   lock(key: Key, options?: LockOptions): Promise<Lock> {

@@ -4,7 +4,7 @@ import type { QuorateError } from '../../base/index.js';
 import { Consistency, CacheExpiryKind, CacheSetCondition } from '../../codec/cache/index.js';
 import type { OperationKind } from '../../codec/cache/index.js';
 import type { AbortSignals, AbortSource } from './abort-signals.js';
-import type { ClientOperation, OperationAnswer } from '../connections/operation.js';
+import { NO_KEYS, type ClientOperation, type OperationAnswer } from '../connections/operation.js';
 
 /** Makes the caller's result from an answer. What it throws rejects the call. */
 export type AnswerReader<T> = (answer: OperationAnswer) => T;
@@ -15,6 +15,7 @@ export interface CallWatcher {
 }
 
 export class Call<T> implements ClientOperation {
+  otherKeys = NO_KEYS;
   value: Uint8Array = EMPTY_BYTES;
   expiryKind: CacheExpiryKind = CacheExpiryKind.none;
   expiryMs = 0;

@@ -30,6 +30,8 @@ export interface OperationAnswer {
 export interface ClientOperation {
   readonly kind: OperationKind;
   readonly key: Uint8Array;
+  /** Of a transaction: the keys of its operations other than `key`. They are not sent, and count for the order of calls. */
+  readonly otherKeys?: readonly Uint8Array[];
   /** Of a transaction or a scan: the encoded message of its kind. */
   readonly value: Uint8Array;
   readonly expiryKind: CacheExpiryKind;
@@ -51,6 +53,8 @@ export interface ClientOperation {
   onAnswer(answer: OperationAnswer): void;
   onFailure(error: QuorateError): void;
 }
+
+export const NO_KEYS: readonly Uint8Array[] = [];
 
 /** Reads may be sent again whatever became of the first attempt. */
 export function isRead(operation: ClientOperation): boolean {

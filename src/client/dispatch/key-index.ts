@@ -4,20 +4,28 @@
  *
  * The unanswered operations are linked by the hash of their key, in the order of the calls. Keys are compared byte by byte, so
  * a write is never taken for one on another key. Nothing is kept of operations that were answered.
+ *
+ * An operation is linked by its first key. The other keys of transactions are in a map, which costs nothing while it is empty.
  */
 import { equalBytes } from '../../base/index.js';
 
 const NONE = -1;
 const BUCKET_BITS = 15;
+const Superseded = { no: 0, onFirstKey: 1, onOtherKey: 2 } as const;
 
 /** The operations by their rows in the table. */
 export interface IndexedOperations {
   keyOf(row: number): Uint8Array;
+  otherKeysOf(row: number): readonly Uint8Array[];
   isWrite(row: number): boolean;
+  /** Grows in the order of the calls. */
+  numberOf(row: number): number;
 }
 
 export class KeyIndex {
   private readonly lastOfBucket = new Int32Array(1 << BUCKET_BITS).fill(NONE);
+  /** By bucket, the transactions that have one of their other keys in it. */
+  private readonly byOtherKey = new Map<number, Set<number>>();
   private buckets: Int32Array;
   private before: Int32Array;
   private after: Int32Array;
@@ -47,14 +55,18 @@ export class KeyIndex {
 
   /** Adds an operation, which was called after all that are in the index. */
   add(row: number): void {
-    const bucket = hashOf(this.operations.keyOf(row)) >>> (32 - BUCKET_BITS);
+    const bucket = bucketOf(this.operations.keyOf(row));
     const last = this.lastOfBucket[bucket] as number;
     this.buckets[row] = bucket;
     this.before[row] = last;
     this.after[row] = NONE;
-    this.superseded[row] = 0;
+    this.superseded[row] = Superseded.no;
     if (last !== NONE) this.after[last] = row;
     this.lastOfBucket[bucket] = row;
+    for (const key of this.operations.otherKeysOf(row)) {
+      const rows = this.byOtherKey.get(bucketOf(key)) ?? new Set<number>();
+      this.byOtherKey.set(bucketOf(key), rows.add(row));
+    }
   }
 
   remove(row: number): void {
@@ -63,29 +75,50 @@ export class KeyIndex {
     if (before !== NONE) this.after[before] = after;
     if (after !== NONE) this.before[after] = before;
     else this.lastOfBucket[this.buckets[row] as number] = before;
+    for (const key of this.operations.otherKeysOf(row)) {
+      const rows = this.byOtherKey.get(bucketOf(key));
+      if (rows?.delete(row) === true && rows.size === 0) this.byOtherKey.delete(bucketOf(key));
+    }
   }
 
-  /** The operation was answered, or may have taken effect: earlier writes on its key are superseded. */
+  /** The operation was answered, or may have taken effect: earlier writes on any of its keys are superseded. */
   markEarlier(row: number): void {
-    const { operations, superseded } = this;
-    const key = operations.keyOf(row);
-    for (let other = this.before[row] as number; other !== NONE; other = this.before[other] as number) {
-      if (!operations.isWrite(other) || !equalBytes(operations.keyOf(other), key)) continue;
-      if (superseded[other] === 1) return; // and then every write before it is marked, too
-      superseded[other] = 1;
+    const { operations } = this;
+    const number = operations.numberOf(row);
+    this.markOnKey(operations.keyOf(row), number, this.before[row] as number);
+    for (const key of operations.otherKeysOf(row)) {
+      this.markOnKey(key, number, this.lastOfBucket[bucketOf(key)] as number);
+    }
+  }
+
+  /** Marks the writes on the key whose numbers are below `number`. In the key's bucket it goes back from the row `last`. */
+  private markOnKey(key: Uint8Array, number: number, last: number): void {
+    const { operations, superseded, byOtherKey } = this;
+    for (let row = last; row !== NONE; row = this.before[row] as number) {
+      if (operations.numberOf(row) >= number || !operations.isWrite(row)) continue;
+      if (!equalBytes(operations.keyOf(row), key)) continue;
+      if (superseded[row] === Superseded.onFirstKey) break; // and then every write before it is marked, too
+      superseded[row] = Superseded.onFirstKey;
+    }
+    if (byOtherKey.size === 0) return;
+    for (const row of byOtherKey.get(bucketOf(key)) ?? []) {
+      if (operations.numberOf(row) >= number) return;
+      if (this.isSuperseded(row)) continue;
+      if (operations.otherKeysOf(row).some((other) => equalBytes(other, key)))
+        superseded[row] = Superseded.onOtherKey;
     }
   }
 
   isSuperseded(row: number): boolean {
-    return this.superseded[row] === 1;
+    return this.superseded[row] !== Superseded.no;
   }
 }
 
 /** FNV-1a, then the final mix of MurmurHash3, so that the first bits depend on the whole key. */
-function hashOf(key: Uint8Array): number {
+function bucketOf(key: Uint8Array): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] as number), 0x01000193);
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
-  return (hash ^ (hash >>> 16)) >>> 0;
+  return (hash ^ (hash >>> 16)) >>> (32 - BUCKET_BITS);
 }

@@ -8,8 +8,8 @@
 import { assert } from '../../base/index.js';
 import type { MonoMs, QuorateError } from '../../base/index.js';
 import type { ClientSession } from './client-session.js';
-import { KeyIndex } from './key-index.js';
-import { isRead } from '../connections/operation.js';
+import { KeyIndex, type IndexedOperations } from './key-index.js';
+import { isRead, NO_KEYS } from '../connections/operation.js';
 import type { ClientOperation } from '../connections/operation.js';
 
 const ROWS_MIN = 8192;
@@ -335,8 +335,13 @@ export class OperationTable {
   }
 
   private createIndex(capacity: number): KeyIndex {
-    const keyOf = (row: number): Uint8Array => this.operation(row).key;
-    return new KeyIndex({ keyOf, isWrite: (row) => !isRead(this.operation(row)) }, capacity);
+    const operations: IndexedOperations = {
+      keyOf: (row) => this.operation(row).key,
+      otherKeysOf: (row) => this.operation(row).otherKeys ?? NO_KEYS,
+      isWrite: (row) => !isRead(this.operation(row)),
+      numberOf: (row) => this.numberOf(row),
+    };
+    return new KeyIndex(operations, capacity);
   }
 }
 

@@ -23,6 +23,9 @@ export interface ShardQueue<Stream> {
   readonly sent: OperationList;
   /** How many operations of `sent` are writes. */
   sentWrites: number;
+  /** The highest number of an operation that was answered, or may have taken effect; and that of such a clear. */
+  lastDone: number;
+  lastClear: number;
   /** The stream on which `sent` was sent; if `sent` is empty, the stream of the last operation. */
   stream: Stream | null;
   /** Nothing of `refused` is sent again before this time. */
@@ -51,6 +54,8 @@ export function createShardQueue<Stream>(
     refused: createList(Place.refused),
     sent: createList(Place.sent),
     sentWrites: 0,
+    lastDone: 0,
+    lastClear: 0,
     stream: null,
     pausedUntil: 0,
     failures: 0,

@@ -9,7 +9,7 @@
  *   When they are answered, the operations that were never sent follow.
  * - A refused write is not sent again when a later operation on its key was answered, or may have taken effect: it was
  *   superseded, and its caller gets the refusal. So of two writes of a key that both succeed the later call wins, and a read
- *   sees the writes called before it.
+ *   sees the writes called before it. A transaction is on the keys of all its operations, and a clear on all keys.
  * - When slots move to other shards, nothing is sent until everything that was sent is answered.
  *
  * Repetition:
@@ -22,6 +22,7 @@
  */
 import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import type { ErrorReason, GroupId, MonoMs, QuorateError, Slot } from '../../base/index.js';
+import { OperationKind } from '../../codec/cache/index.js';
 import { isRead, isReplicaRead, operationBytes } from '../connections/operation.js';
 import type { ClientOperation } from '../connections/operation.js';
 import { NO_SHARD } from '../connections/route-table.js';
@@ -138,10 +139,17 @@ export class ShardQueues<Stream> {
   failureBeforeSending(row: number, now: MonoMs): QuorateError | null {
     const { table } = this;
     const refusal = table.refusalOf(row);
-    if (refusal !== null && !isRead(table.operation(row)) && table.isSuperseded(row)) {
-      return supersededError(refusal);
-    }
+    if (refusal !== null && this.isSuperseded(row)) return supersededError(refusal);
     return table.renewDeadline(row, now) ? null : notSentInTime(refusal);
+  }
+
+  private isSuperseded(row: number): boolean {
+    const { table } = this;
+    const operation = table.operation(row);
+    if (isRead(operation)) return false;
+    const { lastDone, lastClear } = this.queueOf(row);
+    const later = operation.kind === OperationKind.clear ? lastDone : lastClear;
+    return later > table.numberOf(row) || table.isSuperseded(row);
   }
 
   /**
@@ -271,9 +279,13 @@ export class ShardQueues<Stream> {
   }
 
   /** The operation may have taken effect. Earlier operations on the same key that are still unanswered are then superseded. */
-  private markSuperseded(row: number, { sent, refused }: ShardQueue<Stream>): void {
+  private markSuperseded(row: number, queue: ShardQueue<Stream>): void {
     const { table } = this;
+    const { sent, refused } = queue;
     const number = table.numberOf(row);
+    queue.lastDone = Math.max(queue.lastDone, number);
+    if (table.operation(row).kind === OperationKind.clear)
+      queue.lastClear = Math.max(queue.lastClear, number);
     if (hasEarlier(table, sent, number) || hasEarlier(table, refused, number)) table.markEarlierOnKey(row);
   }
 

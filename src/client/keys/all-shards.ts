@@ -41,6 +41,10 @@ export async function shardSlots(deps: ClientDeps, options: CallOptions | undefi
       new QuorateError('UNAVAILABLE', `no cluster was found (${dispatcher.lastFailure})`);
     await waits.within(deps.mapIsKnown, runner.timeoutOf(options), late, readSignal(options?.signal));
   }
+  return knownSlots(deps);
+}
+
+function knownSlots({ dispatcher }: ClientDeps): Slot[] {
   return dispatcher.routes.shards.map(({ firstSlot }) => firstSlot);
 }
 
@@ -84,7 +88,8 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
 
 export async function clear(deps: ClientDeps, options?: CallOptions): Promise<void> {
   checkOptions(options, CALL_OPTIONS);
-  const slots = await shardSlots(deps, options);
+  // An `await` would let the calls behind this one go first.
+  const slots = deps.dispatcher.routes.isKnown ? knownSlots(deps) : await shardSlots(deps, options);
   await Promise.all(slots.map((slot) => deps.runner.run('clear', options, () => clearCall(slot))));
 }
 

@@ -1,5 +1,5 @@
 /** Makes the calls that concern more than one key of a shard: transactions, pages of a scan, and clearing. */
-import { concatBytes, copyBytes, encodeUtf8, QuorateError, type Slot } from '../../base/index.js';
+import { concatBytes, copyBytes, encodeUtf8, equalBytes, QuorateError, type Slot } from '../../base/index.js';
 import {
   CacheSetCondition,
   OperationKind,
@@ -52,6 +52,7 @@ export function transactionCall<const Steps extends readonly Call<unknown>[]>(
     });
     return { applied, results: results as ResultsOf<Steps> };
   });
+  call.otherKeys = steps.map((step) => step.key).filter((other) => !equalBytes(other, key));
   call.value = concatBytes([writer.finish(), TRANSACTION_COMPARISONS.encode({ comparisons })]);
   return call;
 }

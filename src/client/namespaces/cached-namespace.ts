@@ -89,7 +89,7 @@ export class CachedNamespace<T> implements Namespace<T> {
 
   async clear(options?: CallOptions): Promise<void> {
     this.policyOf(options, CALL_OPTIONS);
-    await deletePrefix(this.deps, this.store.prefix, options).finally(() => this.store.near?.dropAll());
+    await deletePrefix(this.deps, this.store.prefix, options).finally(() => this.dropNearCopies());
   }
 
   stats(): NamespaceStats {
@@ -117,6 +117,10 @@ export class CachedNamespace<T> implements Namespace<T> {
   /** This process has invalidated a tag, and need not wait for the watch to say so. */
   onInvalidated(marker: string): void {
     this.store.near?.dropByMarker(marker);
+  }
+
+  dropNearCopies(): void {
+    this.store.near?.dropAll();
   }
 
   private obtain(key: NamespaceKey, loader: Loader<unknown>, policy: Policy): Promise<unknown> {

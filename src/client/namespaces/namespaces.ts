@@ -37,6 +37,11 @@ export class Namespaces {
     });
   }
 
+  /** This process has cleared the cluster, and need not wait for the watch to say so. */
+  dropNearCopies(): void {
+    for (const namespace of this.byName.values()) namespace.dropNearCopies();
+  }
+
   private create(name: string, settings: NamespaceSettings): CachedNamespace<unknown> {
     const namespace = new CachedNamespace(this.deps, name, settings, () => this.byName.delete(name));
     this.byName.set(name, namespace);

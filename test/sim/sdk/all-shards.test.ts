@@ -49,3 +49,17 @@ test(
     await expect(all(cache.scan({ prefix: 'x'.repeat(2000) }))).rejects.toMatchObject({ code: 'TOO_LARGE' });
   }),
 );
+
+test(
+  'a clear takes effect in the order of the calls, and empties the near caches of its process',
+  playing(async (cache) => {
+    await Promise.all([cache.set('before', '1'), cache.clear(), cache.set('after', '1')]);
+    expect(await all(cache.scan())).toEqual(['after']);
+
+    const rows = cache.namespace('rows', { near: true });
+    await rows.set(1, 'old');
+    await rows.get(1);
+    await cache.clear();
+    expect(await rows.get(1)).toBeUndefined();
+  }),
+);

@@ -298,6 +298,9 @@ export class FakeCluster {
         this.store.delete(key);
         result(present !== undefined, present !== undefined, null, 0);
         return;
+      case OperationKind.transaction:
+        writer.resultOfShard(id, kind, true, new Uint8Array(0));
+        return;
       case OperationKind.touch:
       case OperationKind.persist:
       case OperationKind.none:

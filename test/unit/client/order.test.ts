@@ -43,6 +43,19 @@ describe('order', () => {
     expect(world.cluster.store.get('k')?.value).toBe('2');
   });
 
+  it('a refused write is not repeated behind a transaction that has its key in second place', async () => {
+    const world = await oneShard();
+    const client = await world.client();
+    let refused = 0;
+    world.cluster.node(1).refuse = ({ key }) =>
+      key === 'b' && refused++ === 0 ? { reason: 'OVERLOADED' } : null;
+    const first = outcomeOf(client.set('b', '1'));
+    outcomeOf(client.transaction((tx) => ['a', 'b'].forEach((key) => tx.set(key, '2'))));
+    for (let i = 0; i < 10; i++) await Promise.resolve();
+    await world.run(1000);
+    expect([first.code, world.cluster.node(1).keysSeen()]).toEqual(['OVERLOADED', ['b', 'a']]);
+  });
+
   it('what is new waits while something refused waits for what is on its way', async () => {
     const world = await oneShard();
     const client = await world.client();

@@ -10,7 +10,15 @@ interface Operation {
 
 function indexOf(operations: readonly Operation[]): KeyIndex {
   const keyOf = (slot: number): Uint8Array => encodeUtf8(operations[slot]?.key ?? '');
-  const index = new KeyIndex({ keyOf, isWrite: (slot) => operations[slot]?.isWrite === true }, 1);
+  const index = new KeyIndex(
+    {
+      keyOf,
+      otherKeysOf: () => [],
+      isWrite: (slot) => operations[slot]?.isWrite === true,
+      numberOf: (slot) => slot,
+    },
+    1,
+  );
   index.grow(operations.length);
   for (const slot of operations.keys()) index.add(slot);
   return index;

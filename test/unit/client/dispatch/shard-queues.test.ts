@@ -8,7 +8,9 @@ import { NO_ROW } from '../../../../src/client/dispatch/operation-table.js';
 import type { ShardQueue } from '../../../../src/client/dispatch/shard-queue.js';
 import { ShardQueues } from '../../../../src/client/dispatch/shard-queues.js';
 
-function operation(kind: 'get' | 'set', key: string, fields: Partial<ClientOperation> = {}): ClientOperation {
+type Kind = 'get' | 'set' | 'transaction' | 'clear';
+
+function operation(kind: Kind, key: string, fields: Partial<ClientOperation> = {}): ClientOperation {
   return {
     kind: OperationKind[kind],
     key: encodeUtf8(key),
@@ -40,7 +42,7 @@ class Client {
     if (usesSessions) this.queues.sessions.onGranted({ session: 7, grantedMs: 1, lifetimeMs: 600_000 }, 0);
   }
 
-  call(kind: 'get' | 'set', key: string, fields: Partial<ClientOperation> = {}): number {
+  call(kind: Kind, key: string, fields: Partial<ClientOperation> = {}): number {
     const row = this.queues.add(operation(kind, key, fields), this.now + DEADLINE, null);
     this.names.set(row, `${kind} ${key}`);
     return row;
@@ -139,6 +141,47 @@ describe('refused operations', () => {
     client.refuse(other);
     client.queues.release(second);
     expect(client.send('one')).toEqual(['set a: OVERLOADED', 'set b']);
+  });
+
+  // The last operation is answered, and all before it are refused. A transaction is named by its keys.
+  it.for([
+    ['set b, set c, transaction ab', 'set b: OVERLOADED, set c'],
+    ['transaction ab, transaction ac, get b', 'transaction a: OVERLOADED, transaction a'],
+    ['transaction ab, transaction ad, transaction cb', 'transaction a: OVERLOADED, transaction a'],
+    ['set a, get b, clear x', 'set a: OVERLOADED, get b'],
+    ['clear x, set a', 'clear x: OVERLOADED'],
+  ] as const)('count with all keys of a transaction or a clear: %s', ([calls, repeated]) => {
+    const client = new Client();
+    const rows = calls.split(', ').map((call) => {
+      const [kind, [key, ...others]] = call.split(' ') as [Kind, string];
+      return client.call(kind, key as string, { otherKeys: others.map(encodeUtf8) });
+    });
+    client.send('one');
+    const last = rows.pop() as number;
+    for (const row of rows) client.refuse(row);
+    client.queues.release(last);
+    expect(client.send('one').join(', ')).toBe(repeated);
+  });
+
+  it('are found behind a transaction that was superseded on another key, and not by an earlier one', () => {
+    const client = new Client();
+    const withB = { otherKeys: [encodeUtf8('b')] };
+    const refused = [client.call('set', 'a'), client.call('transaction', 'a', withB)];
+    const answered = [
+      client.call('get', 'b'),
+      client.call('get', 'a'),
+      client.call('transaction', 'c', withB),
+    ];
+    refused.push(client.call('set', 'b'), client.call('transaction', 'd', withB));
+    client.send('one');
+    for (const row of refused) client.refuse(row);
+    for (const row of answered) client.queues.release(row);
+    expect(client.send('one')).toEqual([
+      'set a: OVERLOADED',
+      'transaction a: OVERLOADED',
+      'set b',
+      'transaction d',
+    ]);
   });
 
   it('fail when no repetition helps', () => {
