@@ -52,10 +52,19 @@ export class Lease {
 
   /** Takes the key if it is absent. Returns `'taken'`, or else what the key has now: null if that is nothing again. */
   async take(options: CallOptions): Promise<'taken' | ValueWithMeta<Uint8Array> | null> {
-    const found = await this.writeAndRead(options);
+    const found = await this.writeAndRead(options).catch((error: unknown) => {
+      // The write may have taken effect. Others should not have to wait for its time to live.
+      this.giveBack({}).catch(() => undefined);
+      throw error;
+    });
     if (this.version === 0) return found;
-    this.token = this.version;
-    return 'taken';
+    if (this.isHeld) {
+      this.token = this.version;
+      return 'taken';
+    }
+    // The answer took so long that another process may have the key by now.
+    await this.giveBack(options);
+    return null;
   }
 
   read(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
@@ -83,6 +92,15 @@ export class Lease {
     return false;
   }
 
+  /** Deletes the key if it is ours. Unlike after `end`, it may be taken again. */
+  private async giveBack(options: CallOptions): Promise<void> {
+    this.stopTimers();
+    this.version = 0;
+    const version = this.versionIfOurs(await this.read(options));
+    if (version !== 0)
+      await this.deps.runner.run('release', options, () => compareAndDeleteCall(this.key, version));
+  }
+
   private async writeAndRead(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
     const { runner, clock } = this.deps;
     const write = compareAndSetCall(this.key, this.version, this.owner, { ttl: this.ttlMs });
@@ -103,7 +121,7 @@ export class Lease {
       'DEADLINE_EXCEEDED',
       'the lock is lost: it could not be renewed in time',
     );
-    for (const stop of this.stops) stop();
+    this.stopTimers();
     this.stops = [
       waits.after(this.heldUntil - nowMs, () => this.abort(expired)),
       waits.after(fromMs + RENEW_RATIO * ttlMs - nowMs, () => (this.renewal = this.renew())),
@@ -124,8 +142,12 @@ export class Lease {
   }
 
   private abort(reason: QuorateError): void {
-    for (const stop of this.stops.splice(0)) stop();
+    this.stopTimers();
     this.controller.abort(reason);
+  }
+
+  private stopTimers(): void {
+    for (const stop of this.stops.splice(0)) stop();
   }
 
   private versionIfOurs(found: ValueWithMeta<Uint8Array> | null): number {

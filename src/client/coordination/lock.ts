@@ -19,7 +19,7 @@ export interface TryLockOptions extends CallOptions {
 }
 
 export interface LockOptions extends TryLockOptions {
-  /** How long to wait while another one holds the lock. Default 30 s. */
+  /** How long to wait while another caller holds the lock. Default 30 s. */
   readonly wait?: Duration;
 }
 
@@ -47,7 +47,7 @@ export async function lock(deps: ClientDeps, key: Key, options?: LockOptions): P
   const waitMs = parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT);
   const held = await acquire(deps, key, options, waitMs);
   if (held !== null) return held;
-  throw new QuorateError('DEADLINE_EXCEEDED', `another one held the lock for ${waitMs} ms`, {
+  throw new QuorateError('DEADLINE_EXCEEDED', `the lock could not be taken within ${waitMs} ms`, {
     waitedFor: 'lock',
   });
 }

@@ -80,6 +80,35 @@ describe('a lock', () => {
   );
 
   test(
+    'is not given to a caller that hears of it only when the next one holds it',
+    playing(async (cache, world) => {
+      const other = await world.connect();
+      const owner = world.ownerOf(cache);
+      // The process stands still once its write is answered, and the read behind it is sent.
+      const stop = cache.on('call', () => {
+        stop();
+        void world.sleep(0.5).then(() => world.loop.pause(owner));
+      });
+      const late = cache.tryLock('lock', { ttl: '1s' });
+      await world.sleep(100);
+      const next = await other.lock('lock');
+      world.loop.resume(owner);
+      expect([await late, next.isHeld]).toEqual([null, true]);
+    }),
+  );
+
+  test(
+    'is not left behind by a call that was aborted',
+    playing(async (cache, world) => {
+      const controller = new AbortController();
+      cache.on('call', () => controller.abort(new Error('enough')));
+      await expect(cache.lock('lock', { ttl: '1h', signal: controller.signal })).rejects.toThrow('enough');
+      await world.sleep(100);
+      expect(await cache.has('lock')).toBe(false);
+    }),
+  );
+
+  test(
     'is lost when its key is deleted or its client closed, and work under it then fails',
     playing(async (cache, world) => {
       const work = cache.withLock('lock', () => cache.delete('lock').then(() => world.sleep(1000)), {
