@@ -101,7 +101,11 @@ export class ClientEvents {
     const nowMs = this.monoMs();
     if (nowMs - (this.loggedAt.get(kind) ?? -Infinity) < LOG_PAUSE_MS) return;
     this.loggedAt.set(kind, nowMs);
-    this.logger?.[line[0]](`quorate: ${line[1]}`);
+    try {
+      this.logger?.[line[0]](`quorate: ${line[1]}`);
+    } catch {
+      // There is nowhere to report this, and it must not fail the call that caused the line.
+    }
   }
 }
 

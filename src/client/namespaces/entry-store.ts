@@ -186,7 +186,8 @@ export class EntryStore {
     });
     const grantedMs = results?.[1] ?? Infinity;
     const isCut = draft.staleMs > 0 && grantedMs < draft.freshMs + draft.staleMs - CUT_MS_MIN;
-    if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options);
+    // The value is stored. If this fails it is only stale too early, which is no reason to report a failed write.
+    if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined);
     return applied;
   }
 

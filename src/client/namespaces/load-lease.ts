@@ -5,6 +5,7 @@
  * version of the old value. Either way the loaded value is stored only if the key has not changed since. So any write or delete,
  * by any client, ends the lease.
  */
+import type { MonoMs } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
@@ -19,6 +20,8 @@ const LEASE_PREFIX = 'quorate:lease:';
 
 export interface LoadLease {
   readonly token: number;
+  /** When it was asked for. It lasts at least its time to live from then on. */
+  readonly askedAt: MonoMs;
   /** What must hold for the loaded value to be stored. */
   readonly comparisons: readonly Comparison[];
   /** The lease's own key; null if it is under the entry's key. */
@@ -43,6 +46,7 @@ export async function takeLoadLease(
   const leaseKey = isBeside
     ? encodeKey(ownKey(LEASE_PREFIX, store.prefix + seen.version, firstSlotOf(deps, entry.key)))
     : entry.key;
+  const askedAt = deps.clock.monoMs();
   const { results } = await runner.run('lease', options, () => {
     const write = compareAndSetCall(leaseKey, isBeside ? 0 : seen.version, encodeEntry(LOADING), {
       ttl: ttlMs,
@@ -53,6 +57,7 @@ export async function takeLoadLease(
   const lease = { key: leaseKey, version: results[0].version };
   return {
     token: lease.version,
+    askedAt,
     comparisons: isBeside ? [entry, lease] : [lease],
     ownKey: isBeside ? leaseKey : null,
     async release() {

@@ -31,17 +31,19 @@ interface Request {
   readonly key: string;
   readonly loader: Loader<unknown>;
   readonly policy: Policy;
+  /** Begins at `LEASE_MARGIN_MS`, and doubles whenever it was used up before the loader could begin. */
+  leaseMarginMs: number;
 }
 
-/** The end of a flight: a value, and the moment at which its read or its loader began. Null if it left the work to another process. */
-type Landed = { readonly value: unknown; readonly beganAt: number } | null;
+/** The end of a flight: a value, and the moment at which its read or its loader began. Null if it had no lease to load under. */
+type FlightResult = { readonly value: unknown; readonly beganAt: number } | null;
 
 export class Loading {
   loads = 0;
   loadErrors = 0;
   /** Calls whose first read is not sent yet. Further calls for the key share all that follows. */
   private readonly unsent = new Map<string, Promise<Obtained>>();
-  private readonly flights = new Map<string, Promise<Landed>>();
+  private readonly flights = new Map<string, Promise<FlightResult>>();
   /** Counts moments, to tell which of two things began first. */
   private moments = 0;
   private readonly breaker: LoaderBreaker;
@@ -59,7 +61,7 @@ export class Loading {
     if (obtained === undefined) {
       obtained = Promise.resolve().then(() => {
         this.unsent.delete(key);
-        return this.readOrLoad({ key, loader, policy });
+        return this.readOrLoad({ key, loader, policy, leaseMarginMs: LEASE_MARGIN_MS });
       });
       this.unsent.set(key, obtained);
     }
@@ -74,7 +76,7 @@ export class Loading {
       try {
         seen = await this.store.read(key, policy.call);
       } catch (error) {
-        return this.withoutCluster(request, error);
+        return this.withoutCluster(request, calledAt, error);
       }
       const { state, value, freshMs } = seen;
       const isUsable =
@@ -82,12 +84,12 @@ export class Loading {
       if (isUsable) {
         // Nobody waits for this flight. The event `load` tells if its loader fails.
         const isDue = state !== 'fresh' || freshMs <= policy.refreshAheadMs;
-        if (isDue) this.fly(key, () => this.refresh(request, seen)).catch(() => undefined);
+        if (isDue) this.joinFlight(key, () => this.refresh(request, seen)).catch(() => undefined);
         return { value, outcome: state === 'fresh' ? 'hit' : 'stale' };
       }
       try {
-        const landed = await this.fly(key, () => this.loadOrWait(request, seen));
-        if (landed !== null && landed.beganAt > calledAt) return { value: landed.value, outcome: 'miss' };
+        const result = await this.joinFlight(key, () => this.loadOrWait(request, seen));
+        if (result !== null && result.beganAt > calledAt) return { value: result.value, outcome: 'miss' };
       } catch (error) {
         if (state === 'stale' && -freshMs < policy.ifErrorMs) return { value, outcome: 'stale' };
         throw error;
@@ -96,7 +98,7 @@ export class Loading {
   }
 
   /** Joins the key's flight, or begins this one. */
-  private fly(key: string, begin: () => Promise<Landed>): Promise<Landed> {
+  private joinFlight(key: string, begin: () => Promise<FlightResult>): Promise<FlightResult> {
     let flight = this.flights.get(key);
     if (flight === undefined) {
       flight = begin().finally(() => this.flights.delete(key));
@@ -105,13 +107,13 @@ export class Loading {
     return flight;
   }
 
-  private async refresh(request: Request, seen: Lookup): Promise<Landed> {
+  private async refresh(request: Request, seen: Lookup): Promise<FlightResult> {
     this.breaker.check(this.deps.clock.monoMs());
     const lease = await this.takeLease(request, seen);
     return lease && this.loadAndStore(request, seen, lease);
   }
 
-  private async loadOrWait(request: Request, seen: Lookup): Promise<Landed> {
+  private async loadOrWait(request: Request, seen: Lookup): Promise<FlightResult> {
     const { key, policy } = request;
     const waitMs = policy.waitMs || 2 * (policy.loadTimeoutMs + LEASE_MARGIN_MS);
     const polling = new Polling(this.deps, waitMs);
@@ -139,15 +141,15 @@ export class Loading {
   }
 
   /** The first read has failed. */
-  private async withoutCluster(request: Request, error: unknown): Promise<Obtained> {
+  private async withoutCluster(request: Request, calledAt: number, error: unknown): Promise<Obtained> {
     const { key, policy } = request;
     if (!this.maySkipCluster(policy, error)) throw error;
     const copy =
       policy.onUnavailable === 'stale' ? await this.store.readAnyCopy(key, policy.call) : undefined;
     if (copy !== undefined) return { value: copy.value, outcome: 'stale' };
     for (;;) {
-      const landed = await this.fly(key, () => this.loadOnly(request, undefined, error));
-      if (landed !== null) return { value: landed.value, outcome: 'miss' };
+      const result = await this.joinFlight(key, () => this.loadOnly(request, undefined, error));
+      if (result !== null && result.beganAt > calledAt) return { value: result.value, outcome: 'miss' };
     }
   }
 
@@ -155,25 +157,18 @@ export class Loading {
     return onUnavailable !== 'throw' && isUnavailable(error) && !this.deps.waits.isClosed;
   }
 
-  private takeLease({ key, policy }: Request, seen: Lookup): Promise<LoadLease | null> {
-    return takeLoadLease(
-      this.deps,
-      this.store,
-      key,
-      seen,
-      policy.loadTimeoutMs + LEASE_MARGIN_MS,
-      policy.call,
-    );
+  private takeLease({ key, policy, leaseMarginMs }: Request, seen: Lookup): Promise<LoadLease | null> {
+    return takeLoadLease(this.deps, this.store, key, seen, policy.loadTimeoutMs + leaseMarginMs, policy.call);
   }
 
   /** `reason` is why the cluster can't take the value. */
-  private async loadOnly(request: Request, stale: unknown, reason: unknown): Promise<Landed> {
-    const landed = await this.callLoader(request, 0, stale);
+  private async loadOnly(request: Request, stale: unknown, reason: unknown): Promise<FlightResult> {
+    const result = await this.callLoader(request, 0, stale);
     this.deps.events.emit('notStored', { namespace: this.store.namespace, key: request.key, error: reason });
-    return landed;
+    return result;
   }
 
-  private async loadAndStore(request: Request, seen: Lookup, lease: LoadLease): Promise<Landed> {
+  private async loadAndStore(request: Request, seen: Lookup, lease: LoadLease): Promise<FlightResult> {
     const { deps, store } = this;
     const { key, policy } = request;
     const lifetime = store.lifetimeOf(policy);
@@ -189,8 +184,13 @@ export class Loading {
         if (!isFull(error) && !this.maySkipCluster(policy, error)) throw error;
         return await this.loadOnly(request, seen.value, error);
       }
-      const landed = await this.callLoader(request, lease.token, seen.value);
-      const { value } = landed;
+      // After slow calls the lease could end while the loader runs, and another process would load, too.
+      if (deps.clock.monoMs() - lease.askedAt > request.leaseMarginMs) {
+        request.leaseMarginMs *= 2;
+        return null;
+      }
+      const result = await this.callLoader(request, lease.token, seen.value);
+      const { value } = result;
       const isNegative = (value === undefined || value === null) && policy.negativeTtlMs > 0;
       const coded = value === undefined ? null : store.coder.encode(value);
       const draft: Draft = {
@@ -205,7 +205,7 @@ export class Loading {
       } catch (error) {
         deps.events.emit('notStored', { namespace: store.namespace, key, error });
       }
-      return landed;
+      return result;
     } finally {
       // Not awaited. The next call for the key comes behind it, or waits a moment.
       if (!isStored) void lease.release();
@@ -216,7 +216,7 @@ export class Loading {
     { key, loader, policy }: Request,
     token: number,
     stale: unknown,
-  ): Promise<NonNullable<Landed>> {
+  ): Promise<NonNullable<FlightResult>> {
     const { clock, waits, events, tracer } = this.deps;
     const { namespace, coder } = this.store;
     const startedMs = clock.monoMs();

@@ -25,7 +25,7 @@ const IDLE_MS = 30_000;
 const REWATCH_MS = 10_000;
 
 class WatchedShard {
-  /** Changes when the watch begins, ends or has a gap; 0 while it doesn't run. */
+  /** The number of the watch that tells this shard's changes; 0 while none does. A gap removes the copies instead. */
   run = 0;
   /** The watch has told all changes that were acknowledged before this time. */
   completeAt: MonoMs = -Infinity;
@@ -83,6 +83,7 @@ export class NearCache implements WatchStreamOwner {
   private stream: WatchStream | null = null;
   private watchesMarkers = false;
   private mayWatchAt: MonoMs = -Infinity;
+  private isClosed = false;
   private usedAt: MonoMs = 0;
   private cancelProbe: CancelTimer | null = null;
 
@@ -108,7 +109,7 @@ export class NearCache implements WatchStreamOwner {
   /** To be called before the key is read, and followed by `endRead`. Returns null if the result will not be kept. */
   beginRead(key: string, fullKey: Uint8Array): Copy | null {
     const { dispatcher, clock } = this.deps;
-    if (this.reads.has(key) || !dispatcher.routes.isKnown) return null;
+    if (this.isClosed || this.reads.has(key) || !dispatcher.routes.isKnown) return null;
     this.usedAt = clock.monoMs();
     if (this.stream === null && this.usedAt >= this.mayWatchAt) this.watch();
     if (this.cancelProbe === null) this.probeLater();
@@ -166,7 +167,7 @@ export class NearCache implements WatchStreamOwner {
   }
 
   close(): void {
-    this.mayWatchAt = Infinity;
+    this.isClosed = true;
     this.cancelProbe?.();
     this.endWatch();
     this.dropAll();
@@ -234,7 +235,6 @@ export class NearCache implements WatchStreamOwner {
   }
 
   private watch(): void {
-    if (this.mayWatchAt === Infinity) return;
     this.endWatch();
     const prefixes = [this.options.prefix, ...(this.watchesMarkers ? [MARKER_PREFIX] : [])].map(encodeUtf8);
     const watched = { prefixes, keys: [], withValues: false, fromOldest: false };

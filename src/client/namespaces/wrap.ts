@@ -2,6 +2,8 @@
  * `wrap`: the same object with a cache in front of it. Reading methods become `getOrLoad`, with a key made of the method's name and
  * its arguments. Writing methods go through to the object, and then invalidate what they have changed.
  */
+import { QuorateError } from '../../base/index.js';
+import { messageOf } from '../client-events.js';
 import { checkFunction, checkOptions, invalidArgument, readFlag } from '../invalid-argument.js';
 import { isPlainObject } from '../keys/keys-and-values.js';
 import { DEFAULT_POLICY, LOAD_OPTIONS, NAMESPACE_OPTIONS, readKey, readPolicy } from './namespace-options.js';
@@ -15,7 +17,10 @@ type MethodName<Store> = {
 type ArgumentsOf<Method> = Method extends (...args: infer Args) => unknown ? Args : never;
 
 export interface CachedMethod<Args extends unknown[]> extends Omit<LoadOptions, 'tags' | 'signal'> {
-  /** The key of a call. By default it is made of all arguments, which must be plain data. */
+  /**
+   * The key of a call. By default it is made of all arguments, which must be plain data, and are copied. With this
+   * option they are not: leave them unchanged afterwards, because the method may be called later.
+   */
   readonly key?: (...args: Args) => string | number;
   readonly tags?: readonly string[] | ((...args: Args) => readonly string[]);
 }
@@ -122,10 +127,10 @@ class Wrapper {
     this.methods.set(name, async (...args) => {
       const own = typeof tags === 'function' ? tags(...args) : tags;
       const all = this.lists.has(name) ? [...own, this.tagOf(name)] : own;
-      return this.namespace.getOrLoad(this.keyOf(name, args), () => this.call(name, args), {
-        ...rest,
-        tags: all,
-      });
+      const cacheKey = this.keyOf(name, args);
+      // The loader runs later. By then the caller may have changed an argument, and the result would be that of another key.
+      const loadArgs = key === undefined ? args.map(copyOf) : args;
+      return this.namespace.getOrLoad(cacheKey, () => this.call(name, loadArgs), { ...rest, tags: all });
     });
   }
 
@@ -154,7 +159,10 @@ class Wrapper {
         await invalidate().catch(() => undefined);
         throw error;
       });
-      await invalidate();
+      await invalidate().catch((cause: unknown) => {
+        const message = `${name}() has run, but the cache may still have results from before it: ${messageOf(cause)}`;
+        throw new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause });
+      });
       // Loaded, and not set to the written value: two writers could set their values in another order than the object got them.
       if (isThrough)
         await Promise.allSettled(
@@ -212,7 +220,7 @@ function textOf(value: unknown): string {
   if (typeof value === 'bigint') return `${value}n`;
   if (value === null || ['number', 'boolean', 'undefined'].includes(typeof value)) return String(value);
   if (Array.isArray(value)) return `[${value.map(textOf).join()}]`;
-  if (Object.prototype.toString.call(value) === '[object Date]') return `@${Number(value)}`;
+  if (isDate(value)) return `@${Number(value)}`;
   if (!isPlainObject(value))
     throw invalidArgument('argument', value, "plain data, or the option 'key' for this method");
   const names = Object.keys(value).filter((name) => value[name] !== undefined);
@@ -220,4 +228,19 @@ function textOf(value: unknown): string {
     .sort()
     .map((name) => `${textOf(name)}:${textOf(value[name])}`)
     .join()})`;
+}
+
+/** Copies what `textOf` has accepted. */
+function copyOf(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(copyOf);
+  if (isDate(value)) return structuredClone(value);
+  if (!isPlainObject(value)) return value;
+  return {
+    ...value,
+    ...Object.fromEntries(Object.entries(value).map(([name, part]) => [name, copyOf(part)])),
+  };
+}
+
+function isDate(value: unknown): boolean {
+  return Object.prototype.toString.call(value) === '[object Date]';
 }

@@ -20,7 +20,7 @@ import { backoffMs } from '../connections/backoff.js';
 const PROBE_MS = 2000;
 const REOPEN_MS_MIN = 50;
 const REOPEN_MS_MAX = 1000;
-/** When every node gives one of these, asking again does not help. */
+/** The watch ends after more of these than there are nodes. A single one may be of a login that has just ended. */
 const FINAL_REASONS: readonly string[] = ['INVALID_ARGUMENT', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
 
 export interface WatchedKeys {
@@ -48,7 +48,9 @@ export class WatchStream {
   private cancelTimer: CancelTimer | null = null;
   private address = '';
   private turn: number;
+  /** Streams that were lost since the last response, and those of them that had one of `FINAL_REASONS`. */
   private failures = 0;
+  private refusals = 0;
   /** The shards that were not heard of since the last regular probe. */
   private silent = new Set<GroupId>();
 
@@ -123,7 +125,7 @@ export class WatchStream {
       if (!(error instanceof MalformedMessage)) throw error;
       return this.onLost({ code: 'UNAVAILABLE', message: `malformed response: ${error.message}` });
     }
-    this.failures = 0;
+    this.failures = this.refusals = 0;
     for (const changes of shards) {
       if (stream !== this.stream) return;
       this.silent.delete(changes.shard);
@@ -136,9 +138,10 @@ export class WatchStream {
     const { dispatcher, entropy, waits } = this.deps;
     this.close();
     this.lastFailure = `${this.address}: ${message}`;
-    const rounds = Math.floor(++this.failures / dispatcher.addresses().length);
-    if (rounds > 0 && FINAL_REASONS.includes(code))
+    const nodeCount = dispatcher.addresses().length;
+    if (FINAL_REASONS.includes(code) && ++this.refusals > nodeCount)
       return this.owner.onFailure(new QuorateError(code, message));
+    const rounds = Math.floor(++this.failures / nodeCount);
     const waitMs = rounds === 0 ? 0 : backoffMs(entropy, rounds, REOPEN_MS_MIN, REOPEN_MS_MAX);
     this.cancelTimer = waits.after(waitMs, () => this.open(''));
   }

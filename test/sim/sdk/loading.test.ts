@@ -68,6 +68,26 @@ describe('a missing value', () => {
   );
 
   test(
+    'is not loaded under a lease that has ended before the loader could begin',
+    playing(async (cache, world) => {
+      const [slow, other] = [await world.connect({ deadline: '60s' }), gate<string>()];
+      const options = { tags: ['t'], loadTimeout: '3s' } as const;
+      const stop = slow.on('call', ({ operation }) => {
+        if (operation !== 'lease') return;
+        stop();
+        world.network.hideClient(world.ownerOf(slow));
+      });
+      const first = slow.getOrLoad('k', never, options);
+      await world.sleep(5500);
+      const second = cache.getOrLoad('k', () => other.promise);
+      await world.sleep(100);
+      world.network.showClient(world.ownerOf(slow));
+      void world.sleep(5000).then(() => other.open('value'));
+      expect(await Promise.all([first, second])).toEqual(['value', 'value']);
+    }),
+  );
+
+  test(
     'is returned although its prefix is full',
     playing(async (cache, world) => {
       world.set('rule:rows:*', 'max-memory=64kb');
@@ -234,6 +254,11 @@ describe('an old value', () => {
       expect(await rows.get(1)).toBe('value');
       await world.sleep(2000);
       expect([await rows.get(1), await rows.getOrLoad(1, fail)]).toEqual([undefined, 'value']);
+
+      // The value is stored by the first call, so a failure of those that mend its stale time is none of the set.
+      const controller = new AbortController();
+      cache.on('call', () => controller.abort());
+      await rows.set(2, 'value', { signal: controller.signal });
     }),
   );
 });
@@ -283,6 +308,27 @@ describe('wrap', () => {
       expect(await b.listUsers({ from: 1, to: 9 })).toEqual(['Ada', 'Grace']);
       await expect(a.setUser(1, '')).rejects.toThrow('then failed');
       expect(await b.getUser(1)).toBe('');
+    }),
+  );
+
+  test(
+    'loads with the arguments as they were at the call',
+    playing(async (cache) => {
+      const users = cache.wrap(new Users(), { listUsers: {} });
+      const filter = { from: 1, to: 9 };
+      const first = users.listUsers(filter);
+      filter.from = 5;
+      expect([await first, await users.listUsers({ from: 1, to: 9 })]).toEqual([['Ada'], ['Ada']]);
+    }),
+  );
+
+  test(
+    'does not report a write as refused when only its invalidation failed',
+    playing(async (cache) => {
+      const users = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } });
+      await cache.close();
+      await expect(users.setUser(2, 'Grace')).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' });
+      expect(users.count()).toBe(2);
     }),
   );
 

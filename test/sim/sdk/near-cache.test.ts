@@ -64,7 +64,9 @@ describe('a near cache', () => {
         expect(rows.stats().nearBytes).toBeLessThanOrEqual(20 * 1024);
       }
       expect(rows.stats().nearHits).toBe(101);
+      const late = Promise.all([rows.set(0, 'x'), rows.get(0)]);
       rows.close();
+      await late;
       expect(rows.stats()).toMatchObject({ nearEntries: 0, nearBytes: 0 });
     }),
   );

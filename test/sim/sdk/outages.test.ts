@@ -134,3 +134,25 @@ test('a lazy client is there before its cluster, and its calls wait for it', asy
     expect(events).toEqual(['disconnected', 'connected']);
   });
 });
+
+test(
+  'without the cluster, too, a caller does not get the value of a loader that began before its call',
+  playing(async (cache, world) => {
+    const rows = cache.namespace('rows', { onUnavailable: 'miss' });
+    world.killAllBut(0);
+    await rows.get(1);
+    const first = rows.getOrLoad(1, () => world.sleep(1000).then(() => 'old'));
+    await world.sleep(500);
+    expect(await Promise.all([first, rows.getOrLoad(1, () => 'new')])).toEqual(['old', 'new']);
+  }),
+);
+
+test(
+  'a logger that throws disturbs no call',
+  playing(async (_, world) => {
+    const log = (): never => expect.unreachable('the disk of the log is full');
+    const cache = await world.connect({ logger: { info: () => undefined, warn: log } });
+    await cache.set('k', 'no JSON');
+    expect(await cache.getOrLoad('k', () => 'value')).toBe('value');
+  }),
+);

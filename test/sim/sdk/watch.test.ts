@@ -1,5 +1,6 @@
 /** `cache.watch` on real nodes in simulated time: every change once and in order, or `resync`. */
 import { expect, test } from 'vitest';
+import type { ErrorReason, QuorateError } from '../../../src/base/index.js';
 import type { CacheClient, Watch, WatchEvent } from '../../../src/client/index.js';
 import { seedsToPlay } from '../../support/runner/short-run.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
@@ -299,4 +300,28 @@ test(
     world.killAllBut(1);
     await expect(cache.watch().ready()).rejects.toThrow(/not ready within 5000 ms \(.+\)/);
   }),
+);
+
+test.for([
+  ['UNAVAILABLE UNAVAILABLE UNAVAILABLE UNAUTHENTICATED', 'ready'],
+  ['PERMISSION_DENIED UNAVAILABLE '.repeat(4).trim(), 'PERMISSION_DENIED'],
+] as const)('is ended by many refusals, and not by one: %s', ([failures, outcome]) =>
+  playing(async (_, world) => {
+    const codes = failures.split(' ') as ErrorReason[];
+    const transport = world.network.cacheTransport(world.loop.owner());
+    const openWatch = transport.openWatch.bind(transport);
+    transport.openWatch = (address, handler) => {
+      const code = codes.shift();
+      if (code === undefined) return openWatch(address, handler);
+      void world.sleep(1).then(() => handler.onEnd({ code, message: 'no' }));
+      return { write: () => true, close: () => undefined };
+    };
+    const ready = (await world.connect({}, { transport })).watch().ready();
+    expect(
+      await ready.then(
+        () => 'ready',
+        ({ code }: QuorateError) => code,
+      ),
+    ).toBe(outcome);
+  })(),
 );
