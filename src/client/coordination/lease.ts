@@ -124,7 +124,7 @@ export class Lease {
     this.stopTimers();
     this.stops = [
       waits.after(this.heldUntil - nowMs, () => this.abort(expired)),
-      waits.after(fromMs + RENEW_RATIO * ttlMs - nowMs, () => (this.renewal = this.renew())),
+      waits.after(fromMs + RENEW_RATIO * ttlMs - nowMs, () => void (this.renewal = this.renew())),
       waits.onClose(() => this.abort(clientIsClosed())),
     ];
   }
@@ -137,7 +137,7 @@ export class Lease {
         this.abort(new QuorateError('REFUSED', 'the lock is lost: its key was deleted, or has expired'));
     } catch {
       if (this.signal.aborted) return;
-      this.stops.push(waits.after(RETRY_MS, () => (this.renewal = this.renew())));
+      this.stops.push(waits.after(RETRY_MS, () => void (this.renewal = this.renew())));
     }
   }
 

@@ -303,6 +303,8 @@ export class FakeCluster {
         return;
       case OperationKind.touch:
       case OperationKind.persist:
+      case OperationKind.scan:
+      case OperationKind.clear:
       case OperationKind.none:
         result(present !== undefined, present !== undefined, null, present?.version ?? 0);
     }
