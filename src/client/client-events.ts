@@ -17,7 +17,7 @@ export interface ClientEventMap {
   read: { readonly namespace: string; readonly outcome: 'near' | 'hit' | 'stale' | 'miss' };
   /** A loader has ended. `error` is undefined if it succeeded. */
   load: KeyEvent & { readonly durationMs: number; readonly error: unknown };
-  /** A value was loaded and returned, but could not be stored. */
+  /** A value was loaded and returned, but could not be stored; or a refresh in the background got no lease. */
   notStored: KeyEvent & { readonly error: unknown };
   /** A stored value does not fit the namespace's codec or schema, and counts as missing. */
   unreadable: KeyEvent & { readonly error: unknown };

@@ -103,7 +103,23 @@ export async function update<T>(
     );
     return applied ? { result } : null;
   };
-  return queue.run(toHex(bytes), () => untilApplied(deps, options, attempt));
+  const id = toHex(bytes);
+  const earlier = queue.endOf(id);
+  const timeoutMs = deps.runner.timeoutOf(options);
+  const late = (): Error =>
+    new QuorateError(
+      'DEADLINE_EXCEEDED',
+      `earlier updates of the key in this process took ${timeoutMs} ms; nothing was written`,
+      {
+        waitedFor: 'update',
+      },
+    );
+  const turn = earlier && deps.waits.within(earlier, timeoutMs, late, readSignal(options.signal));
+  const updated = queue.run(id, async () => {
+    await turn;
+    return untilApplied(deps, options, attempt);
+  });
+  return (await Promise.all([updated, turn]))[0];
 }
 
 /** Repeats `attempt` while it returns null, which means that another client wrote first. */

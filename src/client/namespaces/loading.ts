@@ -109,7 +109,10 @@ export class Loading {
 
   private async refresh(request: Request, seen: Lookup): Promise<FlightResult> {
     this.breaker.check(this.deps.clock.monoMs());
-    const lease = await this.takeLease(request, seen);
+    const lease = await this.takeLease(request, seen).catch((error: unknown) => {
+      this.deps.events.emit('notStored', { namespace: this.store.namespace, key: request.key, error });
+      return null;
+    });
     return lease && this.loadAndStore(request, seen, lease);
   }
 

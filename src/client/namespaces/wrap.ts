@@ -84,8 +84,6 @@ export class Wrappers {
 class Wrapper {
   readonly cached = new Map<string, CachedMethod<unknown[]>>();
   private readonly methods = new Map<string | symbol, Method>();
-  /** Methods of which some writer invalidates all results. These have a tag for that. */
-  private readonly lists = new Set<string>();
 
   constructor(
     private readonly namespaces: Namespaces,
@@ -126,7 +124,8 @@ class Wrapper {
     this.cached.set(name, options);
     this.methods.set(name, async (...args) => {
       const own = typeof tags === 'function' ? tags(...args) : tags;
-      const all = this.lists.has(name) ? [...own, this.tagOf(name)] : own;
+      // Always with the method's tag: a writer in another process may invalidate all its results.
+      const all = [...own, this.tagOf(name)];
       const cacheKey = this.keyOf(name, args);
       // The loader runs later. By then the caller may have changed an argument, and the result would be that of another key.
       const loadArgs = key === undefined ? args.map(copyOf) : args;
@@ -186,8 +185,7 @@ class Wrapper {
           target,
           `any of the cached methods: ${[...this.cached.keys()].join(', ')}`,
         );
-      if (argumentsOf === 'all') this.lists.add(target);
-      else checkFunction(`${what}.${target}`, argumentsOf);
+      if (argumentsOf !== 'all') checkFunction(`${what}.${target}`, argumentsOf);
     }
     return targets;
   }

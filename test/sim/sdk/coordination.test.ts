@@ -205,6 +205,16 @@ describe('an idempotent call', () => {
 
 describe('an update', () => {
   test(
+    'waits for those before it no longer than its deadline, and then writes nothing',
+    playing(async (cache, world) => {
+      const outer = cache.update('k', () => cache.update('k', () => 'inner'));
+      await expect(outer).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+      await world.sleep(1000);
+      expect(await cache.has('k')).toBe(false);
+    }),
+  );
+
+  test(
     'loses no change of others, while nodes die',
     playing(async (cache, world) => {
       let count = 0;

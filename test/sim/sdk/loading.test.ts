@@ -333,6 +333,18 @@ describe('wrap', () => {
   );
 
   test(
+    'a process that only reads hears of the writes of another',
+    playing(async (cache, world) => {
+      const [store, filter] = [new Users(), { from: 1, to: 9 }];
+      const reader = (await world.connect()).wrap(store, { listUsers: {} });
+      const writer = cache.wrap(store, { listUsers: {}, setUser: { invalidates: ['listUsers'] } });
+      await reader.listUsers(filter);
+      await writer.setUser(2, 'Grace');
+      expect(await reader.listUsers(filter)).toEqual(['Ada', 'Grace']);
+    }),
+  );
+
+  test(
     'refuses what would give wrong results',
     playing(async (cache) => {
       const wrapped = cache.wrap(new Users(), { getUser: {}, setUser: { invalidates: ['getUser'] } });
