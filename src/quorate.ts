@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 import { ttyOfProcess, runCommandLine, defaultEndpoints } from './cli/index.js';
 import type { Certificates } from './adapters/index.js';
+import type { ClientTlsOptions, ConnectOptions } from './client/index.js';
 import type { ControlClient } from './ports/index.js';
 
 // A reader that stops reading (`quorate status | head`) is no error.
@@ -21,6 +22,8 @@ let connected: Promise<ControlClient> | null = null;
 let certificates: Certificates | null = null;
 /** The header of that name; empty: the command doesn't log in. */
 let authorization = '';
+/** The same two, as the SDK takes them. */
+let sdkOptions: Partial<ConnectOptions> = {};
 
 const control: ControlClient = {
   call: (address, method, request, deadlineMs, done) => {
@@ -70,13 +73,19 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   control,
   useTls: async (files) => {
     certificates = (await import('./adapters/index.js')).loadClientCertificates(files);
+    sdkOptions = { ...sdkOptions, tls: files as ClientTlsOptions };
   },
   useLogin: async (login) => {
     authorization = (await import('./adapters/index.js')).authorizationOf(login);
+    sdkOptions = { ...sdkOptions, ...login };
   },
+  connect: async (options) => (await import('./sdk.js')).connect({ ...sdkOptions, ...options }),
   contextsFile: contextsFile(),
   defaultEndpoints,
   print: (line) => void process.stdout.write(`${line}\n`),
+  write: (data) =>
+    new Promise((resolve) => void process.stdout.write(data, (error) => resolve(error ?? null))),
+  input: () => (process.stdin.isTTY ? null : process.stdin),
   hasReader: () => hasReader,
   printError: (line) => void process.stderr.write(`${line}\n`),
   tty: ttyOfProcess(),

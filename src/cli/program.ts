@@ -15,6 +15,7 @@ import { EXIT, EXIT_HELP } from './runtime/exit-codes.js';
 const EXAMPLES = `Examples:
   quorate dev                               a cluster of three nodes on this machine
   quorate status --endpoint 10.0.0.1:7600   the whole cluster, and what is wrong with it
+  quorate explain session:7                 where a key lives, or why it is gone
   quorate node drain 3                      before a machine is taken away
   quorate COMMAND --help                    what a command accepts, with examples
 `;
@@ -44,7 +45,9 @@ export async function runCommandLine(given: readonly string[], deps: CliDeps): P
       outputError: (text, write) => write(text.replace(/^error: /, 'quorate: ')),
     })
     .exitOverride();
-  await addCommands(program, words, deps, setExitCode);
+  // Only the first word names a command: `quorate config set` must not load `quorate set`.
+  const named = words.filter((word) => !word.startsWith('-')).slice(0, 1);
+  await addCommands(program, named, deps, setExitCode);
   try {
     await program.parseAsync(words, { from: 'user' });
     return exitCode;

@@ -126,6 +126,11 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     this.wrappers = new Wrappers(this.namespaces);
   }
 
+  /** For inspect-key.ts. */
+  static depsOf(client: CacheClient): ClientDeps {
+    return (client as ConnectedClient).deps;
+  }
+
   namespace<T>(name: string, options?: NamespaceOptions<T>): Namespace<T> {
     return this.namespaces.get(name, options);
   }

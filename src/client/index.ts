@@ -10,4 +10,5 @@ export {
   type RequestDispatcherPorts,
 } from './dispatch/request-dispatcher.js';
 export { parseDuration } from './durations.js';
+export { inspectKey, type InspectedEntry, type InspectedKey, type Removal } from './inspect-key.js';
 export type * from './public-types.js';

@@ -109,6 +109,14 @@ export class ChangeSubscriptions {
     private readonly resyncs: (reason: 'too_old' | 'other_history') => Counter,
   ) {}
 
+  /** The number of changes that the feed keeps, and whether it has dropped none. Null if the group has no feed. */
+  get kept(): { readonly count: number; readonly isAll: boolean } | null {
+    const { feed } = this;
+    if (feed === undefined) return null;
+    const droppedCount = feed.oldest.version;
+    return { count: feed.version - droppedCount, isAll: droppedCount === 0 };
+  }
+
   get readerCount(): number {
     return this.readers.size;
   }

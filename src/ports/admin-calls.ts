@@ -34,6 +34,27 @@ import {
 
 const NODE_IDS: FieldType<readonly NodeId[]> = LIST_OF_UINT32;
 
+/** A client's request to delete, whatever came of it. */
+const DELETION_REQUEST = message({
+  user: [1, STRING],
+  /** HOST:PORT of the client. */
+  address: [2, STRING],
+  /** `resp` or `grpc`. */
+  protocol: [3, STRING],
+  /** The Redis command, or the one that does the same. */
+  command: [4, STRING],
+  ageMs: [5, ROUNDED64],
+  isOfAllKeys: [6, BOOL],
+});
+export interface DeletionRequest extends MessageOf<typeof DELETION_REQUEST> {}
+
+const TRACE_KEY_RESPONSE = message({
+  deletions: [1, listOf<DeletionRequest>(DELETION_REQUEST)],
+  /** Of the change feed of the shard's replica on this node: the changes that it keeps, and whether these are all since the first. */
+  keptChanges: [2, ROUNDED64],
+  hasAllChanges: [3, BOOL],
+});
+
 const NODE_INFO = message({
   id: [1, NODE_ID],
   /** `joining`, `up`, `draining`, `drained` (nothing is left on it) or `removed`. */
@@ -301,5 +322,7 @@ export const ADMIN_CALLS = {
   config: { request: CONFIG_REQUEST, response: CONFIG_RESPONSE },
   /** Returns the cluster version, or raises it; answered when that is committed. */
   upgrade: { request: UPGRADE_REQUEST, response: UPGRADE_RESPONSE },
+  /** What this node alone remembers of a key (docs/decisions/0050-who-deleted.md). */
+  traceKey: { request: message({ key: [1, BYTES], shard: [2, GROUP_ID] }), response: TRACE_KEY_RESPONSE },
   status: { request: message({}), response: STATUS_RESPONSE },
 };

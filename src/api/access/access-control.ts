@@ -10,6 +10,7 @@ import { isLoopback, splitAddress } from '../../settings/index.js';
 import type { AuditTrail } from './audit-trail.js';
 import { LoginQueue } from './login-queue.js';
 import { Principal, type Client, type Login, type Proof } from './principal.js';
+import { RecentDeletions } from './recent-deletions.js';
 import {
   blankUser,
   DEFAULT_USER,
@@ -76,6 +77,7 @@ interface WaitingLogin {
 export class AccessControl {
   table: UserTable = NO_USERS;
   readonly audit: AuditTrail;
+  readonly deletions = new RecentDeletions();
   readonly passwords: PasswordHasher;
   readonly refusals: Readonly<Record<'login' | 'permission' | 'quota', Counter>>;
   private readonly principals = new Map<string, Principal>();

@@ -32,5 +32,7 @@ export const ACTS = {
   manage: administrative('quorate|manage'),
   /** Recovery of a shard, which may lose writes. */
   recover: administrative('quorate|recover'),
+  /** Tells who asked to delete any key: users and their addresses. */
+  traceKey: administrative('quorate|trace'),
   upgrade: administrative('quorate|upgrade'),
 } as const satisfies Record<string, Act>;

@@ -43,13 +43,21 @@ export class OperationGuard {
 
   /** Null: the operation may run, and was counted. Its key is in `bytes`. */
   admit(op: KeyOperation, bytes: Uint8Array, nowMs: MonoMs): Refusal | null {
-    if (this.ended !== null || !this.login.principal.isChecked) return this.ended;
-    return this.check(op, bytes) ?? this.charge(op.keyEnd - op.keyStart + op.valueEnd - op.valueStart, nowMs);
+    const { kind, keyStart, keyEnd } = op;
+    const refusal =
+      this.ended !== null || !this.login.principal.isChecked
+        ? this.ended
+        : (this.check(op, bytes) ?? this.charge(keyEnd - keyStart + op.valueEnd - op.valueStart, nowMs));
+    if (refusal === null && (kind === OperationKind.delete || kind === OperationKind.compareAndDelete))
+      this.access.deletions.addKey(this.login, ACTS.delete.name, bytes, keyStart, keyEnd, nowMs);
+    return refusal;
   }
 
   /** The same for an act on all keys with this prefix. */
   admitPrefix(act: Act, uses: number, prefix: Uint8Array, nowMs: MonoMs): Refusal | null {
-    return this.ended ?? this.checkPrefix(act, uses, prefix) ?? this.charge(prefix.length, nowMs);
+    const refusal = this.ended ?? this.checkPrefix(act, uses, prefix) ?? this.charge(prefix.length, nowMs);
+    if (refusal === null && act === ACTS.clear) this.access.deletions.addAllKeys(this.login, act.name, nowMs);
+    return refusal;
   }
 
   /** Null: the user has the right. */

@@ -199,6 +199,7 @@ export class CommandRunner
     }
     const excess = rights === null ? '' : this.login.admit(rights, args, this.nowMs);
     if (excess !== '') return this.deny(spec, excess);
+    if (ofCommand.isDeleting) this.login.noteDeletion(ofCommand, args, this.nowMs);
     if (isQueued) return this.queue(spec);
     if (client.tracking !== null) server.tracking.onCommand(client.tracking, spec, args);
     server.scratch.reset();

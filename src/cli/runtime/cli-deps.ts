@@ -3,6 +3,7 @@
  * `quorate.ts` passes the real ones, tests pass their own.
  */
 import type { NodeId } from '../../base/index.js';
+import type { CacheClient, ConnectOptions } from '../../client/index.js';
 import type { ControlClient, LoginOptions } from '../../ports/index.js';
 import type { LoadResult, SettingName } from '../../settings/index.js';
 
@@ -23,12 +24,18 @@ export interface CliDeps {
   useTls(files: TlsFiles): Promise<void>;
   /** Logs in with all calls. To be called before the first one. */
   useLogin(login: LoginOptions): Promise<void>;
+  /** A client of the SDK, with the certificates and the login of `control`. Rejects as `connect` of the SDK does. */
+  connect(options: Pick<ConnectOptions, 'endpoints' | 'deadline'>): Promise<CacheClient>;
   /** File with the contexts of this user; null: there can be none. */
   readonly contextsFile: string | null;
   /** gRPC addresses to try when the user names none. */
   defaultEndpoints(): Promise<readonly string[]>;
   /** Writes a line to standard output. */
   print(line: string): void;
+  /** Writes to standard output, and resolves when that has taken all of it. Resolves with the error if it can't. */
+  write(data: Uint8Array | string): Promise<Error | null>;
+  /** Standard input; null if it is a terminal. */
+  input(): AsyncIterable<Uint8Array> | null;
   /** False once the reader of standard output is gone: printing is pointless then. */
   hasReader(): boolean;
   /** Writes a line to standard error. */

@@ -80,6 +80,11 @@ export class CommandRun {
     this.addresses = [...new Set([...this.addresses, ...addresses])];
   }
 
+  /** The address of the node that this run asks. */
+  async chosenAddress(): Promise<string> {
+    return (this.address ??= await this.findNode());
+  }
+
   /**
    * Asks the first address that answers; after a failure that one is the last choice. Ctrl-C during a call that
    * changes something ends the command with the error `interrupted()`.
@@ -91,7 +96,7 @@ export class CommandRun {
     interrupted = interruptedCall,
   ): Promise<ControlMethods[M]['response']> {
     const ask = async (): Promise<ControlMethods[M]['response']> => {
-      const address = (this.address ??= await this.findNode());
+      const address = await this.chosenAddress();
       try {
         const answer = await callControl(this.deps.control, address, method, request, deadlineMs);
         this.checkCluster(address, answer);
@@ -250,7 +255,9 @@ const NOTHING_CHANGED = 'nothing was changed; check that node, or name others: -
 
 function isReadOnly(method: ControlMethod, request: object): boolean {
   const { action = '' } = request as { action?: string };
-  return ['status', 'cluster', 'verify'].includes(method) || ['get', 'list', 'status'].includes(action);
+  return (
+    ['status', 'cluster', 'verify', 'traceKey'].includes(method) || ['get', 'list', 'status'].includes(action)
+  );
 }
 
 function interruptedCall(): QuorateError {

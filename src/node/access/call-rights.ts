@@ -23,6 +23,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     hello: () => null,
     status: () => toRead(ACTS.status),
     cluster: () => toRead(ACTS.status),
+    traceKey: () => toRead(ACTS.traceKey),
     init: () => toChange(ACTS.changeAccess),
     // A node may do everything, so a join token is worth as much as the rights of an administrator.
     joinToken: () => toChange(ACTS.changeAccess),

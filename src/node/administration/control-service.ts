@@ -49,6 +49,7 @@ export class ControlService {
       upgrade: this.byMetaLeader(answerUpgrade),
       users: this.byMember(({ users }, request, reply) => users.answer(request, reply)),
       storeUsers: this.byMetaLeader(storeUsers),
+      traceKey: this.byMember(traceKey),
       verify: this.byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
       mark: this.byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
       audit: this.byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
@@ -163,6 +164,16 @@ function join(
     const { id: nodeId, state } = outcome;
     reply(null, { clusterId: state.clusterId, nodeId, state: encodeMetaState(state) });
   });
+}
+
+function traceKey(
+  { options, host }: ClusterNode,
+  { key, shard }: ControlMethods['traceKey']['request'],
+  reply: Reply<'traceKey'>,
+): void {
+  const deletions = options.access.control.deletions.find(key, options.ports.clock.monoMs());
+  const kept = host.replica(shard)?.feed.kept;
+  reply(null, { deletions, keptChanges: kept?.count ?? 0, hasAllChanges: kept?.isAll ?? false });
 }
 
 function storeUsers(

@@ -85,6 +85,25 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
+it('commands on keys encrypt and log in; only an administrator learns who deleted a key', async () => {
+  const shop = (line: string) => anonymous(`${line} --user shop --password-file shop`);
+  await admin('set session:gone x');
+  await admin('del session:gone');
+  expect(await shop('get session:1')).toEqual({ code: 0, out: 'ann', err: '' });
+  expect(await shop('del session:1')).toMatchObject({
+    code: 3,
+    err: expect.stringContaining("may not run 'del'") as string,
+  });
+  expect((await anonymous('get session:1')).code).toBe(3);
+  expect(await admin('explain session:gone')).toMatch(/^asked by +user admin from 127\.0\.0\.1:\d+/m);
+  const { code, out } = await shop('explain session:gone');
+  expect([code, out]).toEqual([
+    0,
+    expect.stringMatching(/absent: deleted[^]*^note +the nodes are not known/m),
+  ]);
+  expect(out).not.toContain('user admin');
+});
+
 it('ioredis and node-redis may only read sessions, by password, token or certificate', async () => {
   const trusting = { ca: authority.cert };
   const others = [

@@ -46,6 +46,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
   return {
     hello: [{ from, clusterId }],
     join: [{ from, clusterId }],
+    traceKey: [{ key: Uint8Array.of(1), shard: 1 }],
     joinToken: [{ validMs: 60_000 }],
     init: [{ shards: 4, replicas: 3, waitMs: 100, allowFewer: false }],
     found: (['claim', 'genesis', 'release'] as const).map((step) => ({

@@ -45,6 +45,12 @@ export async function runCommand(
     tty: { ...noTty(), ...tty },
     print: (line) => (ran.out += `${line}\n`),
     printError: (line) => (ran.err += `${line}\n`),
+    write: (data) => {
+      ran.out += Buffer.from(data).toString();
+      return Promise.resolve(null);
+    },
+    input: () => null,
+    connect: () => Promise.reject(new Error('no test of this asks for it')),
     hasReader: () => true,
     readPage: () => Promise.resolve(null),
     readSettings: ({ flags }) =>

@@ -22,7 +22,7 @@ import type { ConnectionLogin } from '../dispatch/command-context.js';
 import type { Arguments, RespParser } from '../protocol/parser.js';
 import type { AclLog, Denial } from './acl-log.js';
 import { CommandAudit, detailOf } from './command-audit.js';
-import { Verdict, type CommandRights } from './command-rights.js';
+import { firstKeyAt, lastKeyAt, Verdict, type CommandRights } from './command-rights.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
@@ -127,6 +127,17 @@ export class ClientAccess implements Client, ConnectionLogin {
     if (problem === '') this.audit.begin(login, rights, args);
     else this.deps.access.refusals.quota.inc();
     return problem && `TRYAGAIN ${problem}; nothing was applied`;
+  }
+
+  /** Remembers who sent a deleting command that was admitted. Only database 0 counts: `quorate explain` knows no other. */
+  noteDeletion({ name, keys }: CommandRights, args: Arguments, nowMs: MonoMs): void {
+    const { login } = this;
+    if (login === null || (this.owner.client.database !== 0 && name !== 'flushall')) return;
+    const { deletions } = this.deps.access;
+    const key = keys[0];
+    if (key === undefined) return deletions.addAllKeys(login, name, nowMs);
+    for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step)
+      deletions.addKey(login, name, args.bytes, args.start(at), args.end(at), nowMs);
   }
 
   /** `isLast`: no other reply is under way. */

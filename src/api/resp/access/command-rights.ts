@@ -31,6 +31,11 @@ const ADMINISTRATIVE: ReadonlySet<string> = new Set(
   ).split(' '),
 );
 
+/** Commands that are meant to delete the keys of their first key specification, or all keys. */
+const DELETING: ReadonlySet<string> = new Set(
+  'del unlink getdel delex delifeq rename renamenx move flushdb flushall'.split(' '),
+);
+
 /** Subcommands that are served, and that Redis 7.0 doesn't have. */
 const NEWER_SUBCOMMANDS: readonly string[] = ['client|setinfo', 'client|no-touch'];
 
@@ -47,6 +52,7 @@ export class CommandRights implements Act {
   readonly needsLogin: boolean;
   /** For a command with subcommands: whether one of them is. */
   readonly isAdministrative: boolean;
+  readonly isDeleting: boolean;
   readonly keys: readonly (KeySpecification & { readonly uses: number })[];
   /** The last part of the name. */
   private readonly word: string;
@@ -61,6 +67,7 @@ export class CommandRights implements Act {
     this.categories = facts.categories;
     this.needsLogin = !facts.flags.includes('no_auth');
     this.isAdministrative = ADMINISTRATIVE.has(facts.name) || subcommands.some((sub) => sub.isAdministrative);
+    this.isDeleting = DELETING.has(facts.name);
     this.keys = facts.keys
       .filter(({ flags }) => !flags.includes('not_key'))
       .map((key) => ({ ...key, uses: usesOf(key) }));

@@ -75,6 +75,23 @@ const SAMPLES: {
     request: { from: INSTANCE, clusterId: 'c' },
     response: { clusterId: 'c', nodeId: 3, state: STATE },
   },
+  traceKey: {
+    request: { key: Uint8Array.of(0, 255), shard: 3 },
+    response: {
+      deletions: [
+        {
+          user: 'ann',
+          address: 'h:9',
+          protocol: 'resp',
+          command: 'flushdb',
+          ageMs: 2 ** 33,
+          isOfAllKeys: true,
+        },
+      ],
+      keptChanges: 12,
+      hasAllChanges: true,
+    },
+  },
   joinToken: {
     request: { validMs: 3_600_000 },
     response: { token: 'a token', expiresMs: 1_800_000_000_000 },

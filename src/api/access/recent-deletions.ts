@@ -1,0 +1,73 @@
+/**
+ * The last requests to delete keys that clients have sent to this node, for `quorate explain`
+ * (docs/decisions/0050-who-deleted.md). It is a ring of fixed size: adding a request allocates nothing.
+ *
+ * A request is added when it is admitted. Whether it deleted anything is not known here.
+ */
+import { hashBytes, type MonoMs } from '../../base/index.js';
+import type { DeletionRequest } from '../../ports/index.js';
+import type { Login } from './principal.js';
+
+export const RECENT_DELETIONS_MAX = 8192;
+/** Requests in one answer, of the key and of all keys each. */
+const FOUND_MAX = 8;
+
+export class RecentDeletions {
+  private readonly hashes = new Int32Array(RECENT_DELETIONS_MAX);
+  private readonly isOfAllKeys = new Uint8Array(RECENT_DELETIONS_MAX);
+  private readonly timesMs = new Float64Array(RECENT_DELETIONS_MAX);
+  // Strings that exist already. A login would keep its whole connection in memory.
+  private readonly commands = new Array<string>(RECENT_DELETIONS_MAX).fill('');
+  private readonly users = this.commands.slice();
+  private readonly addresses = this.commands.slice();
+  private readonly protocols = this.commands.slice();
+  private addedCount = 0;
+
+  /** The key is `bytes[start, end)`. */
+  addKey(login: Login, command: string, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs): void {
+    const at = this.add(login, command, nowMs);
+    this.hashes[at] = hashBytes(bytes, start, end);
+    this.isOfAllKeys[at] = 0;
+  }
+
+  addAllKeys(login: Login, command: string, nowMs: MonoMs): void {
+    this.isOfAllKeys[this.add(login, command, nowMs)] = 1;
+  }
+
+  /** The newest requests that name this key, and the newest for all keys. Of those that a client repeated only the last. */
+  find(key: Uint8Array, nowMs: MonoMs): DeletionRequest[] {
+    const hash = hashBytes(key) | 0;
+    const [ofKey, ofAllKeys] = [new Map<string, DeletionRequest>(), new Map<string, DeletionRequest>()];
+    for (let back = 1; back <= Math.min(this.addedCount, RECENT_DELETIONS_MAX); back++) {
+      const at = (this.addedCount - back) % RECENT_DELETIONS_MAX;
+      const isOfAllKeys = this.isOfAllKeys[at] === 1;
+      const found = isOfAllKeys ? ofAllKeys : ofKey;
+      if (found.size === FOUND_MAX || (!isOfAllKeys && this.hashes[at] !== hash)) continue;
+      const request = this.requestAt(at, nowMs);
+      const sender = `${request.user} ${request.address} ${request.command}`;
+      if (!found.has(sender)) found.set(sender, request);
+    }
+    return [...ofKey.values(), ...ofAllKeys.values()];
+  }
+
+  private add({ principal, client }: Login, command: string, nowMs: MonoMs): number {
+    const at = this.addedCount++ % RECENT_DELETIONS_MAX;
+    this.timesMs[at] = nowMs;
+    this.commands[at] = command;
+    this.users[at] = principal.name;
+    this.addresses[at] = client.address;
+    this.protocols[at] = client.protocol;
+    return at;
+  }
+
+  private requestAt(at: number, nowMs: MonoMs): DeletionRequest {
+    return {
+      user: this.users[at] as string,
+      address: this.addresses[at] as string,
+      protocol: this.protocols[at] as string,
+      command: this.commands[at] as string,
+      ageMs: Math.round(nowMs - (this.timesMs[at] as number)),
+      isOfAllKeys: this.isOfAllKeys[at] === 1,
+    };
+  }
+}

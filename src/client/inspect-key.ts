@@ -1,0 +1,198 @@
+/**
+ * Finds out all that a client can know of one key: its place, what is stored under it, and why it is gone. This is for the
+ * command line, and no part of the SDK's public API.
+ */
+import { slotOfKey, type GroupId, type Slot } from '../base/index.js';
+import { MalformedMessage } from '../base/protobuf/index.js';
+import { ConnectedClient, type CacheClient } from './cache-client.js';
+import type { ClientDeps } from './client-deps.js';
+import type { ValueWithMeta } from './keys/key-client.js';
+import type { Key } from './keys/keys-and-values.js';
+import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/stored-entry.js';
+import { checkTag, firstSlotOf, markerKey, type TagState } from './namespaces/tags.js';
+import type { WatchEvent } from './watch/watch-events.js';
+
+/** How often an absent key is read, if it is written again and again meanwhile. */
+const READS_MAX = 4;
+
+export interface InspectedKey {
+  readonly slot: Slot;
+  readonly shard: GroupId;
+  /** gRPC addresses, as the client's shard map has them. `leader` is empty if it knows none. */
+  readonly leader: string;
+  readonly replicas: readonly string[];
+  /** Null: the key is absent. */
+  readonly stored: ValueWithMeta<Uint8Array> | null;
+  /** Null unless the value has the fields of a namespace. Plain JSON and plain bytes have none. */
+  readonly entry: InspectedEntry | null;
+  /** Null if the key exists, or its history was not asked for. */
+  readonly removal: Removal | null;
+}
+
+export interface InspectedEntry {
+  /** `nothing`: a loader found nothing, and that is cached. `lease`: a loader is running. */
+  readonly kind: 'value' | 'nothing' | 'lease';
+  readonly codec: string;
+  readonly isCompressed: boolean;
+  /** Time until the entry is stale; below 0 once it is. Null: never. */
+  readonly freshMs: number | null;
+  readonly tags: readonly InspectedTag[];
+  /** What the codec wrote, without compression. Throws if it is damaged. */
+  payload(): Uint8Array;
+  /** The value, for the codecs `msgpack` and `structured`; null for others. Throws if it is damaged. */
+  decode(): { readonly value: unknown } | null;
+}
+
+export interface InspectedTag {
+  readonly name: string;
+  readonly state: TagState['state'];
+  /** The key of its marker in this shard. */
+  readonly marker: string;
+  /** What became of the marker, if the state is `hard` and the history was asked for. */
+  readonly removal: Removal | null;
+}
+
+export interface Removal {
+  /**
+   * `no_trace`: the change feed has nothing of the key. `unknown`: the feed has a gap, as after SWAPDB, or the key changed
+   * too often while it was looked at.
+   */
+  readonly cause: 'deleted' | 'expired' | 'evicted' | 'cleared' | 'no_trace' | 'unknown';
+  /** The shard's version at that change; null if the feed has none. */
+  readonly version: number | null;
+  /** Whether the feed shows that the key existed. A shard is also cleared of keys that it never had. */
+  readonly hasExisted: boolean;
+}
+
+/** `cache` is a client of `connect`, without `lazy`. Rejects as its reads and watches do. */
+export async function inspectKey(
+  cache: CacheClient,
+  key: Uint8Array,
+  { withHistory }: { readonly withHistory: boolean },
+): Promise<InspectedKey> {
+  const deps = ConnectedClient.depsOf(cache);
+  const { stored, removal } = withHistory
+    ? await readWithHistory(cache, key)
+    : { stored: await cache.getWithMeta(key), removal: null };
+  const entry = stored && (await inspectEntry(cache, deps, key, stored, withHistory));
+  const { routes } = deps.dispatcher;
+  const slot = slotOfKey(key);
+  const shard = routes.shardOf(slot);
+  const place = {
+    slot,
+    shard,
+    leader: routes.leaderAddress(shard),
+    replicas: routes.replicaAddresses(shard),
+  };
+  return { ...place, stored, entry, removal };
+}
+
+async function readWithHistory(
+  cache: CacheClient,
+  key: Key,
+): Promise<Pick<InspectedKey, 'stored' | 'removal'>> {
+  let earlierWrite: number | null = null;
+  for (let reads = 0; reads < READS_MAX; reads++) {
+    const stored = await cache.getWithMeta(key);
+    if (stored !== null) return { stored, removal: null };
+    const { removal, writtenAt } = await readHistory(cache, key);
+    if (writtenAt === null) return { stored, removal };
+    // It was absent while this write was its last change. So its time is over, and the shard has not removed it yet.
+    if (writtenAt === earlierWrite)
+      return { stored, removal: { cause: 'expired', version: null, hasExisted: true } };
+    earlierWrite = writtenAt;
+  }
+  return { stored: null, removal: { cause: 'unknown', version: null, hasExisted: true } };
+}
+
+/** What the change feed says of a key. */
+interface History {
+  /** The last one. */
+  readonly removal: Removal;
+  /** The version of the last write, if no removal came behind it. */
+  readonly writtenAt: number | null;
+}
+
+async function readHistory(cache: CacheClient, key: Key): Promise<History> {
+  const watch = cache.watch({ key, from: 'oldest' });
+  let history: History = {
+    removal: { cause: 'no_trace', version: null, hasExisted: false },
+    writtenAt: null,
+  };
+  let isReady = false;
+  const endIfDone = (): void => {
+    if (isReady && watch.pendingCount === 0) watch.close();
+  };
+  // The loop runs while `ready` waits: a key may have more changes than the watch holds at once.
+  const take = async (): Promise<void> => {
+    for await (const event of watch) {
+      history = historyAfter(history, event);
+      endIfDone();
+    }
+  };
+  const wait = async (): Promise<void> => {
+    await watch.ready();
+    isReady = true;
+    endIfDone();
+  };
+  await Promise.all([take(), wait()]).finally(() => watch.close());
+  return history;
+}
+
+function historyAfter(history: History, { type, version }: WatchEvent): History {
+  const { removal, writtenAt } = history;
+  if (type === 'set' || type === 'touched') return { removal, writtenAt: version };
+  const hasExisted = writtenAt !== null || (type !== 'cleared' && type !== 'resync');
+  // Clearing a shard explains nothing of a key that was gone before, or may have been.
+  const wasGone = writtenAt === null && (removal.hasExisted || removal.cause === 'unknown');
+  if (type === 'cleared' && wasGone) return history;
+  return { removal: { cause: type === 'resync' ? 'unknown' : type, version, hasExisted }, writtenAt: null };
+}
+
+async function inspectEntry(
+  cache: CacheClient,
+  deps: ClientDeps,
+  key: Uint8Array,
+  { value, ttlMs }: ValueWithMeta<Uint8Array>,
+  withHistory: boolean,
+): Promise<InspectedEntry | null> {
+  const entry = entryIn(value);
+  if (entry === null) return null;
+  const { codec, isCompressed } = entry;
+  const { formats } = deps;
+  const tags = entry.tags.map(async (tag): Promise<InspectedTag> => {
+    const marker = markerKey(tag.name, firstSlotOf(deps, key));
+    const { state } = await checkTag(deps, marker, tag, {});
+    const removal = state === 'hard' && withHistory ? await removalOfMarker(cache, marker) : null;
+    return { name: tag.name, state, marker, removal };
+  });
+  const payload = (): Uint8Array => (isCompressed ? formats.inflate(entry.payload) : entry.payload);
+  return {
+    kind: entry.kind === EntryKind.loading ? 'lease' : entry.kind === EntryKind.nothing ? 'nothing' : 'value',
+    codec,
+    isCompressed,
+    freshMs: ttlMs === null ? null : ttlMs - entry.staleMs,
+    tags: await Promise.all(tags),
+    payload,
+    decode: () =>
+      codec === 'msgpack' || codec === 'structured' ? { value: formats[codec].decode(payload()) } : null,
+  };
+}
+
+async function removalOfMarker(cache: CacheClient, marker: string): Promise<Removal> {
+  const { removal } = await readWithHistory(cache, marker);
+  // Without one, a later entry has made the marker anew.
+  return removal ?? (await readHistory(cache, marker)).removal;
+}
+
+/** Null for bytes that no namespace of this version wrote, although they may begin as its entries do. */
+function entryIn(value: Uint8Array): StoredEntry | null {
+  try {
+    const entry = decodeEntry(value);
+    const isKnown = entry.kind === EntryKind.value ? entry.codec !== '' : entry.kind <= EntryKind.loading;
+    return isKnown ? entry : null;
+  } catch (error) {
+    if (error instanceof MalformedMessage) return null;
+    throw error;
+  }
+}

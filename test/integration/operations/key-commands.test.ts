@@ -1,0 +1,264 @@
+/**
+ * `quorate get`, `set`, `del`, `scan`, `watch` and `explain`, against one cluster in this process. The program itself runs
+ * only where pipes and signals matter.
+ */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { Redis } from 'ioredis';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+
+import { createGrpcControlClient } from '../../../src/adapters/index.js';
+import type { Explanation } from '../../../src/cli/commands/keys/explanation.js';
+import type { Tty } from '../../../src/cli/index.js';
+import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
+import { connect, type CacheClient } from '../../../src/sdk.js';
+import { runCommand } from '../../support/clients/command-line.js';
+import { Sandbox, until } from '../../support/processes/process-cluster.js';
+
+const PATIENT = { deadline: '60s' } as const;
+const EVENTS_MAX = 2000;
+const TERMINAL = { width: 80 };
+
+const control = createGrpcControlClient();
+const sandbox = new Sandbox();
+let cluster: TestCluster;
+let cache: CacheClient;
+
+beforeAll(async () => {
+  cluster = await testCluster({ ...PATIENT, settings: { feed: { eventsMax: EVENTS_MAX } } });
+  cache = await cluster.connect(PATIENT);
+});
+afterAll(async () => {
+  await sandbox.close();
+  await cluster.close();
+});
+
+const wordsOf = (line: string): string[] => [
+  ...line.split(' '),
+  '--endpoint',
+  cluster.endpoints[0] ?? '',
+  '--timeout',
+  '60s',
+];
+const run = (line: string, tty: Partial<Tty> = {}) => runCommand(wordsOf(line), control, tty, { connect });
+const out = async (line: string, tty?: Partial<Tty>): Promise<string> => (await run(line, tty)).out;
+const json = async (line: string): Promise<unknown> => JSON.parse(await out(`${line} --json`));
+const explained = (key: string) => json(`explain ${key}`) as Promise<Explanation>;
+/** Runs the program as `"$@"` of a line of bash. */
+const inShell = (script: string, line: string) =>
+  sandbox.start(wordsOf(line), { wrap: ['bash', '-o', 'pipefail', '-c', script, 'bash'] }).ended;
+
+describe('get, set and del', () => {
+  it('write under conditions, and end with 1 where those do not hold', async () => {
+    expect(await run('get a')).toMatchObject({ code: 1, out: '' });
+    expect(await run('set a 1 --if-present')).toEqual({
+      code: 1,
+      out: '',
+      err: 'nothing was written: a is absent\n',
+    });
+    const { version } = (await json('set a 1 --if-absent --ttl 1d')) as { version: number };
+    expect(await json('set a 2 --if-absent')).toEqual({ key: 'a', applied: false, version });
+    expect((await run(`set a 3 --if-version ${version} --keep-ttl`)).code).toBe(0);
+    expect(await json('get a')).toMatchObject({
+      found: true,
+      value: '3',
+      ttlMs: expect.any(Number) as number,
+    });
+    expect((await run(`del a --if-version ${version}`)).code).toBe(1);
+    expect(await run('del a absent')).toEqual({ code: 0, out: 'deleted 1 key\n', err: '' });
+    expect(await json('get a')).toEqual({ key: 'a', found: false });
+  });
+
+  it.each([
+    'set a',
+    'set a 1 --ttl 0',
+    'set a 1 --ttl 1m --keep-ttl',
+    'del',
+    'del a --prefix a',
+    'del --prefix= --yes',
+    'del a b --if-version 1',
+    'watch --from here',
+  ])('`%s` is a mistake of usage', async (line) => {
+    expect(await run(line)).toMatchObject({
+      code: 2,
+      out: '',
+      err: expect.stringContaining('next: ') as string,
+    });
+  });
+
+  it('all bytes pass through pipes unchanged, and a full disk is a failure', async () => {
+    const bytes = Buffer.from(Uint8Array.from({ length: 500_000 }, (_, i) => i * 7));
+    writeFileSync(sandbox.path('in'), bytes);
+    expect(await inShell('cat in | "$@"', 'set bytes')).toMatchObject({ code: 0, err: '' });
+    expect(await inShell('"$@" | cat > out', 'get bytes')).toMatchObject({ code: 0, err: '' });
+    expect(readFileSync(sandbox.path('out')).equals(bytes)).toBe(true);
+    expect(await inShell('"$@" | head -c 1', 'get bytes')).toEqual({ code: 0, out: '\0', err: '' });
+    expect((await inShell('"$@" > /dev/full', 'get bytes')).code).toBe(1);
+  });
+
+  it.each([
+    ['two\nlines é', 'two\nlines é\n'],
+    ['\x1b[2J"\\\u009b\u202e', '"\\x1b[2J\\"\\\\\\xc2\\x9b\\xe2\\x80\\xae"\n'],
+    [Uint8Array.of(0xff, 0x51, 0x0a), '"\\xffQ\\n"\n'],
+  ])('a terminal gets %j as %j', async (value, shown) => {
+    await cache.set('shown', value);
+    expect(await out('get shown', TERMINAL)).toBe(shown);
+  });
+
+  it('the entry of a namespace is printed as its value', async () => {
+    const long = { text: 'x'.repeat(2000) };
+    await cache.namespace('packed', { codec: 'msgpack', compressOver: 100 }).set('1', long);
+    await cache.namespace('rich', { codec: 'structured' }).set('1', new Map([[1n, new Date(0)]]));
+    expect(await out('get packed:1')).toBe(JSON.stringify(long));
+    expect(await out('get rich:1')).toBe('Map(1) { 1n => 1970-01-01T00:00:00.000Z }');
+    const stored = Buffer.from((await cache.get('packed:1')) ?? []);
+    expect(await json('get packed:1 --raw')).toMatchObject({ valueBase64: stored.toString('base64') });
+    expect(await out('explain packed:1')).toMatch(/^codec +msgpack, compressed$/m);
+  });
+
+  it('del --prefix shows what it would delete, and needs a yes', async () => {
+    await cache.setMany(['old:1', 'old:2', 'older'].map((key) => [key, 'x']));
+    expect((await run('del --prefix old:')).code).toBe(3);
+    const declined = await run('del --prefix old:', { ask: () => Promise.resolve('n') });
+    expect([declined.code, declined.err]).toEqual([
+      3,
+      expect.stringContaining('2 keys with this prefix\n  old:1\n'),
+    ]);
+    expect(await out('del --prefix old:', { ask: () => Promise.resolve('y') })).toBe('deleted 2 keys\n');
+    expect(await out('scan --prefix old')).toBe('older\n');
+  });
+});
+
+describe('scan and watch', () => {
+  it('scan prints a line for each key, in order and by pages', async () => {
+    await cache.setMany(['s:b', 's:a', 's:c\nd', Buffer.from('s:\xff', 'latin1')].map((key) => [key, 'x']));
+    expect(await out('scan --prefix s:')).toBe('s:a\ns:b\n"s:c\\nd"\n"s:\\xff"\n');
+    expect(await out('scan --prefix s: --after s:a --limit 1')).toBe('s:b\n');
+    expect(await out('scan --prefix s: --after s:b --json')).toBe(
+      '{"key":"s:c\\nd"}\n{"keyBase64":"czr/"}\n',
+    );
+  });
+
+  it('watch tells its position after Ctrl-C, and another one goes on exactly there', async () => {
+    const watching = sandbox.start(wordsOf('watch --prefix w: --values'));
+    await until(() => watching.err.includes('watching'), 'the watch has begun');
+    const { version } = await cache.set('w:1', 'one');
+    await watching.untilPrinted('\n');
+    const { code, out: first, err } = await watching.kill('SIGINT');
+    expect([code, first]).toEqual([0, `set      w:1  version ${version}  one\n`]);
+    await cache.delete('w:1');
+    const lines = await out(`watch --prefix w: --limit 1 --json --from ${/--from (\S+)/.exec(err)?.[1]}`);
+    expect(
+      lines
+        .trim()
+        .split('\n')
+        .map((line) => JSON.parse(line) as unknown),
+    ).toMatchObject([
+      { type: 'deleted', key: 'w:1' },
+      { type: 'end', position: expect.stringMatching(/^1_/) as string },
+    ]);
+  });
+
+  it('watch ends by itself when its reader is gone', async () => {
+    await cache.set('piped', 'x');
+    const watching = sandbox.start(wordsOf('watch piped --from oldest'));
+    watching.process.stdout?.destroy();
+    const { code, err } = await watching.ended;
+    expect([code, err.replace('watching; Ctrl-C ends it\n', '')]).toEqual([0, '']);
+  });
+});
+
+describe('explain', () => {
+  it('tells place, version, time to live, size and rules', async () => {
+    await run('rules set here:* --evict never --yes');
+    await run('rules set there:* --evict never --yes');
+    const { version } = await cache.set('here:{foo}', 'four');
+    const { leader, replicas, ...rest } = await explained('here:{foo}');
+    const place = { slot: 12182, shard: cluster.shardOf('foo') };
+    expect(rest).toMatchObject({
+      ...place,
+      version,
+      ttlMs: null,
+      bytes: 4,
+      rules: [{ pattern: 'here:*' }],
+      notes: [],
+    });
+    expect(replicas).toEqual(cluster.nodes.map(({ id, endpoint }) => ({ node: id, address: endpoint })));
+    expect(replicas).toContainEqual(leader);
+  });
+
+  it('names the client that deleted a key, at whichever node', async () => {
+    const redis = new Redis(cluster.nodes[2]?.redisUrl ?? '');
+    await redis.set('gone', 'x');
+    await redis.unlink('gone');
+    const address = `127.0.0.1:${redis.stream.localPort}`;
+    redis.disconnect();
+    expect((await explained('gone')).gone).toMatchObject({
+      cause: 'deleted',
+      requests: [{ user: 'default', address, protocol: 'resp', command: 'unlink', node: 3 }],
+    });
+  });
+
+  it('says that a key has expired, or was evicted', async () => {
+    await cache.set('brief', 'x', { ttl: 1 });
+    await until(async () => !(await cache.has('brief')), 'the key has expired');
+    expect(await out('explain brief')).toMatch(/^state +absent: expired/m);
+    const watch = cache.watch({ prefix: 'full:' });
+    await watch.ready();
+    await cache.setMany(Array.from({ length: 40 }, (_, i) => [`full:${i}`, 'x'.repeat(100_000)]));
+    await run('rules set full:* --max-memory 1mb --evict lru --yes');
+    for await (const event of watch) {
+      if (event.type !== 'evicted') continue;
+      expect((await explained(event.key)).gone).toMatchObject({ cause: 'evicted', version: event.version });
+      break;
+    }
+  });
+
+  it('tells which tag invalidated an entry, how, and who did it', async () => {
+    await cache.namespace('rows').set('1', 'row', { tags: ['a', 'b'], ttl: '1h', staleIfError: '1h' });
+    expect(await out('explain rows:1')).toMatch(
+      /^state +present\n[^]*^fresh +for .*\ntags +a: valid\n +b: valid/m,
+    );
+    await cache.invalidateTag('a', { soft: true });
+    expect(await out('explain rows:1')).toMatch(/^state +invalidated \(soft\) by tag a:/m);
+    expect(await run('get rows:1')).toEqual({ code: 0, out: '"row"', err: 'this value is stale\n' });
+    await cache.invalidateTag('b');
+    // This makes the marker anew.
+    await cache.namespace('rows').set('{rows:1}', 'other', { tags: ['b'] });
+    expect(await out('explain rows:1')).toMatch(
+      /\(hard\) by tag b:[^]*marker: deleted.*\n +asked by user default .*del by grpc/,
+    );
+    expect(await run('get rows:1')).toMatchObject({ code: 1, out: '' });
+  });
+
+  it("knows a loader's lease", async () => {
+    const seen = await cache.getOrLoad('loaded', () => out('explain loaded'), { loadTimeout: '5m' });
+    expect(seen).toMatch(/^state +a loader's lease/m);
+  });
+
+  it('says "never seen" only while the shard has all its changes', async () => {
+    await cache.set('{busy}early', 'x');
+    await cache.delete('{busy}early');
+    expect((await explained('{busy}never')).gone?.cause).toBe('never_seen');
+    await cache.setMany(Array.from({ length: EVENTS_MAX }, () => ['{busy}other', 'x']));
+    for (const key of ['{busy}early', '{busy}never'])
+      expect(await out(`explain ${key}`)).toContain(`no trace in the last ${EVENTS_MAX} changes`);
+  });
+
+  it('tells a cleared key from one that was deleted before', async () => {
+    await cache.setMany(['cleared', 'deleted'].map((key) => [key, 'x']));
+    await cache.delete('deleted');
+    await cache.clear();
+    const { gone } = await explained('cleared');
+    expect([gone?.cause, gone?.existed, gone?.requests?.[0]?.command]).toEqual(['cleared', true, 'flushdb']);
+    expect((await explained('deleted')).gone?.cause).toBe('deleted');
+  });
+
+  it('says which node it could not ask', async () => {
+    await cache.set('last', 'x');
+    await cache.delete('last');
+    await cluster.stop(3);
+    await cluster.ready();
+    const { gone, notes } = await explained('last');
+    expect([gone?.cause, notes]).toEqual(['deleted', [expect.stringContaining('what node 3 remembers')]]);
+  });
+});
