@@ -1,16 +1,16 @@
 /** `quorate top`: rates and latencies of all nodes, from what their metrics grew by between two looks. */
 import type { Command } from 'commander';
 
-import type { NodeId } from '../../base/index.js';
-import type { ClusterResponse } from '../../ports/index.js';
-import { isOver, planData, progressLine } from '../output/plan-text.js';
-import { problemsOf } from '../output/problems.js';
-import { count } from '../output/text.js';
-import type { CommandRun } from '../runtime/command-run.js';
-import type { CommandSetup } from '../runtime/command-setup.js';
-import { MetricsPage } from '../runtime/metrics-page.js';
-import { repeat } from '../runtime/run-on-cluster.js';
-import { describeLoads, loadOf, type PageAt } from './top/load.js';
+import type { NodeId } from '../../../base/index.js';
+import type { ClusterResponse } from '../../../ports/index.js';
+import { isOver, planData, progressLine } from '../../output/plan-text.js';
+import { problemsOf } from '../../output/problems.js';
+import { count } from '../../output/text.js';
+import type { CommandRun } from '../../runtime/command-run.js';
+import type { CommandSetup } from '../../runtime/command-setup.js';
+import { MetricsPage } from '../../runtime/metrics-page.js';
+import { repeat } from '../../runtime/run-on-cluster.js';
+import { describeLoads, loadOf, type PageAt } from './load.js';
 
 const HELP = `
 ops/s: commands of clients that the node answered. p50, p99: their latency, as the upper bound of its bucket.
