@@ -6,6 +6,9 @@
 /** `quorate/NAME` and `@quorate/client/NAME`. `client` is also `@quorate/client` itself. */
 export const CLIENT_ENTRIES = {
   client: 'sdk',
+  'express-session': 'roots/stores/express-session',
+  keyv: 'roots/stores/keyv',
+  unstorage: 'roots/stores/unstorage',
 };
 
 /** Only `quorate/NAME`. */

@@ -13,6 +13,8 @@ declare module 'vitest' {
   export interface ProvidedContext {
     /** Where Redis clients reach each node. */
     nodes: { host: string; port: number; url: string }[];
+    /** Where the SDK reaches the cluster. */
+    cluster: { endpoints: string[] };
   }
 }
 
@@ -29,6 +31,7 @@ export async function setup(project: TestProject): Promise<(() => Promise<void>)
   try {
     const nodes = await createNodes(sandbox, 3);
     await startCluster(sandbox, nodes, SHARDS);
+    project.provide('cluster', { endpoints: nodes.map(({ grpc }) => grpc) });
     project.provide(
       'nodes',
       nodes.map(({ ports }) => ({

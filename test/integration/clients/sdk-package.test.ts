@@ -251,10 +251,30 @@ describe('quorate', () => {
   });
 });
 
+describe('the adapters', () => {
+  it('are entries of both packages, for import and for require, and load without their hosts', async () => {
+    const text = `
+      import { createRequire } from 'node:module';
+      for (const name of ['keyv', 'unstorage', 'express-session']) {
+        const paths = ['quorate/' + name, '@quorate/client/' + name];
+        const copies = [...(await Promise.all(paths.map((path) => import(path)))), ...paths.map(createRequire(import.meta.url))];
+        console.log(...new Set(copies.map((copy) => Object.keys(copy).join())));
+      }`;
+    expect(await runFile(withBoth, 'adapters.mjs', text, '--no-experimental-require-module')).toEqual({
+      code: 0,
+      out: 'KeyvQuorate\nquorateDriver\ncreateSessionStore\n',
+      err: '',
+    });
+  });
+});
+
 describe('the types', () => {
   const program = `
     import { connect, QuorateError, type CacheClient } from '@quorate/client';
     import { connect as connectToo } from 'quorate/client';
+    import { KeyvQuorate } from '@quorate/client/keyv';
+    import { quorateDriver } from 'quorate/unstorage';
+    export { createSessionStore } from '@quorate/client/express-session';
     import { startNode } from 'quorate/embedded';
     import { testCluster } from 'quorate/testing';
     export async function use(): Promise<unknown[]> {
@@ -276,7 +296,7 @@ describe('the types', () => {
       await cache.get(5);
       // @ts-expect-error
       await cluster.clock.advance('soon');
-      return [bytes, text, user, version, sum, many, others, failure?.code];
+      return [bytes, text, user, version, sum, many, others, failure?.code, new KeyvQuorate(node.client), quorateDriver(cache)];
     }`;
 
   it.each([

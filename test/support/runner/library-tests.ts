@@ -6,7 +6,10 @@ import { existsSync } from 'node:fs';
 
 const areInstalled = existsSync('test/libraries/node_modules');
 
+/** The adapters use the SDK, so they can't run against a Redis server. */
+const FOLDERS = process.env['REDIS_URL'] === undefined ? ['libraries', 'libraries/adapters'] : ['libraries'];
+
 /** The files of the tests, as patterns. Without the packages, it is one test that says what it needs. */
-export const LIBRARY_TESTS: readonly string[] = [
-  areInstalled ? 'test/libraries/*.test.mjs' : 'test/libraries/not-installed.ts',
-];
+export const LIBRARY_TESTS: readonly string[] = areInstalled
+  ? FOLDERS.map((folder) => `test/${folder}/*.test.mjs`)
+  : ['test/libraries/not-installed.ts'];

@@ -11,10 +11,10 @@ export const LEFT_OUT: readonly string[] = isShort
       'test/sim/{disks,doctor,meta-group,moves,nodes}/*.test.ts',
       'test/sim/random-runs/!(smoke).test.ts',
       // One file for each way into a cluster, and one for what a node's end leaves behind.
-      'test/integration/{chaos,embedding,operations}/*.test.ts',
+      'test/integration/{chaos,embedding,examples,operations}/*.test.ts',
       'test/integration/clients/{edge-*,many-clients,python-client,read-allocations,*-failover,*-package,sessions}.test.ts',
       'test/integration/nodes/!(cluster).test.ts',
-      'test/libraries/*',
+      'test/libraries/**',
     ]
   : [];
 

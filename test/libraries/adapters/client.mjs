@@ -1,0 +1,20 @@
+/** Clients of the SDK for the tests of this folder. They use the cluster of `../cluster.ts`. */
+import { afterAll, inject } from 'vitest';
+
+import { connect } from '../../../src/sdk.js';
+
+export const { endpoints } = inject('cluster');
+
+/** A client that is closed after the tests of the file. It waits out an election on a busy machine. */
+export async function connected() {
+  const cache = await connect({ endpoints, deadline: '90s', breaker: false });
+  afterAll(() => cache.close());
+  return cache;
+}
+
+/** A client whose calls all fail. */
+export async function closedClient() {
+  const cache = await connect({ endpoints, lazy: true });
+  await cache.close();
+  return cache;
+}
