@@ -3,6 +3,13 @@
  * there are more than ten.
  */
 
+declare global {
+  /** Locks and loaders hand out signals. This joins the platform's type, and stands for it in a project that has none. */
+  interface AbortSignal {
+    readonly aborted: boolean;
+  }
+}
+
 /** The part of `AbortSignal` that the SDK uses. */
 export interface AbortSource {
   readonly aborted: boolean;
