@@ -42,6 +42,7 @@ export {
   decodeChanges,
   encodeChanges,
   type Change,
+  type Changes,
   type ChangesFilter,
 } from './feed/changes-encoding.js';
 export { EventKind, FeedEvents } from './feed/feed-events.js';

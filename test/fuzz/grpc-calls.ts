@@ -19,6 +19,7 @@ export interface Call {
 
 const FRAME = { headerBytes: 9, lengthAt: 0, lengthBytes: 3 };
 const MESSAGE = { headerBytes: 5, lengthAt: 1, lengthBytes: 4 };
+const WATCH_PATH = '/quorate.v1.Cache/Watch';
 const FRAME_BYTES_MAX = 16_384;
 const OF_CALLS: readonly unknown[] = [FrameType.headers, FrameType.continuation, FrameType.data];
 /** It opens both windows by 1 GiB, so that no answer has to wait. */
@@ -64,9 +65,7 @@ export async function callsIn(connections: readonly Buffer[]): Promise<Call[][]>
 export function drawCalls(prng: Prng, methods: readonly Call[][], port: number): Input {
   const calls = Array.from({ length: prng.between(1, 6) }, () => prng.pick(prng.pick(methods)));
   const frames = calls.flatMap((call, i) => mutatedFrames(prng.stream(`call ${i}`), call, 2 * i + 1));
-  // A call that watches has no end.
-  const streams = calls.flatMap(({ path }, i) => (path.includes('/Watch') ? [] : [2 * i + 1]));
-  const isAnswered = awaitEnds(new Set(streams));
+  const isAnswered = awaitAnswers(calls);
   if (prng.chance(0.7))
     return { port, bytes: Buffer.concat([GREETING, ...frames]), isWhole: true, isAnswered };
   const odd = http2Frame(
@@ -117,12 +116,18 @@ function mutatedFrames(prng: Prng, call: Call, stream: number): Buffer[] {
   return [...frames, http2Frame(FrameType.data, FrameFlag.endStream, stream)];
 }
 
-function awaitEnds(streams: Set<number>): (received: Buffer) => boolean {
+/** Calls that watch have no end. A watch of keys is answered by its first response; the others may stay silent. */
+function awaitAnswers(calls: readonly Call[]): (received: Buffer) => boolean {
+  const streams = new Map(calls.map(({ path }, i) => [2 * i + 1, path]));
+  for (const [stream, path] of streams)
+    if (path.includes('/Watch') && path !== WATCH_PATH) streams.delete(stream);
   const split = splitter(FRAME);
   return (received) => {
     for (const frame of split(received)) {
       const isLast = (frame.readUInt8(4) & FrameFlag.endStream) !== 0;
-      if (isLast || frame[3] === FrameType.reset) streams.delete(frame.readUInt32BE(5));
+      const stream = frame.readUInt32BE(5);
+      const isWatching = frame[3] === FrameType.data && streams.get(stream) === WATCH_PATH;
+      if (isLast || isWatching || frame[3] === FrameType.reset) streams.delete(stream);
       if (frame[3] === FrameType.goaway) streams.clear();
     }
     return streams.size === 0;

@@ -1,5 +1,5 @@
 /** Inputs for the gRPC port, from calls of the SDK, of a plain gRPC client and of the command line. */
-import { connect } from '../../src/sdk.js';
+import { connect, type CacheClient } from '../../src/sdk.js';
 import { GrpcClient, reflectedServices } from '../support/clients/grpc-client.js';
 import type { FuzzedCluster } from './cluster.js';
 import { callsIn, drawCalls } from './grpc-calls.js';
@@ -25,7 +25,12 @@ const METHODS = [
 export async function recordGrpc(cluster: FuzzedCluster): Promise<InputSource> {
   const port = cluster.target.ports.grpc;
   const address = `${RECORDER_HOST}:${port}`;
-  await playSdk(address, cluster.token);
+  const token = (await cluster.command('token', 'create', 'application', 'fuzz', '--ttl', '720h')).trim();
+  const cache = await connect({ endpoints: [address], token, deadline: '60s' });
+  await playKeys(cache);
+  await playShards(cache);
+  await playWatches(cache);
+  await cache.close();
   for (const user of ['unrestricted', 'restricted'] as const)
     await playPlainClient(new GrpcClient(address, basicLogin(user)));
   await reflectedServices(address);
@@ -33,13 +38,14 @@ export async function recordGrpc(cluster: FuzzedCluster): Promise<InputSource> {
   const all = await callsIn(cluster.recorder.take(port));
   // A changed call about one of the fuzzer's own users could remove that user.
   const methods = all.map((calls) =>
-    calls.filter(({ messages }) => !Buffer.concat(messages).includes('unrestricted')),
+    calls.filter(
+      ({ messages }) => !/unrestricted|application/.test(Buffer.concat(messages).toString('latin1')),
+    ),
   );
   return { recorded: `calls of ${methods.length} methods`, draw: (prng) => drawCalls(prng, methods, port) };
 }
 
-async function playSdk(address: string, token: string): Promise<void> {
-  const cache = await connect({ endpoints: [address], token, deadline: '60s' });
+async function playKeys(cache: CacheClient): Promise<void> {
   const { version } = await cache.set('a', '1', { ttl: '1m' });
   await Promise.all([
     cache.compareAndSet('a', version, '2'),
@@ -50,7 +56,32 @@ async function playSdk(address: string, token: string): Promise<void> {
     cache.compareAndDelete('a', version),
     cache.delete('a'),
   ]);
-  await cache.close();
+}
+
+/** Transactions and scans. There is no `clear`: its purpose is to affect other clients. */
+async function playShards(cache: CacheClient): Promise<void> {
+  // With several tags, some of them go to the node that is recorded.
+  for (const tag of ['{a}', '{b}', '{c}', '{d}']) {
+    await cache.transaction(async (transaction) => {
+      await transaction.get(`${tag}read`);
+      transaction.set(`${tag}written`, '1', { ttl: '1m' });
+      transaction.delete(`${tag}deleted`);
+    });
+    await cache.increment(`${tag}count`, 1, { ttl: '1m' });
+  }
+  await cache.deletePrefix('{a}');
+}
+
+/** Watches of prefixes and of keys, from each kind of start, with probes of all shards and of some. */
+async function playWatches(cache: CacheClient): Promise<void> {
+  const first = cache.watch({ prefix: ['a', '{b}'], key: 'n', as: 'bytes', from: 'oldest' });
+  await first.ready();
+  const resumed = cache.watch({ prefix: '', from: first.position });
+  await Promise.all([resumed.ready(), cache.watch({ key: ['a', 'b'] }).ready()]);
+  const rows = cache.namespace('rows', { near: true, maxStale: 30 });
+  await rows.set(1, 'row', { tags: ['t'] });
+  await rows.get(1);
+  await resumed.ready();
 }
 
 async function playPlainClient(client: GrpcClient): Promise<void> {

@@ -6,6 +6,8 @@ export const PASSWORD = 'password-of-the-fuzzer';
 const RULES = {
   bystander: '~* &* +@all',
   unrestricted: '~* &* +@all',
+  // The SDK's calls are recorded with it, so that no mutation of them can clear a shard.
+  application: '~* &* +@all -flushdb',
   restricted: '~[a-k]* %R~* ~{t}* &c* +@all -@dangerous',
 };
 export type User = keyof typeof RULES;

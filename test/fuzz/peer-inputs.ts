@@ -11,6 +11,7 @@ import { must, type Prng } from '../../src/base/index.js';
 import { decodeHello, OFFER_BYTES, PieceKind } from '../../src/codec/index.js';
 import { ForwardKind } from '../../src/codec/peer/forward-kind.js';
 import { PIECE_HEADER_BYTES, putPiece } from '../../src/codec/peer/framing.js';
+import { connect } from '../../src/sdk.js';
 import { decodeSecretFile } from '../../src/storage/secret-file.js';
 import { until, type ServerNode } from '../support/processes/process-cluster.js';
 import { authenticatorOf } from '../unit/adapters/node-auth/authenticators.js';
@@ -93,6 +94,10 @@ async function makeTraffic(cluster: FuzzedCluster, last: ServerNode): Promise<vo
   await subscriber.call('SUBSCRIBE', 'c');
   for (const node of [cluster.target, last]) await playRespSession(node);
   subscriber.close();
+  // The node reads the feeds of the shards that others lead with the command `changes`.
+  const cache = await connect({ endpoints: [last.grpc], token: cluster.token, deadline: '60s' });
+  await cache.watch({ prefix: 'a', key: 'b', as: 'bytes', from: 'oldest' }).ready();
+  await cache.close();
   await cluster.command('status');
 }
 

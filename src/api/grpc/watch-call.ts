@@ -9,6 +9,7 @@ import { ACTS, KeyUse } from '../access/index.js';
 import {
   ByteWriter,
   copyBytes,
+  ShortBytesError,
   slotOfKey,
   TRANSACTIONS_SINCE,
   type GroupId,
@@ -32,6 +33,7 @@ import {
   KvError,
   Tag,
   type Change,
+  type Changes,
   type ChangesFilter,
   type FeedPosition,
 } from '../../kv/index.js';
@@ -244,10 +246,11 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     shard.probeOfRead = null;
     this.readCount--;
     this.scheduleTurn();
-    if (bytes[start] !== Tag.bytes) return this.retryLater(shard);
+    const result = changesIn(bytes, start, end);
+    if (result === null) return this.retryLater(shard);
     this.guard.chargeReply(end - start);
 
-    const { status, position, changes } = decodeChanges(copyBytes(bytes, start, end), 0, end - start);
+    const { status, position, changes } = result;
     const isAtEnd = status === ChangesStatus.end;
     const resync = status === ChangesStatus.resync;
     const hasMoved = typeof shard.position === 'string' || shard.position.index !== position.index;
@@ -284,6 +287,17 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     this.responseBytes = 0;
     this.deps.metrics.bytesOut.inc(bytes.length);
     this.isFull = !this.stream.write(bytes);
+  }
+}
+
+/** Null if the read has failed, or another node has sent a result that is cut off. */
+function changesIn(bytes: Uint8Array, start: number, end: number): Changes | null {
+  if (bytes[start] !== Tag.bytes) return null;
+  try {
+    return decodeChanges(copyBytes(bytes, start, end), 0, end - start);
+  } catch (error) {
+    if (error instanceof ShortBytesError) return null;
+    throw error;
   }
 }
 
