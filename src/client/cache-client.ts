@@ -207,7 +207,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 
   get pendingCount(): number {
-    return this.deps.dispatcher.pendingCount;
+    return this.deps.runner.pendingCount;
   }
 
   close(): Promise<void> {

@@ -55,7 +55,9 @@ function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
       events.emit('connected', { address: detail });
     };
   });
-  return { ...shared, mapIsKnown, waits, runner: new CallRunner({ ...shared, breakers, signals }) };
+  const runner = new CallRunner({ ...shared, breakers, signals });
+  waits.onClose(() => runner.close());
+  return { ...shared, mapIsKnown, waits, runner };
 }
 
 function noCluster({ endpoints, deadlineMs }: ClientSettings, lastFailure: string): QuorateError {

@@ -2,22 +2,19 @@
  * Turns calls into promises: hands them to the dispatcher with their deadlines and signals, and lets breakers, traces and
  * listeners see them.
  */
-import { QuorateError } from '../../base/index.js';
 import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
 import { DEADLINE_MS_MAX, readSignal } from '../client-options.js';
 import type { CallOptions, ManyOptions } from '../client-options.js';
+import { clientIsClosed } from '../dispatch/failures.js';
 import type { OperationBatch } from '../dispatch/operation-table.js';
 import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';
 import { parseDuration } from '../durations.js';
 import { checkFunction } from '../invalid-argument.js';
-import type { AbortSignals } from './abort-signals.js';
-import { unwrapAll, type ItemResult } from './batch-error.js';
+import type { AbortSignals, AbortSource } from './abort-signals.js';
+import { BatchCall, type BatchItems } from './batch-call.js';
 import type { Call } from './call.js';
 import type { ShardBreakers } from './shard-breakers.js';
-
-/** `onProgress` is called after every so many items, and after the last. */
-const PROGRESS_ITEMS = 1000;
 
 export interface CallRunnerDeps {
   readonly dispatcher: RequestDispatcher;
@@ -32,7 +29,20 @@ export interface CallRunnerDeps {
 }
 
 export class CallRunner {
+  /** The calls for many keys that have items left to submit, the oldest first. */
+  private readonly batchCalls = new Set<
+    Pick<BatchCall<unknown>, 'waitingCount' | 'submitBefore' | 'failWaiting'>
+  >();
+
   constructor(private readonly deps: CallRunnerDeps) {}
+
+  /** Calls and items without an answer. */
+  get pendingCount(): number {
+    return [...this.batchCalls].reduce(
+      (sum, { waitingCount }) => sum + waitingCount,
+      this.deps.dispatcher.pendingCount,
+    );
+  }
 
   /** `name` is that of the method. Errors of `make` and of the dispatcher reject the promise. */
   run<T>(name: string, options: CallOptions | undefined, make: () => Call<T>): Promise<T> {
@@ -40,55 +50,59 @@ export class CallRunner {
     const result = new Promise<T>((resolve, reject) => {
       const call = make();
       call.settleWith(resolve, reject);
-      this.submit(call, options, span, null);
+      const signal = readSignal(options?.signal);
+      if (signal?.aborted === true) throw signal.reason;
+      const timeoutMs = this.timeoutOf(options);
+      if (!this.admit(call)) return;
+      for (const earlier of this.batchCalls) earlier.submitBefore(call);
+      this.submit(call, timeoutMs, signal, span, null);
     });
     return this.observe(name, span, result);
   }
 
   /** When an argument is wrong no item is sent. After that each item succeeds or fails by itself. */
-  runMany<T>(name: string, options: ManyOptions | undefined, make: () => readonly Call<T>[]): Promise<T[]> {
-    const span = this.deps.tracer?.begin(name) ?? null;
+  runMany<T>(name: string, options: ManyOptions | undefined, make: () => BatchItems<T>): Promise<T[]> {
+    const { dispatcher, breakers, events, tracer, clock, timers } = this.deps;
+    const span = tracer?.begin(name) ?? null;
     const result = new Promise<T[]>((resolve, reject) => {
-      readSignal(options?.signal);
+      const signal = readSignal(options?.signal);
       const timeoutMs = this.timeoutOf(options);
       const onProgress = options?.onProgress;
       if (onProgress !== undefined) checkFunction('onProgress', onProgress);
-      const calls = make();
-      const total = calls.length;
-      const results = new Array<ItemResult<T>>(total);
-      let done = 0;
-      let failed = 0;
-      const settle = (index: number, item: ItemResult<T>): void => {
-        results[index] = item;
-        done++;
-        if (!item.ok) failed++;
-        if (onProgress !== undefined && (done % PROGRESS_ITEMS === 0 || done === total)) {
-          this.deps.events.callListener('onProgress', onProgress, { done, failed, total });
-        }
-        if (done < total) return;
-        try {
-          resolve(unwrapAll(results, (i) => (calls[i] as Call<T>).key));
-        } catch (error) {
-          reject(error);
-        }
-      };
-      if (total === 0) resolve([]);
-      let batch: OperationBatch | null = null;
-      for (const [index, call] of calls.entries()) {
-        const fail = (error: unknown): void => {
-          if (QuorateError.is(error)) settle(index, { ok: false, error });
-          else reject(error); // aborted: the signal's reason
-        };
-        call.settleWith((value) => settle(index, { ok: true, value }), fail);
-        try {
-          batch ??= this.deps.dispatcher.beginBatch(timeoutMs, options?.deadline !== undefined);
-          this.submit(call, options, span, batch);
-        } catch (error) {
-          fail(error);
-        }
+      const items = make();
+      if (items.keys.length === 0) return resolve([]);
+      items.callOf(0); // checks the options
+      const batch = { timeoutMs, isForAll: options?.deadline !== undefined, answeredAt: clock.monoMs() };
+      const batchCall: BatchCall<T> = new BatchCall(items, batch, {
+        ...{ clock, timers, routes: dispatcher.routes, resolve, reject },
+        submit: (call, remainingMs, hasAnswered) => {
+          if (signal?.aborted === true) throw signal.reason;
+          // A call that has got through to its shard outlasts a pause of it, as far as its deadline allows.
+          if (hasAnswered) breakers?.admit(call);
+          else if (!this.admit(call)) return;
+          for (const earlier of this.batchCalls) {
+            if (earlier === batchCall) break;
+            earlier.submitBefore(call);
+          }
+          this.submit(call, remainingMs, signal, span, batch);
+        },
+        onProgress: (progress) => onProgress && events.callListener('onProgress', onProgress, progress),
+        onDrained: () => void this.batchCalls.delete(batchCall),
+      });
+      try {
+        dispatcher.admitBatch();
+      } catch (error) {
+        return batchCall.failWaiting(error);
       }
+      this.batchCalls.add(batchCall);
+      batchCall.begin();
     });
     return this.observe(name, span, result);
+  }
+
+  /** Fails the items that the dispatcher doesn't have yet. */
+  close(): void {
+    for (const batchCall of this.batchCalls) batchCall.failWaiting(clientIsClosed());
   }
 
   /** In milliseconds. Throws INVALID_ARGUMENT. */
@@ -99,19 +113,22 @@ export class CallRunner {
       : parseDuration('deadline', deadline, DEADLINE_MS_MAX);
   }
 
+  /** Returns false if a breaker refuses the call. */
+  private admit(call: Call<unknown>): boolean {
+    const refusal = this.deps.breakers?.admit(call) ?? null;
+    // In the next turn: a caller that repeats its call in a loop must not keep the breaker from closing.
+    if (refusal !== null) this.deps.timers.soon(() => call.onFailure(refusal));
+    return refusal === null;
+  }
+
   private submit<T>(
     call: Call<T>,
-    options: CallOptions | undefined,
+    timeoutMs: number,
+    signal: AbortSource | null,
     span: ClientSpan | null,
     batch: OperationBatch | null,
   ): void {
-    const { dispatcher, breakers, signals, timers } = this.deps;
-    const signal = readSignal(options?.signal);
-    if (signal?.aborted === true) throw signal.reason;
-    const timeoutMs = this.timeoutOf(options);
-    const refusal = breakers?.admit(call) ?? null;
-    // In the next turn: a caller that repeats its call in a loop must not keep the breaker from closing.
-    if (refusal !== null) return timers.soon(() => call.onFailure(refusal));
+    const { dispatcher, signals } = this.deps;
     if (span !== null) call.traceParent = span.traceParent;
     const handle = dispatcher.submit(call, timeoutMs, batch);
     if (signal !== null) call.abortWith(signals, signal, () => void dispatcher.cancel(handle, call));

@@ -10,6 +10,7 @@ import { NO_KEYS, type ClientOperation, type OperationAnswer } from '../connecti
 export type AnswerReader<T> = (answer: OperationAnswer) => T;
 
 export interface CallWatcher {
+  onAnswer(call: Call<unknown>): void;
   /** The call's deadline has passed without an answer. */
   onLate(call: Call<unknown>): void;
 }
@@ -29,6 +30,7 @@ export class Call<T> implements ClientOperation {
   maxStalenessMs = 0;
   traceParent = '';
   isOptional = false;
+  isProbe = false;
   isSettled = false;
   watcher: CallWatcher | null = null;
   private resolve: ((result: never) => void) | null = null;
@@ -71,6 +73,7 @@ export class Call<T> implements ClientOperation {
   onAnswer(answer: OperationAnswer): void {
     this.isSettled = true;
     this.stopListening?.();
+    this.watcher?.onAnswer(this);
     let result: T;
     try {
       result = this.read(answer);

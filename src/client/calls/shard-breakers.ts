@@ -5,7 +5,8 @@
  *   closed --a call is slow, or late--> probing --two probes fail--> open --a probe is answered--> closed
  *
  * Probes decide, and not the calls of the program. A probe is a read that needs the shard's leader, and doesn't wait behind
- * writes. So neither a short deadline nor a full memory opens a breaker. One slow call starts probes of all shards, because
+ * writes. It doesn't fail while the shard answers other calls. So neither a short deadline, nor a full memory, nor a heavy load
+ * opens a breaker. One slow call starts probes of all shards, because
  * shards seldom fail alone.
  */
 import {
@@ -43,6 +44,8 @@ export class ShardBreakers implements CallWatcher {
   /** For each open breaker the error that calls get. */
   private readonly open = new Map<GroupId, QuorateError>();
   private readonly probing = new Set<GroupId>();
+  /** The shards that have answered a call since their last probe began. */
+  private readonly answering = new Set<GroupId>();
   private probedAt: MonoMs = -Infinity;
   private lastCall: Call<unknown> | null = null;
   private cancelCheck: CancelTimer | null = null;
@@ -61,6 +64,10 @@ export class ShardBreakers implements CallWatcher {
     this.lastCall = call;
     if (this.cancelCheck === null) this.checkLater(call);
     return null;
+  }
+
+  onAnswer({ key, consistency }: Call<unknown>): void {
+    if (this.probing.size > 0 && consistency !== Consistency.stale) this.answering.add(this.shardOf(key));
   }
 
   onLate(call: Call<unknown>): void {
@@ -103,12 +110,13 @@ export class ShardBreakers implements CallWatcher {
   private probe(shard: GroupId, key: Uint8Array, failures: number): void {
     const { dispatcher, deadlineMs } = this.deps;
     const call = new Call(OperationKind.get, key, () => undefined);
-    call.ttlOnly = true;
+    this.answering.delete(shard);
+    call.isProbe = call.ttlOnly = true;
     call.consistency = Consistency.follower;
     call.settleWith(
       () => this.onAnswered(shard),
       (error) => {
-        if (!isUnavailable(error)) return this.onAnswered(shard);
+        if (!isUnavailable(error) || this.answering.has(shard)) return this.onAnswered(shard);
         if (failures + 1 === FAILURES_TO_OPEN) this.onAway(shard, error);
         this.probe(shard, key, failures + 1);
       },

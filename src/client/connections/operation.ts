@@ -49,6 +49,8 @@ export interface ClientOperation {
   readonly traceParent?: string;
   /** The caller can do without this write: when there is no space, it fails at once, and is not repeated until its deadline. */
   readonly isOptional?: boolean;
+  /** A breaker's probe, which is sent also when the stream's window is full. */
+  readonly isProbe?: boolean;
   /** One of the two is called, once, and never from inside `submit` or `cancel`. */
   onAnswer(answer: OperationAnswer): void;
   onFailure(error: QuorateError): void;

@@ -114,11 +114,15 @@ export class KeyIndex {
   }
 }
 
-/** FNV-1a, then the final mix of MurmurHash3, so that the first bits depend on the whole key. */
 function bucketOf(key: Uint8Array): number {
+  return hashOfKey(key) >>> (32 - BUCKET_BITS);
+}
+
+/** FNV-1a, then the final mix of MurmurHash3, so that the first bits depend on the whole key. */
+export function hashOfKey(key: Uint8Array, length = key.length): number {
   let hash = 0x811c9dc5;
-  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] as number), 0x01000193);
+  for (let i = 0; i < length; i++) hash = Math.imul(hash ^ (key[i] as number), 0x01000193);
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
-  return (hash ^ (hash >>> 16)) >>> (32 - BUCKET_BITS);
+  return (hash ^ (hash >>> 16)) >>> 0;
 }

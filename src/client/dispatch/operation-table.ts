@@ -35,8 +35,8 @@ export function createList(place: Place): OperationList {
 }
 
 /**
- * What the operations of one call for many keys share. They are taken together, however many they are, and are sent as the
- * nodes answer. So each has time as long as answers keep coming: it fails when none came for `timeoutMs`.
+ * What the operations of one call for many keys share. They are sent as the nodes answer, however many they
+ * are. So each has time as long as answers keep coming: it fails when none came for `timeoutMs`.
  */
 export interface OperationBatch {
   readonly timeoutMs: number;

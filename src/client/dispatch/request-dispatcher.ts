@@ -111,14 +111,13 @@ export class RequestDispatcher {
   }
 
   /**
-   * Begins a call for many keys, whose operations are submitted next. `isForAll`: see `OperationBatch`. Throws
-   * `QuorateError`: OVERLOADED at the limits, UNAVAILABLE when the client is closed.
+   * To be called before the first operation of a call for many keys. Throws `QuorateError`: OVERLOADED at the limits,
+   * UNAVAILABLE when the client is closed.
    */
-  beginBatch(timeoutMs: number, isForAll: boolean): OperationBatch {
+  admitBatch(): void {
     if (this.isClosed) throw clientIsClosed();
     if (this.loginRefusal !== null) throw this.loginRefusal;
     checkRoomForBatch(this.queues.table, this.options);
-    return { timeoutMs, isForAll, answeredAt: this.ports.clock.monoMs() };
   }
 
   /**
@@ -233,9 +232,9 @@ export class RequestDispatcher {
       return;
     }
     if (!queues.begin(queue, link)) return;
-    while (link.hasRoom) {
+    while (!link.isFull) {
       const row = queues.next(queue);
-      if (row === NO_ROW) return;
+      if (row === NO_ROW || (!link.hasRoom && queues.table.operation(row).isProbe !== true)) return;
       const failure = queues.failureBeforeSending(row, now);
       if (failure !== null) queues.release(row).onFailure(failure);
       else if (this.hasSession(row, now)) this.sendTo(link, row, now);

@@ -78,9 +78,10 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
     throw invalidArgument('prefix', prefix, 'at least one character; clear() deletes all keys');
   let count = 0;
   for await (const keys of pagesOf(deps, bytes, options)) {
-    const existed = await deps.runner.runMany('deletePrefix', options, () =>
-      keys.map((key) => deleteCall(key)),
-    );
+    const existed = await deps.runner.runMany('deletePrefix', options, () => ({
+      keys,
+      callOf: (index) => deleteCall(keys[index] as Key),
+    }));
     count += existed.filter(Boolean).length;
   }
   return count;

@@ -13,7 +13,7 @@ import type {
   ValueWithMeta,
   Written,
 } from './key-client.js';
-import type { Key, Value } from './keys-and-values.js';
+import { checkKey, snapshotOf, type Key, type Value } from './keys-and-values.js';
 import {
   compareAndDeleteCall,
   compareAndSetCall,
@@ -112,7 +112,8 @@ export class KeyOperations implements KeyClient {
     return this.runner.runMany('getMany', options, () => {
       checkOptions(options, [...READ_OPTIONS, 'onProgress']);
       const reader = readerOf<T>(options?.as);
-      return listOf('keys', keys).map((key, i) => readCall(key, options, reader, `keys[${i}]`));
+      const [list, settings] = [keysOf(keys), { ...options }];
+      return { keys: list, callOf: (index) => readCall(list[index] as Key, settings, reader) };
     });
   }
 
@@ -122,18 +123,25 @@ export class KeyOperations implements KeyClient {
   ): Promise<Written[]> {
     return this.runner.runMany('setMany', options, () => {
       checkOptions(options, [...WRITE_OPTIONS, 'onProgress']);
-      return listOf('entries', entries).map((entry, i) => {
+      const keys: Key[] = [];
+      const values = listOf('entries', entries).map((entry, i) => {
         if (!Array.isArray(entry)) throw invalidArgument(`entries[${i}]`, entry, 'an array of key and value');
-        const [key, value] = entry as readonly [Key, Value];
-        return setCall(key, value, options, readWritten, CacheSetCondition.none, `entries[${i}]`);
+        keys.push(checkKey(entry[0], `entries[${i}]key`));
+        return snapshotOf(entry[1], `entries[${i}]value`);
       });
+      const expiry = { ...options };
+      return {
+        keys,
+        callOf: (index) => setCall(keys[index] as Key, values[index] as Value, expiry, readWritten),
+      };
     });
   }
 
   deleteMany(keys: Iterable<Key>, options?: ManyOptions): Promise<boolean[]> {
     return this.runner.runMany('deleteMany', options, () => {
       checkOptions(options, [...CALL_OPTIONS, 'onProgress']);
-      return listOf('keys', keys).map((key, i) => deleteCall(key, `keys[${i}]`));
+      const list = keysOf(keys);
+      return { keys: list, callOf: (index) => deleteCall(list[index] as Key) };
     });
   }
 
@@ -162,4 +170,8 @@ export class KeyOperations implements KeyClient {
       return make();
     });
   }
+}
+
+function keysOf(keys: Iterable<Key>): Key[] {
+  return listOf('keys', keys).map((key, i) => checkKey(key, `keys[${i}]`));
 }

@@ -12,6 +12,8 @@ export type Key = string | Uint8Array;
 export type Value = Uint8Array | string | number | boolean | object | null;
 
 const KEY_BYTES_MAX = 65_535;
+/** V8 keeps arrays of up to this many bytes on its heap, where they cost little. */
+const SHORT_TEXT_MAX = 64;
 const VALUE_ACCEPTED =
   'a Uint8Array, a string, or what JSON can say: a plain object, array, finite number, boolean or null';
 
@@ -20,7 +22,7 @@ const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Throws INVALID_ARGUMENT. */
 export function encodeKey(key: unknown, name = 'key'): Uint8Array {
-  const bytes = typeof key === 'string' ? encoder.encode(key) : key;
+  const bytes = typeof key === 'string' ? encodeText(key) : key;
   if (!isBytes(bytes)) throw invalidArgument(name, key, 'a string or a Uint8Array');
   if (bytes.length > KEY_BYTES_MAX) {
     throw new QuorateError(
@@ -32,14 +34,40 @@ export function encodeKey(key: unknown, name = 'key'): Uint8Array {
   return bytes;
 }
 
+/** Throws what `encodeKey` would, but encodes only a key that may be too long. */
+export function checkKey(key: unknown, name: string): Key {
+  return typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX ? key : encodeKey(key, name);
+}
+
 /** Throws INVALID_ARGUMENT. */
 export function encodeValue(value: unknown, name = 'value'): Uint8Array {
-  if (typeof value === 'string') return encoder.encode(value);
-  return isBytes(value) ? value : encodeJson(value, name);
+  const snapshot = snapshotOf(value, name);
+  return typeof snapshot === 'string' ? encodeText(snapshot) : snapshot;
+}
+
+/** The value in a form that can be encoded later: an object may be changed meanwhile. Throws INVALID_ARGUMENT. */
+export function snapshotOf(value: unknown, name: string): string | Uint8Array {
+  return typeof value === 'string' || isBytes(value) ? value : jsonOf(value, name);
 }
 
 /** Strings, too, become JSON. Throws INVALID_ARGUMENT. */
 export function encodeJson(value: unknown, name = 'value'): Uint8Array {
+  return encodeText(jsonOf(value, name));
+}
+
+/** For a short text in ASCII, as most keys are, a loop takes a fraction of the time of `TextEncoder`. */
+function encodeText(text: string): Uint8Array {
+  if (text.length > SHORT_TEXT_MAX) return encoder.encode(text);
+  const bytes = new Uint8Array(text.length);
+  for (let i = 0; i < text.length; i++) {
+    const code = text.charCodeAt(i);
+    if (code > 0x7f) return encoder.encode(text);
+    bytes[i] = code;
+  }
+  return bytes;
+}
+
+function jsonOf(value: unknown, name: string): string {
   if (!isJson(value)) throw invalidArgument(name, value, VALUE_ACCEPTED);
   let text: unknown;
   try {
@@ -48,7 +76,7 @@ export function encodeJson(value: unknown, name = 'value'): Uint8Array {
     throw invalidArgument(name, value, VALUE_ACCEPTED, error);
   }
   if (typeof text !== 'string') throw invalidArgument(name, value, VALUE_ACCEPTED);
-  return encoder.encode(text);
+  return text;
 }
 
 /** Whether JSON can represent the value. `JSON.stringify` writes a Map as `{}` and NaN as `null`: such values are refused. */

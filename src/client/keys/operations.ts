@@ -12,13 +12,8 @@ import type { Key, Value } from './keys-and-values.js';
 const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
-export function readCall<T>(
-  key: Key,
-  options: ReadOptions | undefined,
-  read: AnswerReader<T>,
-  name = 'key',
-): Call<T> {
-  const call = new Call(OperationKind.get, encodeKey(key, name), read);
+export function readCall<T>(key: Key, options: ReadOptions | undefined, read: AnswerReader<T>): Call<T> {
+  const call = new Call(OperationKind.get, encodeKey(key), read);
   call.consistency = readConsistency(options?.consistency);
   call.maxStalenessMs = readMaxStaleness(options?.maxStaleness, call.consistency);
   return call;
@@ -46,17 +41,15 @@ export function ttlCall(key: Key, options?: ReadOptions): Call<number | null> {
   return call;
 }
 
-/** `name` is put before the names of arguments in errors. */
 export function setCall<T>(
   key: Key,
   value: Value,
   expiry: ExpiryOptions | undefined,
   read: AnswerReader<T>,
   condition: CacheSetCondition = CacheSetCondition.none,
-  name = '',
 ): Call<T> {
-  const call = new Call(OperationKind.set, encodeKey(key, `${name}key`), read);
-  call.value = encodeValue(value, `${name}value`);
+  const call = new Call(OperationKind.set, encodeKey(key), read);
+  call.value = encodeValue(value);
   call.condition = condition;
   setExpiry(call, expiry);
   return call;
@@ -81,8 +74,8 @@ export function compareAndDeleteCall(key: Key, version: number): Call<Applied> {
   return call;
 }
 
-export function deleteCall(key: Key, name = 'key'): Call<boolean> {
-  return new Call(OperationKind.delete, encodeKey(key, name), readFound);
+export function deleteCall(key: Key): Call<boolean> {
+  return new Call(OperationKind.delete, encodeKey(key), readFound);
 }
 
 export function incrementCall(key: Key, delta: unknown): Call<number | bigint> {

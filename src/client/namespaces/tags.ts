@@ -122,7 +122,10 @@ export async function invalidateTag(
   const write = (marker: string): Call<unknown> =>
     isSoft ? countCall(marker, 1, UNUSED_MARKER_MS, String(drawGeneration(deps))) : deleteCall(marker);
   try {
-    await deps.runner.runMany('invalidateTag', callOptionsOf(options), () => markers.map(write));
+    await deps.runner.runMany('invalidateTag', callOptionsOf(options), () => ({
+      keys: markers,
+      callOf: (index) => write(markers[index] as string),
+    }));
   } finally {
     markers.forEach(onEnded);
   }

@@ -1,6 +1,11 @@
 /** Calls for many keys: taken whole, sent as the nodes answer, each item with the time it needs, and what a failure shows. */
 import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
+import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/base/index.js';
+import { BatchCall } from '../../../src/client/calls/batch-call.js';
+import { RouteTable } from '../../../src/client/connections/route-table.js';
+import { deleteCall } from '../../../src/client/keys/operations.js';
+import { clearCall, transactionCall } from '../../../src/client/keys/shard-calls.js';
 import { BatchError } from '../../../src/client/index.js';
 import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
@@ -40,6 +45,80 @@ describe('a call for many keys', () => {
     expect(world.cluster.store.get('key:19999')?.value).toBe('later');
   });
 
+  it('E163 also takes effect before a later call for many keys, and keeps the order of a key that it has twice', async () => {
+    const { world, client } = await oneShard();
+    const first = outcomeOf(client.setMany([...entries(20_000), ['key:19998', 'again']]));
+    const second = outcomeOf(client.setMany([['key:19999', 'later']]));
+    const read = outcomeOf(client.get('key:19998', { as: 'string' }));
+    await world.run(500);
+    expect([first.state, second.state, read.value]).toEqual(['ok', 'ok', 'again']);
+    expect(world.cluster.store.get('key:19999')?.value).toBe('later');
+  });
+
+  it('E163 submits the waiting items of each key of a later transaction, and all of them before a clearing', () => {
+    const keys = entries(20_000).map(([key]) => key);
+    const submitted = new Set<string>();
+    const ignore = (): void => undefined;
+    const call = new BatchCall(
+      { keys, callOf: (index) => deleteCall(keys[index] as string) },
+      { timeoutMs: 1000, isForAll: false, answeredAt: 0 },
+      {
+        ...{ clock: { monoMs: () => 0, wallMs: () => 0 }, timers: { after: () => ignore, soon: ignore } },
+        ...{
+          routes: new RouteTable(),
+          onProgress: ignore,
+          onDrained: ignore,
+          resolve: ignore,
+          reject: ignore,
+        },
+        submit: ({ key }) => void submitted.add(new TextDecoder().decode(key)),
+      },
+    );
+    call.begin();
+    call.submitBefore(transactionCall([], [deleteCall('key:19000'), deleteCall('key:19001')]));
+    expect(['key:19000', 'key:19001', 'key:19002'].map((key) => submitted.has(key))).toEqual([
+      true,
+      true,
+      false,
+    ]);
+    call.submitBefore(clearCall(0));
+    expect(submitted.size).toBe(keys.length);
+  });
+
+  it('sends nothing if its last item is wrong, and writes objects as they were at the call', async () => {
+    const { world, client } = await oneShard();
+    const wrong = outcomeOf(client.setMany([...entries(20_000), ['last', new Map()]]));
+    await world.run(20);
+    expect([wrong.code, world.cluster.applied.length]).toEqual(['INVALID_ARGUMENT', 0]);
+    const row = { n: 1 };
+    void client.setMany([...entries(20_000), ['last', row]]);
+    row.n = 2;
+    await world.run(500);
+    expect(world.cluster.store.get('last')?.value).toBe('{"n":1}');
+  });
+
+  it('lets a call on another key pass the items that wait for their turn', async () => {
+    const { world, client } = await oneShard();
+    void client.setMany(entries(20_000));
+    void client.set('single', 'v');
+    await world.run(500);
+    const keys = world.cluster.node(1).seen.map(({ key }) => key);
+    expect(keys.indexOf('single')).toBeLessThan(17_000);
+  });
+
+  it('ends with its signal, and when the client is closed, also for the items that wait for their turn', async () => {
+    const { world, client } = await oneShard();
+    const controller = new AbortController();
+    const aborted = outcomeOf(client.setMany(entries(20_000), { signal: controller.signal }));
+    expect(client.pendingCount).toBe(20_000);
+    controller.abort('enough');
+    const closed = outcomeOf(client.setMany(entries(20_000)));
+    void client.close();
+    await world.run(20);
+    expect([aborted.error, closed.code, client.pendingCount]).toEqual(['enough', 'UNAVAILABLE', 0]);
+    expect(world.cluster.applied).toEqual([]);
+  });
+
   it('has no more on its way than a node takes, and the rest has no unknown outcome', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).holds = true;
@@ -75,6 +154,33 @@ describe('a call for many keys', () => {
     expect(stuck.state).toBe('pending');
     await world.run(20);
     expect(stuck.code).toBe('OUTCOME_UNKNOWN');
+  });
+
+  it('writes all items of the other shards while one does not answer', async () => {
+    const world = new ClientWorld();
+    world.cluster.map = world.cluster.mapOf(1, 2, [1, 2]);
+    const client = await world.client();
+    world.cluster.node(1).holds = true;
+    const many = outcomeOf(client.setMany(entries(40_000)));
+    await world.run(6000);
+    const { results } = many.error as BatchError;
+    const isInSecond = (i: number): boolean => slotOfKey(encodeUtf8(`key:${i}`)) >= SLOT_COUNT / 2;
+    expect(results.filter(({ ok }, i) => ok !== isInSecond(i))).toEqual([]);
+  });
+
+  it('opens no breaker while a slow node works through it', async () => {
+    const world = new ClientWorld(1, 1);
+    world.cluster.map = world.cluster.mapOf(1, 1, [1]);
+    const client = await world.client({ breaker: true, deadline: '1500ms' });
+    const opened: number[] = [];
+    client.on('unavailable', ({ shard }) => opened.push(shard));
+    const many = outcomeOf(client.setMany(entries(6000)));
+    while (many.state === 'pending') {
+      world.cluster.node(1).holds = true;
+      await world.run(1200);
+      world.cluster.node(1).release();
+    }
+    expect([many.state, opened]).toEqual(['ok', []]);
   });
 
   it('is refused when others hold as much as they may', async () => {
