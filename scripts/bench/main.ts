@@ -9,7 +9,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 import type { BenchContext } from './bench-context.js';
-import { Children, hasTool } from './processes/children.js';
+import { Children, hasTool, REDIS_PROGRAM } from './processes/children.js';
 import { describeConditions, readConditions } from './processes/machine.js';
 import { HELP, parseOptions } from './options.js';
 import type { Options } from './options.js';
@@ -153,7 +153,8 @@ async function withoutWhatIsMissing(
     if ('file' in built) etcdload = built.file;
     else leaveOut(built.problem, (row) => row.system === 'etcd');
   }
-  if (!hasTool('redis-server')) leaveOut('redis-server is not installed', (row) => row.system === 'redis');
+  if (!hasTool(REDIS_PROGRAM))
+    leaveOut('Redis is not installed (Debian: redis-tools)', (row) => row.turn === 'redis');
   if (!hasTool('redis-benchmark')) {
     const driven = ['redis', 'single', 'bare', 'map', 'node'];
     leaveOut('redis-benchmark is not installed (Debian: redis-tools)', (row) => driven.includes(row.system));

@@ -11,6 +11,7 @@ import {
   driveRedisBenchmark,
   driveResp,
   driveSdk,
+  driveSdkCase,
   fillEtcd,
   fillResp,
   runRedisBenchmark,
@@ -18,6 +19,7 @@ import {
 import type { Driven, RespTarget } from './processes/drivers.js';
 import { parseFailover } from './processes/parse-output.js';
 import { readCountersOf, whyReadsDontCount } from './processes/read-proof.js';
+import { figureOf } from './results/report.js';
 import { rotate } from './results/rows.js';
 import type { Row, Turn } from './results/rows.js';
 import type { Results, Sample } from './results/samples.js';
@@ -72,6 +74,7 @@ const TURN_OF: Readonly<Record<Turn, (round: Round, rows: readonly Row[], folder
     oneshard: (round, rows, folder) => clusterTurn(round, rows, folder, 1),
     tls: tlsTurn,
     acl: aclTurn,
+    sdk: sdkTurn,
     redis: redisTurn,
     single: singleTurn,
     bare: bareTurn,
@@ -125,13 +128,15 @@ async function redisTurn(round: Round, rows: readonly Row[], folder: string): Pr
   const { context } = round;
   const redis = await startRedis(context, folder);
   const target = { port: redis.port, cluster: false, keys: context.options.keys };
+  const addresses = addressesOf([redis.port]);
+  const drive = (row: Row): Promise<Driven> =>
+    row.system === 'ioredis'
+      ? driveSdk(context, row, redis.pids, addresses)
+      : driveRedisBenchmark(context, row, redis.pids, target);
   try {
-    await measureRows(
-      round,
-      rows,
-      redis,
-      async (row) => (await driveRedisBenchmark(context, row, redis.pids, target)).sample,
-    );
+    if (rows.some((row) => row.load === 'mix'))
+      await fillResp(context, { addresses, slotMap: false, pids: redis.pids });
+    await measureRows(round, rows, redis, async (row) => (await drive(row)).sample);
   } finally {
     await redis.stop();
   }
@@ -266,6 +271,20 @@ async function clusterTurn(round: Round, rows: readonly Row[], folder: string, s
   const cluster = await startCluster(round.context, folder, shards);
   try {
     await measureCluster(round, rows, cluster);
+  } finally {
+    await cluster.stop();
+  }
+}
+
+/** A cluster of their own: a million items would change what other rows measure. */
+async function sdkTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+  const cluster = await startCluster(round.context, folder);
+  try {
+    await measureRows(round, rows, cluster, async (row) => {
+      const [figure, ...moreFigures] = await driveSdkCase(round.context, row, addressesOf(cluster.grpcPorts));
+      if (figure === undefined) throw new Error('no figure was measured');
+      return { ...figureSample(figure.value, figure.unit, 0), moreFigures };
+    });
   } finally {
     await cluster.stop();
   }
@@ -449,7 +468,8 @@ function figureSample(value: number, unit: string, serverCpuSeconds: number): Sa
 }
 
 function describe(sample: Sample): string {
-  if (sample.figure !== undefined) return `${sample.figure.value.toFixed(2)} ${sample.figure.unit}`;
+  const figures = figureOf([sample]);
+  if (figures !== null) return figures;
   const rate = Math.round(sample.perSecond).toLocaleString('en');
   const cpu = `CPU ${sample.clientCpuSeconds.toFixed(1)} s client, ${sample.serverCpuSeconds.toFixed(1)} s servers`;
   return `${rate}/s, p50 ${sample.p50Ms.toFixed(2)} ms, p99 ${sample.p99Ms.toFixed(2)} ms, ${cpu}`;

@@ -1,14 +1,14 @@
 /**
  * Load through the SDK in a process of its own: `clients` workers of one SDK client, each with `pipeline` operations
- * open, half of them reads and half writes by a coin.
+ * open, half of them reads and half writes by a coin. The same load can go through ioredis, to compare.
  */
 import { Meter, readConfig, untilAnswered } from './meter.js';
 import type { Timing } from './meter.js';
 import { Dice, keyName } from './random.js';
 
 export interface SdkLoadConfig extends Timing {
-  /** sdk.js of the build that is measured. */
-  readonly sdkFile: string;
+  /** sdk.js of the build that is measured; null: ioredis. */
+  readonly sdkFile: string | null;
   readonly endpoints: readonly string[];
   readonly clients: number;
   readonly pipeline: number;
@@ -19,17 +19,14 @@ export interface SdkLoadConfig extends Timing {
 /** The part of the SDK that is used here. */
 interface CacheClient {
   get(key: string): Promise<unknown>;
-  set(key: string, value: Uint8Array): Promise<unknown>;
+  set(key: string, value: Buffer): Promise<unknown>;
   close(): unknown;
 }
 
 const config = readConfig<SdkLoadConfig>();
 const meter = new Meter(config);
-const sdk = (await import(config.sdkFile)) as {
-  connect(options: { endpoints: readonly string[] }): CacheClient | Promise<CacheClient>;
-};
-const client = await sdk.connect({ endpoints: config.endpoints });
-const value = new Uint8Array(config.valueBytes).fill(120);
+const client = await (config.sdkFile === null ? connectIoredis() : connectSdk(config.sdkFile));
+const value = Buffer.alloc(config.valueBytes, 120);
 let openCount = 0;
 
 const over = meter.run();
@@ -38,6 +35,23 @@ await over;
 await untilAnswered(() => openCount);
 meter.print();
 await client.close();
+
+async function connectSdk(file: string): Promise<CacheClient> {
+  const sdk = (await import(file)) as {
+    connect(options: { endpoints: readonly string[] }): Promise<CacheClient>;
+  };
+  return sdk.connect({ endpoints: config.endpoints });
+}
+
+async function connectIoredis(): Promise<CacheClient> {
+  const { Redis } = await import('ioredis');
+  const redis = new Redis(`redis://${config.endpoints[0]}`, { enableAutoPipelining: true });
+  return {
+    get: (key) => redis.getBuffer(key),
+    set: (key, bytes) => redis.set(key, bytes),
+    close: () => redis.quit(),
+  };
+}
 
 async function keepBusy(seed: number): Promise<void> {
   const dice = new Dice(seed);

@@ -137,6 +137,10 @@ export function hasTool(name: string, word = '--version'): boolean {
   return spawnSync(name, [word], { stdio: 'ignore', timeout: 5000 }).error === undefined;
 }
 
+/** Redis' server is also the program `redis-check-rdb`, and its name decides what it does. So Debian's `redis-tools` is enough. */
+export const REDIS_PROGRAM = 'redis-check-rdb';
+export const REDIS_SERVER = ['bash', '-c', `exec -a redis-server ${REDIS_PROGRAM} "$@"`, 'bash'] as const;
+
 const DIE_WITH_PARENT = hasTool('setpriv') ? ['setpriv', '--pdeathsig', 'KILL'] : [];
 
 /** CPU seconds of these processes so far, all threads. Throws when one has ended: its time would be lost. */

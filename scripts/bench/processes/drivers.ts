@@ -9,15 +9,18 @@ import { cpuSecondsOf } from './children.js';
 import type { GrpcLoadConfig } from '../load/grpc-load.js';
 import type { LoadResult } from '../load/meter.js';
 import type { RespLoadConfig } from '../load/resp-load.js';
+import type { SdkCaseConfig } from '../load/sdk-cases.js';
 import type { SdkLoadConfig } from '../load/sdk-load.js';
 import { parseEtcdLoad, parseRedisBenchmark } from './parse-output.js';
 import type { Rate } from './parse-output.js';
 import type { Row } from '../results/rows.js';
-import type { Sample } from '../results/samples.js';
+import type { Figure, Sample } from '../results/samples.js';
 import { planCount } from '../results/statistics.js';
 
 /** More errors than this share and a row tells nothing. */
 const ERROR_SHARE_MAX = 0.01;
+/** A million writes take their time, whatever `--seconds` says. */
+const SDK_CASE_MS_MAX = 180_000;
 /** A first guess per open command, to have something to size the warm-up by. */
 const FIRST_COUNT_PER_OPEN = 20;
 
@@ -206,7 +209,7 @@ export async function driveSdk(
   pids: readonly number[],
   endpoints: readonly string[],
 ): Promise<Driven> {
-  const sdkFile = path.join(path.dirname(context.program), 'sdk.js');
+  const sdkFile = row.system === 'ioredis' ? null : sdkFileOf(context);
   const { clients, pipeline } = row;
   const config: SdkLoadConfig = {
     ...timing(context),
@@ -220,6 +223,21 @@ export async function driveSdk(
   return drivenFrom(await runGenerator(context, 'sdk-load.ts', config), [], 0);
 }
 
+/** Returns the figures of a row of load/sdk-cases.ts. */
+export function driveSdkCase(
+  context: BenchContext,
+  row: Row,
+  endpoints: readonly string[],
+): Promise<Figure[]> {
+  const { seconds, valueBytes } = context.options;
+  const config: SdkCaseConfig = { row: row.id, sdkFile: sdkFileOf(context), endpoints, seconds, valueBytes };
+  return runGenerator(context, 'sdk-cases.ts', config, SDK_CASE_MS_MAX + limitMs(context));
+}
+
+function sdkFileOf({ program }: BenchContext): string {
+  return path.join(path.dirname(program), 'sdk.js');
+}
+
 function timing(context: BenchContext): { readonly warmSeconds: number; readonly seconds: number } {
   return { warmSeconds: warmSecondsOf(context), seconds: context.options.seconds };
 }
@@ -228,11 +246,16 @@ function keysOf(context: BenchContext): { readonly keys: number; readonly valueB
   return { keys: context.options.keys, valueBytes: context.options.valueBytes };
 }
 
-async function runGenerator(context: BenchContext, file: string, config: object): Promise<LoadResult> {
+async function runGenerator<Result = LoadResult>(
+  context: BenchContext,
+  file: string,
+  config: object,
+  msMax = limitMs(context),
+): Promise<Result> {
   const script = path.join(context.root, 'scripts', 'bench', 'load', file);
   const command = [process.execPath, '--import', 'tsx', script, JSON.stringify(config)];
-  const { out } = await context.children.run(file, command, limitMs(context), context.root);
-  return JSON.parse(out.trim().split('\n').at(-1) ?? '') as LoadResult;
+  const { out } = await context.children.run(file, command, msMax, context.root);
+  return JSON.parse(out.trim().split('\n').at(-1) ?? '') as Result;
 }
 
 function drivenFrom(result: LoadResult, notes: readonly string[], offeredPerSecond: number): Driven {

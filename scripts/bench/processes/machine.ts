@@ -4,6 +4,7 @@ import { closeSync, fdatasyncSync, openSync, writeSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 
+import { REDIS_PROGRAM } from './children.js';
 import { median, quantile } from '../results/statistics.js';
 
 export interface Conditions {
@@ -37,7 +38,7 @@ export function readConditions(folder: string, root: string): Conditions {
     system: `${os.type()} ${os.release()}`,
     node: process.version,
     etcd: firstLine('etcd', ['--version']),
-    redis: firstLine('redis-server', ['--version']),
+    redis: firstLine(REDIS_PROGRAM, ['--version']),
     commit: firstLine('git', ['-C', root, 'describe', '--always', '--dirty']),
     fsyncMedianMs: median(fsyncs),
     fsyncP99Ms: quantile(fsyncs, 0.99),

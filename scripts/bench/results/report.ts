@@ -7,6 +7,8 @@ import type { Verdict } from './targets.js';
 
 /** Which row of the same run a row is set against. */
 export function peerOf(row: Row): string | null {
+  if (row.system === 'sdk' && row.load === 'mix' && row.clients > 1)
+    return `ioredis.mix.${row.clients}x${row.pipeline}`;
   if (row.load !== 'writes' && row.load !== 'reads') return null;
   switch (row.system) {
     case 'map':
@@ -49,7 +51,8 @@ function cellsOf(row: Row, samples: readonly Sample[], results: Results): string
   const figure = figureOf(samples);
   if (figure !== null) {
     const { low, high } = spreadOf(samples.map((sample) => sample.figure?.value ?? NaN));
-    return [row.id, `${figure} (${decimals(low)} to ${decimals(high)})`, '', '', '', '', ''];
+    const spread = `(${decimals(low)} to ${decimals(high)})`;
+    return [row.id, figure.replace(/(?=, \d)|$/, ` ${spread}`), '', '', '', '', ''];
   }
   const { low, high, median: middle } = spreadOf(samples.map((sample) => sample.perSecond));
   return [
@@ -63,11 +66,15 @@ function cellsOf(row: Row, samples: readonly Sample[], results: Results): string
   ];
 }
 
-/** Of rows that are one figure: the median, with its unit. Null for rows of operations. */
+/** Of rows that are a figure, or a few: the medians, with their units. Null for rows of operations. */
 export function figureOf(samples: readonly Sample[]): string | null {
-  const unit = samples[0]?.figure?.unit;
-  if (unit === undefined) return null;
-  return `${decimals(median(samples.map((sample) => sample.figure?.value ?? NaN)))} ${unit}`;
+  const figures = samples.map(({ figure, moreFigures = [] }) =>
+    figure === undefined ? [] : [figure, ...moreFigures],
+  );
+  const texts = figures[0]?.map(
+    ({ unit }, i) => `${decimals(median(figures.map((all) => all[i]?.value ?? NaN)))} ${unit}`,
+  );
+  return texts?.join(', ') || null;
 }
 
 function ratioCell(row: Row, results: Results): string {

@@ -11,6 +11,7 @@ export const TURNS = [
   'oneshard',
   'tls',
   'acl',
+  'sdk',
   'redis',
   'single',
   'bare',
@@ -50,6 +51,8 @@ export const SYSTEMS: Readonly<Record<string, string>> = {
   node: 'Quorate, 3 nodes, all clients at one node, which forwards two thirds of the keys',
   grpc: 'Quorate, 3 nodes, unary gRPC calls, clients spread over the nodes',
   sdk: 'Quorate, 3 nodes, the SDK: gRPC streams with the shard map',
+  ioredis:
+    'Redis as in `redis`, and the load of `sdk` through one connection of ioredis with auto-pipelining',
   paced: 'Quorate, 3 nodes, as `spread`, at a steady half of the top rate',
   single: 'Quorate, one node, one replica, fsync',
   idle: 'Quorate, 1,000 shards without load: one node, then three; and how soon all are led again after a kill -9',
@@ -105,6 +108,12 @@ export const ROWS: readonly Row[] = [
   row('sdk', 'cluster', 'mix', 64, 1),
   row('sdk', 'cluster', 'mix', 64, 16, QUICK),
   row('sdk', 'cluster', 'mix', 256, 16),
+  { ...row('sdk', 'sdk', 'other', 1, 1), id: 'sdk.near-hit' },
+  { ...row('sdk', 'sdk', 'other', 10_000, 1), id: 'sdk.stampede' },
+  { ...row('sdk', 'sdk', 'other', 1, 1), id: 'sdk.set-many' },
+  row('ioredis', 'redis', 'mix', 64, 1),
+  row('ioredis', 'redis', 'mix', 64, 16),
+  row('ioredis', 'redis', 'mix', 256, 16),
   row('paced', 'cluster', 'writes', 64, 16),
   row('paced', 'cluster', 'reads', 64, 16),
   row('redis', 'redis', 'writes', 50, 1),
@@ -131,7 +140,7 @@ export type Selection =
 
 /**
  * Rows that `--only` asks for. Words name systems, loads, shapes or whole rows; words of one kind add up, kinds narrow
- * each other: `map,etcd,writes` is the writes of both. Without words, all rows.
+ * each other: `map,etcd,writes` is the writes of both. `sdk` brings `ioredis` along. Without words, all rows.
  */
 export function selectRows(all: readonly Row[], words: readonly string[]): Selection {
   const known = {
@@ -154,6 +163,7 @@ export function selectRows(all: readonly Row[], words: readonly string[]): Selec
     }
     asked[kind].add(word);
   }
+  if (asked.system.has('sdk')) asked.system.add('ioredis');
   const has = (set: ReadonlySet<string>, word: string): boolean => set.size === 0 || set.has(word);
   const rows = all.filter(
     (row) =>

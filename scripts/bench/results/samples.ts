@@ -1,5 +1,10 @@
 /** What one row gave in one round, and where the results of a whole run are kept. */
 
+export interface Figure {
+  readonly value: number;
+  readonly unit: string;
+}
+
 export interface Sample {
   /** Operations that were answered without an error, and in how many seconds. */
   readonly operations: number;
@@ -14,7 +19,9 @@ export interface Sample {
   /** What a reader has to know about this figure. */
   readonly notes: readonly string[];
   /** For rows that are one figure (`failover`, `idle`); with its unit. */
-  readonly figure?: { readonly value: number; readonly unit: string };
+  readonly figure?: Figure;
+  /** Further figures of such a row. */
+  readonly moreFigures?: readonly Figure[];
   /** Of a paced run: what was to be sent each second. */
   readonly offeredPerSecond?: number;
 }

@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { freePorts } from '../../own-ports.js';
 import type { BenchContext, RunningSystem } from '../bench-context.js';
-import { until } from '../processes/children.js';
+import { REDIS_SERVER, until } from '../processes/children.js';
 import { isListening } from './listening.js';
 
 export interface RunningRespServer extends RunningSystem {
@@ -16,7 +16,7 @@ const START_MS_MAX = 20_000;
 export async function startRedis(context: BenchContext, folder: string): Promise<RunningRespServer> {
   const [port = 0] = await freePorts(1);
   // prettier-ignore
-  const words = ['redis-server', '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', '',
+  const words = [...REDIS_SERVER, '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', '',
     '--appendonly', 'yes', '--appendfsync', 'always', '--auto-aof-rewrite-percentage', '0'];
   return start(context, 'redis-server', words, port, folder);
 }
