@@ -3,7 +3,9 @@ import type { Watch } from './watch.js';
 import type { ClusterResponse } from '../../src/ports/admin-calls.js';
 import type { History, RecordedOperation } from '../support/history/history-record.js';
 import type { BugName } from './bugs/planted-bugs.js';
+import type { WatchFindings } from './clients/key-watcher.js';
 import type { LastReads } from './clients/last-reads.js';
+import type { NearFindings } from './clients/near-clients.js';
 import type { ShardSlots } from './clients/pulse.js';
 import type { WorkloadName } from './clients/workloads.js';
 import type { FaultName, PlayedFault } from './faults.js';
@@ -40,6 +42,8 @@ export interface Evidence {
   /** From the first request until everything was healed. */
   readonly durationMs: number;
   readonly lastReads: LastReads | null;
+  readonly near: NearFindings;
+  readonly keyWatch: WatchFindings | null;
   /** Null, too, where they were not to be read. */
   readonly feeds: FeedFindings | null;
   /** At rest, before the nodes were stopped. */

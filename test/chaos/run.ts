@@ -14,6 +14,8 @@ import { until, type Sandbox } from '../support/processes/process-cluster.js';
 import { Attempts } from './attempts.js';
 import { readLastly } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
+import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
+import { NearClients } from './clients/near-clients.js';
 import { pulse, tagsOf, warmUp } from './clients/pulse.js';
 import {
   LARGE_DUTY,
@@ -40,6 +42,8 @@ import { socketsOf, Watch } from './watch.js';
 /** Many, since each waits for whatever shard is away, and slow ones: else the rest would keep the processors busy. */
 const RESP_WORKERS = 40;
 const SDK_WORKERS = 24;
+/** Each begins at another node. They have breakers, as clients do by default. */
+const NEAR_READERS = 2;
 /** After the healing, nobody may believe for longer what is no longer true. */
 const ZOMBIE_MS = 10_000;
 /** Between two faults, at most. */
@@ -67,8 +71,17 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   if (options.evicts) await cluster.configure('eviction.policy', 'lfu');
   const shards = (await clusterOf(cluster)).shards.filter(({ id }) => id > 0);
   const socketsBefore = cluster.pids().map(socketsOf);
-  const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions });
-  await warmUp(sdk, shards);
+  // Without breakers every call is really tried: what fails then says something of the cluster, and not of the client.
+  const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions, breaker: false });
+  const [watched, nearReaders] = await Promise.all([
+    beginWatch(sdk),
+    Promise.all(
+      cluster.grpcAddresses
+        .slice(-NEAR_READERS)
+        .map((address) => connected({ endpoints: [address], ...access.sdkOptions })),
+    ),
+    warmUp(sdk, shards),
+  ]);
 
   const beganNs = process.hrtime.bigint();
   const beganMs = performance.now();
@@ -90,7 +103,11 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     access.createControl(),
   );
   const watching = attempts.run('watching', watch.run());
+  const near = new NearClients(floor, nearReaders, prng.stream('near'));
+  const watcher = new KeyWatcher(floor, watched, shards, prng.stream('watcher'));
   const clients = [
+    near.run(),
+    watcher.run(),
     ...workersOf(floor, prng, options).map((worker) => worker.run()),
     pulse(floor, shards),
     ...cluster.respAddresses.map((_, node) =>
@@ -120,6 +137,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const zombies = await look('looking for zombies', cluster.zombies(ZOMBIE_MS));
   note('reading once more');
   const lastReads = await look('the last reads', readLastly(floor));
+  const keyWatch = await look('catching up with the watch', watcher.finish());
   await look('closing the client', sdk.close());
   const differences = await look('comparing replicas', cluster.verify());
   note('waiting until the cluster is at rest');
@@ -139,6 +157,8 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     evictions: evictions.map((eviction) => toOperation(eviction, floor.history)),
     ...{ options, history: floor.history, shards, faults: nemesis.played, watch, durationMs, lastReads },
     ...{
+      near,
+      keyWatch,
       feeds: found,
       cluster: last,
       zombies,

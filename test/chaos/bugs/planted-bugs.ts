@@ -15,6 +15,8 @@ export const BUGS = [
   'local-expiry',
   'stale-for-ever',
   'evicts-others',
+  'probe-unread',
+  'position-ignored',
 ] as const;
 export type BugName = (typeof BUGS)[number];
 
@@ -123,5 +125,30 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     workloads: ['register', 'set'],
     evicts: true,
     seenBy: ['linearizable', 'sets'],
+  },
+  'probe-unread': {
+    rule: 'a node returns the probe of a watch only after it has read the shard',
+    edits: [
+      {
+        file: 'api/grpc/watch-call.js',
+        from: 'this.wake(id);\n        }\n    }\n    onDrain() {',
+        to: `this.wake(id);
+            if (shard?.isAnnounced)
+                this.response.push({ shard: id, events: [], position: shard.position, resync: false, probe: request.probe });
+        }
+    }
+    onDrain() {`,
+      },
+    ],
+    faults: ['partition', 'one-way'],
+    workloads: ['register'],
+    seenBy: ['near'],
+  },
+  'position-ignored': {
+    rule: 'a watch that is opened again goes on at its positions',
+    edits: [{ file: 'api/grpc/watch-call.js', from: 'positions.get(id) ?? ', to: '' }],
+    faults: ['kill', 'partition'],
+    workloads: ['register'],
+    seenBy: ['watch'],
   },
 };

@@ -71,7 +71,7 @@ export function usualDuty(workloads: readonly ClientWorkload[]): Duty {
   return { workloads: workloads.filter((name) => name !== 'large'), pauseMsMax: PAUSE_MS_MAX };
 }
 
-/** The SDK has no transactions. */
+/** Transactions are played through Redis' protocol. */
 export function sdkDuty(workloads: readonly ClientWorkload[]): Duty {
   return usualDuty(workloads.filter((name) => name !== 'transaction'));
 }
@@ -80,6 +80,13 @@ export function sdkDuty(workloads: readonly ClientWorkload[]): Duty {
 export const LARGE_DUTY: Duty = { workloads: ['large'], pauseMsMax: 3_000 };
 /** Nobody rests for longer without a look at whether the run is over. */
 const REST_MS_MAX = 100;
+
+/** Ends early when the run is over. */
+export async function rest(floor: Floor, durationMs: number): Promise<void> {
+  const endMs = performance.now() + durationMs;
+  for (let leftMs = durationMs; leftMs > 0 && !floor.isOver; leftMs = endMs - performance.now())
+    await sleep(Math.min(leftMs, REST_MS_MAX));
+}
 
 export abstract class Worker {
   private client: number;
@@ -108,15 +115,9 @@ export abstract class Worker {
       const { status, version } = await record(floor, this.client, this.refine(asked), ask);
       if (version !== undefined) this.versions.set(asked.key, version);
       if (status === 'unknown') this.client = floor.history.freshClient();
-      await this.rest(status === 'ok' ? prng.below(pauseMsMax) : AFTER_FAILURE_MS);
+      await rest(floor, status === 'ok' ? prng.below(pauseMsMax) : AFTER_FAILURE_MS);
     }
     this.close();
-  }
-
-  private async rest(durationMs: number): Promise<void> {
-    const endMs = performance.now() + durationMs;
-    for (let leftMs = durationMs; leftMs > 0 && !this.floor.isOver; leftMs = endMs - performance.now())
-      await sleep(Math.min(leftMs, REST_MS_MAX));
   }
 
   protected close(): void {}

@@ -4,6 +4,7 @@
  */
 import type { RecordedOperation } from '../../support/history/history-record.js';
 import { workloadOf, type ClientWorkload } from '../clients/workloads.js';
+import type { Evidence } from '../evidence.js';
 import type { Check } from './check.js';
 
 const PER_SECOND_MIN = 100;
@@ -11,6 +12,24 @@ const PER_SECOND_MIN = 100;
 const SHARE_MIN = 5;
 /** Of large values, which are asked for seldom. */
 const LARGE_SHARE_MIN = 0.05;
+
+/** Each second. */
+const NEAR_HITS_MIN = 10;
+const WATCH_EVENTS_MIN = 1;
+
+export interface WatchedCounts {
+  /** Those that relied on the watch. */
+  readonly nearHits: number;
+  /** Without `resync`. */
+  readonly events: number;
+}
+
+export function watchedCounts({ near, keyWatch }: Pick<Evidence, 'near' | 'keyWatch'>): WatchedCounts {
+  return {
+    nearHits: near.reads.filter(({ reliesOnWatch }) => reliesOnWatch).length,
+    events: keyWatch?.events.filter(({ key }) => key !== null).length ?? 0,
+  };
+}
 
 /** Acknowledged operations a second, by workload. */
 function ratesOf(
@@ -31,12 +50,16 @@ export function checkEnough(
   operations: readonly RecordedOperation[],
   workloads: readonly ClientWorkload[],
   durationMs: number,
+  { nearHits, events }: WatchedCounts,
 ): Check {
   const rates = ratesOf(operations, workloads, durationMs);
   const perSecond = Math.floor([...rates.values()].reduce((sum, rate) => sum + rate, 0));
   const problems = [...rates]
     .filter(([name, rate]) => rate < (name === 'large' ? LARGE_SHARE_MIN : SHARE_MIN))
     .map(([name, rate]) => `only ${rate.toFixed(1)} operations a second of "${name}" were acknowledged`);
+  if (nearHits < (NEAR_HITS_MIN * durationMs) / 1000)
+    problems.push(`only ${nearHits} near hits relied on the watch`);
+  if (events < (WATCH_EVENTS_MIN * durationMs) / 1000) problems.push(`the watch told only ${events} changes`);
   if (perSecond < PER_SECOND_MIN)
     problems.unshift(
       `only ${perSecond} operations a second were acknowledged: below ${PER_SECOND_MIN} a run proves nothing`,

@@ -7,19 +7,23 @@ import { memoryMaxBytes } from '../cluster/servers.js';
 import { firstFew, type Check } from './check.js';
 import { clientWorkloads } from '../clients/workloads.js';
 import { checkDisks } from './check-disks.js';
-import { checkEnough } from './check-enough.js';
+import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
 import { checkKeys } from './check-keys.js';
+import { checkNear } from './check-near.js';
 import { checkHandles, checkMemory } from './check-resources.js';
 import { checkSets } from './check-sets.js';
+import { checkWatch } from './check-watch.js';
 
 /** What could not be looked at has no check of its own; `course` says why, and fails. */
 export function judge(run: Evidence): Check[] {
   const { history, durationMs, lastReads, feeds, zombies, differences, cluster, disks, watch, options } = run;
   const checks = [
-    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs),
+    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, watchedCounts(run)),
     checkKeys(withEvictions(run), expiryBounds(run.faults)),
+    checkNear(run.near),
   ];
+  if (run.keyWatch !== null) checks.push(checkWatch(run.keyWatch));
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
   if (options.evicts) checks.push(checkEvictions(run));

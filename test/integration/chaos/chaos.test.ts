@@ -26,6 +26,7 @@ it('a cluster that is hurt for a while keeps every promise', async () => {
   const checks = report.checks.filter(({ name }) => name !== 'enough');
   const problems = checks.flatMap((check) => check.problems);
   expect(problems, [...notes, ...summaryOf(report)].join('\n')).toEqual([]);
+  expect(Math.min(run.near.reads.length, run.keyWatch?.writes.length ?? 0)).toBeGreaterThan(0);
   expect(run.faults.length).toBeGreaterThan(3);
   const acknowledged = report.seconds.reduce((sum, second) => sum + second.acknowledged, 0);
   expect(acknowledged / (run.durationMs / 1000)).toBeGreaterThan(100);

@@ -4,6 +4,8 @@ import { expect, test } from 'vitest';
 import { checkDisks, type DiskContents } from '../../chaos/verdict/check-disks.js';
 import { checkFeeds } from '../../chaos/verdict/check-feeds.js';
 import { checkKeys } from '../../chaos/verdict/check-keys.js';
+import { checkNear } from '../../chaos/verdict/check-near.js';
+import { checkWatch } from '../../chaos/verdict/check-watch.js';
 import { checkHandles, checkMemory, residentBytesMax } from '../../chaos/verdict/check-resources.js';
 import { checkSets } from '../../chaos/verdict/check-sets.js';
 import { findZombies } from '../../chaos/verdict/check-zombies.js';
@@ -19,6 +21,7 @@ import {
 import { makePlan } from '../../support/clients/cluster-answers.js';
 
 const EXPIRY = { earlyMs: 600, lateMs: 10_000 };
+const WATCHED = { nearHits: 100, events: 10 };
 
 interface Step {
   readonly op: HistoryOp;
@@ -229,7 +232,7 @@ test('a run in which clients got little done is refused, whatever the harness as
   const many = (count: number, key: string, atMs = 0, status: HistoryStatus = 'ok'): Step[] =>
     Array.from({ length: count }, () => read(key, atMs, status));
   const problems = (...steps: readonly Step[]): readonly string[] =>
-    checkEnough(historyOf(steps).operations, ['register', 'cas'], 1_000).problems;
+    checkEnough(historyOf(steps).operations, ['register', 'cas'], 1_000, WATCHED).problems;
   const enough = [...many(95, 'register:1'), ...many(5, 'cas:1')];
   expect(problems(...enough)).toEqual([]);
   expect(problems(...enough.slice(1), ...many(90, 'pulse:1'))).toHaveLength(1);
@@ -243,9 +246,53 @@ test('large values are few, and yet there have to be some', () => {
   const small = Array.from({ length: 1_000 }, (): Step => ({ op: 'get', output: null, key: 'register:1' }));
   const large: Step = { op: 'get', output: null, key: 'large:1' };
   const problems = (...steps: readonly Step[]): readonly string[] =>
-    checkEnough(historyOf(steps).operations, ['register', 'large'], 10_000).problems;
+    checkEnough(historyOf(steps).operations, ['register', 'large'], 10_000, WATCHED).problems;
   expect(problems(large, ...small)).toEqual([]);
   expect(problems(...small)).toEqual(['only 0.0 operations a second of "large" were acknowledged']);
+});
+
+test('a run with few near hits that relied on the watch, or with few events, is refused', () => {
+  const { operations } = historyOf(Array<Step>(1_000).fill({ op: 'get', output: null, key: 'register:1' }));
+  expect(checkEnough(operations, ['register'], 10_000, { nearHits: 99, events: 9 }).problems).toEqual([
+    'only 99 near hits relied on the watch',
+    'the watch told only 9 changes',
+  ]);
+});
+
+test('a near read may show what was replaced within its bound, and nothing older', () => {
+  // Nobody knows whether, or when, the change to 2 took effect.
+  const problems = (way: 'set' | 'tag', count: number, callMs: number): readonly string[] =>
+    checkNear({
+      writes: [1_000, null, 5_000].map((returnMs, i) => ({ key: 'k', way, count: i + 1, returnMs })),
+      reads: [{ key: 'k', count, callMs, reliesOnWatch: true }],
+    }).problems;
+  expect(
+    [
+      problems('set', 0, 2_000),
+      problems('set', 1, 6_000),
+      problems('set', 2, 9_000),
+      problems('set', 3, 9_000),
+    ].flat(),
+  ).toEqual([]);
+  expect(problems('set', 0, 2_001)).toEqual([
+    'k was read as 0 after 2001 ms, 1001 ms after it had been replaced',
+  ]);
+  expect([problems('set', 1, 6_001), problems('tag', 2, 6_001)].flat()).toHaveLength(2);
+});
+
+test('a watch that repeats a change, or leaves one out without a resync that covers it, is refused', () => {
+  const change = (version: number, key: string | null = 'k', shard = 1) => ({ shard, version, key });
+  const [first, second, third] = [change(2), change(5), change(9)];
+  const problems = (...events: ReturnType<typeof change>[]): readonly string[] =>
+    checkWatch({ writes: [first, second, third], events }).problems;
+  expect(problems(first, change(3), second, change(1, 'k', 2), third)).toEqual([]);
+  expect(problems(first, change(5, null), third)).toEqual([]);
+  expect(problems(first, third)).toEqual(['version 5 of shard 1 (k) was acknowledged, and never told']);
+  expect(problems(first, second, second, third)).toEqual(['shard 1 told version 5 (k) after 5']);
+  expect(problems(second, first, third)).toHaveLength(1);
+  expect(problems(first, second)).toHaveLength(1);
+  for (const resync of [change(4, null), change(5, null, 2)])
+    expect(problems(first, resync, third)).toHaveLength(1);
 });
 
 test('a shard that stands still for long is refused where most of its replicas were well', () => {
