@@ -89,7 +89,9 @@ describe('bytes of state machines and nodes, version 1', () => {
       ...bytesOf('kv entries', from),
       ...bytesOf('kv entry', from),
     ]);
-    const ops = new Set(entries.flatMap(opsOf));
+    // `changes` is never in an entry.
+    const [changes] = bytesOf('command', readGolden('kv-changes-v1.json'));
+    const ops = new Set([...entries.flatMap(opsOf), changes?.[0] ?? 0]);
     expect([...ops].sort((a, b) => a - b)).toEqual(Object.values(Op).sort((a, b) => a - b));
   });
 
