@@ -3,12 +3,10 @@
  * there are more than ten.
  */
 
-declare global {
-  /** Locks and loaders hand out signals. This joins the platform's type, and stands for it in a project that has none. */
-  interface AbortSignal {
-    readonly aborted: boolean;
-  }
-}
+/** An `AbortSignal` that the SDK hands out. In a project without the platform's types it is an `AbortSource`. */
+export type PlatformSignal = typeof globalThis extends { AbortSignal: { prototype: infer Signal } }
+  ? Signal
+  : AbortSource;
 
 /** The part of `AbortSignal` that the SDK uses. */
 export interface AbortSource {

@@ -3,6 +3,7 @@
  * function runs the key is a lease (lease.ts); then the result takes its place in one step.
  */
 import { QuorateError } from '../../base/index.js';
+import type { PlatformSignal } from '../calls/abort-signals.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
@@ -29,7 +30,7 @@ export interface IdempotentOptions extends CallOptions {
 
 export interface IdempotentContext {
   /** Fires when another caller may run the function, too. */
-  readonly signal: AbortSignal;
+  readonly signal: PlatformSignal;
   /** A fencing token: higher for each run with this key. */
   readonly token: number;
 }

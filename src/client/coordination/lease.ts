@@ -8,6 +8,7 @@
  */
 import { encodeUtf8, equalBytes, QuorateError, toHex, type MonoMs } from '../../base/index.js';
 import type { CancelTimer } from '../../ports/index.js';
+import type { PlatformSignal } from '../calls/abort-signals.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
 import { clientIsClosed } from '../dispatch/failures.js';
@@ -24,7 +25,7 @@ export class Lease {
   /** The key's version when it was first seen to be ours. Every later owner has a higher one. */
   token = 0;
   private readonly controller = new AbortController();
-  readonly signal: AbortSignal = this.controller.signal;
+  readonly signal: PlatformSignal = this.controller.signal;
 
   private readonly owner: Uint8Array;
   private version = 0;

@@ -1,5 +1,6 @@
 /** Locks that renew themselves, say when they are lost, and have a fencing token. */
 import { QuorateError } from '../../base/index.js';
+import type { PlatformSignal } from '../calls/abort-signals.js';
 import type { ClientDeps } from '../client-deps.js';
 import { callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
 import { parseDuration, type Duration } from '../durations.js';
@@ -30,7 +31,7 @@ export interface Lock {
    */
   readonly token: number;
   /** Fires when the lock is lost or released, and before anybody else can have it, unless this process stands still. */
-  readonly signal: AbortSignal;
+  readonly signal: PlatformSignal;
   /** Whether the lock is held at this moment, by this process' clock. */
   readonly isHeld: boolean;
   /** Returns false if the lock had been lost, or released before. If this call fails, the lock ends by its `ttl`. */

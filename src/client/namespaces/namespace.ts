@@ -1,4 +1,5 @@
 /** The public types of namespaces. docs/sdk.md explains them with examples. */
+import type { PlatformSignal } from '../calls/abort-signals.js';
 import type { CallOptions } from '../client-options.js';
 import type { Duration } from '../durations.js';
 
@@ -93,7 +94,7 @@ export interface LoadOptions extends GetOptions, SetOptions, LoaderOptions {}
 export interface LoaderContext<T> {
   readonly key: string;
   /** Fires at the `loadTimeout`, and when the client is closed. */
-  readonly signal: AbortSignal;
+  readonly signal: PlatformSignal;
   /** The fencing token of the lease: higher for each load of this key. 0 if the cluster could not give a lease. */
   readonly token: number;
   /** The value that is being replaced, if there is one. */

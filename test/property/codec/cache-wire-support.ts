@@ -233,8 +233,8 @@ export function writeOperation(w: PipelineRequestWriter, op: OperationFields): v
       return w.touch(id, key, when.kind, when.ms);
     case OperationKind.persist:
       return w.persist(id, key);
-    case OperationKind.none:
-      throw new Error('an operation of no kind is not written');
+    default:
+      throw new Error(`kind ${kind} is no operation on one key`);
   }
 }
 

@@ -122,7 +122,7 @@ test('one move of a replica is counted once, and both ends agree on its bytes', 
 });
 
 test('every metric of a node is in the catalogue as what it is', () => {
-  const catalogue = new Map(metricsCatalogue().map((metric) => [metric.name, metric]));
+  const catalogue = new Map(metricsCatalogue(process.cwd()).map((metric) => [metric.name, metric]));
   const families = new CountingWorld(1, 13).families();
   expect(families.length).toBeGreaterThan(50);
   for (const { name, kind, help, cells, read } of families) {
