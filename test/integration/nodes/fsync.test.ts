@@ -1,6 +1,6 @@
 /**
  * The proof that an acknowledgement means "on disk on a quorum": the system calls of three nodes, traced. Between the
- * arrival of a write and its acknowledgement an fsync returns on at least two of them; with `log.sync` false on none.
+ * arrival of a write and its acknowledgement an fsync returns on at least two of them; with `log.sync` false none is needed.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -9,7 +9,10 @@ import { createNodes, hasTool, isReady, Sandbox, until } from '../../support/pro
 import type { ServerNode } from '../../support/processes/process-cluster.js';
 import { RespClient } from '../../support/clients/resp-client.js';
 
-const WRITES = 5;
+/** Far enough apart that the fsync of one write can't be taken for that of the next. */
+const SINGLE_WRITES = { count: 5, pauseMs: 300 };
+/** Far more than all else that a node fsyncs meanwhile. */
+const MANY_WRITES = { count: 500, pauseMs: 0 };
 /** Only the store's log file holds writes. Other files, such as the watermark, are synced at times of their own. */
 const SYNC_CALL = /\b(fsync|fdatasync)\(\d+<[^>]*\/log\/\d+\.log>\)\s+= 0/;
 const HAS_STRACE = hasTool('strace');
@@ -26,8 +29,11 @@ interface Traced {
   readonly windows: readonly (readonly [number, number])[];
 }
 
-/** Three traced nodes, one shard, a few writes far enough apart that nothing else is under way. */
-async function traceWrites(extra: readonly string[]): Promise<Traced> {
+/** Three traced nodes, one shard, and one write after the other. */
+async function traceWrites(
+  extra: readonly string[],
+  { count, pauseMs }: typeof SINGLE_WRITES,
+): Promise<Traced> {
   const nodes = await createNodes(sandbox, 3, extra);
   for (const node of nodes) {
     const trace = [
@@ -62,8 +68,8 @@ async function traceWrites(extra: readonly string[]): Promise<Traced> {
 
   const client = await RespClient.connect(first.resp);
   const windows: [number, number][] = [];
-  for (let i = 0; i < WRITES; i++) {
-    await new Promise((resolve) => setTimeout(resolve, 300));
+  for (let i = 0; i < count; i++) {
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
     const before = Date.now() / 1000;
     expect(await client.call('SET', 'key', String(i))).toBe('OK');
     windows.push([before, (Date.now() + 1) / 1000]);
@@ -85,7 +91,7 @@ function syncTimes(node: ServerNode): number[] {
 
 it('every acknowledged write is fsynced on at least two nodes before its acknowledgement', async (context) => {
   if (!HAS_STRACE) context.skip('strace is not installed (apt-get install strace)');
-  const { nodes, windows } = await traceWrites([]);
+  const { nodes, windows } = await traceWrites([], SINGLE_WRITES);
   const times = nodes.map(syncTimes);
   for (const [before, after] of windows) {
     const synced = times.filter((own) => own.some((time) => time >= before && time <= after)).length;
@@ -95,14 +101,16 @@ it('every acknowledged write is fsynced on at least two nodes before its acknowl
 
 it('with log.sync false no write is fsynced, and the log names it unsafe', async (context) => {
   if (!HAS_STRACE) context.skip('strace is not installed (apt-get install strace)');
-  const { nodes, windows } = await traceWrites(['--log-sync', 'false']);
-  // A node still fsyncs what is no client's write, such as a checkpoint's record (docs/decisions/0034-without-fsync.md): alone, and seldom.
-  const times = nodes.map(syncTimes);
-  const synced = windows.map(
-    ([before, after]) => times.filter((own) => own.some((time) => time >= before && time <= after)).length,
-  );
-  expect(Math.max(...synced)).toBeLessThan(2);
-  expect(synced.filter((count) => count > 0).length).toBeLessThan(WRITES / 2);
+  const { nodes, windows } = await traceWrites(['--log-sync', 'false'], MANY_WRITES);
+  // Nodes still fsync what is no client's write (docs/decisions/0034-without-fsync.md). For an entry of the meta group all of them do
+  // so at once, and that may fall into any write. So fsyncs are counted: they must not come with the writes.
+  const [began, ended] = [windows[0]?.[0] ?? 0, windows.at(-1)?.[1] ?? Infinity];
+  for (const times of nodes.map(syncTimes)) {
+    expect(times.length).toBeGreaterThan(0);
+    expect(times.filter((time) => time >= began && time <= ended).length).toBeLessThan(
+      MANY_WRITES.count / 10,
+    );
+  }
   for (const node of nodes) {
     expect(existsSync(node.logFile)).toBe(true);
     expect(node.log()).toMatch(/unsafe/i);
