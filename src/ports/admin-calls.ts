@@ -50,7 +50,7 @@ export interface DeletionRequest extends MessageOf<typeof DELETION_REQUEST> {}
 
 const TRACE_KEY_RESPONSE = message({
   deletions: [1, listOf<DeletionRequest>(DELETION_REQUEST)],
-  /** Of the change feed of the shard's replica on this node: the changes that it keeps, and whether these are all since the first. */
+  /** How many changes the feed of this node's replica keeps, and whether it still has the shard's first change. */
   keptChanges: [2, ROUNDED64],
   hasAllChanges: [3, BOOL],
 });

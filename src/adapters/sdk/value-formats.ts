@@ -9,7 +9,7 @@ const INFLATED_BYTES_MAX = 256 * 1024 * 1024;
 /** The fastest level: this runs on the program's event loop. */
 const DEFLATE_LEVEL = 1;
 
-/** Of a view the library would store the whole buffer, with whatever else is in there. */
+/** Stores only the bytes that a view shows. The library would store its whole buffer, which may hold other data. */
 const REDUCERS = { Bytes: (value: unknown) => isBytes(value) && [Buffer.from(value).toString('base64')] };
 const REVIVERS = { Bytes: ([text]: [string]) => new Uint8Array(Buffer.from(text, 'base64')) };
 

@@ -30,9 +30,9 @@ export interface OperationAnswer {
 export interface ClientOperation {
   readonly kind: OperationKind;
   readonly key: Uint8Array;
-  /** Of a transaction: the keys of its operations other than `key`. They are not sent, and count for the order of calls. */
+  /** The keys of a transaction other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
   readonly otherKeys?: readonly Uint8Array[];
-  /** Of a transaction or a scan: the encoded message of its kind. */
+  /** The value to write. A transaction or a scan has its encoded message here. */
   readonly value: Uint8Array;
   readonly expiryKind: CacheExpiryKind;
   readonly expiryMs: number;

@@ -38,7 +38,7 @@ export interface Lookup {
    * `loading`: the lease of a loader.
    */
   readonly state: 'fresh' | 'stale' | 'soft' | 'missing' | 'loading';
-  /** Of the key; 0 if it is absent. */
+  /** The key's version; 0 if the key is absent. */
   readonly version: number;
   readonly value: unknown;
   /** Time until the value is stale; below 0 once it is. */

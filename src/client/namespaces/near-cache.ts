@@ -39,7 +39,7 @@ export class Copy {
   /** Resolved with `value`: a hit returns it, and allocates nothing. */
   promise: Promise<unknown> | null = null;
   value: unknown;
-  /** Of the value; 0 until it is there. */
+  /** The value's version; 0 until the read has brought the value. */
   version = 0;
   /** The highest version of a change that concerns the key, as far as the watch told during the read. */
   changedVersion = 0;
