@@ -7,7 +7,7 @@ export { createGrpcControlClient } from './grpc/control-client.js';
 export type { ClosableControlClient } from './grpc/control-client.js';
 export { createGrpcNodeServer } from './grpc/node-server.js';
 export { createGrpcServer, type GrpcServerLimits } from './grpc/server.js';
-export { createHttpListeners } from './http-listener.js';
+export { createHttpListeners } from './http/http-listener.js';
 export { collectOldGenerationRarely, keepYoungGenerationSmall } from './process/engine-memory.js';
 export { limitDeadBuffers } from './process/buffer-garbage.js';
 export { levelStores, openLevelStore } from './disk/level-store.js';
@@ -18,7 +18,7 @@ export { SocketAuthenticator } from './node-auth/socket-authenticator.js';
 export { openTokenSource } from './node-auth/token-source.js';
 export { nodeFiles } from './disk/node-files.js';
 export { openFilesLimit, openFilesPlan, type OpenFilesPlan } from './process/open-files.js';
-export { createPinoLogger } from './pino-logger.js';
+export { createPinoLogger } from './telemetry/pino-logger.js';
 export {
   createFatal,
   describeStartFailure,
@@ -27,7 +27,7 @@ export {
   onStopRequest,
 } from './process/process-end.js';
 export { readProcessFigures } from './process/process-figures.js';
-export { createPromRenderer, registerProcessMetrics } from './prom-metrics.js';
+export { createPromRenderer, registerProcessMetrics } from './telemetry/prom-metrics.js';
 export { readSettings, storeSettings } from './disk/settings-files.js';
 export { NodePort } from './tcp/node-port.js';
 export { createTcpPeers } from './tcp/peers.js';

@@ -13,13 +13,13 @@ type Row = readonly [summary: string, load: () => Promise<CommandModule>];
 
 // prettier-ignore
 export const COMMANDS: Readonly<Record<string, Row>> = {
-  dev: ['run a local cluster: every node a child process, data kept between starts', () => import('./commands/dev.js')],
+  dev: ['run a local cluster: every node a child process, data kept between starts', () => import('./commands/dev/dev-command.js')],
   server: ['run a node', () => import('./commands/server.js')],
-  init: ['found a cluster of the nodes that wait for one', () => import('./commands/init.js')],
+  init: ['found a cluster of the nodes that wait for one', () => import('./commands/cluster/init.js')],
   'join-token': ['make a token with which servers may join the cluster', () => import('./commands/node/join-token.js')],
-  status: ['show the whole cluster, and what is wrong with it', () => import('./commands/status.js')],
+  status: ['show the whole cluster, and what is wrong with it', () => import('./commands/cluster/status.js')],
   top: ['watch rates, latencies, leaders, lag and moves', () => import('./commands/top/top-command.js')],
-  doctor: ['look for problems everywhere, and say how to fix them', () => import('./commands/doctor.js')],
+  doctor: ['look for problems everywhere, and say how to fix them', () => import('./commands/doctor/doctor-command.js')],
   get: ['print the value of a key', () => import('./commands/keys/get.js')],
   set: ['write a key', () => import('./commands/keys/set.js')],
   del: ['delete keys, or all keys with a prefix', () => import('./commands/keys/del.js')],
@@ -27,9 +27,9 @@ export const COMMANDS: Readonly<Record<string, Row>> = {
   watch: ['print changes of keys as they happen', () => import('./commands/keys/watch.js')],
   explain: ['show where a key lives and what it holds, or why it is gone', () => import('./commands/keys/explain.js')],
   node: ['show, admit, drain and remove nodes', () => import('./commands/node/node-command.js')],
-  shard: ['show, move, verify and recover single shards', () => import('./commands/shard.js')],
-  rebalance: ['even out replicas and leaders over the nodes', () => import('./commands/rebalance.js')],
-  plan: ['show, pause and abort plans, which move replicas', () => import('./commands/plan.js')],
+  shard: ['show, move, verify and recover single shards', () => import('./commands/shard/shard-command.js')],
+  rebalance: ['even out replicas and leaders over the nodes', () => import('./commands/cluster/rebalance.js')],
+  plan: ['show, pause and abort plans, which move replicas', () => import('./commands/cluster/plan.js')],
   config: ['show and change settings of the whole cluster while it runs', () => import('./commands/config/config-command.js')],
   rules: ['limit memory, time to live and eviction by key prefix', () => import('./commands/config/rules-command.js')],
   upgrade: ['show and raise the cluster version', () => import('./commands/upgrade/upgrade-command.js')],
@@ -38,7 +38,7 @@ export const COMMANDS: Readonly<Record<string, Row>> = {
   role: ['name sets of rights', () => import('./commands/security/role.js')],
   token: ['make and revoke tokens, by which programs log in', () => import('./commands/security/token.js')],
   cert: ['make certificates for TLS: a CA, nodes and clients', () => import('./commands/security/cert.js')],
-  'recover-meta': ['recover the meta group from the copy of one stopped node', () => import('./commands/recover-meta.js')],
+  'recover-meta': ['recover the meta group from the copy of one stopped node', () => import('./commands/cluster/recover-meta.js')],
   completion: ['print a script that lets a shell complete commands and options', () => import('./commands/completion/completion-command.js')],
 };
 

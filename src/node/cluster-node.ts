@@ -47,7 +47,7 @@ import { NodeRegistration } from './cluster/registration.js';
 import { SeedNodes } from './cluster/seed-nodes.js';
 import { SelfDrain } from './cluster/self-drain.js';
 import { createServedGroups, type ServedGroups } from './cluster/served-groups.js';
-import { giveUpMembership } from './forgotten-node.js';
+import { giveUpMembership } from './start/forgotten-node.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { createCommandPaths } from './listeners/command-paths.js';
 import { memoryLimits, RedisOperations } from './listeners/info.js';

@@ -44,7 +44,7 @@ import { PortReservation } from './listeners/port-reservation.js';
 import type { Node, NodePorts, CreateNodeOptions, NodeStatus } from './api.js';
 import { httpPage } from './listeners/http-pages.js';
 import { ClusterNode } from './cluster-node.js';
-import { DataFolder } from './data-folder.js';
+import { DataFolder } from './start/data-folder.js';
 import {
   identityOf,
   refusalToFound,
@@ -61,11 +61,11 @@ import {
   VALUE_MEMBER,
   VALUE_REFUSAL,
   type Membership,
-} from './node-identity.js';
+} from './start/node-identity.js';
 import { createFirstReplicas, createLostReplicas } from './replicas/missing-replicas.js';
 import { SecretKeeper } from './secret/secret-keeper.js';
 import { clusterNodeStatus, statusResponse, WAITING_STATUS, withProblems } from './status.js';
-import { UninitialisedNode } from './bootstrap.js';
+import { UninitialisedNode } from './start/bootstrap.js';
 
 /** More calls than people and tools make while the directory is being opened. */
 const EARLY_CALLS_MAX = 1000;

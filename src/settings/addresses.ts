@@ -2,7 +2,7 @@
  * Listening addresses: derives them from the gRPC address, and checks them. Port 0 (a free one, for tests)
  * stays 0.
  */
-import { isEncrypted, tlsOfListener, tlsOfResp, type ListenerTls } from './listener-tls.js';
+import { isEncrypted, tlsOfListener, tlsOfResp, type ListenerTls } from './listeners/listener-tls.js';
 import type { NodeSettings } from './schema.js';
 
 /** Listeners whose address follows from the gRPC one where it isn't given. */

@@ -3,7 +3,7 @@ import { stringify } from 'yaml';
 
 import type { LoadedSettings, SettingOrigin } from './load.js';
 import { environmentVariableOf, flagOf, SETTING_NAMES, type SettingName } from './names.js';
-import { describeRespListener } from './resp-listeners.js';
+import { describeRespListener } from './listeners/resp-listeners.js';
 import { settingOf } from './values.js';
 
 export interface DescribedSetting {

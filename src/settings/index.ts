@@ -1,8 +1,8 @@
 /** Level 1: settings of a node, and of the cluster. */
 export * from './schema.js';
-export { addressSchema } from './address-schema.js';
-export { describeRespListener, RESP_ROUTINGS } from './resp-listeners.js';
-export type { RespListener, RespRouting } from './resp-listeners.js';
+export { addressSchema } from './listeners/address-schema.js';
+export { describeRespListener, RESP_ROUTINGS } from './listeners/resp-listeners.js';
+export type { RespListener, RespRouting } from './listeners/resp-listeners.js';
 export * from './names.js';
 export * from './cluster-settings.js';
 export * from './rules/index.js';
@@ -12,8 +12,13 @@ export { feedBytesMax, memoryPlan, tailBytesMax, type MemoryPlan } from './memor
 export { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
 export { describeSettings, type DescribedSetting } from './describe.js';
 export * from './addresses.js';
-export { tlsOfListener, tlsOfResp, type ListenerTls, type TlsListenerName } from './listener-tls.js';
-export type { ClientAuth } from './tls-override.js';
+export {
+  tlsOfListener,
+  tlsOfResp,
+  type ListenerTls,
+  type TlsListenerName,
+} from './listeners/listener-tls.js';
+export type { ClientAuth } from './listeners/tls-override.js';
 export { dataFolderOf, loadSettings } from './load.js';
 export type { LoadedSettings, LoadResult, SettingOrigin, SettingsSources, SettingsText } from './load.js';
 export { parseNetworks, type AuditRule } from './access-settings.js';

@@ -8,7 +8,7 @@
 import { parse as parseYaml } from 'yaml';
 
 import { checkAddresses, deriveAddress, LISTENERS } from './addresses.js';
-import { checkTls } from './listener-tls.js';
+import { checkTls } from './listeners/listener-tls.js';
 import { environmentVariableOf, flagOf, isSettingName, JOIN_TOKEN_VARIABLE, SETTING_NAMES } from './names.js';
 import type { SettingName } from './names.js';
 import { nearestName } from './nearest.js';

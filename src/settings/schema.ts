@@ -5,13 +5,13 @@
  */
 import * as z from 'zod';
 
-import { addressSchema } from './address-schema.js';
+import { addressSchema } from './listeners/address-schema.js';
 import { parseByteSize } from './units.js';
 import { MEMORY_BYTES_MIN } from './cluster-settings.js';
 import { isWeight, labelsSchema } from './labels.js';
-import { readRespListeners } from './resp-listeners.js';
-import type { RespListener } from './resp-listeners.js';
-import { CLIENT_AUTHS, readTlsOverride, TLS_MODES } from './tls-override.js';
+import { readRespListeners } from './listeners/resp-listeners.js';
+import type { RespListener } from './listeners/resp-listeners.js';
+import { CLIENT_AUTHS, readTlsOverride, TLS_MODES } from './listeners/tls-override.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

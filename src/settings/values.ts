@@ -5,7 +5,7 @@
 import { parseByteSize, parseDurationMs } from './units.js';
 import { isSettingName, SETTINGS } from './names.js';
 import type { SettingName } from './names.js';
-import { splitListeners } from './resp-listeners.js';
+import { splitListeners } from './listeners/resp-listeners.js';
 
 export type Parsed =
   { readonly ok: true; readonly value: unknown } | { readonly ok: false; readonly expected: string };

@@ -1,6 +1,6 @@
 /** What a chaos run is asked to do, and all that is known of it afterwards. */
 import type { Watch } from './watch.js';
-import type { ClusterResponse } from '../../src/ports/admin-calls.js';
+import type { ClusterResponse } from '../../src/ports/calls/admin-calls.js';
 import type { History, RecordedOperation } from '../support/history/history-record.js';
 import type { BugName } from './bugs/planted-bugs.js';
 import type { WatchFindings } from './clients/key-watcher.js';

@@ -1,5 +1,5 @@
 /**
- * Connects calls of the service `Cache` in grpc-js with ports/cache-calls.ts. An interceptor takes them from
+ * Connects calls of the service `Cache` in grpc-js with ports/calls/cache-calls.ts. An interceptor takes them from
  * the library, below its stream objects. Those would read up to sixteen messages ahead of a handler that
  * paused, and cost an object stream per call. Here one message is read at a time, and bytes stay bytes.
  *

@@ -14,7 +14,7 @@ import { isPassedOn, noLeaderOf } from '../cluster/node-calls.js';
 import { STILL_STARTING } from '../cluster/advertised-address.js';
 import { answerJoinToken } from '../secret/join-tokens.js';
 import type { ClusterNode } from '../cluster-node.js';
-import type { UninitialisedNode } from '../bootstrap.js';
+import type { UninitialisedNode } from '../start/bootstrap.js';
 import { isUserTable } from '../access/user-administration.js';
 
 export interface ControlServiceDeps {

@@ -4,7 +4,7 @@
  */
 import type { MonoMs } from '../../base/index.js';
 import type { LeaderHints } from '../../topology/index.js';
-import { encodeHints, mergeHints } from '../node-identity.js';
+import { encodeHints, mergeHints } from '../start/node-identity.js';
 
 /** By then the first leaders after a start are known. */
 const FIRST_MS = 5000;

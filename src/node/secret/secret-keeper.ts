@@ -10,7 +10,7 @@ import type { ClusterSecret, NodeAuthenticator, SecretStage } from '../../ports/
 import { readSecretFile, writeSecretFile } from '../../storage/index.js';
 import type { NodePorts } from '../api.js';
 import type { ClusterNode } from '../cluster-node.js';
-import type { Membership } from '../node-identity.js';
+import type { Membership } from '../start/node-identity.js';
 import { nextSecret } from './agreement.js';
 
 const ROUND_MS = 1000;

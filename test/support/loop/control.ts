@@ -12,7 +12,7 @@ import type {
 } from '../../../src/ports/index.js';
 import { KNOWN_VERSIONS, type NodeAddresses, type VersionRange } from '../../../src/base/index.js';
 import { AddressProblems } from '../../../src/node/cluster/address-problems.js';
-import { UninitialisedNode } from '../../../src/node/bootstrap.js';
+import { UninitialisedNode } from '../../../src/node/start/bootstrap.js';
 import {
   applyMetaCommand,
   decodeMetaState,

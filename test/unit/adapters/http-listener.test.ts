@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import { connect } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createHttpListeners } from '../../../src/adapters/http-listener.js';
+import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
 import { QuorateError } from '../../../src/base/index.js';
 import type { CloseListener } from '../../../src/ports/index.js';

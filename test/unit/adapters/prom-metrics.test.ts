@@ -1,7 +1,7 @@
 /** The registry as Prometheus text: names, labels, cumulative buckets, and the process's own figures. */
 import { describe, expect, it } from 'vitest';
 
-import { createPromRenderer, registerProcessMetrics } from '../../../src/adapters/prom-metrics.js';
+import { createPromRenderer, registerProcessMetrics } from '../../../src/adapters/telemetry/prom-metrics.js';
 import { MetricsRegistry } from '../../../src/base/index.js';
 
 function render(metrics: MetricsRegistry): Promise<string> {

@@ -7,7 +7,7 @@ import { describeStatus, parseStatus, wholeStatus } from '../../output/node-stat
 import { idNumber } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
-import { requestPlan } from '../../runtime/request-plan.js';
+import { requestPlan } from '../../runtime/plans/request-plan.js';
 
 const HELP = `
 A node joins when it is started with --join, and with a token where it needs one (\`quorate join-token\`).

@@ -5,7 +5,7 @@ import {
   type ControlServiceDeps,
 } from '../../../../src/node/administration/control-service.js';
 import type { ClusterNode } from '../../../../src/node/cluster-node.js';
-import type { UninitialisedNode } from '../../../../src/node/bootstrap.js';
+import type { UninitialisedNode } from '../../../../src/node/start/bootstrap.js';
 import type { ControlMethod, ControlMethods } from '../../../../src/ports/index.js';
 import { makeInstance, makeState } from '../../../support/loop/meta.js';
 

@@ -49,7 +49,7 @@ import {
   VALUE_INSTANCE,
   VALUE_MEMBER,
   VALUE_REFUSAL,
-} from '../../../../src/node/node-identity.js';
+} from '../../../../src/node/start/node-identity.js';
 import { LeaderHints } from '../../../../src/topology/index.js';
 import { cmd, encodeEntry } from '../../kv/kv-driver.js';
 

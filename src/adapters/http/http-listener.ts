@@ -1,0 +1,163 @@
+/**
+ * The HTTP pages (health, metrics) over `node:http`: GET and HEAD of small pages.
+ *
+ * A supervisor that gets no answer from `/healthz` ends the node. So a new connection is always accepted: at
+ * the limit, the connection that has been idle for longest is closed.
+ */
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
+import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
+import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
+import { closeServer, listenOn } from '../tcp/listen.js';
+import type { Admit, Protect } from '../tcp/streams.js';
+import { callerOf } from '../access/callers.js';
+
+type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
+
+const BACKLOG = 1024;
+/** Enough for a request line and a few headers. */
+const LIMITS = {
+  maxHeaderSize: 16 * 1024,
+  headersTimeout: 5_000,
+  requestTimeout: 10_000,
+  /** How often Node.js checks the two time limits above. */
+  connectionsCheckingInterval: 1_000,
+};
+
+/** `protect`: null without TLS. */
+export function createHttpListeners(
+  connectionsMax: number,
+  protect: Protect | null = null,
+  admit: Admit = () => true,
+): HttpListeners {
+  return { listen: (address, handle, done) => listen(connectionsMax, protect, admit, address, handle, done) };
+}
+
+function listen(
+  connectionsMax: number,
+  protect: Protect | null,
+  admit: Admit,
+  address: string,
+  handle: Handle,
+  done: (error: Error | null, bound: string, close: CloseListener) => void,
+): void {
+  const asked = parseAddress(address);
+  const connections = new Connections(connectionsMax);
+  const callers = new WeakMap<Socket, Caller>();
+  const server = createServer(LIMITS, (request, response) => {
+    connections.beginRequest(request.socket);
+    response.once('close', () => connections.endRequest(request.socket));
+    const caller = callers.get(request.socket) ?? callerOf(request.socket);
+    callers.set(request.socket, caller);
+    serve(request, caller, response, handle);
+  });
+  const listener = protect === null ? server : listenerBefore(server, protect);
+  listener.on('connection', (socket: Socket) => {
+    if (admit(socket, false)) connections.add(socket);
+  });
+  listenOn(listener, { ...asked, backlog: BACKLOG }, address, (error) => {
+    const close: CloseListener = (closed) => {
+      closeServer(listener, closed);
+      if (listener !== server) server.close();
+      connections.closeAll();
+    };
+    done(error, error === null ? boundAddress(asked, listener.address()) : '', close);
+  });
+}
+
+/** Accepts the connections, and passes them on to the HTTP server once they are encrypted. */
+function listenerBefore(server: Server, protect: Protect): TcpServer {
+  const begin = protect((socket) => void server.emit('connection', socket));
+  const listener = createTcpServer({ noDelay: true }, (socket) => {
+    socket.on('error', () => undefined); // 'close' follows
+    begin(socket);
+  });
+  // From this event on the HTTP server checks its time limits.
+  listener.once('listening', () => server.emit('listening'));
+  return listener;
+}
+
+/**
+ * Open connections, at most `max`. They are known by the address of the client, which is the same for a TCP connection and for
+ * the TLS inside it.
+ */
+class Connections {
+  /** Connections without an open request, the longest idle first. */
+  private readonly idle = new Map<string, Socket>();
+  private readonly busy = new Map<string, Socket>();
+
+  constructor(private readonly max: number) {}
+
+  add(socket: Socket): void {
+    if (this.idle.size + this.busy.size >= this.max) {
+      // If all have an open request, their clients don't read the answers.
+      const [oldest] = this.idle.size > 0 ? this.idle : this.busy;
+      if (oldest !== undefined) this.drop(...oldest);
+    }
+    const client = clientOf(socket);
+    this.idle.set(client, socket);
+    socket.once('close', () => this.forget(client, socket));
+  }
+
+  closeAll(): void {
+    for (const socket of [...this.idle.values(), ...this.busy.values()]) socket.destroy();
+  }
+
+  private drop(client: string, socket: Socket): void {
+    this.forget(client, socket);
+    socket.destroy();
+  }
+
+  private forget(client: string, socket: Socket): void {
+    if (this.idle.get(client) === socket) this.idle.delete(client);
+    if (this.busy.get(client) === socket) this.busy.delete(client);
+  }
+
+  beginRequest(socket: Socket): void {
+    move(clientOf(socket), this.idle, this.busy);
+  }
+
+  endRequest(socket: Socket): void {
+    move(clientOf(socket), this.busy, this.idle);
+  }
+}
+
+function clientOf(socket: Socket): string {
+  return formatAddress(socket.remoteAddress, socket.remotePort);
+}
+
+function move(client: string, from: Map<string, Socket>, to: Map<string, Socket>): void {
+  const socket = from.get(client);
+  if (socket === undefined) return;
+  from.delete(client);
+  to.set(client, socket);
+}
+
+function serve(request: IncomingMessage, caller: Caller, response: ServerResponse, handle: Handle): void {
+  // The client may disconnect at any moment.
+  response.on('error', () => undefined);
+  request.resume();
+  if (request.method !== 'GET' && request.method !== 'HEAD') {
+    response.writeHead(405, { allow: 'GET, HEAD', 'content-type': 'text/plain; charset=utf-8' });
+    response.end('only GET and HEAD are served here\n');
+    return;
+  }
+  let answered = false;
+  const path = (request.url ?? '/').split('?', 1)[0] as string;
+  handle(
+    { path, caller, authorization: request.headers.authorization ?? '' },
+    ({ status, contentType, body }) => {
+      if (answered) return;
+      answered = true;
+      const bytes = Buffer.from(body, 'utf8');
+      response.writeHead(status, {
+        'content-type': contentType,
+        'content-length': bytes.length,
+        'cache-control': 'no-store',
+        'x-content-type-options': 'nosniff',
+        ...(status === 401 ? { 'www-authenticate': 'Basic realm="quorate", charset="UTF-8"' } : {}),
+      });
+      response.end(request.method === 'HEAD' ? undefined : bytes);
+    },
+  );
+}

@@ -1,0 +1,82 @@
+/**
+ * The metrics registry as Prometheus text. The node increments plain numbers. When they are scraped, this reads
+ * them, and prom-client formats them together with its own metrics of the process (`process_*`, `nodejs_*`).
+ */
+import { collectDefaultMetrics, Registry } from 'prom-client';
+import type { Metric } from 'prom-client';
+
+import { Counter } from '../../base/index.js';
+import type { Labels, MetricFamily, MetricsRegistry, Histogram } from '../../base/index.js';
+import { measureLoopDelay } from '../process/loop-delay.js';
+
+const PREFIX = 'quorate_';
+
+interface Sample {
+  readonly labels: Record<string, string | number>;
+  readonly value: number;
+  readonly metricName?: string;
+}
+
+export type RenderMetrics = (done: (text: string, contentType: string) => void) => void;
+
+/** prom-client's sampling of the process can't be stopped. So it is only for a node that has its process to itself. */
+export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = true } = {}): RenderMetrics {
+  const processMetrics = new Registry();
+  if (ownsProcess) collectDefaultMetrics({ register: processMetrics });
+  return (done) => {
+    const ours = new Registry();
+    for (const family of metrics.list()) ours.registerMetric(asPromMetric(family));
+    const text = Promise.all([ours.metrics(), processMetrics.metrics()]).then((parts) => parts.join('\n'));
+    text.then(
+      (whole) => done(whole, ours.contentType),
+      (error: unknown) => done(`# metrics could not be rendered: ${String(error)}\n`, ours.contentType),
+    );
+  };
+}
+
+/** Metrics of the process that prom-client doesn't have. The returned function stops the sampling. */
+export function registerProcessMetrics(metrics: MetricsRegistry, version: string): () => void {
+  metrics.gauge('build_info', 'Version of this node and of Node.js.', () => [
+    { labels: { version, node_version: process.version }, value: 1 },
+  ]);
+  const delay = measureLoopDelay();
+  metrics.gauge('event_loop_delay_seconds', 'Delay of the event loop over the last 30 to 60 seconds.', () =>
+    [0.5, 0.9, 0.99, 1].map((quantile) => ({
+      labels: { quantile: String(quantile) },
+      value: delay.at(quantile),
+    })),
+  );
+  return () => delay.stop();
+}
+
+/** The part of a metric that prom-client uses to format it. */
+function asPromMetric(family: MetricFamily): Metric {
+  const name = PREFIX + family.name;
+  const metric = {
+    name,
+    get: () => Promise.resolve({ name, help: family.help, type: family.kind, values: samples(family, name) }),
+  };
+  return metric as unknown as Metric;
+}
+
+function samples(family: MetricFamily, name: string): Sample[] {
+  if (family.read) return family.read().map((row) => ({ labels: { ...row.labels }, value: row.value }));
+  return family.cells.flatMap(({ labels, cell }) =>
+    cell instanceof Counter
+      ? [{ labels: { ...labels }, value: cell.value }]
+      : histogramSamples(name, labels, cell),
+  );
+}
+
+function histogramSamples(name: string, labels: Labels, cell: Histogram): Sample[] {
+  const rows: Sample[] = [];
+  let cumulative = 0;
+  for (const [i, bound] of cell.bounds.entries()) {
+    cumulative += cell.counts[i] ?? 0;
+    rows.push({ metricName: `${name}_bucket`, labels: { ...labels, le: bound }, value: cumulative });
+  }
+  rows.push({ metricName: `${name}_bucket`, labels: { ...labels, le: '+Inf' }, value: cell.count });
+  rows.push({ metricName: `${name}_sum`, labels: { ...labels }, value: cell.sum });
+  rows.push({ metricName: `${name}_count`, labels: { ...labels }, value: cell.count });
+  return rows;
+}

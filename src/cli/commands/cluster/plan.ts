@@ -1,0 +1,74 @@
+/** `quorate plan`: shows what the coordinator is doing, and steers it. */
+import type { Command } from 'commander';
+
+import { QuorateError } from '../../../base/errors/index.js';
+import type { PlanInfo } from '../../../ports/index.js';
+import { describePlan, planData } from '../../output/plan-text.js';
+import { alignColumns, count } from '../../output/text.js';
+import { idNumber } from '../../runtime/arguments.js';
+import type { CommandRun } from '../../runtime/command-run.js';
+import type { CommandSetup } from '../../runtime/command-setup.js';
+import { followToEnd, requestPlan } from '../../runtime/plans/request-plan.js';
+
+const HELP = `
+Everything that moves replicas is a plan: a drain, a removal, a move by hand, a repair. The cluster carries it
+out by itself, also when no command waits for it, and keeps the last 32 plans that ended.`;
+
+export function define(plan: Command, { cluster }: CommandSetup): void {
+  plan.addHelpText('after', HELP);
+  cluster.define(
+    plan.command('list').description('show running plans, and the last that ended'),
+    async (run) => {
+      const { plans } = await run.call('cluster', { forwarded: false });
+      run.print({ plans: plans.map(planData) }, plans.length === 0 ? ['no plans'] : describePlans(plans));
+    },
+    { examples: ["quorate plan list --json | jq '.plans[].state'"], watches: true },
+  );
+  cluster
+    .define(plan.command('show').description('show every move of a plan'), showPlan, {
+      examples: ['quorate plan show 7 --wait  # follows it to its end'],
+      waits: 'on request',
+      watches: true,
+    })
+    .argument('<PLAN>', 'number of the plan', idNumber);
+  const steer = (action: 'pause' | 'resume' | 'abort', summary: string, danger?: string): Command =>
+    cluster
+      .define(
+        plan.command(action).description(summary),
+        (run, id: number) => {
+          const request = { action, plan: id };
+          return requestPlan(run, request, {
+            follows: false,
+            ...(danger === undefined ? {} : { danger: `plan ${id} ${danger}` }),
+          });
+        },
+        { examples: [`quorate plan ${action} 7`], asks: danger !== undefined, waits: 'on request' },
+      )
+      .argument('<PLAN>', 'number of the plan', idNumber);
+  steer('pause', 'start no more moves; those under way continue');
+  steer('resume', 'continue a paused plan');
+  steer('abort', 'undo what can be undone, and finish the rest', 'ends half done');
+}
+
+async function showPlan(run: CommandRun, id: number): Promise<number | void> {
+  const { plans } = await run.call('cluster', { forwarded: false });
+  const plan = plans.find((other) => other.id === id);
+  if (plan === undefined) {
+    const known = plans.map((other) => other.id).join(', ') || 'none';
+    throw new QuorateError('INVALID_ARGUMENT', `there is no plan ${id}; known: ${known}`);
+  }
+  if (run.options.wait === true) return followToEnd(run, plan);
+  run.print(planData(plan), describePlan(plan));
+}
+
+function describePlans(plans: readonly PlanInfo[]): string[] {
+  const rows = plans.map(({ id, kind, node, state, moves, note }) => [
+    String(id),
+    kind,
+    node === 0 ? '-' : String(node),
+    state,
+    `${moves.filter(({ phase }) => phase === 'done').length} of ${count(moves.length, 'move')}`,
+    note,
+  ]);
+  return alignColumns([['plan', 'kind', 'node', 'state', 'done', ''], ...rows]);
+}

@@ -1,0 +1,470 @@
+/**
+ * A server that is no member of a cluster yet. It calls its `--join` addresses, remembers other servers that wait, and becomes
+ * a member in one of three ways:
+ *   - It founds a cluster: for an administrator's `init`, or with `--single`.
+ *   - Another server founds a cluster and includes this one.
+ *   - It finds a cluster, and joins it.
+ *
+ * Two inits at the same time make one cluster. A founder includes only servers that accept its claim, and a server accepts one
+ * claim at a time. When two founders claim each other, the one with the lower instance id wins. Claims are kept in memory. A
+ * restart forgets them, and then the cluster id keeps two clusters apart.
+ */
+import {
+  CLUSTER_SECRET_SINCE,
+  describeVersions,
+  isAddress,
+  toHex,
+  USERS_SINCE,
+  type ErrorReason,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
+import { foundingVersion, planGenesis } from '../../coordinator/index.js';
+import { encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
+import type { AddressProblems } from '../cluster/address-problems.js';
+import { callNode, greet } from '../cluster/node-calls.js';
+import type { Membership } from './node-identity.js';
+import { ENDS_THE_PROCESS } from '../cluster/registration.js';
+import type {
+  Clock,
+  ControlClient,
+  ControlFailure,
+  ControlMethods,
+  Entropy,
+  HelloRequest,
+  HelloResponse,
+  Instance,
+  Logger,
+  NodeAuthenticator,
+  Timers,
+} from '../../ports/index.js';
+
+/** A server that was not heard for this long does not wait any more. */
+const WAITING_MS = 5000;
+/** A server that was not heard for this long is forgotten, and not called any more. */
+const FORGET_MS = 60_000;
+/** The number of servers that are remembered. All of them are called, and told of each other. */
+const HEARD_MAX = 1_000;
+const HELLO_MS = 300;
+const CALL_MS = 2000;
+/** A claim is forgotten after this time: its founder has died. */
+const CLAIM_MS = 15_000;
+/** The limits of `quorate init`. */
+const SHARDS_MAX = 4096;
+const REPLICAS_MAX = 9;
+/** An init whose caller has gone must not block other inits for ever. */
+const WAIT_MS_MAX = 3_600_000;
+
+type Reply<M extends keyof ControlMethods> = (
+  failure: ControlFailure | null,
+  response: ControlMethods[M]['response'] | null,
+) => void;
+
+export interface UninitialisedNodeDeps {
+  readonly self: Instance;
+  readonly join: readonly string[];
+  /** Why this server may not found a cluster; null when it may. */
+  readonly refusalToFound: string | null;
+  /** The table of users of a cluster that this node founds. */
+  readonly firstUsers: Uint8Array | null;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly entropy: Entropy;
+  readonly logger: Logger;
+  readonly client: ControlClient;
+  readonly authenticator: NodeAuthenticator | null;
+  readonly problems: AddressProblems;
+  /** Makes this process a member of a cluster. `done` is called once that is durable. */
+  readonly becomeMember: (membership: Membership, isFounder: boolean, done: () => void) => void;
+  /** The cluster refuses this build or this data directory for good. The process ends. */
+  readonly refused: (code: ErrorReason, message: string) => void;
+}
+
+interface Founding {
+  readonly request: ControlMethods['init']['request'];
+  readonly reply: Reply<'init'>;
+  readonly sinceMs: MonoMs;
+  readonly untilMs: MonoMs;
+  /** Every server has accepted the claim. From here on the founding can't be withdrawn. */
+  decided: boolean;
+}
+
+export class UninitialisedNode {
+  private readonly heard = new Map<string, { instance: Instance; atMs: MonoMs }>();
+  private readonly answered = new Set<string>();
+  private claim: { founder: Instance; atMs: MonoMs } | null = null;
+  private founding: Founding | null = null;
+  private over = false;
+  private joining = false;
+  /** The cluster that this server is becoming a member of, and the callbacks for when that is durable. */
+  private becoming: { readonly clusterId: string; readonly done: (() => void)[] } | null = null;
+
+  constructor(private readonly deps: UninitialisedNodeDeps) {}
+
+  start(): void {
+    this.sayHello();
+  }
+
+  /** The server became a member, or stops. */
+  end(): void {
+    this.over = true;
+    this.failFounding('UNAVAILABLE', 'this node is stopping');
+  }
+
+  // ---- hello ---------------------------------------------------------------------------------------------------
+
+  onHello({ from, clusterId }: HelloRequest): HelloResponse {
+    // A caller with a cluster id is a member, and doesn't wait for a cluster.
+    if (clusterId === '') this.note(from);
+    return { self: this.deps.self, clusterId: '', waiting: this.waiting() };
+  }
+
+  private note(instance: Instance): void {
+    if (instance.instanceId === this.deps.self.instanceId || !isAddress(instance.addresses.grpc)) return;
+    if (this.heard.size >= HEARD_MAX && !this.heard.has(instance.instanceId)) return;
+    this.heard.set(instance.instanceId, { instance, atMs: this.deps.clock.monoMs() });
+  }
+
+  private waiting(): Instance[] {
+    const nowMs = this.deps.clock.monoMs();
+    const all = [this.deps.self];
+    for (const { instance, atMs } of this.heard.values()) if (nowMs - atMs < WAITING_MS) all.push(instance);
+    return all;
+  }
+
+  private sayHello(): void {
+    if (this.over) return;
+    const nowMs = this.deps.clock.monoMs();
+    for (const [id, { atMs }] of this.heard) if (nowMs - atMs > FORGET_MS) this.heard.delete(id);
+    const addresses = new Set(this.deps.join);
+    for (const { instance } of this.heard.values()) addresses.add(instance.addresses.grpc);
+    addresses.delete(this.deps.self.addresses.grpc);
+    for (const address of addresses) this.helloTo(address);
+    this.deps.timers.after(HELLO_MS, () => this.sayHello());
+  }
+
+  private helloTo(address: string): void {
+    greet(
+      this.deps.client,
+      address,
+      { from: this.deps.self, clusterId: '' },
+      CALL_MS,
+      (failure, response) => {
+        if (this.over) return;
+        const isGiven = this.deps.join.includes(address);
+        if (response === null) {
+          const reason = failure?.message ?? `${address}: no answer`;
+          if (isGiven) this.deps.problems.note(address, `--join ${reason}`);
+          return;
+        }
+        // Else anything at that address could avoid the proof by claiming to be old.
+        if (
+          this.deps.authenticator?.isTokenGiven === true &&
+          response.self.versions.max < CLUSTER_SECRET_SINCE
+        ) {
+          const next = 'upgrade it, or start this server without a token';
+          if (isGiven)
+            this.deps.problems.note(address, `--join ${address} runs a build without join tokens: ${next}`);
+          return;
+        }
+        if (isGiven) this.deps.problems.clear(address);
+        this.answered.add(address);
+        if (response.clusterId !== '') {
+          this.joinAt(response.self);
+          return;
+        }
+        this.note(response.self);
+        for (const instance of response.waiting) {
+          if (!this.heard.has(instance.instanceId)) this.note(instance);
+        }
+      },
+    );
+  }
+
+  private joinAt(member: Instance): void {
+    if (this.joining || this.founding?.decided === true) return;
+    this.joining = true;
+    const address = member.addresses.grpc;
+    callNode(
+      this.deps.client,
+      member,
+      'join',
+      { from: this.deps.self, clusterId: '' },
+      CALL_MS,
+      (failure, response) => {
+        this.joining = false;
+        if (this.over) return;
+        if (failure !== null && ENDS_THE_PROCESS.has(failure.code)) {
+          this.deps.refused(failure.code, failure.message);
+          return;
+        }
+        if (response === null) {
+          this.deps.logger.debug('join not answered yet', { address, reason: failure?.message });
+          return;
+        }
+        const state = readMetaState(response.state);
+        if (state === null) this.deps.logger.warn('join answered with no cluster state', { address });
+        else this.member(response.clusterId, response.nodeId, state, () => undefined);
+      },
+    );
+  }
+
+  private member(clusterId: string, nodeId: NodeId, state: MetaState, done: () => void): void {
+    if (this.over) return;
+    this.over = true;
+    this.failFounding(
+      'ALREADY_INITIALISED',
+      `another init was first: this node is now ${nodeId} of cluster ${clusterId}`,
+    );
+    this.become({ clusterId, nodeId, state }, false, done);
+  }
+
+  private become(membership: Membership, isFounder: boolean, done: () => void): void {
+    const waiters = [done];
+    this.becoming = { clusterId: membership.clusterId, done: waiters };
+    this.deps.becomeMember(membership, isFounder, () => {
+      for (const waiter of waiters.splice(0)) waiter();
+    });
+  }
+
+  // ---- claims of other founders ----------------------------------------------------------------------------------
+
+  onFound(request: ControlMethods['found']['request'], reply: Reply<'found'>): void {
+    const { founder } = request;
+    const accept = (): void => reply(null, { accepted: true, reason: '' });
+    const refuse = (reason: string): void => reply(null, { accepted: false, reason });
+    switch (request.step) {
+      case 'claim':
+        this.note(founder);
+        if (this.deps.refusalToFound !== null) refuse(this.deps.refusalToFound);
+        else if (this.over) refuse('it is becoming a member of a cluster');
+        else if (this.founding?.decided === true) refuse('it is founding a cluster itself');
+        else if (this.founding !== null && founder.instanceId > this.deps.self.instanceId) {
+          refuse('it is founding a cluster itself');
+        } else if (this.claimedByOther(founder)) {
+          refuse(`it is claimed by ${this.claim?.founder.addresses.grpc ?? 'another founder'}`);
+        } else {
+          this.failFounding('ALREADY_INITIALISED', `an init at ${founder.addresses.grpc} was first`);
+          this.claim = { founder, atMs: this.deps.clock.monoMs() };
+          accept();
+        }
+        return;
+      case 'release':
+        if (this.claim?.founder.instanceId === founder.instanceId) this.claim = null;
+        accept();
+        return;
+      case 'genesis': {
+        const state = readMetaState(request.state);
+        const own = state?.nodes.find(({ id }) => id === request.nodeId);
+        if (state === null || own?.instanceId !== this.deps.self.instanceId) {
+          refuse('the cluster that was founded does not have it as that node');
+          return;
+        }
+        if (this.becoming?.clusterId === state.clusterId) {
+          this.becoming.done.push(accept); // the message was repeated, or this server found the cluster by itself first
+          return;
+        }
+        if (this.over || this.claimedByOther(founder) || this.founding?.decided === true) {
+          refuse('it is claimed by another founder');
+          return;
+        }
+        this.member(state.clusterId, request.nodeId, state, accept);
+        return;
+      }
+    }
+  }
+
+  private claimedByOther(founder: Instance): boolean {
+    if (this.claim === null) return false;
+    if (this.deps.clock.monoMs() - this.claim.atMs > CLAIM_MS) return false;
+    return this.claim.founder.instanceId !== founder.instanceId;
+  }
+
+  // ---- init ------------------------------------------------------------------------------------------------------
+
+  onInit(request: ControlMethods['init']['request'], reply: Reply<'init'>): void {
+    if (this.deps.refusalToFound !== null) {
+      reply({ code: 'REFUSED', message: this.deps.refusalToFound }, null);
+      return;
+    }
+    const { shards, replicas } = request;
+    if (shards < 1 || shards > SHARDS_MAX || replicas < 1 || replicas > REPLICAS_MAX) {
+      const message = `a cluster has 1 to ${SHARDS_MAX} shards, and 1 to ${REPLICAS_MAX} replicas of each`;
+      reply({ code: 'INVALID_ARGUMENT', message }, null);
+      return;
+    }
+    if (this.founding !== null) {
+      reply({ code: 'ALREADY_INITIALISED', message: 'another init is under way at this node' }, null);
+      return;
+    }
+    if (this.over) {
+      const message = `this node is just becoming a member of cluster ${this.becoming?.clusterId ?? '?'}`;
+      reply({ code: 'ALREADY_INITIALISED', message }, null);
+      return;
+    }
+    this.founding = {
+      request,
+      reply,
+      sinceMs: this.deps.clock.monoMs(),
+      untilMs: this.deps.clock.monoMs() + Math.min(request.waitMs, WAIT_MS_MAX),
+      decided: false,
+    };
+    this.tryFound();
+  }
+
+  /** Founds a cluster of this node alone (`--single`). */
+  foundAlone(shards: number): void {
+    const request = { shards, replicas: 1, waitMs: 0, allowFewer: true };
+    this.founding = {
+      request,
+      reply: () => undefined,
+      sinceMs: this.deps.clock.monoMs(),
+      untilMs: this.deps.clock.monoMs(),
+      decided: false,
+    };
+    this.decide(this.founding, [this.deps.self]);
+  }
+
+  private tryFound(): void {
+    const founding = this.founding;
+    if (founding === null || this.over || founding.decided) return;
+    const { request } = founding;
+    const instances = this.waiting();
+    const missing = this.deps.join.filter(
+      (address) => address !== this.deps.self.addresses.grpc && !this.answered.has(address),
+    );
+    const timeUp = this.deps.clock.monoMs() >= founding.untilMs;
+    const enough = instances.length >= request.replicas;
+    if (this.claimedByOther(this.deps.self)) {
+      if (timeUp)
+        this.failFounding('ALREADY_INITIALISED', 'another init claimed this node; ask again for its outcome');
+      else this.deps.timers.after(HELLO_MS, () => this.tryFound());
+      return;
+    }
+    // With enough servers here, a `--join` address that does not answer is waited for only as long as a call takes.
+    const graceOver = this.deps.clock.monoMs() - founding.sinceMs >= CALL_MS;
+    if (!timeUp && (!enough || (missing.length > 0 && !graceOver))) {
+      this.deps.timers.after(HELLO_MS / 3, () => this.tryFound());
+      return;
+    }
+    if (!enough && !request.allowFewer) {
+      const names = missing.length > 0 ? `; no answer from ${missing.join(', ')}` : '';
+      const [problem] = this.deps.authenticator?.problems() ?? [];
+      this.failFounding(
+        'UNAVAILABLE',
+        `${request.replicas} replicas need ${request.replicas} nodes, ${instances.length} are here` +
+          ` (${instances.map((i) => i.addresses.grpc).join(', ')})${names}${problem === undefined ? '' : `; ${problem}`}. ` +
+          'Start more servers with --join, or pass --allow-fewer to begin with fewer replicas.',
+      );
+      return;
+    }
+    if (foundingVersion(instances) < (this.deps.firstUsers === null ? 1 : USERS_SINCE)) {
+      const known = instances.map((i) => `${i.addresses.grpc} knows ${describeVersions(i.versions)}`);
+      this.failFounding(
+        'UNSUPPORTED_VERSION',
+        `the servers know no cluster version in common: ${known.join(', ')}. Start them with one build.`,
+      );
+      return;
+    }
+    this.claimAll(founding, instances);
+  }
+
+  private claimAll(founding: Founding, instances: readonly Instance[]): void {
+    const others = instances.filter((i) => i.instanceId !== this.deps.self.instanceId);
+    let left = others.length;
+    let refusal = '';
+    const decide = (): void => {
+      const current = !this.over && this.founding === founding;
+      if (current && refusal === '') {
+        this.decide(founding, instances);
+        return;
+      }
+      for (const other of others) this.found(other, 'release', 0, new Uint8Array(0), () => undefined);
+      if (!current) return;
+      if (this.deps.clock.monoMs() >= founding.untilMs) this.failFounding('UNAVAILABLE', refusal);
+      else this.deps.timers.after(HELLO_MS + this.deps.entropy.below(HELLO_MS), () => this.tryFound());
+    };
+    if (left === 0) decide();
+    for (const other of others) {
+      this.found(other, 'claim', 0, new Uint8Array(0), (problem) => {
+        if (problem !== '') refusal = `${other.addresses.grpc} can't be included: ${problem}`;
+        if (--left === 0) decide();
+      });
+    }
+  }
+
+  private decide(founding: Founding, instances: readonly Instance[]): void {
+    founding.decided = true;
+    const clusterId = toHex(this.deps.entropy.bytes(8));
+    const planned = planGenesis({
+      clusterId,
+      instances,
+      shards: founding.request.shards,
+      replicas: founding.request.replicas,
+    });
+    const { firstUsers } = this.deps;
+    const state = firstUsers
+      ? { ...planned, users: { version: planned.mapVersion, table: firstUsers } }
+      : planned;
+    const own = state.nodes.find((node) => node.instanceId === this.deps.self.instanceId);
+    const bytes = encodeMetaState(state);
+    this.over = true;
+    this.founding = null;
+    this.deps.logger.info('cluster founded', {
+      clusterId,
+      nodes: state.nodes.length,
+      shards: state.shards.length,
+    });
+    this.become({ clusterId, nodeId: own?.id ?? 1, state }, true, () => {
+      this.spreadGenesis(state, bytes, () => {
+        founding.reply(null, {
+          clusterId,
+          nodes: state.nodes.map(({ id, addresses }) => ({ id, addresses })),
+          shards: state.shards.length,
+          replicas: Math.min(state.replicas, state.nodes.length),
+        });
+      });
+    });
+  }
+
+  /** Sends the first state to every founding node. One that is away finds the cluster by its `--join` addresses later. */
+  private spreadGenesis(state: MetaState, bytes: Uint8Array, done: () => void): void {
+    const others = state.nodes.filter((node) => node.instanceId !== this.deps.self.instanceId);
+    let left = others.length;
+    if (left === 0) done();
+    for (const node of others) {
+      const send = (attempt: number): void => {
+        this.found(node, 'genesis', node.id, bytes, (problem) => {
+          if (problem !== '' && attempt < 20) {
+            this.deps.timers.after(HELLO_MS, () => send(attempt + 1));
+            return;
+          }
+          if (problem !== '')
+            this.deps.logger.warn('node did not take the genesis', { node: node.id, problem });
+          if (--left === 0) done();
+        });
+      };
+      send(0);
+    }
+  }
+
+  private found(
+    other: Pick<Instance, 'addresses' | 'versions'>,
+    step: ControlMethods['found']['request']['step'],
+    nodeId: NodeId,
+    state: Uint8Array,
+    done: (problem: string) => void,
+  ): void {
+    const request = { step, founder: this.deps.self, nodeId, state };
+    callNode(this.deps.client, other, 'found', request, CALL_MS, (failure, response) => {
+      if (response === null) done(failure?.message ?? 'no answer');
+      else done(response.accepted ? '' : response.reason);
+    });
+  }
+
+  private failFounding(code: ControlFailure['code'], message: string): void {
+    const founding = this.founding;
+    this.founding = null;
+    founding?.reply({ code, message }, null);
+  }
+}

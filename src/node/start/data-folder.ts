@@ -1,0 +1,106 @@
+/**
+ * Watches the data folder: that the disk has space, that the folder is still the one that was opened, and that the file FORMAT
+ * has the cluster's version.
+ */
+import { isError } from '../../base/index.js';
+import type { ErrorReason, Fatal } from '../../base/index.js';
+import type { NodeSettings } from '../../settings/index.js';
+import { DiskGuard, FolderGuard, raiseFormat, StorageError } from '../../storage/index.js';
+import type { NodePorts } from '../api.js';
+
+export interface DataFolderDeps {
+  readonly ports: NodePorts;
+  readonly settings: NodeSettings;
+  /** Drawn at this start of the node. */
+  readonly nonce: string;
+  readonly fatal: Fatal;
+  /** Free disk space is below the reserve. */
+  readonly onLow: () => void;
+}
+
+export class DataFolder {
+  private readonly space: DiskGuard;
+  private readonly presence: FolderGuard;
+  private stopped = false;
+  /** The version that FORMAT should have, and whether it is being written. */
+  private formatVersion = 0;
+  private isRaisingFormat = false;
+
+  constructor(private readonly deps: DataFolderDeps) {
+    const { ports, settings, nonce, fatal, onLow } = deps;
+    const { logger, files, timers, metrics } = ports;
+    const folder = settings.data;
+    this.space = new DiskGuard({ folder, files, timers, logger, metrics, ...settings.disk }, (state) => {
+      logger.warn('disk space', { state, freeBytes: this.space.freeBytes });
+      if (state === 'low') onLow();
+    });
+    this.presence = new FolderGuard({ folder: `${folder}/log`, files, timers, mark: nonce }, () => {
+      const gone = this.goneError();
+      fatal('disk', gone.message, gone);
+    });
+  }
+
+  /** Finds out whether a disk error means that the whole folder is gone. `done` gets null when it is there. */
+  explain(cause: unknown, done: (gone: StorageError | null) => void): void {
+    const isMissing = isError(cause) && /ENOENT|No such file/.test(cause.message);
+    if (isMissing) this.presence.isGone((isGone) => done(isGone ? this.goneError() : null));
+    else done(null);
+  }
+
+  private goneError(): StorageError {
+    const what = `the data directory ${this.deps.settings.data} was removed, or exchanged for another one, while the node ran`;
+    return new StorageError('FOLDER_GONE', what);
+  }
+
+  start(): void {
+    const { logger } = this.deps.ports;
+    this.space.start((error) => {
+      if (error !== null) logger.warn('free disk space is unknown', { error: String(error) });
+    });
+    this.presence.start((error) => {
+      if (error !== null)
+        logger.warn('a removal of the data directory would not be noticed', { error: String(error) });
+    });
+  }
+
+  stop(): void {
+    this.stopped = true;
+    this.space.stop();
+    this.presence.stop();
+  }
+
+  /** Why writes of clients are refused; null when there is space for them. */
+  writeRefusal(): ErrorReason | null {
+    return this.space.state === 'low' ? 'DISK_FULL' : null;
+  }
+
+  hasRoomFor(bytes: number): boolean {
+    return this.space.hasSpaceFor(bytes);
+  }
+
+  /** Deletes the ballast file, so that the next start has space to truncate the log. */
+  giveUpBallast(done: () => void): void {
+    this.space.giveUpBallast(done);
+  }
+
+  /** Writes the cluster's version to FORMAT, so that an older build refuses the folder before it opens anything. */
+  raiseFormat(clusterVersion: number): void {
+    if (clusterVersion <= this.formatVersion) return;
+    this.formatVersion = clusterVersion;
+    if (this.isRaisingFormat) return;
+    this.isRaisingFormat = true;
+    const { ports, settings, fatal } = this.deps;
+    raiseFormat(ports.files, settings.data, clusterVersion, (error) => {
+      this.isRaisingFormat = false;
+      if (this.stopped) return;
+      if (error !== null) {
+        fatal('disk', 'writing FORMAT failed', error);
+        return;
+      }
+      const { formatVersion } = this;
+      if (formatVersion === clusterVersion) return;
+      this.formatVersion = clusterVersion;
+      this.raiseFormat(formatVersion);
+    });
+  }
+}

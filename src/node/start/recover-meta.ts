@@ -1,0 +1,253 @@
+/**
+ * Recovers the meta group from the replica in a stopped node's directory, after most of its replicas were lost
+ * (docs/decisions/0018-lost-majority.md). Without the meta group no node coordinates, so an administrator does this, and it
+ * changes the files.
+ */
+import {
+  COORDINATOR_SINCE,
+  HISTORIES_SINCE,
+  META_GROUP,
+  QuorateError,
+  type LogIndex,
+  type NodeId,
+  type Term,
+} from '../../base/index.js';
+import { lossesOf, quorumOf, type ReplicaReport, type ReportOf } from '../../coordinator/index.js';
+import { encodeMetaRecovered, historyOf, MetaMachine, successorId, VERSION_GAP } from '../../meta/index.js';
+import {
+  openCheckpoints,
+  openLogStore,
+  readSecretFile,
+  type CheckpointPointer,
+  type LogStore,
+  type RecoveredGroup,
+} from '../../storage/index.js';
+import type { Entropy } from '../../ports/index.js';
+import type { NodePorts } from '../api.js';
+import { decodeMembership, VALUE_MEMBER, type Membership } from './node-identity.js';
+import { successorOf } from '../replicas/replica-replacement.js';
+import { surveyReplicas, type FoundReplica } from '../cluster/replica-survey.js';
+
+export type RecoveryPorts = Pick<
+  NodePorts,
+  | 'authenticator'
+  | 'clock'
+  | 'compressor'
+  | 'controlClient'
+  | 'crc32'
+  | 'entropy'
+  | 'files'
+  | 'logger'
+  | 'metrics'
+  | 'openStore'
+  | 'timers'
+>;
+
+/**
+ * The number of a recovery is higher than the last one by 1 to HISTORY_STEPS_MAX. The step is drawn at random and by the node's
+ * id, so that two nodes that are recovered without knowing of each other get different numbers.
+ */
+const NODES_TOLD_APART = 64;
+const HISTORY_STEPS_MAX = 64 * NODES_TOLD_APART;
+
+export interface MetaRecovery {
+  readonly clusterId: string;
+  /** The node that the directory belongs to. */
+  readonly nodeId: NodeId;
+  /** The replica is the only voter already: the node only has to be started. */
+  readonly isAlone: boolean;
+  readonly losses: readonly string[];
+}
+
+type Done = (error: Error | null, recovery: MetaRecovery | null) => void;
+
+/** `isDry`: changes nothing, and tells what would be lost. */
+export function recoverMeta(ports: RecoveryPorts, folder: string, isDry: boolean, done: Done): void {
+  // To open a folder that does not exist would create it.
+  ports.files.readAll(`${folder}/FORMAT`, (formatError, bytes) => {
+    if (formatError !== null || bytes === null) {
+      done(formatError ?? refusal(`${folder} is no data directory of a node`), null);
+      return;
+    }
+    openLogStore({ ...ports, folder, storePath: `${folder}/log`, sync: true }, (error, store) => {
+      if (store === null) done(error, null);
+      else
+        recoverIn(ports, folder, store, isDry, (failure, recovery) =>
+          store.close((closeError) => done(failure ?? closeError, recovery)),
+        );
+    });
+  });
+}
+
+function refusal(message: string): QuorateError {
+  return new QuorateError('REFUSED', message);
+}
+
+function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry: boolean, done: Done): void {
+  const { groups, values } = store.recovered;
+  const stored = values.get(VALUE_MEMBER);
+  const group = groups.find((found) => found.group === META_GROUP);
+  if (stored === undefined || stored.length === 0) {
+    done(refusal(`${folder} belongs to a node that is no member of a cluster`), null);
+    return;
+  }
+  const membership = decodeMembership(stored);
+  const { nodeId, clusterId, state } = membership;
+  const holders = state.metaGroup.replicas.map(({ node }) => node).join(', ');
+  if (group === undefined || state.clusterVersion < COORDINATOR_SINCE) {
+    const why =
+      group === undefined
+        ? `node ${nodeId} has no copy of the cluster's state: nodes ${holders} had one`
+        : `the cluster is at version ${state.clusterVersion}, and this needs ${COORDINATOR_SINCE}`;
+    done(refusal(why), null);
+    return;
+  }
+  const { configuration } = group;
+  const { voters, outgoing } = configuration;
+  if (voters.length === 1 && voters[0] === group.replica && outgoing.length === 0) {
+    done(null, { clusterId, nodeId, isAlone: true, losses: [] });
+    return;
+  }
+  // All nodes are asked: the group may have moved, or may have been recovered on another node, since this one ran.
+  const others = state.nodes.filter((node) => node.id !== nodeId && node.state !== 'removed');
+  const decide = (reportOf: ReportOf, found: readonly FoundReplica[]): void => {
+    // A node that refuses this one is alive, and may be part of a majority.
+    const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
+    if (refused !== undefined) {
+      done(refusal(`a node that runs can't be asked: ${refused}`), null);
+      return;
+    }
+    const members = [...membersOf(membership, group, reportOf), ...strangersOf(membership, found)];
+    // The replica here counts: it only has to be started.
+    const quorum = quorumOf(members);
+    if (quorum !== null) {
+      const names = quorum.map(({ name }) => name).join(', ');
+      done(refusal(`the meta group has a majority once node ${nodeId} is started: ${names}`), null);
+      return;
+    }
+    const later = found.find(({ report }) => isLater(report.version, configuration.version));
+    if (later !== undefined) {
+      const where = `replica ${later.replica} on node ${later.node}`;
+      done(refusal(`the meta group was recovered elsewhere since then: go on from ${where}`), null);
+      return;
+    }
+    const recovery = {
+      clusterId,
+      nodeId,
+      isAlone: false,
+      losses: lossesOf('the meta group', members, group.lastIndex),
+    };
+    if (isDry) done(null, recovery);
+    else
+      dropBroken(ports, folder, store, group, () =>
+        succeed(ports, store, membership, group, (error) => done(error, error === null ? recovery : null)),
+      );
+  };
+  readSecretFile(ports, folder, (error, secret) => {
+    if (error !== null) return done(error, null);
+    ports.authenticator?.setCredentials({ address: '', nodeId, secret });
+    surveyReplicas(ports.controlClient, META_GROUP, others, decide);
+  });
+}
+
+/** Whether a version is from a recovery with a higher number. */
+function isLater(version: number, than: number): boolean {
+  return historyOf({ configurationVersion: version }) > historyOf({ configurationVersion: than });
+}
+
+function membersOf({ nodeId, state }: Membership, group: RecoveredGroup, reportOf: ReportOf) {
+  const { configuration, hardState, lastIndex, suspect } = group;
+  const { version, voters, outgoing } = configuration;
+  const { commit } = hardState;
+  const own: ReplicaReport = {
+    isLeading: false,
+    applied: commit,
+    commit,
+    lastIndex,
+    suspect,
+    version,
+    voters,
+    outgoing,
+  };
+  return state.metaGroup.replicas.map(({ replica, node }) => ({
+    replica,
+    name: `replica ${replica} on node ${node}`,
+    report: node === nodeId ? own : reportOf(node, replica),
+  }));
+}
+
+/** Replicas of the meta group that this node did not know. */
+function strangersOf({ state }: Membership, found: readonly FoundReplica[]) {
+  const { replicas } = state.metaGroup;
+  return found
+    .filter(
+      ({ node, replica }) => !replicas.some((known) => known.node === node && known.replica === replica),
+    )
+    .map(({ node, replica, report }) => ({
+      replica,
+      name: `replica ${replica} on node ${node}`,
+      report,
+    }));
+}
+
+/**
+ * Drops damaged checkpoints now. A node that is started would drop them too, but then its replica would be suspect, with no
+ * leader to replace it.
+ */
+function dropBroken(
+  ports: RecoveryPorts,
+  folder: string,
+  store: LogStore,
+  { checkpoints }: RecoveredGroup,
+  done: () => void,
+): void {
+  const files = openCheckpoints({ ...ports, folder });
+  const check = (pointer: CheckpointPointer | undefined, left: readonly CheckpointPointer[]): void => {
+    if (pointer === undefined) {
+      done();
+      return;
+    }
+    const machine = new MetaMachine(() => undefined);
+    files.load(META_GROUP, pointer, machine.loader(), (error) => {
+      if (error !== null) store.dropCheckpoint(META_GROUP, pointer.file);
+      check(left[0], left.slice(1));
+    });
+  };
+  check(checkpoints[0], checkpoints.slice(1));
+}
+
+function succeed(
+  { clock, entropy }: RecoveryPorts,
+  store: LogStore,
+  { nodeId, state }: Membership,
+  { configuration, hardState, termRuns }: RecoveredGroup,
+  done: (error: Error | null) => void,
+): void {
+  const { highestId, configurationVersion } = state.metaGroup;
+  const steps = state.clusterVersion < HISTORIES_SINCE ? 1 : drawSteps(entropy, nodeId);
+  const version = Math.max(configurationVersion, configuration.version) + steps * VERSION_GAP;
+  const history = historyOf({ configurationVersion: version });
+  const replica = successorId(Math.max(highestId, configuration.highestId), history);
+  const members = {
+    configurationVersion: version,
+    highestId: replica,
+    replicas: [{ replica, node: nodeId, isLearner: false }],
+  };
+  const successor = successorOf({
+    node: nodeId,
+    replica,
+    version,
+    term: hardState.term,
+    command: encodeMetaRecovered(state, members),
+    stampMs: Math.floor(clock.wallMs()),
+  });
+  const termAt = (index: LogIndex): Term => termRuns.findLast((run) => run.index <= index)?.term ?? 0;
+  if (store.succeed(META_GROUP, successor, termAt) === null)
+    done(refusal("the copy of the cluster's state here is not whole: take another node"));
+  else store.flush(done);
+}
+
+function drawSteps(entropy: Entropy, nodeId: NodeId): number {
+  const chance = entropy.below(HISTORY_STEPS_MAX / NODES_TOLD_APART);
+  return 1 + chance * NODES_TOLD_APART + (nodeId % NODES_TOLD_APART);
+}
