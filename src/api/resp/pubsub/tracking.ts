@@ -148,12 +148,15 @@ export class Tracking implements KeyChangeListener {
     });
   }
 
+  /**
+   * The keys stay in the table, where Redis drops them. A client may keep a value whose reply it gets together with this message,
+   * as node-redis does. It would never hear of that key again.
+   */
   private scheduleFlush(): void {
     if (this.isFlushScheduled || this.clients.size === 0) return;
     this.isFlushScheduled = true;
     this.timers.after(FLUSH_DELAY_MS, () => {
       this.isFlushScheduled = false;
-      this.keys.clear();
       for (const client of this.clients) {
         if (client.options.isBroadcast ? client.isReady : client.hasKeys) client.tell(this.w, null);
         client.hasKeys = false;

@@ -73,6 +73,16 @@ describe('a tracking client', () => {
     expect(news()).toBe(`_\r\n${ALL}`);
   });
 
+  it('is still told of a key whose value it got together with the order to forget everything', () => {
+    const { w, client, writer } = tracking();
+    w.node(2).send(client, 'GET a\r\n');
+    w.ask(1, writer, 'FLUSHALL\r\n');
+    w.advance(20);
+    const news = newsOf(client);
+    w.ask(1, writer, 'SET a 1\r\n');
+    expect(news()).toBe(invalidate('a'));
+  });
+
   it('with prefixes is told of every key that has one, whether it has read it or not', () => {
     const { w, client, writer } = tracking('BCAST PREFIX user: PREFIX item:');
     const news = newsOf(client);
