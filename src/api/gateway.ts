@@ -19,7 +19,7 @@ import {
 } from '../base/index.js';
 import { CommandFlag, consistencyOf, isInLog, maxStalenessMsOf, type CommandSink } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { isWriteOp } from '../kv/index.js';
+import { isClientWrite, isWriteOp } from '../kv/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
 import { CommandAnswers } from './command-answers.js';
@@ -53,6 +53,8 @@ export interface GatewayDeps {
   readonly inflightBytesMax: number;
   /** Why client writes are refused now (the disk is nearly full), or null. */
   readonly writeRefusal: () => ErrorReason | null;
+  /** Why the cluster is read-only, or null. The shards enforce it; the gateway keeps refused writes out of their logs. */
+  readonly readOnlyReason: () => string | null;
   /** Grants the node's own session. */
   readonly sessions: SessionGrants;
 }
@@ -162,6 +164,11 @@ export class Gateway implements CommandGateway, CommandSink {
     const refusal = isWrite ? this.deps.writeRefusal() : null;
     if (refusal !== null) {
       answers.failSoon(handle, refusal, 'this node is short of disk space');
+      return;
+    }
+    const readOnlyReason = isWrite ? this.deps.readOnlyReason() : null;
+    if (readOnlyReason !== null && isClientWrite(bytes, start, end)) {
+      answers.failSoon(handle, 'READ_ONLY', readOnlyReason);
       return;
     }
     if (this.isStopped) {

@@ -66,6 +66,8 @@ export const CLUSTER_SECRET_SINCE = 6;
 export const TRANSACTIONS_SINCE = 6;
 /** From this version on shards have rules by key prefix (docs/decisions/0047-rules-by-prefix.md). */
 export const RULES_SINCE = 6;
+/** From this version on shards can be read-only (docs/decisions/0057-read-only-cluster.md). */
+export const READ_ONLY_SINCE = 6;
 
 /** From this version on the meta group stores users (docs/decisions/0045-users.md). */
 export const USERS_SINCE = 6;

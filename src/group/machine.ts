@@ -13,6 +13,7 @@ import type {
   Rule,
   ShardRules,
   ValueLengths,
+  ReadOnlyMode,
 } from '../kv/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 
@@ -85,6 +86,7 @@ export interface Machine extends StateMachine {
 
 /** What a leader needs to know to keep a shard within its budget (writes/write-admission.ts). */
 export interface MachineMemory extends ValueLengths {
+  readonly readOnly: ReadOnlyMode;
   /** The sum of the items' charges. */
   readonly charge: number;
   readonly itemCount: number;

@@ -8,7 +8,9 @@ export {
   beginNestedCommands,
   beginTransaction,
   finishTransaction,
+  isClientWrite,
   putWatchedKey,
+  putWriter,
   TRANSACTION_COMMANDS_MAX,
 } from './encoding/transaction-encoding.js';
 export { beginScript } from './encoding/script-encoding.js';
@@ -56,5 +58,6 @@ export type { ShardRules } from './rules/shard-rules.js';
 export { SESSION_WINDOW } from './sessions/session.js';
 export { SESSION_LIFETIME_MS_MAX } from './sessions/sessions.js';
 export type { DatabaseFigures } from './state/databases.js';
+export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { Item } from './table/item.js';
 export type { ItemRef } from './table/table.js';

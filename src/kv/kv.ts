@@ -47,6 +47,8 @@ import { CommandContext, WORK_BYTES_MAX, WrongShardError } from './commands/comm
 import { COMMAND_HEADER_BYTES, hasSession } from './encoding/session-fields.js';
 import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseFigures, Databases } from './state/databases.js';
+import type { ReadOnlyMode } from './state/read-only.js';
+import { isClientWrite } from './encoding/transaction-encoding.js';
 import { ShardState } from './state/shard-state.js';
 import type { ScriptRunner } from './scripts/script-runner.js';
 import type { ItemRef } from './table/table.js';
@@ -126,6 +128,7 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly charge: number;
   readonly budget: Budget;
   readonly rules: ShardRules;
+  readonly readOnly: ReadOnlyMode;
   /** See `encodeRuleCommand` in rules/rule-commands.ts. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict; null without a budget, or if neither the policy nor a rule lets any go. */
@@ -331,6 +334,10 @@ class ShardKv implements Kv {
     return this.state.budget;
   }
 
+  get readOnly(): ReadOnlyMode {
+    return this.state.readOnly;
+  }
+
   get rules(): ShardRules {
     return this.state.rules;
   }
@@ -453,6 +460,10 @@ class ShardKv implements Kv {
       digest.integer(state.budget.itemsMax);
     }
     if (state.rules.version !== 0) state.rules.mixInto(digest);
+    if (state.readOnly.version !== 0) {
+      digest.integer(state.readOnly.version);
+      digest.integer(state.readOnly.isOn ? state.readOnly.writer + 1 : 0);
+    }
     digest.end();
     digest.a = (digest.a + state.sessions.sumA) | 0;
     digest.b = (digest.b + state.sessions.sumB) | 0;
@@ -536,9 +547,11 @@ class ShardKv implements Kv {
       this.state.select(database, !isWriteOp(op));
       const inSession = writesAllowed && isWriteOp(op) && hasSession(bytes, start);
       if (inSession && !this.admit(start, out)) return;
-      const versioned = wantsVersion(bytes, start);
+      const isRefused = this.state.readOnly.isOn && isClientWrite(bytes, start, end);
+      const versioned = !isRefused && wantsVersion(bytes, start);
       if (versioned) beginVersioned(context, op);
-      runCommand(context, op, writesAllowed);
+      if (isRefused) putError(out, KvError.readOnly);
+      else runCommand(context, op, writesAllowed);
       if (versioned) finishVersioned(context, mark);
       if (inSession) this.state.sessions.keep(out.buffer, mark, out.length);
     } catch (error) {

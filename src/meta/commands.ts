@@ -27,6 +27,7 @@ import {
   META_GROUP,
   REPORTS_CHECKED_SINCE,
   USERS_SINCE,
+  READ_ONLY_SINCE,
   type GroupId,
   type MapVersion,
   type VersionRange,
@@ -107,10 +108,10 @@ export function encodeReport(group: GroupId, members: GroupMembers): Uint8Array 
   return w.take();
 }
 
-export function encodeSetting(name: string, value: string): Uint8Array {
+export function encodeSetting(name: string, value: string, expected = ''): Uint8Array {
   const w = new ByteWriter(128);
   w.u8(CommandKind.set);
-  encodeSettingOperands(w, name, value);
+  encodeSettingOperands(w, name, value, expected);
   return w.take();
 }
 
@@ -160,7 +161,7 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
       return report(state, group, decodeMembers(r));
     }
     case CommandKind.set: {
-      const settings = withSetting(state.settings, r);
+      const settings = withSetting(state.settings, r, state.clusterVersion >= READ_ONLY_SINCE);
       if (settings === state.settings) return { state, nodeId: 0 };
       const refusal = refusalOfReplicas(state, settings);
       if (refusal !== null) return refused(state, 'REFUSED', refusal);

@@ -65,20 +65,30 @@ export function decodeMemory(r: ByteReader): MemoryState {
   return { settings, shares };
 }
 
-/** Operands of `set`. An empty value resets the setting to its default. */
-export function encodeSettingOperands(w: ByteWriter, name: string, value: string): void {
+/**
+ * Operands of `set`. An empty value resets the setting to its default. With `expected`, from cluster version 6 on,
+ * nothing is changed unless the setting has that value; one that was never set has `off`.
+ */
+export function encodeSettingOperands(w: ByteWriter, name: string, value: string, expected = ''): void {
   w.string16(name);
   w.string16(value);
+  if (expected !== '') w.string16(expected);
 }
 
 /** The settings after the command; the same list when nothing changed. */
-export function withSetting(settings: readonly ClusterSetting[], r: ByteReader): readonly ClusterSetting[] {
+export function withSetting(
+  settings: readonly ClusterSetting[],
+  r: ByteReader,
+  isConditionKnown = false,
+): readonly ClusterSetting[] {
   const name = r.string16();
   const value = r.string16();
+  const expected = isConditionKnown && r.remaining > 0 ? r.string16() : null;
   if (r.remaining > 0 || name === '' || name.length > SETTING_NAME_MAX || value.length > SETTING_VALUE_MAX)
     throw new RangeError('malformed setting');
   const known = settings.find((setting) => setting.name === name);
   if ((known?.value ?? '') === value) return settings;
+  if (expected !== null && expected !== (known?.value ?? 'off')) return settings;
   const others = settings.filter((setting) => setting !== known);
   if (value === '') return others;
   if (others.length >= SETTINGS_MAX) throw new RangeError(`more than ${SETTINGS_MAX} settings`);

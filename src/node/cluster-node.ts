@@ -63,6 +63,7 @@ import { PrefixRules } from './replicas/prefix-rules.js';
 import { ReplicaLoader } from './replicas/replica-loader.js';
 import { ShardCheckpoints } from './replicas/shard-checkpoints.js';
 import { ShardVerifier } from './replicas/shard-verify.js';
+import { ReadOnlySwitch } from './replicas/read-only-switch.js';
 import { ShardVersions } from './replicas/shard-versions.js';
 
 /** A leader that was silent for this long may have changed keys without telling (links carry a frame about once a second). */
@@ -257,6 +258,12 @@ export class ClusterNode {
       redisOperations,
       new ShardVersions(host, options.state.clusterVersion),
       this.rules,
+      new ReadOnlySwitch({
+        host,
+        view: this.view,
+        clock: options.ports.clock,
+        metrics: options.ports.metrics,
+      }),
       new MetaBootstrap(host, options.state),
       this.book,
       this.seeds,

@@ -7,6 +7,12 @@ import { FORMER_EVICTION_POLICY, NO_EVICTION_SINCE } from '../base/index.js';
 import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
 import { readKeyspaceEvents } from './keyspace-events.js';
 import { nearestName } from './nearest.js';
+import {
+  parseReadOnly,
+  READ_ONLY_REASON_LENGTH_MAX,
+  readReadOnly,
+  type ReadOnlySetting,
+} from './read-only.js';
 import type { ListenerKind, Network } from '../ports/index.js';
 import { parseAuditRules, parseNetworks, type AuditRule } from './access-settings.js';
 
@@ -25,6 +31,7 @@ const MOVE_BYTES_PER_SECOND_MIN = 64 * 1024;
 const NODE = 'node';
 const OFF = 'off';
 const ALL = 'all';
+const ISO_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 /** The meta group stores no longer value. */
 const VALUE_LENGTH_MAX = 1024;
 
@@ -53,6 +60,10 @@ export interface ClusterSettings {
   /** The networks that may connect to each listener; null: all. */
   readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
   readonly auditRules: readonly AuditRule[];
+  /** Null: clients may write. */
+  readonly readOnly: ReadOnlySetting | null;
+  /** The time up to which the writer of a read-only cluster has copied its source, in ms since the epoch; 0: none. */
+  readonly copiedUpToMs: number;
 }
 
 interface Row {
@@ -190,6 +201,18 @@ export const CLUSTER_SETTINGS = {
     accepts: `rules such as prefix=session:,user=shop,oneIn=100 with blanks between them, or ${OFF}`,
     read: wordOr(OFF, parseAuditRules),
   },
+  readOnly: {
+    help: 'refuses the writes of all clients, and tells them this reason',
+    fallback: OFF,
+    accepts: `a reason in one line of at most ${READ_ONLY_REASON_LENGTH_MAX} characters, or ${OFF}`,
+    read: readReadOnly,
+  },
+  'readOnly.copiedUpTo': {
+    help: 'the time up to which a following cluster has all writes of its source; quorate follow keeps it',
+    fallback: OFF,
+    accepts: `a time such as 2030-01-31T12:00:00.000Z, or ${OFF}`,
+    read: (text) => (text === OFF || (ISO_TIME.test(text) && Date.parse(text) > 0) ? text : null),
+  },
 } as const satisfies Record<string, Row>;
 
 export type ClusterSettingName = keyof typeof CLUSTER_SETTINGS;
@@ -250,6 +273,7 @@ function readSettings({ clusterVersion, settings }: SettingsState): ClusterSetti
     return describeClusterSetting(name, value ?? clusterSettingDefault(name, clusterVersion));
   };
   const allowed = (listener: ListenerKind): Network[] | null => parseNetworks(textOf(`allow.${listener}`));
+  const readOnly = parseReadOnly(textOf('readOnly'));
   return {
     evictionPolicy: EVICTION_POLICIES.find((policy) => policy === textOf('eviction.policy')) ?? 'none',
     memoryBytesMax: parseByteSize(textOf('memory.max')) ?? 0,
@@ -264,5 +288,8 @@ function readSettings({ clusterVersion, settings }: SettingsState): ClusterSetti
     keyspaceEvents: textOf('notify.keyspaceEvents').replace(OFF, ''),
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],
+    readOnly,
+    copiedUpToMs:
+      readOnly === null || readOnly.writer === 0 ? 0 : Date.parse(textOf('readOnly.copiedUpTo')) || 0,
   };
 }

@@ -7,6 +7,12 @@ export * from './names.js';
 export * from './cluster-settings.js';
 export * from './rules/index.js';
 export { readKeyspaceEvents, wantsKeyspaceEvents } from './keyspace-events.js';
+export {
+  parseReadOnly,
+  READ_ONLY_REASON_LENGTH_MAX,
+  readOnlyText,
+  type ReadOnlySetting,
+} from './read-only.js';
 export { isLabels, weightInHundredths } from './labels.js';
 export { feedBytesMax, memoryPlan, tailBytesMax, type MemoryPlan } from './memory-plan.js';
 export { describeByteSize, parseByteSize, parseDurationMs } from './units.js';

@@ -20,6 +20,7 @@ export const ACTS = {
   persist: { name: 'persist', categories: ['keyspace', 'write', 'fast'] },
   scan: { name: 'scan', categories: ['keyspace', 'read', 'slow'] },
   clear: { name: 'flushdb', categories: ['keyspace', 'write', 'slow', 'dangerous'] },
+  select: { name: 'select', categories: ['fast', 'connection'] },
 
   readSettings: administrative('config|get'),
   changeSettings: administrative('config|set'),

@@ -1,6 +1,6 @@
 /** Checks the operations of one login of a gRPC client: rights, then quotas. It also records them in the audit trail. */
 import { ACTS, KeyUse, type AccessControl, type Act, type AuditEvent, type Login } from '../access/index.js';
-import { decodeUtf8, type ErrorReason, type MonoMs } from '../../base/index.js';
+import { decodeUtf8, EMPTY_BYTES, type ErrorReason, type MonoMs } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
 import type { KeyOperation, Refusal } from './operation.js';
 
@@ -66,6 +66,13 @@ export class OperationGuard {
     const { act, uses } = NEEDS[kind];
     if (!isChecked || permissions.allowsOnKey(act, uses, bytes, keyStart, keyEnd)) return null;
     return this.deny(act, bytes.subarray(keyStart, keyEnd), 'this key');
+  }
+
+  /** For an act without keys. */
+  checkAct(act: Act): Refusal | null {
+    const { isChecked, permissions } = this.login.principal;
+    if (!isChecked || permissions.grantsFor(act).length > 0) return null;
+    return this.deny(act, EMPTY_BYTES, 'this cluster');
   }
 
   checkPrefix(act: Act, uses: number, prefix: Uint8Array): Refusal | null {

@@ -37,6 +37,7 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'PREFIX_FULL',
     message: 'the prefix of the key has reached its memory limit (see quorate rules list)',
   },
+  [KvError.readOnly]: { reason: 'READ_ONLY', message: 'the cluster is read-only; quorate status says why' },
   [KvError.tooMuchWork]: { reason: 'TOO_LARGE', message: 'the values are too long for this command' },
   [KvError.transactionTooLarge]: {
     reason: 'TOO_LARGE',

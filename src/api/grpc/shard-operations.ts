@@ -17,11 +17,15 @@ import {
   appendCommand,
   beginCommand,
   beginNestedCommands,
+  DATABASE_COUNT,
   encodeScan,
+  finishTransaction,
   KEY_BYTES_MAX,
   KvError,
   Op,
+  putDatabase,
   putWatchedKey,
+  putWriter,
   SCAN_COUNT_MAX,
   SCAN_PATTERN_BYTES_MAX,
   skipResult,
@@ -53,6 +57,8 @@ const OTHER_SHARD = invalid(
 );
 /** Rights and quotas are checked for each key, so a transaction without keys would pass them all. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
+const NO_READ = invalid('a transaction with is_read has only gets, and no writer');
+const NO_SUCH_DATABASE = invalid(`databases have the numbers 0 to ${DATABASE_COUNT - 1}`);
 const TOO_MANY_STEPS: Refusal = {
   reason: 'TOO_LARGE',
   message: `a transaction has at most ${TRANSACTION_COMMANDS_MAX} operations, and as many comparisons`,
@@ -123,14 +129,18 @@ export class ShardOperation {
   }
 
   private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Refusal | null {
-    const { prefix, cursor, count } = SCAN_OPERATION.decode(body);
+    const { prefix, cursor, count, database } = SCAN_OPERATION.decode(body);
+    const refusal = this.checkDatabase(database);
+    if (refusal !== null) return refusal;
     if (prefix.length >= SCAN_PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const escaped = [...prefix].flatMap((byte) =>
       GLOB_CHARACTERS.includes(byte) ? [BACKSLASH, byte] : [byte],
     );
     if (escaped.length >= SCAN_PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const pattern = prefix.length === 0 ? null : Uint8Array.of(...escaped, STAR);
+    const start = w.length;
     encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern);
+    putDatabase(w.buffer, start, database);
     this.audit(this.guard.samplePrefix(ACTS.scan, prefix));
     return this.guard.admitPrefix(ACTS.scan, KeyUse.read, prefix, nowMs);
   }
@@ -151,21 +161,27 @@ export class ShardOperation {
   ): Refusal | null {
     const { guard, deps } = this;
     if (deps.clusterVersion() < TRANSACTIONS_SINCE) return KV_REFUSALS[KvError.notServedYet];
-    const { comparisons } = TRANSACTION_COMPARISONS.decode(body);
+    const { comparisons, database, writer, isRead } = TRANSACTION_COMPARISONS.decode(body);
     const step = new PipelineRequestReader().reset(body);
-    if (comparisons.length + step.count === 0) return EMPTY_TRANSACTION;
+    if (comparisons.length + step.count === 0 && writer === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
+    const denial =
+      this.checkDatabase(database) ??
+      (writer === 0 ? null : (guard.ended ?? guard.checkAct(ACTS.changeSettings)));
+    if (denial !== null) return denial;
 
+    const start = w.length;
     beginCommand(w, Op.transaction, headerFlags);
-    w.u32(comparisons.length);
+    w.u32(comparisons.length + (writer === 0 ? 0 : 1));
+    if (writer !== 0) putWriter(w, writer);
     for (const { key, version } of comparisons) {
       if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
       if (this.shardOf(key, 0, key.length) !== shard) return OTHER_SHARD;
       const refusal = guard.admit(readOf(key), key, nowMs);
       if (refusal !== null) return refusal;
-      putWatchedKey(w, 0, version, key);
+      putWatchedKey(w, database, version, key);
     }
-    w.putU32(beginNestedCommands(w) - 4, step.count);
+    const commandsAt = beginNestedCommands(w);
     const command = new ByteWriter(256);
     while (step.next()) {
       if (this.shardOf(body, step.keyStart, step.keyEnd) !== shard) return OTHER_SHARD;
@@ -174,11 +190,19 @@ export class ShardOperation {
         encodeOperation(command, step, body, body, deps.limits.valueBytesMax, 'nested') ??
         guard.admit(step, body, nowMs);
       if (refusal !== null) return refusal;
+      putDatabase(command.buffer, 0, database);
       appendCommand(w, command.buffer, 0, command.length);
       this.steps.push({ id: step.id, kind: step.kind, flags: resultFlags(step) | ResultFlag.nested });
       this.audit(guard.sample(step, body));
     }
+    if (isRead && (writer !== 0 || this.steps.some(({ kind }) => kind !== OperationKind.get))) return NO_READ;
+    finishTransaction(w, start, commandsAt, this.steps.length, isRead);
     return w.length > deps.limits.commandBytesMax ? TRANSACTION_TOO_LARGE : null;
+  }
+
+  private checkDatabase(database: number): Refusal | null {
+    if (database === 0) return null;
+    return database < DATABASE_COUNT ? this.guard.checkAct(ACTS.select) : NO_SUCH_DATABASE;
   }
 
   /** The reader is behind the tag of the transaction's array. Returns a `TransactionResult`. */

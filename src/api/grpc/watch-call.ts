@@ -167,7 +167,14 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     this.owner.onEnded(this);
   }
 
-  private start({ prefixes, keys, withValues, from, fromOldest }: WatchRequest): Refusal | null {
+  private start({
+    prefixes,
+    keys,
+    withValues,
+    allDatabases,
+    from,
+    fromOldest,
+  }: WatchRequest): Refusal | null {
     const { gateway } = this.deps;
     const all = [...prefixes, ...keys];
     if (all.length === 0) return NO_FILTER;
@@ -178,7 +185,7 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
 
     // Copies, because views would keep the whole request in memory.
     const copies = (list: readonly Uint8Array[]): Uint8Array[] => list.map((bytes) => copyBytes(bytes));
-    const filter = { prefixes: copies(prefixes), keys: copies(keys), withValues };
+    const filter = { prefixes: copies(prefixes), keys: copies(keys), withValues, allDatabases };
     const refusal = this.refusalOf(filter);
     if (refusal !== null) return refusal;
     for (const bytes of all) this.guard.record(this.guard.samplePrefix(WATCH, bytes), null);
@@ -196,8 +203,8 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     return null;
   }
 
-  private refusalOf({ prefixes, keys }: ChangesFilter): Refusal | null {
-    let refusal = this.guard.ended;
+  private refusalOf({ prefixes, keys, allDatabases }: ChangesFilter): Refusal | null {
+    let refusal = this.guard.ended ?? (allDatabases === true ? this.guard.checkAct(ACTS.select) : null);
     for (const prefix of prefixes) refusal ??= this.guard.checkPrefix(ACTS.get, KeyUse.read, prefix);
     for (const key of keys) refusal ??= this.guard.check(readOf(key), key);
     return refusal;
@@ -246,7 +253,7 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     shard.probeOfRead = null;
     this.readCount--;
     this.scheduleTurn();
-    const result = changesIn(bytes, start, end);
+    const result = changesIn(bytes, start, end, this.filter?.allDatabases === true);
     if (result === null) return this.retryLater(shard);
     this.guard.chargeReply(end - start);
 
@@ -291,10 +298,10 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
 }
 
 /** Null if the read has failed, or another node has sent a result that is cut off. */
-function changesIn(bytes: Uint8Array, start: number, end: number): Changes | null {
+function changesIn(bytes: Uint8Array, start: number, end: number, allDatabases: boolean): Changes | null {
   if (bytes[start] !== Tag.bytes) return null;
   try {
-    return decodeChanges(copyBytes(bytes, start, end), 0, end - start);
+    return decodeChanges(copyBytes(bytes, start, end), 0, end - start, allDatabases);
   } catch (error) {
     if (error instanceof ShortBytesError) return null;
     throw error;
@@ -302,7 +309,7 @@ function changesIn(bytes: Uint8Array, start: number, end: number): Changes | nul
 }
 
 /** The protocol has the numbers of the feed, except that clients of one database need only one kind of clearing. */
-function eventOf({ kind, key, position, value }: Change): EventMessage {
+function eventOf({ kind, database, key, position, value }: Change): EventMessage {
   const type = kind === EventKind.allFlushed ? EventType.cleared : kind;
-  return { type, key, position, hasValue: value !== null, value: value ?? key.subarray(0, 0) };
+  return { type, database, key, position, hasValue: value !== null, value: value ?? key.subarray(0, 0) };
 }

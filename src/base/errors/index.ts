@@ -129,6 +129,8 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
+  /** The cluster setting `readOnly` is on; the message says why. Nothing was changed. */
+  READ_ONLY: { number: 57, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'READONLY' },
 } as const satisfies Record<string, ErrorRow>;
 
 /** One row of the table. All fields are required for every reason. */

@@ -22,7 +22,7 @@ export class RouteTable {
   version: MapVersion = 0;
   clusterId = '';
   /** In the order of their slots; none until a map comes. */
-  shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot'>[] = [];
+  shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot' | 'lastSlot'>[] = [];
   private readonly shardBySlot = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly addresses = new Map<NodeId, string>();
   private readonly leaders = new Map<GroupId, KnownLeader>();

@@ -74,11 +74,17 @@ export function countCall(key: Key, delta: unknown, ttl: Duration, initial = '0'
 }
 
 /** Reads a page of the keys of the shard that has this slot. */
-export function scanCall(slot: Slot, prefix: Uint8Array, cursor: number, count: number): Call<ScanPage> {
+export function scanCall(
+  slot: Slot,
+  prefix: Uint8Array,
+  cursor: number,
+  count: number,
+  database = 0,
+): Call<ScanPage> {
   const call = new Call(OperationKind.scan, encodeUtf8(hashTagOf(slot)), ({ bytes, valueStart, valueEnd }) =>
     SCAN_PAGE.decode(copyBytes(bytes, valueStart, valueEnd)),
   );
-  call.value = SCAN_OPERATION.encode({ prefix, cursor, count });
+  call.value = SCAN_OPERATION.encode({ prefix, cursor, count, database });
   return call;
 }
 

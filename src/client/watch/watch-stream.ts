@@ -27,6 +27,8 @@ export interface WatchedKeys {
   readonly prefixes: readonly Uint8Array[];
   readonly keys: readonly Uint8Array[];
   readonly withValues: boolean;
+  /** Default: only database 0. */
+  readonly allDatabases?: boolean;
   /** Where shards without a position begin. */
   readonly fromOldest: boolean;
 }

@@ -20,9 +20,19 @@ export const COMPARISON = message({ key: [1, BYTES], version: [2, UINT64] });
 export interface Comparison extends MessageOf<typeof COMPARISON> {}
 
 /** A `TransactionOperation` without its operations. */
-export const TRANSACTION_COMPARISONS = message({ comparisons: [3, listOf<Comparison>(COMPARISON)] });
+export const TRANSACTION_COMPARISONS = message({
+  comparisons: [3, listOf<Comparison>(COMPARISON)],
+  database: [4, UINT32],
+  writer: [5, UINT64],
+  isRead: [6, BOOL],
+});
 
-export const SCAN_OPERATION = message({ prefix: [1, BYTES], cursor: [2, UINT32], count: [3, UINT32] });
+export const SCAN_OPERATION = message({
+  prefix: [1, BYTES],
+  cursor: [2, UINT32],
+  count: [3, UINT32],
+  database: [4, UINT32],
+});
 
 export const SCAN_PAGE = message({ keys: [1, LIST_OF_BYTES], cursor: [2, UINT32], isLast: [3, BOOL] });
 export interface ScanPage extends MessageOf<typeof SCAN_PAGE> {}

@@ -29,6 +29,7 @@ export const WATCH_REQUEST = message({
   probe: [6, UINT64],
   /** Empty: all shards. */
   probeShards: [7, LIST_OF_UINT32],
+  allDatabases: [8, BOOL],
 });
 export interface WatchRequest extends MessageOf<typeof WATCH_REQUEST> {}
 
@@ -39,6 +40,7 @@ export const WATCH_EVENT = message({
   position: [3, part<PositionMessage>(POSITION)],
   hasValue: [4, BOOL],
   value: [5, BYTES],
+  database: [6, UINT32],
 });
 export interface EventMessage extends MessageOf<typeof WATCH_EVENT> {}
 

@@ -17,6 +17,7 @@ import { beginCommand, beginMany, Op } from '../encoding/command-encoding.js';
 import { putInt } from '../encoding/result.js';
 import type { Budget } from '../eviction/budget.js';
 import { EventKind } from '../feed/feed-events.js';
+import { readReadOnlyMode } from '../state/read-only.js';
 import type { ItemRef } from '../table/table.js';
 import type { CommandContext } from './command-context.js';
 import { expectEnd, malformed } from './operands.js';
@@ -85,6 +86,15 @@ export function runSetBudget(context: CommandContext): void {
   expectEnd(reader);
   if (budget.version > state.budget.version) state.budget = budget;
   putInt(context.out, state.budget.version);
+}
+
+/** The result is the version of the mode in force. */
+export function runSetReadOnly(context: CommandContext): void {
+  const { reader, state } = context;
+  const mode = readReadOnlyMode(reader);
+  expectEnd(reader);
+  if (mode.version > state.readOnly.version) state.readOnly = mode;
+  putInt(context.out, state.readOnly.version);
 }
 
 export function runMark(context: CommandContext): void {

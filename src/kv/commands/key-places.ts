@@ -15,6 +15,7 @@ type InternalOp =
   | 'mark'
   | 'raiseVersion'
   | 'recovered'
+  | 'setReadOnly'
   | 'setRules'
   | 'scanForRules'
   | 'evictForRules';

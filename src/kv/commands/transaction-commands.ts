@@ -5,10 +5,10 @@
  * All keys are checked first. So a transaction with a key of another shard, or with bytes that can't be read, changes
  * nothing. A command that fails has its error in the result, and the others run all the same, as in Redis.
  */
-import { readU32 } from '../../base/index.js';
+import { readU32, type ByteReader } from '../../base/index.js';
 import { DATABASE_COUNT, isWriteOp } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError } from '../encoding/result.js';
-import { NESTED_LENGTH_BYTES } from '../encoding/transaction-encoding.js';
+import { NESTED_LENGTH_BYTES, WRITER_DATABASE } from '../encoding/transaction-encoding.js';
 import { commandsFit } from '../rules/planned-writes.js';
 import type { CommandContext } from './command-context.js';
 import { checkKeySlots } from './key-places.js';
@@ -21,7 +21,9 @@ const ABSENT = 0;
 
 export function runTransaction(context: CommandContext, isRead: boolean): void {
   const { reader, state } = context;
-  const watched = reader.u32();
+  let watched = reader.u32();
+  const writer = watched > 0 ? readWriter(reader) : 0;
+  if (writer !== 0) watched--;
   const watchedAt = reader.position;
   for (let left = watched; left > 0; left--) {
     if (reader.u8() >= DATABASE_COUNT) throw malformed('database of a watched key');
@@ -33,11 +35,21 @@ export function runTransaction(context: CommandContext, isRead: boolean): void {
   for (let left = count; left > 0; left--) checkNested(context);
   expectEnd(reader);
 
+  if (writer !== 0 && writer !== state.readOnly.writer) return context.putNil();
   reader.position = watchedAt;
   if (!areUnchanged(context, watched)) return context.putNil();
   if (!isRead && state.rules.hasLimits && !commandsFit(state, reader.buffer, commandsAt, reader.end))
     return putError(context.out, KvError.prefixFull);
   runAll(context, count, commandsAt, isRead);
+}
+
+/** Reads the watched key that stands for a writer, and returns its token; 0 if the next one is an ordinary key. */
+function readWriter(reader: ByteReader): number {
+  if (reader.remaining === 0 || reader.buffer[reader.position] !== WRITER_DATABASE) return 0;
+  reader.skip(1);
+  const writer = reader.u64();
+  if (writer === 0 || reader.u16() !== 0) throw malformed('writer of a transaction');
+  return writer;
 }
 
 /** Checks the keys of the nested command whose length the reader is at, and leaves the reader behind the command. */

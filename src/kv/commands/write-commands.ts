@@ -15,7 +15,14 @@ import { runSetBit } from './bits/bit-commands.js';
 import type { CommandContext } from './command-context.js';
 import { runExpire, runGetEx, runPersist } from './expiry-commands.js';
 import { runIncrBy, runIncrByFloat } from './numbers/increment-commands.js';
-import { runMark, runRaiseVersion, runRecovered, runRemoveItems, runSetBudget } from './internal-commands.js';
+import {
+  runMark,
+  runRaiseVersion,
+  runRecovered,
+  runRemoveItems,
+  runSetBudget,
+  runSetReadOnly,
+} from './internal-commands.js';
 import { runDelIf, runSetIf } from './compare/compare-commands.js';
 import { runCopy } from './items/copy-command.js';
 import { expectEnd, malformed, readKey, readKeyCount, readValue } from './operands.js';
@@ -96,6 +103,8 @@ function runByOp(context: CommandContext, op: number): void {
       return runRaiseVersion(context);
     case Op.recovered:
       return runRecovered(context);
+    case Op.setReadOnly:
+      return runSetReadOnly(context);
     case Op.setRules:
       return runSetRules(context);
     case Op.scanForRules:

@@ -32,6 +32,7 @@
  *   reap, evict, evictForRules: u32 count | (u64 hash | u64 version)…
  *   setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             scanForRules: nothing
+ *   setReadOnly: state/read-only.ts
  *   raiseVersion: u32 cluster version            mark, recovered: nothing
  *
  * `expiryKind`: 0 none, 1 relative to the entry's timestamp, 2 absolute (ms since the epoch).
@@ -157,6 +158,8 @@ export const Op = {
   scanForRules: 207,
   /** int: items dropped. */
   evictForRules: 208,
+  /** int: the version of the mode in force. */
+  setReadOnly: 220,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 
@@ -166,6 +169,7 @@ export function isWriteOp(op: number): boolean {
 
 /** Whether the command came with cluster version `TRANSACTIONS_SINCE`. Builds before that don't know it. */
 export function isNewOp(op: number): boolean {
+  if (op === Op.setReadOnly) return true;
   if (op >= Op.setRules) return op <= Op.evictForRules;
   return (op > Op.randomKey && op < Op.set) || (op > Op.incrByFloat && op < Op.reap);
 }

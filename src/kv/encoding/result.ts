@@ -70,6 +70,8 @@ export const KvError = {
   idleTimeNotMeasured: 25,
   /** The write would take its key's prefix above the memory limit of a rule. Not applied. */
   prefixFull: 30,
+  /** The shard is read-only. Not applied. */
+  readOnly: 57,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 

@@ -5,15 +5,21 @@
  *   u32 watchCount | (u8 database | u64 version | key)… | u32 commandCount | (u32 length | command)…
  *
  * The commands have no flags: only the transaction itself has a session. With `readTransaction` all of them are reads.
+ *
+ * The first watched key may have the database 255 and no bytes. Then its version is the token of a writer, and it is compared with the
+ * writer of the read-only shard (docs/decisions/0057-read-only-cluster.md).
  */
-import { readU32, type ByteWriter } from '../../base/index.js';
-import { beginCommand, Op, putKey } from './command-encoding.js';
+import { EMPTY_BYTES, readU32, type ByteWriter } from '../../base/index.js';
+import { beginCommand, isWriteOp, Op, putKey } from './command-encoding.js';
 import { COMMAND_HEADER_BYTES, hasSession, SESSION_FIELDS_BYTES } from './session-fields.js';
 
 /** u8 database | u64 version. */
 const WATCHED_FIXED_BYTES = 9;
 /** Each command follows its u32 length. */
 export const NESTED_LENGTH_BYTES = 4;
+
+/** The database of the watched key that stands for the writer. */
+export const WRITER_DATABASE = 255;
 
 /** A longer transaction is refused by the front ends, since it would hold up all other shards of the replicas. */
 export const TRANSACTION_COMMANDS_MAX = 10_000;
@@ -36,6 +42,19 @@ export function putWatchedKey(
   w.u8(database);
   w.u64(version);
   putKey(w, key, start, end);
+}
+
+/** Counts as a watched key, and must be the first. */
+export function putWriter(w: ByteWriter, writer: number): void {
+  putWatchedKey(w, WRITER_DATABASE, writer, EMPTY_BYTES);
+}
+
+/** Whether the command `bytes[start, end)` is a write that a read-only cluster refuses: neither internal, nor of a writer. */
+export function isClientWrite(bytes: Uint8Array, start: number, end: number): boolean {
+  const op = bytes[start] as number;
+  if (op !== Op.transaction) return isWriteOp(op) && op < Op.reap;
+  const at = start + COMMAND_HEADER_BYTES + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0);
+  return at + 4 >= end || readU32(bytes, at) === 0 || bytes[at + 4] !== WRITER_DATABASE;
 }
 
 /** To be followed by the commands (`appendCommand`) and `finishTransaction`, which gets the returned position. */

@@ -5,7 +5,7 @@
 import { ByteWriter, type ByteReader } from '../../base/index.js';
 import { putKey, putValue } from '../encoding/command-encoding.js';
 import { Tag } from '../encoding/result.js';
-import { ChangesStart, ChangesStatus, putPosition, readPosition } from './changes-encoding.js';
+import { ChangesFlag, ChangesStart, ChangesStatus, putPosition, readPosition } from './changes-encoding.js';
 import { EventKind, FeedEvents } from './feed-events.js';
 import type { ChangeFeed, FeedPosition } from './feed.js';
 import type { ShardState } from '../state/shard-state.js';
@@ -29,12 +29,14 @@ interface KeyFilter {
 export function runChanges(context: CommandContext): void {
   const { reader, state, out } = context;
   const from = readStart(reader, state.feed);
-  const withValues = readFlag(reader);
+  const flags = reader.u8();
+  if (flags > (ChangesFlag.withValues | ChangesFlag.allDatabases))
+    throw malformed(`flags ${flags} of changes`);
   const filters = readFilters(reader);
   expectEnd(reader);
 
   const selected = new ByteWriter(256);
-  const { status, position } = select(state, from, filters, withValues, selected);
+  const { status, position } = select(state, from, filters, flags, selected);
   out.u8(Tag.bytes);
   out.u32(0);
   const bodyAt = out.length;
@@ -70,10 +72,12 @@ function select(
   state: ShardState,
   from: FeedPosition,
   filters: readonly KeyFilter[],
-  withValues: boolean,
+  flags: number,
   out: ByteWriter,
 ): { status: ChangesStatus; position: FeedPosition } {
   const { feed } = state;
+  const withValues = (flags & ChangesFlag.withValues) !== 0;
+  const allDatabases = (flags & ChangesFlag.allDatabases) !== 0;
   const read = new ByteWriter(256);
   const answer = feed.read(from, READ_BYTES_MAX, read);
   // The read is linearizable: a position that is ahead of this replica is one of another history.
@@ -82,10 +86,11 @@ function select(
   }
   const event = new FeedEvents().reset(read.buffer, 0, read.length);
   while (event.next()) {
-    if (!isWanted(event, filters)) continue;
+    if (!isWanted(event, filters, allDatabases)) continue;
     const position = feed.recent(feed.version - event.version);
     if (event.kind === EventKind.swapped) return { status: ChangesStatus.resync, position };
     out.u8(event.kind);
+    if (allDatabases) out.u8(event.database);
     putPosition(out, position);
     putKey(out, event.keyBytes, event.keyStart, event.keyEnd);
     putValueOf(state, withValues ? event : null, out);
@@ -95,11 +100,11 @@ function select(
   return { status: isAtEnd ? ChangesStatus.end : ChangesStatus.more, position: answer.next };
 }
 
-function isWanted(event: FeedEvents, filters: readonly KeyFilter[]): boolean {
+function isWanted(event: FeedEvents, filters: readonly KeyFilter[], allDatabases: boolean): boolean {
   const { kind, database, keyBytes, keyStart, keyEnd } = event;
   if (kind === EventKind.allFlushed) return true;
-  if (kind === EventKind.swapped) return database === 0 || keyBytes[keyStart] === 0;
-  if (database !== 0) return false;
+  if (kind === EventKind.swapped) return allDatabases || database === 0 || keyBytes[keyStart] === 0;
+  if (database !== 0 && !allDatabases) return false;
   if (kind === EventKind.flushed) return true;
   const length = keyEnd - keyStart;
   for (const { isPrefix, bytes } of filters) {

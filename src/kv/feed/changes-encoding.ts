@@ -2,9 +2,11 @@
  * Encoding of the command `changes`, which reads a shard's change feed for a watch, and of its result
  * (docs/decisions/0048-watch.md).
  *
- *   operands:  u8 start | position | u8 withValues | u16 count | (u8 isPrefix | key)…
- *   result:    bytes: u8 status | position | (u8 kind | position | key | u8 hasValue | [value])…
+ *   operands:  u8 start | position | u8 flags | u16 count | (u8 isPrefix | key)…
+ *   result:    bytes: u8 status | position | (u8 kind | [u8 database] | position | key | u8 hasValue | [value])…
  *   position:  u64 index | u64 term | u64 version
+ *
+ * Events have their database only if the changes of all databases are wanted.
  */
 import { ByteReader, type ByteWriter } from '../../base/index.js';
 import { beginCommand, Op, putKey } from '../encoding/command-encoding.js';
@@ -13,6 +15,8 @@ import { FEED_START, type FeedPosition } from './feed.js';
 
 /** Where the read begins. Only `position` uses the position in the operands. */
 export const ChangesStart = { position: 0, newest: 1, oldest: 2 } as const;
+
+export const ChangesFlag = { withValues: 1, allDatabases: 2 } as const;
 
 export const ChangesStatus = {
   /** More events follow behind the result's position. */
@@ -24,15 +28,18 @@ export const ChangesStatus = {
 } as const;
 export type ChangesStatus = (typeof ChangesStatus)[keyof typeof ChangesStatus];
 
-/** The keys of database 0 whose changes are wanted. */
+/** The keys whose changes are wanted. */
 export interface ChangesFilter {
   readonly prefixes: readonly Uint8Array[];
   readonly keys: readonly Uint8Array[];
   readonly withValues: boolean;
+  /** Default: only database 0. */
+  readonly allDatabases?: boolean;
 }
 
 export interface Change {
   readonly kind: EventKind;
+  readonly database: number;
   /** The position behind this change. */
   readonly position: FeedPosition;
   readonly key: Uint8Array;
@@ -49,12 +56,12 @@ export interface Changes {
 export function encodeChanges(
   w: ByteWriter,
   from: FeedPosition | 'newest' | 'oldest',
-  { prefixes, keys, withValues }: ChangesFilter,
+  { prefixes, keys, withValues, allDatabases = false }: ChangesFilter,
 ): void {
   beginCommand(w, Op.changes);
   w.u8(typeof from === 'string' ? ChangesStart[from] : ChangesStart.position);
   putPosition(w, typeof from === 'string' ? FEED_START : from);
-  w.u8(withValues ? 1 : 0);
+  w.u8((withValues ? ChangesFlag.withValues : 0) | (allDatabases ? ChangesFlag.allDatabases : 0));
   w.u16(prefixes.length + keys.length);
   for (const [i, bytes] of [...prefixes, ...keys].entries()) {
     w.u8(i < prefixes.length ? 1 : 0);
@@ -63,7 +70,7 @@ export function encodeChanges(
 }
 
 /** Reads a result that has the tag `bytes`. Keys and values are views of `bytes`. Throws `ShortBytesError`. */
-export function decodeChanges(bytes: Uint8Array, start: number, end: number): Changes {
+export function decodeChanges(bytes: Uint8Array, start: number, end: number, allDatabases = false): Changes {
   const reader = new ByteReader(bytes, start, end);
   reader.skip(5); // tag and length
   const status = reader.u8() as ChangesStatus;
@@ -72,6 +79,7 @@ export function decodeChanges(bytes: Uint8Array, start: number, end: number): Ch
   while (reader.remaining > 0) {
     changes.push({
       kind: reader.u8() as EventKind,
+      database: allDatabases ? reader.u8() : 0,
       position: readPosition(reader),
       key: readView(reader, reader.u16()),
       value: reader.u8() === 0 ? null : readView(reader, reader.u32()),

@@ -18,6 +18,7 @@ import { Sessions } from '../sessions/sessions.js';
 import type { Table } from '../table/table.js';
 import type { UndoJournal } from './undo-journal.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
+import { NEVER_READ_ONLY } from './read-only.js';
 
 /** Parameters of a shard that never change; kept in snapshots. */
 export interface StateSeed {
@@ -45,6 +46,7 @@ export class ShardState {
   readonly sessions = new Sessions();
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
+  readOnly = NEVER_READ_ONLY;
   /** Learns of reads and writes, to choose items to evict; null while nothing is to be evicted. Not part of the state. */
   evictor: Evictor | null = null;
   /** Whether the eviction policy is about how often keys are used, also while there is no evictor. Not part of the state. */

@@ -6,6 +6,7 @@
  *                 | u64 budget version | u64 bytesMax | u64 itemsMax
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
+ *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
  *   if any:       u8 3 (sessions), see session-chunks.ts; before the items
  *   each other:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
  *   before them:  u8 4 (items of another database than 0) | u8 database | u64 items in it | items as above
@@ -18,6 +19,7 @@ import {
   ByteReader,
   ByteWriter,
   knowsVersion,
+  READ_ONLY_SINCE,
   RULES_SINCE,
   SLOT_COUNT,
   UnknownSnapshotFormat,
@@ -30,12 +32,14 @@ import { ShardRules } from '../rules/shard-rules.js';
 import { Digest } from '../table/digest.js';
 import { Item } from '../table/item.js';
 import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions/session-chunks.js';
+import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState } from './shard-state.js';
 import type { FrozenDatabases } from './frozen-databases.js';
 
 const CHUNK_HEADER = 1;
 const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
+const CHUNK_READ_ONLY = 9;
 const LAYOUT = 4;
 
 /** Reads a frozen view of the state, while the state goes on changing. */
@@ -47,7 +51,7 @@ export class KvSnapshotSource implements SnapshotSource {
   private readonly writer = new ByteWriter(4096);
 
   constructor(state: ShardState) {
-    this.head = [...encodeSessions(state.sessions).reverse(), encodeHeader(state)];
+    this.head = [...encodeSessions(state.sessions).reverse(), ...encodeReadOnly(state), encodeHeader(state)];
     this.items = state.databases.freeze();
   }
 
@@ -132,6 +136,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     if (this.state === null) {
       refuseIf(kind !== CHUNK_HEADER, `begins with a chunk of kind ${kind}`);
       this.readHeader(reader);
+    } else if (kind === CHUNK_READ_ONLY && this.state.clusterVersion >= READ_ONLY_SINCE) {
+      this.state.readOnly = readReadOnlyMode(reader);
+      refuseIf(reader.remaining !== 0, 'read-only mode of another length');
     } else if (kind === CHUNK_SESSIONS) {
       refuseIf(this.state.databases.itemCount > 0, 'sessions behind items');
       while (reader.remaining > 0)
@@ -251,6 +258,14 @@ function encodeHeader(state: ShardState): Uint8Array {
   w.u32(sessions.sumB);
   if (state.rules.version !== 0) state.rules.encode(w);
   return w.take();
+}
+
+function encodeReadOnly({ readOnly }: ShardState): Uint8Array[] {
+  if (readOnly.version === 0) return [];
+  const w = new ByteWriter(32);
+  w.u8(CHUNK_READ_ONLY);
+  putReadOnlyMode(w, readOnly);
+  return [w.take()];
 }
 
 /** The sums of the digests of all items, which depend on their databases, too. */

@@ -30,6 +30,8 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     users: ({ action }) => (action === 'list' ? toRead(ACTS.listUsers) : toChange(ACTS.changeAccess)),
     config: ({ action, name }) => {
       if (action !== 'set' && action !== 'reset') return toRead(ACTS.readSettings);
+      // A follower reports its progress every few seconds, which would fill the audit trail.
+      if (name === 'readOnly.copiedUpTo') return toRead(ACTS.changeSettings);
       return toChange(ACCESS_SETTING.test(name) ? ACTS.changeAccess : ACTS.changeSettings);
     },
     upgrade: ({ action }) => (action === 'status' ? toRead(ACTS.status) : toChange(ACTS.upgrade)),

@@ -1,4 +1,5 @@
 /** Answers `config` calls: reads and changes settings of the cluster through the meta group, so the answers are linearizable. */
+import { READ_ONLY_SINCE } from '../../base/index.js';
 import { encodeMetaState, type MetaState } from '../../meta/index.js';
 import type { ConfigRequest, ConfigResponse, ControlFailure } from '../../ports/index.js';
 import {
@@ -17,8 +18,13 @@ import { answerRuleConfig } from './rule-config.js';
 
 type Reply = (failure: ControlFailure | null, response: ConfigResponse | null) => void;
 
+const TOO_OLD: ControlFailure = {
+  code: 'REFUSED',
+  message: `readOnly needs cluster version ${READ_ONLY_SINCE}: see quorate upgrade --help`,
+};
+
 export function answerConfig(clusterNode: ClusterNode, request: ConfigRequest, reply: Reply): void {
-  const { action, name } = request;
+  const { action, name, expected = '' } = request;
   if (name.startsWith(RULE_SETTING)) return answerRuleConfig(clusterNode, request, reply);
   const done = (failure: ControlFailure | null, state: MetaState | null): void => {
     if (state === null) {
@@ -37,7 +43,18 @@ export function answerConfig(clusterNode: ClusterNode, request: ConfigRequest, r
   if (action === 'set') {
     const read = readClusterSetting(name, request.value);
     if (!read.ok) reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
-    else clusterNode.meta.set(name, read.value, (failure, outcome) => done(failure, outcome?.state ?? null));
+    else if (
+      (name === 'readOnly' || expected !== '') &&
+      clusterNode.view.state.clusterVersion < READ_ONLY_SINCE
+    )
+      reply(TOO_OLD, null);
+    else
+      clusterNode.meta.set(
+        name,
+        read.value,
+        (failure, outcome) => done(failure, outcome?.state ?? null),
+        expected,
+      );
   } else if (action === 'reset') {
     clusterNode.meta.set(name, '', (failure, outcome) => done(failure, outcome?.state ?? null));
   } else {

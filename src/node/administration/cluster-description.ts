@@ -11,6 +11,7 @@ import {
   type Plan,
 } from '../../meta/index.js';
 import type { ClusterResponse, MoveInfo, NodeInfo, PlanInfo, ShardInfo } from '../../ports/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
 
 interface Progress {
   readonly sentBytes: number;
@@ -44,6 +45,8 @@ export function describeCluster(state: MetaState, seen: Observations): ClusterRe
     nodes: describeNodes(state, shards, seen),
     shards,
     plans: state.plans.map((plan) => describePlan(plan, seen.progressOf)),
+    readOnly: clusterSettingsOf(state).readOnly?.reason ?? '',
+    copiedUpToMs: clusterSettingsOf(state).copiedUpToMs,
   };
 }
 

@@ -102,9 +102,14 @@ export class MetaClient {
   }
 
   /** Changes a setting of the cluster. The value has been checked; an empty one is the default. */
-  set(name: string, value: string, done: Done): void {
-    const request = { action: value === '' ? 'reset' : 'set', name, value } as const;
-    this.change(encodeSetting(name, value), 'config', request, done);
+  set(name: string, value: string, done: Done, expected = ''): void {
+    const request = {
+      action: value === '' ? 'reset' : 'set',
+      name,
+      value,
+      ...(expected !== '' && { expected }),
+    } as const;
+    this.change(encodeSetting(name, value, expected), 'config', request, done);
   }
 
   /** Stores a table of users. Fails with `STALE_MAP` unless the one of `version` is in force. */

@@ -2,7 +2,7 @@
 import { RELAYS_SINCE, SESSIONS_SINCE, type GroupId, type NodeId } from '../../base/index.js';
 import { createGatewayMetrics, ForwardServer, Gateway, Relays, SessionGrants } from '../../api/index.js';
 import type { Host } from '../../host/index.js';
-import { memoryPlan } from '../../settings/index.js';
+import { clusterSettingsOf, memoryPlan } from '../../settings/index.js';
 import type { ClusterNodeOptions } from '../cluster-node-options.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 
@@ -55,6 +55,7 @@ export function createCommandPaths(options: ClusterNodeOptions, parts: CommandPa
       memoryPlan(settings.memory.max).inflightBytesMax,
     ),
     writeRefusal,
+    readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
     sessions,
   });
   const mapVersion = (): number => view.version;

@@ -139,6 +139,10 @@ const CLUSTER_RESPONSE = message({
   /** The meta group first, as shard 0. */
   shards: [7, listOf<ShardInfo>(SHARD_INFO)],
   plans: [8, listOf<PlanInfo>(PLAN_INFO)],
+  /** Why clients may not write; empty: they may. */
+  readOnly: [20, STRING],
+  /** The time up to which the cluster has all writes of the source that it follows, in ms since the epoch; 0: none. */
+  copiedUpToMs: [21, ROUNDED64],
 });
 export interface ClusterResponse extends MessageOf<typeof CLUSTER_RESPONSE> {}
 
@@ -212,6 +216,8 @@ const CONFIG_REQUEST = message({
   /** The new value, with `set`. */
   value: [3, STRING],
   forwarded: [4, optional(BOOL)],
+  /** With `set`: nothing is changed unless the setting has this value. One that was never set has `off`. */
+  expected: [5, optional(STRING)],
 });
 export interface ConfigRequest extends MessageOf<typeof CONFIG_REQUEST> {}
 

@@ -152,7 +152,14 @@ const APPLIED = { applied: flag, version: uint64 };
 
 const FEW = { maxLength: 3 };
 const position = fc.record({ index: uint64, term: uint64, version: uint64 });
-const event = fc.record({ type: fc.nat(6), key: bytes, position, hasValue: flag, value: bytes });
+const event = fc.record({
+  type: fc.nat(6),
+  key: bytes,
+  position,
+  hasValue: flag,
+  database: uint32,
+  value: bytes,
+});
 const shardChanges = fc.record({
   shard: uint32,
   events: fc.array(event, FEW),
@@ -226,6 +233,7 @@ const MESSAGES: readonly [
       withValues: flag,
       from: fc.array(fc.record({ shard: uint32, position }), FEW),
       fromOldest: flag,
+      allDatabases: flag,
       probe: uint64,
       probeShards: fc.array(uint32, FEW),
     }),

@@ -61,6 +61,8 @@ export function makeCluster(more: Partial<ClusterResponse> = {}): ClusterRespons
     clusterVersion: 3,
     mapVersion: 9,
     coordinator: 2,
+    readOnly: '',
+    copiedUpToMs: 0,
     replicas: 3,
     nodes: [makeNode(1), makeNode(2), makeNode(3)],
     shards: [

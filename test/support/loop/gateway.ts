@@ -191,6 +191,7 @@ export class GatewayNode {
       firstBatch: 0,
       inflightBytesMax,
       writeRefusal: () => this.refusal,
+      readOnlyReason: () => null,
       sessions: new SessionGrants(id, world.entropy, () => clock.wallMs()),
     });
     this.server = new ForwardServer({

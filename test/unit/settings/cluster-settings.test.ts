@@ -80,6 +80,8 @@ describe('settings of the cluster', () => {
       keyspaceEvents: '',
       allowed: { resp: null, grpc: null, http: null, peer: null },
       auditRules: [],
+      readOnly: null,
+      copiedUpToMs: 0,
     };
     expect(clusterSettingsOf({ clusterVersion: 5, settings: [] })).toEqual(defaults);
     const newer = [{ name: 'eviction.policy', value: 'newer' }];

@@ -44,6 +44,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
   SESSIONS_FULL: 'TRYAGAIN the shard has no room for more writes in sessions; nothing was applied',
   QUOTA_EXCEEDED: 'TRYAGAIN a quota of the user is used up; nothing was applied',
+  READ_ONLY: 'READONLY the cluster is read-only; nothing was applied',
   INTERNAL: 'OUTCOMEUNKNOWN internal error; the command may or may not have been applied',
 };
 
@@ -73,6 +74,7 @@ const KV_ERROR_TEXTS: Readonly<Record<Exclude<KvError, typeof KvError.invalidExp
     'Use a hash tag, or a cluster with one shard (--shards 1)',
   [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
   [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
+  [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,
   [KvError.idleTimeNotMeasured]: 'ERR Quorate does not track when keys were used last',
   [KvError.frequencyNotCounted]:
     'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +

@@ -7,7 +7,7 @@ import { describeNodes, describeShards } from '../../output/cluster-text.js';
 import { describeStatus } from '../../output/node-status.js';
 import { isOver, planData, progressLine } from '../../output/plan-text.js';
 import { problemsOf } from '../../output/problems.js';
-import { count, indent } from '../../output/text.js';
+import { count, durationText, indent } from '../../output/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 
@@ -35,6 +35,7 @@ async function showStatus(run: CommandRun): Promise<void> {
   const problems = problemsOf(answer);
   run.print({ ...answer, plans: answer.plans.map(planData), troubles: problems }, [
     summary(answer),
+    ...describeReadOnly(answer, Date.now()),
     ...problems.map((problem) => `! ${problem}`),
     ...describeCluster(answer, run.deps.tty.width),
   ]);
@@ -62,6 +63,13 @@ function summary({
   const members = nodes.filter(({ state }) => state !== 'removed').length;
   const size = `${count(members, 'node')}, ${count(shards.length - 1, 'shard')}, ${count(replicas, 'replica')} of each`;
   return `cluster ${clusterId}: ${size}, version ${clusterVersion}, coordinated by node ${coordinator}`;
+}
+
+function describeReadOnly({ readOnly, copiedUpToMs }: ClusterResponse, nowMs: number): string[] {
+  if (readOnly === '') return [];
+  const lag = `lag ${durationText(Math.max(0, nowMs - copiedUpToMs))}`;
+  const progress = `${lag}: it has all writes up to ${new Date(copiedUpToMs).toISOString()}`;
+  return [`read-only: ${readOnly}`, ...(copiedUpToMs === 0 ? [] : [progress])];
 }
 
 function describeCluster({ nodes, shards, plans }: ClusterResponse, width: number): string[] {

@@ -14,6 +14,7 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   DEADLINE_EXCEEDED: '`quorate status` shows whether all shards have a leader; --timeout waits longer',
   OUT_OF_MEMORY: 'nothing was written; `quorate doctor` says how to get more memory',
   PREFIX_FULL: 'nothing was written; `quorate rules list` shows the limit',
+  READ_ONLY: 'nothing was written; `quorate status` shows why the cluster is read-only',
   TOO_LARGE: 'nothing was written; docs/settings.md has the limits',
 };
 

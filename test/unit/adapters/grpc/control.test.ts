@@ -251,6 +251,8 @@ const SAMPLES: {
       clusterId: 'c',
       clusterVersion: 3,
       mapVersion: 70_000_000_000,
+      readOnly: 'a restore is in progress',
+      copiedUpToMs: 1_700_000_000_000,
       coordinator: 2,
       replicas: 3,
       nodes: [

@@ -1,0 +1,67 @@
+/**
+ * Makes a cluster read-only for all but this command, and writable again (docs/decisions/0057-read-only-cluster.md). Each switch is
+ * made only if the setting still has the value that the command saw, so two commands never undo each other unnoticed.
+ */
+import { randomInt } from 'node:crypto';
+
+import { QuorateError } from '../../base/errors/index.js';
+import type { BulkClient } from '../../client/index.js';
+import { parseReadOnly, readOnlyText, type ReadOnlySetting } from '../../settings/index.js';
+import type { CommandRun } from './command-run.js';
+
+const NAME = 'readOnly';
+const OFF = 'off';
+const POLL_MS = 50;
+const WRITER_MAX = 2 ** 48 - 1;
+
+/** Null: the cluster is writable. */
+export async function readOnlyOf(run: CommandRun): Promise<ReadOnlySetting | null> {
+  const { settings } = await run.call('config', { action: 'get', name: NAME, value: '' });
+  return parseReadOnly(settings[0]?.value ?? OFF);
+}
+
+/**
+ * Returns the new setting, whose `writer` is for `BulkClient.write`. From then on no shard applies a write of a client, or of an
+ * earlier writer. `seen` is what `readOnlyOf` returned. Rejects with REFUSED if the setting has changed since.
+ */
+export async function becomeWriter(
+  run: CommandRun,
+  bulk: BulkClient,
+  seen: ReadOnlySetting | null,
+  reason: string,
+): Promise<ReadOnlySetting> {
+  const setting = { reason, writer: randomInt(1, WRITER_MAX) };
+  await replace(run, seen, setting);
+  while ((await bulk.shardsOfWriter(setting.writer)).length < bulk.shards.length) {
+    if ((await readOnlyOf(run))?.writer !== setting.writer) throw changedMeanwhile();
+    await run.deps.tty.sleep(POLL_MS);
+  }
+  return setting;
+}
+
+/** Resolves when no shard applies a write of the former writer any more. Rejects as `becomeWriter` does. */
+export async function makeWritable(run: CommandRun, bulk: BulkClient, seen: ReadOnlySetting): Promise<void> {
+  await replace(run, seen, null);
+  while (seen.writer !== 0 && (await bulk.shardsOfWriter(seen.writer)).length > 0)
+    await run.deps.tty.sleep(POLL_MS);
+}
+
+async function replace(
+  run: CommandRun,
+  seen: ReadOnlySetting | null,
+  wanted: ReadOnlySetting | null,
+): Promise<void> {
+  const [expected, value] = [textOf(seen), textOf(wanted)];
+  const { settings } = await run.call('config', { action: 'set', name: NAME, value, expected });
+  if (settings[0]?.value !== value) throw changedMeanwhile();
+}
+
+function textOf(setting: ReadOnlySetting | null): string {
+  return setting === null ? OFF : readOnlyText(setting);
+}
+
+function changedMeanwhile(): QuorateError {
+  return new QuorateError('REFUSED', 'another command has changed the setting readOnly meanwhile', {
+    next: '`quorate status` shows whether the cluster is read-only, and why',
+  });
+}
