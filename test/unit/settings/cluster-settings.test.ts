@@ -104,6 +104,8 @@ describe('settings of the cluster', () => {
       { name: 'notify.keyspaceEvents', value: 'xE' },
     ];
     expect(clusterSettingsOf({ clusterVersion: 5, settings })).toEqual({
+      readOnly: null,
+      copiedUpToMs: 0,
       evictionPolicy: 'lru',
       memoryBytesMax: 1024 ** 3,
       memoryItemsMax: 7,
