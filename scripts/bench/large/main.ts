@@ -1,0 +1,169 @@
+/** `npm run bench:large`: what large values do to a cluster of three nodes, and to its other clients. */
+import { randomBytes } from 'node:crypto';
+import path from 'node:path';
+import { parseArgs } from 'node:util';
+
+import { inFolder, loopbackAddresses, numberOption, runBenchCommand, say } from '../bench-command.js';
+import type { BenchContext } from '../bench-context.js';
+import { openSocket } from '../load/open-socket.js';
+import { Dice, keyName } from '../load/random.js';
+import { ReplyScanner } from '../load/reply-scanner.js';
+import { cpuSecondsOf } from '../processes/children.js';
+import { quantile } from '../results/statistics.js';
+import { startCluster } from '../systems/quorate.js';
+
+const HELP = `npm run bench:large -- [options]
+
+Clients write and read large values as fast as three nodes take them, while one more client writes small values.
+For each size it prints what the large values cost, what the small writes waited, the longest delay of an event
+loop, and the elections.
+
+  --mib SIZES      sizes of the values in MiB, separated by commas (default 1,4,8)
+  --clients N      clients with large values, spread over the nodes; every fourth command is a read (default 6)
+  --seconds N      for each size (default 15)
+  --profiles DIR   the nodes write CPU profiles to DIR, for Chrome's developer tools
+  --program FILE   quorate.js to measure, instead of this checkout's build
+  --json           one line of JSON for each size
+
+Exit codes: 0 no leader was lost and no command failed; 1 otherwise; 2 usage.`;
+
+const MIB = 1024 * 1024;
+const KEYS = 32;
+
+interface Tally {
+  readonly latenciesMs: number[];
+  readonly errors: string[];
+}
+
+await runBenchCommand('bench:large', async (defaults) => {
+  const { values } = parseArgs({
+    options: {
+      mib: { type: 'string', default: '1,4,8' },
+      clients: { type: 'string', default: '6' },
+      seconds: { type: 'string', default: '15' },
+      profiles: { type: 'string' },
+      program: { type: 'string', default: defaults.program },
+      json: { type: 'boolean', default: false },
+      help: { type: 'boolean', short: 'h', default: false },
+    },
+  });
+  if (values.help) {
+    say(HELP);
+    return 0;
+  }
+  const sizes = values.mib.split(',').map((text) => numberOption('mib', text, 0.01, 63));
+  const clients = numberOption('clients', values.clients, 1, 256);
+  const seconds = numberOption('seconds', values.seconds, 1, 600);
+  const nodeWords = values.profiles ? ['--cpu-prof', '--cpu-prof-dir', path.resolve(values.profiles)] : [];
+  const context = { ...defaults, nodeWords, program: path.resolve(values.program) };
+  let hasPassed = true;
+  for (const mib of sizes) {
+    const figures = await inFolder(context, (folder) => measure(context, folder, mib, clients, seconds));
+    say(values.json ? JSON.stringify(figures) : describe(figures));
+    hasPassed &&= figures.elections === 0 && figures.errors === 0;
+  }
+  return hasPassed ? 0 : 1;
+});
+
+interface Figures {
+  readonly mib: number;
+  readonly perSecond: number;
+  /** Of all three nodes, for one large command. */
+  readonly cpuMs: number;
+  readonly smallP50Ms: number;
+  readonly smallMaxMs: number;
+  readonly loopDelayMaxMs: number;
+  readonly elections: number;
+  readonly errors: number;
+  readonly firstError: string;
+}
+
+async function measure(
+  context: BenchContext,
+  folder: string,
+  mib: number,
+  clients: number,
+  seconds: number,
+): Promise<Figures> {
+  const value = randomBytes(Math.round(mib * MIB));
+  const cluster = await startCluster(context, folder, 16, ['--limits-value-bytes-max', String(value.length)]);
+  try {
+    const addresses = loopbackAddresses(cluster.forwardPorts);
+    const large: Tally = { latenciesMs: [], errors: [] };
+    const small: Tally = { latenciesMs: [], errors: [] };
+    const electionsBefore = electionsOf(await cluster.metrics());
+    const cpuBefore = cpuSecondsOf(cluster.pids);
+    const endMs = performance.now() + seconds * 1000;
+    await Promise.all([
+      runClient(addresses[0] ?? '', clients, value.subarray(0, 16), endMs, small),
+      ...Array.from({ length: clients }, (_, i) => runClient(addresses[i % 3] ?? '', i, value, endMs, large)),
+    ]);
+    const cpuSeconds = cpuSecondsOf(cluster.pids) - cpuBefore;
+    const pages = await cluster.metrics();
+    const errors = [...large.errors, ...small.errors];
+    return {
+      mib,
+      perSecond: large.latenciesMs.length / seconds,
+      cpuMs: (1000 * cpuSeconds) / large.latenciesMs.length,
+      smallP50Ms: quantile(small.latenciesMs, 0.5),
+      smallMaxMs: quantile(small.latenciesMs, 1),
+      loopDelayMaxMs: 1000 * Math.max(...valuesOf(pages, 'event_loop_delay_seconds')),
+      elections: electionsOf(pages) - electionsBefore,
+      errors: errors.length,
+      firstError: errors[0] ?? '',
+    };
+  } finally {
+    await cluster.stop();
+  }
+}
+
+/** One command after the other until `endMs`. Values of different sizes have different keys. */
+function runClient(address: string, seed: number, value: Buffer, endMs: number, tally: Tally): Promise<void> {
+  const dice = new Dice(seed);
+  const socket = openSocket(address, '');
+  let sent = 0;
+  let sentAtMs = 0;
+  return new Promise((resolve, reject) => {
+    const next = (): void => {
+      sentAtMs = performance.now();
+      if (sentAtMs >= endMs) return void socket.end(resolve);
+      const key = `${value.length}:${keyName(dice.below(KEYS))}`;
+      const keyText = `$${key.length}\r\n${key}\r\n`;
+      if (++sent % 4 === 0) return void socket.write(`*2\r\n$3\r\nGET\r\n${keyText}`);
+      socket.cork();
+      socket.write(`*3\r\n$3\r\nSET\r\n${keyText}$${value.length}\r\n`);
+      socket.write(value);
+      socket.write('\r\n');
+      socket.uncork();
+    };
+    const scanner = new ReplyScanner((error) => {
+      if (error === null) tally.latenciesMs.push(performance.now() - sentAtMs);
+      else tally.errors.push(error);
+      next();
+    });
+    socket.on('data', (bytes) => scanner.feed(bytes));
+    socket.on('error', reject);
+    socket.on('close', () => reject(new Error(`${address} closed the connection`)));
+    next();
+  });
+}
+
+function electionsOf(pages: readonly string[]): number {
+  return valuesOf(pages, 'raft_elections_total{reason="won"}').reduce((sum, count) => sum + count, 0);
+}
+
+/** The values of all lines that begin with the metric's name. */
+function valuesOf(pages: readonly string[], name: string): number[] {
+  const lines = pages.flatMap((page) => page.split('\n'));
+  return lines.filter((line) => line.startsWith(`quorate_${name}`)).map((line) => Number(line.split(' ').at(-1)));
+}
+
+function describe(figures: Figures): string {
+  const { mib, perSecond, cpuMs, smallP50Ms, smallMaxMs, loopDelayMaxMs, elections, errors } = figures;
+  return (
+    `${mib} MiB: ${perSecond.toFixed(1)}/s, ${cpuMs.toFixed(0)} ms of processor time each; ` +
+    `small commands p50 ${smallP50Ms.toFixed(0)} ms, at most ${smallMaxMs.toFixed(0)} ms; ` +
+    `longest delay of a loop ${loopDelayMaxMs.toFixed(0)} ms; ${elections} elections; ${errors} errors` +
+    (errors === 0 ? '' : `, the first: ${figures.firstError}`)
+  );
+}
