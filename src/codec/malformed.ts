@@ -4,6 +4,7 @@
  * field that can't be encoded is a bug, and fails an assertion.
  */
 import { assert, ShortBytesError, type ByteReader, type ByteWriter } from '../base/index.js';
+import { COPIED_FRAME_BYTES_MAX } from '../ports/index.js';
 
 export class MalformedFrame extends Error {
   override readonly name = 'MalformedFrame';
@@ -59,11 +60,8 @@ export function putSafe(w: ByteWriter, value: number): void {
   w.u64(value);
 }
 
-/** A reused writer keeps at most this much memory between frames; a larger buffer was needed for one large frame. */
-const RETAINED_BYTES_MAX = 4 * 1024 * 1024;
-
-/** Empties a reused writer, and frees the memory of an unusually large frame. */
+/** Empties a reused writer. The memory of a large frame is not used again, since the link may still be sending it. */
 export function resetWriter(w: ByteWriter): void {
-  if (w.buffer.length > RETAINED_BYTES_MAX) w.buffer = new Uint8Array(64 * 1024);
+  if (w.buffer.length > COPIED_FRAME_BYTES_MAX) w.buffer = new Uint8Array(64 * 1024);
   w.reset();
 }

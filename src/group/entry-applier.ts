@@ -8,7 +8,7 @@
  */
 import { assert, type LogIndex, type MonoMs } from '../base/index.js';
 import type { EntryResults } from '../ports/index.js';
-import { EntryKind, type Entry } from '../raft/index.js';
+import { EntryKind, SMALL_ENTRIES_BYTES_MAX, type Entry } from '../raft/index.js';
 import type { ChangeSubscriptions } from './change-subscriptions.js';
 import type { CommandSink } from './command-sink.js';
 import type { HostServices } from './host-services.js';
@@ -46,6 +46,10 @@ export class EntryApplier implements EntryResults {
 
   get hasEntries(): boolean {
     return this.head < this.queue.length;
+  }
+
+  get isNextLarge(): boolean {
+    return this.hasEntries && (this.queue[this.head] as Entry).data.length > SMALL_ENTRIES_BYTES_MAX;
   }
 
   add(entries: readonly Entry[]): void {

@@ -384,6 +384,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     while (this.hasReady) this.handleReady(this.raft.ready());
   }
 
+  get isNextEntryLarge(): boolean {
+    return this.applier.isNextLarge;
+  }
+
   /** Everything up to this Ready is durable. */
   onPersisted(number: ReadyNumber): void {
     if (this.stopped) return;

@@ -136,12 +136,11 @@ export class Host implements ReplicaHost {
     this.clockWatch = new ClockWatch({ ...options, offsets: this.clockOffsets });
     this.diskStatus = new PeerDiskStatus(clock, () => options.hasRoomFor(0));
     this.droppedMessages = new DroppedMessages(hostMetrics, clock, logger);
-    this.outbox = new Outbox(
-      () => this.header(),
-      (to, frame) => {
-        if (!options.peers.send(to, 'raft', frame)) this.droppedMessages.count('no_link');
-      },
-    );
+    this.outbox = new Outbox({
+      header: () => this.header(),
+      peers: options.peers,
+      onDropped: () => this.droppedMessages.count('no_link'),
+    });
     this.quiescence = new HostQuiescence({
       ...options,
       replicas,

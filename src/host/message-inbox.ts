@@ -1,17 +1,22 @@
 /**
  * Raft messages of other nodes, from the arrival of their frame to the next turn, which steps them through
  * their replicas. Messages that no replica here may take are dropped and counted.
+ *
+ * Large appends wait here while the next log write is full, and later appends of their groups wait behind them. So a
+ * write holds little more than one large value, and all other messages go on.
  */
 import { BoundedQueue, must, type GroupId, type NodeId } from '../base/index.js';
 import { decodeRaftFrame, MalformedFrame, type RaftFrameHeader } from '../codec/index.js';
 import type { Replica } from '../group/index.js';
-import type { Message } from '../raft/index.js';
+import { areLarge, totalBytes, type Message } from '../raft/index.js';
 import type { LogStore } from '../storage/index.js';
 import type { DroppedMessages } from './dropped-messages.js';
 import type { HostQuiescence } from './quiescence/host-quiescence.js';
 
 /** Further messages are dropped, as a network may do at any time. */
 const MESSAGES_MAX = 65_536;
+/** A log write of this size takes no further large append. */
+const LOG_WRITE_BYTES_MAX = 2 * 1024 * 1024;
 
 interface InboundMessage {
   readonly from: NodeId;
@@ -35,11 +40,21 @@ export interface MessageInboxDeps {
 
 export class MessageInbox {
   private readonly messages = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
+  /** Appends that wait for the next log write, and their groups. */
+  private readonly held = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
+  private readonly heldGroups = new Set<GroupId>();
+  /** Size of the next log write, with the appends that were delivered in this turn. */
+  private writeBytes = 0;
 
   constructor(private readonly deps: MessageInboxDeps) {}
 
+  /** Messages that a turn could deliver now. */
   get length(): number {
-    return this.messages.length;
+    return this.messages.length + (this.mayDeliverHeld ? this.held.length : 0);
+  }
+
+  private get mayDeliverHeld(): boolean {
+    return this.held.length > 0 && this.deps.store.openBytes < LOG_WRITE_BYTES_MAX;
   }
 
   onFrame(from: NodeId, frame: Uint8Array): void {
@@ -65,14 +80,34 @@ export class MessageInbox {
 
   /** Steps the messages through their replicas. Messages that arrive meanwhile wait for the next turn. */
   deliver(): void {
-    for (let left = this.messages.length; left > 0; left--) {
-      const { from, header, group, message } = this.messages.shift() as InboundMessage;
-      const replica = this.deps.replicas.get(group);
-      if (replica === undefined || message.to !== replica.id) this.onUnknownReplica(from, group, message);
-      else {
-        const problem = this.refusalOf(replica, from, header, message) ?? replica.step(message);
-        if (problem !== 'taken') this.deps.droppedMessages.note(from, problem, group, message);
+    const arrived = this.messages.length;
+    this.writeBytes = this.deps.store.openBytes;
+    if (this.mayDeliverHeld) {
+      this.heldGroups.clear();
+      for (let left = this.held.length; left > 0; left--)
+        this.deliverOrHold(this.held.shift() as InboundMessage);
+    }
+    for (let left = arrived; left > 0; left--) this.deliverOrHold(this.messages.shift() as InboundMessage);
+  }
+
+  private deliverOrHold(inbound: InboundMessage): void {
+    const { from, header, group, message } = inbound;
+    if (message.type === 'append') {
+      if (
+        this.heldGroups.has(group) ||
+        (this.writeBytes >= LOG_WRITE_BYTES_MAX && areLarge(message.entries))
+      ) {
+        this.heldGroups.add(group);
+        if (!this.held.push(inbound)) this.deps.droppedMessages.count('inbox_full');
+        return;
       }
+      this.writeBytes += totalBytes(message.entries);
+    }
+    const replica = this.deps.replicas.get(group);
+    if (replica === undefined || message.to !== replica.id) this.onUnknownReplica(from, group, message);
+    else {
+      const problem = this.refusalOf(replica, from, header, message) ?? replica.step(message);
+      if (problem !== 'taken') this.deps.droppedMessages.note(from, problem, group, message);
     }
   }
 

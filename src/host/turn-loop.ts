@@ -231,8 +231,13 @@ export class TurnLoop {
   private applyCommitted(visited: readonly Replica[]): void {
     const { clock, store } = this.deps;
     const untilMs = clock.monoMs() + APPLY_MS_MAX;
+    let hasAppliedLarge = false;
     for (const replica of visited) {
-      const hasMore = replica.applyCommitted(untilMs) || replica.hasReady;
+      // Each replica applies at least one entry, however late it is; but only one of them a large entry.
+      const isLarge = replica.isNextEntryLarge;
+      const mustWait = isLarge && hasAppliedLarge && clock.monoMs() >= untilMs;
+      hasAppliedLarge ||= isLarge;
+      const hasMore = mustWait || replica.applyCommitted(untilMs) || replica.hasReady;
       // A new role may have released commands that were held back when this turn proposed.
       const hasCommands = replica.hasOpenReads || (replica.hasClientWork && !store.writing);
       if (hasMore || hasCommands) this.markDirty(replica);

@@ -36,3 +36,6 @@ export interface ValueFormats {
   deflate(bytes: Uint8Array): Uint8Array;
   inflate(bytes: Uint8Array): Uint8Array;
 }
+
+/** For more plain bytes than this a `Compressor` returns memory of its own, which the caller may keep. */
+export const REUSED_RESULT_BYTES_MAX = 1024 * 1024;

@@ -9,6 +9,12 @@ import type { NodeId, VersionRange } from '../base/index.js';
 export type PeerChannel = 'raft' | 'forward' | 'bulk';
 export const PEER_CHANNELS: readonly PeerChannel[] = ['raft', 'forward', 'bulk'];
 
+/**
+ * A frame of more bytes than this is not copied. The sender must never change it again, and the receiver may keep it
+ * (docs/decisions/0054-large-values.md).
+ */
+export const COPIED_FRAME_BYTES_MAX = 2 * 1024 * 1024;
+
 /** How a node identifies itself in the handshake. */
 export interface PeerIdentity {
   readonly clusterId: string;
@@ -22,7 +28,7 @@ export interface PeerIdentity {
 export type PeerStart = Pick<PeerIdentity, 'bootNumber' | 'nonce'>;
 
 export interface PeerHandlers {
-  /** A frame was received. The bytes are a view that is valid only during the call. */
+  /** A frame was received. The bytes are a view that is valid only during the call, but see `COPIED_FRAME_BYTES_MAX`. */
   onFrame(from: NodeId, channel: PeerChannel, frame: Uint8Array): void;
   /** Anything was received from this node: a part of a frame, a frame, a keep-alive. */
   onHeard(from: NodeId): void;
@@ -63,11 +69,19 @@ export interface PeerNetwork {
   /** Sets or changes the address of a peer. Links are opened by the first `send`, and then kept open. */
   setAddress(node: NodeId, address: string): void;
   /**
-   * Queues a frame; the bytes are copied before the call returns. Returns false when the frame was dropped,
-   * because the link is down or its queue is full. On `forward` and `bulk` the caller may wait for `onLinkUp`
-   * or `onDrain`.
+   * Queues a frame; up to `COPIED_FRAME_BYTES_MAX` the bytes are copied before the call returns. Returns false
+   * when the frame was dropped, because the link is down or its queue is full. On `forward` and `bulk` the caller
+   * may wait for `onLinkUp` or `onDrain`.
    */
   send(to: NodeId, channel: PeerChannel, frame: Uint8Array): boolean;
+  /**
+   * Queues a frame for the raft channel that consists of `head` and `body`. These frames have a queue of their own,
+   * which they leave in order and in pieces, so that the frames of `send` pass them. `head` is copied; `body` is not,
+   * and must never change. Returns false when the frame was dropped.
+   */
+  sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean;
+  /** How many frames of `sendLarge` a frame of `send` would still pass. */
+  largeFramesQueued(to: NodeId): number;
   stop(done: () => void): void;
 }
 

@@ -3,6 +3,7 @@ export type * from './api.js';
 export type * from './trace/trace-events.js';
 export * from './types.js';
 export type { StepVerdict } from './message-validation.js';
+export { areLarge, SMALL_ENTRIES_BYTES_MAX, totalBytes } from './log/entry-size.js';
 export { isJoint } from './membership/configuration-change.js';
 export { transferCandidates, transferLag } from './election/transfer-candidates.js';
 export { homeOf, isMember, isVoter, membersOf, NO_CONFIGURATION } from './membership/membership.js';

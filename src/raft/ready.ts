@@ -1,6 +1,7 @@
 /** Builds a Ready: everything that has come up since the last one, with the next number. */
 import { assert } from '../base/index.js';
 import { isApplyDue, takeCommitted } from './apply.js';
+import { SPARE_TAIL_BYTES_MAX } from './log/log.js';
 import { isRoundDue, startRound } from './reads/read-index.js';
 import { broadcastHeartbeat, replicate } from './replication/replication.js';
 import type { RaftState } from './state.js';
@@ -32,6 +33,7 @@ export function takeReady(state: RaftState): Ready {
   if (isRoundDue(state)) startRound(state);
   if (state.replicationDue) replicate(state);
   const committed = takeCommitted(state);
+  releaseEntries(state);
   const roleChange = takeRoleChange(state);
 
   const snapshot = state.pendingSnapshot;
@@ -69,6 +71,14 @@ export function takeReady(state: RaftState): Ready {
     removedFromVersion,
     roleChange,
   };
+}
+
+/** The tail is long only while a follower is behind. */
+function releaseEntries({ log, followers }: RaftState): void {
+  if (log.tail.bytes <= SPARE_TAIL_BYTES_MAX) return;
+  let replicated = log.lastIndex;
+  for (const follower of followers) replicated = Math.min(replicated, follower.match);
+  log.release(replicated);
 }
 
 /** The outbox keeps an empty list, and fills it later, which the Ready must not see. */

@@ -283,7 +283,7 @@ export interface RaftOptions {
   readonly appendBytesMax: number;
   /** Bytes of the leader's uncommitted entries. Above this `propose` returns 'overloaded'. */
   readonly uncommittedBytesMax: number;
-  /** Bytes of recent entries kept in memory; older ones are fetched. */
+  /** Bytes of recent entries kept in memory for followers that are behind; older ones are fetched. */
   readonly tailBytesMax: number;
   /** Bytes of committed entries handed out in one Ready. */
   readonly committedBytesMax: number;

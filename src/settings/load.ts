@@ -286,7 +286,7 @@ function checkCombinations(settings: NodeSettings): string[] {
   return problems;
 }
 
-/** Higher limits than the default are allowed, but they have a price. */
+/** Higher limits than the default are allowed, but each value is applied in one step of the event loop. */
 function warnAboutLargeValues({ limits }: NodeSettings): string[] {
   const usual = nodeSettingsSchema.parse({}).limits.valueBytesMax;
   if (limits.valueBytesMax <= usual) return [];

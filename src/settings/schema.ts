@@ -235,7 +235,7 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(1)
         .max(COMMAND_BYTES_CEILING)
-        .default(2 * MIB),
+        .default(8 * MIB),
       /** All arguments of one command. */
       commandBytesMax: z.int().min(KIB).max(COMMAND_BYTES_CEILING).default(COMMAND_BYTES_CEILING),
       connectionsMax: z.int().min(1).default(10_000),

@@ -110,6 +110,8 @@ export interface LogStore {
   acknowledgeDiskFailures(): void;
   /** Whether the open batch holds anything that `flush` should write. */
   readonly dirty: boolean;
+  /** Bytes of the records in the open batch. */
+  readonly openBytes: number;
   readonly writing: boolean;
   /**
    * Writes and fsyncs the open batch, then advances the watermark. With `log.sync` off it fsyncs only batches that

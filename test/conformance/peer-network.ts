@@ -200,6 +200,16 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(Buffer.compare(b.frames[0]?.bytes as Uint8Array, frame)).toBe(0);
     });
 
+    it('E114 carries a head and a body as one frame, and copies the head', async () => {
+      const [a, b] = await pair('raft');
+      const frame = Uint8Array.from({ length: 600_000 }, (_, i) => i % 251);
+      const head = frame.slice(0, 300_000);
+      expect(a.network.sendLarge(2, head, frame.subarray(head.length))).toBe(true);
+      head.fill(9);
+      await world.until('whole', () => b.frames.length === 1);
+      expect(Buffer.compare(b.frames[0]?.bytes as Uint8Array, frame)).toBe(0);
+    });
+
     it('refuses what the queue cannot take, tells when there is room, and loses nothing it took', async () => {
       const [a, b] = await pair('bulk');
       let taken = 0;

@@ -155,7 +155,9 @@ function electionsOf(pages: readonly string[]): number {
 /** The values of all lines that begin with the metric's name. */
 function valuesOf(pages: readonly string[], name: string): number[] {
   const lines = pages.flatMap((page) => page.split('\n'));
-  return lines.filter((line) => line.startsWith(`quorate_${name}`)).map((line) => Number(line.split(' ').at(-1)));
+  return lines
+    .filter((line) => line.startsWith(`quorate_${name}`))
+    .map((line) => Number(line.split(' ').at(-1)));
 }
 
 function describe(figures: Figures): string {

@@ -8,7 +8,7 @@
  * Results are returned in memory that the next call reuses, since new memory costs more than the work itself.
  */
 import { Scratch } from '../../base/index.js';
-import type { Compressor } from '../../ports/index.js';
+import { REUSED_RESULT_BYTES_MAX, type Compressor } from '../../ports/index.js';
 import { blockBytesMax, compressBlock, decompressBlock } from './lz4-block.js';
 
 const MAGIC = 0x184d2204;
@@ -24,11 +24,8 @@ const BLOCK_BYTES = new Map([
   [7, 4 * 1024 * 1024],
 ]);
 
-/** Larger results get memory of their own. */
-const KEPT_BYTES_MAX = 1024 * 1024;
-
-const packedScratch = new Scratch(KEPT_BYTES_MAX);
-const plainScratch = new Scratch(KEPT_BYTES_MAX);
+const packedScratch = new Scratch(REUSED_RESULT_BYTES_MAX);
+const plainScratch = new Scratch(REUSED_RESULT_BYTES_MAX);
 
 export const lz4Compressor: Compressor = {
   compress(plain) {

@@ -1,25 +1,25 @@
 /**
- * The send queue of one peer connection. Each frame is copied once, with its header, into a segment; a segment
+ * The send queue of one peer connection. A small frame is copied once, with its header, into a segment; a segment
  * is one buffer that is passed to the socket. Small frames share segments, so that all frames of one turn are
- * one write.
+ * one write. A large frame is cut into pieces only when the socket takes them, so its size costs nothing at once.
  *
- *   express  segments of small frames; on ordered channels also the pieces of large frames, in order
- *   large    pieces of large frames on the raft channel: one is sent whenever `express` is empty
+ *   express  segments of small frames; on ordered channels also the large frames, in order
+ *   large    large frames on the raft channel: a piece is sent whenever `express` is empty
  *
  * The socket gets at most about `WRITE_AHEAD_BYTES` at a time. The rest waits here, where a later small frame
  * can still overtake the pieces of a large one.
  */
 import type { Socket } from 'node:net';
-import { assert } from '../../base/index.js';
+import { assert, copyBytes, EMPTY_BYTES } from '../../base/index.js';
 import {
-  cutFrame,
+  FrameCutter,
   framedBytes,
   PIECE_BYTES_MAX,
   PIECE_HEADER_BYTES,
   PieceKind,
   putPiece,
 } from '../../codec/index.js';
-import type { Crc32 } from '../../ports/index.js';
+import { COPIED_FRAME_BYTES_MAX, type Crc32 } from '../../ports/index.js';
 
 /**
  * Size of a shared segment: enough for the small frames of a turn, or for a chunk of a checkpoint (128 KiB)
@@ -30,8 +30,12 @@ const SEGMENT_BYTES = 132 * 1024;
 const WRITE_AHEAD_BYTES = PIECE_BYTES_MAX;
 /** Free segments kept for the next turns (2 MiB). */
 const FREE_SEGMENTS_MAX = 16;
+/** A socket that takes everything at once would else keep the event loop until the whole queue is sent. */
+const PIECES_PER_TURN_MAX = 8;
 
+/** Bytes for the socket. */
 interface Segment {
+  /** Empty for a piece of a large frame. */
   readonly buffer: Uint8Array;
   length: number;
 }
@@ -52,8 +56,11 @@ export class SegmentPool {
 export class Outbox {
   /** Bytes that were added and are not written yet. */
   bytes = 0;
-  private express: Segment[] = [];
-  private large: Segment[] = [];
+  /** The part of `bytes` that belongs to frames with a body, until their last piece is passed to the socket. */
+  bodyBytes = 0;
+  private express: (Segment | FrameCutter)[] = [];
+  private large: { readonly cutter: FrameCutter; readonly bodyBytes: number }[] = [];
+  private piecesThisTurn = 0;
   /** Segments that the socket is writing, in order. */
   private writing: Segment[] = [];
   private writingBytes = 0;
@@ -70,22 +77,42 @@ export class Outbox {
     private readonly onProgress: () => void,
   ) {}
 
-  /** Copies the frame into the queue; `pump` sends it. */
+  /** Large frames that a small one would pass. */
+  get largeFrames(): number {
+    return this.large.length;
+  }
+
+  /** Adds the frame to the queue, as `PeerNetwork.send` says; `pump` sends it. */
   add(frame: Uint8Array): void {
     if (frame.length <= PIECE_BYTES_MAX) {
       this.addPiece(PieceKind.whole, frame);
       return;
     }
-    const queue = this.overtaking ? this.large : this.express;
-    for (const piece of cutFrame(frame, this.crc32)) queue.push({ buffer: piece, length: piece.length });
+    const kept = frame.length > COPIED_FRAME_BYTES_MAX ? frame : copyBytes(frame);
+    const cutter = new FrameCutter(EMPTY_BYTES, kept, this.crc32);
+    if (this.overtaking) this.large.push({ cutter, bodyBytes: 0 });
+    else this.express.push(cutter);
     this.bytes += framedBytes(frame.length);
+  }
+
+  /** Adds a frame behind the large ones, whatever its size. Copies `head`, and keeps `body`. */
+  addWithBody(head: Uint8Array, body: Uint8Array): void {
+    const cutter = new FrameCutter(copyBytes(head), body, this.crc32);
+    const bodyBytes = framedBytes(cutter.frameBytes);
+    this.large.push({ cutter, bodyBytes });
+    this.bytes += bodyBytes;
+    this.bodyBytes += bodyBytes;
   }
 
   /** Adds a small piece of any kind, in order with the other small ones. */
   addPiece(kind: PieceKind, payload: Uint8Array): void {
     const size = PIECE_HEADER_BYTES + payload.length;
     let segment = this.express[this.express.length - 1];
-    if (segment === undefined || segment.length + size > segment.buffer.length) {
+    if (
+      segment === undefined ||
+      segment instanceof FrameCutter ||
+      segment.length + size > segment.buffer.length
+    ) {
       segment = { buffer: size > SEGMENT_BYTES ? new Uint8Array(size) : this.pool.take(), length: 0 };
       this.express.push(segment);
     }
@@ -98,13 +125,36 @@ export class Outbox {
     if (this.closed || this.writingBytes >= WRITE_AHEAD_BYTES || !this.hasMore()) return;
     this.socket.cork();
     while (this.writingBytes < WRITE_AHEAD_BYTES) {
-      const segment = this.express.shift() ?? this.large.shift();
-      if (segment === undefined) break;
-      this.writing.push(segment);
-      this.writingBytes += segment.length;
-      this.socket.write(segment.buffer.subarray(0, segment.length), this.written);
+      const next = this.express[0] ?? this.large[0]?.cutter;
+      if (next === undefined) break;
+      if (next instanceof FrameCutter) {
+        if (this.piecesThisTurn === PIECES_PER_TURN_MAX) break;
+        this.writePiece(next);
+      } else {
+        this.express.shift();
+        this.write(next, next.buffer.subarray(0, next.length));
+      }
     }
     this.socket.uncork();
+  }
+
+  private writePiece(cutter: FrameCutter): void {
+    if (this.piecesThisTurn++ === 0) setImmediate(() => this.onNextTurn());
+    for (const part of cutter.next()) this.write({ buffer: EMPTY_BYTES, length: part.length }, part);
+    if (!cutter.isDone) return;
+    if (this.express[0] === cutter) this.express.shift();
+    else this.bodyBytes -= this.large.shift()?.bodyBytes ?? 0;
+  }
+
+  private onNextTurn(): void {
+    this.piecesThisTurn = 0;
+    this.pump();
+  }
+
+  private write(segment: Segment, bytes: Uint8Array): void {
+    this.writing.push(segment);
+    this.writingBytes += segment.length;
+    this.socket.write(bytes, this.written);
   }
 
   /** Drops everything, since the connection is closed. */
@@ -113,7 +163,7 @@ export class Outbox {
     this.express = [];
     this.large = [];
     this.writing = [];
-    this.bytes = 0;
+    this.bytes = this.bodyBytes = 0;
   }
 
   private hasMore(): boolean {

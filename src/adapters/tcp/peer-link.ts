@@ -27,6 +27,8 @@ import { PeerConnection, type ConnectionDeps } from './peer-connection.js';
 const MIB = 1024 * 1024;
 /** Bytes that may wait for one link. A single larger frame is accepted by an empty queue. */
 const QUEUE_BYTES_MAX: Record<PeerChannel, number> = { raft: 32 * MIB, forward: 16 * MIB, bulk: 4 * MIB };
+/** Frames with a body have a limit of their own, so that they never take the place of a heartbeat. */
+const BODIES_BYTES_MAX = 64 * MIB;
 const BACKOFF_MS_MIN = 50;
 const BACKOFF_MS_MAX = 1000;
 /**
@@ -103,6 +105,10 @@ export class PeerLink {
     return this.out?.outbox.bytes ?? 0;
   }
 
+  get largeFramesQueued(): number {
+    return this.out?.outbox.largeFrames ?? 0;
+  }
+
   /** When something was received last; 0 without a connection. */
   get heardAtMs(): MonoMs {
     const { out, incoming, up } = this;
@@ -121,23 +127,27 @@ export class PeerLink {
     if (this.isKeptOpen && this.out === null) this.scheduleDial(0);
   }
 
-  send(frame: Uint8Array): boolean {
+  /** With `body` as `PeerNetwork.sendLarge`. */
+  send(frame: Uint8Array, body: Uint8Array | null = null): boolean {
     const { out } = this;
     if (out === null || !(this.up || this.incoming !== null)) {
       this.keepOpen();
       return false;
     }
     const { outbox } = out;
-    const size = framedBytes(frame.length);
-    if (frame.length > this.deps.connectionDeps.frameBytesMax) {
-      this.deps.tooLarge(this, frame.length);
+    const frameBytes = frame.length + (body?.length ?? 0);
+    if (frameBytes > this.deps.connectionDeps.frameBytesMax) {
+      this.deps.tooLarge(this, frameBytes);
       return false;
     }
-    if (outbox.bytes > 0 && outbox.bytes + size > QUEUE_BYTES_MAX[this.channel]) {
+    const queuedBytes = body === null ? outbox.bytes - outbox.bodyBytes : outbox.bodyBytes;
+    const bytesMax = body === null ? QUEUE_BYTES_MAX[this.channel] : BODIES_BYTES_MAX;
+    if (queuedBytes > 0 && queuedBytes + framedBytes(frameBytes) > bytesMax) {
       this.isDrainPending = true;
       return false;
     }
-    outbox.add(frame);
+    if (body === null) outbox.add(frame);
+    else outbox.addWithBody(frame, body);
     if (this.up) this.deps.markDirty(out);
     else this.hasEarlyFrames = true;
     return true;

@@ -185,6 +185,17 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     return sent;
   }
 
+  sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean {
+    if (this.stopped) return false;
+    const sent = this.link(to, 'raft').send(head, body);
+    (sent ? this.counts.sent : this.counts.dropped).raft.inc();
+    return sent;
+  }
+
+  largeFramesQueued(to: NodeId): number {
+    return this.links.get(to)?.raft.largeFramesQueued ?? 0;
+  }
+
   stop(done: () => void): void {
     this.stopped = true;
     this.cancelHousekeeping?.();

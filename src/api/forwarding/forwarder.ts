@@ -18,7 +18,7 @@ import {
 import { ForwardRequestWriter } from '../../codec/index.js';
 import type { CommandSink } from '../../group/index.js';
 import { KvError, Tag } from '../../kv/index.js';
-import type { Timers } from '../../ports/index.js';
+import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import { firstHop, type Relays } from './relays.js';
 
 /** Commands in one frame. A request's id is the number of its batch times this, plus its position. */
@@ -261,7 +261,8 @@ export class Forwarder {
     const batch = outbox.batch;
     if (batch === null) return;
     outbox.batch = null;
-    const frame = copyBytes(outbox.writer.finish());
+    const written = outbox.writer.finish();
+    const frame = written.length > COPIED_FRAME_BYTES_MAX ? written : copyBytes(written);
     batch.frame = frame;
     batch.sentAtMs = this.deps.now();
     if (this.deps.relays.send(batch.node, batch.via, batch.number + 1, frame)) return;

@@ -11,7 +11,7 @@
  * `MalformedFrame`, after which the connection can't be used any more.
  */
 import { readU32, Scratch } from '../../base/index.js';
-import type { Crc32 } from '../../ports/index.js';
+import { COPIED_FRAME_BYTES_MAX, type Crc32 } from '../../ports/index.js';
 import { HANDSHAKE_BYTES_MAX } from './handshake.js';
 import { MalformedFrame } from '../malformed.js';
 
@@ -25,8 +25,6 @@ export const PIECE_BYTES_MAX = 256 * 1024;
 /** Default limit for a frame: the largest command (64 MiB) and its headers. */
 export const FRAME_BYTES_MAX = 80 * 1024 * 1024;
 const TOTAL_BYTES = 4;
-/** Larger frames are assembled in a buffer of their own, which isn't kept. */
-const KEPT_BYTES_MAX = 2 * 1024 * 1024;
 
 /** Writes a piece at `at`; returns the position after it. Doesn't change `source`. */
 export function putPiece(
@@ -49,27 +47,42 @@ export function framedBytes(frameBytes: number): number {
   return payload + PIECE_HEADER_BYTES * Math.ceil(payload / PIECE_BYTES_MAX);
 }
 
-/** Divides a large frame into pieces that are ready to be sent. Copies the frame once. */
-export function cutFrame(frame: Uint8Array, crc32: Crc32): Uint8Array[] {
-  const target = new Uint8Array(framedBytes(frame.length));
-  const pieces: Uint8Array[] = [];
-  let taken = 0;
-  let at = 0;
-  while (taken < frame.length) {
-    const first = taken === 0;
-    const prefix = first ? TOTAL_BYTES : 0;
-    const count = Math.min(PIECE_BYTES_MAX - prefix, frame.length - taken);
-    const start = at + PIECE_HEADER_BYTES;
-    if (first) putU32(target, start, frame.length);
-    target.set(frame.subarray(taken, taken + count), start + prefix);
-    const end = start + prefix + count;
-    const kind = first ? PieceKind.first : PieceKind.more;
-    putHeader(target, at, kind, prefix + count, crc32(target.subarray(start, end), kind));
-    pieces.push(target.subarray(at, end));
-    taken += count;
-    at = end;
+/** Divides a frame into pieces, one at a time and without copying it. The frame consists of `head` and `body`. */
+export class FrameCutter {
+  readonly frameBytes: number;
+  private takenBytes = 0;
+
+  constructor(
+    private readonly head: Uint8Array,
+    private readonly body: Uint8Array,
+    private readonly crc32: Crc32,
+  ) {
+    this.frameBytes = head.length + body.length;
   }
-  return pieces;
+
+  get isDone(): boolean {
+    return this.takenBytes === this.frameBytes;
+  }
+
+  /** The next piece: its header, and then views of the frame. */
+  next(): Uint8Array[] {
+    const { head, body, frameBytes, takenBytes: from, crc32 } = this;
+    let kind: PieceKind = from === 0 ? PieceKind.first : PieceKind.more;
+    if (frameBytes <= PIECE_BYTES_MAX) kind = PieceKind.whole;
+    const prefixBytes = kind === PieceKind.first ? TOTAL_BYTES : 0;
+    const to = Math.min(frameBytes, from + PIECE_BYTES_MAX - prefixBytes);
+    const header = new Uint8Array(PIECE_HEADER_BYTES + prefixBytes);
+    if (prefixBytes > 0) putU32(header, PIECE_HEADER_BYTES, frameBytes);
+    const views = [
+      head.subarray(from, to),
+      body.subarray(Math.max(0, from - head.length), Math.max(0, to - head.length)),
+    ].filter((view) => view.length > 0);
+    let crc = crc32(header.subarray(PIECE_HEADER_BYTES), kind);
+    for (const view of views) crc = crc32(view, crc);
+    putHeader(header, 0, kind, prefixBytes + to - from, crc);
+    this.takenBytes = to;
+    return [header, ...views];
+  }
 }
 
 export interface FrameSink {
@@ -88,7 +101,8 @@ export class FrameParser {
   private pendingBytes = 0;
   /** The large frame that is being assembled, or null. */
   private large: Uint8Array | null = null;
-  private readonly scratch = new Scratch(KEPT_BYTES_MAX);
+  /** Larger frames are assembled in a buffer of their own, which the receiver may keep. */
+  private readonly scratch = new Scratch(COPIED_FRAME_BYTES_MAX);
   private largeBytes = 0;
   private stopped = false;
   /** False until the handshake is over: only hello and welcome are accepted, with a short limit. */

@@ -13,6 +13,7 @@ import {
   assert,
   ByteReader,
   ByteWriter,
+  EMPTY_BYTES,
   type GroupId,
   type MapVersion,
   type NodeId,
@@ -103,6 +104,21 @@ export class RaftFrameWriter {
     assert(this.w.length >= RAFT_FRAME_HEADER_BYTES, 'add before begin');
     putMessage(this.w, group, message);
     this.messages++;
+  }
+
+  /** Adds the last message of the frame, but for the data of its last entry. Returns that data, which ends the frame. */
+  addWithoutBody(group: GroupId, message: Message): Uint8Array {
+    const last = message.type === 'append' ? message.entries.at(-1) : undefined;
+    if (message.type !== 'append' || last === undefined) {
+      this.add(group, message);
+      return EMPTY_BYTES;
+    }
+    this.add(group, {
+      ...message,
+      entries: [...message.entries.slice(0, -1), { ...last, data: EMPTY_BYTES }],
+    });
+    this.w.putU32(this.w.length - 4, last.data.length);
+    return last.data;
   }
 
   finish(): Uint8Array {

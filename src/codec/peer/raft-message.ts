@@ -18,9 +18,10 @@
  *   snapshot         u64 index | u64 term | configuration
  *
  * Encoding and decoding are inverse in both directions: a message has one encoding. Entry data is copied while
- * decoding, once, because frames are views of a socket's buffer.
+ * decoding, once, because frames are views of a socket's buffer; but not that of a frame that the receiver may keep.
  */
 import { assert, assertNever, EMPTY_BYTES, type ByteReader, type ByteWriter } from '../../base/index.js';
+import { COPIED_FRAME_BYTES_MAX } from '../../ports/index.js';
 import { EntryKind, type Entry, type Message, type MessageType } from '../../raft/index.js';
 import { putConfiguration, readConfiguration } from '../configuration.js';
 import { MalformedFrame, putId, putSafe, readCount, readFlags } from '../malformed.js';
@@ -256,10 +257,17 @@ function readEntries(reader: ByteReader, prevIndex: number): Entry[] {
       index: prevIndex + i,
       term,
       kind,
-      data: length === 0 ? EMPTY_BYTES : reader.bytes(length),
+      data: readData(reader, length),
     });
   }
   return entries;
+}
+
+function readData(reader: ByteReader, length: number): Uint8Array {
+  if (length === 0) return EMPTY_BYTES;
+  if (length <= COPIED_FRAME_BYTES_MAX) return reader.bytes(length);
+  reader.skip(length);
+  return reader.buffer.subarray(reader.position - length, reader.position);
 }
 
 function entryKind(number: number): EntryKind {

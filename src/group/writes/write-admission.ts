@@ -44,7 +44,8 @@ import { pickBatch, withLeadingCommand, withReservation, type WriteBatch } from 
 
 /** How long a command waits for memory. */
 export const ADMISSION_WAIT_MS = 1000;
-const WAITING_BYTES_MAX = 8 * 1024 * 1024;
+/** Enough for several values of the largest default size. */
+const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 const WAITING_COUNT_MAX = 4096;
 /** Items that one `evict` command names: bounds the work of one entry. */
 export const EVICT_COUNT_MAX = 512;

@@ -31,6 +31,9 @@ export const HELD_BATCHES_MAX = 16;
  */
 export const HOLD_MS_MAX = 500;
 
+/** Further batches wait for the next log write, so that several large values are not copied in one turn. */
+const PROPOSED_BYTES_MAX = 2 * 1024 * 1024;
+
 export class WriteQueue {
   private readonly open = new WriteBatchBuilder();
   /** Batches that are full and wait for the next turn. */
@@ -123,8 +126,7 @@ export class WriteQueue {
       return 0;
     }
     if (this.open.count > 0 || this.timeReads.length > 0) this.seal();
-    const sealed = this.sealed;
-    this.sealed = [];
+    const sealed = this.takeSealed();
     let bytes = 0;
     let lastIndex: LogIndex = 0;
     const leads = this.replica.raft.role === 'leader';
@@ -148,6 +150,16 @@ export class WriteQueue {
     const waiting = this.timeReads;
     this.timeReads = [];
     for (const reads of waiting) reads.refuse(reason, this.replica.leaderNode);
+  }
+
+  /** The batches for this turn. Time reads need them all, since only the last one is stamped later than the reads. */
+  private takeSealed(): WriteBatch[] {
+    const { sealed } = this;
+    let count = 0;
+    for (let bytes = 0; count < sealed.length && bytes < PROPOSED_BYTES_MAX; count++)
+      bytes += (sealed[count] as WriteBatch).data.length;
+    this.sealed = count === sealed.length || this.timeReads.length > 0 ? [] : sealed.splice(count);
+    return sealed;
   }
 
   private seal(): void {

@@ -13,3 +13,13 @@ export function totalBytes(entries: readonly Entry[]): number {
   for (const entry of entries) bytes += entryBytes(entry);
   return bytes;
 }
+
+/**
+ * Entries of more bytes than this, alone or in one message, take long to copy, send and write. They get special care
+ * (docs/decisions/0054-large-values.md).
+ */
+export const SMALL_ENTRIES_BYTES_MAX = 128 * 1024;
+
+export function areLarge(entries: readonly Entry[]): boolean {
+  return totalBytes(entries) > SMALL_ENTRIES_BYTES_MAX;
+}

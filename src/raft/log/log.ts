@@ -9,11 +9,16 @@
  */
 import { assert } from '../../base/index.js';
 import type { LogIndex, Term } from '../../base/index.js';
-import { entryBytes } from './entry-size.js';
+import { entryBytes, SMALL_ENTRIES_BYTES_MAX } from './entry-size.js';
 import { PersistLedger } from './persist-ledger.js';
 import { Tail } from './tail.js';
 import { TermRuns } from './term-runs.js';
 import type { Entry, RaftInitial } from '../types.js';
+
+/** Large entries stay in the tail until they are applied, unless the committed ones there have more bytes than this. */
+const UNAPPLIED_BYTES_MAX = 32 * 1024 * 1024;
+/** Entries that nobody needs stay up to this size: the replica may become leader, with a follower that is a little behind. */
+export const SPARE_TAIL_BYTES_MAX = 128 * 1024;
 
 export class RaftLog {
   readonly tail: Tail;
@@ -171,14 +176,31 @@ export class RaftLog {
     this.applying = index;
   }
 
+  /** Frees the memory of entries that were handed out to be applied. No follower needs those up to `replicated`. */
+  release(replicated: LogIndex): void {
+    const { tail } = this;
+    const last = Math.min(replicated, this.applying, this.persisted);
+    while (tail.bytes > SPARE_TAIL_BYTES_MAX && tail.first <= last) tail.evictFirst();
+    this.evict();
+  }
+
   private evict(): void {
     const last = Math.min(this.persisted, this.commit);
     while (
       this.tail.bytes > this.tailBytesMax &&
       this.tail.first <= last &&
-      this.tail.first < this.tail.next
+      this.tail.first < this.tail.next &&
+      !this.isFirstAwaited()
     ) {
       this.tail.evictFirst();
     }
+  }
+
+  /** Whether the first entry of the tail is large, and would be read back from the disk at once to be applied. */
+  private isFirstAwaited(): boolean {
+    const { tail } = this;
+    if (tail.first <= this.applying || entryBytes(tail.get(tail.first)) <= SMALL_ENTRIES_BYTES_MAX)
+      return false;
+    return tail.bytes - this.uncommittedBytes <= UNAPPLIED_BYTES_MAX;
   }
 }

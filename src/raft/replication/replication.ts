@@ -7,7 +7,7 @@
  */
 import { assert } from '../../base/index.js';
 import type { LogIndex } from '../../base/index.js';
-import { totalBytes } from '../log/entry-size.js';
+import { areLarge, totalBytes } from '../log/entry-size.js';
 import type { Progress } from './progress.js';
 import { isOffer } from '../quiescence.js';
 import type { RaftState } from '../state.js';
@@ -72,9 +72,9 @@ function sendProbe(state: RaftState, follower: Progress): void {
     return;
   }
   // A probe has entries only if they are in the tail. They are not worth a fetch, since it only has to find where the
-  // logs agree.
+  // logs agree. Nor does it have large ones: it is repeated with every heartbeat, long before they would have arrived.
   const entries = log.tail.has(follower.next) ? nextEntries(state, follower) : NO_ENTRIES;
-  sendAppend(state, follower, entries);
+  sendAppend(state, follower, areLarge(entries) ? NO_ENTRIES : entries);
   follower.paused = true;
 }
 

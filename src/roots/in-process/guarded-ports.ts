@@ -123,6 +123,8 @@ function guardPeers(peers: PeerNetwork, life: Lifetime): PeerNetwork {
     setLastStart: (node, start) => peers.setLastStart(node, start),
     setAddress: (node, address) => peers.setAddress(node, address),
     send: (to, channel, frame) => !life.isOver && peers.send(to, channel, frame),
+    sendLarge: (to, head, body) => !life.isOver && peers.sendLarge(to, head, body),
+    largeFramesQueued: (to) => peers.largeFramesQueued(to),
     stop: life.hold<[]>((done) => peers.stop(done)),
   };
 }

@@ -3,17 +3,18 @@
  * before the next one. The file has a temporary name until every byte is durable, and becomes a checkpoint by a
  * rename and an fsync of the folder. A crash before that leaves a temporary file, never a partial checkpoint.
  */
-import { ByteWriter, InvariantError } from '../../base/index.js';
+import { ByteWriter, EMPTY_BYTES, InvariantError } from '../../base/index.js';
 import { encodeCheckpointFooter, encodeCheckpointHeader, encodeFrameSection } from '../../codec/index.js';
-import type {
-  Clock,
-  Compressor,
-  Crc32,
-  Done,
-  Files,
-  OpenFile,
-  SnapshotSource,
-  Timers,
+import {
+  REUSED_RESULT_BYTES_MAX,
+  type Clock,
+  type Compressor,
+  type Crc32,
+  type Done,
+  type Files,
+  type OpenFile,
+  type SnapshotSource,
+  type Timers,
 } from '../../ports/index.js';
 import type { CheckpointMeta } from '../api.js';
 import { toError } from '../errors.js';
@@ -95,8 +96,8 @@ const BYTES_PER_SECOND = 96 * 1024 * 1024;
 const GARBAGE_SHARE_URGENT = 1 / 20;
 /** Time between two calls of `mustWait`. */
 const WAIT_MS = 50;
-/** A buffer that has grown larger, for a large item, isn't kept. */
-const KEPT_BYTES_MAX = 8 * 1024 * 1024;
+/** A large frame is passed to the file in pieces of this size. */
+const PIECE_BYTES = 2 * 1024 * 1024;
 
 /**
  * Compresses frames while earlier ones are being written. A slice has at least one frame, and more when slices come
@@ -114,6 +115,9 @@ class BodyWriter {
   private ready: Uint8Array | null = null;
   /** The buffer for the next slice, and that of the last one, which may still be being written. */
   private buffers: [ByteWriter, ByteWriter];
+  /** A chunk with a large item takes several slices: it is read in one, packed in the next, and written in pieces. */
+  private largePlain: Uint8Array | null = null;
+  private largePacked: Uint8Array = EMPTY_BYTES;
   private isWriting = false;
   private isSliceDue = false;
   private isOver = false;
@@ -177,7 +181,8 @@ class BodyWriter {
    */
   private whenDue(run: () => void): void {
     const { clock, timers } = this.deps;
-    if ((this.source.garbageShare ?? 0) > GARBAGE_SHARE_URGENT) return timers.soon(run);
+    const isInLarge = this.largePlain !== null || this.largePacked.length > 0;
+    if (isInLarge || (this.source.garbageShare ?? 0) > GARBAGE_SHARE_URGENT) return timers.soon(run);
     if (this.deps.mustWait()) {
       this.beganMs += WAIT_MS; // the time spent waiting isn't made up for
       timers.after(WAIT_MS, () => this.whenDue(run));
@@ -189,6 +194,8 @@ class BodyWriter {
   }
 
   private takeSlice(): Uint8Array | null {
+    if (this.largePlain !== null) return this.packLarge(this.largePlain);
+    if (this.largePacked.length > 0) return this.takeLargePiece();
     const { clock } = this.deps;
     const sinceMs = clock.monoMs();
     const msMax = this.sliceMs(sinceMs - this.lastMs);
@@ -200,12 +207,18 @@ class BodyWriter {
         this.isOver = true;
         break;
       }
-      this.putFrame(plain, out);
+      if (plain.length > REUSED_RESULT_BYTES_MAX) {
+        this.largePlain = plain;
+        break;
+      }
+      const packed = this.deps.compressor.compress(plain);
+      out.bytes(this.sectionOf(plain, packed));
+      out.bytes(packed);
       this.lastMs = clock.monoMs();
       const isBehind = this.plainBytes < ((this.lastMs - this.beganMs) * BYTES_PER_SECOND) / 1000;
       if (!isBehind || this.lastMs - sinceMs >= msMax) break;
     }
-    this.buffers = [last, out.length <= KEPT_BYTES_MAX ? out : new ByteWriter(this.deps.chunkBytes)];
+    this.buffers = [last, out];
     return out.length === 0 ? null : out.view();
   }
 
@@ -216,12 +229,24 @@ class BodyWriter {
     return Math.min(SLICE_MS_MAX, Math.max(SLICE_MS_MIN, fair));
   }
 
-  private putFrame(plain: Uint8Array, into: ByteWriter): void {
-    const packed = this.deps.compressor.compress(plain);
-    into.bytes(encodeFrameSection(this.frames, packed, plain, this.deps.crc32));
-    into.bytes(packed);
-    this.frames++;
+  /** Returns the section that comes before the frame. */
+  private packLarge(plain: Uint8Array): Uint8Array {
+    this.largePlain = null;
+    this.largePacked = this.deps.compressor.compress(plain);
+    return this.sectionOf(plain, this.largePacked);
+  }
+
+  private takeLargePiece(): Uint8Array {
+    const packed = this.largePacked;
+    this.largePacked = packed.length > PIECE_BYTES ? packed.subarray(PIECE_BYTES) : EMPTY_BYTES;
+    this.lastMs = this.deps.clock.monoMs();
+    return packed.subarray(0, PIECE_BYTES);
+  }
+
+  /** Counts a frame, and returns the section that comes before it. */
+  private sectionOf(plain: Uint8Array, packed: Uint8Array): Uint8Array {
     this.plainBytes += plain.length;
+    return encodeFrameSection(this.frames++, packed, plain, this.deps.crc32);
   }
 
   private finish(): void {

@@ -366,6 +366,10 @@ export class LevelLogStore implements LogStore {
     return !this.batch.isEmpty;
   }
 
+  get openBytes(): number {
+    return this.batch.bytes;
+  }
+
   get writing(): boolean {
     return this.writer.writing;
   }

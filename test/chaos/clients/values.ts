@@ -4,10 +4,11 @@
  */
 import { createHash } from 'node:crypto';
 
-import { FLAG_DEFAULTS } from '../../../src/settings/flags/defaults.js';
-
-/** The largest value that servers take as they are set up here. */
-export const VALUE_BYTES_MAX = Number(FLAG_DEFAULTS['limits.valueBytesMax']);
+/**
+ * With its headers such a value is a frame that is not copied (`COPIED_FRAME_BYTES_MAX`). Larger ones would not cross the
+ * slowest links of a run before their deadline.
+ */
+export const VALUE_BYTES_MAX = 2 * 1024 * 1024;
 /** Longer ones are told by their hash. */
 const WHOLE_CHARACTERS_MAX = 256;
 const LINE_BYTES = 4096;

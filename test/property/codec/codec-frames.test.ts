@@ -6,7 +6,6 @@ import { crc32 } from '../../../src/adapters/disk/crc32.js';
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import {
-  cutFrame,
   decodeBulkFrame,
   decodeForwardFrame,
   decodeHello,
@@ -23,6 +22,7 @@ import {
   type RaftFrameHeader,
 } from '../../../src/codec/index.js';
 import type { Entry, EntryKind, Message } from '../../../src/raft/index.js';
+import { cutFrame } from '../../support/pieces.js';
 
 function safe(prng: Prng): number {
   return prng.chance(0.5) ? prng.below(1000) : prng.u32() * 2 ** 20;

@@ -26,15 +26,17 @@ import {
   HandshakeGuard,
   type Welcome,
 } from '../../../src/codec/index.js';
-import type {
-  PeerChannel,
-  PeerHandlers,
-  PeerIdentity,
-  PeerNetwork,
-  PeerStart,
+import {
+  COPIED_FRAME_BYTES_MAX,
+  type PeerChannel,
+  type PeerHandlers,
+  type PeerIdentity,
+  type PeerNetwork,
+  type PeerStart,
 } from '../../../src/ports/index.js';
 import { WORLD, type Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
+import { joinBytes } from '../../support/pieces.js';
 
 /** As in production: bytes under way per link and direction. */
 const QUEUE_BYTES_MAX: Record<PeerChannel, number> = {
@@ -227,6 +229,15 @@ export class SimPeers implements PeerNetwork, SimListener {
     return true;
   }
 
+  /** As any other frame of the raft channel, so it may even be passed by a later one of its kind. */
+  sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean {
+    return this.send(to, 'raft', joinBytes([head, body]));
+  }
+
+  largeFramesQueued(): number {
+    return 0;
+  }
+
   stop(done: () => void): void {
     this.shut();
     this.wire.loop.schedule(this.owner, 0, done);
@@ -358,7 +369,7 @@ export class SimPeers implements PeerNetwork, SimListener {
     direction.heardAtMs = loop.now();
     handlers.onHeard(end.node);
     this.living()?.onFrame(end.node, end.channel, frame);
-    frame.fill(POISON);
+    if (frame.length <= COPIED_FRAME_BYTES_MAX) frame.fill(POISON);
   }
 
   // --- links ---

@@ -11,6 +11,7 @@ import type { ControlClient, FetchedSecret, NodeCredentials, PeerNetwork } from 
 import { shakeHands } from '../../support/handshakes.js';
 import type { CreateSimNode } from '../world/cluster.js';
 import { nodeUnderTest } from './node-under-test.js';
+import { joinBytes } from '../../support/pieces.js';
 
 const CALL_MS = 2000;
 /** How long the outcome of a link's handshake is used. */
@@ -103,6 +104,10 @@ class SimKeyring extends Keyring {
       start: (...given) => peers.start(...given),
       setLastStart: (...given) => peers.setLastStart(...given),
       stop: (done) => peers.stop(done),
+      sendLarge(to, head, body) {
+        return this.send(to, 'raft', joinBytes([head, body]));
+      },
+      largeFramesQueued: () => 0,
       setAddress: (node, address) => {
         links.set(node, { address, isUp: false, untilMs: -Infinity });
         peers.setAddress(node, address);

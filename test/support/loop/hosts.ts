@@ -96,7 +96,7 @@ export class TestNode {
     suspect: string | null = null,
   ): Replica {
     const prng = this.cluster.world.prng.stream(`raft ${this.id} ${group}`);
-    const machine = createKv({ hashSeed: group, valueBytesMax: 1 << 20, firstSlot: 0, lastSlot: 16383 });
+    const machine = createKv({ hashSeed: group, valueBytesMax: 1 << 23, firstSlot: 0, lastSlot: 16383 });
     this.machines.set(group, machine);
     const replica = new Replica({
       group,

@@ -1,12 +1,14 @@
 /** Nodes wired in memory: frames arrive after a while, in order; links can be cut, and refuse what has no room. */
 import type { NodeId } from '../../../src/base/index.js';
 import {
+  COPIED_FRAME_BYTES_MAX,
   PEER_CHANNELS,
   type PeerChannel,
   type PeerHandlers,
   type PeerNetwork,
 } from '../../../src/ports/index.js';
 import type { SimLoop } from '../../sim/world/loop.js';
+import { joinBytes } from '../pieces.js';
 
 export interface SentFrame {
   readonly from: NodeId;
@@ -52,6 +54,10 @@ export class MemoryPeers {
       setLastStart: () => undefined,
       setVersions: () => undefined,
       stop: (done) => done(),
+      sendLarge(to, head, body) {
+        return this.send(to, 'raft', joinBytes([head, body]));
+      },
+      largeFramesQueued: () => 0,
       send: (to, channel, frame) => {
         const pair = pairOf(node, to);
         if (!this.handlers.has(to) || this.down.has(pair) || this.full.has(to)) return false;
@@ -66,7 +72,7 @@ export class MemoryPeers {
           if ((this.cuts.get(pair) ?? 0) !== cut) return;
           const padded = bytes.slice();
           this.handlers.get(to)?.onFrame(node, channel, padded);
-          padded.fill(0xee); // a view is valid only during the call
+          if (padded.length <= COPIED_FRAME_BYTES_MAX) padded.fill(0xee); // a view is valid only during the call
         });
         return true;
       },

@@ -34,6 +34,7 @@ export class MemoryLogStore implements LogStore {
   readonly logs = new Map<number, GroupLog>();
   readonly values = new Map<string, Uint8Array>();
   dirty = false;
+  openBytes = 0;
   writing = false;
   flushes = 0;
   /** The error of the next flush. */
@@ -104,6 +105,7 @@ export class MemoryLogStore implements LogStore {
       throw new Error(`group ${group}: append at ${first.index}, log ends before ${next}`);
     log.entries.length = first.index - log.truncatedIndex - 1;
     log.entries.push(...entries);
+    for (const { data } of entries) this.openBytes += data.length;
     this.dirty = true;
   }
 
@@ -162,6 +164,7 @@ export class MemoryLogStore implements LogStore {
     if (this.writing) throw new Error('two writes in flight');
     this.writing = true;
     this.dirty = false;
+    this.openBytes = 0;
     this.flushes++;
     const failure = this.failure;
     this.later(() => {

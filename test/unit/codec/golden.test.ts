@@ -9,7 +9,6 @@ import { ByteWriter, copyBytes } from '../../../src/base/index.js';
 import {
   BusFrameWriter,
   configurationEntries,
-  cutFrame,
   decodeBulkFrame,
   decodeForwardFrame,
   decodeHello,
@@ -49,6 +48,7 @@ import {
   QUIET_MESSAGES,
   READ_MESSAGES,
 } from './samples.js';
+import { cutFrame } from '../../support/pieces.js';
 
 const golden = JSON.parse(
   readFileSync(new URL('../../golden/wire-v1.json', import.meta.url), 'utf8'),

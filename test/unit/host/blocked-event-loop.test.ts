@@ -75,6 +75,8 @@ function follower(): Follower {
       setLastStart: () => undefined,
       setVersions: () => undefined,
       send: () => true,
+      sendLarge: () => true,
+      largeFramesQueued: () => 0,
       stop: () => undefined,
     },
     observer: null,

@@ -284,10 +284,10 @@ describe('errors', () => {
 
 describe('values', () => {
   it('that hold up a busy node are accepted with a warning', () => {
-    const { settings, warnings } = load({ flags: { 'limits.valueBytesMax': '8MiB' } });
-    expect(settings.limits.valueBytesMax).toBe(8 * 1024 * 1024);
-    expect(warnings.join()).toMatch(/limits\.valueBytesMax is 8388608: .* may elect new leaders/);
-    expect(load({ flags: { 'limits.valueBytesMax': '2MiB' } }).warnings).toEqual([]);
+    const { settings, warnings } = load({ flags: { 'limits.valueBytesMax': '32MiB' } });
+    expect(settings.limits.valueBytesMax).toBe(32 * 1024 * 1024);
+    expect(warnings.join()).toMatch(/limits\.valueBytesMax is 33554432: .* may elect new leaders/);
+    expect(load({ flags: { 'limits.valueBytesMax': '8MiB' } }).warnings).toEqual([]);
   });
 
   it('take sizes in KiB, MiB and GiB where bytes are meant, and nowhere else', () => {

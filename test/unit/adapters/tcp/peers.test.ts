@@ -164,6 +164,23 @@ describe('a slow link', () => {
     expect(taken).toBe(3);
   });
 
+  it('E114 frames with a body keep their order, are passed by others, and never take their place in the queue', async () => {
+    const { a, b, relay } = await relayedPair();
+    await up(a, 2, 'raft');
+    relay.rate = 1;
+    const [head, body] = [new Uint8Array(40), new Uint8Array(8 * MIB)];
+    let taken = 0;
+    while (a.network.sendLarge(2, head, body)) taken++;
+    expect(taken).toBe(7);
+    expect(a.network.sendLarge(2, head, body.subarray(0, 10))).toBe(true);
+    expect(a.network.largeFramesQueued(2)).toBe(8);
+    expect(a.network.send(2, 'raft', new Uint8Array(99))).toBe(true);
+    relay.rate = Infinity;
+    await realWorld.until('the last one', () => b.frames.includes(50));
+    expect(b.frames.filter((size) => size > 0)).toEqual([99, ...Array<number>(7).fill(8 * MIB + 40), 50]);
+    expect(a.network.largeFramesQueued(2)).toBe(0);
+  });
+
   it('E71 a flooded, stalled forward channel holds up neither raft nor its own end', async () => {
     const { a, b, relay } = await relayedPair();
     await up(a, 2, 'raft');

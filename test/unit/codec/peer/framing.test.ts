@@ -5,7 +5,6 @@
 import { crc32 } from '../../../../src/adapters/disk/crc32.js';
 import { describe, expect, it } from 'vitest';
 import {
-  cutFrame,
   framedBytes,
   FrameParser,
   MalformedFrame,
@@ -14,6 +13,7 @@ import {
   PIECE_HEADER_BYTES,
   putPiece,
 } from '../../../../src/codec/index.js';
+import { cutFrame } from '../../../support/pieces.js';
 
 function piece(kind: PieceKind, payload: Uint8Array): Uint8Array {
   const target = new Uint8Array(PIECE_HEADER_BYTES + payload.length);
@@ -78,6 +78,14 @@ describe('FrameParser', () => {
     expect(frames.map((f) => f.length)).toEqual([3, 3, 3, large.length, 3]);
     expect(Buffer.compare(frames[3] as Uint8Array, large)).toBe(0);
     expect(heard()).toBe(8);
+  });
+
+  it('cuts the same pieces wherever the head of a frame ends', () => {
+    const frame = Uint8Array.from({ length: 2 * PIECE_BYTES_MAX }, (_, i) => i % 251);
+    const whole = Buffer.concat(cutFrame(frame, crc32));
+    for (const headBytes of [1, PIECE_BYTES_MAX - 5, PIECE_BYTES_MAX - 4, PIECE_BYTES_MAX + 9, frame.length])
+      expect(whole.equals(Buffer.concat(cutFrame(frame, crc32, headBytes)))).toBe(true);
+    expect(cutFrame(small, crc32, 1)).toEqual([piece(PieceKind.whole, small)]);
   });
 
   it('computes the length of frames around the size of a piece', () => {

@@ -588,3 +588,16 @@ describe('checkpoints', () => {
     expect(world.disk.names(PLACE)).toEqual([]);
   });
 });
+
+describe('large items', () => {
+  it('are written in pieces between small ones, and come back the same', () => {
+    const { world, store } = openNode();
+    const large = (bytes: number): Uint8Array => new Uint8Array(bytes).map((_, i) => i % 251);
+    const chunks = [large(1_100_000), ...makeChunks(2), large(4_500_000), large(2_097_152), ...makeChunks(1)];
+    const { loader } = load(world, store, write(world, store, makeMeta(), chunks));
+    expect(loader.finished).toBe(true);
+    expect(loader.chunks.map((chunk, i) => Buffer.compare(chunk, chunks[i] as Uint8Array))).toEqual(
+      chunks.map(() => 0),
+    );
+  });
+});

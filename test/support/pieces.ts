@@ -1,0 +1,18 @@
+/** Frames between nodes and their pieces, each as one array of bytes. */
+import { ByteWriter } from '../../src/base/index.js';
+import { FrameCutter } from '../../src/codec/index.js';
+import type { Crc32 } from '../../src/ports/index.js';
+
+export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
+  const w = new ByteWriter();
+  for (const part of parts) w.bytes(part);
+  return w.take();
+}
+
+/** The pieces of a frame whose first `headBytes` are given apart from the rest. */
+export function cutFrame(frame: Uint8Array, crc32: Crc32, headBytes = 0): Uint8Array[] {
+  const cutter = new FrameCutter(frame.subarray(0, headBytes), frame.subarray(headBytes), crc32);
+  const pieces: Uint8Array[] = [];
+  while (!cutter.isDone) pieces.push(joinBytes(cutter.next()));
+  return pieces;
+}
