@@ -17,6 +17,7 @@ x-node: &node
     QUORATE_JOIN: n1:7600,n2:7600,n3:7600
     QUORATE_JOIN_TOKEN_FILE: /token/join-token
     QUORATE_INSECURE: 'true'
+    QUORATE_HTTP_API: 'on'
     QUORATE_MEMORY_MAX: 512mb
   depends_on:
     token: { condition: service_completed_successfully }

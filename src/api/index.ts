@@ -11,4 +11,5 @@ export { KeyChangeStreams } from './forwarding/key-change-streams.js';
 export { OUTPUT_SOFT_MS } from './stream-flow-control.js';
 export { Relays } from './forwarding/relays.js';
 export * from './grpc/index.js';
+export * from './http/index.js';
 export * from './resp/index.js';

@@ -22,6 +22,7 @@ import type {
   StreamListeners,
   Timers,
 } from '../ports/index.js';
+import type { ExamineCluster } from '../api/index.js';
 import type { ChangeSubscriptions, StreamStatus } from '../group/index.js';
 import type { ReceiveStatus } from '../host/index.js';
 import type { createKv, ScriptEngine } from '../kv/index.js';
@@ -56,6 +57,8 @@ export interface NodePorts {
   readonly passwords: PasswordHasher;
   readonly auditFiles: AuditFiles;
   readonly readProcess: ReadProcess;
+  /** The judgement of `quorate doctor`, for the HTTP API. Only a server has it. */
+  readonly examineCluster?: ExamineCluster;
   readonly fatal: Fatal;
   readonly observer: ReplicaObserver | null;
 }

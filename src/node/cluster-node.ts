@@ -41,6 +41,7 @@ import { LeaderHintCache } from './cluster/leader-hint-cache.js';
 import { MemberLiveness } from './cluster/member-liveness.js';
 import { MetaClient } from './cluster/meta-client.js';
 import { logLostHistory } from './cluster/meta-history.js';
+import { LoadHistory } from './listeners/load-history.js';
 import { NodeCalls } from './cluster/node-calls.js';
 import { PeerBook } from './cluster/peer-book.js';
 import { NodeRegistration } from './cluster/registration.js';
@@ -86,6 +87,7 @@ export class ClusterNode {
   readonly firstElections: FirstElections;
   readonly powerLoss: PowerLoss;
   readonly rules: PrefixRules;
+  readonly loadHistory: LoadHistory;
   readonly verifier: ShardVerifier;
   readonly checkpoints: ShardCheckpoints;
   readonly coordination: Coordination;
@@ -169,6 +171,7 @@ export class ClusterNode {
     this.powerLoss = new PowerLoss({ ...common, lifecycle: this.lifecycle });
     this.firstElections = new FirstElections(common);
     this.rules = new PrefixRules(common);
+    this.loadHistory = new LoadHistory(common);
     this.verifier = new ShardVerifier(common);
     this.checkpoints = new ShardCheckpoints({ ...common, intervalMs: settings.log.checkpointIntervalMs });
 
@@ -271,6 +274,7 @@ export class ClusterNode {
       new SelfDrain({ ...common, liveness, administration: this.administration }),
       this.hintCache,
       this.verifier,
+      this.loadHistory,
       this.loader,
       this.peerEvents,
       bus,

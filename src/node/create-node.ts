@@ -42,7 +42,7 @@ import { checkAdvertisedAddress, advertisedAddress, advertisedResp } from './clu
 import { ControlService } from './administration/control-service.js';
 import { PortReservation } from './listeners/port-reservation.js';
 import type { Node, NodePorts, CreateNodeOptions, NodeStatus } from './api.js';
-import { httpPage } from './listeners/http-pages.js';
+import { httpPages } from './listeners/http-pages.js';
 import { ClusterNode } from './cluster-node.js';
 import { DataFolder } from './start/data-folder.js';
 import {
@@ -282,7 +282,7 @@ class QuorateNode implements Node {
       this.bound.grpc = bound;
       ports.http.listen(
         settings.http,
-        (request, answer) => httpPage(request, ports, logins, this.status(), answer),
+        httpPages({ ports, settings, logins, status: () => this.status(), member: () => this.clusterNode }),
         (httpError, httpBound, closeHttp) => {
           if (this.stopped) {
             if (httpError === null) closeHttp(() => undefined);

@@ -13,6 +13,7 @@ export type * from './calls/control-fields.js';
 export * from './calls/control.js';
 export * from './files.js';
 export * from './listeners.js';
+export type * from './calls/load-calls.js';
 export * from './logger.js';
 export type * from './calls/membership-calls.js';
 export type * from './calls/order-calls.js';

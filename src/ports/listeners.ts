@@ -1,4 +1,4 @@
-/** Listeners for clients: byte streams (RESP), and HTTP pages (health, metrics). */
+/** Listeners for clients: byte streams (RESP), and HTTP (health, metrics, the API and the console). */
 export interface ByteStream {
   /** Unique among the streams of this process. */
   readonly id: number;
@@ -54,25 +54,42 @@ export interface Caller {
 }
 
 export interface HttpRequest {
+  readonly method: string;
+  /** Both are as they were sent, with their percent-encoding. */
   readonly path: string;
+  readonly query: string;
   readonly caller: Caller;
-  /** The header of that name; empty without it. */
-  readonly authorization: string;
+  /** `name` is in small letters. Empty if the request has no such header. */
+  header(name: string): string;
+  /** Reads the body. `done` gets the reason in its place if the body is too large, comes too slowly, or breaks off. */
+  readBody(bytesMax: number, done: (body: Uint8Array | 'TOO_LARGE' | 'OVERLOADED') => void): void;
+  /** Answers with status 200 and a body without an end. The request must get no other answer. */
+  openStream(contentType: string, handler: Omit<StreamHandler, 'onData'>): HttpStream;
+}
+
+export interface HttpStream {
+  /** Returns false when the queue is full: the caller has to wait for `onDrain`. */
+  write(text: string): boolean;
+  end(): void;
 }
 
 export interface HttpResponse {
   readonly status: number;
   readonly contentType: string;
-  readonly body: string;
+  readonly body: string | Uint8Array;
+  /** Further headers, by their names in small letters. */
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 export interface HttpListeners {
-  /** Serves GET; `answer` may be called later. */
+  /** `answer` may be called later. */
   listen(
     address: string,
     handle: (request: HttpRequest, answer: (response: HttpResponse) => void) => void,
     done: (error: Error | null, bound: string, close: CloseListener) => void,
   ): void;
+  /** Reads a file of the web console. `done` gets null if this installation doesn't have it. */
+  readConsoleFile(name: string, done: (bytes: Uint8Array | null) => void): void;
 }
 
 export type ListenerKind = 'grpc' | 'peer' | 'resp' | 'http';

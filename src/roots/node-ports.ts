@@ -126,7 +126,13 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
         admit('resp', socket) && clients.admit('resp', socket, isPlain ? TOO_MANY_CLIENTS : null),
       tls.respAt,
     ),
-    http: createHttpListeners(openFiles.httpConnectionsMax, tls.http, (socket) => admit('http', socket)),
+    http: createHttpListeners({
+      connectionsMax: openFiles.httpConnectionsMax,
+      unsentBytesMax: 4 * settings.limits.outputBytesMax,
+      input,
+      protect: tls.http,
+      admit: (socket) => admit('http', socket),
+    }),
     rpcServer: createGrpcServer({
       limits: settings.limits,
       metrics,

@@ -33,6 +33,7 @@ import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION } from '../base/inde
 import type { ServerRequest } from '../cli/index.js';
 import { createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
+import { examineCluster } from '../cli/index.js';
 import { STORE_BUFFER_BYTES } from '../ports/index.js';
 import { describeRespListener, memoryPlan } from '../settings/index.js';
 import type { LoadedSettings } from '../settings/index.js';
@@ -97,7 +98,7 @@ function runNode(
     renderMetrics: createPromRenderer(metrics),
     tls,
   });
-  const node = createNode(ports, settings);
+  const node = createNode({ ...ports, examineCluster }, settings);
   onStopRequest(watchParent, tls.reload, (why) => {
     logger.info('stopping', { why });
     const stopMsMax = stopMsMaxOf(settings);

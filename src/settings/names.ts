@@ -55,7 +55,17 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
       ',advertise=HOST:PORT for the address that others use and ,tls=off for one without TLS; may be repeated ' +
       '(default: the gRPC port - 221)',
   ),
-  http: everyday('text', 'HOST:PORT', '/healthz, /readyz, /metrics (default: the gRPC port + 100)'),
+  http: everyday('text', 'HOST:PORT', 'console, API, health, metrics (default: the gRPC port + 100)'),
+  httpApi: everyday(
+    'text',
+    'MODE',
+    'who gets the console and the HTTP API: local (this machine), on (all), off',
+  ),
+  httpHosts: tuning(
+    'text',
+    'NAMES',
+    'further host names under which the HTTP API serves clients without a password',
+  ),
   advertiseHost: everyday(
     'text',
     'HOST',

@@ -61,6 +61,10 @@ export const nodeSettingsSchema = z.strictObject({
   peer: addressSchema.default('127.0.0.1:7650'),
   resp: respSchema,
   http: addressSchema.default('127.0.0.1:7700'),
+  /** Which clients the HTTP listener serves the API and the console to (docs/decisions/0062-http-api.md). */
+  httpApi: z.enum(['local', 'on', 'off']).default('local'),
+  /** Further names under which clients without a password reach the HTTP API, with commas between them. */
+  httpHosts: z.string().default(''),
   /** Host under which clients and other nodes reach this one; empty: the listening host. */
   advertiseHost: z.string().default(''),
   /** gRPC addresses of nodes of the cluster to join. */

@@ -1,16 +1,19 @@
 /**
- * The HTTP pages (health, metrics) over `node:http`: GET and HEAD of small pages.
+ * The HTTP listener, over `node:http`.
  *
  * A supervisor that gets no answer from `/healthz` ends the node. So a new connection is always accepted: at
  * the limit, the connection that has been idle for longest is closed.
  */
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { createServer, type Server } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
+import type { InputBudget } from '../../base/index.js';
 import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { closeServer, listenOn } from '../tcp/listen.js';
 import type { Admit, Protect } from '../tcp/streams.js';
 import { callerOf } from '../access/callers.js';
+import { readConsoleFile } from './console-files.js';
+import { HttpExchange, UnsentResponses } from './http-exchange.js';
 
 type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
@@ -19,37 +22,44 @@ const BACKLOG = 1024;
 const LIMITS = {
   maxHeaderSize: 16 * 1024,
   headersTimeout: 5_000,
-  requestTimeout: 10_000,
+  /** Enough to upload a large value. */
+  requestTimeout: 60_000,
   /** How often Node.js checks the two time limits above. */
   connectionsCheckingInterval: 1_000,
 };
 
-/** `protect`: null without TLS. */
-export function createHttpListeners(
-  connectionsMax: number,
-  protect: Protect | null = null,
-  admit: Admit = () => true,
-): HttpListeners {
-  return { listen: (address, handle, done) => listen(connectionsMax, protect, admit, address, handle, done) };
+export interface HttpListenerOptions {
+  readonly connectionsMax: number;
+  /** Responses that all clients together may leave unread. */
+  readonly unsentBytesMax: number;
+  /** For bodies that have arrived in part. */
+  readonly input: InputBudget;
+  /** Null or absent: without TLS. */
+  readonly protect?: Protect | null;
+  readonly admit?: Admit;
+}
+
+export function createHttpListeners(options: HttpListenerOptions): HttpListeners {
+  return { listen: (address, handle, done) => listen(options, address, handle, done), readConsoleFile };
 }
 
 function listen(
-  connectionsMax: number,
-  protect: Protect | null,
-  admit: Admit,
+  { connectionsMax, unsentBytesMax, input, protect = null, admit = () => true }: HttpListenerOptions,
   address: string,
   handle: Handle,
   done: (error: Error | null, bound: string, close: CloseListener) => void,
 ): void {
   const asked = parseAddress(address);
   const connections = new Connections(connectionsMax);
+  const unsent = new UnsentResponses(unsentBytesMax);
   const callers = new WeakMap<Socket, Caller>();
   const server = createServer(LIMITS, (request, response) => {
     connections.beginRequest(request.socket);
     response.once('close', () => connections.endRequest(request.socket));
     const caller = callers.get(request.socket) ?? callerOf(request.socket);
     callers.set(request.socket, caller);
-    serve(request, caller, response, handle);
+    const exchange = new HttpExchange(request, response, caller, { input, unsent });
+    handle(exchange, (answer) => exchange.answer(answer));
   });
   const listener = protect === null ? server : listenerBefore(server, protect);
   listener.on('connection', (socket: Socket) => {
@@ -131,33 +141,4 @@ function move(client: string, from: Map<string, Socket>, to: Map<string, Socket>
   if (socket === undefined) return;
   from.delete(client);
   to.set(client, socket);
-}
-
-function serve(request: IncomingMessage, caller: Caller, response: ServerResponse, handle: Handle): void {
-  // The client may disconnect at any moment.
-  response.on('error', () => undefined);
-  request.resume();
-  if (request.method !== 'GET' && request.method !== 'HEAD') {
-    response.writeHead(405, { allow: 'GET, HEAD', 'content-type': 'text/plain; charset=utf-8' });
-    response.end('only GET and HEAD are served here\n');
-    return;
-  }
-  let answered = false;
-  const path = (request.url ?? '/').split('?', 1)[0] as string;
-  handle(
-    { path, caller, authorization: request.headers.authorization ?? '' },
-    ({ status, contentType, body }) => {
-      if (answered) return;
-      answered = true;
-      const bytes = Buffer.from(body, 'utf8');
-      response.writeHead(status, {
-        'content-type': contentType,
-        'content-length': bytes.length,
-        'cache-control': 'no-store',
-        'x-content-type-options': 'nosniff',
-        ...(status === 401 ? { 'www-authenticate': 'Basic realm="quorate", charset="UTF-8"' } : {}),
-      });
-      response.end(request.method === 'HEAD' ? undefined : bytes);
-    },
-  );
 }

@@ -7,6 +7,7 @@
  * Tables list the fields in the order of their numbers, which is the order in which they are written.
  */
 import { assert } from '../assert.js';
+import type { JsonSchema, SchemaUse } from './json-schema.js';
 import { MalformedMessage } from './malformed-message.js';
 import { WireReader } from './wire-reader.js';
 import { WireType, WireWriter } from './wire-writer.js';
@@ -23,6 +24,8 @@ export interface FieldType<T> {
   write(w: WireWriter, field: number, value: T): void;
   /** Reads one occurrence of the field, behind its tag. `before` is what the message said so far. */
   read(r: WireReader, wireType: number, before: T | undefined): T;
+  /** The form of the value in the HTTP API. Without one, requests there can't have the field. */
+  schema?(use: SchemaUse): JsonSchema;
 }
 
 type Row<T> = readonly [field: number, type: FieldType<T>];
@@ -135,6 +138,25 @@ export class MessageType<T extends object> {
     this.readInto(target, new WireReader().reset(bytes));
     return target;
   }
+
+  /** The form of the message's objects in the HTTP API. */
+  schema(use: SchemaUse): JsonSchema {
+    const objectOf = (holder: string, inner: [string, JsonSchema][]): JsonSchema => {
+      const own = this.fields.filter((field) => field.holder === holder);
+      const properties = own.map(({ name, type }) => [name, type.schema?.(use) ?? {}] as const);
+      const required = [
+        ...own
+          .filter(({ type }) => type.isRequired || (use === 'response' && type.zero() !== undefined))
+          .map(({ name }) => name),
+        ...(use === 'response' ? inner.map(([name]) => name) : []),
+      ];
+      return { type: 'object', properties: Object.fromEntries([...properties, ...inner]), required };
+    };
+    return objectOf(
+      '',
+      this.holders.map((holder) => [holder, objectOf(holder, [])]),
+    );
+  }
 }
 
 function isRow(row: FieldTable[string]): row is Row<unknown> {
@@ -169,7 +191,23 @@ function scalar<T>(
       expectWireType(wireType, found, r);
       return get(r);
     },
+    schema: () => schemaOfScalar(zero, wireType),
   };
+}
+
+function schemaOfScalar(zero: unknown, wireType: number): JsonSchema {
+  if (typeof zero === 'boolean') return { type: 'boolean' };
+  if (typeof zero === 'string') return { type: 'string' };
+  if (typeof zero !== 'number') return { type: 'string', format: 'byte' };
+  return wireType === WireType.varint ? integerSchema(0, 0xffffffff) : { type: 'number' };
+}
+
+function integerSchema(minimum: number, maximum: number): JsonSchema {
+  return { type: 'integer', format: 'int64', minimum, maximum };
+}
+
+function inRange<T>(minimum: number, type: FieldType<T>): FieldType<T> {
+  return { ...type, schema: () => integerSchema(minimum, Number.MAX_SAFE_INTEGER) };
 }
 
 /** Numbers out of range fail an assertion. Also for enums whose unknown values pass through. */
@@ -182,12 +220,15 @@ export const UINT32 = scalar<number>(
 );
 
 /** At most 2^53 - 1. */
-export const UINT64 = scalar<number>(
+export const UINT64 = inRange(
   0,
-  WireType.varint,
-  (value) => value === 0,
-  (w, value) => w.uint64(value),
-  (r) => r.uint64(),
+  scalar<number>(
+    0,
+    WireType.varint,
+    (value) => value === 0,
+    (w, value) => w.uint64(value),
+    (r) => r.uint64(),
+  ),
 );
 
 /** As `UINT32`, but rounds what is written, and cuts it to the range. */
@@ -204,12 +245,15 @@ function rounded(type: FieldType<number>, max: number): FieldType<number> {
 }
 
 /** A number where that is exact, else a bigint. */
-export const SINT64 = scalar<number | bigint>(
-  0,
-  WireType.varint,
-  (value) => value === 0 || value === 0n,
-  (w, value) => w.sint64(value),
-  (r) => r.sint64(),
+export const SINT64 = inRange(
+  Number.MIN_SAFE_INTEGER,
+  scalar<number | bigint>(
+    0,
+    WireType.varint,
+    (value) => value === 0 || value === 0n,
+    (w, value) => w.sint64(value),
+    (r) => r.sint64(),
+  ),
 );
 
 export const BOOL = scalar<boolean>(
@@ -265,6 +309,7 @@ function readNested<T extends object>(r: WireReader, found: number, of: MessageT
 export function part<T extends object>(of: MessageType<T>): FieldType<T> {
   return {
     zero: () => of.create(),
+    schema: (use) => of.schema(use),
     write(w, field, value) {
       const before = w.length;
       if (writeNested(w, field, of, value) === 0) w.length = before;
@@ -277,6 +322,7 @@ export function part<T extends object>(of: MessageType<T>): FieldType<T> {
 export function required<T extends object>(of: MessageType<T>): FieldType<T> {
   return {
     isRequired: true,
+    schema: (use) => of.schema(use),
     zero: () => undefined,
     write: (w, field, value) => void writeNested(w, field, of, value),
     read: (r, found, before = of.create()) => readNested(r, found, of, before),
@@ -289,6 +335,7 @@ export function optional<T>(type: FieldType<T>): FieldType<T | undefined> {
     zero: () => undefined,
     write: (w, field, value) => void (value !== undefined && type.write(w, field, value)),
     read: (r, wireType, before) => type.read(r, wireType, before),
+    schema: (use) => type.schema?.(use) ?? {},
   };
 }
 
@@ -296,6 +343,7 @@ export function optional<T>(type: FieldType<T>): FieldType<T | undefined> {
 export function orNull<T extends object>(of: MessageType<T>): FieldType<T | null> {
   return {
     zero: () => null,
+    schema: (use) => ({ ...of.schema(use), nullable: true }),
     write: (w, field, value) => void (value !== null && writeNested(w, field, of, value)),
     read: (r, found, before) => readNested(r, found, of, before ?? of.create()),
   };
@@ -313,6 +361,7 @@ export function enumOf<Word extends string>(
   return {
     isRequired: unset === undefined,
     zero: () => unset,
+    schema: () => ({ type: 'string', enum: Object.keys(numbers) }),
     write(w, field, value) {
       w.tag(field, WireType.varint);
       w.uint32(numbers[value]);
@@ -334,20 +383,28 @@ export function listOf<T extends object>(of: MessageType<T>): FieldType<readonly
       for (const item of value) writeNested(w, field, of, item);
     },
     read: (r, found, before = []) => push(before, readNested(r, found, of, of.create())),
+    schema: (use) => listSchema(of.schema(use)),
   };
 }
 
+function listSchema(items: JsonSchema = {}): JsonSchema {
+  return { type: 'array', items, maxItems: LIST_ITEMS_MAX };
+}
+
 export const LIST_OF_BYTES = listOfDelimited<Uint8Array>(
+  BYTES,
   (w, item) => w.delimited(item),
   (r) => r.view(),
 );
 
 export const LIST_OF_STRING = listOfDelimited<string>(
+  STRING,
   (w, item) => w.text(item),
   (r) => r.text(),
 );
 
 function listOfDelimited<T>(
+  of: FieldType<T>,
   put: (w: WireWriter, item: T) => void,
   get: (r: WireReader) => T,
 ): FieldType<readonly T[]> {
@@ -363,6 +420,7 @@ function listOfDelimited<T>(
       expectWireType(WireType.bytes, found, r);
       return push(before, get(r));
     },
+    schema: (use) => listSchema(of.schema?.(use)),
   };
 }
 
@@ -385,6 +443,7 @@ export const LIST_OF_UINT32: FieldType<readonly number[]> = {
     r.leave(outerEnd);
     return list;
   },
+  schema: (use) => listSchema(UINT32.schema?.(use)),
 };
 
 /** Appends to a list that `zero` returned, which is not shared yet. */

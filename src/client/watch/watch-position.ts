@@ -3,15 +3,13 @@
  * is therefore a change on top of an earlier one, and becomes text only when the program asks for it.
  */
 import type { GroupId } from '../../base/index.js';
-import type { PositionMessage } from '../../codec/cache/index.js';
+import { positionsFromText, positionsToText, type PositionMessage } from '../../codec/cache/index.js';
 import { invalidArgument } from '../invalid-argument.js';
 
 type Positions = ReadonlyMap<GroupId, PositionMessage>;
 
 /** After so many changes, and one more for each shard, they are folded into a new map. */
 const CHANGES_MIN = 64;
-/** `1`, the cluster's id, and for each shard four numbers in base 36: shard, index, term and version. */
-const FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)$/;
 
 interface Change {
   readonly shard: GroupId;
@@ -40,25 +38,14 @@ export class WatchPosition {
   }
 
   toText(clusterId: string): string {
-    const shards = [...this.toMap()].map(([shard, { index, term, version }]) =>
-      [shard, index, term, version].map((number) => number.toString(36)).join('.'),
-    );
-    return ['1', clusterId, ...shards].join('_');
+    return positionsToText(clusterId, this.toMap());
   }
 }
 
 /** Throws INVALID_ARGUMENT. */
 export function parsePosition(text: unknown): { clusterId: string; position: WatchPosition } {
-  const [, clusterId, shards = ''] = (typeof text === 'string' ? FORM.exec(text) : null) ?? [];
-  const positions = new Map<GroupId, PositionMessage>();
-  for (const part of shards.split('_').slice(1)) {
-    const [shard = 0, index = 0, term = 0, version = 0] = part
-      .split('.')
-      .map((digits) => parseInt(digits, 36));
-    positions.set(shard, { index, term, version });
-  }
-  if (clusterId === undefined || [...positions.keys()].some((shard) => shard > 0xffff_ffff)) {
+  const read = typeof text === 'string' ? positionsFromText(text) : null;
+  if (read === null)
     throw invalidArgument('from', text, "the position of an event or a watch, 'now' or 'oldest'");
-  }
-  return { clusterId, position: new WatchPosition(positions) };
+  return { clusterId: read.clusterId, position: new WatchPosition(read.positions) };
 }

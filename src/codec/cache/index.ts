@@ -16,6 +16,7 @@ export {
 } from './messages.js';
 export type * from './messages.js';
 export * from './numbers.js';
+export * from './position-text.js';
 export * from './shard-messages.js';
 export * from './watch-messages.js';
 export { PipelineRequestReader } from './pipeline-request-reader.js';

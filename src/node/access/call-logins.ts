@@ -16,8 +16,10 @@ import {
   refuseCalls,
   refuseUninitialised,
   callFailure,
+  type ApiSession,
   type CacheServer,
 } from '../../api/index.js';
+import type { NodeId } from '../../base/index.js';
 import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
 import { describeCall, rightFor } from './call-rights.js';
 
@@ -56,7 +58,7 @@ export class CallLogins {
   /** For a gRPC call. */
   handlersFor(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void {
     this.logIn('grpc', caller, authorization, (outcome) => {
-      const control = this.controlFor(caller, outcome);
+      const control = this.controlFor('grpc', caller, outcome, this.deps.control);
       if (outcome instanceof OperationGuard) {
         return done({
           refusal: null,
@@ -94,14 +96,43 @@ export class CallLogins {
     });
   }
 
-  private controlFor({ address }: Caller, outcome: Outcome): ControlHandler {
-    const { access, control } = this.deps;
+  /** For a request of the HTTP API. `controlAt` makes a call at another node, without any check. */
+  sessionFor(
+    caller: Caller,
+    authorization: string,
+    controlAt: (node: NodeId) => ControlHandler,
+    done: (session: ApiSession | ControlFailure) => void,
+  ): void {
+    this.logIn('http', caller, authorization, (outcome) => {
+      const client = { protocol: 'http', address: caller.address } as const;
+      const eventOf = (act: string): AuditEvent => ({ user: userOf(outcome), client, act, details: [] });
+      if (!(outcome instanceof OperationGuard)) {
+        this.deps.access.audit.record('access', eventOf('request'), outcome.code);
+        return done(outcome);
+      }
+      done({
+        login: outcome.login,
+        cache: this.deps.cache()?.handlerFor(outcome) ?? this.uninitialised,
+        control: (node) =>
+          this.controlFor('http', caller, outcome, node === 0 ? this.deps.control : controlAt(node)),
+        check: (act) => this.check(outcome, act, eventOf(act.name)),
+      });
+    });
+  }
+
+  private controlFor(
+    protocol: Client['protocol'],
+    { address }: Caller,
+    outcome: Outcome,
+    control: ControlHandler,
+  ): ControlHandler {
+    const { access } = this.deps;
     return (method, request, reply) => {
       const right = rightFor(method, request);
       if (right === null) return control(method, request, reply);
       const event: AuditEvent = {
         user: userOf(outcome),
-        client: { protocol: 'grpc', address },
+        client: { protocol, address },
         ...describeCall(method, request),
       };
       const refusal = this.check(outcome, right.act, event);

@@ -44,6 +44,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     report: ofNodes,
     order: ofNodes,
     mark: ofNodes,
+    nodeLoad: ofNodes,
     audit: ofNodes,
     writeCheckpoint: ofNodes,
     storeUsers: ofNodes,

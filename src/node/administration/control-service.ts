@@ -51,6 +51,7 @@ export class ControlService {
       storeUsers: this.byMetaLeader(storeUsers),
       traceKey: this.byMember(traceKey),
       verify: this.byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
+      nodeLoad: this.byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),
       mark: this.byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
       audit: this.byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
       checkpoint: this.byMember(({ checkpoints }, request, reply) => checkpoints.checkpoint(request, reply)),

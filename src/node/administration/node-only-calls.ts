@@ -16,12 +16,13 @@ import type {
 import type { Answered } from '../cluster/node-calls.js';
 import { answerPublicHello } from '../secret/public-hello.js';
 
-const OF_NODES: ReadonlySet<ControlMethod> = new Set([
+export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
   'join',
   'found',
   'report',
   'order',
   'mark',
+  'nodeLoad',
   'audit',
   'writeCheckpoint',
   'storeUsers',

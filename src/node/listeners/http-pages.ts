@@ -1,24 +1,49 @@
-/** The HTTP pages of a node: `/healthz`, `/readyz`, `/metrics`. Supervisors ask for the first two, and need no login. */
+/**
+ * The HTTP pages of a node: `/healthz`, `/readyz`, `/metrics`. Supervisors ask for the first two, and need no login. All other
+ * paths belong to the API and the console.
+ */
 import { ACTS } from '../../api/access/index.js';
+import type { HttpApi } from '../../api/index.js';
 import type { HttpRequest, HttpResponse } from '../../ports/index.js';
-import type { CallLogins } from '../access/call-logins.js';
-import type { NodePorts, NodeStatus } from '../api.js';
+import type { NodeStatus } from '../api.js';
 import { nameGroups } from '../readiness.js';
+import { httpApiOf, type NodeHttpApiDeps } from './http-api.js';
 
 const STATUSES: Readonly<Record<string, number>> = { UNAUTHENTICATED: 401, QUOTA_EXCEEDED: 429 };
 
-export function httpPage(
-  { path, caller, authorization }: HttpRequest,
-  ports: NodePorts,
-  logins: CallLogins,
-  status: NodeStatus,
-  answer: (response: HttpResponse) => void,
-): void {
-  switch (path.split('?')[0]) {
+const PAGES = ['/healthz', '/readyz', '/metrics'];
+const ONLY_GET: HttpResponse = {
+  status: 405,
+  contentType: 'text/plain',
+  body: 'only GET and HEAD are served here\n',
+  headers: { allow: 'GET, HEAD' },
+};
+const ASK_FOR_PASSWORD = { 'www-authenticate': 'Basic realm="quorate", charset="UTF-8"' };
+
+type Answer = (response: HttpResponse) => void;
+
+export interface HttpPagesDeps extends NodeHttpApiDeps {
+  readonly status: () => NodeStatus;
+}
+
+/** Returns the handler of the HTTP listener. */
+export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: Answer) => void {
+  let api: HttpApi | undefined;
+  return (request, answer) => {
+    if (!PAGES.includes(request.path)) (api ??= httpApiOf(deps)).serve(request, answer);
+    else if (request.method !== 'GET' && request.method !== 'HEAD') answer(ONLY_GET);
+    else servePage(request, deps, answer);
+  };
+}
+
+function servePage(request: HttpRequest, deps: HttpPagesDeps, answer: Answer): void {
+  const { ports, logins } = deps;
+  switch (request.path) {
     case '/healthz':
       answer({ status: 200, contentType: 'text/plain', body: 'ok\n' });
       return;
     case '/readyz': {
+      const status = deps.status();
       const { ready, missing, unserved, addressProblems, secretProblems } = status;
       const others = unserved.length === 0 ? {} : { unserved: nameGroups(unserved) };
       const problems = addressProblems.length === 0 ? {} : { addressProblems };
@@ -27,8 +52,8 @@ export function httpPage(
       answer({ status: status.ready ? 200 : 503, contentType: 'application/json', body });
       return;
     }
-    case '/metrics':
-      logins.checkPage(caller, authorization, ACTS.metrics, (failure) => {
+    default:
+      logins.checkPage(request.caller, request.header('authorization'), ACTS.metrics, (failure) => {
         if (failure === null)
           ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));
         else
@@ -36,10 +61,8 @@ export function httpPage(
             status: STATUSES[failure.code] ?? 403,
             contentType: 'text/plain',
             body: `${failure.message}\n`,
+            headers: failure.code === 'UNAUTHENTICATED' ? ASK_FOR_PASSWORD : {},
           });
       });
-      return;
-    default:
-      answer({ status: 404, contentType: 'text/plain', body: 'there are /healthz, /readyz and /metrics\n' });
   }
 }

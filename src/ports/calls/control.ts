@@ -12,6 +12,7 @@ import { ADMIN_CALLS, type ManageRequest, type ManageResponse } from './admin-ca
 import type { CacheFailure, CacheHandler } from './cache-calls.js';
 import { CHECKPOINT_CALLS } from './checkpoint-calls.js';
 import type { Caller, CloseListener } from '../listeners.js';
+import { LOAD_CALLS } from './load-calls.js';
 import { MEMBERSHIP_CALLS } from './membership-calls.js';
 import { ORDER_CALLS } from './order-calls.js';
 import { VERIFY_CALLS } from './verify-calls.js';
@@ -23,6 +24,7 @@ export const CONTROL_CALLS = {
   ...VERIFY_CALLS,
   ...CHECKPOINT_CALLS,
   ...ORDER_CALLS,
+  ...LOAD_CALLS,
 };
 type Calls = typeof CONTROL_CALLS;
 

@@ -50,6 +50,7 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
     http: {
       listen: (address, handle, done) =>
         listen(done, (then) => ports.http.listen(address, life.guard(handle), then)),
+      readConsoleFile: (name, done) => ports.http.readConsoleFile(name, life.guard(done)),
     },
     rpcServer: {
       listen: (address, handlers, done) =>

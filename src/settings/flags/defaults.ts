@@ -7,6 +7,7 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   peer: '127.0.0.1:7650',
   http: '127.0.0.1:7700',
   shards: '16',
+  httpApi: 'local',
   weight: '1',
   reads: 'quorum',
   logLevel: 'info',

@@ -65,6 +65,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     ],
     upgrade: [{ action: 'status' }, { action: 'finish' }],
     verify: [{ group: 1, timeoutMs: 1_000 }],
+    nodeLoad: [{ samples: 3, withMetricsPage: false }],
     mark: [{ group: 1 }],
     audit: [{ group: 1, replica: 1, index: 5, waitMs: 100 }],
     checkpoint: [{ group: 1, timeoutMs: 1_000 }],

@@ -4,6 +4,7 @@ import type { CloseListener, HttpListeners, HttpRequest, HttpResponse } from '..
 import { WORLD, type Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
 import { FakeCaller } from '../../support/access.js';
+import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
 
 type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
@@ -41,6 +42,10 @@ export class SimHttp implements HttpListeners {
     });
   }
 
+  readConsoleFile(_name: string, done: (bytes: null) => void): void {
+    this.wire.loop.schedule(this.owner, 0, () => done(null));
+  }
+
   get(address: string, path: string, done: (response: HttpResponse | null) => void): void {
     const { loop } = this.wire;
     let answered = false;
@@ -52,7 +57,7 @@ export class SimHttp implements HttpListeners {
     loop.schedule(WORLD, this.wire.drawDelay(this.prng), () => {
       const listener = this.wire.listenerAt(address);
       if (!(listener instanceof HttpListener) || loop.isDead(listener.owner)) answer(null);
-      else listener.handle({ path, caller: new FakeCaller('sim:1'), authorization: '' }, answer);
+      else listener.handle(fakeHttpRequest({ path, caller: new FakeCaller('sim:1') }), answer);
     });
   }
 }

@@ -1,25 +1,38 @@
-/** The HTTP pages: answers to GET and HEAD and nothing else, the limit of connections, and an address in use. */
+/** The HTTP listener: answers, the limits of connections and of unread responses, and an address in use. */
 import { once } from 'node:events';
 import { request } from 'node:http';
 import { connect } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
 import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
-import { QuorateError } from '../../../src/base/index.js';
+import { InputBudget, QuorateError } from '../../../src/base/index.js';
 import type { CloseListener } from '../../../src/ports/index.js';
 
 const CONNECTIONS_MAX = 8;
+/** More than the buffers of a connection take. */
+const LARGE = new Uint8Array(32 * 1024 * 1024);
 const closers: CloseListener[] = [];
 
 function listen(
   address = '127.0.0.1:0',
 ): Promise<{ error: (Error & { code?: string }) | null; bound: string }> {
   return new Promise((resolve) => {
-    createHttpListeners(CONNECTIONS_MAX).listen(
+    const input = new InputBudget(1024, () => undefined);
+    createHttpListeners({
+      connectionsMax: CONNECTIONS_MAX,
+      unsentBytesMax: 1.5 * LARGE.length,
+      input,
+    }).listen(
       address,
       ({ path }, answer) => {
         const status = path === '/missing' ? 404 : 200;
-        setImmediate(() => answer({ status, contentType: 'text/plain', body: `you asked ${path} ü` }));
+        setImmediate(() =>
+          answer({
+            status,
+            contentType: 'text/plain',
+            body: path === '/large' ? LARGE : `you asked ${path} ü`,
+          }),
+        );
       },
       (error, bound, close) => {
         if (error === null) closers.push(close);
@@ -63,12 +76,22 @@ describe('the HTTP page', () => {
     expect((await ask(bound, 'GET', '/missing')).status).toBe(404);
   });
 
-  it('answers HEAD without a body, and refuses everything else', async () => {
+  it('answers HEAD without a body', async () => {
     const { bound } = await listen();
     expect(await ask(bound, 'HEAD', '/')).toMatchObject({ status: 200, body: '' });
-    for (const method of ['POST', 'PUT', 'DELETE', 'OPTIONS']) {
-      expect((await ask(bound, method, '/')).status).toBe(405);
-    }
+  });
+
+  it('closes a connection that leaves its response unread when another response needs the memory', async () => {
+    const { bound } = await listen();
+    const slow = connect(parseAddress(bound)).on('error', () => undefined);
+    slow.write('GET /large HTTP/1.1\r\nHost: x\r\n\r\n');
+    await once(slow, 'readable');
+    expect((await ask(bound, 'GET', '/large')).body).toHaveLength(LARGE.length);
+    let receivedBytes = 0;
+    await new Promise((resolve) =>
+      slow.on('data', ({ length }) => (receivedBytes += length)).on('close', resolve),
+    );
+    expect(receivedBytes).toBeLessThan(LARGE.length);
   });
 
   it('E150 has room for a new connection when all are taken: the oldest silent one goes', async () => {

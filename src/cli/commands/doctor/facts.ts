@@ -24,7 +24,22 @@ export interface Facts {
   readonly settings: ReadonlyMap<string, string>;
 }
 
-export async function collectFacts(run: CommandRun): Promise<Facts> {
+/** Where the facts come from: the command line asks over the network, and a node asks for a client of its HTTP API. */
+export interface FactSources extends Pick<CommandRun, 'call'> {
+  statusOf(member: Member): Promise<StatusResponse>;
+  /** Resolves to null if the node does not answer. */
+  metricsPageOf(member: Member): Promise<string | null>;
+}
+
+export function collectFacts(run: CommandRun): Promise<Facts> {
+  return collectFactsFrom({
+    call: run.call.bind(run),
+    statusOf: ({ grpc }) => run.at(grpc).call('status', {}),
+    metricsPageOf: ({ http }) => run.deps.readPage(http, '/metrics'),
+  });
+}
+
+export async function collectFactsFrom(run: FactSources): Promise<Facts> {
   const asked = await run.call('status', {});
   if (asked.clusterId === '') {
     const problems = [...addressProblemsOf(asked), ...secretProblemsOf(asked)].map(
@@ -60,11 +75,9 @@ function membersKnownTo(status: StatusResponse): Member[] {
   return nodes.filter(({ state }) => state !== 'removed');
 }
 
-async function askNode(run: CommandRun, { id, grpc, http }: Member): Promise<NodeFacts> {
-  const [status, page] = await Promise.all([
-    orNull(run.at(grpc).call('status', {})),
-    run.deps.readPage(http, '/metrics'),
-  ]);
+async function askNode(sources: FactSources, member: Member): Promise<NodeFacts> {
+  const { id, grpc } = member;
+  const [status, page] = await Promise.all([orNull(sources.statusOf(member)), sources.metricsPageOf(member)]);
   return { id, address: grpc, status, metrics: page === null ? null : new MetricsPage(page) };
 }
 

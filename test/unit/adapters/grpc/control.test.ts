@@ -189,6 +189,31 @@ const SAMPLES: {
       })),
     },
   },
+  nodeLoad: {
+    request: { samples: 3, withMetricsPage: true },
+    response: {
+      samples: [
+        {
+          durationMs: 2000,
+          requests: 9,
+          errors: 1,
+          reads: 5,
+          hits: 4,
+          writes: 3,
+          evicted: 2,
+          memoryBytes: 2 ** 33,
+          latencies: [0, 7, 2],
+        },
+      ],
+      shards: [{ shard: 3, items: 10, bytes: 800 }],
+      memoryLimitBytes: 2 ** 34,
+      diskFreeBytes: 2 ** 40,
+      logBytes: 4096,
+      connections: 6,
+      lagEntries: 8,
+      metricsPage: 'quorate_ready 1\n',
+    },
+  },
   mark: {
     request: { group: 3 },
     response: {

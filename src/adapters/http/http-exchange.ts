@@ -1,0 +1,141 @@
+/**
+ * One HTTP request and its response. A body is read only when the node asks for it, which it does after the login, and counts
+ * against the memory for incomplete input. Responses that clients leave unread have one limit for the whole listener.
+ */
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import { SMALL_INPUT_BYTES, type InputBudget } from '../../base/index.js';
+import type { Caller, HttpRequest, HttpResponse, HttpStream } from '../../ports/index.js';
+import { plainBytes } from '../tcp/buffers.js';
+
+/** A browser must not run, frame, keep or pass on what it gets here. The console's page has a policy of its own. */
+const HEADERS: OutgoingHttpHeaders = {
+  'cache-control': 'no-store',
+  'x-content-type-options': 'nosniff',
+  'content-security-policy': "default-src 'none'; frame-ancestors 'none'; sandbox",
+  'cross-origin-resource-policy': 'same-origin',
+};
+
+export class HttpExchange implements HttpRequest {
+  readonly method: string;
+  readonly path: string;
+  readonly query: string;
+
+  constructor(
+    private readonly request: IncomingMessage,
+    private readonly response: ServerResponse,
+    readonly caller: Caller,
+    private readonly deps: { readonly input: InputBudget; readonly unsent: UnsentResponses },
+  ) {
+    const url = request.url ?? '/';
+    const mark = url.indexOf('?');
+    this.method = request.method ?? 'GET';
+    this.path = mark < 0 ? url : url.slice(0, mark);
+    this.query = mark < 0 ? '' : url.slice(mark + 1);
+    // The client may disconnect at any moment.
+    request.on('error', () => undefined);
+    response.on('error', () => undefined);
+  }
+
+  header(name: string): string {
+    return String(this.request.headers[name] ?? '');
+  }
+
+  readBody(bytesMax: number, done: Parameters<HttpRequest['readBody']>[1]): void {
+    const { request } = this;
+    const { input } = this.deps;
+    if (request.destroyed) return done('OVERLOADED');
+    if (Number(this.header('content-length')) > bytesMax) return done('TOO_LARGE');
+    const chunks: Buffer[] = [];
+    const finish = (outcome: Parameters<typeof done>[0]): void => {
+      request.off('data', onData).off('end', onEnd).off('close', sender.refuseInput).resume();
+      input.release(sender);
+      done(outcome);
+    };
+    const sender = {
+      receivedBytes: 0,
+      isBlockedByNode: false,
+      resumeInput: (): void => void request.resume(),
+      refuseInput: (): void => finish('OVERLOADED'),
+    };
+    const onData = (chunk: Buffer): void => {
+      chunks.push(chunk);
+      sender.receivedBytes += chunk.length;
+      const bytes = sender.receivedBytes;
+      if (bytes > bytesMax) finish('TOO_LARGE');
+      else if (bytes > SMALL_INPUT_BYTES && !input.hold(sender, bytes)) request.pause();
+    };
+    const onEnd = (): void => finish(plainBytes(Buffer.concat(chunks)));
+    request.on('data', onData).on('end', onEnd).on('close', sender.refuseInput);
+  }
+
+  answer({ status, contentType, body, headers }: HttpResponse): void {
+    const { response, request } = this;
+    if (response.headersSent || request.socket.destroyed) return;
+    const bytes = typeof body === 'string' ? Buffer.from(body, 'utf8') : body;
+    const hasBody = status !== 204 && status !== 304;
+    const content = hasBody ? { 'content-type': contentType, 'content-length': bytes.length } : {};
+    response.writeHead(status, { ...HEADERS, ...content, ...headers });
+    if (!hasBody || this.method === 'HEAD') return void response.end();
+    const { socket } = request;
+    this.deps.unsent.add(socket, bytes.length);
+    response.end(bytes, () => this.deps.unsent.add(socket, -bytes.length));
+  }
+
+  openStream(contentType: string, handler: Parameters<HttpRequest['openStream']>[1]): HttpStream {
+    const { response, request } = this;
+    const { socket } = request;
+    // The connection ends with the stream. A response that waits behind another one learns of that only from the socket.
+    const onClose = (): void => handler.onClose();
+    if (socket.destroyed) setImmediate(onClose);
+    else socket.once('close', onClose);
+    response.on('drain', () => handler.onDrain());
+    // Without the last header nginx holds events back.
+    response.writeHead(200, {
+      ...HEADERS,
+      'content-type': contentType,
+      connection: 'close',
+      'x-accel-buffering': 'no',
+    });
+    response.flushHeaders();
+    return {
+      write: (text) => {
+        if (response.writableEnded || socket.destroyed) return false;
+        this.deps.unsent.add(socket, text.length);
+        return response.write(text, () => this.deps.unsent.add(socket, -text.length));
+      },
+      end: () => void response.end(),
+    };
+  }
+}
+
+/** Counts what waits to be sent. Beyond the limit, the connections that have waited longest are closed. */
+export class UnsentResponses {
+  private readonly bySocket = new Map<Socket, number>();
+  private readonly watched = new WeakSet<Socket>();
+  private totalBytes = 0;
+
+  constructor(private readonly bytesMax: number) {}
+
+  /** `bytes` is below 0 for what has been sent. */
+  add(socket: Socket, bytes: number): void {
+    if (socket.destroyed) return;
+    if (!this.watched.has(socket)) socket.once('close', () => this.forget(socket));
+    this.watched.add(socket);
+    for (const oldest of this.bySocket.keys()) {
+      if (bytes <= 0 || this.totalBytes + bytes <= this.bytesMax) break;
+      this.forget(oldest);
+      oldest.destroy();
+      if (oldest === socket) return;
+    }
+    const held = (this.bySocket.get(socket) ?? 0) + bytes;
+    this.totalBytes += bytes;
+    if (held > 0) this.bySocket.set(socket, held);
+    else this.bySocket.delete(socket);
+  }
+
+  private forget(socket: Socket): void {
+    this.totalBytes -= this.bySocket.get(socket) ?? 0;
+    this.bySocket.delete(socket);
+  }
+}

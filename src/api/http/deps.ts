@@ -1,0 +1,66 @@
+/** What the HTTP API gets from its node. */
+import type { Act, Login } from '../access/index.js';
+import type { NodeId } from '../../base/index.js';
+import type {
+  CacheHandler,
+  Caller,
+  Clock,
+  ControlFailure,
+  ControlHandler,
+  ControlMethod,
+  ControlMethods,
+  HttpListeners,
+  Logger,
+  Timers,
+} from '../../ports/index.js';
+import type { GrpcLimits } from '../grpc/index.js';
+
+/** A client that is logged in. Its handlers are those of gRPC: they check rights and quotas, and write the audit trail. */
+export interface ApiSession {
+  readonly login: Login;
+  readonly cache: CacheHandler;
+  /** Makes control calls at this node (0), or at another one. */
+  control(node: NodeId): ControlHandler;
+  /** Null if the user has the right, and its quota allows another request. */
+  check(act: Act): ControlFailure | null;
+}
+
+export interface ApiExposure {
+  /** The setting `httpApi`. */
+  readonly mode: 'local' | 'on' | 'off';
+  /** The gRPC listener demands certificates of its clients, and the HTTP listener does not. */
+  readonly lacksCertificates: boolean;
+  /** The host names of this node, in small letters. */
+  readonly hosts: readonly string[];
+}
+
+/** Finds what is wrong with a cluster. It rejects as the calls do that it makes. */
+export type ExamineCluster = (sources: {
+  call<M extends ControlMethod>(
+    method: M,
+    request: ControlMethods[M]['request'],
+  ): Promise<ControlMethods[M]['response']>;
+  statusOf(node: { readonly id: NodeId }): Promise<ControlMethods['status']['response']>;
+  metricsPageOf(node: { readonly id: NodeId }): Promise<string | null>;
+}) => Promise<readonly object[]>;
+
+export interface HttpApiDeps {
+  readonly examineCluster?: ExamineCluster;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly logger: Logger;
+  readonly http: Pick<HttpListeners, 'readConsoleFile'>;
+  readonly limits: GrpcLimits;
+  readonly exposure: ApiExposure;
+  logIn(caller: Caller, authorization: string, done: (session: ApiSession | ControlFailure) => void): void;
+  /** The right that a control call needs; null for calls that are not for administrators. */
+  rightFor<M extends ControlMethod>(
+    method: M,
+    request: ControlMethods[M]['request'],
+  ): { readonly act: Act; readonly isChange: boolean } | null;
+  /** Makes calls at any node in the name of this one. No right is checked. */
+  controlAt(node: NodeId): ControlHandler;
+  /** 0, and no members, while the node belongs to no cluster. */
+  nodeId(): NodeId;
+  members(): readonly NodeId[];
+}

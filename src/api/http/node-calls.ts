@@ -1,0 +1,175 @@
+/**
+ * The node's handlers as promises. Each call begins in a turn of its own, so that a broken invariant in a handler ends the node as
+ * it does for other protocols, and is not taken for a failed request. All reject with a `QuorateError`.
+ */
+import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber, type NodeId } from '../../base/index.js';
+import {
+  decodeMapMessage,
+  PipelineResponseReader,
+  type MapMessage,
+  type PipelineRequestWriter,
+} from '../../codec/cache/index.js';
+import type {
+  CacheFailure,
+  ControlHandler,
+  ControlMethod,
+  ControlMethods,
+  MessageStreamHandler,
+  Timers,
+} from '../../ports/index.js';
+import type { Act } from '../access/index.js';
+import type { ApiSession } from './deps.js';
+import type { RouteCall } from './route.js';
+
+/** Other nodes that are asked at the same time. */
+const ASKED_AT_ONCE = 64;
+
+export type Caller = Pick<RouteCall, 'deps' | 'session' | 'request'>;
+
+/** Throws unless the user has the right, and its quota allows another request. */
+export function demand(session: ApiSession, act: Act): void {
+  const failure = session.check(act);
+  if (failure !== null) throw new QuorateError(failure.code, failure.message);
+}
+
+export function callControl<M extends ControlMethod>(
+  timers: Timers,
+  control: ControlHandler,
+  method: M,
+  request: ControlMethods[M]['request'],
+): Promise<ControlMethods[M]['response']> {
+  return new Promise((resolve, reject) =>
+    timers.soon(() =>
+      control(method, request, (failure, response) => {
+        if (failure === null && response !== null) resolve(response);
+        else
+          reject(new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? `${method}: no answer`));
+      }),
+    ),
+  );
+}
+
+/** Asks many nodes, a few at a time. The results are in the order of the nodes. */
+export async function askEach<T>(nodes: readonly NodeId[], ask: (node: NodeId) => Promise<T>): Promise<T[]> {
+  const results: T[] = [];
+  const left = nodes.entries();
+  const work = async (): Promise<void> => {
+    for (const [i, node] of left) results[i] = await ask(node);
+  };
+  await Promise.all(Array.from({ length: Math.min(ASKED_AT_ONCE, nodes.length) }, work));
+  return results;
+}
+
+export function shardMap({ deps, session }: Caller): Promise<MapMessage> {
+  return new Promise((resolve, reject) =>
+    deps.timers.soon(() =>
+      session.cache.unary('GetShardMap', EMPTY_BYTES, Infinity, (failure, bytes) => {
+        if (failure === null) resolve(decodeMapMessage(bytes ?? EMPTY_BYTES));
+        else reject(new QuorateError(failure.code, failure.message));
+      }),
+    ),
+  );
+}
+
+export interface StreamListener {
+  /** Returns false if it wants no more messages until `resume`. */
+  onMessage(bytes: Uint8Array): boolean;
+  /** The node has ended the stream. */
+  onEnd(failure: CacheFailure | null): void;
+}
+
+/** A stream of the cache's gRPC service, with this API as its client. It sends one request. */
+export class CacheStream {
+  private handler: MessageStreamHandler | null = null;
+  private isClosed = false;
+  private readonly timers: Timers;
+
+  constructor(
+    { deps, session, request }: Caller,
+    method: 'pipeline' | 'watch',
+    message: Uint8Array,
+    listener: StreamListener,
+  ) {
+    this.timers = deps.timers;
+    this.timers.soon(() => {
+      this.handler = session.cache[method]({
+        remoteAddress: request.caller.address,
+        write: (bytes) => !this.isClosed && listener.onMessage(bytes),
+        bufferedBytes: () => 0,
+        pause: () => undefined,
+        resume: () => undefined,
+        end: (failure) => {
+          if (!this.isClosed) listener.onEnd(failure);
+          this.close();
+        },
+      });
+      this.handler.onMessage(message);
+    });
+  }
+
+  resume(): void {
+    this.timers.soon(() => void (this.isClosed || this.handler?.onDrain()));
+  }
+
+  close(): void {
+    if (!this.isClosed) this.timers.soon(() => this.handler?.onClose());
+    this.isClosed = true;
+  }
+}
+
+/** What became of one operation: the fields of `OperationResult` in cache.proto. */
+export interface OperationResult extends Pick<
+  PipelineResponseReader,
+  'found' | 'applied' | 'version' | 'number' | 'ttlMs'
+> {
+  readonly error: QuorateError | null;
+  readonly value: Uint8Array;
+}
+
+/** Runs the writer's operations, whose ids count from 0. Values beyond `limits.outputBytesMax` together become `TOO_LARGE`. */
+export function runOperations(caller: Caller, writer: PipelineRequestWriter): Promise<OperationResult[]> {
+  const results: OperationResult[] = [];
+  let missing = writer.count;
+  let bytesLeft = caller.deps.limits.outputBytesMax;
+  const resultOf = (reader: PipelineResponseReader): OperationResult => {
+    const { found, applied, version, number, ttlMs, bytes, valueStart, valueEnd, errorReason } = reader;
+    const result = { found, applied, version, number, ttlMs, value: EMPTY_BYTES };
+    if (errorReason !== 0)
+      return { ...result, error: new QuorateError(reasonFromNumber(errorReason), reader.error.message) };
+    if (valueEnd - valueStart > bytesLeft)
+      return {
+        ...result,
+        error: new QuorateError(
+          'TOO_LARGE',
+          'the values are larger than limits.outputBytesMax allows: ask for fewer',
+        ),
+      };
+    bytesLeft -= valueEnd - valueStart;
+    return { ...result, error: null, value: copyBytes(bytes, valueStart, valueEnd) };
+  };
+  if (missing === 0) return Promise.resolve(results);
+  return new Promise((resolve, reject) => {
+    const stream = new CacheStream(caller, 'pipeline', writer.finish(), {
+      onMessage(bytes) {
+        const reader = new PipelineResponseReader().reset(bytes);
+        for (; reader.nextResult(); missing--) results[reader.id] = resultOf(reader);
+        if (missing > 0) return true;
+        stream.close();
+        resolve(results);
+        return true;
+      },
+      onEnd(failure) {
+        // Operations that were answered may have taken effect, so the request as a whole can't be called refused.
+        const code = results.length > 0 || failure === null ? 'OUTCOME_UNKNOWN' : failure.code;
+        reject(new QuorateError(code, failure?.message ?? 'the node is stopping'));
+      },
+    });
+  });
+}
+
+/** Runs the writer's only operation, and rejects with its error. */
+export async function runOperation(caller: Caller, writer: PipelineRequestWriter): Promise<OperationResult> {
+  const result = (await runOperations(caller, writer))[0] as OperationResult;
+  if (result.error !== null) throw result.error;
+  return result;
+}

@@ -1,0 +1,109 @@
+/** Writes the OpenAPI document from the descriptions of the routes. */
+import type { JsonSchema } from '../../base/protobuf/index.js';
+import { FAILURE_SCHEMA } from './responses.js';
+import type { ResponseDescription, Route } from './route.js';
+
+const DESCRIPTION =
+  'Keys and administration of a Quorate cluster. Any node serves the whole cluster. Where the cluster has users, each request ' +
+  'needs the header Authorization, and the rights that the same act needs by gRPC. Unknown fields and parameters are refused; ' +
+  'responses may get further fields in later releases.';
+
+const KEY_PARAMETER = {
+  name: 'key',
+  in: 'path',
+  required: true,
+  description: 'The bytes of the key, percent-encoded.',
+  schema: { type: 'string' },
+};
+
+export function openApiDocument(routes: readonly Route[]): object {
+  const paths: Record<string, Record<string, object>> = {};
+  for (const route of routes) (paths[route.path] ??= {})[route.method.toLowerCase()] = operationOf(route);
+  const failure = { 'application/json': { schema: { $ref: '#/components/schemas/Failure' } } };
+  return {
+    openapi: '3.0.3',
+    info: { title: 'Quorate HTTP API', version: '1', description: DESCRIPTION },
+    servers: [{ url: '/' }],
+    security: [{ token: [] }, { password: [] }, {}],
+    tags: [...new Set(routes.map(({ tag }) => tag))].map((name) => ({ name })),
+    paths,
+    components: {
+      securitySchemes: {
+        token: { type: 'http', scheme: 'bearer' },
+        password: { type: 'http', scheme: 'basic' },
+      },
+      schemas: { Failure: published(FAILURE_SCHEMA) },
+      responses: { Failure: { description: 'The request has failed.', content: failure } },
+    },
+  };
+}
+
+function operationOf({
+  id,
+  tag,
+  summary,
+  description,
+  path,
+  query,
+  headers = {},
+  body,
+  responses,
+}: Route): object {
+  const parameters = [
+    ...(path.endsWith('{key}') ? [KEY_PARAMETER] : []),
+    ...Object.entries(query?.properties ?? {}).map(([name, { description, ...schema }]) => ({
+      name,
+      in: 'query',
+      required: query?.required?.includes(name) ?? false,
+      description,
+      schema: published(schema),
+    })),
+    ...Object.entries(headers).map(([name, description]) => ({
+      name,
+      in: 'header',
+      description,
+      schema: { type: 'string' },
+    })),
+  ];
+  return {
+    operationId: id,
+    tags: [tag],
+    summary,
+    description,
+    parameters,
+    requestBody: body && { required: true, content: contentOf(body) },
+    responses: {
+      ...Object.fromEntries(
+        Object.entries(responses).map(([status, response]) => [status, responseOf(response)]),
+      ),
+      default: { $ref: '#/components/responses/Failure' },
+    },
+  };
+}
+
+function responseOf({ description, body, headers = {} }: ResponseDescription): object {
+  const described = Object.entries(headers).map(([name, description]) => [
+    name,
+    { description, schema: { type: 'string' } },
+  ]);
+  return { description, headers: Object.fromEntries(described) as object, content: body && contentOf(body) };
+}
+
+function contentOf(body: JsonSchema | 'bytes' | 'events'): object {
+  if (body === 'bytes')
+    return { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } };
+  if (body === 'events') return { 'text/event-stream': { schema: { type: 'string' } } };
+  return { 'application/json': { schema: published(body) } };
+}
+
+/** OpenAPI 3.0 forbids an empty `required`. And inside a schema, `binary` would make generated clients ask for a file. */
+function published({ required = [], properties, items, format, ...rest }: JsonSchema): object {
+  const inner = Object.entries(properties ?? {}).map(([name, schema]) => [name, published(schema)]);
+  return {
+    ...rest,
+    ...(format !== 'binary' && { format }),
+    ...(items && { items: published(items) }),
+    ...(properties && { properties: Object.fromEntries(inner) as object }),
+    ...(required.length > 0 && { required }),
+  };
+}

@@ -1,0 +1,46 @@
+/**
+ * Decides which requests may reach the API at all (docs/decisions/0062-http-api.md). The HTTP port is often open for monitoring,
+ * and a browser calls it for any page that asks. Each function returns why a request is refused, or ''. Pure.
+ */
+import type { Login } from '../access/index.js';
+import type { HttpRequest } from '../../ports/index.js';
+import { isLoopback, splitAddress } from '../../settings/index.js';
+import type { ApiExposure } from './deps.js';
+
+const PROXY_HEADERS = ['forwarded', 'x-forwarded-for', 'x-forwarded-host', 'x-real-ip', 'via'];
+/** No DNS server decides where these lead. */
+const FIXED_HOST = /^(localhost|\d+\.\d+\.\d+\.\d+|\[[0-9a-f:.]+\])$/;
+
+/** By the setting `httpApi`. */
+export function refusalOfClient(request: HttpRequest, { mode, lacksCertificates }: ApiExposure): string {
+  if (mode === 'on') return '';
+  if (mode === 'off') return 'the console and the HTTP API are switched off at this node (--http-api off)';
+  const host = splitAddress(request.caller.address).host.replace(/^::ffff:/, '');
+  if (!isLoopback(host) || PROXY_HEADERS.some((name) => request.header(name) !== ''))
+    return 'this node serves the console and the HTTP API only to its own machine; use an SSH tunnel, or start it with --http-api on';
+  return lacksCertificates
+    ? 'the gRPC port of this node demands certificates of clients, and its HTTP port does not; to serve the console and the HTTP API all the same, start it with --http-api on'
+    : '';
+}
+
+/** Against cross-site request forgery: browsers say which page has made a request. Other programs send neither header. */
+export function refusalOfOrigin(request: HttpRequest): string {
+  const site = request.header('sec-fetch-site');
+  const origin = request.header('origin');
+  const isOwn =
+    site === ''
+      ? origin === '' || origin.replace(/^https?:\/\//, '') === request.header('host')
+      : site === 'same-origin' || site === 'none';
+  return isOwn ? '' : 'pages of other origins may not call this API';
+}
+
+/**
+ * Against DNS rebinding: a page whose name was pointed at this node counts as its own origin. It knows no password, so only
+ * logins that need none are at risk.
+ */
+export function refusalOfHost(request: HttpRequest, { proof }: Login, { hosts }: ApiExposure): string {
+  if (proof.kind !== 'none' && proof.kind !== 'recovery') return '';
+  const host = request.header('host').toLowerCase().replace(/:\d*$/, '');
+  if (FIXED_HOST.test(host) || hosts.includes(host)) return '';
+  return `without a password or a token, this node is not served under the name "${host}"; use its IP address, or add the name to --http-hosts`;
+}

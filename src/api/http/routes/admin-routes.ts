@@ -1,0 +1,143 @@
+/**
+ * The administrative routes. They follow from the tables of the control calls (ports/calls): a call that is added there appears
+ * here, with its schemas and its right. A call with an `action` gets a route for each action. Calls that change nothing are GET.
+ */
+import { MalformedMessage, type JsonSchema, type MessageType } from '../../../base/protobuf/index.js';
+import {
+  CONTROL_CALLS,
+  MANAGE_REQUESTS,
+  MANAGE_RESPONSE,
+  type ControlMethod,
+  type ControlMethods,
+} from '../../../ports/index.js';
+import type { Act } from '../../access/index.js';
+import type { HttpApiDeps } from '../deps.js';
+import { callControl, type Caller } from '../node-calls.js';
+import { invalidArgument } from '../request-values.js';
+import { jsonResponse } from '../responses.js';
+import { integer, type Route } from '../route.js';
+import { ADMIN_SUMMARIES, FIELD_DESCRIPTIONS } from './admin-texts.js';
+
+export const ADMIN_PATH = '/v1/admin/';
+
+/** Calls that each node answers for itself. The parameter `atNode` says which one is asked. */
+const OF_ONE_NODE: readonly ControlMethod[] = ['status', 'traceKey'];
+const AT_NODE = {
+  atNode: integer('The node that is asked; by default the one that gets the request.', 1, 0xffff_ffff),
+};
+
+type Fields = Record<string, unknown>;
+type Request = ControlMethods[ControlMethod]['request'];
+
+interface AdminCall {
+  readonly method: ControlMethod;
+  readonly action: string | undefined;
+  readonly request: MessageType<object>;
+  readonly response: MessageType<object>;
+}
+
+export interface AdminRoute extends Route {
+  /** Makes the call with these checked fields, and resolves to its response for JSON. */
+  run(caller: Caller, fields: object): Promise<object>;
+}
+
+export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
+  return allCalls().flatMap((call) => {
+    const { method, action, request } = call;
+    const right = deps.rightFor(method, { ...request.create(), action } as Request);
+    return right === null ? [] : [routeOf(call, right)];
+  });
+}
+
+function allCalls(): AdminCall[] {
+  const plain = Object.entries(CONTROL_CALLS).flatMap(([method, messages]) => {
+    const actions = messages.request.schema('request').properties?.['action']?.enum ?? [undefined];
+    return actions.map((action) => ({ method: method as ControlMethod, action, ...messages }));
+  });
+  const plans = Object.entries(MANAGE_REQUESTS).map(([action, request]) => ({
+    method: 'manage' as const,
+    action,
+    request,
+    response: MANAGE_RESPONSE,
+  }));
+  return [...plain, ...plans].sort((a, b) => (a.method === b.method ? 0 : a.method < b.method ? -1 : 1));
+}
+
+function routeOf(
+  call: AdminCall,
+  { act, isChange }: { readonly act: Act; readonly isChange: boolean },
+): AdminRoute {
+  const { method, action } = call;
+  const words = action === undefined ? [method] : [method, action];
+  const name = words
+    .map((word) => word.replaceAll(/[A-Z]/g, (capital) => `-${capital.toLowerCase()}`))
+    .join('/');
+  const own = without(call.request.schema('request'), ['action', 'forwarded']);
+  const described = Object.entries(own.properties ?? {}).map(([field, schema]) => {
+    const description = FIELD_DESCRIPTIONS[`${method}.${field}`] ?? FIELD_DESCRIPTIONS[field];
+    return [field, { ...schema, ...(description !== undefined && { description }) }] as const;
+  });
+  const fields = {
+    ...own,
+    properties: { ...Object.fromEntries(described), ...(OF_ONE_NODE.includes(method) && AT_NODE) },
+  };
+  const isGet =
+    !isChange && described.every(([, { type, items }]) => type !== 'object' && items?.type !== 'object');
+  const run = (caller: Caller, given: object): Promise<object> =>
+    runCall(caller, call, given as Fields, isGet);
+  return {
+    method: isGet ? 'GET' : 'POST',
+    path: ADMIN_PATH + name,
+    id: name.replaceAll(/[-/](.)/g, (_, letter: string) => letter.toUpperCase()),
+    tag: 'Administration',
+    summary: ADMIN_SUMMARIES[name] ?? `The control call ${words.join(', ')}`,
+    description: `It needs the right +${act.name}. Fields that are left out count as 0, false or empty.`,
+    ...(isGet ? { query: fields } : { body: fields }),
+    responses: { 200: { description: 'The answer of the cluster.', body: responseSchemaOf(call.response) } },
+    run,
+    serve: async (routeCall) => jsonResponse(await run(routeCall, isGet ? routeCall.query : routeCall.body)),
+  };
+}
+
+async function runCall(
+  { deps, session }: Caller,
+  call: AdminCall,
+  { atNode = 0, ...fields }: Fields,
+  isGet: boolean,
+): Promise<object> {
+  const { method, action } = call;
+  const withAction = action === undefined ? {} : { action };
+  let request: Request;
+  try {
+    // By way of its bytes, so that the handler gets just what it would get by gRPC.
+    request = {
+      ...call.request.decode(call.request.encode({ ...fields, ...withAction })),
+      ...withAction,
+    } as Request;
+  } catch (error) {
+    throw error instanceof MalformedMessage ? invalidArgument(error.message) : error;
+  }
+  if (isGet && deps.rightFor(method, request)?.isChange !== false)
+    throw invalidArgument('a GET must not change anything');
+  const response = await callControl(deps.timers, session.control(atNode as number), method, request);
+  const shown = call.response.decode(call.response.encode(response)) as Fields;
+  if (shown['state'] instanceof Uint8Array) delete shown['state'];
+  if (typeof shown['json'] === 'string') shown['json'] = JSON.parse(shown['json'] || '{}');
+  return shown;
+}
+
+/** The encoded state of the cluster is for nodes alone, and JSON need not stand inside a string. */
+function responseSchemaOf(response: MessageType<object>): JsonSchema {
+  const whole = response.schema('response');
+  const schema = without(whole, whole.properties?.['state']?.format === 'byte' ? ['state'] : []);
+  if (schema.properties?.['json'] === undefined) return schema;
+  return { ...schema, properties: { ...schema.properties, json: { type: 'object' } } };
+}
+
+function without({ properties = {}, required = [] }: JsonSchema, names: readonly string[]): JsonSchema {
+  return {
+    type: 'object',
+    properties: Object.fromEntries(Object.entries(properties).filter(([name]) => !names.includes(name))),
+    required: required.filter((name) => !names.includes(name)),
+  };
+}

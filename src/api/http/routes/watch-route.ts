@@ -1,0 +1,139 @@
+/** Changes of keys as server-sent events. */
+import { CHANGES_FILTERS_MAX } from '../../../kv/index.js';
+import { QuorateError, slotOfKey } from '../../../base/index.js';
+import {
+  EventType,
+  positionsFromText,
+  positionsToText,
+  WATCH_REQUEST,
+  WATCH_RESPONSE,
+  type MapShardMessage,
+  type PositionMessage,
+  type ShardChangesMessage,
+} from '../../../codec/cache/index.js';
+import { bytesField } from '../bytes-text.js';
+import { EventStream } from '../event-stream.js';
+import { CacheStream, shardMap } from '../node-calls.js';
+import { invalidArgument } from '../request-values.js';
+import { errorOf } from '../responses.js';
+import { binary, flag, list, object, text, type Route, type RouteCall } from '../route.js';
+
+export const EVENT_NAMES = new Map<number, string>(
+  Object.entries(EventType).map(([name, type]) => [type, name]),
+);
+
+/** Each shard returns it once the client has all changes from before the request. */
+const PROBE = 1;
+
+export const WATCH_ROUTE: Route = {
+  method: 'GET',
+  path: '/v1/watch',
+  id: 'watchKeys',
+  tag: 'Keys',
+  summary: 'Follow the changes of keys',
+  description:
+    'The data of each event is JSON. `change` has `type` (set, touched, deleted, expired, evicted or cleared), `shard`, `version`, ' +
+    '`key` or `keyBase64`, and with `values` also `value` or `valueBase64`, up to 64 KiB. `ready` comes once: no later change is missed. ' +
+    '`resync` names a `shard` of which changes are missing. `position` follows each group of changes; its id says where to go on, at ' +
+    'any node. `failure` has an `error`, and ends the stream. The changes of a shard come in their order.',
+  query: object(
+    {},
+    {
+      prefix: {
+        ...list(
+          'Keys that begin with this. Without any prefix or key, all keys are watched.',
+          binary('A prefix.'),
+        ),
+        maxItems: CHANGES_FILTERS_MAX,
+      },
+      key: { ...list('Single keys.', binary('A key.')), maxItems: CHANGES_FILTERS_MAX },
+      values: flag('Send the new values, too.'),
+      from: text('`now` (the default), `oldest`, or the id of an event.'),
+    },
+  ),
+  headers: { 'Last-Event-ID': 'In the place of `from`. Browsers send it when they connect again.' },
+  responses: { 200: { description: 'Events, until the client leaves.', body: 'events' } },
+  serve: watch,
+};
+
+async function watch(call: RouteCall): Promise<null> {
+  const { request, deps } = call;
+  const query = call.query as { prefix?: Uint8Array[]; key?: Uint8Array[]; values?: boolean; from?: string };
+  const { key: keys = [], prefix: prefixes = keys.length === 0 ? [new Uint8Array(0)] : [] } = query;
+  const from = request.header('last-event-id') || (query.from ?? 'now');
+  const { clusterId, shards } = await shardMap(call);
+  const start =
+    from === 'now' || from === 'oldest'
+      ? { clusterId, positions: new Map<number, PositionMessage>() }
+      : positionsFromText(from);
+  if (start?.clusterId !== clusterId)
+    throw invalidArgument('from: expected now, oldest, or the id of an event of this cluster');
+  const { positions } = start;
+  const awaited = new Set(
+    shards
+      .filter((shard) => prefixes.length > 0 || keys.some((key) => hasKey(shard, key)))
+      .map(({ id }) => id),
+  );
+  const watchedCount = awaited.size;
+  const message = WATCH_REQUEST.encode({
+    prefixes,
+    keys,
+    withValues: query.values ?? false,
+    from: [...positions].map(([shard, position]) => ({ shard, position })),
+    fromOldest: from === 'oldest',
+    probe: PROBE,
+  });
+
+  // The response begins with the first message, so that a refusal gets its own status.
+  return new Promise((resolve, reject) => {
+    let events: EventStream | undefined;
+    const changes: CacheStream = new CacheStream(call, 'watch', message, {
+      onMessage(bytes) {
+        events ??= new EventStream(request, deps.timers, {
+          onDrain: () => changes.resume(),
+          onClose: () => changes.close(),
+        });
+        resolve(null);
+        const wasReady = awaited.size === 0;
+        for (const ofShard of WATCH_RESPONSE.decode(bytes).shards) {
+          sendChanges(events, ofShard);
+          positions.set(ofShard.shard, ofShard.position);
+          if (ofShard.probe === PROBE) awaited.delete(ofShard.shard);
+        }
+        // A position that lacks a shard would begin anew there, and miss changes.
+        if (positions.size >= watchedCount)
+          events.send('position', '{}', positionsToText(clusterId, positions));
+        if (!wasReady && awaited.size === 0) events.send('ready', '{}');
+        return !events.isFull;
+      },
+      onEnd(failure) {
+        const error = new QuorateError(
+          failure?.code ?? 'UNAVAILABLE',
+          failure?.message ?? 'the node is stopping',
+        );
+        events?.send('failure', JSON.stringify({ error: errorOf(error) }));
+        events?.end();
+        reject(error);
+      },
+    });
+  });
+}
+
+export function hasKey({ firstSlot, lastSlot }: MapShardMessage, key: Uint8Array): boolean {
+  const slot = slotOfKey(key);
+  return slot >= firstSlot && slot <= lastSlot;
+}
+
+function sendChanges(events: EventStream, { shard, events: changes, resync }: ShardChangesMessage): void {
+  for (const { type, key, position, hasValue, value } of changes) {
+    const change = {
+      type: EVENT_NAMES.get(type),
+      shard,
+      version: position.version,
+      ...(type !== EventType.cleared && bytesField('key', key)),
+      ...(hasValue && bytesField('value', value)),
+    };
+    events.send('change', JSON.stringify(change));
+  }
+  if (resync) events.send('resync', JSON.stringify({ shard }));
+}

@@ -1,0 +1,139 @@
+/**
+ * Serves the HTTP API and the console. A request passes these steps, and the first that refuses it answers:
+ *
+ *   1. May this client use the API at this port, and has no foreign page made the request (request-guard.ts)?
+ *   2. Is there such a route?
+ *   3. The login. Only then is the body read.
+ *   4. The query and the body are checked against the route's schemas.
+ *   5. The route calls the same handlers as gRPC does, which check rights and quotas.
+ */
+import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
+import type { HttpRequest, HttpResponse } from '../../ports/index.js';
+import { fromBase64, fromPercentEncoding } from './bytes-text.js';
+import { ConsolePages } from './console-pages.js';
+import type { ApiSession, HttpApiDeps } from './deps.js';
+import { openApiDocument } from './openapi.js';
+import { refusalOfClient, refusalOfHost, refusalOfOrigin } from './request-guard.js';
+import { invalidArgument, readJson, readQuery } from './request-values.js';
+import { failureResponse, jsonResponse } from './responses.js';
+import { object, type Route } from './route.js';
+import { adminRoutes } from './routes/admin-routes.js';
+import { BATCH_ROUTE } from './routes/batch-route.js';
+import { clusterRoutes } from './routes/cluster-routes.js';
+import { EXPLAIN_ROUTE } from './routes/explain-route.js';
+import { KEY_ROUTES } from './routes/key-routes.js';
+import { SCAN_ROUTE } from './routes/scan-route.js';
+import { WATCH_ROUTE } from './routes/watch-route.js';
+
+const KEY = '{key}';
+const NO_QUERY = object({});
+/** The JSON of a request that has no values of keys. */
+const SMALL_BODY_BYTES_MAX = 64 * 1024;
+const NO_SUCH_PATH =
+  'there are the console at /, the API that /v1/openapi.json describes, /healthz, /readyz and /metrics';
+
+export class HttpApi {
+  private readonly routes: readonly Route[];
+  private readonly console: ConsolePages;
+  private document: HttpResponse | undefined;
+
+  constructor(private readonly deps: HttpApiDeps) {
+    const admin = adminRoutes(deps);
+    this.routes = [
+      ...KEY_ROUTES,
+      SCAN_ROUTE,
+      BATCH_ROUTE,
+      WATCH_ROUTE,
+      EXPLAIN_ROUTE,
+      ...clusterRoutes(deps, admin),
+      ...admin,
+    ];
+    this.console = new ConsolePages(deps.http);
+  }
+
+  serve(request: HttpRequest, answer: (response: HttpResponse) => void): void {
+    this.respond(request).then(
+      (response) => void (response !== null && answer(response)),
+      (error: unknown) => {
+        if (QuorateError.is(error)) return answer(failureResponse(error));
+        this.deps.logger.error('a request of the HTTP API failed', { error: String(error) });
+        answer(failureResponse({ code: 'INTERNAL', message: "the request failed; the node's log says why" }));
+      },
+    );
+  }
+
+  private async respond(request: HttpRequest): Promise<HttpResponse | null> {
+    const { deps } = this;
+    const { path } = request;
+    refuseFor(refusalOfClient(request, deps.exposure));
+    const method = request.method === 'HEAD' ? 'GET' : request.method;
+    if (method === 'GET' && path === '/v1/openapi.json')
+      return (this.document ??= jsonResponse(openApiDocument(this.routes)));
+    const page = method === 'GET' ? await this.console.page(path) : null;
+    if (page !== null) return page;
+    refuseFor(refusalOfOrigin(request));
+
+    const atPath = this.routes.filter((route) =>
+      route.path.endsWith(KEY) ? path.startsWith(route.path.slice(0, -KEY.length)) : path === route.path,
+    );
+    if (atPath.length === 0) return failureResponse({ code: 'NOT_FOUND', message: NO_SUCH_PATH });
+    const route = atPath.find((other) => other.method === method);
+    if (route === undefined || (request.method === 'HEAD' && route.responses[200]?.body === 'events')) {
+      const allow = atPath.map((other) => other.method).join(', ');
+      return failureResponse({ code: 'METHOD_NOT_ALLOWED', message: `this path takes ${allow}` }, { allow });
+    }
+
+    const session = await this.logIn(request);
+    refuseFor(refusalOfHost(request, session.login, deps.exposure));
+    const query = readQuery(route.query ?? NO_QUERY, request.query);
+    const key = keyOf(route, path, query);
+    return route.serve({ deps, request, session, key, query, body: await this.bodyOf(route, request) });
+  }
+
+  private logIn(request: HttpRequest): Promise<ApiSession> {
+    return new Promise((resolve, reject) =>
+      this.deps.timers.soon(() =>
+        this.deps.logIn(request.caller, request.header('authorization'), (outcome) =>
+          'code' in outcome ? reject(new QuorateError(outcome.code, outcome.message)) : resolve(outcome),
+        ),
+      ),
+    );
+  }
+
+  private async bodyOf(route: Route, request: HttpRequest): Promise<object> {
+    const { limits } = this.deps;
+    if (route.body === undefined) return {};
+    if (route.body === 'bytes') return readBody(request, limits.valueBytesMax, 'limits.valueBytesMax');
+    // No form can send this type, and a script of another origin has to ask first.
+    if (!/^application\/json\s*(;|$)/i.test(request.header('content-type')))
+      throw invalidArgument('expected the header Content-Type: application/json');
+    const bytes = await (route === BATCH_ROUTE
+      ? readBody(request, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
+      : readBody(request, SMALL_BODY_BYTES_MAX, 'the limit of this route'));
+    return readJson(route.body, bytes);
+  }
+}
+
+function refuseFor(reason: string): void {
+  if (reason !== '') throw new QuorateError('PERMISSION_DENIED', reason);
+}
+
+function keyOf(route: Route, path: string, { keyEncoding }: { readonly keyEncoding?: string }): Uint8Array {
+  if (!route.path.endsWith(KEY)) return EMPTY_BYTES;
+  const rest = path.slice(route.path.length - KEY.length);
+  const key = keyEncoding === 'base64url' ? fromBase64(rest) : fromPercentEncoding(rest);
+  if (key === null) throw invalidArgument(`the key is not in ${keyEncoding ?? 'percent'} encoding`);
+  return key;
+}
+
+function readBody(request: HttpRequest, bytesMax: number, limit: string): Promise<Uint8Array> {
+  return new Promise((resolve, reject) =>
+    request.readBody(bytesMax, (body) => {
+      if (body === 'TOO_LARGE')
+        reject(new QuorateError(body, `the body has more than ${bytesMax} bytes (${limit})`));
+      else if (body === 'OVERLOADED')
+        reject(new QuorateError(body, 'the body came too slowly while others waited'));
+      else resolve(body);
+    }),
+  );
+}

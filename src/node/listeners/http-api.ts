@@ -1,0 +1,55 @@
+/** Gives the HTTP API (api/http) what it needs of this node: logins, the control calls of clients, and the other nodes. */
+import { HttpApi, type ApiExposure } from '../../api/index.js';
+import type { NodeId } from '../../base/index.js';
+import type { ControlHandler } from '../../ports/index.js';
+import { splitAddress, tlsOfListener, type NodeSettings } from '../../settings/index.js';
+import type { CallLogins } from '../access/call-logins.js';
+import { rightFor } from '../access/call-rights.js';
+import { OF_NODES } from '../administration/node-only-calls.js';
+import type { NodePorts } from '../api.js';
+import type { ClusterNode } from '../cluster-node.js';
+
+/** A node that takes longer counts as silent. */
+const ASK_NODE_MS = 2_000;
+
+export interface NodeHttpApiDeps {
+  readonly ports: NodePorts;
+  readonly settings: NodeSettings;
+  readonly logins: CallLogins;
+  /** Null while the node belongs to no cluster. */
+  readonly member: () => ClusterNode | null;
+}
+
+export function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpApi {
+  const controlAt =
+    (node: NodeId): ControlHandler =>
+    (method, request, reply) => {
+      const calls = member()?.calls;
+      if (calls !== undefined) calls.ask(node, method, request, ASK_NODE_MS, reply);
+      else reply({ code: 'NOT_INITIALISED', message: 'this node is no member of a cluster yet' }, null);
+    };
+  return new HttpApi({
+    ...ports,
+    limits: settings.limits,
+    exposure: exposureOf(settings),
+    logIn: (caller, authorization, done) => logins.sessionFor(caller, authorization, controlAt, done),
+    rightFor: (method, request) => (OF_NODES.has(method) ? null : rightFor(method, request)),
+    controlAt,
+    nodeId: () => member()?.host.nodeId ?? 0,
+    members: () =>
+      (member()?.view.state.nodes ?? []).filter(({ state }) => state !== 'removed').map(({ id }) => id),
+  });
+}
+
+function exposureOf(settings: NodeSettings): ApiExposure {
+  const demandsCertificate = (name: 'grpc' | 'http'): boolean => {
+    const tls = tlsOfListener(settings, name);
+    return tls?.clientAuth === 'require' && !tls.isOptional;
+  };
+  const hosts = [settings.advertiseHost, splitAddress(settings.http).host, ...settings.httpHosts.split(',')];
+  return {
+    mode: settings.httpApi,
+    lacksCertificates: demandsCertificate('grpc') && !demandsCertificate('http'),
+    hosts: hosts.map((host) => host.trim().toLowerCase()).filter((host) => host !== ''),
+  };
+}

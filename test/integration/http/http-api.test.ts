@@ -1,0 +1,299 @@
+/** The HTTP API of a real cluster, called by a client that has only the OpenAPI document. The tests build on each other. */
+import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { request } from 'node:http';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+
+import { OF_NODES } from '../../../src/node/administration/node-only-calls.js';
+import { CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
+import { OpenApiClient, type Answer, type ServerEvent } from '../../support/clients/openapi-client.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  until,
+  type ServerNode,
+} from '../../support/processes/process-cluster.js';
+
+const VALUE_BYTES_MAX = 8 * 1024 * 1024;
+type Events = AsyncGenerator<ServerEvent>;
+
+const sandbox = new Sandbox();
+let nodes: ServerNode[];
+let api: OpenApiClient;
+let other: OpenApiClient;
+
+const urlOf = (node: number, path: string): string => `http://127.0.0.1:${nodes[node]?.ports.http}${path}`;
+
+beforeAll(async () => {
+  // Leaders stay, however busy the machine is: a write must not end with an unknown outcome here.
+  const patient = [
+    '--raft-election-ticks',
+    '40',
+    '--raft-disk-stall-ms',
+    '60000',
+    '--limits-request-timeout-ms',
+    '60000',
+  ];
+  nodes = await createNodes(sandbox, 2, ['--limits-value-bytes-max', String(VALUE_BYTES_MAX), ...patient]);
+  await startCluster(sandbox, nodes, 4, ['--replicas', '1']);
+  api = await OpenApiClient.from(urlOf(0, '/v1/openapi.json'));
+  other = await OpenApiClient.from(urlOf(1, '/v1/openapi.json'));
+});
+afterAll(() => sandbox.close());
+
+/** The events up to the first that fulfils the condition. */
+async function readUntil(events: Events, isLast: (event: ServerEvent) => boolean): Promise<ServerEvent[]> {
+  const read: ServerEvent[] = [];
+  for (;;) {
+    const { value, done } = await events.next();
+    if (done) throw new Error(`the stream ended after ${JSON.stringify(read)}`);
+    read.push(value);
+    if (isLast(value)) return read;
+  }
+}
+
+function statusWith(
+  headers: Record<string, string>,
+  method = 'GET',
+  path = '/v1/admin/cluster',
+): Promise<number> {
+  return new Promise((resolve, reject) =>
+    request(urlOf(0, path), { method, headers }, (response) => resolve(response.resume().statusCode ?? 0))
+      .on('error', reject)
+      .end(),
+  );
+}
+
+const failure = (status: number, code: string): object => ({ status, body: { error: { code } } });
+
+describe('keys', () => {
+  it('G5 are written and deleted on the condition of their ETag', async () => {
+    const key = 'a/b c?ü';
+    const first = await api.call('putKey', { key, body: 'one', ttlMs: 600_000, 'If-None-Match': '*' });
+    const etag = first.headers.get('etag');
+    expect(await api.call('putKey', { key, body: 'x', 'If-None-Match': '*' })).toMatchObject(
+      failure(412, 'CONDITION_FAILED'),
+    );
+    const read = await other.call('getKey', { key });
+    expect([String(read.body), read.headers.get('etag')]).toEqual(['one', etag]);
+    expect(Number(read.headers.get('quorate-ttl-ms'))).toBeGreaterThan(0);
+    expect((await api.call('getKey', { key, 'If-None-Match': etag })).status).toBe(304);
+    expect((await api.call('putKey', { key, body: 'two', keepTtl: true, 'If-Match': etag })).status).toBe(
+      200,
+    );
+    expect((await api.call('putKey', { key, body: 'x', 'If-Match': etag })).status).toBe(412);
+    expect((await api.call('putKey', { key, body: 'x', 'If-Match': '17' })).status).toBe(400);
+    expect((await api.call('deleteKey', { key, 'If-Match': etag })).status).toBe(412);
+    expect((await api.call('setTtl', { key, body: { ttlMs: null } })).status).toBe(204);
+    const last = await api.call('getKey', { key });
+    expect([String(last.body), last.headers.get('quorate-ttl-ms')]).toEqual(['two', null]);
+    expect((await other.call('deleteKey', { key, 'If-Match': last.headers.get('etag') })).status).toBe(204);
+    for (const id of ['getKey', 'deleteKey'])
+      expect(await api.call(id, { key })).toMatchObject(failure(404, 'NOT_FOUND'));
+    expect((await api.call('setTtl', { key, body: { ttlMs: 5 } })).status).toBe(404);
+    expect((await api.call('explainKey', { key })).body).toMatchObject({
+      stored: null,
+      gone: {
+        cause: 'deleted',
+        requests: expect.arrayContaining([
+          expect.objectContaining({ user: 'default', protocol: 'http' }),
+        ]) as unknown,
+      },
+    });
+  });
+
+  it('may have 8 MiB of any bytes, and not one more than the limit', async () => {
+    const value = randomBytes(VALUE_BYTES_MAX);
+    const key = { key: Buffer.from([0, 255, 46]).toString('base64url'), keyEncoding: 'base64url' };
+    expect((await api.call('putKey', { ...key, body: value })).status).toBe(200);
+    expect(value.equals((await other.call<Buffer>('getKey', key)).body)).toBe(true);
+    expect(await api.call('getKey', { ...key, Range: 'bytes=2-9' })).toMatchObject({
+      status: 206,
+      body: value.subarray(2, 10),
+    });
+    expect(
+      (await fetch(urlOf(0, '/v1/keys/%00%ff.'), { method: 'HEAD' })).headers.get('content-length'),
+    ).toBe(String(VALUE_BYTES_MAX));
+    expect(await api.call('putKey', { ...key, body: Buffer.alloc(VALUE_BYTES_MAX + 1) })).toMatchObject(
+      failure(413, 'TOO_LARGE'),
+    );
+    await api.call('deleteKey', key);
+  });
+
+  it('have a result each in a batch', async () => {
+    const operations = [
+      { op: 'set', key: 'n', value: '41', ifVersion: 0 },
+      { op: 'increment', key: 'n' },
+      { op: 'set', keyBase64: '/w==', valueBase64: 'gA==', ttlMs: 600_000 },
+      { op: 'increment', keyBase64: '/w==' },
+      { op: 'get', keyBase64: '/w==' },
+      { op: 'delete', key: 'n', ifVersion: 999_999 },
+      { op: 'get', key: 'none' },
+    ];
+    expect((await api.call('batch', { body: { operations } })).body['results']).toMatchObject([
+      { applied: true },
+      { value: '42' },
+      { applied: true },
+      { error: { code: 'NOT_A_NUMBER' } },
+      { found: true, valueBase64: 'gA==' },
+      { applied: false },
+      { found: false },
+    ]);
+    const conditional = { operations: [{ op: 'increment', key: 'n', ifVersion: 1 }] };
+    expect(await api.call('batch', { body: conditional })).toMatchObject(failure(400, 'INVALID_ARGUMENT'));
+  });
+
+  it('are all found by a scan, page by page', async () => {
+    const keys = Array.from({ length: 300 }, (_, i) => `scan*:${i}`);
+    await api.call('batch', { body: { operations: keys.map((key) => ({ op: 'set', key, value: '' })) } });
+    const found = new Set<string>();
+    let from = {};
+    for (;;) {
+      const { body } = await api.call<{ keys: { key: string }[]; cursor: string | null }>('scanKeys', {
+        prefix: 'scan*',
+        count: 20,
+        ...from,
+      });
+      for (const { key } of body.keys) found.add(key);
+      if (body.cursor === null) break;
+      from = { cursor: body.cursor };
+    }
+    expect(found).toEqual(new Set(keys));
+  });
+
+  it('are watched, and a watch goes on at another node without a gap', async () => {
+    const { body: events } = await api.call<Events>('watchKeys', { prefix: 'w:', values: true });
+    await readUntil(events, ({ event }) => event === 'ready');
+    await api.call('putKey', { key: 'w:1', body: 'line\nbreak' });
+    const seen = await readUntil(events, ({ event }) => event === 'change');
+    expect(seen.at(-1)?.data).toMatchObject({ type: 'set', key: 'w:1', value: 'line\nbreak' });
+    const id = (await readUntil(events, ({ event }) => event === 'position')).at(-1)?.id;
+    await events.return(undefined);
+    await api.call('deleteKey', { key: 'w:1' });
+    const { body: resumed } = await other.call<Events>('watchKeys', { prefix: 'w:', 'Last-Event-ID': id });
+    const missed = (await readUntil(resumed, ({ event }) => event === 'ready')).filter(
+      ({ event }) => event === 'change',
+    );
+    expect(missed).toMatchObject([{ data: { type: 'deleted', key: 'w:1' } }]);
+    await resumed.return(undefined);
+  });
+});
+
+describe('administration', () => {
+  it('G4 has a route for each call of administrators, and for none of nodes', () => {
+    const served = new Set(
+      api.operations.map(({ path }) => /^\/v1\/admin\/([^/]+)/.exec(path)?.[1]?.replaceAll('-', '')),
+    );
+    for (const method of Object.keys(CONTROL_CALLS) as ControlMethod[])
+      expect([method, served.has(method.toLowerCase())]).toEqual([
+        method,
+        !OF_NODES.has(method) && method !== 'hello',
+      ]);
+  });
+
+  it('answers as the document says', async () => {
+    for (const id of ['cluster', 'configList', 'upgradeStatus', 'usersList', 'whoami', 'doctor', 'load'])
+      expect([id, (await api.call(id)).status]).toEqual([id, 200]);
+    for (const atNode of [1, 2])
+      expect((await api.call('status', { atNode })).body).toMatchObject({
+        nodeId: atNode,
+        json: { nodeId: atNode },
+      });
+    expect((await api.call('checkpoint', { body: { group: 1, timeoutMs: 60_000 } })).body).toMatchObject({
+      group: 1,
+    });
+    expect((await api.call('manageDrain', { body: { node: 2, dryRun: true } })).body).toMatchObject({
+      plan: { id: 0, kind: 'drain' },
+    });
+  });
+
+  it('G5 refuses a misspelt field, and a number out of range', async () => {
+    for (const body of [
+      { node: 2, dryrun: true },
+      { node: 2 ** 32 },
+      { node: '2' },
+      { node: 2, forwarded: true },
+      [],
+    ])
+      expect(await api.call('manageDrain', { body })).toMatchObject(failure(400, 'INVALID_ARGUMENT'));
+  });
+
+  it('sends the load, and what has changed, in one stream', async () => {
+    const follow = ['load', 'config/get?name=moves.perNodeMax'];
+    const { body: events } = await api.call<Events>('live', { follow, history: true });
+    await other.call('configSet', { body: { name: 'moves.perNodeMax', value: '7' } });
+    await readUntil(events, ({ event, data }) => event === follow[1] && JSON.stringify(data).includes('"7"'));
+    await events.return(undefined);
+    await until(async () => {
+      await api.call('putKey', { key: 'load', body: '' });
+      const { body } = await api.call<{ samples: { writesPerSecond: number }[]; shards: unknown[] }>('load', {
+        history: true,
+      });
+      return body.shards.length === 4 && body.samples.some(({ writesPerSecond }) => writesPerSecond > 0);
+    }, 'the load has the writes');
+  });
+});
+
+describe('access', () => {
+  it('G3 is refused to pages of other origins, and under foreign names', async () => {
+    expect(await statusWith({})).toBe(200);
+    expect(await statusWith({ origin: 'https://evil.example' })).toBe(403);
+    expect(await statusWith({ host: 'evil.example' })).toBe(403);
+    expect(await statusWith({ host: 'evil.example', authorization: `Basic ${btoa('default:any')}` })).toBe(
+      403,
+    );
+    expect(await statusWith({ 'content-type': 'text/plain' }, 'POST', '/v1/admin/manage/rebalance')).toBe(
+      400,
+    );
+    expect(await statusWith({}, 'GET', '/v1/admin/manage/rebalance')).toBe(405);
+    expect(await statusWith({}, 'POST', '/metrics')).toBe(405);
+  });
+
+  it('G1 follows the rights and quotas of users, and is recorded', async () => {
+    await api.call('usersAddUser', { body: { name: 'root', rules: ['on', '>secret', 'role=admin'] } });
+    await api.call('usersAddUser', { body: { name: 'shop', rules: ['on', '+get', '+set', '~cart:*'] } });
+    const { body: made } = await api.call('usersCreateToken', {
+      body: { name: 'shop', tokenName: 't', lifetimeMs: 3_600_000 },
+    });
+    const root = api.as(`Basic ${btoa('root:secret')}`);
+    const shop = api.as(`Bearer ${String(made['token'])}`);
+    await root.call('usersChangeUser', { body: { name: 'default', rules: ['off'] } });
+    const answers = (ask: () => Promise<Answer<unknown>>, status: number): Promise<void> =>
+      until(async () => (await ask()).status === status, `the status is ${status}`);
+    await answers(() => api.call('getKey', { key: 'n' }), 401);
+
+    expect((await shop.call('putKey', { key: 'cart:1', body: 'x' })).status).toBe(200);
+    const forbidden = {
+      getKey: { key: 'n' },
+      explainKey: { key: 'n' },
+      watchKeys: {},
+      scanKeys: {},
+      cluster: {},
+      load: {},
+      doctor: {},
+      status: { atNode: 2 },
+      manageRebalance: {},
+    };
+    for (const [id, given] of Object.entries(forbidden))
+      expect(await shop.call(id, given), id).toMatchObject(failure(403, 'PERMISSION_DENIED'));
+    const { body: live } = await shop.call<Events>('live', { follow: 'users/list' });
+    expect((await readUntil(live, () => true))[0]?.data).toMatchObject({
+      error: { code: 'PERMISSION_DENIED' },
+    });
+    await live.return(undefined);
+
+    const { body: events } = await shop.call<Events>('watchKeys', { prefix: 'cart:' });
+    await root.call('usersChangeUser', { body: { name: 'shop', rules: ['requests=1'] } });
+    await answers(() => shop.call('getKey', { key: 'cart:1' }), 429);
+    await root.call('usersRemoveUser', { body: { name: 'shop' } });
+    expect((await readUntil(events, ({ event }) => event === 'failure')).at(-1)?.data).toMatchObject({
+      error: { code: 'UNAUTHENTICATED' },
+    });
+    const recorded = /"user":"root"[^\n]*"protocol":"http","act":"users\|removeUser"/;
+    await until(
+      () => recorded.test(readFileSync(`${nodes[0]?.folder}/audit/admin.jsonl`, 'utf8')),
+      'the audit trail has it',
+    );
+  });
+});

@@ -1,0 +1,16 @@
+/** An HTTP request without a socket: a GET without headers, unless the test says otherwise. */
+import type { HttpRequest } from '../../../src/ports/index.js';
+
+export function fakeHttpRequest(
+  given: Pick<HttpRequest, 'path' | 'caller'> & Partial<HttpRequest>,
+  headers: Readonly<Record<string, string>> = {},
+): HttpRequest {
+  return {
+    method: 'GET',
+    query: '',
+    header: (name) => headers[name] ?? '',
+    readBody: (_bytesMax, done) => done(new Uint8Array(0)),
+    openStream: () => ({ write: () => true, end: () => undefined }),
+    ...given,
+  };
+}

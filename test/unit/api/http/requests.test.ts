@@ -1,0 +1,114 @@
+/** Which requests reach the HTTP API, how it writes bytes, and what it makes of the samples of many nodes. */
+import fc from 'fast-check';
+import { describe, expect, it } from 'vitest';
+
+import type { Login } from '../../../../src/api/access/index.js';
+import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../src/api/http/bytes-text.js';
+import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
+import type { ApiExposure, HttpApiDeps } from '../../../../src/api/http/index.js';
+import { refusalOfClient, refusalOfHost, refusalOfOrigin } from '../../../../src/api/http/request-guard.js';
+import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.js';
+import { FakeCaller } from '../../../support/access.js';
+import { fakeHttpRequest } from '../../../support/clients/fake-http-request.js';
+
+const LOCAL: ApiExposure = { mode: 'local', lacksCertificates: false, hosts: ['n1'] };
+const from = (address: string, headers: Record<string, string> = {}): HttpRequest =>
+  fakeHttpRequest({ path: '/', caller: new FakeCaller(address) }, headers);
+
+describe('the guard', () => {
+  it.each<[string, Record<string, string>, Partial<ApiExposure>, boolean]>([
+    ['127.0.0.1:5', {}, {}, true],
+    ['[::ffff:127.0.0.1]:5', {}, {}, true],
+    ['10.0.0.9:5', {}, {}, false],
+    ['127.0.0.1:5', { 'x-forwarded-for': '10.0.0.9' }, {}, false],
+    ['127.0.0.1:5', {}, { lacksCertificates: true }, false],
+    ['127.0.0.1:5', {}, { mode: 'off' }, false],
+    ['10.0.0.9:5', {}, { mode: 'on' }, true],
+  ])('G2 of a client at %s with %o and %o: served is %s', (address, headers, exposure, isServed) => {
+    expect(refusalOfClient(from(address, headers), { ...LOCAL, ...exposure }) === '').toBe(isServed);
+  });
+
+  it.each<[Record<string, string>, boolean]>([
+    [{}, true],
+    [{ origin: 'http://n1:7700' }, true],
+    [{ origin: 'http://n1:8080' }, false],
+    [{ origin: 'null' }, false],
+    [{ 'sec-fetch-site': 'same-site' }, false],
+    [{ 'sec-fetch-site': 'cross-site' }, false],
+    [{ 'sec-fetch-site': 'same-origin', origin: 'https://proxy.example' }, true],
+  ])('G3 of a request with %o: served is %s', (headers, isServed) => {
+    expect(refusalOfOrigin(from('127.0.0.1:5', { host: 'n1:7700', ...headers })) === '').toBe(isServed);
+  });
+
+  it.each<[string, Login['proof']['kind'], boolean]>([
+    ['localhost:7700', 'none', true],
+    ['[::1]:7700', 'none', true],
+    ['N1', 'none', true],
+    ['127.0.0.1.evil.example:7700', 'none', false],
+    ['evil.example', 'recovery', false],
+    ['cache.example', 'token', true],
+  ])('G3 of the host %s with the proof %s: served is %s', (host, kind, isServed) => {
+    expect(refusalOfHost(from('127.0.0.1:5', { host }), { proof: { kind } } as Login, LOCAL) === '').toBe(
+      isServed,
+    );
+  });
+});
+
+it('writes and reads Base64 as Node.js does', () => {
+  fc.assert(
+    fc.property(fc.uint8Array(), (bytes) => {
+      expect(toBase64(bytes)).toBe(Buffer.from(bytes).toString('base64'));
+      for (const form of ['base64', 'base64url'] as const)
+        expect(fromBase64(Buffer.from(bytes).toString(form))).toEqual(bytes);
+    }),
+  );
+  expect([fromBase64('a'), fromBase64('a b='), fromBase64('üa'), fromPercentEncoding('%f')]).toEqual([
+    null,
+    null,
+    null,
+    null,
+  ]);
+});
+
+it('asks a thousand nodes once for all clients, a few at a time, and names the one that is silent', async () => {
+  const calls = { all: 0, open: 0, openMax: 0 };
+  const sample = {
+    durationMs: 2000,
+    requests: 20,
+    errors: 0,
+    reads: 8,
+    hits: 6,
+    writes: 0,
+    evicted: 0,
+    memoryBytes: 5,
+    latencies: [0, 0, 0, 0, 20],
+  };
+  const deps = {
+    clock: { monoMs: () => 0, wallMs: () => 1e6 },
+    timers: { soon: (run: () => void) => run() },
+    members: () => Array.from({ length: 1000 }, (_, i) => i + 1),
+    controlAt:
+      (node: number) =>
+      (_method: string, { samples }: NodeLoadRequest, reply: (...answer: unknown[]) => void) => {
+        calls.all++;
+        calls.openMax = Math.max(calls.openMax, ++calls.open);
+        queueMicrotask(() => {
+          calls.open--;
+          if (node === 7) reply({ code: 'UNAVAILABLE', message: 'no answer' }, null);
+          else reply(null, { samples: Array<object>(samples).fill(sample), shards: [] });
+        });
+      },
+  };
+  const cluster = new ClusterLoad(deps as unknown as HttpApiDeps);
+  const [load] = await Promise.all([cluster.read(true), cluster.read(true)]);
+  expect(calls).toEqual({ all: 1000, open: 0, openMax: 64 });
+  expect(load.silent).toEqual([{ id: 7, message: 'no answer' }]);
+  expect(load.samples).toHaveLength(15);
+  expect(load.samples.at(-1)).toMatchObject({
+    atMs: 1e6,
+    requestsPerSecond: 9990,
+    hitRatio: 0.75,
+    p50Ms: 0.75,
+    memoryBytes: 4995,
+  });
+});
