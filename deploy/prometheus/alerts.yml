@@ -106,6 +106,22 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: replicas may have lost acknowledged writes, and have not been replaced"
           description: "Next: `quorate shard list` shows whether their shards have a majority, which the repair needs."
+      - alert: QuorateReplicaFenced
+        expr: increase(quorate_replicas_fenced_total[1h]) > 0
+        for: 0s
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: a replica had a damaged or different state, and is rebuilt from the others"
+          description: "Next: test the memory of the machine."
+      - alert: QuorateShardInconsistent
+        expr: count by (node) (quorate_shard_inconsistent == 1) > 0
+        for: 10m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.node }}: a replica of a shard is damaged or differs, and has not been rebuilt"
+          description: "Next: `quorate shard verify all` names the replica, and `quorate doctor` the remedy."
       - alert: QuorateReplicaBehind
         expr: quorate_replication_lag_seconds > 30
         for: 5m

@@ -121,6 +121,22 @@ export const ALERTS: readonly Alert[] = [
     todo: '`quorate shard list` shows whether their shards have a majority, which the repair needs',
   },
   {
+    name: 'QuorateReplicaFenced',
+    expr: 'increase(quorate_replicas_fenced_total[1h]) > 0',
+    holds: '0s',
+    severity: 'ticket',
+    means: 'a replica had a damaged or different state, and is rebuilt from the others',
+    todo: 'test the memory of the machine',
+  },
+  {
+    name: 'QuorateShardInconsistent',
+    expr: 'count by (node) (quorate_shard_inconsistent == 1) > 0',
+    holds: '10m',
+    severity: 'page',
+    means: 'a replica of a shard is damaged or differs, and has not been rebuilt',
+    todo: '`quorate shard verify all` names the replica, and `quorate doctor` the remedy',
+  },
+  {
     name: 'QuorateReplicaBehind',
     expr: 'quorate_replication_lag_seconds > 30',
     holds: '5m',

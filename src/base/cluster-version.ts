@@ -75,6 +75,9 @@ export const USERS_SINCE = 6;
 /** From this version on nodes send each other messages over the cluster bus. */
 export const CLUSTER_BUS_SINCE = 6;
 
+/** From this version on replicas check each other by themselves (docs/decisions/0060-replicas-check-each-other.md). */
+export const REPLICA_CHECKS_SINCE = 6;
+
 export function knowsVersion(range: VersionRange, version: number): boolean {
   return range.min <= version && version <= range.max;
 }

@@ -29,7 +29,17 @@ const TRANSFER_MS_MAX = 8_000;
 
 const GIVEN_UP_HELP = 'Attempts of this node to transfer a leadership, or to give it up, by reason';
 
-const REASONS = ['balance', 'clock', 'disk', 'disk_full', 'drain', 'move', 'request', 'shutdown'] as const;
+const REASONS = [
+  'balance',
+  'clock',
+  'disk',
+  'disk_full',
+  'drain',
+  'inconsistent',
+  'move',
+  'request',
+  'shutdown',
+] as const;
 
 /** Why a leadership goes elsewhere: a label of the metric. */
 export type TransferReason = (typeof REASONS)[number];

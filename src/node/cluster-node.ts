@@ -61,6 +61,7 @@ import { Lifecycle } from './replicas/lifecycle.js';
 import { Memory } from './replicas/memory.js';
 import { PowerLoss } from './replicas/power-loss.js';
 import { PrefixRules } from './replicas/prefix-rules.js';
+import { ReplicaChecks } from './replicas/replica-checks.js';
 import { ReplicaLoader } from './replicas/replica-loader.js';
 import { ShardCheckpoints } from './replicas/shard-checkpoints.js';
 import { ShardVerifier } from './replicas/shard-verify.js';
@@ -89,6 +90,7 @@ export class ClusterNode {
   readonly rules: PrefixRules;
   readonly loadHistory: LoadHistory;
   readonly verifier: ShardVerifier;
+  readonly replicaChecks: ReplicaChecks;
   readonly checkpoints: ShardCheckpoints;
   readonly coordination: Coordination;
   readonly administration: Administration;
@@ -173,6 +175,7 @@ export class ClusterNode {
     this.rules = new PrefixRules(common);
     this.loadHistory = new LoadHistory(common);
     this.verifier = new ShardVerifier(common);
+    this.replicaChecks = new ReplicaChecks({ ...common, verifier: this.verifier });
     this.checkpoints = new ShardCheckpoints({ ...common, intervalMs: settings.log.checkpointIntervalMs });
 
     // ---- clients
@@ -275,6 +278,7 @@ export class ClusterNode {
       this.hintCache,
       this.verifier,
       this.loadHistory,
+      this.replicaChecks,
       this.loader,
       this.peerEvents,
       bus,

@@ -57,6 +57,8 @@ export interface StateRehash {
   readonly isRotten: boolean;
   /** Number of items hashed so far. */
   readonly items: number;
+  /** The share of its items that was overwritten since it began, 0 to 1. Their memory is kept until it ends. */
+  readonly garbageShare: number;
 }
 
 /**

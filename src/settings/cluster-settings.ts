@@ -55,6 +55,9 @@ export interface ClusterSettings {
   readonly movesPauseMsMax: number;
   /** How long a node is down until its replicas are rebuilt elsewhere; Infinity: never. */
   readonly repairAfterMs: number;
+  /** Time between two comparisons of a group's replicas, and between two rehashes of their tables; Infinity: never. */
+  readonly verifyCompareMs: number;
+  readonly verifyRehashMs: number;
   /** Which keyspace notifications Redis clients get (keyspace-events.ts); empty: none. */
   readonly keyspaceEvents: string;
   /** The networks that may connect to each listener; null: all. */
@@ -109,7 +112,11 @@ function allowList(listener: string): Row {
   };
 }
 
-const repairAfterMs = timeBetween(1000, 2_592_000_000);
+/** A setting that takes a time from a second to a month, or `off`. */
+const TIME_OR_OFF: Pick<Row, 'accepts' | 'read'> = {
+  accepts: `milliseconds from 1000 to 2592000000 (30 days), a time such as 5m, or ${OFF}`,
+  read: (text) => (text.toLowerCase() === OFF ? OFF : timeBetween(1000, 2_592_000_000)(text)),
+};
 
 export const CLUSTER_SETTINGS = {
   'eviction.policy': {
@@ -182,8 +189,17 @@ export const CLUSTER_SETTINGS = {
   'repair.afterMs': {
     help: 'how long a node is down until its replicas are rebuilt elsewhere',
     fallback: '300000',
-    accepts: `milliseconds from 1000 to 2592000000 (30 days), a time such as 5m, or ${OFF}`,
-    read: (text) => (text.toLowerCase() === OFF ? OFF : repairAfterMs(text)),
+    ...TIME_OR_OFF,
+  },
+  'verify.compareMs': {
+    help: 'how often the replicas of each shard compare the hashes of their states',
+    fallback: '60000',
+    ...TIME_OR_OFF,
+  },
+  'verify.rehashMs': {
+    help: 'how often the replicas of each shard hash all their items again, at a low rate, to find damaged memory',
+    fallback: '600000',
+    ...TIME_OR_OFF,
   },
   'notify.keyspaceEvents': {
     help: 'which keyspace notifications Redis clients get, in the letters of notify-keyspace-events',
@@ -285,6 +301,8 @@ function readSettings({ clusterVersion, settings }: SettingsState): ClusterSetti
     movesBytesPerSecondMax: parseByteSize(textOf('moves.bytesPerSecondMax')) ?? 0,
     movesPauseMsMax: Number(textOf('moves.pauseMsMax')),
     repairAfterMs: Number(textOf('repair.afterMs').replace(OFF, 'Infinity')),
+    verifyCompareMs: Number(textOf('verify.compareMs').replace(OFF, 'Infinity')),
+    verifyRehashMs: Number(textOf('verify.rehashMs').replace(OFF, 'Infinity')),
     keyspaceEvents: textOf('notify.keyspaceEvents').replace(OFF, ''),
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],

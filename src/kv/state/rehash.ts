@@ -40,6 +40,10 @@ export class KvRehash implements StateRehash {
     return this.items !== this.expectedItems || this.sumA !== this.expectedA || this.sumB !== this.expectedB;
   }
 
+  get garbageShare(): number {
+    return this.frozen?.garbageShare ?? 0;
+  }
+
   drop(): void {
     this.frozen?.release();
     this.frozen = null;

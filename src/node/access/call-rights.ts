@@ -46,6 +46,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     mark: ofNodes,
     nodeLoad: ofNodes,
     audit: ofNodes,
+    fence: ofNodes,
     writeCheckpoint: ofNodes,
     storeUsers: ofNodes,
   };

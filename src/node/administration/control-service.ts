@@ -54,6 +54,7 @@ export class ControlService {
       nodeLoad: this.byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),
       mark: this.byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
       audit: this.byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
+      fence: this.byMember(({ replicaChecks }, request, reply) => replicaChecks.fence(request, reply)),
       checkpoint: this.byMember(({ checkpoints }, request, reply) => checkpoints.checkpoint(request, reply)),
       writeCheckpoint: this.byMember(({ checkpoints }, request, reply) => checkpoints.write(request, reply)),
       cluster: this.byMember(({ administration }, request, reply) => administration.cluster(request, reply)),

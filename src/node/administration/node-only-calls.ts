@@ -24,6 +24,7 @@ export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
   'mark',
   'nodeLoad',
   'audit',
+  'fence',
   'writeCheckpoint',
   'storeUsers',
 ]);

@@ -140,7 +140,7 @@ export class ShardVerifier {
         if (answers.length === members.length) done(answers);
       };
       const waitMs = Math.max(1, Math.round(untilMs - clock.monoMs()));
-      const request = { group, replica: member.replica, index, waitMs };
+      const request = { group, replica: member.replica, index, waitMs, mode: 'full' } as const;
       if (member.node === host.nodeId) this.audits.run(request, answer);
       else calls.ask(member.node, 'audit', request, waitMs + ANSWER_MS, answer);
     }

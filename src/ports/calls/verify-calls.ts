@@ -1,4 +1,4 @@
-/** The calls behind `quorate shard verify` (node/replicas/shard-verify.ts). */
+/** The calls behind `quorate shard verify` (node/replicas/shard-verify.ts), and behind the checks that replicas make by themselves. */
 import {
   BOOL,
   BYTES,
@@ -63,6 +63,8 @@ const AUDIT_REQUEST = message({
   replica: [2, REPLICA_ID],
   index: [3, LOG_INDEX],
   waitMs: [4, ROUNDED32],
+  /** `full`: all items are hashed again. `slow`: the same at a low rate. `hash`: only the hash at the index is told. */
+  mode: [5, enumOf({ full: 0, slow: 1, hash: 2 }, 'full')],
 });
 export interface AuditRequest extends MessageOf<typeof AUDIT_REQUEST> {}
 
@@ -77,6 +79,19 @@ const AUDIT_RESPONSE = message({
 });
 export interface AuditResponse extends MessageOf<typeof AUDIT_RESPONSE> {}
 
+const FENCE_REQUEST = message({
+  group: [1, GROUP_ID],
+  replica: [2, REPLICA_ID],
+  /** The leader's term and configuration during the check. The replica must have the same. */
+  term: [3, ROUNDED64],
+  configurationVersion: [4, ROUNDED64],
+  /** True: its memory is damaged. False: its state differs from that of the others. */
+  isRotten: [5, BOOL],
+});
+export interface FenceRequest extends MessageOf<typeof FENCE_REQUEST> {}
+
+const FENCE_RESPONSE = message({ isFenced: [1, BOOL] });
+
 export const VERIFY_CALLS = {
   /** To any node: has a shard marked, asks all its replicas, compares. */
   verify: { request: VERIFY_REQUEST, response: VERIFY_RESPONSE },
@@ -84,4 +99,6 @@ export const VERIFY_CALLS = {
   mark: { request: MARK_REQUEST, response: MARK_RESPONSE },
   /** To the node of one replica: its state at the mark, and its items hashed again. */
   audit: { request: AUDIT_REQUEST, response: AUDIT_RESPONSE },
+  /** From a group's leader to the node of an odd replica, which stops until it is replaced. */
+  fence: { request: FENCE_REQUEST, response: FENCE_RESPONSE },
 };

@@ -71,6 +71,11 @@ const CASES: Readonly<Record<string, Case>> = {
   },
   QuorateLogNotSynced: gauge('quorate_log_sync_disabled', 1, 0),
   QuorateReplicasSuspect: gauge('quorate_suspect_replicas', 1, 0),
+  QuorateReplicaFenced: {
+    ill: { quorate_replicas_fenced_total: '0x20 1x400' },
+    well: { quorate_replicas_fenced_total: flat(3) },
+  },
+  QuorateShardInconsistent: gauge('quorate_shard_inconsistent{shard="5"}', 1, 0),
   QuorateReplicaBehind: gauge('quorate_replication_lag_seconds', 31, 30),
   QuorateElections: {
     ill: { quorate_raft_elections_total: '0+4x400' },

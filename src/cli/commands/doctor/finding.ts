@@ -47,6 +47,8 @@ export const FINDING_KINDS = [
   'clock_off',
   'open_files_few',
   'replicas_suspect',
+  'replicas_fenced',
+  'shards_inconsistent',
   'replicas_behind',
   'loop_slow',
   'memory_full',

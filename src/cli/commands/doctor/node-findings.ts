@@ -125,9 +125,37 @@ function judgeClock(id: number, metrics: MetricsPage): Finding[] {
   ];
 }
 
+/** What the checks that replicas make of each other have found. */
+function judgeChecks(id: number, metrics: MetricsPage): Finding[] {
+  const found: Finding[] = [];
+  const inconsistent = metrics.sum('shard_inconsistent');
+  if (inconsistent > 0) {
+    found.push(
+      wrong(
+        'shards_inconsistent',
+        `node ${id} found a damaged or different replica in ${count(inconsistent, 'shard')}`,
+        'it is rebuilt by itself if the other replicas are a majority. If this stays, start the nodes that are down, ' +
+          'and restart the node of the odd replica, which then loads its state from disk again',
+        'quorate shard verify all',
+      ),
+    );
+  }
+  const fenced = metrics.sum('replicas_fenced_total');
+  if (fenced > 0) {
+    found.push(
+      notice(
+        'replicas_fenced',
+        `node ${id}: ${count(fenced, 'replica')} had a damaged or different state since its start, and had to be rebuilt`,
+        'test the memory of its machine; if that is sound, report the lines of its log that say "suspect"',
+      ),
+    );
+  }
+  return found;
+}
+
 /** `isNodeDown`: a node is down. Its replicas are behind, too, but there is a finding about the node already. */
 function judgeReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Finding[] {
-  const found: Finding[] = [];
+  const found = judgeChecks(id, metrics);
   const suspect = metrics.sum('suspect_replicas');
   if (suspect > 0) {
     const next = 'they are replaced by themselves while their shards have a majority';

@@ -225,8 +225,12 @@ const SAMPLES: {
     },
   },
   audit: {
-    request: { group: 3, replica: 4, index: 70_000_000_000, waitMs: 500 },
+    request: { group: 3, replica: 4, index: 70_000_000_000, waitMs: 500, mode: 'slow' },
     response: { hash: '0123456789abcdef', isRotten: true, rehashedIndex: 9, items: 2, noted: STATE },
+  },
+  fence: {
+    request: { group: 3, replica: 4, term: 5, configurationVersion: 6, isRotten: true },
+    response: { isFenced: true },
   },
   checkpoint: {
     request: { group: 3, timeoutMs: 60_000 },

@@ -77,7 +77,7 @@ test('at most four audits run at once on a node, each for a bounded time', () =>
   });
   const told: (ControlFailure | AuditResponse)[] = [];
   const ask = (index: number): void =>
-    verifier.audits.run({ group: 1, replica: 1, index, waitMs: 1000 }, (failure, response) => {
+    verifier.audits.run({ group: 1, replica: 1, index, waitMs: 1000, mode: 'full' }, (failure, response) => {
       told.push((failure ?? response) as ControlFailure | AuditResponse);
     });
   for (let i = 0; i < 5; i++) ask(1_000_000);

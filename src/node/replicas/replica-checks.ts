@@ -1,0 +1,275 @@
+/**
+ * Has the replicas of the groups that this node leads check each other, all the time: it compares their hashes at one log
+ * index, has their tables hashed again, and fences the odd one, which suspect-repair.ts then replaces
+ * (docs/decisions/0060-replicas-check-each-other.md).
+ *
+ * Invariants: one comparison and one rehash run at a time, of different groups; a check that finds nothing wakes no group.
+ */
+import {
+  META_GROUP,
+  REPLICA_CHECKS_SINCE,
+  type Counter,
+  type GroupId,
+  type LogIndex,
+  type MetricsRegistry,
+  type MonoMs,
+} from '../../base/index.js';
+import type { Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import type { AuditRequest, Clock, FenceRequest, Logger } from '../../ports/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import type { Answered, NodeCalls } from '../cluster/node-calls.js';
+import { describeOddness, judgeReplicas, type Judgement, type ReplicaState } from './odd-replicas.js';
+import type { ShardVerifier } from './shard-verify.js';
+
+const KINDS = ['rehash', 'compare'] as const;
+type CheckKind = (typeof KINDS)[number];
+const OUTCOMES = ['equal', 'incomplete', 'inconsistent'] as const;
+
+/** Time between two searches for a group that is due, unless the last one found one. */
+const SEARCH_MS = 1_000;
+/** How long a replica may take to reach the index. */
+const WAIT_MS = 5_000;
+/** Added to that for a rehash: several times what it takes at the slow pace. */
+const REHASH_MS_PER_ITEM = 0.2;
+const REHASH_MS_PER_BYTE = 0.0004;
+const WAIT_MS_MAX = 600_000;
+const ANSWER_MS = 1_000;
+/** Multiples of this number spread evenly between 0 and 1. */
+const GOLDEN_RATIO = 0.6180339887;
+
+export interface ReplicaChecksDeps {
+  readonly host: Host;
+  readonly view: ClusterView;
+  readonly calls: NodeCalls;
+  readonly verifier: ShardVerifier;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+}
+
+export class ReplicaChecks {
+  /** When each group was last checked from this node, and the group that is being checked. */
+  private readonly checkedAtMs = { compare: new Map<GroupId, MonoMs>(), rehash: new Map<GroupId, MonoMs>() };
+  private readonly running: Record<CheckKind, GroupId | null> = { compare: null, rehash: null };
+  /** Groups in which a check from this node found an odd replica, until one finds all replicas equal. */
+  private readonly inconsistent = new Set<GroupId>();
+  /** Groups whose last rehash lacked an answer. */
+  private readonly incomplete = new Set<GroupId>();
+  private readonly fenced: Counter;
+  private readonly startedAtMs: MonoMs;
+  private searchAtMs: MonoMs = 0;
+  private isStopped = false;
+
+  constructor(private readonly deps: ReplicaChecksDeps) {
+    const { metrics, clock } = deps;
+    this.startedAtMs = clock.monoMs();
+    this.fenced = metrics.counter(
+      'replicas_fenced_total',
+      'Replicas on this node that were stopped, to be rebuilt, because a check found their state damaged or different',
+    );
+    for (const kind of KINDS) for (const outcome of OUTCOMES) this.counter(kind, outcome);
+    metrics.gauge(
+      'shard_inconsistent',
+      '1 for each shard in which a check from this node found a damaged or different replica, until all are equal again',
+      () => [...this.inconsistent].map((group) => ({ labels: { shard: String(group) }, value: 1 })),
+    );
+  }
+
+  poll(nowMs: MonoMs): void {
+    const { view, host } = this.deps;
+    if (nowMs < this.searchAtMs || view.state.clusterVersion < REPLICA_CHECKS_SINCE) return;
+    this.searchAtMs = nowMs + SEARCH_MS;
+    for (const group of this.inconsistent) if (host.replica(group) === null) this.inconsistent.delete(group);
+    for (const kind of KINDS) {
+      const replica = this.running[kind] === null ? this.mostOverdue(kind, nowMs) : null;
+      if (replica !== null) this.check(kind, replica, nowMs);
+    }
+  }
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  /** Answers `Fence`: the group's leader found that the replica on this node is odd. */
+  fence(request: FenceRequest, reply: Answered<'fence'>): void {
+    const replica = this.deps.host.replica(request.group);
+    const isMeant =
+      replica?.id === request.replica &&
+      replica.raft.term === request.term &&
+      replica.configuration.version === request.configurationVersion;
+    if (isMeant) this.fenceHere(replica, request);
+    reply(null, { isFenced: isMeant });
+  }
+
+  // ---- checks ----------------------------------------------------------------------------------------------------
+
+  private mostOverdue(kind: CheckKind, nowMs: MonoMs): Replica | null {
+    let found: Replica | null = null;
+    let earliestMs = nowMs;
+    for (const replica of this.deps.host.all()) {
+      const { group } = replica;
+      if (!replica.serves && !this.inconsistent.has(group)) continue;
+      if (this.running.compare === group || this.running.rehash === group) continue;
+      const dueMs = this.dueMs(kind, group);
+      if (dueMs > earliestMs) continue;
+      found = replica;
+      earliestMs = dueMs;
+    }
+    return found;
+  }
+
+  private dueMs(kind: CheckKind, group: GroupId): MonoMs {
+    const { verifyCompareMs, verifyRehashMs } = clusterSettingsOf(this.deps.view.state);
+    // Only a rehash shows that an inconsistent group is well again.
+    const isInconsistent = this.inconsistent.has(group);
+    if (kind === 'compare' && isInconsistent) return Infinity;
+    let everyMs = kind === 'compare' ? verifyCompareMs : verifyRehashMs;
+    if (isInconsistent || (this.incomplete.has(group) && everyMs < Infinity))
+      everyMs = Math.min(everyMs, verifyCompareMs);
+    if (everyMs === Infinity) return Infinity;
+    const firstMs = this.startedAtMs + everyMs * ((group * GOLDEN_RATIO) % 1);
+    return (this.checkedAtMs[kind].get(group) ?? firstMs) + everyMs;
+  }
+
+  private check(kind: CheckKind, replica: Replica, nowMs: MonoMs): void {
+    const { group, configuration } = replica;
+    const { term } = replica.raft;
+    this.running[kind] = group;
+    this.checkedAtMs[kind].set(group, nowMs);
+    this.chooseIndex(replica, (index) =>
+      this.askAll(kind, replica, index, (states) => {
+        this.running[kind] = null;
+        this.searchAtMs = 0;
+        if (this.isStopped) return;
+        const judgement = judgeReplicas(states, configuration, replica.id);
+        const isComplete = states.length === configuration.homes.length;
+        this.record(kind, group, index, judgement, isComplete);
+        const isUnchanged =
+          replica.raft.term === term && replica.configuration.version === configuration.version;
+        if (judgement.odd.length > 0 && replica.serves && isUnchanged) this.remedy(replica, judgement);
+      }),
+    );
+  }
+
+  /** Replicas of a busy shard remember their hash at a mark. Those of an idle group are all at its last index. */
+  private chooseIndex(replica: Replica, done: (index: LogIndex) => void): void {
+    if (replica.group === META_GROUP || replica.raft.quiesced || !replica.serves) done(replica.appliedIndex);
+    else this.deps.verifier.mark(replica.group, (_, mark) => done(mark?.index ?? replica.appliedIndex));
+  }
+
+  private askAll(
+    kind: CheckKind,
+    { group, configuration: { homes }, machine: { memory } }: Replica,
+    index: LogIndex,
+    done: (states: readonly ReplicaState[]) => void,
+  ): void {
+    const { host, calls, verifier } = this.deps;
+    const isRehash = kind === 'rehash' && memory !== undefined;
+    const rehashMs = isRehash ? memory.itemCount * REHASH_MS_PER_ITEM + memory.bytes * REHASH_MS_PER_BYTE : 0;
+    const waitMs = Math.min(WAIT_MS_MAX, Math.round(WAIT_MS + rehashMs));
+    const states: ReplicaState[] = [];
+    let left = homes.length;
+    if (left === 0) done(states);
+    for (const { replica, node } of homes) {
+      const request: AuditRequest = { group, replica, index, waitMs, mode: isRehash ? 'slow' : 'hash' };
+      const answer: Answered<'audit'> = (_, audit) => {
+        if (audit !== null && audit.hash !== '')
+          states.push({ replica, node, hash: audit.hash, isRotten: audit.isRotten });
+        if (--left === 0) done(states);
+      };
+      if (node === host.nodeId) verifier.audits.run(request, answer);
+      else if (host.isNodeDown(node)) answer(null, null);
+      else calls.ask(node, 'audit', request, waitMs + ANSWER_MS, answer);
+    }
+  }
+
+  private record(
+    kind: CheckKind,
+    group: GroupId,
+    index: LogIndex,
+    { odd, soundVoters, toFence }: Judgement,
+    isComplete: boolean,
+  ): void {
+    const { logger } = this.deps;
+    // Without a voter's answer there is nothing to compare with.
+    const isFound =
+      odd.some(({ isRotten }) => isRotten) || (odd.length > 0 && odd.length + soundVoters.length > 1);
+    this.counter(kind, isFound ? 'inconsistent' : isComplete ? 'equal' : 'incomplete').inc();
+    if (kind === 'rehash' && isComplete) this.incomplete.delete(group);
+    else if (kind === 'rehash') this.incomplete.add(group);
+    if (isFound) {
+      this.inconsistent.add(group);
+      logger.error('the replicas of a group are inconsistent', {
+        group,
+        index,
+        odd: odd.map((state) => `replica ${state.replica} on node ${state.node}: ${describeOddness(state)}`),
+        next:
+          toFence === null
+            ? 'none can be rebuilt from the others now: see `quorate doctor`'
+            : `the replica on node ${toFence.node} is rebuilt from the others`,
+      });
+    } else if (isComplete && kind === 'rehash' && this.inconsistent.delete(group))
+      logger.info('the replicas of a group are equal again', { group, index });
+  }
+
+  private counter(kind: CheckKind, outcome: (typeof OUTCOMES)[number]): Counter {
+    const help = 'Checks of the replicas of a group that this node began, by kind and outcome';
+    return this.deps.metrics.counter('replica_checks_total', help, { kind, outcome });
+  }
+
+  // ---- fencing ---------------------------------------------------------------------------------------------------
+
+  private remedy(leader: Replica, { odd, soundVoters, toFence }: Judgement): void {
+    const { host, calls } = this.deps;
+    // An answer may be minutes old. A voter that has failed since then is not there to make a majority.
+    const { followers } = leader.raft.status();
+    const { group, configuration } = leader;
+    const able = configuration.voters.filter(
+      (id) =>
+        id !== toFence?.replica &&
+        (id === leader.id || !host.isNodeDown(host.nodeOf(group, id))) &&
+        !followers.some((follower) => follower.id === id && follower.suspect),
+    );
+    const target = 2 * able.length > configuration.voters.length ? toFence : null;
+    if (odd.some(({ replica }) => replica === leader.id)) this.stepAside(leader, soundVoters, target);
+    else if (target !== null) {
+      const request: FenceRequest = {
+        group,
+        replica: target.replica,
+        term: leader.raft.term,
+        configurationVersion: configuration.version,
+        isRotten: target.isRotten,
+      };
+      // A fenced replica asks for its successor when it gets a heartbeat.
+      calls.ask(target.node, 'fence', request, WAIT_MS, () => {
+        if (!this.isStopped && leader.serves) leader.quiescence.wake(false);
+      });
+    }
+  }
+
+  /** The odd leader gives the group to a sound voter. `own`: its state, if it is to be fenced after that. */
+  private stepAside(leader: Replica, soundVoters: readonly number[], own: ReplicaState | null): void {
+    const { host, verifier, view } = this.deps;
+    const { group, configuration } = leader;
+    const except = configuration.voters.filter((id) => !soundVoters.includes(id));
+    leader.quiescence.wake(false);
+    const hasBegun = host.leaderTransfers.begin(leader, { reason: 'inconsistent', except }) !== 0;
+    if (own === null) return;
+    if (!hasBegun) return this.fenceHere(leader, own);
+    // The next leader must not count on this replica when it decides whether another one can be fenced.
+    verifier.audits.withheld.add(group);
+    host.leaderTransfers.watch(leader, clusterSettingsOf(view.state).movesPauseMsMax, () => {
+      verifier.audits.withheld.delete(group);
+      if (!this.isStopped && host.replica(group) === leader) this.fenceHere(leader, own);
+    });
+  }
+
+  private fenceHere(replica: Replica, oddness: Pick<ReplicaState, 'isRotten'>): void {
+    if (replica.suspect !== null) return;
+    this.fenced.inc();
+    replica.markSuspect(describeOddness(oddness));
+    this.deps.host.wake();
+  }
+}

@@ -1,0 +1,37 @@
+/** What `quorate doctor` says when replicas have found one of them damaged, and what comes of following it. */
+import { expect, test } from 'vitest';
+import { must } from '../../../src/base/index.js';
+import { flipValueBit } from '../../support/memory-rot.js';
+import type { Machine } from '../world/cluster.js';
+import { DoctorWorld } from '../worlds/doctor-world.js';
+
+const RUN = { timeout: 200_000 };
+
+function damage(world: DoctorWorld, machine: Machine): void {
+  world.set('verify.rehashMs', '2s');
+  world.ask(['SET', 'key', 'value']);
+  world.run(1000);
+  flipValueBit(must(machine.life?.kvs.at(-1), 'a table'), 'key');
+}
+
+test('finding replicas_fenced: the replica is rebuilt by itself, and its node is named', RUN, async () => {
+  const world = await DoctorWorld.settled(1, 31);
+  const [, machine] = world.three;
+  damage(world, machine);
+  expect((await world.find('replicas_fenced')).what).toContain(`node ${machine.nodeId}: 1 replica`);
+  await world.untilGone('shards_inconsistent', 'replicas_suspect');
+  expect((await world.type(`quorate shard verify all --endpoint ${machine.settings.grpc}`)).code).toBe(0);
+});
+
+test('finding shards_inconsistent: a shard of one replica is mended by a restart', RUN, async () => {
+  const world = new DoctorWorld(1, 32, { nodes: 1 });
+  world.run(2_000);
+  const [machine] = world.three;
+  damage(world, machine);
+  const [command] = (await world.find('shards_inconsistent')).commands;
+  expect((await world.type(`${command} --endpoint ${machine.settings.grpc}`)).out).toContain('rotten');
+  world.restart(machine);
+  world.run(10_000);
+  await world.untilGone('shards_inconsistent');
+  expect(world.ask(['GET', 'key']).join()).toContain('"value"');
+});

@@ -1,0 +1,45 @@
+/** Which replica counts as odd, and when it may be fenced. */
+import { expect, it } from 'vitest';
+import { judgeReplicas } from '../../../../src/node/replicas/odd-replicas.js';
+
+/** One word for each voter, from replica 1, which leads: its hash, with `!` if it is rotten, or `-` for no answer. */
+function judge(answers: string, outgoing: number[] = []): [odd: number[], toFence: number | null] {
+  const words = answers.split(' ');
+  const states = words.flatMap((word, i) =>
+    word === '-' ? [] : [{ replica: i + 1, node: i + 1, hash: word.charAt(0), isRotten: word.endsWith('!') }],
+  );
+  const { odd, toFence } = judgeReplicas(states, { voters: words.map((_, i) => i + 1), outgoing }, 1);
+  return [odd.map(({ replica }) => replica), toFence?.replica ?? null];
+}
+
+it.each([
+  ['a a a', [], null],
+  ['a a -', [], null],
+  ['a a b', [3], 3],
+  ['b a a', [1], 1],
+  ['a a! a', [2], 2],
+  ['a a! a!', [2, 3], 2],
+  ['b! c! a', [1, 2], 1],
+  ['a a b b a', [3, 4], 3],
+  ['a a! - a a', [2], 2],
+  // The others would be no majority.
+  ['a a! -', [2], null],
+  ['a! a', [1], null],
+  // No replica is known to be sound.
+  ['a!', [1], null],
+  ['a b c', [1, 2, 3], null],
+  ['a b -', [1, 2], null],
+  ['a! a! a!', [1, 2, 3], null],
+  ['a! a! b', [1, 2, 3], null],
+])('of the answers %s the odd ones are %j, and %j is fenced', (answers, odd, toFence) => {
+  expect(judge(answers)).toEqual([odd, toFence]);
+});
+
+it('nobody is fenced while the members change', () => {
+  expect(judge('a a a!', [1, 2, 4])).toEqual([[3], null]);
+});
+
+it('a learner has no say, and can be fenced', () => {
+  const states = ['a', 'b', 'b'].map((hash, i) => ({ replica: i + 1, node: i + 1, hash, isRotten: false }));
+  expect(judgeReplicas(states, { voters: [1], outgoing: [] }, 1).toFence?.replica).toBe(2);
+});
