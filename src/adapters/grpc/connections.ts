@@ -1,13 +1,14 @@
 /**
- * Accepts the TCP connections of the gRPC listener, because the gRPC library can't limit them.
+ * Accepts the TCP connections of the gRPC listener, and limits them.
  *
  * Invariants: at most `connectionsMax` sockets are open, including those that have sent nothing yet. A socket
- * that does not send the preface of HTTP/2 within `prefaceMs` is closed before the library sees it. One that lacks a
+ * that does not send the preface of HTTP/2 within `prefaceMs` is closed. One that lacks a
  * login for `loginMs` is closed, too, so that strangers keep no places from others.
  */
 import { createServer, type Socket } from 'node:net';
 import { equalBytes, type MetricsRegistry } from '../../base/index.js';
 import type { Caller, CloseListener } from '../../ports/index.js';
+import { PREFACE } from '../http2/frames.js';
 import { boundAddress, parseAddress } from '../tcp/address.js';
 import { peekFirstBytes } from '../tcp/first-bytes.js';
 import { closeServer, listenOn } from '../tcp/listen.js';
@@ -22,22 +23,8 @@ export const PREFACE_MS = 10_000;
 export const LOGIN_MS = 30_000;
 /** How often the logins are looked at in that time. */
 const LOGIN_CHECKS = 6;
-const PREFACE = new TextEncoder().encode('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
-
-/** Counts the queued answers of each connection. `peer` is HOST:PORT as grpc-js writes it. */
-export interface OutputLedger {
-  /** Answers were queued. Above the limit the connection is closed, with all its calls. */
-  queued(peer: string, bytes: number): void;
-  /** Queued answers were sent, or dropped. */
-  released(peer: string, bytes: number): void;
-  /** Closes the connection at once, since the client does not read its answers. */
-  cut(peer: string): void;
-}
 
 export interface GrpcConnections {
-  readonly output: OutputLedger;
-  /** Null: the connection is closed. */
-  callerAt(peer: string): Caller | null;
   /** Accepts no more connections. */
   stop(): void;
   /** Closes the open connections; calls back once the address is free. */
@@ -46,8 +33,6 @@ export interface GrpcConnections {
 
 interface Connection {
   readonly socket: Socket;
-  /** Queued answers of all its calls. */
-  unsentBytes: number;
   /** Null until the connection speaks HTTP/2. */
   caller: Caller | null;
   /** The checks in a row at which it lacked a login. */
@@ -56,8 +41,6 @@ interface Connection {
 
 interface Options {
   readonly connectionsMax: number;
-  /** Answers that a connection's client may leave unread. */
-  readonly outputBytesMax: number;
   readonly metrics: MetricsRegistry;
   /** Returns whether the process can take the connection; closes it if not. */
   readonly admit: Admit;
@@ -67,7 +50,13 @@ interface Options {
   /** Undefined or null: without TLS. */
   readonly protect?: Protect | null;
   /** Takes a connection that speaks HTTP/2. */
-  readonly serve: (socket: Socket) => void;
+  readonly serve: (socket: Socket, caller: Caller) => void;
+}
+
+type CutOffReason = 'protocol' | 'no_login' | 'output_limit';
+
+export function countCutOff(metrics: MetricsRegistry, reason: CutOffReason): void {
+  metrics.counter('connections_cut_off_total', 'Client connections closed by the node', { reason }).inc();
 }
 
 /** `done` gets the bound address. */
@@ -79,9 +68,9 @@ export function acceptGrpcConnections(
   const { metrics } = options;
   const open = new Map<string, Connection>();
   const rejected = metrics.counter('connections_rejected_total', 'Connections refused', { reason: 'limit' });
-  const cutOff = (connection: Connection, reason: 'protocol' | 'no_login' | 'output_limit'): void => {
+  const cutOff = (connection: Connection, reason: CutOffReason): void => {
     if (connection.socket.destroyed) return;
-    metrics.counter('connections_cut_off_total', 'Client connections closed by the node', { reason }).inc();
+    countCutOff(metrics, reason);
     connection.socket.destroy();
   };
   metrics.gaugeRow('connections', 'Open client connections', { protocol: 'grpc' }, () => open.size);
@@ -100,7 +89,7 @@ export function acceptGrpcConnections(
       if (connection === undefined) return;
       if (!isHttp2) return cutOff(connection, 'protocol');
       connection.caller = callerOf(socket);
-      options.serve(socket);
+      options.serve(socket, connection.caller);
     });
   const begin = options.protect?.(identify) ?? identify;
   const asked = parseAddress(address);
@@ -114,7 +103,7 @@ export function acceptGrpcConnections(
     }
     if (!options.admit(socket, false)) return;
     const peer = peerName(socket);
-    const connection = { socket, unsentBytes: 0, caller: null, checksWithoutLogin: 0 };
+    const connection = { socket, caller: null, checksWithoutLogin: 0 };
     // One port of a client can be connected to two addresses of this machine. Its calls must not get the other one's login.
     open.get(peer)?.socket.destroy();
     open.set(peer, connection);
@@ -133,23 +122,6 @@ export function acceptGrpcConnections(
   let isFree = false;
   let whenFree: (() => void) | null = null;
   return {
-    callerAt: (peer) => open.get(peer)?.caller ?? null,
-    output: {
-      queued(peer, bytes) {
-        const connection = open.get(peer);
-        if (connection === undefined) return;
-        connection.unsentBytes += bytes;
-        if (connection.unsentBytes > options.outputBytesMax) cutOff(connection, 'output_limit');
-      },
-      released(peer, bytes) {
-        const connection = open.get(peer);
-        if (connection !== undefined) connection.unsentBytes -= bytes;
-      },
-      cut(peer) {
-        const connection = open.get(peer);
-        if (connection !== undefined) cutOff(connection, 'output_limit');
-      },
-    },
     stop() {
       clearInterval(loginChecks);
       closeServer(server, () => {
@@ -165,7 +137,7 @@ export function acceptGrpcConnections(
   };
 }
 
-/** As grpc-js names the peer of a call: without the brackets of IPv6. */
+/** The same for a TCP socket and for the TLS socket above it. */
 function peerName(socket: Socket): string {
   return `${socket.remoteAddress ?? ''}:${socket.remotePort ?? 0}`;
 }

@@ -90,37 +90,37 @@ function capitalised(method: string): string {
   return method.charAt(0).toUpperCase() + method.slice(1);
 }
 
-/** Finds the handler for a call. */
-type HandlerOf = (call: ServerUnaryCall<Buffer, Uint8Array>, done: (handler: ControlHandler) => void) => void;
-
-/** Serves the methods of both services. */
-export function addControlServices(server: Server, handlerOf: HandlerOf): void {
+/** Serves the methods of both services with grpc-js. */
+export function addControlServices(server: Server, handler: ControlHandler): void {
   for (const rpc of CONTROL_RPCS) {
-    const serve: ReturnType<typeof answerWith> = (call, answer) =>
-      handlerOf(call, (handler) => answerWith(rpc, handler)(call, answer));
+    const serve = (call: ServerUnaryCall<Buffer, Uint8Array>, answer: sendUnaryData<Uint8Array>): void =>
+      answerControlCall(rpc, handler, plainBytes(call.request), (outcome) =>
+        'code' in outcome ? answer(asServiceError(outcome)) : answer(null, outcome),
+      );
     server.register(rpc.path, serve, toBuffer, asIs, 'unary');
   }
 }
 
-function answerWith({ method, action, request, response }: ControlRpc, handler: ControlHandler) {
-  return (call: ServerUnaryCall<Buffer, Uint8Array>, answer: sendUnaryData<Uint8Array>): void => {
-    let decoded;
-    try {
-      decoded = request.decode(plainBytes(call.request));
-    } catch (error) {
-      if (!(error instanceof MalformedMessage)) throw error;
-      answer(
-        asServiceError({ code: 'INVALID_ARGUMENT', message: `malformed control message: ${error.message}` }),
-      );
-      return;
-    }
-    const whole = action === undefined ? decoded : { action, ...decoded };
-    handler(method, whole as ControlMethods[typeof method]['request'], (failure, result) => {
-      if (failure) answer(asServiceError(failure));
-      else if (result) answer(null, response.encode(result));
-      else answer(asServiceError({ code: 'INTERNAL', message: `${method}: no answer` }));
-    });
-  };
+/** Decodes a request, and gives it to the handler. `done` gets the encoded response, or the failure. */
+export function answerControlCall(
+  { method, action, request, response }: ControlRpc,
+  handler: ControlHandler,
+  bytes: Uint8Array,
+  done: (outcome: Uint8Array | ControlFailure) => void,
+): void {
+  let decoded;
+  try {
+    decoded = request.decode(bytes);
+  } catch (error) {
+    if (!(error instanceof MalformedMessage)) throw error;
+    return done({ code: 'INVALID_ARGUMENT', message: `malformed control message: ${error.message}` });
+  }
+  const whole = action === undefined ? decoded : { action, ...decoded };
+  handler(method, whole as ControlMethods[typeof method]['request'], (failure, result) =>
+    done(
+      failure ?? (result ? response.encode(result) : { code: 'INTERNAL', message: `${method}: no answer` }),
+    ),
+  );
 }
 
 function asServiceError(failure: ControlFailure): Partial<ServiceError> {

@@ -3,17 +3,17 @@
  * entry for every name that a client ever watched; this one knows only the names of this server.
  */
 import { status } from '@grpc/grpc-js';
-import type { sendUnaryData, Server, ServerUnaryCall, ServerWritableStream } from '@grpc/grpc-js';
+import { SMALL_INPUT_BYTES } from '../../base/index.js';
 import {
   enumOf,
   listOf,
+  MalformedMessage,
   message,
   required,
   STRING,
   type MessageOf,
-  type MessageType,
 } from '../../base/protobuf/index.js';
-import { plainBytes, toBuffer } from '../tcp/buffers.js';
+import { readRequest, type Method, type ServerCall } from './server-call.js';
 
 /** The whole server, and the one service that is only there while the node is ready. */
 const NAMES = ['', 'quorate.v1.Cache'];
@@ -27,54 +27,64 @@ const LIST_RESPONSE = message({
   statuses: [1, listOf(message({ name: [1, STRING], response: [2, required(RESPONSE)] }))],
 });
 
-type Request = MessageOf<typeof REQUEST>;
 type Response = MessageOf<typeof RESPONSE>;
 
-/** Adds the service to a server; the returned function ends it, and the calls of all that watch. */
-export function addHealthService(server: Server, ready: () => boolean): () => void {
-  const watchers = new Set<ServerWritableStream<Request, Response>>();
+export interface HealthService {
+  readonly methods: readonly [string, Method][];
+  /** Ends the service, and the calls of all that watch. */
+  end(): void;
+}
+
+export function createHealthService(ready: () => boolean): HealthService {
+  const watchers = new Set<ServerCall>();
   const current = (): Response => ({ status: ready() ? 'SERVING' : 'NOT_SERVING' });
   let lastSent = current().status;
 
-  const check = ({ request }: ServerUnaryCall<Request, Response>, answer: sendUnaryData<Response>): void => {
-    if (NAMES.includes(request.service)) answer(null, current());
-    else answer({ code: status.NOT_FOUND, details: 'no service of that name is served here' });
-  };
-  const watch = (call: ServerWritableStream<Request, Response>): void => {
-    if (!NAMES.includes(call.request.service)) {
-      call.write({ status: 'SERVICE_UNKNOWN' });
-      return;
-    }
-    watchers.add(call);
-    call.once('cancelled', () => watchers.delete(call));
-    call.write({ status: lastSent });
-  };
-  const list = (_: unknown, answer: sendUnaryData<MessageOf<typeof LIST_RESPONSE>>): void => {
-    answer(null, { statuses: NAMES.map((name) => ({ name, response: current() })) });
-  };
-  const path = '/grpc.health.v1.Health/';
-  server.register(`${path}Check`, check, writerOf(RESPONSE), readerOf(REQUEST), 'unary');
-  server.register(`${path}Watch`, watch, writerOf(RESPONSE), readerOf(REQUEST), 'serverStream');
-  server.register(`${path}List`, list, writerOf(LIST_RESPONSE), readerOf(message({})), 'unary');
+  const check = methodOf('Check', (call, name) => {
+    if (NAMES.includes(name)) call.answer(RESPONSE.encode(current()));
+    else call.finish(status.NOT_FOUND, 'no service of that name is served here');
+  });
+  const watch = methodOf('Watch', (call, name) => {
+    const isKnown = NAMES.includes(name);
+    call.write(RESPONSE.encode({ status: isKnown ? lastSent : 'SERVICE_UNKNOWN' }));
+    if (isKnown) watchers.add(call);
+    return () => void watchers.delete(call);
+  });
+  const list = methodOf('List', (call) =>
+    call.answer(LIST_RESPONSE.encode({ statuses: NAMES.map((name) => ({ name, response: current() })) })),
+  );
 
   const timer = setInterval(() => {
     const { status: now } = current();
     if (now === lastSent) return;
     lastSent = now;
-    for (const call of watchers) call.write({ status: now });
+    for (const call of watchers) call.write(RESPONSE.encode({ status: now }));
   }, POLL_MS);
   timer.unref();
-  return () => {
-    clearInterval(timer);
-    for (const call of watchers) call.end();
-    watchers.clear();
+  return {
+    methods: [check, watch, list],
+    end() {
+      clearInterval(timer);
+      for (const call of watchers) call.finish(status.OK, '');
+    },
   };
 }
 
-function writerOf<T extends object>(type: MessageType<T>): (value: T) => Buffer {
-  return (value) => toBuffer(type.encode(value));
-}
-
-function readerOf<T extends object>(type: MessageType<T>): (bytes: Buffer) => T {
-  return (bytes) => type.decode(plainBytes(bytes));
+/** `serve` gets the name of the service that the request asks about. */
+function methodOf(
+  method: string,
+  serve: (call: ServerCall, name: string) => (() => void) | void,
+): [string, Method] {
+  const decodeAndServe = (call: ServerCall, request: Uint8Array): (() => void) | void => {
+    try {
+      return serve(call, REQUEST.decode(request).service);
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      return call.finish(status.INVALID_ARGUMENT, `malformed request: ${error.message}`);
+    }
+  };
+  return [
+    `/grpc.health.v1.Health/${method}`,
+    (call) => readRequest(call, SMALL_INPUT_BYTES, (request) => decodeAndServe(call, request)),
+  ];
 }

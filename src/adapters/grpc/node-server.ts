@@ -8,7 +8,6 @@ import type { CloseListener, NodeCallServer } from '../../ports/index.js';
 import { awaitPreface, PREFACE_MS } from './connections.js';
 import { ignoreClosedStreams } from './closed-streams.js';
 import { addControlServices, CONTROL_MESSAGE_BYTES_MAX } from './control-services.js';
-import { shutDown } from './server.js';
 import type { NodePort } from '../tcp/node-port.js';
 
 /** Each node has one connection to every node that it calls. */
@@ -32,7 +31,7 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
   return {
     listen(address, control, done) {
       const server = new Server(OPTIONS);
-      addControlServices(server, (_call, then) => then(control));
+      addControlServices(server, control);
       ignoreClosedStreams(server);
       const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
       const open = new Set<Socket>();
@@ -58,4 +57,21 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
       });
     },
   };
+}
+
+/**
+ * Sends clients GOAWAY, and gives open calls `graceMs` to end. Connections that are left are closed by the
+ * caller.
+ */
+function shutDown(server: Server, graceMs: number, closed: () => void): void {
+  let isDone = false;
+  const finish = (): void => {
+    if (isDone) return;
+    isDone = true;
+    clearTimeout(timer);
+    server.forceShutdown();
+    closed();
+  };
+  const timer = setTimeout(finish, graceMs);
+  server.tryShutdown(finish);
 }

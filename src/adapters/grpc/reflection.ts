@@ -2,56 +2,75 @@
  * Server reflection (`grpcurl`, `grpcui`), from the .proto files. It is built when a client first asks for it,
  * since that takes a fifth of a node's start, and most nodes are never asked.
  */
+import { EventEmitter } from 'node:events';
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import type { handleBidiStreamingCall, Server } from '@grpc/grpc-js';
+import { status, type Server } from '@grpc/grpc-js';
 import type * as protoLoader from '@grpc/proto-loader';
 import type * as reflection from '@grpc/reflection';
-import { must } from '../../base/index.js';
+import { must, SMALL_INPUT_BYTES } from '../../base/index.js';
+import { toBuffer } from '../tcp/buffers.js';
+import type { Method, ServerCall } from './server-call.js';
 
 const SERVICES = ['grpc.reflection.v1.ServerReflection', 'grpc.reflection.v1alpha.ServerReflection'];
 const CACHE_PROTO = 'quorate/v1/cache.proto';
 const FILES = [CACHE_PROTO, 'quorate/v1/control.proto', 'quorate/v1/admin.proto', 'health/v1/health.proto'];
 
-/** What grpc-js needs to know of a method. */
-interface Method {
-  readonly handle: handleBidiStreamingCall<unknown, unknown>;
+/** A method as the library gives it to grpc-js. Of the stream it uses the events `data` and `end`, and two methods. */
+interface LibraryMethod {
+  readonly handle: (stream: EventEmitter & { write(answer: unknown): void; end(): void }) => void;
   readonly serialize: (answer: unknown) => Buffer;
   readonly deserialize: (request: Buffer) => unknown;
 }
 
-let methods: ReadonlyMap<string, Method> | null = null;
+let loaded: ReadonlyMap<string, LibraryMethod> | null = null;
 
-export function addReflection(server: Server): void {
-  for (const name of SERVICES) {
-    const path = `/${name}/ServerReflectionInfo`;
-    server.register(
-      path,
-      ((call) => methodAt(path).handle(call)) as Method['handle'],
-      (answer: unknown) => methodAt(path).serialize(answer),
-      (request: Buffer) => methodAt(path).deserialize(request),
-      'bidi',
-    );
-  }
+/** Returns the methods by their paths. */
+export function reflectionMethods(): [string, Method][] {
+  return SERVICES.map((name) => `/${name}/ServerReflectionInfo`).map((path) => [
+    path,
+    (call) => serve(call, must((loaded ??= load()).get(path), path)),
+  ]);
 }
 
-function methodAt(path: string): Method {
-  methods ??= load();
-  return must(methods.get(path), path);
+function serve(call: ServerCall, { handle, serialize, deserialize }: LibraryMethod): void {
+  const stream = Object.assign(new EventEmitter(), {
+    write(answer: unknown) {
+      if (!call.write(serialize(answer))) call.pause();
+    },
+    end: () => call.finish(status.OK, ''),
+  });
+  handle(stream);
+  const onMessage = (bytes: Uint8Array): void => {
+    try {
+      stream.emit('data', deserialize(toBuffer(bytes)));
+    } catch (error) {
+      call.finish(status.INVALID_ARGUMENT, `malformed request: ${String(error)}`);
+    }
+  };
+  call.listen(
+    {
+      onMessage,
+      onHalfClose: () => void stream.emit('end'),
+      onDrain: () => call.resume(),
+      onClose: () => undefined,
+    },
+    SMALL_INPUT_BYTES,
+  );
 }
 
 /** The library adds its services to a server of its own, from which they are taken. */
-function load(): ReadonlyMap<string, Method> {
+function load(): ReadonlyMap<string, LibraryMethod> {
   const require = createRequire(import.meta.url);
   const { ReflectionService } = require('@grpc/reflection') as typeof reflection;
   const { loadSync } = require('@grpc/proto-loader') as typeof protoLoader;
-  const found = new Map<string, Method>();
+  const found = new Map<string, LibraryMethod>();
   const collector: Pick<Server, 'addService'> = {
     addService(service, implementation) {
       for (const [name, { path, responseSerialize, requestDeserialize }] of Object.entries(service)) {
-        const handle = must(implementation[name], name) as Method['handle'];
+        const handle = must(implementation[name], name) as unknown as LibraryMethod['handle'];
         found.set(path, { handle, serialize: responseSerialize, deserialize: requestDeserialize });
       }
     },

@@ -1,33 +1,32 @@
 /**
- * The gRPC listener for clients (grpc-js): control calls, the cache, health and reflection on one address.
+ * The gRPC listener for clients: control calls, the cache, health and reflection on one address.
  *
- * There are limits for connections (connections.ts), calls of a connection, the size of a message, and the
- * memory of all messages that have arrived in part (message-input.ts). A message above the limit, compressed or
- * not, ends its call with RESOURCE_EXHAUSTED.
+ * There are limits for connections (connections.ts), for the calls and unread answers of a connection
+ * (http2/connection.ts), for the size of a message, and for the memory of all messages that have arrived in part
+ * (message-input.ts). A message above the limit, compressed or not, ends its call with RESOURCE_EXHAUSTED.
  */
+import type { Socket } from 'node:net';
+import { status } from '@grpc/grpc-js';
 import {
-  logVerbosity,
-  Server,
-  ServerCredentials,
-  ServerInterceptingCall,
-  setLogVerbosity,
-  type ServerOptions,
-} from '@grpc/grpc-js';
-import type { InputBudget, MetricsRegistry } from '../../base/index.js';
-import type { CloseListener, RpcServer } from '../../ports/index.js';
-import { CACHE_PATHS, interceptCacheCall, type LogIn } from './cache-calls.js';
-import { acceptGrpcConnections, LOGIN_MS, PREFACE_MS, type OutputLedger } from './connections.js';
-import { ignoreClosedStreams } from './closed-streams.js';
-import { addControlServices } from './control-services.js';
-import { addHealthService } from './health.js';
-import { acceptOnlySmallMessages, countInput } from './message-input.js';
-import { addReflection } from './reflection.js';
-import { asIs } from '../tcp/buffers.js';
+  ERROR_REASONS,
+  SMALL_INPUT_BYTES,
+  type InputBudget,
+  type MetricsRegistry,
+} from '../../base/index.js';
+import type { Caller, CloseListener, RpcServer } from '../../ports/index.js';
+import { Http2Connection } from '../http2/connection.js';
+import { PREFACE } from '../http2/frames.js';
+import { encodeHeaders } from '../http2/hpack.js';
+import type { Http2Stream } from '../http2/stream.js';
 import type { Admit, Protect } from '../tcp/streams.js';
+import { cacheMethods, type LogIn } from './cache-calls.js';
+import { acceptGrpcConnections, countCutOff, LOGIN_MS, PREFACE_MS } from './connections.js';
+import { answerControlCall, CONTROL_RPCS, REASON_KEY } from './control-services.js';
+import { createHealthService } from './health.js';
+import { reflectionMethods } from './reflection.js';
+import { readRequest, ServerCall, type CallOrigin, type Method } from './server-call.js';
 
-/** An idle connection gets a ping after this time, and is closed if no answer comes. */
-const KEEPALIVE_MS = 30_000;
-const KEEPALIVE_TIMEOUT_MS = 20_000;
+const NOT_GRPC = encodeHeaders({ ':status': '415' });
 
 export interface GrpcServerLimits {
   readonly grpcConnectionsMax: number;
@@ -52,92 +51,99 @@ export interface GrpcServerOptions {
 }
 
 export function createGrpcServer({ limits, metrics, admit, input, protect }: GrpcServerOptions): RpcServer {
-  setLogVerbosity(logVerbosity.NONE); // it would write to standard error; callers get all failures
   return {
     listen(address, handlers, done) {
-      const logIn: LogIn = (peer, metadata, then) => {
-        const caller = connections.callerAt(peer);
-        if (caller !== null) handlers.logIn(caller, String(metadata.get('authorization')[0] ?? ''), then);
+      const logIn: LogIn = (call, then) =>
+        handlers.logIn(call.origin.caller, call.header('authorization'), then);
+      const health = createHealthService(handlers.ready);
+      const methods = new Map([
+        ...cacheMethods(logIn),
+        ...controlMethods(logIn),
+        ...health.methods,
+        ...reflectionMethods(),
+      ]);
+      const open = new Set<Http2Connection>();
+      let isClosing = false;
+      const serve = (socket: Socket, caller: Caller): void => {
+        socket.read(PREFACE.length);
+        const connection = new Http2Connection(socket, {
+          streamsMax: limits.grpcStreamsMax,
+          outputBytesMax: limits.outputBytesMax,
+          onStream: (stream, headers) => dispatch(methods, origin, stream, headers),
+          onCutOff: (reason) => countCutOff(metrics, reason),
+        });
+        const origin: CallOrigin = { connection, caller, input, messageBytesMax: limits.grpcMessageBytesMax };
+        open.add(connection);
+        if (isClosing) connection.drain();
+        socket.once('close', () => {
+          open.delete(connection);
+          if (open.size === 0) whenDrained?.();
+        });
       };
-      const server = new Server(serverOptions(limits, logIn, input, () => connections.output));
-      addControlServices(server, (call, then) =>
-        logIn(call.getPeer(), call.metadata, ({ control }) => then(control)),
-      );
-      // The interceptor takes the calls. They are registered only to make their paths known.
-      for (const { path, type } of CACHE_PATHS) server.register(path, neverCalled, asIs, asIs, type);
-      const endHealth = addHealthService(server, handlers.ready);
-      addReflection(server);
-      ignoreClosedStreams(server);
-      const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
       const connections = acceptGrpcConnections(
         address,
         {
           connectionsMax: limits.grpcConnectionsMax,
-          outputBytesMax: limits.outputBytesMax,
           prefaceMs: PREFACE_MS,
           loginMs: LOGIN_MS,
           lacksLogin: handlers.lacksLogin,
           metrics,
           admit,
           protect: protect ?? null,
-          serve: (socket) => injector.injectConnection(socket),
+          serve,
         },
         (error, bound) => {
-          if (error !== null) endHealth();
+          if (error !== null) health.end();
           done(error, bound, close);
         },
       );
+      let whenDrained: (() => void) | null = null;
       const close: CloseListener = (closed) => {
-        endHealth();
+        isClosing = true;
+        health.end();
         connections.stop();
-        shutDown(server, limits.requestTimeoutMs, () => connections.close(closed));
+        for (const connection of open) connection.drain();
+        const finish = (): void => {
+          whenDrained = null;
+          clearTimeout(timer);
+          connections.close(closed);
+        };
+        const timer = setTimeout(finish, open.size === 0 ? 0 : limits.requestTimeoutMs);
+        whenDrained = finish;
       };
     },
   };
 }
 
-function serverOptions(
-  limits: GrpcServerLimits,
-  logIn: LogIn,
-  input: InputBudget,
-  output: () => OutputLedger,
-): ServerOptions {
-  return {
-    'grpc.max_receive_message_length': limits.grpcMessageBytesMax,
-    'grpc.max_send_message_length': limits.grpcMessageBytesMax,
-    'grpc.max_concurrent_streams': limits.grpcStreamsMax,
-    'grpc.keepalive_time_ms': KEEPALIVE_MS,
-    'grpc.keepalive_timeout_ms': KEEPALIVE_TIMEOUT_MS,
-    // Channelz would count every call and message for a page that is not served.
-    'grpc.enable_channelz': 0,
-    interceptors: [
-      (method, call) => {
-        countInput(call, input);
-        const cacheCall = interceptCacheCall(method.path, call, logIn, output());
-        if (cacheCall === null) acceptOnlySmallMessages(call);
-        return cacheCall ?? new ServerInterceptingCall(call);
-      },
-    ],
-  };
+function dispatch(
+  methods: ReadonlyMap<string, Method>,
+  origin: CallOrigin,
+  stream: Http2Stream,
+  headers: ReadonlyMap<string, string>,
+): void {
+  if (headers.get('content-type')?.startsWith('application/grpc') !== true) return stream.end(NOT_GRPC);
+  const call = new ServerCall(origin, stream, headers);
+  const path = call.header(':path');
+  const method = methods.get(path);
+  if (method === undefined)
+    call.finish(status.UNIMPLEMENTED, `this server has no method ${path.slice(0, 200)}`);
+  else if (!call.isOver) method(call);
 }
 
-/**
- * Sends clients GOAWAY, and gives open calls `graceMs` to end. Connections that are left are closed by the
- * caller.
- */
-export function shutDown(server: Server, graceMs: number, closed: () => void): void {
-  let isDone = false;
-  const finish = (): void => {
-    if (isDone) return;
-    isDone = true;
-    clearTimeout(timer);
-    server.forceShutdown();
-    closed();
-  };
-  const timer = setTimeout(finish, graceMs);
-  server.tryShutdown(finish);
-}
-
-function neverCalled(): void {
-  throw new Error('a call of the cache got past its interceptor');
+/** Their requests are read before the login, since some need none. So they have to be small. */
+function controlMethods(logIn: LogIn): [string, Method][] {
+  return CONTROL_RPCS.map((rpc) => [
+    rpc.path,
+    (call) =>
+      readRequest(call, SMALL_INPUT_BYTES, (request) =>
+        logIn(call, ({ control }) =>
+          answerControlCall(rpc, control, request, (outcome) => {
+            if (!('code' in outcome)) return call.answer(outcome);
+            call.finish(status[ERROR_REASONS[outcome.code].grpc], outcome.message, {
+              [REASON_KEY]: outcome.code,
+            });
+          }),
+        ),
+      ),
+  ]);
 }

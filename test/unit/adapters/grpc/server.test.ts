@@ -72,7 +72,7 @@ function listen(
   });
 }
 
-/** Accepts connections without the gRPC library. `served` has those that it would get. */
+/** Accepts connections without serving them. `served` has those that would be served. */
 function accept(
   options: Partial<Parameters<typeof acceptGrpcConnections>[1]>,
 ): Promise<World & { served: net.Socket[] }> {
@@ -83,7 +83,6 @@ function accept(
       '127.0.0.1:0',
       {
         connectionsMax: 10,
-        outputBytesMax: MIB,
         prefaceMs: PREFACE_MS,
         loginMs: LOGIN_MS,
         lacksLogin: () => false,
