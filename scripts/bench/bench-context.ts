@@ -11,7 +11,7 @@ export interface BenchContext {
   readonly root: string;
   /** quorate.js that is measured. */
   readonly program: string;
-  /** etcd's load generator; null: etcd can't be measured. */
+  /** etcd's load generator, which also makes unary gRPC calls to Quorate; null: these can't be measured. */
   readonly etcdload: string | null;
   /** Whether the program has listeners that redirect as Redis Cluster does. */
   readonly hasMoved: boolean;

@@ -148,10 +148,13 @@ async function withoutWhatIsMissing(
     rows = rows.filter((row) => !isOut(row));
   };
   let etcdload: string | null = null;
-  if (rows.some((row) => row.system === 'etcd')) {
+  if (!hasTool('etcd'))
+    leaveOut('etcd is not installed (Debian: etcd-server)', (row) => row.system === 'etcd');
+  const needsGo = (row: Row): boolean => row.system === 'etcd' || row.system === 'grpc';
+  if (rows.some(needsGo)) {
     const built = await buildEtcdLoad(root, children);
     if ('file' in built) etcdload = built.file;
-    else leaveOut(built.problem, (row) => row.system === 'etcd');
+    else leaveOut(built.problem, needsGo);
   }
   if (!hasTool(REDIS_PROGRAM))
     leaveOut('Redis is not installed (Debian: redis-tools)', (row) => row.turn === 'redis');

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { BenchContext, RunningSystem } from './bench-context.js';
 import { cpuSecondsOf, until } from './processes/children.js';
 import {
-  driveEtcd,
-  driveGrpc,
+  driveFromGo,
+  driveGrpcJs,
   driveRedisBenchmark,
   driveResp,
   driveSdk,
@@ -117,7 +117,7 @@ async function etcdTurn(round: Round, rows: readonly Row[], folder: string): Pro
       round,
       rows,
       etcd,
-      async (row) => (await driveEtcd(context, row, etcd.pids, etcd.endpoints)).sample,
+      async (row) => (await driveFromGo(context, row, etcd.pids, etcd.endpoints)).sample,
     );
   } finally {
     await etcd.stop();
@@ -417,7 +417,9 @@ function driveClusterRow(
     case 'paced':
       return drivePaced(round, row, spread, beforeMeasuring);
     case 'grpc':
-      return driveGrpc(context, row, pids, addressesOf(cluster.grpcPorts));
+      return driveFromGo(context, row, pids, addressesOf(cluster.grpcPorts), beforeMeasuring);
+    case 'grpcjs':
+      return driveGrpcJs(context, row, pids, addressesOf(cluster.grpcPorts));
     case 'sdk':
       return driveSdk(context, row, pids, addressesOf(cluster.grpcPorts));
     default:

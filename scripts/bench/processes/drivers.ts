@@ -66,18 +66,21 @@ async function countedRun(
   return { sample, reads: row.load === 'reads' ? count - rate.errors : 0 };
 }
 
-export function driveEtcd(
+/** Unary gRPC calls from Go, to etcd or to Quorate. */
+export function driveFromGo(
   context: BenchContext,
   row: Row,
   pids: readonly number[],
   endpoints: readonly string[],
+  beforeMeasuring: () => Promise<void> = () => Promise.resolve(),
 ): Promise<Driven> {
+  const more = row.system === 'grpc' ? ['-quorate'] : [];
   const run = async (count: number): Promise<{ rate: Rate; cpuSeconds: number }> => {
     const mode = row.load === 'writes' ? 'put' : 'get';
-    const { out, cpuSeconds } = await runEtcdLoad(context, endpoints, mode, row.clients, count);
+    const { out, cpuSeconds } = await runEtcdLoad(context, endpoints, mode, row.clients, count, more);
     return { rate: parseEtcdLoad(out), cpuSeconds };
   };
-  return countedRun(context, row, pids, run, () => Promise.resolve());
+  return countedRun(context, row, pids, run, beforeMeasuring);
 }
 
 /** Writes every key once. */
@@ -91,11 +94,12 @@ function runEtcdLoad(
   mode: string,
   clients: number,
   count: number,
+  more: readonly string[] = [],
 ): Promise<{ readonly out: string; readonly cpuSeconds: number }> {
   const { keys, valueBytes } = context.options;
   // prettier-ignore
   const words = ['-endpoints', endpoints.join(','), '-clients', clients, '-n', count, '-mode', mode,
-    '-value', valueBytes, '-keys', keys];
+    '-value', valueBytes, '-keys', keys, ...more];
   const command = [context.etcdload ?? 'etcdload', ...words.map(String)];
   return context.children.run('etcdload', command, limitMs(context), context.scratch);
 }
@@ -183,7 +187,7 @@ export async function fillResp(context: BenchContext, target: RespTarget): Promi
   throw new Error(said);
 }
 
-export async function driveGrpc(
+export async function driveGrpcJs(
   context: BenchContext,
   row: Row,
   pids: readonly number[],

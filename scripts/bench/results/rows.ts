@@ -49,7 +49,8 @@ export const SYSTEMS: Readonly<Record<string, string>> = {
   acl: 'Quorate, 3 nodes, as `spread`, for a user with rules for commands, three patterns of keys, and quotas',
   tls: 'Quorate, 3 nodes, as `spread`, with TLS for the clients and between the nodes',
   node: 'Quorate, 3 nodes, all clients at one node, which forwards two thirds of the keys',
-  grpc: 'Quorate, 3 nodes, unary gRPC calls, clients spread over the nodes',
+  grpc: 'Quorate, 3 nodes, unary gRPC calls from the generator of `etcd` (Go), clients spread over the nodes',
+  grpcjs: 'Quorate, 3 nodes, as `grpc`, from Node.js with grpc-js, which costs more than the nodes do',
   sdk: 'Quorate, 3 nodes, the SDK: gRPC streams with the shard map',
   ioredis:
     'Redis as in `redis`, and the load of `sdk` through one connection of ioredis with auto-pipelining',
@@ -104,6 +105,7 @@ export const ROWS: readonly Row[] = [
   ...grid('acl', 'acl', [64], PIPELINES),
   ...grid('node', 'cluster', CLIENTS, PIPELINES),
   ...grid('grpc', 'cluster', CLIENTS, [1]),
+  ...grid('grpcjs', 'cluster', [64], [1]),
   row('sdk', 'cluster', 'mix', 1, 1),
   row('sdk', 'cluster', 'mix', 64, 1),
   row('sdk', 'cluster', 'mix', 64, 16, QUICK),

@@ -20,16 +20,18 @@ export async function buildEtcdLoad(
   root: string,
   children: Children,
 ): Promise<{ readonly file: string } | { readonly problem: string }> {
-  if (!hasTool('etcd')) return { problem: 'etcd is not installed (Debian: etcd-server)' };
   if (!hasTool('go', 'version'))
     return { problem: 'go is not installed (Debian: golang golang-etcd-server-dev)' };
-  const source = path.join(root, 'scripts', 'bench', 'etcdload', 'main.go');
+  const sources = ['main.go', 'quorate.go'].map((name) =>
+    path.join(root, 'scripts', 'bench', 'etcdload', name),
+  );
   const file = path.join(root, 'dist', 'bench', 'etcdload');
-  if (existsSync(file) && statSync(file).mtimeMs >= statSync(source).mtimeMs) return { file };
+  const builtMs = existsSync(file) ? statSync(file).mtimeMs : 0;
+  if (sources.every((source) => builtMs >= statSync(source).mtimeMs)) return { file };
   mkdirSync(path.dirname(file), { recursive: true });
   const env = { ...process.env, GO111MODULE: 'off', GOPATH: '/usr/share/gocode' };
   try {
-    await children.run('go build', ['go', 'build', '-o', file, source], BUILD_MS_MAX, root, env);
+    await children.run('go build', ['go', 'build', '-o', file, ...sources], BUILD_MS_MAX, root, env);
     return { file };
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
