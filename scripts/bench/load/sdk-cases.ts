@@ -13,7 +13,7 @@ import { keyName } from './random.js';
 
 export interface SdkCaseConfig {
   readonly row: string;
-  /** sdk.js of the build that is measured. */
+  /** The entry `client` of the build that is measured. */
   readonly sdkFile: string;
   readonly endpoints: readonly string[];
   readonly seconds: number;

@@ -7,7 +7,7 @@ import type { Timing } from './meter.js';
 import { Dice, keyName } from './random.js';
 
 export interface SdkLoadConfig extends Timing {
-  /** sdk.js of the build that is measured; null: ioredis. */
+  /** The entry `client` of the build that is measured; null: ioredis. */
   readonly sdkFile: string | null;
   readonly endpoints: readonly string[];
   readonly clients: number;

@@ -239,7 +239,7 @@ export function driveSdkCase(
 }
 
 function sdkFileOf({ program }: BenchContext): string {
-  return path.join(path.dirname(program), 'sdk.js');
+  return path.join(path.dirname(program), '..', 'entries', 'client.js');
 }
 
 function timing(context: BenchContext): { readonly warmSeconds: number; readonly seconds: number } {
