@@ -51,6 +51,8 @@ export class CommandContext {
   index: LogIndex = 0;
   /** Set by a `mark` command: the state's hash after this entry has to be recorded. */
   isMarked = false;
+  /** The version that a SET gave its key, which spares a second lookup (with-version.ts); 0 after other commands. */
+  setVersion = 0;
   /** Buffer for the text of INCR's sum. */
   readonly digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
   /** The key of the last `find`, in the reader's buffer. */

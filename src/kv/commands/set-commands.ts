@@ -40,7 +40,8 @@ export function runSet(context: CommandContext): void {
   if (returnOld && exists) putFoundValue(context);
   else if (returnOld || refused) context.putNil();
   else context.putOk();
-  if (!refused) storeValue(context, exists, flags, expiryMs, valueStart, valueEnd);
+  if (!refused && storeValue(context, exists, flags, expiryMs, valueStart, valueEnd))
+    context.setVersion = state.lastVersion;
 }
 
 export function runCas(context: CommandContext): void {

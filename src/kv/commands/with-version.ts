@@ -55,6 +55,7 @@ export function beginVersioned(context: CommandContext, op: number): void {
     throw malformed(`op ${op} with a version, but not of one key`);
   }
   putArray(context.out, 2);
+  context.setVersion = 0;
 }
 
 /** Called after the command ran: adds the version to the array that begins at `mark`. */
@@ -65,6 +66,8 @@ export function finishVersioned(context: CommandContext, mark: number): void {
     const error = out.buffer[resultAt + 1] as KvError;
     out.length = mark;
     putError(out, error);
+  } else if (context.setVersion !== 0) {
+    putInt(out, context.setVersion);
   } else {
     putInt(out, context.findLastKey() ? context.state.found.version : 0);
   }
