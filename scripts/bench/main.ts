@@ -105,7 +105,7 @@ async function measure(options: Options, asked: readonly Row[], program: string)
 async function profile(context: BenchContext, rows: readonly Row[]): Promise<number> {
   const row = rows[0];
   if (row?.turn !== 'cluster')
-    return usage('--profile takes a row of the cluster: map, spread, node, grpc, sdk or paced');
+    return usage('--profile takes a row of the cluster: map, spread, node, grpc, grpcjs, sdk or paced');
   return (await runProfile(context, row, say)) ? 0 : 1;
 }
 

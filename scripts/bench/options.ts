@@ -40,7 +40,7 @@ Measures Quorate beside etcd and Redis, in turn, on this machine, and prints med
                     nodes, and print where their time went
   --help            this text
 
-etcd needs Debian's etcd-server, golang and golang-etcd-server-dev; Redis and most loads need
+etcd needs Debian's etcd-server; it and grpc need golang and golang-etcd-server-dev; Redis and most loads need
 redis-tools. What is missing is named, and the rest is measured. Exit codes: 0 measured; 1 nothing was; 2 usage.`;
 
 const COUNTS = {
