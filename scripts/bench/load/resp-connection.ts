@@ -17,10 +17,14 @@ if hits > 100 then return redis.call('PTTL', KEYS[1]) end
 return 0`;
 const LIMITER_SHA1 = createHash('sha1').update(LIMITER).digest('hex');
 
-export type Command = 'SET' | 'GET' | 'limiter';
+/** `mix`: SET or GET, by a coin. */
+export type Command = 'SET' | 'GET' | 'limiter' | 'mix';
 
 /** What stands before and after the key of a command. */
-function frameOf(command: Command, valueBytes: number): readonly [head: string, tail: string] {
+function frameOf(
+  command: Exclude<Command, 'mix'>,
+  valueBytes: number,
+): readonly [head: string, tail: string] {
   if (command === 'GET') return [`*2\r\n$3\r\nGET\r\n$${KEY_BYTES}\r\n`, '\r\n'];
   const value = `\r\n$${valueBytes}\r\n${'x'.repeat(valueBytes)}\r\n`;
   if (command === 'SET') return [`*3\r\n$3\r\nSET\r\n$${KEY_BYTES}\r\n`, value];
@@ -46,8 +50,9 @@ export class RespConnection {
   private due: number[] = [];
   private answered = 0;
   private readonly dice: Dice;
-  private readonly head: Buffer;
-  private readonly tail: Buffer;
+  /** For each kind of command that is sent, what stands before and after its key. */
+  private readonly frames: readonly (readonly Buffer[])[];
+  private readonly commandBytesMax: number;
 
   constructor(
     address: string,
@@ -60,9 +65,11 @@ export class RespConnection {
     caFile = '',
   ) {
     this.dice = new Dice(seed);
-    const [head, tail] = frameOf(command, valueBytes);
-    this.head = Buffer.from(head);
-    this.tail = Buffer.from(tail);
+    const frames = (command === 'mix' ? (['SET', 'GET'] as const) : [command]).map((one) =>
+      frameOf(one, valueBytes),
+    );
+    this.frames = frames.map((frame) => frame.map((part) => Buffer.from(part)));
+    this.commandBytesMax = KEY_BYTES + Math.max(...frames.map((frame) => frame.join('').length));
     this.socket = openSocket(address, caFile);
     const scanner = new ReplyScanner((error) => this.onReply(error));
     this.socket.on('data', (bytes) => scanner.feed(bytes));
@@ -92,16 +99,17 @@ export class RespConnection {
   }
 
   private write(count: number, nextKey: () => number, dueMs: number, betweenMs: number): void {
-    const commandBytes = this.head.length + KEY_BYTES + this.tail.length;
-    const bytes = Buffer.allocUnsafe(count * commandBytes);
+    const { frames, dice } = this;
+    const bytes = Buffer.allocUnsafe(count * this.commandBytesMax);
+    let at = 0;
     for (let i = 0; i < count; i++) {
-      let at = i * commandBytes;
-      at += this.head.copy(bytes, at);
+      const frame = frames[frames.length === 1 ? 0 : dice.below(frames.length)] as readonly [Buffer, Buffer];
+      at += frame[0].copy(bytes, at);
       at += bytes.write(keyName(nextKey()), at, 'latin1');
-      this.tail.copy(bytes, at);
+      at += frame[1].copy(bytes, at);
       this.due.push(dueMs + i * betweenMs);
     }
-    this.socket.write(bytes);
+    this.socket.write(bytes.subarray(0, at));
   }
 
   private onReply(error: string | null): void {

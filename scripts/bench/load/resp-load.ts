@@ -22,7 +22,7 @@ export interface RespLoadConfig extends Timing {
   readonly slotMap: boolean;
   /** File of the CA of the servers' certificates; absent: without TLS. */
   readonly ca?: string;
-  readonly mode: 'writes' | 'reads' | 'limits' | 'fill';
+  readonly mode: 'writes' | 'reads' | 'limits' | 'mix' | 'fill';
   readonly clients: number;
   readonly pipeline: number;
   /** 0: closed loop. */
@@ -40,7 +40,7 @@ interface Target {
   readonly keys: Uint32Array;
 }
 
-const COMMANDS = { writes: 'SET', reads: 'GET', limits: 'limiter', fill: 'SET' } as const;
+const COMMANDS = { writes: 'SET', reads: 'GET', limits: 'limiter', mix: 'mix', fill: 'SET' } as const;
 
 const config = readConfig<RespLoadConfig>();
 const meter = new Meter(config);

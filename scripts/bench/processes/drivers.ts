@@ -158,7 +158,7 @@ export async function driveResp(
   perSecond = 0,
 ): Promise<Driven> {
   const { clients, pipeline } = row;
-  const mode = row.load === 'writes' || row.load === 'limits' ? row.load : 'reads';
+  const mode = row.load === 'other' ? 'reads' : row.load;
   const config = { ...target, ...timing(context), mode, clients, pipeline, perSecond } as const;
   const result = await runGenerator(context, 'resp-load.ts', {
     ...config,

@@ -98,6 +98,7 @@ export const ROWS: readonly Row[] = [
   ...grid('etcd', 'etcd', CLIENTS, [1]),
   ...grid('map', 'cluster', CLIENTS, PIPELINES),
   ...grid('spread', 'cluster', [64], PIPELINES),
+  row('spread', 'cluster', 'mix', 64, 16),
   row('spread', 'cluster', 'limits', 64, 1),
   row('spread', 'cluster', 'limits', 64, 16),
   ...grid('oneshard', 'oneshard', [64], PIPELINES),

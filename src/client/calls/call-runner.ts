@@ -54,7 +54,7 @@ export class CallRunner {
       if (signal?.aborted === true) throw signal.reason;
       const timeoutMs = this.timeoutOf(options);
       if (!this.admit(call)) return;
-      for (const earlier of this.batchCalls) earlier.submitBefore(call);
+      if (this.batchCalls.size > 0) for (const earlier of this.batchCalls) earlier.submitBefore(call);
       this.submit(call, timeoutMs, signal, span, null);
     });
     return this.observe(name, span, result);
