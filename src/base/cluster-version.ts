@@ -69,6 +69,9 @@ export const RULES_SINCE = 6;
 /** From this version on shards can be read-only (docs/decisions/0057-read-only-cluster.md). */
 export const READ_ONLY_SINCE = 6;
 
+/** From this version on the meta group keeps events, and nodes answer the calls of monitors (docs/decisions/0064-events.md). */
+export const EVENTS_SINCE = 6;
+
 /** From this version on the meta group stores users (docs/decisions/0045-users.md). */
 export const USERS_SINCE = 6;
 

@@ -111,6 +111,11 @@ export class MetricsRegistry {
     return sum;
   }
 
+  /** The values of a gauge for all its labels; none when it was never registered. */
+  gaugeValues(name: string): number[] {
+    return (this.families.get(name)?.read?.() ?? []).map(({ value }) => value);
+  }
+
   list(): readonly MetricFamily[] {
     return [...this.families.values()];
   }

@@ -139,7 +139,7 @@ export class EntryApplier implements EntryResults {
     const beganMs = host.clock.monoMs();
     if (entry.kind === EntryKind.normal) {
       this.batch = batch;
-      replica.machine.apply(index, term, data, this);
+      replica.machine.apply(index, term, data, batch === null ? null : this);
       this.batch = null;
     } else {
       feed.pass(index, term);

@@ -10,6 +10,7 @@ import type {
   EvictionPolicy,
   Evictor,
   Item,
+  KeySampler,
   Rule,
   ShardRules,
   ValueLengths,
@@ -80,6 +81,10 @@ export interface Machine extends StateMachine {
    * until the next call.
    */
   itemOf?(hash: number, version: number, into: Item): boolean;
+  /** Visits the items of one page. `cursor` is 0 at first, then what the last call returned, which is 0 at the end. */
+  sweep?(cursor: number, into: Item, visit: () => void): number;
+  /** Tells the sampler how keys are used, until a snapshot is loaded. */
+  setSampler?(sampler: KeySampler | null): void;
   /** Absent if the machine keeps no items that could be evicted. */
   readonly memory?: MachineMemory;
 }

@@ -44,6 +44,11 @@ export class DiskStall {
     return this.ticks !== null && this.ticks >= this.deps.limitTicks;
   }
 
+  /** For how many ticks the write in flight has lasted. Ticks don't pass while the whole process stands still. */
+  get writeTicks(): number {
+    return this.ticks ?? 0;
+  }
+
   onWriteStarted(): void {
     this.ticks = 0;
     this.sinceMs = this.deps.nowMs();

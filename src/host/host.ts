@@ -366,6 +366,11 @@ export class Host implements ReplicaHost {
     return this.quiescence.isDown(node);
   }
 
+  /** For how long the log write in flight has lasted; 0 without one. */
+  get logWriteMs(): number {
+    return this.diskStall.writeTicks * this.options.tickMs;
+  }
+
   get isNodeRestarting(): boolean {
     return this.restartWatch.isUnderWay(this.clock.monoMs());
   }

@@ -58,6 +58,7 @@ import { runCommand } from './commands/run-command.js';
 import { encodeRuleCommand } from './rules/rule-commands.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
+import type { KeySampler } from './usage/key-sampler.js';
 
 export interface KvOptions {
   /** A safe, non-negative integer. Replicated state: drawn when the shard is created, equal on every replica. */
@@ -158,6 +159,10 @@ export interface Kv extends StateMachine, ValueLengths {
    * the state changes.
    */
   itemOf(hash: number, version: number, into: Item): boolean;
+  /** Visits the items of one page of one database (`Databases.sweep`). */
+  sweep(cursor: number, into: Item, visit: () => void): number;
+  /** Not part of the state. A snapshot that is loaded removes the sampler. */
+  setSampler(sampler: KeySampler | null): void;
   /** Compacts the table by at most `itemsMax` items, to give memory back; false when there was nothing to do. */
   maintain(itemsMax: number): boolean;
   /**
@@ -258,6 +263,7 @@ class ShardKv implements Kv {
   private applyCommands(data: Uint8Array, results: EntryResults | null): void {
     const { state } = this;
     const { budget, rules } = state;
+    state.hasCaller = results !== null;
     const readable = this.readFrame(data);
     // The commands of a malformed entry don't run, but their callers still get results.
     const count = readable ? readU32(data, ENTRY_HEADER_BYTES - 4) : declaredCount(data);
@@ -285,7 +291,7 @@ class ShardKv implements Kv {
     const { state } = this;
     const mark = out.length;
     state.needsTime = false;
-    state.isReading = true;
+    state.isReading = state.hasCaller = true;
     this.execute(bytes, start, end, nowMs, false, out);
     state.isReading = false;
     if (!state.needsTime) return 'done';
@@ -297,7 +303,7 @@ class ShardKv implements Kv {
     const { state } = this;
     const appliedMs = state.timestampMs;
     state.timestampMs = Math.max(appliedMs, stampMs);
-    state.isReading = true;
+    state.isReading = state.hasCaller = true;
     this.execute(bytes, start, end, state.timestampMs, false, out);
     state.isReading = false;
     state.timestampMs = appliedMs;
@@ -396,6 +402,14 @@ class ShardKv implements Kv {
 
   itemOf(hash: number, version: number, into: Item): boolean {
     return this.state.databases.findVersion(hash, version, into) >= 0;
+  }
+
+  sweep(cursor: number, into: Item, visit: () => void): number {
+    return this.state.databases.sweep(cursor, into, visit);
+  }
+
+  setSampler(sampler: KeySampler | null): void {
+    this.state.sampler = sampler;
   }
 
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
@@ -544,7 +558,8 @@ class ShardKv implements Kv {
       if ((isNewOp(op) || database !== 0) && this.state.clusterVersion < TRANSACTIONS_SINCE) {
         return putError(out, KvError.notServedYet);
       }
-      this.state.select(database, !isWriteOp(op));
+      context.isWrite = isWriteOp(op);
+      this.state.select(database, !context.isWrite);
       const inSession = writesAllowed && isWriteOp(op) && hasSession(bytes, start);
       if (inSession && !this.admit(start, out)) return;
       const isRefused = this.state.readOnly.isOn && isClientWrite(bytes, start, end);

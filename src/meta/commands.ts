@@ -14,7 +14,7 @@
  *   raise:  u8 8 | u32 to                      (the cluster version, if every node knows it: upgrade.ts)
  *
  * From cluster version 3 on also those of node-commands.ts, plan-commands.ts and recoveries.ts, 9 to 17; from version 6 on
- * that of users.ts.
+ * those of users.ts and events/event-batch.ts.
  *
  * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for commands up to 8)
  *         u8 6                                            malformed, and nothing changed

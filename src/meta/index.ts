@@ -2,6 +2,14 @@
 export * from './commands.js';
 export * from './coordination.js';
 export { differencesBetween } from './differences.js';
+export {
+  BATCH_EVENTS_MAX,
+  encodeEventBatch,
+  encodeRecordEvents,
+  eventText,
+  type NewEvent,
+} from './events/event-batch.js';
+export { EventList, EVENTS_MAX } from './events/event-list.js';
 export * from './machine.js';
 export * from './settings-and-shares.js';
 export {

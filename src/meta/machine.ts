@@ -1,12 +1,13 @@
 /**
  * The state machine of the meta group. Its entries are encoded like those of a shard, with the commands of
- * commands.ts. The state is small enough to be its own snapshot.
+ * commands.ts. A snapshot has one chunk with the state, and a second one with the events, if there are any.
  */
 import {
   ByteReader,
   ByteWriter,
   ENTRY_VERSION,
   ERROR_REASONS,
+  EVENTS_SINCE,
   ShortBytesError,
   type ErrorReason,
   type LogIndex,
@@ -14,6 +15,9 @@ import {
 } from '../base/index.js';
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateMachine } from '../ports/index.js';
 import { applyMetaCommand } from './commands.js';
+import { decodeEventBatch, eventText } from './events/event-batch.js';
+import { EventList } from './events/event-list.js';
+import { addEventsBetween } from './events/state-events.js';
 import { CommandKind } from './outcome.js';
 import { decodeMetaState, EMPTY_META, encodeMetaState, type MetaState } from './state.js';
 
@@ -24,6 +28,7 @@ const REFUSED = 7;
 
 export class MetaMachine implements StateMachine {
   private current: MetaState = EMPTY_META;
+  private eventList = new EventList();
   private stampMs = 0;
   private readonly result = new ByteWriter(1024);
 
@@ -32,6 +37,10 @@ export class MetaMachine implements StateMachine {
 
   get state(): MetaState {
     return this.current;
+  }
+
+  get events(): EventList {
+    return this.eventList;
   }
 
   apply(_index: LogIndex, _term: Term, data: Uint8Array, results: EntryResults | null): void {
@@ -51,12 +60,13 @@ export class MetaMachine implements StateMachine {
   /** Runs one command. A malformed one changes nothing, on every replica alike. */
   private run(command: Uint8Array): void {
     try {
+      if (command[0] === CommandKind.recordEvents) return this.recordEvents(command);
       const outcome = applyMetaCommand(this.current, command, this.stampMs);
       if (outcome.refusal !== undefined) {
         this.refuse(outcome.code ?? 'INTERNAL', outcome.refusal);
         return;
       }
-      this.current = outcome.state;
+      this.change(outcome.state);
       this.result.u8(0);
       this.result.u32(outcome.planId ?? outcome.nodeId);
       if ((command[0] as number) < CommandKind.register) this.result.bytes(encodeMetaState(this.current));
@@ -64,6 +74,24 @@ export class MetaMachine implements StateMachine {
       if (!(error instanceof RangeError || error instanceof ShortBytesError)) throw error;
       this.result.u8(MALFORMED);
     }
+  }
+
+  private change(state: MetaState): void {
+    const before = this.current;
+    this.current = state;
+    if (state === before || state.clusterVersion < EVENTS_SINCE) return;
+    addEventsBetween(before, state, (kind, text, node = 0, shard = 0) =>
+      this.eventList.add({ atMs: this.stampMs, kind, node, shard, count: 1, text: eventText(text) }),
+    );
+  }
+
+  private recordEvents(command: Uint8Array): void {
+    const { clusterVersion, nodes } = this.current;
+    // Older builds take the command for malformed, too.
+    if (clusterVersion < EVENTS_SINCE) throw new RangeError('events in a cluster of an older version');
+    this.eventList.addBatch(decodeEventBatch(new ByteReader(command, 1)), new Set(nodes.map(({ id }) => id)));
+    this.result.u8(0);
+    this.result.u32(0);
   }
 
   /** Writes the same bytes as a shard's result `failed`, so that callers read both alike. */
@@ -80,7 +108,8 @@ export class MetaMachine implements StateMachine {
 
   stateHash(): string {
     const bytes = this.encode();
-    let a = 0x811c9dc5;
+    // Of the events only the number counts: their wording may differ between builds.
+    let a = 0x811c9dc5 ^ this.eventList.lastId;
     let b = 0x9747b28c;
     for (const byte of bytes) {
       a = Math.imul(a ^ byte, 0x01000193);
@@ -91,15 +120,11 @@ export class MetaMachine implements StateMachine {
   }
 
   snapshot(): SnapshotSource {
-    let bytes: Uint8Array | null = this.encode();
+    const chunks = this.eventList.lastId === 0 ? [this.encode()] : [this.encode(), this.eventList.encode()];
     return {
-      next: () => {
-        const chunk = bytes;
-        bytes = null;
-        return chunk;
-      },
+      next: () => chunks.shift() ?? null,
       release: () => {
-        bytes = null;
+        chunks.length = 0;
       },
     };
   }
@@ -108,17 +133,22 @@ export class MetaMachine implements StateMachine {
   discardState(): void {}
 
   loader(): SnapshotLoader {
-    let loaded: { stampMs: number; state: MetaState } | null = null;
+    let loaded: { stampMs: number; state: MetaState; events: EventList } | null = null;
     return {
       push: (chunk) => {
+        if (loaded !== null) {
+          loaded.events = EventList.decode(chunk);
+          return;
+        }
         const r = new ByteReader(chunk);
         const stampMs = r.u64();
-        loaded = { stampMs, state: decodeMetaState(r.bytes(r.remaining)) };
+        loaded = { stampMs, state: decodeMetaState(r.bytes(r.remaining)), events: new EventList() };
       },
       finish: () => {
         if (loaded === null) throw new RangeError('empty meta snapshot');
         this.stampMs = loaded.stampMs;
         this.current = loaded.state;
+        this.eventList = loaded.events;
         this.onChange(this.current);
       },
       drop: () => {

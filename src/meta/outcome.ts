@@ -23,6 +23,7 @@ export const CommandKind = {
   forget: 17,
   /** From cluster version 6 on. */
   storeUsers: 18,
+  recordEvents: 24,
 } as const;
 
 export interface MetaOutcome {

@@ -97,6 +97,8 @@ export interface NodeStatus {
   readonly clusterId: string;
   readonly ready: boolean;
   readonly missing: readonly string[];
+  /** Why the node should be restarted; empty while it is alive. */
+  readonly whyDead: string;
   /** Groups that have had no leader that this node reaches for some seconds. */
   readonly unserved: readonly GroupId[];
   readonly replicas: readonly ReplicaStatus[];

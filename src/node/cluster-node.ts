@@ -28,7 +28,7 @@ import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import type { Replica } from '../group/index.js';
 import { Host } from '../host/index.js';
 import type { GroupMembers, MetaState } from '../meta/index.js';
-import type { ByteStream } from '../ports/index.js';
+import type { ByteStream, EventRecorder } from '../ports/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
 import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
@@ -54,6 +54,8 @@ import { createCommandPaths } from './listeners/command-paths.js';
 import { memoryLimits, RedisOperations } from './listeners/info.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
+import { EventQueue } from './monitor/events/event-queue.js';
+import { Monitor } from './monitor/monitor.js';
 import type { NodeService } from './node-service.js';
 import { Readiness } from './readiness.js';
 import { FirstElections, MetaBootstrap } from './replicas/founding.js';
@@ -82,6 +84,8 @@ export class ClusterNode {
   readonly book: PeerBook;
   readonly served: ServedGroups;
   readonly readiness: Readiness;
+  readonly events: EventRecorder;
+  readonly monitor: Monitor;
   readonly shutdown: GracefulShutdown;
   /** Serves gRPC clients. The listener belongs to create-node.ts. */
   readonly cache: CacheServer;
@@ -121,8 +125,10 @@ export class ClusterNode {
     const host = this.createHost(view);
     const calls = new NodeCalls({ host, view, client: ports.controlClient });
     const leaderOf = (group: GroupId): NodeId => this.leaderOf(group);
+    const events = new EventQueue(nodeId, clock);
     /** The collaborators that most parts need. */
-    const common = { ...ports, ...options, host, view, calls, leaderOf };
+    const common = { ...ports, ...options, host, view, calls, leaderOf, events };
+    this.events = events;
     this.view = view;
     this.host = host;
     this.calls = calls;
@@ -192,6 +198,7 @@ export class ClusterNode {
       memory,
       meta: this.meta,
       users: this.users,
+      monitor: () => this.monitor,
       isLoading: () => this.isLoading,
     });
     const { directory } = this;
@@ -212,7 +219,7 @@ export class ClusterNode {
       access: options.access.control,
       node: redisOperations,
     });
-    const cache = createCacheServer({ ...frontEnd, sessions });
+    const cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics });
     const respListeners = settings.resp.map(({ address, routing, transactions }) => ({
       address,
       accept: (stream: ByteStream) => resp.accept(stream, routing, transactions === 'strict'),
@@ -221,6 +228,7 @@ export class ClusterNode {
     const fronts = { listeners, resp, cache, forwardServer };
     this.shutdown = new GracefulShutdown({ ...common, ...fronts, timeoutMs: settings.shutdown.timeoutMs });
     this.readiness = new Readiness(this, clock, metrics);
+    this.monitor = new Monitor({ ...common, liveness, resp });
     this.gateway = gateway;
     this.forwardServer = forwardServer;
     this.cache = cache;
@@ -279,6 +287,7 @@ export class ClusterNode {
       this.verifier,
       this.loadHistory,
       this.replicaChecks,
+      this.monitor,
       this.loader,
       this.peerEvents,
       bus,
@@ -351,6 +360,7 @@ export class ClusterNode {
 
   /** Goes on serving until no client and no other node needs this one. A node that is still starting is needed by none. */
   leave(done: () => void): void {
+    if (!this.isLoading) this.monitor.onLeaving();
     if (this.isLoading) done();
     else this.shutdown.begin(done);
     this.served.changed();

@@ -268,6 +268,7 @@ class QuorateNode implements Node {
       logIn: (caller, authorization, give) => logins.handlersFor(caller, authorization, give),
       lacksLogin: (caller) => logins.lacksLogin(caller),
       ready: () => this.isReady(),
+      alive: () => (this.clusterNode?.readiness.whyDead() ?? '') === '',
     };
     ports.rpcServer.listen(settings.grpc, handlers, (error, bound, close) => {
       if (this.stopped) {

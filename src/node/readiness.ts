@@ -4,6 +4,8 @@
  *
  * A node that starts becomes ready once every shard has a leader, except shards that have lost their majority. After that it
  * stays ready while most shards have a leader.
+ *
+ * It also decides whether the node is alive. Only what a restart may mend counts against that, so no loss of other nodes does.
  */
 import { META_GROUP, type GroupId, type MetricsRegistry, type MonoMs } from '../base/index.js';
 import type { MetaState } from '../meta/index.js';
@@ -16,11 +18,14 @@ import type { ServedGroups } from './cluster/served-groups.js';
  */
 const FIRST_LOOK_MS = 10_000;
 const NAMES_MAX = 16;
+/** Far longer than any disk that works takes for a write. */
+const LOG_WRITE_MS_MAX = 120_000;
 
 export interface ReadinessDeps {
   /** Replicas are being loaded from disk. */
   readonly isLoading: boolean;
   readonly shutdown: { readonly isUnderWay: boolean };
+  readonly host: { readonly logWriteMs: number };
   readonly view: { readonly state: MetaState };
   readonly served: Pick<ServedGroups, 'leaderless' | 'unserved' | 'hasMajority'>;
 }
@@ -47,10 +52,19 @@ export class Readiness {
     return this.deps.isLoading ? [] : this.deps.served.unserved();
   }
 
+  /** Why the node should be restarted; empty while it is alive. */
+  whyDead(): string {
+    const { logWriteMs } = this.deps.host;
+    return logWriteMs < LOG_WRITE_MS_MAX
+      ? ''
+      : `a write to the log has not ended for ${Math.floor(logWriteMs / 1000)} s`;
+  }
+
   /** One sentence for each reason; empty when the node is ready. */
   missing(): readonly string[] {
     const { shutdown, isLoading, view, served } = this.deps;
     if (shutdown.isUnderWay) return ['the node is stopping'];
+    if (this.whyDead() !== '') return [this.whyDead()];
     if (isLoading) return ['replicas are being loaded from disk'];
     if (this.isStarting) {
       const isSure = this.clock.monoMs() - this.startedAtMs >= FIRST_LOOK_MS;

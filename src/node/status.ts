@@ -10,6 +10,7 @@ export const WAITING_STATUS: NodeStatus = {
   clusterId: '',
   ready: false,
   missing: ['not a member of a cluster yet: run `quorate init`, or start with --join'],
+  whyDead: '',
   unserved: [],
   replicas: [],
   openPlans: null,
@@ -27,6 +28,7 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
     clusterId: clusterNode.view.state.clusterId,
     ready: missing.length === 0,
     missing,
+    whyDead: clusterNode.readiness.whyDead(),
     unserved: clusterNode.readiness.unserved(),
     replicas: replicas.map((replica): ReplicaStatus => ({
       group: replica.group,

@@ -60,6 +60,8 @@ export interface ClusterSettings {
   readonly verifyRehashMs: number;
   /** Which keyspace notifications Redis clients get (keyspace-events.ts); empty: none. */
   readonly keyspaceEvents: string;
+  /** Whether nodes sample the use of keys, for hot keys, the load of slots and advice. */
+  readonly samplesKeys: boolean;
   /** The networks that may connect to each listener; null: all. */
   readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
   readonly auditRules: readonly AuditRule[];
@@ -207,6 +209,11 @@ export const CLUSTER_SETTINGS = {
     accepts: `letters of Ag$lshzxeKEtmdn such as KEA, or ${OFF}`,
     read: (text) => (text === '' || text.toLowerCase() === OFF ? OFF : readKeyspaceEvents(text)),
   },
+  'keys.sampling': {
+    help: 'whether nodes sample the use of keys, for hot keys, the load of slots and advice',
+    fallback: 'on',
+    ...oneOf(['on', OFF]),
+  },
   'allow.resp': allowList("the listeners for Redis' protocol; NETWORK@PORT counts for one of them"),
   'allow.grpc': allowList('the gRPC listener'),
   'allow.http': allowList('the HTTP listener'),
@@ -304,6 +311,7 @@ function readSettings({ clusterVersion, settings }: SettingsState): ClusterSetti
     verifyCompareMs: Number(textOf('verify.compareMs').replace(OFF, 'Infinity')),
     verifyRehashMs: Number(textOf('verify.rehashMs').replace(OFF, 'Infinity')),
     keyspaceEvents: textOf('notify.keyspaceEvents').replace(OFF, ''),
+    samplesKeys: textOf('keys.sampling') !== OFF,
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],
     readOnly,

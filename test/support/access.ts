@@ -70,6 +70,7 @@ export function withoutLogins(control: ControlHandler, cache: CacheHandler, isRe
     logIn: (_caller, _authorization, done) => done({ refusal: null, control, cache }),
     lacksLogin: () => false,
     ready: () => isReady,
+    alive: () => true,
   };
 }
 

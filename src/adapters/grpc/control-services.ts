@@ -1,5 +1,5 @@
 /**
- * The gRPC services `Control` and `Admin` (proto/quorate/v1): which control call each of their methods is, and
+ * The gRPC services `Control`, `Admin` and `Monitor` (proto/quorate/v1): which control call each of their methods is, and
  * how a server answers them. `Admin` has names of its own for what administrators ask, and some calls of
  * `Control` besides.
  *
@@ -14,6 +14,8 @@ import {
   CONTROL_CALLS,
   MANAGE_REQUESTS,
   MANAGE_RESPONSE,
+  MONITOR_CALLS,
+  NODE_MONITOR_CALLS,
   type AdminRequest,
   type ControlFailure,
   type ControlHandler,
@@ -37,6 +39,8 @@ interface ControlRpc<M extends ControlMethod = ControlMethod> {
 
 const CONTROL = '/quorate.v1.Control/';
 const ADMIN = '/quorate.v1.Admin/';
+const MONITOR = '/quorate.v1.Monitor/';
+const OF_MONITOR = { ...MONITOR_CALLS, ...NODE_MONITOR_CALLS };
 /** Calls of `Control` that `Admin` has, too. */
 const SHARED = ['transfer', 'config', 'upgrade', 'users', 'verify', 'checkpoint'] as const;
 
@@ -69,7 +73,9 @@ const manageRpc = (action: AdminRequest['action']): ControlRpc => ({
 });
 
 export const CONTROL_RPCS: readonly ControlRpc[] = [
-  ...(Object.keys(ofControl) as PlainMethod[]).map((method) => rpcOf(CONTROL, method)),
+  ...(Object.keys(ofControl) as PlainMethod[]).map((method) =>
+    rpcOf(method in OF_MONITOR ? MONITOR : CONTROL, method),
+  ),
   rpcOf(ADMIN, 'cluster', 'GetCluster'),
   ...(Object.keys(MANAGE_REQUESTS) as AdminRequest['action'][]).map(manageRpc),
   ...SHARED.map((method) => rpcOf(ADMIN, method)),
@@ -90,7 +96,7 @@ function capitalised(method: string): string {
   return method.charAt(0).toUpperCase() + method.slice(1);
 }
 
-/** Serves the methods of both services with grpc-js. */
+/** Serves the methods of these services with grpc-js. */
 export function addControlServices(server: Server, handler: ControlHandler): void {
   for (const rpc of CONTROL_RPCS) {
     const serve = (call: ServerUnaryCall<Buffer, Uint8Array>, answer: sendUnaryData<Uint8Array>): void =>

@@ -3,7 +3,7 @@
  * entry for every name that a client ever watched; this one knows only the names of this server.
  */
 import { status } from '@grpc/grpc-js';
-import { SMALL_INPUT_BYTES } from '../../base/index.js';
+import { must, SMALL_INPUT_BYTES } from '../../base/index.js';
 import {
   enumOf,
   listOf,
@@ -13,10 +13,12 @@ import {
   STRING,
   type MessageOf,
 } from '../../base/protobuf/index.js';
+import type { RpcHandlers } from '../../ports/index.js';
 import { readRequest, type Method, type ServerCall } from './server-call.js';
 
-/** The whole server, and the one service that is only there while the node is ready. */
-const NAMES = ['', 'quorate.v1.Cache'];
+const LIVENESS = 'liveness';
+/** All but the last name say whether the node is ready. Kubernetes' documentation suggests the last two for its probes. */
+const NAMES = ['', 'quorate.v1.Cache', 'readiness', LIVENESS];
 /** How often the status is checked for watchers. */
 const POLL_MS = 100;
 
@@ -35,37 +37,44 @@ export interface HealthService {
   end(): void;
 }
 
-export function createHealthService(ready: () => boolean): HealthService {
-  const watchers = new Set<ServerCall>();
-  const current = (): Response => ({ status: ready() ? 'SERVING' : 'NOT_SERVING' });
-  let lastSent = current().status;
+export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' | 'alive'>): HealthService {
+  const probes = [ready, alive].map((isServing) => {
+    const current = (): Response => ({ status: isServing() ? 'SERVING' : 'NOT_SERVING' });
+    return { current, lastSent: current().status, watchers: new Set<ServerCall>() };
+  });
+  const probeOf = (name: string) => must(probes[name === LIVENESS ? 1 : 0], 'a probe');
 
   const check = methodOf('Check', (call, name) => {
-    if (NAMES.includes(name)) call.answer(RESPONSE.encode(current()));
+    if (NAMES.includes(name)) call.answer(RESPONSE.encode(probeOf(name).current()));
     else call.finish(status.NOT_FOUND, 'no service of that name is served here');
   });
   const watch = methodOf('Watch', (call, name) => {
     const isKnown = NAMES.includes(name);
+    const { lastSent, watchers } = probeOf(name);
     call.write(RESPONSE.encode({ status: isKnown ? lastSent : 'SERVICE_UNKNOWN' }));
     if (isKnown) watchers.add(call);
     return () => void watchers.delete(call);
   });
   const list = methodOf('List', (call) =>
-    call.answer(LIST_RESPONSE.encode({ statuses: NAMES.map((name) => ({ name, response: current() })) })),
+    call.answer(
+      LIST_RESPONSE.encode({ statuses: NAMES.map((name) => ({ name, response: probeOf(name).current() })) }),
+    ),
   );
 
   const timer = setInterval(() => {
-    const { status: now } = current();
-    if (now === lastSent) return;
-    lastSent = now;
-    for (const call of watchers) call.write(RESPONSE.encode({ status: now }));
+    for (const probe of probes) {
+      const { status: now } = probe.current();
+      if (now === probe.lastSent) continue;
+      probe.lastSent = now;
+      for (const call of probe.watchers) call.write(RESPONSE.encode({ status: now }));
+    }
   }, POLL_MS);
   timer.unref();
   return {
     methods: [check, watch, list],
     end() {
       clearInterval(timer);
-      for (const call of watchers) call.finish(status.OK, '');
+      for (const { watchers } of probes) for (const call of watchers) call.finish(status.OK, '');
     },
   };
 }

@@ -16,7 +16,13 @@ import type { Method, ServerCall } from './server-call.js';
 
 const SERVICES = ['grpc.reflection.v1.ServerReflection', 'grpc.reflection.v1alpha.ServerReflection'];
 const CACHE_PROTO = 'quorate/v1/cache.proto';
-const FILES = [CACHE_PROTO, 'quorate/v1/control.proto', 'quorate/v1/admin.proto', 'health/v1/health.proto'];
+const FILES = [
+  CACHE_PROTO,
+  'quorate/v1/control.proto',
+  'quorate/v1/admin.proto',
+  'quorate/v1/monitor.proto',
+  'health/v1/health.proto',
+];
 
 /** A method as the library gives it to grpc-js. Of the stream it uses the events `data` and `end`, and two methods. */
 interface LibraryMethod {

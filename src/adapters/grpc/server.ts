@@ -55,7 +55,7 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
     listen(address, handlers, done) {
       const logIn: LogIn = (call, then) =>
         handlers.logIn(call.origin.caller, call.header('authorization'), then);
-      const health = createHealthService(handlers.ready);
+      const health = createHealthService(handlers);
       const methods = new Map([
         ...cacheMethods(logIn),
         ...controlMethods(logIn),

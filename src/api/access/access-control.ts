@@ -80,6 +80,8 @@ export class AccessControl {
   readonly deletions = new RecentDeletions();
   readonly passwords: PasswordHasher;
   readonly refusals: Readonly<Record<'login' | 'permission' | 'quota', Counter>>;
+  /** Is told of wrong credentials. `user` is empty for a name that no user has. */
+  onLoginRefused: (user: string, client: Client) => void = () => undefined;
   private readonly principals = new Map<string, Principal>();
   private readonly recovery = new Principal('(recovery)');
   private readonly byToken = new Map<string, Principal>();
@@ -111,6 +113,11 @@ export class AccessControl {
 
   principal(name: string): Principal | undefined {
     return this.principals.get(name);
+  }
+
+  /** The open logins of all users. */
+  *logins(): Iterable<Login> {
+    for (const { logins } of [...this.principals.values(), this.recovery]) yield* logins;
   }
 
   /** Whether the user `default` needs no password. */
@@ -195,6 +202,7 @@ export class AccessControl {
           continue;
         }
         this.refusals.login.inc();
+        this.onLoginRefused(name, each.client);
         this.audit.record(
           'access',
           { user: name, client: each.client, act: 'login', details: [proof] },

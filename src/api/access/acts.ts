@@ -24,11 +24,13 @@ export const ACTS = {
 
   readSettings: administrative('config|get'),
   changeSettings: administrative('config|set'),
+  listClients: { name: 'client|list', categories: ['admin', 'slow', 'dangerous', 'connection'] },
   listUsers: administrative('acl|list'),
   /** A user who may change users can get every other right. So this also stands for all that decides who gets in. */
   changeAccess: administrative('acl|setuser'),
   status: administrative('quorate|status'),
   metrics: administrative('quorate|metrics'),
+  events: administrative('quorate|events'),
   /** Nodes, replicas, leaders, plans and checkpoints. */
   manage: administrative('quorate|manage'),
   /** Recovery of a shard, which may lose writes. */

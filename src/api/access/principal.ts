@@ -10,6 +10,8 @@ export interface Client {
   readonly address: string;
   /** The subject of its verified certificate; empty without one. */
   readonly subject: string;
+  /** When it logged in. Redis clients don't say, since their connections know. */
+  readonly sinceMs?: MonoMs;
   /** The user has other rights now. */
   onRightsChanged?(): void;
   /** The login is over, and nothing more may be served under it. */

@@ -5,8 +5,8 @@ const CONNECTION = '+@connection +info +time +cluster +acl|whoami';
 const READ =
   '+@read +@transaction +eval_ro +evalsha_ro +script|load +script|exists +@pubsub -publish -spublish';
 const MONITOR =
-  `${CONNECTION} -@admin +quorate|status +quorate|metrics +config|get +client|list +dbsize +role +lastsave ` +
-  '+memory +latency -latency|reset +slowlog|len';
+  `${CONNECTION} -@admin +quorate|status +quorate|metrics +quorate|events +config|get +client|list +dbsize ` +
+  '+role +lastsave +memory +latency -latency|reset +slowlog|len';
 const OPERATE =
   '+quorate|manage +quorate|upgrade +config +client +latency +slowlog|reset +save +bgsave +bgrewriteaof';
 

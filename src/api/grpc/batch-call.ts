@@ -6,7 +6,14 @@
  * one message: values that do not fit are answered with `TOO_LARGE`, one by one.
  */
 import type { AuditEvent } from '../access/index.js';
-import { ByteReader, ByteWriter, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  encodeUtf8,
+  slotOfKey,
+  type ErrorReason,
+  type MonoMs,
+} from '../../base/index.js';
 import {
   OperationKind,
   PipelineRequestReader,
@@ -238,6 +245,10 @@ export class BatchCall implements ResultSink {
         deps.logFailure(this.method, outcome.failure, outcome.message, this.traceParent);
       }
       deps.metrics.answered(item.kind, outcome.failure, outcome.found, durationMs);
+    }
+    if (deps.slowLog.isSlow(durationMs)) {
+      const name = this.method === 'BatchGet' ? 'batch_get' : 'batch_write';
+      deps.slowLog.onSlowOperation(name, encodeUtf8(`(${items.length} keys)`), durationMs, this.guard.login);
     }
     const bytes = response.finish(0);
     deps.metrics.bytesOut.inc(bytes.length);

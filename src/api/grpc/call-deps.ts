@@ -3,6 +3,7 @@ import type { ByteWriter, ErrorReason, MonoMs } from '../../base/index.js';
 import type { RequestHeader } from '../../codec/cache/index.js';
 import type { SessionFieldsSlot } from '../../kv/index.js';
 import type { Clock } from '../../ports/index.js';
+import type { Login } from '../access/index.js';
 import type { ClusterDirectory, CommandGateway } from '../gateway-port.js';
 import type { GrpcMetrics } from './metrics.js';
 import type { OperationOutcome } from './operation-outcome.js';
@@ -20,7 +21,17 @@ export interface GrpcLimits {
   readonly grpcMessageBytesMax: number;
 }
 
+/** The node's slow log. */
+export interface SlowOperationLog {
+  isSlow(durationMs: number): boolean;
+  /** Whether the key of an operation that begins now should be kept, as long as operations are slow. */
+  remembersKeys(nowMs: MonoMs): boolean;
+  /** `key` is null if it was not kept. */
+  onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void;
+}
+
 export interface CallDeps {
+  readonly slowLog: SlowOperationLog;
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;

@@ -6,7 +6,7 @@ import { FrontEndMetrics, Outcome, outcomeOf, type CacheUse } from '../front-end
 const PROTOCOL = 'grpc';
 
 /** Values of the label `operation`, by kind. */
-const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
+export const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
   [OperationKind.none]: 'unknown',
   [OperationKind.get]: 'get',
   [OperationKind.set]: 'set',

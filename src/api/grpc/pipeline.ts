@@ -14,7 +14,7 @@
  * stream holds no memory.
  */
 import type { AuditEvent } from '../access/index.js';
-import { assert, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
+import { assert, copyBytes, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
 import {
   isShardKind,
   MalformedMessage,
@@ -41,6 +41,7 @@ import {
 import { NO_SHARD } from './outcome-encoder.js';
 import { PendingOperations } from './pending-operations.js';
 import { ShardOperation } from './shard-operations.js';
+import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
 
 const CALL = 'Pipeline';
@@ -81,6 +82,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private readonly audited = new Map<number, readonly AuditEvent[]>();
   /** Transactions, scans and clears without a result, by token. */
   private readonly shardOperations = new Map<number, ShardOperation>();
+  /** The keys of some unanswered operations, by token, while the slow log asks for them. */
+  private readonly slowKeys = new Map<number, Uint8Array>();
   private readonly onLoginEnded = (): void => this.closeWhenIdle();
 
   // From the header of the message that is being read.
@@ -228,6 +231,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       this.shardOperations.set(token, ofShard);
       this.audited.set(token, ofShard.audited);
     }
+    if (deps.slowLog.remembersKeys(this.nowMs))
+      this.slowKeys.set(token, copyBytes(reader.bytes, reader.keyStart, reader.keyEnd));
     gateway.submit(slot, scratch.buffer, 0, scratch.length, this.deadline, this, token, this.readFlags);
   }
 
@@ -268,11 +273,19 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       for (const event of this.audited.get(token) ?? []) this.guard.record(event, deps.outcome.failure);
       this.audited.delete(token);
     }
-    this.answer(operations.idOf(token), kind, operations.shardOf(token), operations.startedMsOf(token));
+    const key = this.slowKeys.size === 0 ? null : (this.slowKeys.get(token) ?? null);
+    if (key !== null) this.slowKeys.delete(token);
+    this.answer(operations.idOf(token), kind, operations.shardOf(token), operations.startedMsOf(token), key);
   }
 
   /** Adds the outcome at hand (`deps.outcome`) to the response. */
-  private answer(id: number, kind: OperationKind, shard: number, startedMs: MonoMs): void {
+  private answer(
+    id: number,
+    kind: OperationKind,
+    shard: number,
+    startedMs: MonoMs,
+    key: Uint8Array | null = null,
+  ): void {
     const { deps, responses } = this;
     const { outcome } = deps;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
@@ -288,7 +301,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (outcome.failure !== null) {
       deps.logFailure(CALL, outcome.failure, outcome.message, this.reader.header.traceParent);
     }
-    deps.metrics.answered(kind, outcome.failure, outcome.found, deps.clock.monoMs() - startedMs);
+    const durationMs = deps.clock.monoMs() - startedMs;
+    deps.metrics.answered(kind, outcome.failure, outcome.found, durationMs);
+    if (deps.slowLog.isSlow(durationMs))
+      deps.slowLog.onSlowOperation(OPERATION_NAMES[kind], key, durationMs, this.guard.login);
     if (responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
     if (this.phase === 'open' || this.phase === 'stopping') deps.turns.schedule(this);
   }

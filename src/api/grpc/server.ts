@@ -17,7 +17,7 @@ import { SCRATCH_BYTES_KEPT_MAX } from '../limits.js';
 import type { SessionGrants } from '../session-grants.js';
 import { StreamTurns } from '../stream-turns.js';
 import { BatchCall } from './batch-call.js';
-import type { GrpcLimits } from './call-deps.js';
+import type { GrpcLimits, SlowOperationLog } from './call-deps.js';
 import { GrpcMetrics } from './metrics.js';
 import { OperationOutcome } from './operation-outcome.js';
 import { OutcomeEncoder } from './outcome-encoder.js';
@@ -37,6 +37,7 @@ export interface CacheServerDeps {
   readonly metrics: MetricsRegistry;
   readonly limits: GrpcLimits;
   readonly sessions: SessionGrants;
+  readonly slowLog: SlowOperationLog;
   readonly changes: WatchesDeps['changes'];
   readonly clusterVersion: () => number;
 }
@@ -70,6 +71,7 @@ class Server implements CacheServer, PipelineDeps {
   readonly clock: Clock;
   readonly limits: GrpcLimits;
   readonly encoder: OutcomeEncoder;
+  readonly slowLog: SlowOperationLog;
   readonly metrics: GrpcMetrics;
   readonly outcome = new OperationOutcome();
   readonly sessionFields = new SessionFieldsSlot();
@@ -89,6 +91,7 @@ class Server implements CacheServer, PipelineDeps {
     this.directory = directory;
     this.clock = deps.clock;
     this.limits = deps.limits;
+    this.slowLog = deps.slowLog;
     this.encoder = new OutcomeEncoder(directory);
     this.metrics = new GrpcMetrics(deps.metrics, () => this.pendingCount);
     this.turns = new StreamTurns({ gateway, timers, afterTurn: () => this.shrinkScratch() });

@@ -19,6 +19,7 @@ import type { ResultSink } from '../gateway-port.js';
 import { PendingCounts } from '../pending-counts.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';
 import { MESSAGE_MARGIN_BYTES } from './limits.js';
+import { OPERATION_NAMES } from './metrics.js';
 import type { OperationOutcome } from './operation-outcome.js';
 import {
   encodeOperation,
@@ -141,6 +142,7 @@ export class SingleCall implements ResultSink {
   private shard = NO_SHARD;
   private kind: OperationKind = OperationKind.none;
   private flags = 0;
+  private key: Uint8Array | null = null;
   private traceParent = '';
   private isOver = false;
   private audited: AuditEvent | null = null;
@@ -164,6 +166,7 @@ export class SingleCall implements ResultSink {
     const { header, key, value, fields } = readRequest(this.method, bytes);
     this.startedMs = deps.clock.monoMs();
     this.kind = fields.kind;
+    this.key = key;
     this.flags = resultFlags(fields);
     this.traceParent = header.traceParent;
     const headerRefusal = refusalOfHeader(header, false);
@@ -209,7 +212,7 @@ export class SingleCall implements ResultSink {
     if (outcome.valueEnd - outcome.valueStart + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax) {
       return this.fail(RESULT_TOO_LARGE.reason, RESULT_TOO_LARGE.message);
     }
-    deps.metrics.answered(this.kind, null, outcome.found, deps.clock.monoMs() - this.startedMs);
+    this.count(null, outcome.found);
     const response = writeResponse(this.method, outcome);
     deps.metrics.bytesOut.inc(response.length);
     this.end();
@@ -226,10 +229,18 @@ export class SingleCall implements ResultSink {
 
   private fail(reason: ErrorReason, message: string, leader = 0): void {
     const { deps } = this;
-    deps.metrics.answered(this.kind, reason, false, deps.clock.monoMs() - this.startedMs);
+    this.count(reason, false);
     deps.logFailure(this.method, reason, message, this.traceParent);
     this.end();
     this.reply(deps.encoder.callFailure(reason, message, this.shard, leader), null);
+  }
+
+  private count(failure: ErrorReason | null, found: boolean): void {
+    const { clock, metrics, slowLog } = this.deps;
+    const durationMs = clock.monoMs() - this.startedMs;
+    metrics.answered(this.kind, failure, found, durationMs);
+    if (slowLog.isSlow(durationMs))
+      slowLog.onSlowOperation(OPERATION_NAMES[this.kind], this.key, durationMs, this.guard.login);
   }
 
   private end(): void {

@@ -84,6 +84,9 @@ export interface RespServer {
    */
   close(done: () => void): void;
   readonly connectionCount: number;
+  clients(): Iterable<ClientConnection>;
+  /** Has the node's slow log, to which the other front ends add. */
+  readonly statistics: ServerStatistics;
 }
 
 /** Redis' reply to a client beyond the limit. */

@@ -256,7 +256,9 @@ const NOTHING_CHANGED = 'nothing was changed; check that node, or name others: -
 function isReadOnly(method: ControlMethod, request: object): boolean {
   const { action = '' } = request as { action?: string };
   return (
-    ['status', 'cluster', 'verify', 'traceKey'].includes(method) || ['get', 'list', 'status'].includes(action)
+    ['status', 'cluster', 'verify', 'traceKey'].includes(method) ||
+    ['events', 'topKeys', 'slowCommands', 'clients', 'advice'].includes(method) ||
+    ['get', 'list', 'status'].includes(action)
   );
 }
 

@@ -55,6 +55,8 @@ export class CommandContext {
   setVersion = 0;
   /** Buffer for the text of INCR's sum. */
   readonly digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
+  /** Whether the command that runs is a write. For a transaction or a script: the command inside it. */
+  isWrite = false;
   /** The key of the last `find`, in the reader's buffer. */
   keyStart = 0;
   keyEnd = 0;
@@ -83,7 +85,10 @@ export class CommandContext {
     this.checkSlot(start, end);
     this.keyStart = start;
     this.keyEnd = end;
-    return this.state.find(this.reader.buffer, start, end, this.nowMs);
+    const { state } = this;
+    const isThere = state.find(this.reader.buffer, start, end, this.nowMs);
+    if (state.hasCaller) state.sampler?.onLookup(this, isThere);
+    return isThere;
   }
 
   /**

@@ -35,7 +35,8 @@ export function runNested(
   try {
     const op = readOp(reader.reset(bytes, start, end));
     if (bytes[start + 1] !== 0) throw malformed('flags of a nested command');
-    context.state.select(databaseOf(bytes, start), !isWriteOp(op));
+    context.isWrite = isWriteOp(op);
+    context.state.select(databaseOf(bytes, start), !context.isWrite);
     run(context, op);
   } catch (error) {
     if (!(error instanceof ShortBytesError)) throw error;

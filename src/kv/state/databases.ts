@@ -17,6 +17,11 @@ import { FrozenDatabases } from './frozen-databases.js';
 /** Cursors of a sweep: database * this + cursor in its table. */
 const HASH_COUNT = 2 ** 32;
 
+/** The database whose items `Databases.sweep` visits for this cursor. */
+export function databaseOfCursor(cursor: number): number {
+  return Math.floor(cursor / HASH_COUNT);
+}
+
 /** What INFO says of a database. */
 export interface DatabaseFigures {
   readonly database: number;
@@ -177,7 +182,7 @@ export class Databases {
 
   /** Visits the items of one page of one database, as `Table.sweep` does; goes through all databases. */
   sweep(cursor: number, into: Item, visit: () => void): number {
-    const database = Math.floor(cursor / HASH_COUNT);
+    const database = databaseOfCursor(cursor);
     const table = this.tables[database] ?? null;
     const next = table === null ? 0 : table.sweep(cursor % HASH_COUNT, into, visit);
     if (next > 0) return database * HASH_COUNT + next;

@@ -16,6 +16,7 @@ import { Item } from '../table/item.js';
 import { KeyHasher } from '../table/key-hash.js';
 import { Sessions } from '../sessions/sessions.js';
 import type { Table } from '../table/table.js';
+import type { KeySampler } from '../usage/key-sampler.js';
 import type { UndoJournal } from './undo-journal.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
@@ -55,6 +56,10 @@ export class ShardState {
   feed = new ChangeFeed(NO_FEED);
   /** Set while a script runs that may write: remembers what it changes. */
   journal: UndoJournal | null = null;
+  /** Measures how keys are used; null while that is off. Not part of the state. */
+  sampler: KeySampler | null = null;
+  /** Whether a client waits at this replica for the command that runs. Only there does the sampler count it. */
+  hasCaller = false;
   /** Set while a read command runs: only its lookups count as reads for eviction. */
   isReading = false;
 
@@ -65,9 +70,10 @@ export class ShardState {
   /** Set by `find` and `isLive`; cleared when a read begins. See `find`. */
   needsTime = false;
 
-  private readonly hasher: KeyHasher;
   /** Hash of the key of the last `find`. */
-  private lookupHash = 0;
+  lookupHash = 0;
+
+  private readonly hasher: KeyHasher;
 
   constructor(readonly seed: StateSeed) {
     this.hasher = new KeyHasher(seed.hashSeed);
@@ -177,6 +183,7 @@ export class ShardState {
 
   /** To be called before each change of an item, which gets the version `lastVersion`. */
   private onChange(kind: EventKind, item: Item): void {
+    this.sampler?.onChange(kind, item, this.timestampMs, this.hasCaller);
     if (this.journal === null) this.feed.record(kind, this.lastVersion, this.database, item);
     else this.journal.save(this.table, this.database, kind, this.lastVersion, item);
   }

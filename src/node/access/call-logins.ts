@@ -22,6 +22,7 @@ import {
 import type { NodeId } from '../../base/index.js';
 import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
 import { describeCall, rightFor } from './call-rights.js';
+import { hideKeys } from './hidden-keys.js';
 
 /** Different credentials on one connection, as a proxy has them. */
 const LOGINS_MAX = 64;
@@ -139,7 +140,8 @@ export class CallLogins {
       if (refusal !== null) return reply(refusal, null);
       control(method, request, (failure, response) => {
         if (right.isChange) access.audit.record('admin', event, failure?.code ?? 'ok');
-        reply(failure, response);
+        const { permissions } = (outcome as OperationGuard).login.principal;
+        reply(failure, response && hideKeys(method, response, permissions));
       });
     };
   }
@@ -173,7 +175,8 @@ export class CallLogins {
     const waiting = [done];
     logins.set(authorization, waiting);
     const onLoginEnded = (why: string): void => this.logOut(logins, authorization, why);
-    const client = { protocol, address: caller.address, subject: caller.subject, onLoginEnded };
+    const sinceMs = this.deps.clock.monoMs();
+    const client = { protocol, address: caller.address, subject: caller.subject, sinceMs, onLoginEnded };
     const finish = (login: Login | LoginRefusal): void => {
       const outcome = 'code' in login ? login : new OperationGuard(access, login);
       if (outcome instanceof OperationGuard) logins.set(authorization, outcome);

@@ -23,6 +23,15 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     hello: () => null,
     status: () => toRead(ACTS.status),
     cluster: () => toRead(ACTS.status),
+    events: () => toRead(ACTS.events),
+    // hidden-keys.ts takes the names of keys out of the answers to these.
+    topKeys: () => toRead(ACTS.metrics),
+    advice: () => toRead(ACTS.metrics),
+    slowCommands: () => toRead(ACTS.listClients),
+    slotLoad: () => toRead(ACTS.metrics),
+    clients: () => toRead(ACTS.listClients),
+    recordEvents: ofNodes,
+    usage: ofNodes,
     traceKey: () => toRead(ACTS.traceKey),
     init: () => toChange(ACTS.changeAccess),
     // A node may do everything, so a join token is worth as much as the rights of an administrator.

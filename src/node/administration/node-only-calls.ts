@@ -20,6 +20,8 @@ export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
   'join',
   'found',
   'report',
+  'recordEvents',
+  'usage',
   'order',
   'mark',
   'nodeLoad',

@@ -40,7 +40,11 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, answer: Answer): v
   const { ports, logins } = deps;
   switch (request.path) {
     case '/healthz':
-      answer({ status: 200, contentType: 'text/plain', body: 'ok\n' });
+      answer({
+        status: status.whyDead === '' ? 200 : 503,
+        contentType: 'text/plain',
+        body: `${status.whyDead || 'ok'}\n`,
+      });
       return;
     case '/readyz': {
       const status = deps.status();

@@ -16,6 +16,8 @@ import type { Clock, ReadProcess, Timers } from '../../ports/index.js';
 import { clusterSettingsOf, readClusterSetting, type NodeSettings } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import type { MetaClient } from '../cluster/meta-client.js';
+import { hideKeys } from '../access/hidden-keys.js';
+import type { Monitor } from '../monitor/monitor.js';
 import type { NodeService } from '../node-service.js';
 import type { Memory } from '../replicas/memory.js';
 import { DatabaseSurvey, sumOf } from './database-survey.js';
@@ -45,6 +47,7 @@ export interface RedisOperationsDeps {
   readonly isLoading: () => boolean;
   readonly bus: MessageBus;
   readonly timers: Timers;
+  readonly monitor: () => Monitor;
 }
 
 export class RedisOperations implements NodeOperations, NodeService {
@@ -139,6 +142,16 @@ export class RedisOperations implements NodeOperations, NodeService {
 
   readonly changeUsers: NodeOperations['changeUsers'] = (change, done) =>
     this.deps.users.change(change, done);
+
+  readonly slowCommands: NodeOperations['slowCommands'] = (limit, done) =>
+    this.deps
+      .monitor()
+      .slowCommands({ limit, forwarded: false }, (_, answer) => done(answer?.commands ?? []));
+
+  readonly advice: NodeOperations['advice'] = (user, done) =>
+    this.deps
+      .monitor()
+      .advice((_, answer) => done(answer === null ? [] : hideKeys('advice', answer, user).advice));
 
   stop(): void {
     this.survey.stop();

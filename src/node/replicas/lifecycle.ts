@@ -37,9 +37,10 @@ import {
   type GroupMembers,
   type MetaState,
 } from '../../meta/index.js';
-import type { Clock, Logger } from '../../ports/index.js';
+import type { Clock, EventRecorder, Logger } from '../../ports/index.js';
 import { NO_CONFIGURATION, type Configuration, type Message } from '../../raft/index.js';
 import type { CheckpointStore, LogStore, RecoveredGroup, Successor } from '../../storage/index.js';
+import { nameOf } from '../cluster/node-calls.js';
 import { freshGroup } from './recovery.js';
 
 /** Time between two questions, or two reports, about one group. */
@@ -56,6 +57,7 @@ export interface LifecycleDeps {
   readonly checkpoints: CheckpointStore;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly events: EventRecorder;
   /** The version of a group's configuration in this node's copy of the meta group's state. */
   readonly knownVersionOf: (group: GroupId) => number;
   /**
@@ -210,6 +212,9 @@ export class Lifecycle {
       return;
     }
     this.deps.logger.warn('suspect replica gives way', { group, replica: old.id, successor: replica });
+    this.deps.events.record('replica_repaired', `a suspect replica of ${nameOf(group)} is being replaced`, {
+      shard: group,
+    });
     this.removeSuspect(group, () => this.create(group, replica));
   }
 

@@ -14,6 +14,7 @@ import { CHECKPOINT_CALLS } from './checkpoint-calls.js';
 import type { Caller, CloseListener } from '../listeners.js';
 import { LOAD_CALLS } from './load-calls.js';
 import { MEMBERSHIP_CALLS } from './membership-calls.js';
+import { MONITOR_CALLS, NODE_MONITOR_CALLS } from './monitor-calls.js';
 import { ORDER_CALLS } from './order-calls.js';
 import { VERIFY_CALLS } from './verify-calls.js';
 
@@ -21,6 +22,8 @@ import { VERIFY_CALLS } from './verify-calls.js';
 export const CONTROL_CALLS = {
   ...MEMBERSHIP_CALLS,
   ...ADMIN_CALLS,
+  ...MONITOR_CALLS,
+  ...NODE_MONITOR_CALLS,
   ...VERIFY_CALLS,
   ...CHECKPOINT_CALLS,
   ...ORDER_CALLS,
@@ -84,6 +87,8 @@ export interface RpcHandlers {
   readonly lacksLogin: (caller: Caller) => boolean;
   /** The answer of the standard health service. Called for every check, and a few times a second for watchers. */
   readonly ready: () => boolean;
+  /** Its answer for the name `liveness`. */
+  readonly alive: () => boolean;
 }
 
 /**

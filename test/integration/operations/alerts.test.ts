@@ -10,6 +10,7 @@ import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 
+import { NODE_ALERTS } from '../../../src/node/monitor/events/alert-events.js';
 import { hasTool } from '../../support/processes/process-cluster.js';
 
 const RULES = path.resolve('deploy/prometheus/alerts.yml');
@@ -19,6 +20,7 @@ const LOOK_S = 7;
 
 interface Rule {
   readonly alert: string;
+  readonly expr: string;
   readonly for: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly annotations: Readonly<Record<string, string>>;
@@ -51,6 +53,35 @@ const writes = (quick: number): Series => ({
   'quorate_log_fsync_seconds_bucket{le="+Inf"}': '0+1000x400',
 });
 
+const memory = (bytes: number): Series => ({
+  'quorate_cache_bytes{shard="1"}': flat(bytes),
+  quorate_cache_overhead_bytes: flat(100),
+  quorate_cache_memory_limit_bytes: flat(1000),
+});
+/** Of a thousand commands in each step so many take less than 250 ms. */
+const answers = (quick: number): Series => ({
+  'quorate_request_duration_seconds_bucket{le="0.25"}': `0+${quick}x400`,
+  'quorate_request_duration_seconds_bucket{le="0.5"}': '0+1000x400',
+  'quorate_request_duration_seconds_bucket{le="+Inf"}': '0+1000x400',
+  quorate_requests_total: '0+1000x400',
+});
+/** Of a thousand commands in each step so many fail. Half of all are mistakes of clients. */
+const failures = (failed: number): Series => ({
+  'quorate_requests_total{outcome="ok"}': `0+${500 - failed}x400`,
+  'quorate_requests_total{outcome="error"}': '0+500x400',
+  'quorate_requests_total{outcome="failed"}': `0+${failed}x400`,
+});
+/** Of a thousand reads in each step 900 hit for 25 minutes, and then so many. */
+const hitsFallTo = (hits: number): Series => ({
+  quorate_cache_get_total: '0+1000x400',
+  quorate_cache_get_hits_total: `0+900x99 90000+${hits}x300`,
+});
+/** A day has 5,760 steps. */
+const diskLoses = (bytes: number): Series => ({
+  quorate_disk_free_bytes: `100000-${bytes}x400`,
+  quorate_disk_reserve_bytes: flat(100),
+});
+
 const CASES: Readonly<Record<string, Case>> = {
   QuorateNodeDown: { ...gauge('up{job="quorate"}', 0, 1), labels: { job: 'quorate' } },
   QuorateNotReady: gauge('quorate_ready', 0, 1),
@@ -61,6 +92,11 @@ const CASES: Readonly<Record<string, Case>> = {
     ill: { 'quorate_cache_evicted_total{reason="memory"}': '0+1x400' },
     well: { 'quorate_cache_evicted_total{reason="memory"}': flat(9) },
   },
+  QuorateMemoryNearlyFull: { ill: memory(801), well: memory(800) },
+  QuorateSlowAnswers: { ill: answers(985), well: answers(995) },
+  QuorateCommandsFail: { ill: failures(11), well: failures(9) },
+  QuorateHitRateFell: { ill: hitsFallTo(300), well: hitsFallTo(750) },
+  QuorateDiskFilling: { ill: diskLoses(20), well: diskLoses(10) },
   QuorateDiskFull: { ill: disk(99), well: disk(100) },
   QuorateDiskNearlyFull: { ill: disk(199), well: disk(200) },
   QuorateLogStalled: gauge('quorate_log_write_stalled', 1, 0),
@@ -168,6 +204,21 @@ function playBoth(rule: Rule): object[] {
 describe('alert rules', () => {
   it('have a case each', () => {
     expect(rules.map(({ alert }) => alert)).toEqual(Object.keys(CASES));
+  });
+
+  it('have a recipe each', () => {
+    const recipes = readFileSync('docs/operations.md', 'utf8').split('| alarm | recipe |')[1] ?? '';
+    expect(rules.map(({ alert }) => alert).filter((name) => !recipes.includes(`\`${name}\``))).toEqual([]);
+  });
+
+  it('agree with the alerts that nodes record as events', () => {
+    for (const [name, { metric, holdsSeconds, isBad }] of Object.entries(NODE_ALERTS)) {
+      const rule = rules.find(({ alert }) => alert === name);
+      const { ill, well } = CASES[name] as Case;
+      const verdicts = [ill, well].map((series) => isBad(Number.parseFloat(Object.values(series)[0] ?? '')));
+      expect(rule?.expr, name).toContain(`quorate_${metric}`);
+      expect([name, seconds(rule?.for ?? ''), verdicts]).toEqual([name, holdsSeconds, [true, false]]);
+    }
   });
 
   it('fire when they should, and only then', ({ skip }) => {

@@ -87,6 +87,7 @@ class Node {
       },
     };
     this.lifecycle = new Lifecycle({
+      events: { record: () => undefined },
       host: host as unknown as Host,
       store,
       checkpoints: world.checkpoints(),

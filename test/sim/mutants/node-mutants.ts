@@ -69,7 +69,7 @@ const TIME_MUTANTS: readonly Mutant[] = [
     rule: 'time in apply is the stamp in the entry, on all replicas alike',
     arena: { kind: 'node', faults: ['clock', 'crash'] },
     file: 'src/group/entry-applier.ts',
-    find: '      replica.machine.apply(index, term, data, this);\n',
+    find: '      replica.machine.apply(index, term, data, batch === null ? null : this);\n',
     replace:
       '      const local = data.slice();\n      new DataView(local.buffer).setBigUint64(1, BigInt(host.trustedWallMs()));\n      replica.machine.apply(index, term, local, this);\n',
   },

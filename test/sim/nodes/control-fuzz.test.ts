@@ -5,7 +5,7 @@
  */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { encodeMetaState } from '../../../src/meta/index.js';
+import { encodeEventBatch, encodeMetaState } from '../../../src/meta/index.js';
 import type { ControlFailure, ControlMethod, ControlMethods } from '../../../src/ports/index.js';
 import { makeInstance, makeState } from '../../support/loop/meta.js';
 import { PlainWorld } from '../worlds/plain-world.js';
@@ -41,12 +41,21 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     pauseMsMax: 50,
   };
   const seats = { add: [{ node: 2, replica: 9 }], promote: [9], remove: [2] };
+  const event = { atMs: 1, kind: 'alert', node: 1, shard: 1, count: 1, text: 'x' };
   const asks = { dryRun: false, forwarded: false };
   const members = [1, 2, 3].map((replica) => ({ replica, node: replica, isLearner: false }));
   return {
     hello: [{ from, clusterId }],
     join: [{ from, clusterId }],
     traceKey: [{ key: Uint8Array.of(1), shard: 1 }],
+    events: [{ afterId: 1, sinceMs: 0, limit: 5, kinds: ['election'], forwarded: false }],
+    recordEvents: [{ batch: encodeEventBatch({ sender: 1, bootNumber: 0, sequence: 1, events: [event] }) }],
+    topKeys: [{ limit: 5, withBigKeys: true, forwarded: false }],
+    slowCommands: [{ limit: 5, forwarded: false }],
+    clients: [{ limit: 5, forwarded: false }],
+    slotLoad: [{ sinceMs: 0, forwarded: false }],
+    advice: [{}],
+    usage: [{}],
     joinToken: [{ validMs: 60_000 }],
     init: [{ shards: 4, replicas: 3, waitMs: 100, allowFewer: false }],
     found: (['claim', 'genesis', 'release'] as const).map((step) => ({

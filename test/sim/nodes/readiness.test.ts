@@ -165,3 +165,18 @@ test(
     world.stayReady(20_000);
   },
 );
+
+test('a node whose disk stands still is dead after two minutes', { timeout: RUN_MS_MAX }, () => {
+  const world = new WatchedWorld(1, 9);
+  const [stalled, ...others] = world.cluster.machines as [Machine, ...Machine[]];
+  stalled.disk.slowSyncFactor = 1e9;
+  world.set('rebalance', 'manual');
+  world.run(100_000);
+  expect(world.status(stalled).whyDead).toBe('');
+  world.run(30_000);
+  expect(world.status(stalled)).toMatchObject({
+    ready: false,
+    whyDead: expect.stringContaining('log') as string,
+  });
+  expect(others.map((machine) => world.status(machine).whyDead)).toEqual(['', '']);
+});

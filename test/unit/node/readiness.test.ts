@@ -11,14 +11,14 @@ let leaderless: number[];
 let unserved: number[];
 /** Groups that have lost their majority. */
 let lost: number[];
-let facts: { isLoading: boolean; shutdown: { isUnderWay: boolean } };
+let facts: { isLoading: boolean; shutdown: { isUnderWay: boolean }; host: { logWriteMs: number } };
 let metrics: MetricsRegistry;
 let readiness: Readiness;
 
 beforeEach(() => {
   nowMs = 0;
   leaderless = unserved = lost = [];
-  facts = { isLoading: false, shutdown: { isUnderWay: false } };
+  facts = { isLoading: false, shutdown: { isUnderWay: false }, host: { logWriteMs: 0 } };
   metrics = new MetricsRegistry();
   const served = {
     leaderless: () => leaderless,
@@ -67,4 +67,14 @@ it('a page names a limited number of groups', () => {
   const groups = Array.from({ length: 20 }, (_, i) => i);
   expect(nameGroups(groups)).toHaveLength(17);
   expect(nameGroups(groups).at(-1)).toBe('4 more');
+});
+
+it('a node is dead when its log stands still, and not when it lacks a majority', () => {
+  leaderless = unserved = lost = [META_GROUP, 1, 2, 3, 4, 5, 6, 7, 8];
+  facts.host.logWriteMs = 119_999;
+  expect(readiness.whyDead()).toBe('');
+  leaderless = unserved = lost = [];
+  facts.host.logWriteMs = 120_000;
+  expect(readiness.whyDead()).toBe('a write to the log has not ended for 120 s');
+  expect(readiness.missing()).toEqual([readiness.whyDead()]);
 });

@@ -80,6 +80,7 @@ describe('settings of the cluster', () => {
       verifyCompareMs: 60_000,
       verifyRehashMs: 600_000,
       keyspaceEvents: '',
+      samplesKeys: true,
       allowed: { resp: null, grpc: null, http: null, peer: null },
       auditRules: [],
       readOnly: null,

@@ -1,7 +1,7 @@
 /** What the front end asks of its node for INFO, CONFIG, BGSAVE and the like. The node implements it. */
-import type { UserChange } from '../../access/index.js';
+import type { Permissions, UserChange } from '../../access/index.js';
 import type { QuorateError, WallMs } from '../../../base/index.js';
-import type { ProcessFigures } from '../../../ports/index.js';
+import type { Advice, ProcessFigures, SlowCommandInfo } from '../../../ports/index.js';
 
 /** A section of INFO: `# Name`, then `key:value` lines. */
 export interface InfoSection {
@@ -76,6 +76,10 @@ export interface NodeOperations {
   changeClusterSetting(name: string, value: string, done: OperationDone): void;
   /** Changes the users of the cluster. */
   changeUsers(change: UserChange, done: (error: QuorateError | null) => void): void;
+  /** The newest slow commands of all nodes that answer. */
+  slowCommands(limit: number, done: (commands: readonly SlowCommandInfo[]) => void): void;
+  /** The cluster's advice, without the prefixes that this user may not read. */
+  advice(user: Permissions, done: (advice: readonly Advice[]) => void): void;
   /** Has all replicas on this node write a checkpoint. */
   writeCheckpoints(done: OperationDone): void;
 }

@@ -67,7 +67,7 @@ export class CommandObserver implements ReplyListener {
   private report(row: number, durationMs: number, argsOf: () => readonly string[] | null): void {
     const { server, client, source } = this.deps;
     const spec = server.commands.rows[row] as CommandSpec;
-    const from = { address: source.remoteAddress, name: client.name };
+    const from = { address: source.remoteAddress, name: client.name, user: client.userName };
     server.statistics.onLongCommand(spec, durationMs, from, argsOf);
   }
 

@@ -1,9 +1,12 @@
 /** All that a server counts about its clients' commands, for INFO, SLOWLOG and LATENCY; and CONFIG RESETSTAT. */
+import type { MonoMs } from '../../../base/index.js';
 import type { Clock } from '../../../ports/index.js';
+import type { Login } from '../../access/index.js';
 import type { RuntimeSettings } from '../dispatch/runtime-settings.js';
 import { CommandStatistics, type CommandCounters, type CountedCommand } from './command-statistics.js';
 import { ErrorCounts } from './error-counts.js';
 import { LatencyEvents } from './latency-events.js';
+import { shortArgument } from './shown-arguments.js';
 import { SlowLog } from './slow-log.js';
 import { TrafficRates, type TrafficTotals } from './traffic-rates.js';
 
@@ -40,7 +43,7 @@ export class ServerStatistics {
   onLongCommand(
     command: CountedCommand,
     durationMs: number,
-    client: { readonly address: string; readonly name: string },
+    client: { readonly address: string; readonly name: string; readonly user: string },
     argsOf: () => readonly string[] | null,
   ): void {
     const atMs = this.clock.wallMs();
@@ -49,9 +52,30 @@ export class ServerStatistics {
       this.latency.add(event, Math.floor(atMs / 1000), Math.floor(durationMs));
     }
     if (!this.settings.isSlow(durationMs)) return;
+    const args = argsOf();
+    if (!this.slowLog.admits(args !== null, this.clock.monoMs())) return;
+    const { address, name: clientName, user } = client;
     const micros = Math.floor(durationMs * 1000);
-    const slow = { atMs, micros, address: client.address, clientName: client.name };
-    this.slowLog.add(slow, command.name, argsOf(), this.clock.monoMs());
+    this.slowLog.add({ atMs, micros, protocol: 'resp', user, address, clientName }, command.name, args);
+  }
+
+  // For the other front ends (`SlowOperationLog` of api/grpc).
+
+  isSlow(durationMs: number): boolean {
+    return this.settings.isSlow(durationMs);
+  }
+
+  remembersKeys(nowMs: MonoMs): boolean {
+    return this.slowLog.remembers(nowMs);
+  }
+
+  onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void {
+    const { slowLog, clock } = this;
+    if (!slowLog.admits(key !== null, clock.monoMs())) return;
+    const { protocol, address } = login.client;
+    const from = { protocol, user: login.principal.name, address, clientName: `(${protocol})` };
+    const slow = { atMs: clock.wallMs(), micros: Math.floor(durationMs * 1000), ...from };
+    slowLog.add(slow, name, key === null ? null : [name, shortArgument(key)]);
   }
 
   /** To be called about once a second. */

@@ -1,4 +1,5 @@
 /** A command's arguments as SLOWLOG and MONITOR show them: without passwords, and in the slow log shortened. */
+import { textOfBytes } from '../../../kv/index.js';
 import { isWord, textOf } from '../dispatch/arguments.js';
 import type { Arguments } from '../protocol/parser.js';
 
@@ -25,12 +26,22 @@ export function shortArguments(args: Arguments): string[] {
   const isSecret = secretsOf(args);
   const texts = Array.from({ length: shown }, (_, index) => {
     if (isSecret(index)) return HIDDEN;
-    const text = textOf(args, index, ARGUMENT_BYTES_SHOWN_MAX);
-    const hiddenBytes = args.end(index) - args.start(index) - text.length;
-    return hiddenBytes > 0 ? `${text}... (${hiddenBytes} more bytes)` : text;
+    return withHiddenBytes(
+      textOf(args, index, ARGUMENT_BYTES_SHOWN_MAX),
+      args.end(index) - args.start(index),
+    );
   });
   if (shown < args.count) texts.push(`... (${args.count - shown} more arguments)`);
   return texts;
+}
+
+/** One argument in the same form. */
+export function shortArgument(bytes: Uint8Array): string {
+  return withHiddenBytes(textOfBytes(bytes.subarray(0, ARGUMENT_BYTES_SHOWN_MAX)), bytes.length);
+}
+
+function withHiddenBytes(shown: string, length: number): string {
+  return length > shown.length ? `${shown}... (${length - shown.length} more bytes)` : shown;
 }
 
 /** The arguments between quotes, as a line of MONITOR has them. A very long line is cut off. */

@@ -1,5 +1,5 @@
 /**
- * The commands that took longest to answer, newest first, for SLOWLOG.
+ * The commands that took longest to answer, newest first, for SLOWLOG. A node has one such log for all protocols.
  *
  * To keep the arguments of every command until it is answered would slow all of them down. Those of the command that a
  * client sent last are still in its parser. For clients that send several at once, arguments are remembered only while
@@ -19,6 +19,8 @@ export interface SlowCommand {
   readonly micros: number;
   /** With one character for each byte. */
   readonly args: readonly string[];
+  readonly protocol: string;
+  readonly user: string;
   readonly address: string;
   readonly clientName: string;
 }
@@ -48,18 +50,17 @@ export class SlowLog {
     return this.rememberedThisSecond++ < REMEMBERED_PER_SECOND;
   }
 
-  /** `args` is null when they were not kept. Then one command a second is listed, by its name alone. */
-  add(
-    command: Omit<SlowCommand, 'id' | 'args'>,
-    name: string,
-    args: readonly string[] | null,
-    nowMs: MonoMs,
-  ): void {
+  /** A command was slow. Returns whether to `add` it: of those whose arguments were not kept, one a second is listed. */
+  admits(hasArguments: boolean, nowMs: MonoMs): boolean {
     this.rememberUntilMs = nowMs + REMEMBERING_MS;
-    if (args === null) {
-      if (nowMs - this.lastWithoutArgumentsMs < SECOND_MS) return;
-      this.lastWithoutArgumentsMs = nowMs;
-    }
+    if (hasArguments) return true;
+    if (nowMs - this.lastWithoutArgumentsMs < SECOND_MS) return false;
+    this.lastWithoutArgumentsMs = nowMs;
+    return true;
+  }
+
+  /** `args` is null when they were not kept. Then the command is listed by its name alone. */
+  add(command: Omit<SlowCommand, 'id' | 'args'>, name: string, args: readonly string[] | null): void {
     this.entries.unshift({ id: this.nextId++, ...command, args: args ?? [name, NOT_KEPT] });
     if (this.entries.length > this.entriesMax()) this.entries.length = this.entriesMax();
   }

@@ -6,6 +6,7 @@ import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import { findInAccess } from './access-findings.js';
+import { findAdvice } from './advice-findings.js';
 import { findInCluster, findUnequalSettings } from './cluster-findings.js';
 import { findCoordinators } from './coordinator-findings.js';
 import { collectFacts, type Facts } from './facts.js';
@@ -15,6 +16,8 @@ import { findFullPrefixes } from './rule-findings.js';
 
 const HELP = `
 It asks the coordinator, and every node for its status and its metrics, and changes nothing.
+Notices include advice from the last 15 minutes: what more memory would bring, which prefix misses most, which time
+to live is too short, what is evicted, and when a disk will be full.
 Exit codes: 0 nothing is wrong, though there may be notices; 1 something is wrong.`;
 
 export function define(doctor: Command, { cluster }: CommandSetup): void {
@@ -38,6 +41,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findUnequalSettings(facts),
     ...findInNodes(facts),
     ...findFullPrefixes(facts),
+    ...findAdvice(facts),
   ];
   return [
     ...found.filter(({ severity }) => severity === 'wrong'),

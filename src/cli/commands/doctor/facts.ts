@@ -1,6 +1,6 @@
 /** Collects what `quorate doctor` judges: the coordinator's answer, and every node's status and metrics. */
 import { QuorateError, type NodeId } from '../../../base/index.js';
-import type { ClusterResponse, StatusResponse } from '../../../ports/index.js';
+import type { Advice, ClusterResponse, StatusResponse } from '../../../ports/index.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import { MetricsPage } from '../../runtime/metrics-page.js';
 import { addressProblemsOf, parseStatus, secretProblemsOf } from '../../output/node-status.js';
@@ -22,6 +22,8 @@ export interface Facts {
   readonly nodes: readonly NodeFacts[];
   /** Settings of the cluster by name; none without a coordinator. */
   readonly settings: ReadonlyMap<string, string>;
+  /** None from a node of an older build. */
+  readonly advice: readonly Advice[];
 }
 
 /** Where the facts come from: the command line asks over the network, and a node asks for a client of its HTTP API. */
@@ -50,10 +52,15 @@ export async function collectFactsFrom(run: FactSources): Promise<Facts> {
   const cluster = await orNull(run.call('cluster', { forwarded: false }));
   const config = cluster && (await orNull(run.call('config', { action: 'list', name: '', value: '' })));
   const members = cluster === null ? membersKnownTo(asked) : membersOf(cluster);
+  const [nodes, advised] = await Promise.all([
+    Promise.all(members.map((member) => askNode(run, member))),
+    orNull(run.call('advice', {})),
+  ]);
   return {
     clusterId: asked.clusterId,
     cluster,
-    nodes: await Promise.all(members.map((member) => askNode(run, member))),
+    nodes,
+    advice: advised?.advice ?? [],
     settings: new Map(config?.settings.map(({ name, value }) => [name, value])),
   };
 }

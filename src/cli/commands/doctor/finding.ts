@@ -54,6 +54,11 @@ export const FINDING_KINDS = [
   'memory_full',
   'keys_evicted',
   'prefix_full',
+  'more_memory',
+  'prefix_misses',
+  'ttl_short',
+  'prefix_evicted',
+  'disk_filling',
   'certificate_expires',
   'certificates_unusable',
 ] as const;

@@ -6,22 +6,38 @@ import type { ClusterResponse } from '../../../ports/index.js';
 import { isOver, planData, progressLine } from '../../output/plan-text.js';
 import { problemsOf } from '../../output/problems.js';
 import { count } from '../../output/text.js';
+import { countBetween } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { MetricsPage } from '../../runtime/metrics-page.js';
 import { repeat } from '../../runtime/run-on-cluster.js';
 import { describeLoads, loadOf, type PageAt } from './load.js';
+import { showTopKeys } from './top-keys.js';
 
 const HELP = `
 ops/s: commands of clients that the node answered. p50, p99: their latency, as the upper bound of its bucket.
 leads: groups that it leads. lag: log entries that the slowest replica is behind a leader here. log p99: time to
-write and fsync the log.`;
+write and fsync the log.
+
+With --keys: hot keys are estimated from a sample of the last minute, of all protocols, scripts and transactions. Big
+keys are searched in small steps while you look. Keys that you may not read are shown as (hidden).`;
+
+interface TopOptions {
+  readonly keys?: boolean;
+  readonly limit: number;
+  readonly once?: boolean;
+}
 
 export function define(top: Command, { cluster }: CommandSetup): void {
+  top
+    .option('--keys', 'show hot keys and big keys instead of nodes')
+    .option('--limit <COUNT>', 'with --keys: so many of each', countBetween(1, 100), 10)
+    .option('--once', 'look once, and end');
   cluster
-    .define(top, watchLoads, {
+    .define(top, watch, {
       examples: [
         'quorate top                                                   # until Ctrl-C',
+        'quorate top --keys                                            # the hottest and the biggest keys',
         "quorate top --json | jq -c '[.nodes[].operationsPerSecond]'   # a line a second, for programs",
       ],
     })
@@ -31,15 +47,21 @@ export function define(top: Command, { cluster }: CommandSetup): void {
 const EVERY_MS = 1_000;
 
 /** Resolves to the exit code, after Ctrl-C. */
-async function watchLoads(run: CommandRun): Promise<number> {
+async function watch(run: CommandRun, { keys, limit, once = false }: TopOptions): Promise<number | void> {
+  const look = keys === true ? (frame: CommandRun) => showTopKeys(frame, limit, once) : await beginLoads(run);
+  return once ? look(run) : repeat(run, EVERY_MS, look);
+}
+
+/** Reads the first pages, and returns the function that shows the loads since its last call. */
+async function beginLoads(run: CommandRun): Promise<(frame: CommandRun) => Promise<void>> {
   let before = await readPages(run, await run.call('cluster', { forwarded: false }));
   await run.deps.tty.sleep(EVERY_MS);
-  return repeat(run, EVERY_MS, async (frame) => {
+  return async (frame) => {
     const answer = await frame.call('cluster', { forwarded: false });
     const now = await readPages(frame, answer);
     show(frame, answer, before, now);
     before = now;
-  });
+  };
 }
 
 type Pages = ReadonlyMap<NodeId, PageAt>;

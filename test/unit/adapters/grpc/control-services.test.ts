@@ -19,10 +19,10 @@ interface Descriptor {
   readonly nestedType: readonly Descriptor[];
 }
 
-const FILES = ['quorate/v1/control.proto', 'quorate/v1/admin.proto'];
+const FILES = ['quorate/v1/control.proto', 'quorate/v1/admin.proto', 'quorate/v1/monitor.proto'];
 const definitions = loadSync(FILES, { includeDirs: protoFolders(), longs: Number, enums: Number });
 const methods = new Map(
-  ['Control', 'Admin'].flatMap((service) =>
+  ['Control', 'Admin', 'Monitor'].flatMap((service) =>
     Object.values(definitions[`quorate.v1.${service}`] as ServiceDefinition).map((method) => [
       method.path,
       method as MethodDefinition<object, object>,

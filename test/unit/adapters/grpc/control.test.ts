@@ -75,6 +75,42 @@ const SAMPLES: {
     request: { from: INSTANCE, clusterId: 'c' },
     response: { clusterId: 'c', nodeId: 3, state: STATE },
   },
+  events: {
+    request: { afterId: 2 ** 40, sinceMs: 5, limit: 3, kinds: ['alert'], forwarded: true },
+    response: {
+      events: [
+        { id: 1, atMs: 2 ** 41, kind: 'alert', severity: 'error', node: 1, shard: 2, text: 'é', count: 3 },
+      ],
+      lastId: 1,
+      isStale: true,
+    },
+  },
+  recordEvents: { request: { batch: Uint8Array.of(0, 255) }, response: {} },
+  // control-services.test.ts compares the rows of these lists with the proto.
+  topKeys: {
+    request: { limit: 3, withBigKeys: true, forwarded: true },
+    response: {
+      ...{ isSampling: true, windowMs: 1, reads: 2, writes: 3, hot: [], big: [] },
+      ...{ searchedKeys: 4, totalKeys: 5, silentNodes: [6] },
+    },
+  },
+  slowCommands: { request: { limit: 3, forwarded: true }, response: { commands: [], silentNodes: [2] } },
+  clients: { request: { limit: 3, forwarded: true }, response: { clients: [], total: 1, silentNodes: [2] } },
+  slotLoad: {
+    request: { sinceMs: 2 ** 41, forwarded: true },
+    response: {
+      ...{ isSampling: true, stepMs: 1, slotsPerRange: 2, silentNodes: [3] },
+      steps: [{ atMs: 4, reads: [0, 5], writes: [6, 0] }],
+    },
+  },
+  advice: { request: {}, response: { advice: [], windowMs: 1, silentNodes: [2] } },
+  usage: {
+    request: {},
+    response: {
+      ...{ node: 1, windowMs: 2, prefixes: [], memoryBytesMax: 3, memoryItemsMax: 4 },
+      ...{ diskSpareBytes: 5, diskBytesPerHour: 6 },
+    },
+  },
   traceKey: {
     request: { key: Uint8Array.of(0, 255), shard: 3 },
     response: {

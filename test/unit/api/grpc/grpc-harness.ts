@@ -148,6 +148,7 @@ export class GrpcHarness {
   ) {
     this.directory = directory;
     this.server = createCacheServer({
+      slowLog: { isSlow: () => false, remembersKeys: () => false, onSlowOperation: () => undefined },
       gateway,
       directory,
       clock: this.time,

@@ -247,6 +247,9 @@ export class FakeNode implements NodeOperations {
     this.changes.push({ name, value, done });
   }
 
+  readonly slowCommands: NodeOperations['slowCommands'] = (_limit, done) => done([]);
+  readonly advice: NodeOperations['advice'] = (_user, done) => done([]);
+
   writeCheckpoints(done: OperationDone): void {
     this.checkpoints.push(done);
   }

@@ -60,6 +60,7 @@ class LifecycleUnderTest {
       whenDurable: (run: () => void) => void (this.isDurable ? run() : this.waiting.push(run)),
     };
     this.lifecycle = new Lifecycle({
+      events: { record: () => undefined },
       host: host as unknown as Host,
       store: this.store,
       checkpoints: this.checkpoints,

@@ -1,4 +1,5 @@
-/** MEMORY: what takes memory on this node. */
+/** MEMORY: what takes memory on this node, and the cluster's advice. */
+import { must } from '../../../../base/index.js';
 import { Outcome } from '../../../front-end-metrics.js';
 import type { CommandContext } from '../../dispatch/command-context.js';
 import type { CommandSpec } from '../../dispatch/command-spec.js';
@@ -67,14 +68,23 @@ function runStats(c: CommandContext): void {
 
 function runDoctor(c: CommandContext): void {
   const { bytesMax, tableBytes, policy } = c.server.node.facts().memory;
-  let text = `The tables of this node take ${describeBytes(tableBytes)}. No problem was found.\n`;
+  let text = `The tables of this node take ${describeBytes(tableBytes)}, and it has memory to spare.\n`;
   if (bytesMax > 0 && tableBytes > bytesMax * NEARLY_FULL) {
     const next =
       policy === 'noeviction' ? 'Writes that need more are refused.' : 'Keys are evicted for new ones.';
     text = `The tables of this node take ${describeBytes(tableBytes)} of ${describeBytes(bytesMax)}. ${next}\n`;
   }
-  writeVerbatim(c.beginReply(), c.client.version, text);
-  c.endReply(Outcome.ok);
+  const { version, user } = c.client;
+  const reply = c.replyOnceDone();
+  c.server.node.advice(must(user, 'a login').permissions, (advice) =>
+    reply((w) => {
+      const lines = advice.map(({ subject, what, next, commands }) =>
+        [`\n * ${subject}: ${what}.`, `Next: ${next}.`, ...commands].join('\n   '),
+      );
+      writeVerbatim(w, version, text + lines.map((line) => `${line}\n`).join(''));
+      return Outcome.ok;
+    }),
+  );
 }
 
 function runMallocStats(c: CommandContext): void {

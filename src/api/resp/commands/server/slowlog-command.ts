@@ -1,27 +1,46 @@
 /** SLOWLOG: the commands that took longest from their arrival to their reply (statistics/slow-log.ts). */
+import type { ByteWriter } from '../../../../base/index.js';
+import { textOfBytes } from '../../../../kv/index.js';
+import type { SlowCommandInfo } from '../../../../ports/index.js';
 import { Outcome } from '../../../front-end-metrics.js';
-import { textOf } from '../../dispatch/arguments.js';
+import { isWord, textOf } from '../../dispatch/arguments.js';
 import type { CommandContext } from '../../dispatch/command-context.js';
 import type { CommandSpec } from '../../dispatch/command-spec.js';
 import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
 import { parseInteger } from '../../protocol/integers.js';
 import { writeArray, writeBulkBytes, writeBulkText, writeInt } from '../../protocol/reply-writer.js';
 import { Shape } from '../../protocol/result-encoder.js';
+import type { SlowCommand } from '../../statistics/slow-log.js';
 
 const COUNT_DEFAULT = 10;
 const ENTRY_FIELDS = 6;
 
+type Entry = Omit<SlowCommand, 'protocol' | 'user'>;
+
 function runGet(c: CommandContext): void {
   const { args } = c;
-  if (args.count > 3) {
+  const isOfCluster = args.count === 4 && isWord(args, 3, 'cluster');
+  if (args.count > 3 && !isOfCluster) {
     const asked = textOf(args, 1);
     const text = `ERR unknown subcommand or wrong number of arguments for '${asked}'. Try SLOWLOG HELP.`;
     return c.replyErrorBytes(text);
   }
   const count = args.count < 3 ? COUNT_DEFAULT : parseInteger(args.bytes, args.start(2), args.end(2));
   if (!(count >= -1)) return c.replyError('ERR count should be greater than or equal to -1');
-  const entries = c.server.statistics.slowLog.newest(count === -1 ? Infinity : count);
-  const w = c.beginReply();
+  const limit = count === -1 ? Infinity : count;
+  if (!isOfCluster || limit === 0)
+    return c.endReply(writeEntries(c.beginReply(), c.server.statistics.slowLog.newest(limit)));
+  const reply = c.replyOnceDone();
+  c.server.node.slowCommands(limit, (commands) => reply((w) => writeEntries(w, commands.map(entryOf))));
+}
+
+/** Redis' clients expect six fields, so the node is named behind the client. */
+function entryOf({ node, command, args, durationMicros, clientName, ...slow }: SlowCommandInfo): Entry {
+  const texts = [command, ...args.map(textOfBytes)];
+  return { ...slow, micros: durationMicros, args: texts, clientName: `${clientName}@node${node}` };
+}
+
+function writeEntries(w: ByteWriter, entries: readonly Entry[]): Outcome {
   writeArray(w, entries.length);
   for (const entry of entries) {
     writeArray(w, ENTRY_FIELDS);
@@ -33,7 +52,7 @@ function runGet(c: CommandContext): void {
     writeBulkText(w, entry.address);
     writeBulkBytes(w, entry.clientName);
   }
-  c.endReply(Outcome.ok);
+  return Outcome.ok;
 }
 
 function runLength(c: CommandContext): void {
@@ -56,6 +75,8 @@ const SUBCOMMANDS: readonly Subcommand[] = [
     '    Entries are made of:',
     '    id, timestamp, time in microseconds, arguments array, client IP and port,',
     '    client name',
+    'GET <count> CLUSTER',
+    '    The same for all nodes, newest first. The node is named behind the client name.',
     'LEN',
     '    Return the length of the slowlog.',
     'RESET',

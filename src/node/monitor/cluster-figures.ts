@@ -1,0 +1,82 @@
+/** Joins the answers of several nodes into the answer for the cluster. Pure. The first answer is that of the node that was asked. */
+import type { NodeId } from '../../base/index.js';
+import { textOfBytes, usesOf } from '../../kv/index.js';
+import type {
+  ClientInfo,
+  ClientsResponse,
+  HotKey,
+  LoadStep,
+  SlotLoadResponse,
+  SlowCommandsResponse,
+  TopKeysResponse,
+} from '../../ports/index.js';
+
+export interface Answers<T> {
+  readonly answers: readonly [T, ...T[]];
+  readonly silentNodes: readonly NodeId[];
+}
+
+/** Several nodes count the same key when followers answer reads, or the leader has changed. */
+export function joinTopKeys(
+  { answers, silentNodes }: Answers<TopKeysResponse>,
+  limit: number,
+): TopKeysResponse {
+  const hot = new Map<string, HotKey>();
+  for (const row of answers.flatMap((answer) => answer.hot)) {
+    const name = `${row.shard} ${row.database} ${row.keyBytes} ${textOfBytes(row.key)}`;
+    const { reads = 0, misses = 0, writes = 0 } = hot.get(name) ?? {};
+    hot.set(name, {
+      ...row,
+      reads: reads + row.reads,
+      misses: misses + row.misses,
+      writes: writes + row.writes,
+    });
+  }
+  const big = answers.flatMap((answer) => answer.big).sort((a, b) => b.valueBytes - a.valueBytes);
+  return {
+    isSampling: answers[0].isSampling,
+    windowMs: Math.max(...answers.map(({ windowMs }) => windowMs)),
+    reads: sumOf(answers, 'reads'),
+    writes: sumOf(answers, 'writes'),
+    hot: [...hot.values()].sort((a, b) => usesOf(b) - usesOf(a)).slice(0, limit),
+    big: big.slice(0, limit),
+    searchedKeys: sumOf(answers, 'searchedKeys'),
+    totalKeys: sumOf(answers, 'totalKeys'),
+    silentNodes,
+  };
+}
+
+export function joinSlowCommands(
+  { answers, silentNodes }: Answers<SlowCommandsResponse>,
+  limit: number,
+): SlowCommandsResponse {
+  const commands = answers.flatMap((answer) => answer.commands).sort((a, b) => b.atMs - a.atMs);
+  return { commands: commands.slice(0, limit), silentNodes };
+}
+
+export function joinClients(
+  { answers, silentNodes }: Answers<ClientsResponse>,
+  limit: number,
+): ClientsResponse {
+  const busierFirst = (a: ClientInfo, b: ClientInfo): number =>
+    b.pendingCommands - a.pendingCommands || b.unsentBytes - a.unsentBytes || a.idleMs - b.idleMs;
+  const clients = answers.flatMap((answer) => answer.clients).sort(busierFirst);
+  return { clients: clients.slice(0, limit), total: sumOf(answers, 'total'), silentNodes };
+}
+
+export function joinSlotLoads({ answers, silentNodes }: Answers<SlotLoadResponse>): SlotLoadResponse {
+  const steps = new Map<number, LoadStep>();
+  for (const { atMs, reads, writes } of answers.flatMap((answer) => answer.steps)) {
+    const before = steps.get(atMs);
+    steps.set(atMs, { atMs, reads: added(reads, before?.reads), writes: added(writes, before?.writes) });
+  }
+  return { ...answers[0], steps: [...steps.values()].sort((a, b) => a.atMs - b.atMs), silentNodes };
+}
+
+function added(counts: readonly number[], others: readonly number[] = []): number[] {
+  return counts.map((count, at) => count + (others[at] ?? 0));
+}
+
+function sumOf<Field extends string>(rows: readonly Record<Field, number>[], field: Field): number {
+  return rows.reduce((sum, row) => sum + row[field], 0);
+}

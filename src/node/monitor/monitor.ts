@@ -1,0 +1,165 @@
+/**
+ * The part of a node that lets people see the cluster (docs/monitoring.md): it records events, samples keys, and answers the calls
+ * of ports/calls/monitor-calls.ts by asking all nodes. No read or write waits for any of this.
+ */
+import { EVENTS_SINCE, type MonoMs, type NodeId } from '../../base/index.js';
+import type { Replica } from '../../group/index.js';
+import type { MetaState } from '../../meta/index.js';
+import type { ControlMethods, EventsRequest, TopKeysRequest } from '../../ports/index.js';
+import type { RoleChange } from '../../raft/index.js';
+import type { Answered } from '../cluster/node-calls.js';
+import type { NodeService } from '../node-service.js';
+import { adviceFor } from './advice/advice.js';
+import { DiskTrend } from './advice/disk-trend.js';
+import { BigKeys, TOP_KEYS_MAX, type BigKeysDeps } from './big-keys.js';
+import {
+  joinClients,
+  joinSlotLoads,
+  joinSlowCommands,
+  joinTopKeys,
+  type Answers,
+} from './cluster-figures.js';
+import { AlertEvents, type AlertEventsDeps } from './events/alert-events.js';
+import { answerEvents, type EventReaderDeps } from './events/event-reader.js';
+import { EventSender, type EventSenderDeps } from './events/event-sender.js';
+import { MemberEvents, type MemberEventsDeps } from './events/member-events.js';
+import { NodeEvents, type NodeEventsDeps } from './events/node-events.js';
+import { KeySampling } from './key-sampling.js';
+import { NodeFigures, type NodeFiguresDeps } from './node-figures.js';
+
+const CALL_MS = 3000;
+
+export type MonitorDeps = EventSenderDeps &
+  EventReaderDeps &
+  NodeEventsDeps &
+  MemberEventsDeps &
+  AlertEventsDeps &
+  BigKeysDeps &
+  Omit<NodeFiguresDeps, 'sampling' | 'bigKeys' | 'diskTrend'>;
+
+type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'usage';
+type Request<M extends Surveyed> = ControlMethods[M]['request'];
+type Response<M extends Surveyed> = ControlMethods[M]['response'];
+
+export class Monitor implements NodeService {
+  readonly sender: EventSender;
+  readonly figures: NodeFigures;
+  private readonly nodeEvents: NodeEvents;
+  private readonly sampling: KeySampling;
+  private readonly bigKeys: BigKeys;
+  private readonly polled: readonly { poll(nowMs: MonoMs): void }[];
+
+  constructor(private readonly deps: MonitorDeps) {
+    const diskTrend = new DiskTrend(deps.metrics);
+    const sampling = (this.sampling = new KeySampling(deps));
+    const bigKeys = (this.bigKeys = new BigKeys(deps));
+    this.figures = new NodeFigures({ ...deps, sampling, bigKeys, diskTrend });
+    this.nodeEvents = new NodeEvents(deps);
+    this.sender = new EventSender(deps);
+    const watchers = [this.nodeEvents, new MemberEvents(deps), new AlertEvents(deps)];
+    this.polled = [sampling, diskTrend, ...watchers, this.sender];
+    deps.access.control.onLoginRefused = (user, { protocol, address }) => {
+      const who = user === '' ? 'an unknown user' : `user ${user}`;
+      deps.events.record('login_refused', `a login of ${who} from ${address} (${protocol}) was refused`);
+    };
+  }
+
+  onMap(state: MetaState): void {
+    this.sampling.onMap(state);
+  }
+
+  onRole(replica: Replica, change: RoleChange): void {
+    this.nodeEvents.onRole(replica, change);
+  }
+
+  poll(nowMs: MonoMs): void {
+    for (const part of this.polled) part.poll(nowMs);
+  }
+
+  /** The node begins to stop. It doesn't wait for the event, which is lost if the meta group can't take it at once. */
+  onLeaving(): void {
+    this.deps.events.record('node_stopping', `node ${this.deps.nodeId} was told to stop`);
+    this.sender.send();
+  }
+
+  stop(): void {
+    this.bigKeys.stop();
+  }
+
+  events(request: EventsRequest, reply: Answered<'events'>): void {
+    answerEvents(this.deps, request, reply);
+  }
+
+  topKeys({ limit, withBigKeys, forwarded }: TopKeysRequest, reply: Answered<'topKeys'>): void {
+    const request = { limit: TOP_KEYS_MAX, withBigKeys, forwarded: true };
+    const here = (done: (own: Response<'topKeys'>) => void): void => this.figures.topKeys(withBigKeys, done);
+    this.survey('topKeys', forwarded ? null : request, here, (all) =>
+      reply(null, joinTopKeys(all, Math.min(limit || 20, TOP_KEYS_MAX))),
+    );
+  }
+
+  slowCommands(asked: Request<'slowCommands'>, reply: Answered<'slowCommands'>): void {
+    const limit = Math.min(asked.limit || 50, 1000);
+    this.survey(
+      'slowCommands',
+      asked.forwarded ? null : { limit, forwarded: true },
+      (done) => done(this.figures.slowCommands(limit)),
+      (all) => reply(null, joinSlowCommands(all, limit)),
+    );
+  }
+
+  clients(asked: Request<'clients'>, reply: Answered<'clients'>): void {
+    const limit = Math.min(asked.limit || 200, 10_000);
+    this.survey(
+      'clients',
+      asked.forwarded ? null : { limit, forwarded: true },
+      (done) => done(this.figures.clients()),
+      (all) => reply(null, joinClients(all, limit)),
+    );
+  }
+
+  slotLoad({ sinceMs, forwarded }: Request<'slotLoad'>, reply: Answered<'slotLoad'>): void {
+    this.survey(
+      'slotLoad',
+      forwarded ? null : { sinceMs, forwarded: true },
+      (done) => done(this.figures.slotLoad(sinceMs)),
+      (all) => reply(null, joinSlotLoads(all)),
+    );
+  }
+
+  advice(reply: Answered<'advice'>): void {
+    this.survey(
+      'usage',
+      {},
+      (done) => done(this.figures.usage()),
+      ({ answers, silentNodes }) => reply(null, { ...adviceFor(answers, this.deps.view.state), silentNodes }),
+    );
+  }
+
+  /** Collects the answer of this node, and unless `request` is null those of all other members that it hears. */
+  private survey<M extends Surveyed>(
+    method: M,
+    request: Request<M> | null,
+    here: (done: (own: Response<M>) => void) => void,
+    done: (all: Answers<Response<M>>) => void,
+  ): void {
+    const { nodeId, view, calls, liveness } = this.deps;
+    const answers: Response<M>[] = [];
+    const silentNodes: NodeId[] = [];
+    const others = view.state.nodes.filter(({ id, state }) => id !== nodeId && state !== 'removed');
+    let left = request === null ? 1 : 1 + others.length;
+    const onAnswer = (node: NodeId, answer: Response<M> | null): void => {
+      if (answer === null) silentNodes.push(node);
+      else if (node === nodeId) answers.unshift(answer);
+      else answers.push(answer);
+      if (--left > 0) return;
+      done({ answers: answers as [Response<M>], silentNodes: silentNodes.sort((a, b) => a - b) });
+    };
+    here((own) => onAnswer(nodeId, own));
+    if (request === null) return;
+    for (const { id, versions } of others) {
+      if (versions.max < EVENTS_SINCE || !liveness.isAlive(id)) onAnswer(id, null);
+      else calls.ask(id, method, request, CALL_MS, (_, answer) => onAnswer(id, answer));
+    }
+  }
+}

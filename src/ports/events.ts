@@ -1,0 +1,46 @@
+/** The kinds of the cluster's events, and how a part of a node records one (docs/decisions/0064-events.md). */
+import type { GroupId, NodeId } from '../base/index.js';
+
+export type EventSeverity = 'info' | 'warning' | 'error';
+
+/** The names are stored, and programs rely on them. docs/monitoring.md says what each means. */
+export const EVENT_SEVERITIES = {
+  cluster_founded: 'info',
+  cluster_recovered: 'warning',
+  upgrade: 'info',
+  node_joined: 'info',
+  node_started: 'info',
+  node_stopping: 'info',
+  node_down: 'error',
+  node_back: 'info',
+  node_state: 'info',
+  election: 'info',
+  plan_begun: 'info',
+  plan_state: 'info',
+  move: 'info',
+  checkpoint: 'info',
+  disk_full: 'error',
+  disk_freed: 'info',
+  login_refused: 'warning',
+  setting: 'info',
+  users: 'info',
+  alert: 'error',
+  alert_over: 'info',
+  replica_repaired: 'warning',
+} as const satisfies Record<string, EventSeverity>;
+export type ClusterEventKind = keyof typeof EVENT_SEVERITIES;
+
+export interface EventSubject {
+  /** Default: the node that records the event. 0: none. */
+  readonly node?: NodeId;
+  /** Default: none. */
+  readonly shard?: GroupId;
+}
+
+export interface EventRecorder {
+  /**
+   * Adds an event to the cluster's list within about a second. It never fails or waits, and may be called at any rate: many
+   * events of one kind are folded into one. `text` is a short sentence without a full stop. It must name no key and no secret.
+   */
+  record(kind: ClusterEventKind, text: string, about?: EventSubject): void;
+}

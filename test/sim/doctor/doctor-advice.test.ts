@@ -1,0 +1,99 @@
+/** The advice of `quorate doctor` under a simulated load, and whether following it brings what it promises. */
+import { afterEach, expect, test, vi } from 'vitest';
+import { Prng } from '../../../src/base/index.js';
+import { DoctorWorld } from '../worlds/doctor-world.js';
+
+const RUN = { timeout: 200_000 };
+const ROUND_KEYS = 200;
+
+afterEach(() => void vi.unstubAllEnvs());
+
+/** Reads random keys and writes those that miss, as an application does. Returns the hit rate in percent. */
+function useCache(
+  world: DoctorWorld,
+  prefix: string,
+  keyCount: number,
+  rounds: number,
+  pauseMs = 50,
+): number {
+  const prng = new Prng(world.loop.now());
+  let misses = 0;
+  for (let round = 0; round < rounds; round++) {
+    const keys = Array.from({ length: ROUND_KEYS }, () => `${prefix}${prng.below(keyCount)}`);
+    const found = world.ask(...keys.map((key) => ['GET', key]));
+    const missed = keys.filter((_, at) => !found[at]?.includes('cached'));
+    if (missed.length > 0) world.ask(['MSET', ...missed.flatMap((key) => [key, 'cached'])]);
+    misses += missed.length;
+    world.run(pauseMs);
+  }
+  return 100 * (1 - misses / (rounds * ROUND_KEYS));
+}
+
+test('finding more_memory, prefix_evicted: the hit rate rises as it was foretold', RUN, async () => {
+  const world = await DoctorWorld.settled(2, 1);
+  world.set('memory.maxItems', '2000');
+  world.set('eviction.policy', 'lfu');
+  world.run(40_000);
+  useCache(world, 'user:', 3600, 25);
+  // A change of the policy begins the measurement anew, now with a cache that is full.
+  world.set('eviction.policy', 'lru');
+  const before = useCache(world, 'user:', 3600, 75);
+  const finding = await world.find('more_memory');
+  const [now = 0, , , doubled = 0] = (finding.what.match(/\d+(?= %)/g) ?? []).map(Number);
+  expect(before).toBeLessThan(65);
+  expect(Math.abs(now - before)).toBeLessThan(6);
+  expect(finding.commands).toEqual([expect.stringMatching(/^quorate config set memory\.maxItems 4000 /)]);
+  const evicted = await world.find('prefix_evicted');
+  expect(evicted.what).toMatch(/^user:\*: about \d+ keys .* 100 % of all/);
+
+  await world.follow(finding);
+  world.run(40_000);
+  useCache(world, 'user:', 3600, 50);
+  // The estimate is cautious at first: it knows nothing of keys that were evicted before the measurement began.
+  expect(doubled).toBeGreaterThan(before + 20);
+  expect(useCache(world, 'user:', 3600, 10)).toBeGreaterThan(doubled - 5);
+  await world.untilGone('more_memory', 'prefix_evicted');
+
+  await world.follow(evicted);
+  world.set('memory.maxItems', '1000');
+  world.run(40_000);
+  expect(world.ask(['DBSIZE']).join()).toMatch(/3\d\d\d/);
+});
+
+test('finding ttl_short, prefix_misses: a longer time to live halves the misses', RUN, async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  await world.type(`quorate rules set 'page:*' --ttl 2s --yes --endpoint ${world.three[0].settings.grpc}`);
+  world.run(2_000);
+  const before = useCache(world, 'page:', 500, 60, 250);
+  const finding = await world.find('ttl_short');
+  expect(finding.what).toMatch(/^page:\*: .*The keys live for 2s/);
+  expect((await world.find('prefix_misses')).what).toMatch(/^page:\*: .* 100 % of all misses/);
+
+  expect(world.ask(['MEMORY', 'DOCTOR']).join()).toContain("quorate rules set 'page:*' --ttl 8s");
+  world.ask(['ACL', 'SETUSER', 'eve', 'on', '>pw', '+quorate|metrics', '+quorate|status', '+memory']);
+  expect(world.ask(['AUTH', 'eve', 'pw'], ['MEMORY', 'DOCTOR']).join()).toMatch(/^(?!.*page:).*may not read/);
+  vi.stubEnv('QUORATE_USER', 'eve');
+  vi.stubEnv('QUORATE_PASSWORD', 'pw');
+  expect((await world.find('ttl_short')).what).toMatch(/^a prefix that you may not read: /);
+  expect(JSON.stringify(await world.examine())).not.toContain('page:');
+  vi.unstubAllEnvs();
+
+  await world.follow(finding);
+  useCache(world, 'page:', 500, 10, 250);
+  expect(100 - useCache(world, 'page:', 500, 60, 250)).toBeLessThan((100 - before) / 2);
+});
+
+test('finding disk_filling: the time that is left is foretold, and the node is drained', RUN, async () => {
+  const world = await DoctorWorld.settled(1, 3, { nodes: 4 });
+  const { disk, nodeId, settings } = world.three[0];
+  const reserve = Number(/quorate_disk_reserve_bytes (\d+)/.exec(world.pageAt(settings.http) ?? '')?.[1]);
+  const bytesPerMinute = Math.floor((disk.freeBytes - reserve) / (17 + 600));
+  for (let minute = 0; minute < 17; minute++) {
+    disk.freeBytes -= bytesPerMinute;
+    world.run(60_000);
+  }
+  const finding = await world.find('disk_filling');
+  expect(finding.what).toMatch(new RegExp(`^node ${nodeId}: its disk will be full in about (9|10|11)h`));
+  await world.follow(finding);
+  await world.find('node_drained');
+});

@@ -1,0 +1,149 @@
+/** The cluster's events in a simulated cluster: what is recorded, that it is recorded once, and what it costs. */
+import { afterEach, expect, test, vi } from 'vitest';
+import { META_GROUP } from '../../../src/base/index.js';
+import { createNode } from '../../../src/node/index.js';
+import type { ClusterEvent, EventsResponse } from '../../../src/ports/index.js';
+import type { Machine } from '../world/cluster.js';
+import { DoctorWorld } from '../worlds/doctor-world.js';
+
+const RUN = { timeout: 120_000 };
+
+afterEach(() => void vi.unstubAllEnvs());
+
+function firstUp(world: DoctorWorld): Machine {
+  return world.cluster.machines.find(({ life }) => life !== null) as Machine;
+}
+
+async function eventsAt(world: DoctorWorld, machine = firstUp(world)): Promise<EventsResponse> {
+  const { out } = await world.type(`quorate events --limit 2000 --json --endpoint ${machine.settings.grpc}`);
+  const { stale, ...answer } = JSON.parse(out) as EventsResponse & { stale: boolean };
+  return { ...answer, isStale: stale };
+}
+
+async function ofKind(world: DoctorWorld, ...kinds: string[]): Promise<ClusterEvent[]> {
+  return (await eventsAt(world)).events.filter(({ kind }) => kinds.includes(kind));
+}
+
+async function textsOf(world: DoctorWorld, ...kinds: string[]): Promise<string[]> {
+  return (await ofKind(world, ...kinds)).map(({ text }) => text);
+}
+
+function metaIndex(world: DoctorWorld): number {
+  const replicas = world.cluster.status(world.leaderOf(META_GROUP))?.replicas ?? [];
+  return replicas.find(({ group }) => group === META_GROUP)?.lastIndex ?? NaN;
+}
+
+test('starts, ends, settings, moves, checkpoints, full disks and alerts are listed once', RUN, async () => {
+  const world = await DoctorWorld.settled(2, 1);
+  const type = (words: string): Promise<unknown> =>
+    world.type(`quorate ${words} --yes --endpoint ${firstUp(world).settings.grpc}`);
+  await type('config set eviction.policy lfu');
+  expect(await textsOf(world, 'setting')).toEqual(['eviction.policy is lfu now, and was not set']);
+
+  const leader = world.leaderOf(META_GROUP);
+  world.cluster.crash(leader, 'kill');
+  world.run(15_000);
+  world.cluster.start(leader);
+  world.run(10_000);
+  expect((await textsOf(world, 'node_down', 'node_started', 'node_back')).sort()).toEqual([
+    `node ${leader.nodeId} answers again`,
+    `node ${leader.nodeId} does not answer`,
+    `node ${leader.nodeId} was started again`,
+  ]);
+
+  world.ask(['SET', 'a', '1'], ['SET', 'b', '1']);
+  await type('shard checkpoint 1');
+  const { disk, nodeId } = world.three[1];
+  const { freeBytes } = disk;
+  disk.freeBytes = 1;
+  world.run(4_000);
+  disk.freeBytes = freeBytes;
+  world.run(4_000);
+  expect(await textsOf(world, 'checkpoint')).toContain('node 1 wrote a checkpoint of shard 1');
+  expect(await ofKind(world, 'disk_full', 'disk_freed')).toMatchObject([
+    { kind: 'disk_full', severity: 'error', node: nodeId },
+    { kind: 'disk_freed', severity: 'info', node: nodeId },
+  ]);
+
+  let secondsLeft = 60;
+  world.three[2].life?.metrics.gaugeValue('tls_certificate_seconds_left', '', () => secondsLeft);
+  world.run(12_000);
+  secondsLeft = 1e9;
+  world.cluster.add();
+  world.run(30_000);
+  expect(await textsOf(world, 'alert', 'alert_over')).toEqual([
+    'QuorateCertificateExpires on node 3: a certificate expires within two weeks',
+    'QuorateCertificateExpires on node 3 is over',
+  ]);
+  expect((await textsOf(world, 'node_joined', 'plan_begun', 'move', 'plan_state')).join('\n')).toMatch(
+    /^node 4 joined.*plan \d \(rebalance\) began.*shard \d moved from node \d to node 4.*\(rebalance\) is done/s,
+  );
+  // The new node has no replica of the meta group.
+  const { events } = await eventsAt(world, world.machineOf(4));
+  expect(events.map(({ id }) => id)).toEqual(events.map((_, at) => at + 1));
+  expect(events[0]?.kind).toBe('cluster_founded');
+});
+
+test('events outlast a power loss, and can be read while the meta group has no majority', RUN, async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  await world.type(`quorate shard checkpoint meta --endpoint ${firstUp(world).settings.grpc}`);
+  world.run(3_000);
+  const before = await eventsAt(world);
+  for (const machine of world.three) world.cluster.crash(machine, 'power');
+  for (const machine of world.three) world.cluster.start(machine);
+  world.run(10_000);
+  for (const machine of world.three.slice(1)) world.cluster.crash(machine, 'kill');
+  world.run(10_000);
+  const after = await eventsAt(world);
+  expect([before.isStale, after.isStale]).toEqual([false, true]);
+  expect(after.events.slice(0, before.events.length)).toEqual(before.events);
+  expect(after.events.filter(({ kind }) => kind === 'node_started')).toHaveLength(3);
+});
+
+test('many elections make few entries, and an idle cluster makes none', RUN, async () => {
+  const world = await DoctorWorld.settled(96, 3);
+  const [index, { lastId }] = [metaIndex(world), await eventsAt(world)];
+  world.cluster.crash(world.three[2], 'kill');
+  world.run(15_000);
+  const elections = (await ofKind(world, 'election')).filter(({ id }) => id > lastId);
+  expect(elections.length).toBeGreaterThan(0);
+  expect(elections.length).toBeLessThan(8);
+  expect(metaIndex(world) - index).toBeLessThan(12);
+
+  world.cluster.start(world.three[2]);
+  world.run(60_000);
+  const idleIndex = metaIndex(world);
+  world.run(30_000);
+  await eventsAt(world);
+  expect(metaIndex(world)).toBe(idleIndex);
+  const replicas = world.three.flatMap((machine) => world.cluster.status(machine)?.replicas ?? []);
+  expect(replicas.filter(({ quiesced }) => !quiesced)).toEqual([]);
+});
+
+test('a storm of refused logins is folded, and names no password', RUN, async () => {
+  const world = await DoctorWorld.settled(1, 4);
+  world.ask(['ACL', 'SETUSER', 'ann', 'on', '>right']);
+  const index = metaIndex(world);
+  let refused = 0;
+  for (let second = 0; second < 40; second++) {
+    const answers = world.ask(['AUTH', second % 2 === 0 ? 'ann' : 'hunter2', 'hunter2']);
+    refused += answers.filter((answer) => !answer.includes('OK')).length;
+    world.run(1_000);
+  }
+  world.run(90_000);
+  const events = await ofKind(world, 'login_refused');
+  expect(refused).toBe(40);
+  expect(events.reduce((sum, { count }) => sum + count, 0)).toBe(refused);
+  expect(metaIndex(world) - index).toBeLessThan(10);
+  expect(events[0]?.text).toMatch(/^a login of user ann from \S+ \(resp\) was refused$/);
+  expect(JSON.stringify(events)).not.toContain('hunter2');
+});
+
+test('a cluster of version 5 keeps no events', RUN, async () => {
+  const world = await DoctorWorld.settled(1, 5, {
+    createNode: (ports, settings) => createNode(ports, settings, { versions: { min: 1, max: 5 } }),
+  });
+  world.set('rebalance', 'manual');
+  world.run(3_000);
+  expect((await eventsAt(world)).events).toEqual([]);
+});

@@ -1,0 +1,116 @@
+/** Hot keys, big keys, the load of slots, slow commands and clients of a simulated cluster, and who may see the names of keys. */
+import { afterEach, expect, test, vi } from 'vitest';
+import { encodeUtf8, slotOfKey } from '../../../src/base/index.js';
+import type { ControlMethod, ControlMethods } from '../../../src/ports/index.js';
+import { DoctorWorld } from '../worlds/doctor-world.js';
+
+const RUN = { timeout: 120_000 };
+
+afterEach(() => void vi.unstubAllEnvs());
+
+interface TopKeys {
+  readonly sampling: boolean;
+  readonly hot: readonly { readonly key: string; readonly hidden: boolean }[];
+  readonly big: readonly { readonly key: string; readonly valueBytes: number }[];
+  readonly silentNodes: readonly number[];
+}
+
+const type = (world: DoctorWorld, words: string): ReturnType<DoctorWorld['type']> =>
+  world.type(`quorate ${words} --endpoint ${world.three[1].settings.grpc}`);
+const topKeys = async (world: DoctorWorld): Promise<TopKeys> =>
+  JSON.parse((await type(world, 'top --keys --once --json')).out) as TopKeys;
+const times = (count: number, ...command: string[]): string[][] =>
+  Array.from({ length: count }, () => command);
+
+function call<M extends ControlMethod>(
+  world: DoctorWorld,
+  method: M,
+  request: ControlMethods[M]['request'],
+): ControlMethods[M]['response'] {
+  const answers: ControlMethods[M]['response'][] = [];
+  const { client } = world.network.control(world.loop.owner());
+  client.call(world.three[1].settings.grpc, method, request, 5_000, (_, answer) => {
+    if (answer !== null) answers.push(answer);
+  });
+  world.until(method, 5_000, () => (answers.length > 0 ? null : 'no answer'));
+  return answers[0] as ControlMethods[M]['response'];
+}
+
+test('each use of a key counts once, at whichever node and inside whatever command', RUN, async () => {
+  const world = await DoctorWorld.settled(6, 1);
+  world.ask(...times(9, 'INCR', 'counter'), ...times(7, 'GET', 'counter'), ...times(5, 'GET', 'absent'));
+  world.ask(
+    ['MULTI'],
+    ['GET', 'counter'],
+    ['INCR', 'counter'],
+    ['EXEC'],
+    ['SELECT', '2'],
+    ['GET', 'counter'],
+  );
+  expect((await topKeys(world)).hot).toMatchObject([
+    { key: 'counter', database: 0, reads: 8, writes: 10, misses: 0 },
+    { key: 'absent', reads: 5, misses: 5 },
+    { key: 'counter', database: 2, reads: 1, misses: 1 },
+  ]);
+  const { steps, slotsPerRange } = call(world, 'slotLoad', { sinceMs: 0, forwarded: false });
+  const range = Math.floor(slotOfKey(encodeUtf8('counter')) / slotsPerRange);
+  expect(steps.reduce((sum, { writes }) => sum + (writes[range] ?? 0), 0)).toBe(10);
+
+  world.run(75_000);
+  expect((await topKeys(world)).hot).toEqual([]);
+  world.set('keys.sampling', 'off');
+  world.run(2_000);
+  world.ask(['GET', 'counter']);
+  expect(await topKeys(world)).toMatchObject({ sampling: false, hot: [] });
+});
+
+test('big keys are found after a restart, and with a node that is down', RUN, async () => {
+  const world = await DoctorWorld.settled(4, 2);
+  const small = Array.from({ length: 30_000 }, (_, i) => [`small:${i}`, 'x']);
+  world.ask(['MSET', ...small.flat()], ...[1, 2, 3, 4].map((n) => ['SET', `big:${n}`, 'x'.repeat(1000 * n)]));
+  for (const machine of world.three) world.restart(machine);
+  world.cluster.crash(world.three[2], 'kill');
+  world.run(10_000);
+  const { big, silentNodes } = await topKeys(world);
+  expect(big.slice(0, 5).map(({ valueBytes }) => valueBytes)).toEqual([4000, 3000, 2000, 1000, 1]);
+  expect(silentNodes).toEqual([3]);
+  world.ask(['DEL', 'big:4']);
+  expect((await topKeys(world)).big[0]?.key).toBe('big:3');
+});
+
+test(
+  'slow commands and clients of all nodes are listed; names only for those who may read them',
+  RUN,
+  async () => {
+    const world = await DoctorWorld.settled(2, 3);
+    world.ask(['CONFIG', 'SET', 'slowlog-log-slower-than', '0'], ['CLIENT', 'SETNAME', 'shop']);
+    world.ask(['SET', 'open:1', 'a']);
+    world.ask(['SET', 'secret:\x1b[2J', 'bb']);
+    world.ask([
+      'ACL',
+      'SETUSER',
+      'eve',
+      'on',
+      '>pw',
+      '+get',
+      '%R~open:*',
+      '+quorate|metrics',
+      '+client|list',
+    ]);
+    world.run(1_000);
+    expect((await type(world, 'slowlog')).out).toMatch(/ 1 +resp +default +\S+ +set "secret:\\x1b\[2J" bb/);
+    expect(world.ask(['SLOWLOG', 'GET', '-1', 'CLUSTER']).join()).toMatch(/open:1.*shop@node1/);
+    expect((await type(world, 'clients')).out).toMatch(/^1 +resp +\S+ +default .* shop/m);
+    expect((await type(world, 'clients')).out).toMatch(/^2 +grpc +\S+ +default/m);
+    expect((await type(world, 'top --keys --once')).out).toContain('"secret:\\x1b[2J"');
+
+    vi.stubEnv('QUORATE_USER', 'eve');
+    vi.stubEnv('QUORATE_PASSWORD', 'pw');
+    const seen = await topKeys(world);
+    expect(seen.big).toMatchObject([{ key: '', hidden: true, valueBytes: 2 }, { key: 'open:1' }]);
+    const slow = (await type(world, 'slowlog --json')).out;
+    expect(slow).toContain('"set"');
+    expect(JSON.stringify(seen) + slow).not.toContain('secret');
+    expect((await type(world, 'events')).err).toContain('lacks the right +quorate|events');
+  },
+);

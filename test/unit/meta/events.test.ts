@@ -1,0 +1,107 @@
+/** The list of events: its bounds, repeated batches, its place in snapshots, and its bytes. */
+import { readFileSync } from 'node:fs';
+import { expect, it } from 'vitest';
+import { ByteReader, ByteWriter, ENTRY_VERSION, fromHex, toHex } from '../../../src/base/index.js';
+import { decodeEventBatch, type EventBatch } from '../../../src/meta/events/event-batch.js';
+import {
+  encodeBootstrap,
+  encodeEventBatch,
+  encodeRecordEvents,
+  EventList,
+  EVENTS_MAX,
+  eventText,
+  MetaMachine,
+  type NewEvent,
+} from '../../../src/meta/index.js';
+import { selectEvents } from '../../../src/node/monitor/events/event-reader.js';
+import { makeState } from '../../support/loop/meta.js';
+
+const GOLDEN = JSON.parse(readFileSync(new URL('../../golden/events-v1.json', import.meta.url), 'utf8')) as {
+  recordEvents: string;
+  eventList: string;
+};
+
+const event = (kind: string): NewEvent => ({ atMs: 2 ** 40, kind, node: 2, shard: 3, count: 4, text: 'é' });
+const batch = (bootNumber: number, sequence: number, sender = 1): EventBatch => {
+  return { sender, bootNumber, sequence, events: [event('alert')] };
+};
+
+function apply(machine: MetaMachine, command: Uint8Array): void {
+  const w = new ByteWriter();
+  w.u8(ENTRY_VERSION);
+  w.u64(1);
+  w.u32(1);
+  w.u32(command.length);
+  w.bytes(command);
+  machine.apply(1, 1, w.take(), null);
+}
+
+function machineOf(clusterVersion: number, ...batches: EventBatch[]): MetaMachine {
+  const machine = new MetaMachine(() => undefined);
+  apply(machine, encodeBootstrap({ ...makeState(3), clusterVersion }));
+  for (const each of batches) apply(machine, encodeRecordEvents(encodeEventBatch(each)));
+  return machine;
+}
+
+it('a flood of one kind pushes out no other', () => {
+  const list = new EventList();
+  list.add(event('node_down'));
+  for (let i = 0; i < 2 * EVENTS_MAX; i++) list.add(event('checkpoint'));
+  expect(list.all).toHaveLength(EVENTS_MAX);
+  expect([list.all[0]?.kind, list.all[1]?.id]).toEqual(['node_down', EVENTS_MAX + 3]);
+});
+
+it('a batch counts once, also after a snapshot, and makes no new map', () => {
+  const machine = machineOf(6, batch(1, 1), batch(1, 1), batch(2, 1), batch(1, 2), batch(1, 1, 99));
+  expect(machine.events.all.map(({ kind }) => kind)).toEqual(['cluster_founded', 'alert', 'alert']);
+  expect(machine.state).toEqual(machineOf(6).state);
+  expect(machine.stateHash()).not.toBe(machineOf(6).stateHash());
+
+  const copy = new MetaMachine(() => undefined);
+  const [source, loader] = [machine.snapshot(), copy.loader()];
+  for (let chunk = source.next(1); chunk !== null; chunk = source.next(1)) loader.push(chunk);
+  loader.finish();
+  apply(copy, encodeRecordEvents(encodeEventBatch(batch(2, 1))));
+  expect([copy.events.all, copy.stateHash()]).toEqual([machine.events.all, machine.stateHash()]);
+});
+
+it('an older cluster and a malformed batch add nothing', () => {
+  expect(machineOf(5, batch(1, 1)).events.lastId).toBe(0);
+  const malformed = { ...batch(1, 1), events: [event('alert'), event('<script>')] };
+  expect(machineOf(6, malformed).events.lastId).toBe(1);
+});
+
+it('a text is cut and cleaned so that the meta group takes it', () => {
+  const text = eventText(`\x1bx${'😀'.repeat(200)}`);
+  expect(text).toMatch(/^\?x(😀)+\?…$/u);
+  expect(machineOf(6, { ...batch(1, 1), events: [{ ...event('alert'), text }] }).events.lastId).toBe(2);
+});
+
+it('a watcher gets every event once, page by page', () => {
+  const list = new EventList();
+  for (const kind of ['move', 'alert', 'move', 'move', 'alert']) list.add(event(kind));
+  const page = (afterId: number, isStale = false): [number[], number] => {
+    const request = { afterId, sinceMs: 0, limit: 1, kinds: ['move'], forwarded: false };
+    const { events, lastId } = selectEvents(list, request, isStale);
+    return [events.map(({ id }) => id), lastId];
+  };
+  expect([page(0), page(1), page(3), page(5)]).toEqual([
+    [[4], 4],
+    [[3], 3],
+    [[4], 5],
+    [[], 5],
+  ]);
+  expect([page(9, true), page(9)]).toEqual([
+    [[], 9],
+    [[], 5],
+  ]);
+});
+
+it('has the bytes of the golden file', () => {
+  const list = new EventList();
+  list.addBatch(batch(5, 6), new Set([1]));
+  expect(toHex(encodeRecordEvents(encodeEventBatch(batch(5, 6))))).toBe(GOLDEN.recordEvents);
+  expect(toHex(list.encode())).toBe(GOLDEN.eventList);
+  expect(decodeEventBatch(new ByteReader(fromHex(GOLDEN.recordEvents), 1))).toEqual(batch(5, 6));
+  expect(EventList.decode(fromHex(GOLDEN.eventList)).all).toEqual(list.all);
+});
