@@ -50,6 +50,46 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: keys were dropped before they expired, to free memory for others"
           description: "Next: give the nodes more memory if every key has to stay; silence this alert if the cluster is only a cache."
+      - alert: QuorateMemoryNearlyFull
+        expr: sum by (node) (quorate_cache_bytes) + sum by (node) (quorate_cache_overhead_bytes) > 0.9 * (sum by (node) (quorate_cache_memory_limit_bytes) > 0) unless sum by (node) (increase(quorate_cache_evicted_total[1h])) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: the tables take more than 90 % of `memory.max`, and nothing is evicted: soon writes are refused, or evictions begin"
+          description: "Next: `quorate top --keys` shows the biggest keys; give the nodes more memory, or add nodes."
+      - alert: QuorateSlowAnswers
+        expr: histogram_quantile(0.99, sum by (node, le) (rate(quorate_request_duration_seconds_bucket[5m]))) > 0.25 and sum by (node) (rate(quorate_requests_total[5m])) > 1
+        for: 10m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.node }}: one command in a hundred takes longer than 250 ms"
+          description: "Next: `quorate slowlog` shows which commands, and `quorate top` whether one node or its disk is the cause."
+      - alert: QuorateCommandsFail
+        expr: sum by (node) (rate(quorate_requests_total{outcome=~"failed|unknown"}[5m])) > 0.01 * sum by (node) (rate(quorate_requests_total[5m]))
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.node }}: more than one command in a hundred fails for a reason of the cluster; clients' own mistakes don't count"
+          description: "Next: `quorate events --since 1h` shows what happened, and `quorate doctor` what is wrong now."
+      - alert: QuorateHitRateFell
+        expr: sum by (node) (rate(quorate_cache_get_hits_total[10m])) / (sum by (node) (rate(quorate_cache_get_total[10m])) > 1) < sum by (node) (rate(quorate_cache_get_hits_total[6h])) / sum by (node) (rate(quorate_cache_get_total[6h])) - 0.2
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: the share of reads that hit is 20 points below that of the last six hours"
+          description: "Next: `quorate doctor` says which prefix misses, and whether its keys expire or are evicted."
+      - alert: QuorateDiskFilling
+        expr: predict_linear(quorate_disk_free_bytes[6h], 86400) < quorate_disk_reserve_bytes
+        for: 60m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: if free disk space goes on falling as in the last six hours, the node refuses writes within a day"
+          description: "Next: `quorate doctor` says how much time is left; free or add space."
       - alert: QuorateDiskFull
         expr: quorate_disk_free_bytes < quorate_disk_reserve_bytes
         for: 15s

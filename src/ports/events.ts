@@ -26,6 +26,7 @@ export const EVENT_SEVERITIES = {
   users: 'info',
   alert: 'error',
   alert_over: 'info',
+  replica_differs: 'error',
   replica_repaired: 'warning',
 } as const satisfies Record<string, EventSeverity>;
 export type ClusterEventKind = keyof typeof EVENT_SEVERITIES;

@@ -39,13 +39,11 @@ export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: A
 function servePage(request: HttpRequest, deps: HttpPagesDeps, answer: Answer): void {
   const { ports, logins } = deps;
   switch (request.path) {
-    case '/healthz':
-      answer({
-        status: status.whyDead === '' ? 200 : 503,
-        contentType: 'text/plain',
-        body: `${status.whyDead || 'ok'}\n`,
-      });
+    case '/healthz': {
+      const whyDead = deps.member()?.readiness.whyDead() ?? '';
+      answer({ status: whyDead === '' ? 200 : 503, contentType: 'text/plain', body: `${whyDead || 'ok'}\n` });
       return;
+    }
     case '/readyz': {
       const status = deps.status();
       const { ready, missing, unserved, addressProblems, secretProblems } = status;

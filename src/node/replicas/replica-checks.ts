@@ -16,10 +16,10 @@ import {
 } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import type { AuditRequest, Clock, FenceRequest, Logger } from '../../ports/index.js';
+import type { AuditRequest, Clock, EventRecorder, FenceRequest, Logger } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import type { Answered, NodeCalls } from '../cluster/node-calls.js';
+import { nameOf, type Answered, type NodeCalls } from '../cluster/node-calls.js';
 import { describeOddness, judgeReplicas, type Judgement, type ReplicaState } from './odd-replicas.js';
 import type { ShardVerifier } from './shard-verify.js';
 
@@ -46,6 +46,7 @@ export interface ReplicaChecksDeps {
   readonly verifier: ShardVerifier;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly events: EventRecorder;
   readonly metrics: MetricsRegistry;
 }
 
@@ -192,7 +193,7 @@ export class ReplicaChecks {
     { odd, soundVoters, toFence }: Judgement,
     isComplete: boolean,
   ): void {
-    const { logger } = this.deps;
+    const { logger, events } = this.deps;
     // Without a voter's answer there is nothing to compare with.
     const isFound =
       odd.some(({ isRotten }) => isRotten) || (odd.length > 0 && odd.length + soundVoters.length > 1);
@@ -200,6 +201,10 @@ export class ReplicaChecks {
     if (kind === 'rehash' && isComplete) this.incomplete.delete(group);
     else if (kind === 'rehash') this.incomplete.add(group);
     if (isFound) {
+      for (const state of this.inconsistent.has(group) ? [] : odd) {
+        const text = `the replica of ${nameOf(group)} on node ${state.node} must be rebuilt: ${describeOddness(state)}`;
+        events.record('replica_differs', text, { node: state.node, shard: group });
+      }
       this.inconsistent.add(group);
       logger.error('the replicas of a group are inconsistent', {
         group,

@@ -142,6 +142,7 @@ function guardControlClient(client: ControlClient, life: Lifetime): ControlClien
 function guardRpc(handlers: RpcHandlers, life: Lifetime): RpcHandlers {
   return {
     ready: () => life.run(handlers.ready, false),
+    alive: () => life.run(handlers.alive, false),
     lacksLogin: (caller) => life.run(() => handlers.lacksLogin(caller), true),
     logIn: life.guard((caller, authorization, done) =>
       handlers.logIn(caller, authorization, ({ refusal, control, cache }) =>

@@ -168,7 +168,9 @@ test(
 
 test('a node whose disk stands still is dead after two minutes', { timeout: RUN_MS_MAX }, () => {
   const world = new WatchedWorld(1, 9);
-  const [stalled, ...others] = world.cluster.machines as [Machine, ...Machine[]];
+  world.run(REST_MS);
+  const stalled = world.cluster.machines.find((machine) => machine !== world.leaderOf(0)) as Machine;
+  const others = world.cluster.machines.filter((machine) => machine !== stalled);
   stalled.disk.slowSyncFactor = 1e9;
   world.set('rebalance', 'manual');
   world.run(100_000);

@@ -114,6 +114,7 @@ describe('settings of the cluster', () => {
       memoryItemsMax: 7,
       admission: 'manual',
       replicas: 5,
+      samplesKeys: true,
       rebalance: 'manual',
       movesPerNodeMax: 4,
       movesBytesPerSecondMax: 8 * 1024 ** 2,

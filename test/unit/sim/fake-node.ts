@@ -150,6 +150,7 @@ class FakeNode implements Node {
       clusterId: founded ? 'fake' : '',
       ready: founded,
       missing: [],
+      whyDead: '',
       unserved: [],
       replicas: founded && this.nodeId <= REPLICAS ? replicas : [],
       openPlans: 0,

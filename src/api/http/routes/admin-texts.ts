@@ -2,12 +2,15 @@
 
 /** By the path behind /v1/admin/. */
 export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
+  advice: 'Read what would give more hits, and when disks will be full',
   checkpoint: 'Have every replica of a shard write a checkpoint',
+  clients: 'List the clients of all nodes',
   cluster: 'List all nodes, shards and plans',
   'config/get': 'Read a setting of the cluster',
   'config/list': 'List the settings of the cluster, or its rules by prefix',
   'config/set': 'Change a setting, or a rule by prefix',
   'config/reset': 'Set a setting back to its default, or remove a rule',
+  events: 'List what happened to the cluster',
   init: 'Found a cluster of the servers that wait for one',
   'join-token': 'Make a token with which servers may join',
   'manage/admit': 'Let a node in that asked to join',
@@ -20,7 +23,10 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   'manage/pause': 'Start no more moves of a plan',
   'manage/resume': 'Continue a paused plan',
   'manage/abort': 'Undo what can be undone of a plan, and finish the rest',
+  'slot-load': 'Read the load of the last hour by range of slots',
+  'slow-commands': 'List the slow commands of all nodes',
   status: "Read a node's own status, and its replicas",
+  'top-keys': 'List the keys that are used most, and the largest ones',
   'trace-key': 'Read what one node remembers of requests to delete a key',
   transfer: 'Transfer the leadership of a shard',
   'upgrade/status': 'Read the cluster version, and the versions that the nodes know',
@@ -53,5 +59,7 @@ export const FIELD_DESCRIPTIONS: Readonly<Record<string, string>> = {
   'users.name': 'The user or role.',
   'users.rules': 'The words of ACL SETUSER, such as `on`, `>password` and `role=reader`.',
   'users.lifetimeMs': 'How long the token is valid.',
+  'events.afterId': 'The `lastId` of the last answer, to get what has happened since. 0: the newest events.',
+  sinceMs: 'Only from this time on, in milliseconds since 1970.',
   'joinToken.validMs': 'How long the token is valid.',
 };
