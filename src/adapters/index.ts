@@ -48,3 +48,4 @@ export { SocketAllowLists } from './access/allow-lists.js';
 export { createAuditFiles } from './access/audit-files.js';
 export { authorizationOf } from './grpc/authorization.js';
 export { passwordHasher } from './access/password-hasher.js';
+export { createLoggedAuditFiles, createMemoryStorage } from './memory/memory-storage.js';

@@ -26,3 +26,14 @@ export interface StartProfile {
 
 export const DEFAULT_WEIGHT = 100;
 export const LABELS_MAX = 8;
+
+/**
+ * The instance id of a node with `--storage memory` begins with this, and so does the id of its cluster
+ * (docs/decisions/0061-storage-in-memory.md).
+ */
+export const IN_MEMORY_PREFIX = 'memory-';
+
+/** Whether the node or the cluster with this instance id or cluster id keeps nothing on disk. */
+export function isInMemory(id: string): boolean {
+  return id.startsWith(IN_MEMORY_PREFIX);
+}

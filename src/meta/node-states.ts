@@ -2,7 +2,13 @@
  * Questions about nodes in the meta group's state: whether a node is registered as it reports itself, and whether the
  * cluster can do without it.
  */
-import { COORDINATOR_SINCE, type NodeAddresses, type NodeId, type VersionRange } from '../base/index.js';
+import {
+  COORDINATOR_SINCE,
+  isInMemory,
+  type NodeAddresses,
+  type NodeId,
+  type VersionRange,
+} from '../base/index.js';
 import type { MetaNode, MetaState } from './state.js';
 
 /** Names of the cluster settings that are used here; settings/cluster-settings.ts defines them. */
@@ -29,6 +35,13 @@ export function sameAddresses(a: NodeAddresses, b: NodeAddresses): boolean {
     a.respMoved === b.respMoved &&
     a.http === b.http
   );
+}
+
+/** Whether the node is known never to come back: it was in memory, and a later node has its address. */
+export function hasEnded({ clusterId, nodes }: MetaState, id: NodeId): boolean {
+  const node = isInMemory(clusterId) ? nodes.find((known) => known.id === id) : undefined;
+  if (node === undefined) return false;
+  return nodes.some((other) => other.id > id && other.addresses.peer === node.addresses.peer);
 }
 
 export function withNodeState(state: MetaState, node: NodeId, to: MetaNode['state']): MetaState {

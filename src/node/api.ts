@@ -125,8 +125,13 @@ export interface Node {
   feed(group: GroupId): ChangeSubscriptions | null;
 }
 
-/** Replacements for parts of the node, and cluster versions of another build. For tests. */
 export interface CreateNodeOptions {
+  /**
+   * The node's cluster was in memory, and is lost for good (cluster/cluster-loss.ts). The owner is to end the node, and start a
+   * new one on empty storage. Without this, the node ends with a fatal error.
+   */
+  readonly onClusterLost?: (why: string) => void;
+  /** Replacements for parts of the node, and cluster versions of another build. For tests. */
   readonly createRaft?: typeof createRaft;
   readonly createKv?: typeof createKv;
   readonly versions?: VersionRange;

@@ -45,4 +45,6 @@ export interface ClusterNodeOptions {
   readonly hasRoomFor: (bytes: number) => boolean;
   /** The meta group refuses this start of the node. `wasMember`: the node was removed while it ran. */
   readonly onRefused: (refusal: QuorateError, wasMember: boolean) => void;
+  /** See `CreateNodeOptions`. */
+  readonly onClusterLost: (why: string) => void;
 }

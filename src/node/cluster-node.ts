@@ -34,6 +34,7 @@ import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
 import { Coordination } from './administration/coordination.js';
 import type { ClusterNodeOptions } from './cluster-node-options.js';
+import { ClusterLoss } from './cluster/cluster-loss.js';
 import { ClusterView } from './cluster/cluster-view.js';
 import { Directory } from './cluster/directory.js';
 import { Gossip } from './cluster/gossip.js';
@@ -281,6 +282,7 @@ export class ClusterNode {
       new MetaBootstrap(host, options.state),
       this.book,
       this.seeds,
+      new ClusterLoss({ ...common, served: this.served, unheard }),
       registration,
       new SelfDrain({ ...common, liveness, administration: this.administration }),
       this.hintCache,

@@ -9,6 +9,7 @@
  */
 import {
   assert,
+  IN_MEMORY_PREFIX,
   toHex,
   KNOWN_VERSIONS,
   knowsVersion,
@@ -65,7 +66,7 @@ import {
 import { createFirstReplicas, createLostReplicas } from './replicas/missing-replicas.js';
 import { SecretKeeper } from './secret/secret-keeper.js';
 import { clusterNodeStatus, statusResponse, WAITING_STATUS, withProblems } from './status.js';
-import { UninitialisedNode } from './start/bootstrap.js';
+import { ownClusterOf, UninitialisedNode } from './start/bootstrap.js';
 
 /** More calls than people and tools make while the directory is being opened. */
 const EARLY_CALLS_MAX = 1000;
@@ -305,7 +306,8 @@ class QuorateNode implements Node {
     const { values } = store.recovered;
     const { membership } = identity;
     if (identity.instanceId === null) store.forgetLostReplicas();
-    const instanceId = identity.instanceId ?? toHex(this.ports.entropy.bytes(8));
+    const prefix = this.settings.storage === 'memory' ? IN_MEMORY_PREFIX : '';
+    const instanceId = identity.instanceId ?? prefix + toHex(this.ports.entropy.bytes(8));
     const storedBoot = values.get(VALUE_BOOT);
     this.bootNumber = (storedBoot === undefined ? 0 : decodeNumber(storedBoot)) + 1;
     // The boot number may be among what was lost. The wall clock is ahead of any count of starts.
@@ -388,7 +390,7 @@ class QuorateNode implements Node {
     assert(this.self !== null && this.store !== null, 'identity is known');
     const refusal = refusalToFound(this.store);
     if (refusal !== null) {
-      if (settings.single) {
+      if (settings.single && settings.join.length === 0) {
         done(new QuorateError('REFUSED', `this node can't found a cluster: ${refusal}`));
         return;
       }
@@ -399,6 +401,7 @@ class QuorateNode implements Node {
     this.uninitialisedNode = new UninitialisedNode({
       self: this.self,
       join: settings.join,
+      ownCluster: ownClusterOf(settings),
       refusalToFound: refusal ?? this.access.refusalToFound()?.message ?? null,
       firstUsers: this.access.firstUsers,
       clock: ports.clock,
@@ -414,8 +417,8 @@ class QuorateNode implements Node {
     });
     this.uninitialisedNode.start();
     this.answerEarlyCalls();
-    if (settings.single) this.uninitialisedNode.foundAlone(settings.shards);
-    else for (const problem of this.secret.problems()) ports.logger.warn('no usable join token', { problem });
+    if (!settings.single)
+      for (const problem of this.secret.problems()) ports.logger.warn('no usable join token', { problem });
     done(null);
   }
 
@@ -504,6 +507,7 @@ class QuorateNode implements Node {
       hasRoomFor: (bytes) => this.folder.hasRoomFor(bytes),
       addressProblems: this.addressProblems,
       onRefused: (refusal, wasMember) => this.onRefused(refusal, wasMember),
+      onClusterLost: this.options.onClusterLost ?? ((why) => ports.fatal('refused', why)),
     });
     this.clusterNode = clusterNode;
     this.secret.agree(clusterNode);

@@ -97,6 +97,7 @@ function statusJson(clusterNode: ClusterNode | null, status: NodeStatus): string
     ...(clusterNode === null
       ? {}
       : { settings: leaseSettings(clusterNode.options.settings), diskFailures: diskFailuresOf(clusterNode) }),
+    storage: clusterNode?.options.settings.storage,
     access: clusterNode?.options.access.status(),
     rules: clusterNode?.rules.reports() ?? [],
     mapVersion: state?.mapVersion ?? 0,

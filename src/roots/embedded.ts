@@ -7,7 +7,7 @@ import type { QuorateError } from '../base/index.js';
 import { parseDuration, type Duration } from '../client/index.js';
 import { connect, type CacheClient } from '../sdk.js';
 import { reserveAddresses } from './in-process/free-ports.js';
-import { InProcessNode, READY_MS_DEFAULT, waitUntil } from './in-process/in-process-node.js';
+import { READY_MS_DEFAULT, waitUntil, type InProcessNode } from './in-process/in-process-node.js';
 import {
   checkOptionNames,
   invalidOption,
@@ -16,12 +16,15 @@ import {
   urlsOf,
 } from './in-process/node-settings.js';
 import type { ClientOptions, LogEntry, NodeUrls, Settings } from './in-process/options.js';
+import { RenewedNode } from './in-process/renewed-node.js';
 
 export type { ClientOptions, LogEntry, Settings } from './in-process/options.js';
 
 export interface StartNodeOptions {
   /** The data directory. It is made if there is none. A node that has run in it before goes on as a member of its cluster. */
-  readonly dataDir: string;
+  readonly dataDir?: string;
+  /** `memory`, in place of `dataDir`: no files are written, and each start is a new, empty node. Default: `disk`. */
+  readonly storage?: 'disk' | 'memory';
   /** gRPC addresses of nodes of the cluster to join. Without any, a new node founds a cluster of its own. */
   readonly join?: readonly string[];
   /** From `quorate join-token`, where the cluster demands one. */
@@ -37,7 +40,7 @@ export interface StartNodeOptions {
 }
 
 export interface EmbeddedNode extends NodeUrls {
-  /** As in `quorate status`. */
+  /** As in `quorate status`. It changes when a cluster in memory is lost, and begins anew. */
   readonly id: number;
   /** A connected client. It is closed by `stop`, and not by a fatal error: other nodes may still serve it. */
   readonly client: CacheClient;
@@ -58,32 +61,62 @@ export interface EmbeddedNode extends NodeUrls {
  * address in use, a failing disk, or a cluster that is not ready by the deadline; and as `connect` of the SDK does.
  */
 export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode> {
-  checkOptionNames(options, ['dataDir', 'join', 'joinToken', 'settings', 'client', 'log', 'deadline']);
-  const { dataDir, join = [], joinToken, settings = {}, log = writeToStandardError } = options;
-  if (typeof dataDir !== 'string' || dataDir === '')
+  checkOptionNames(options, [
+    'dataDir',
+    'storage',
+    'join',
+    'joinToken',
+    'settings',
+    'client',
+    'log',
+    'deadline',
+  ]);
+  const {
+    dataDir,
+    storage = 'disk',
+    join = [],
+    joinToken,
+    settings = {},
+    log = writeToStandardError,
+  } = options;
+  if (storage === 'memory' && dataDir !== undefined)
+    throw invalidOption('dataDir', 'a node in memory has no data directory: leave it out');
+  if (storage === 'disk' && (typeof dataDir !== 'string' || dataDir === ''))
     throw invalidOption('dataDir', 'expected the path of a directory');
   const deadlineMs = parseDuration('deadline', options.deadline ?? READY_MS_DEFAULT);
   const given = namesGiven(settings);
-  const own = ['data', 'join', 'single'].find((name) => given.has(name));
+  const own = ['data', 'storage', 'join', 'single'].find((name) => given.has(name));
   if (own !== undefined)
-    throw invalidOption('settings', `${own} follows from the options dataDir and join: leave it out`);
+    throw invalidOption(
+      'settings',
+      `${own} follows from the options dataDir, storage and join: leave it out`,
+    );
 
   const reserved = given.has('grpc') ? null : await reserveAddresses();
-  let node: InProcessNode | null = null;
+  let node: RenewedNode | null = null;
   try {
-    const membership = { data: path.resolve(dataDir), join, single: join.length === 0 };
+    const membership = { data: dataDir && path.resolve(dataDir), storage, join, single: join.length === 0 };
     const loaded = readNodeSettings({ logLevel: 'warn', ...reserved?.addresses }, settings, membership);
-    node = new InProcessNode(loaded, { clock: systemClock, log, joinToken });
+    node = new RenewedNode(loaded, { clock: systemClock, log, joinToken });
     const urls = urlsOf(loaded.settings);
-    const id = await startAndWait(node, deadlineMs);
+    await startAndWait(node.current, deadlineMs);
+    const started = node;
     const client = await connect({ endpoints: [urls.endpoint], ...options.client });
     const ended = node.ended.finally(() => reserved?.release());
-    const stopNode = node.stop.bind(node);
     const stop = async (): Promise<void> => {
-      await stopNode();
+      await started.stop();
       await Promise.all([client.close(), ended]);
     };
-    return { id, ...urls, client, ended, stop, [Symbol.asyncDispose]: stop };
+    return {
+      get id() {
+        return started.id;
+      },
+      ...urls,
+      client,
+      ended,
+      stop,
+      [Symbol.asyncDispose]: stop,
+    };
   } catch (error) {
     await node?.stop();
     await reserved?.release();
@@ -91,14 +124,12 @@ export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode
   }
 }
 
-/** Resolves with the node's id. */
-async function startAndWait(node: InProcessNode, deadlineMs: number): Promise<number> {
+async function startAndWait(node: InProcessNode, deadlineMs: number): Promise<void> {
   await node.start();
   await waitUntil('the node is not ready', deadlineMs, () => {
     if (node.failure !== null) throw node.failure;
     return node.status().missing;
   });
-  return node.status().nodeId;
 }
 
 function writeToStandardError({ level, event, fields }: LogEntry): void {

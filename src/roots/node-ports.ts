@@ -8,7 +8,9 @@ import {
   createGrpcNodeServer,
   createGrpcServer,
   createHttpListeners,
+  createLoggedAuditFiles,
   createLuaEngine,
+  createMemoryStorage,
   createNodeControlClient,
   createSystemEntropy,
   createTcpPeers,
@@ -52,10 +54,15 @@ export interface RealNodePorts extends NodePorts {
   readonly controlClient: ClosableControlClient;
 }
 
-/** Replaces `auto`: half of the machine's memory, divided by the number of nodes that run on it. */
+/** The share of the machine's memory that `auto` gives to tables. A node in memory needs more for its log and checkpoints. */
+const AUTO_MEMORY_RATIOS = { disk: 1 / 2, memory: 1 / 6 };
+
+/** Replaces `auto`: a share of the machine's memory, divided by the number of nodes that run on it. */
 export function resolveMemory(settings: NodeSettings, nodesHere: number): NodeSettings {
   if (settings.memory.max !== 'auto') return settings;
-  const max = Math.floor(machineMemoryBytes() / 2 / Math.max(1, nodesHere));
+  const max = Math.floor(
+    (machineMemoryBytes() * AUTO_MEMORY_RATIOS[settings.storage]) / Math.max(1, nodesHere),
+  );
   return { ...settings, memory: { ...settings.memory, max } };
 }
 
@@ -82,6 +89,7 @@ export function createAuthenticator(
 export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): RealNodePorts {
   const { clock, timers, logger, fatal, metrics, renderMetrics, tls } = deps;
   const plan = memoryPlan(settings.memory.max);
+  const isInMemory = settings.storage === 'memory';
   const entropy = createSystemEntropy();
   const openFiles = openFilesPlan(openFilesLimit());
   const clients = new ClientSockets({
@@ -104,8 +112,9 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     logger,
     metrics,
     input,
-    openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax),
-    files: nodeFiles,
+    ...(isInMemory
+      ? createMemoryStorage()
+      : { openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax), files: nodeFiles }),
     crc32,
     compressor: lz4Compressor,
     scriptEngine: createLuaEngine(),
@@ -145,10 +154,13 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     renderMetrics,
     allowLists,
     passwords: passwordHasher,
-    auditFiles: createAuditFiles({
-      ...settings.audit,
-      folder: settings.audit.folder || `${settings.data}/audit`,
-    }),
+    auditFiles:
+      isInMemory && settings.audit.folder === ''
+        ? createLoggedAuditFiles(logger)
+        : createAuditFiles({
+            ...settings.audit,
+            folder: settings.audit.folder || `${settings.data}/audit`,
+          }),
     readProcess: readProcessFigures,
     fatal,
     observer: null,

@@ -35,9 +35,15 @@ import { createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
 import { examineCluster } from '../cli/index.js';
 import { STORE_BUFFER_BYTES } from '../ports/index.js';
-import { describeRespListener, memoryPlan } from '../settings/index.js';
-import type { LoadedSettings } from '../settings/index.js';
-import { createAuthenticator, createNodePorts, resolveMemory, stopMsMaxOf } from './node-ports.js';
+import { describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
+import type { LoadedSettings, NodeSettings } from '../settings/index.js';
+import {
+  createAuthenticator,
+  createNodePorts,
+  resolveMemory,
+  stopMsMaxOf,
+  type NodePortsDeps,
+} from './node-ports.js';
 
 /** Runs a node until it has ended; resolves with the exit code. */
 export function runServer(request: ServerRequest): Promise<number> {
@@ -79,52 +85,99 @@ function runNode(
     settings,
     givenBy: Object.fromEntries([...loaded.origins].filter(([, origin]) => origin !== 'default')),
   });
-  if (!settings.log.sync) {
+  if (settings.storage === 'memory') {
+    logger.warn(
+      'storage is memory: nothing is written to disk, and this node is a new, empty one after a restart',
+    );
+  } else if (!settings.log.sync) {
     logger.warn('unsafe: log.sync is false, a power loss destroys acknowledged writes');
   }
   if (settings.insecure)
     logger.warn('insecure: this node may listen beyond its machine without users or TLS');
 
+  // A node that begins anew needs the join token again, which is taken out of the environment.
+  const environment = { [JOIN_TOKEN_VARIABLE]: process.env[JOIN_TOKEN_VARIABLE] };
+  delete process.env[JOIN_TOKEN_VARIABLE];
+  let isStopping = false;
+  const start = (): StartedNode =>
+    startNode(loaded, settings, {
+      certificates,
+      logger,
+      fatal,
+      environment: { ...environment },
+      onClusterLost: () =>
+        started.stop((isInTime) => {
+          if (isStopping) return;
+          if (isInTime) started = start();
+          else fatal('internal', 'the node of a lost cluster did not stop');
+        }),
+    });
+  let started = start();
+  onStopRequest(watchParent, started.reload && (() => started.reload?.()), (why) => {
+    isStopping = true;
+    logger.info('stopping', { why });
+    started.stop((isInTime) => {
+      if (isInTime) logger.info('stopped');
+      else logger.warn('the stop took too long', { stopMsMax: stopMsMaxOf(settings) });
+      ended(0);
+    });
+  });
+}
+
+interface StartNodeDeps extends Pick<NodePortsDeps, 'logger' | 'fatal' | 'environment'> {
+  readonly certificates: NodeCertificates;
+  readonly onClusterLost: () => void;
+}
+
+interface StartedNode {
+  /** Reads the certificates again; null without TLS. */
+  readonly reload: (() => void) | null;
+  stop(done: (isInTime: boolean) => void): void;
+}
+
+function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNodeDeps): StartedNode {
+  const { certificates, logger, fatal, environment, onClusterLost } = deps;
   const metrics = new MetricsRegistry();
   const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
-  registerProcessMetrics(metrics, VERSION);
+  const stopSampling = registerProcessMetrics(metrics, VERSION);
   const ports = createNodePorts(settings, {
     clock: systemClock,
     timers: systemTimers,
-    environment: process.env,
+    environment,
     logger,
     fatal,
     metrics,
     renderMetrics: createPromRenderer(metrics),
     tls,
   });
-  const node = createNode({ ...ports, examineCluster }, settings);
-  onStopRequest(watchParent, tls.reload, (why) => {
-    logger.info('stopping', { why });
-    const stopMsMax = stopMsMaxOf(settings);
-    const timer = setTimeout(() => {
-      logger.warn('the stop took too long', { stopMsMax });
-      ended(0);
-    }, stopMsMax);
-    node.stop(() => {
-      clearTimeout(timer);
-      logger.info('stopped');
-      ended(0);
-    });
-  });
+  const node = createNode({ ...ports, examineCluster }, settings, { onClusterLost });
   node.start((error) => {
     if (error) {
       fatal(fatalReasonOf(error), describeStartFailure(error, settings.data), error);
       return;
     }
-    storeSettings(settings.data, loaded.toStore);
+    if (settings.storage === 'disk') storeSettings(settings.data, loaded.toStore);
     logger.info('listening', {
       grpc: settings.grpc,
       peer: settings.peer,
       resp: settings.resp.map(describeRespListener),
       http: settings.http,
+      storage: settings.storage,
     });
   });
+  return {
+    reload: tls.reload,
+    stop(done) {
+      const timer = setTimeout(() => done(false), stopMsMaxOf(settings));
+      node.stop(() => {
+        clearTimeout(timer);
+        tls.stop();
+        stopSampling();
+        ports.controlClient.close();
+        done(true);
+      });
+    },
+  };
 }
 
 /** `quorate recover-meta`, on the data directory of a node that does not run. */

@@ -25,7 +25,7 @@ export {
   type TlsListenerName,
 } from './listeners/listener-tls.js';
 export type { ClientAuth } from './listeners/tls-override.js';
-export { dataFolderOf, loadSettings } from './load.js';
+export { dataFolderOf, hasStoredSettings, loadSettings } from './load.js';
 export type { LoadedSettings, LoadResult, SettingOrigin, SettingsSources, SettingsText } from './load.js';
 export { parseNetworks, type AuditRule } from './access-settings.js';
 export { flattenSettings } from './values.js';

@@ -132,12 +132,21 @@ export function loadSettings(sources: SettingsSources): LoadResult {
 
 /** Returns the data directory, which has to be known before the stored settings can be read. */
 export function dataFolderOf(sources: Omit<SettingsSources, 'stored'>): string {
+  const value = givenValue('data', sources);
+  return typeof value === 'string' && value !== '' ? value : nodeSettingsSchema.parse({}).data;
+}
+
+/** A node in memory has none: what a data directory stores belongs to another node. */
+export function hasStoredSettings(sources: Omit<SettingsSources, 'stored'>): boolean {
+  return givenValue('storage', sources) !== 'memory';
+}
+
+function givenValue(wanted: SettingName, sources: Omit<SettingsSources, 'stored'>): unknown {
   const collector = new Collector();
   readFile(sources.file, collector);
   readEnvironment(sources.environment, collector);
   for (const [name, text] of sources.flags) collector.putText(name, text, 'flag', '');
-  const value = collector.given.get('data')?.value;
-  return typeof value === 'string' && value !== '' ? value : nodeSettingsSchema.parse({}).data;
+  return collector.given.get(wanted)?.value;
 }
 
 function readFile(file: SettingsText | null, collector: Collector): void {
@@ -226,7 +235,7 @@ function encodeStored(
   const toStore: Record<string, unknown> = {};
   for (const name of SETTING_NAMES) {
     // A recovery lasts for one start.
-    if (name === 'data' || name === 'auth.recovery') continue;
+    if (name === 'data' || name === 'storage' || name === 'auth.recovery') continue;
     if (flags.has(name)) toStore[name] = settingOf(settings, name);
     else if (stored.has(name)) toStore[name] = stored.get(name);
   }
@@ -281,6 +290,11 @@ function checkCombinations(settings: NodeSettings): string[] {
   if (settings.single && settings.join.length > 0) {
     problems.push(
       'single: a node that founds its own cluster joins no other; give either --single or --join',
+    );
+  }
+  if (settings.storage === 'memory' && !settings.single && settings.join.length === 0) {
+    problems.push(
+      'storage: a node in memory forgets its cluster when it restarts; give it --single, or --join with the addresses of all nodes',
     );
   }
   return problems;

@@ -41,6 +41,11 @@ export const JOIN_TOKEN_VARIABLE = 'QUORATE_JOIN_TOKEN';
 
 export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   data: everyday('text', 'DIR', 'data directory; holds identity, settings and all data'),
+  storage: everyday(
+    'text',
+    'WHERE',
+    'disk, or memory for tests and throw-away caches: no data directory, and the data are lost when most nodes restart',
+  ),
   grpc: everyday('text', 'HOST:PORT', 'gRPC address for clients and administrators'),
   peer: everyday(
     'text',
@@ -78,7 +83,8 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'file with a token of `quorate join-token`, to join or found a cluster beyond 127.0.0.1 without TLS; QUORATE_JOIN_TOKEN may hold the token itself',
   ),
   single: everyday('boolean', 'true|false', 'found a cluster of this one node, without `quorate init`'),
-  shards: everyday('integer', 'COUNT', 'with --single: number of shards'),
+  shards: everyday('integer', 'COUNT', 'with --single or --storage memory: number of shards'),
+  replicas: everyday('integer', 'COUNT', 'with --storage memory and --join: replicas of each shard'),
   label: everyday(
     'list',
     'NAME=VALUE,…',
@@ -165,7 +171,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'memory.max': everyday(
     'text',
     'SIZE',
-    'memory for data on this node, such as 512mb or 2gb; 0: no limit (default: half of the machine)',
+    'memory for data on this node, such as 512mb or 2gb; 0: no limit (default: half of the machine; a sixth with --storage memory)',
   ),
   'memory.maxItems': everyday('integer', 'COUNT', 'number of items on this node; 0: no limit'),
   'feed.bytesMax': tuning('integer', 'BYTES', "memory of each shard's change feed; 0: none is kept"),

@@ -56,6 +56,8 @@ const tlsOverrideSchema = z
 export const nodeSettingsSchema = z.strictObject({
   /** Data directory. */
   data: z.string().min(1).default('./data'),
+  /** `memory`: nothing is written to `data`, and a node that restarts is a new, empty one. */
+  storage: z.enum(['disk', 'memory']).default('disk'),
   /** Listening addresses. If only `grpc` is given, the other ports follow from its port (addresses.ts). */
   grpc: addressSchema.default('127.0.0.1:7600'),
   peer: addressSchema.default('127.0.0.1:7650'),
@@ -73,8 +75,9 @@ export const nodeSettingsSchema = z.strictObject({
   joinTokenFile: z.string().default(''),
   /** The node founds a cluster of its own. */
   single: z.boolean().default(false),
-  /** With `single`: number of shards. */
+  /** For a cluster that is founded without `quorate init`: its shards, and unless it is `single`, the replicas of each. */
   shards: z.int().min(1).max(4096).default(16),
+  replicas: z.int().min(1).max(9).default(3),
   /**
    * Failure domains of this node, the widest first. Two replicas of a shard are in the same one only if there
    * is no other.

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { nodeFiles } from '../../src/adapters/disk/node-files.js';
+import { MemoryFiles } from '../../src/adapters/memory/memory-files.js';
 import { simDiskHost } from './disk-hosts.js';
 import { filesSuite } from './files.js';
 
@@ -12,6 +13,14 @@ describe('files, simulated', () => {
     const made = new Promise<void>((resolve) => host.files.makeFolder('/data', () => resolve()));
     await host.wait(made);
     return { files: host.files, folder: '/data', wait: host.wait };
+  });
+});
+
+describe('files, in memory', () => {
+  filesSuite(async () => {
+    const files = new MemoryFiles();
+    await new Promise((resolve) => files.makeFolder('./data', resolve));
+    return { files, folder: './data', wait: (outcome) => outcome };
   });
 });
 

@@ -5,7 +5,7 @@
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import path from 'node:path';
 
-import { dataFolderOf, loadSettings } from '../../settings/index.js';
+import { dataFolderOf, hasStoredSettings, loadSettings } from '../../settings/index.js';
 import { describeDenied } from './denied-files.js';
 import type { LoadResult, SettingName, SettingsText } from '../../settings/index.js';
 
@@ -28,7 +28,7 @@ export function readSettings(request: SettingsRequest): LoadResult {
       return { ok: false, reason: 'usage', problems: [`--config: there is no file ${configPath}`] };
     }
     const folder = dataFolderOf({ flags, environment, file });
-    const stored = readStored(folder);
+    const stored = hasStoredSettings({ flags, environment, file }) ? readStored(folder) : null;
     if (typeof stored === 'string') return { ok: false, reason: 'refused', problems: [stored] };
     return loadSettings({ flags, environment, file, stored });
   } catch (error) {

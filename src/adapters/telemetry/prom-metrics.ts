@@ -19,10 +19,17 @@ interface Sample {
 
 export type RenderMetrics = (done: (text: string, contentType: string) => void) => void;
 
+let sampledProcess: Registry | undefined;
+
+function sampleProcess(): Registry {
+  const register = new Registry();
+  collectDefaultMetrics({ register });
+  return register;
+}
+
 /** prom-client's sampling of the process can't be stopped. So it is only for a node that has its process to itself. */
 export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = true } = {}): RenderMetrics {
-  const processMetrics = new Registry();
-  if (ownsProcess) collectDefaultMetrics({ register: processMetrics });
+  const processMetrics = ownsProcess ? (sampledProcess ??= sampleProcess()) : new Registry();
   return (done) => {
     const ours = new Registry();
     for (const family of metrics.list()) ours.registerMetric(asPromMetric(family));

@@ -21,6 +21,8 @@ const EXAMPLES = [
   '    Three nodes, made one cluster.',
   'quorate server --data ./n1 --resp 127.0.0.1:7379 --resp 127.0.0.1:7479,routing=moved',
   '    Two RESP listeners: one for any client, one for clients of Redis Cluster.',
+  'quorate server --storage memory --single',
+  '    A throw-away cache: nothing is written to disk.',
   'quorate server --data ./n2',
   '    Starts a node again: identity and settings are in its data directory.',
 ];

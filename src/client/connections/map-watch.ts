@@ -45,6 +45,7 @@ export class MapWatch {
   address = '';
   /** What went wrong last, for error messages. */
   lastFailure = 'no node was asked yet';
+  private clusterId = '';
   private version: MapVersion = 0;
   /** The newest version that a node spoke of, and that node. */
   private newerVersion: MapVersion = 0;
@@ -124,6 +125,8 @@ export class MapWatch {
       this.fail(`${this.address}: ${objection}`);
       return;
     }
+    if (map.clusterId !== this.clusterId) this.version = this.newerVersion = 0;
+    this.clusterId = map.clusterId;
     this.version = Math.max(this.version, map.version);
     this.failures = 0;
     this.loginRefusal = '';

@@ -4,7 +4,7 @@
  * Invariants: a map never replaces one of a higher version, nor a leader one of a higher term. Outdated information only costs
  * one more hop between nodes, since every node serves every key.
  */
-import { SLOT_COUNT } from '../../base/index.js';
+import { isInMemory, SLOT_COUNT } from '../../base/index.js';
 import type { GroupId, MapVersion, NodeId, Slot, Term } from '../../base/index.js';
 import type { MapMessage, MapShardMessage } from '../../codec/cache/index.js';
 
@@ -37,8 +37,10 @@ export class RouteTable {
    * `isOfThisCluster` first.
    */
   apply(map: MapMessage): MapChange {
-    if (this.isKnown && map.version < this.version) return 'none';
-    const isNewer = !this.isKnown || map.version > this.version;
+    const isFirst = map.clusterId !== this.clusterId;
+    if (!isFirst && map.version < this.version) return 'none';
+    if (isFirst) this.leaders.clear();
+    const isNewer = isFirst || map.version > this.version;
     this.clusterId = map.clusterId;
     this.version = map.version;
     if (isNewer) {
@@ -55,8 +57,11 @@ export class RouteTable {
     return isNewer && change === 'none' ? 'leaders' : change;
   }
 
-  isOfThisCluster(map: MapMessage): boolean {
-    return !this.isKnown || map.clusterId === this.clusterId;
+  /** A cluster in memory begins anew under another id when it is lost, and the client follows it. */
+  isOfThisCluster({ clusterId }: MapMessage): boolean {
+    return (
+      !this.isKnown || clusterId === this.clusterId || (isInMemory(clusterId) && isInMemory(this.clusterId))
+    );
   }
 
   shardOf(slot: Slot): GroupId {

@@ -55,6 +55,9 @@ export class WatchStream {
   private refusals = 0;
   /** The shards that were not heard of since the last regular probe. */
   private silent = new Set<GroupId>();
+  /** The cluster of the positions, and the shards whose owner is yet to be told that it has begun anew. */
+  private clusterId = '';
+  private lost = new Set<GroupId>();
 
   /** `positions` says where to begin, and belongs to the stream from now on. */
   constructor(
@@ -73,6 +76,11 @@ export class WatchStream {
     return this.watched.keys.map((key) => routes.shardOf(slotOfKey(key)));
   }
 
+  /** Whether a cluster in memory has begun anew since the stream was last opened. */
+  private get isClusterNew(): boolean {
+    return this.clusterId !== '' && this.clusterId !== this.deps.dispatcher.routes.clusterId;
+  }
+
   /** Begins, or goes on after `close`. `address`: by default that of the node which sent the shard map. */
   open(address = this.deps.dispatcher.mapAddress): void {
     if (this.deps.waits.isClosed) return;
@@ -89,6 +97,11 @@ export class WatchStream {
       },
     });
     this.stream = stream;
+    if (this.isClusterNew) {
+      this.positions.clear();
+      this.lost = new Set(this.shards);
+    }
+    this.clusterId = this.deps.dispatcher.routes.clusterId;
     const from = [...this.positions].map(([shard, position]) => ({ shard, position }));
     stream.write(WATCH_REQUEST.encode({ ...this.watched, from }));
     this.probeRegularly();
@@ -120,6 +133,7 @@ export class WatchStream {
   }
 
   private onResponse(bytes: Uint8Array, stream: ClientStream): void {
+    if (this.isClusterNew) return this.onLost({ code: 'UNAVAILABLE', message: 'the cluster has begun anew' });
     let shards: readonly ShardChangesMessage[];
     try {
       ({ shards } = WATCH_RESPONSE.decode(bytes));
@@ -132,7 +146,8 @@ export class WatchStream {
       if (stream !== this.stream) return;
       this.silent.delete(changes.shard);
       this.positions.set(changes.shard, changes.position);
-      this.owner.onChanges(changes, changes.probe === 0 ? null : changes.probe - 1);
+      const told = this.lost.delete(changes.shard) ? { ...changes, events: [], resync: true } : changes;
+      this.owner.onChanges(told, changes.probe === 0 ? null : changes.probe - 1);
     }
   }
 

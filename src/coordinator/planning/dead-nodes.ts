@@ -4,13 +4,15 @@
  * it either.
  */
 import type { MonoMs, NodeId } from '../../base/index.js';
-import type { MetaState } from '../../meta/index.js';
+import { hasEnded, type MetaState } from '../../meta/index.js';
 import type { CoordinatorPorts } from '../ports.js';
 
 export class DeadNodes {
   /** Nodes that this coordinator does not hear, and since when. */
   private readonly absent = new Map<NodeId, MonoMs>();
   private present: NodeId[] = [];
+  /** Those of them that can't come back, and are not waited for. */
+  private ended: NodeId[] = [];
 
   constructor(private readonly ports: Pick<CoordinatorPorts, 'isAlive' | 'hears' | 'settings'>) {}
 
@@ -27,12 +29,14 @@ export class DeadNodes {
         this.present.push(id);
       } else if (!this.absent.has(id)) this.absent.set(id, nowMs);
     }
+    this.ended = [...this.absent.keys()].filter((node) => hasEnded(state, node));
   }
 
   isGivenUp(node: NodeId, nowMs: MonoMs): boolean {
     const { repairAfterMs } = this.ports.settings();
     const sinceMs = this.absent.get(node);
-    return sinceMs !== undefined && nowMs - sinceMs >= repairAfterMs && this.isUnheardByMost(node);
+    const waitMs = this.ended.includes(node) && repairAfterMs < Infinity ? 0 : repairAfterMs;
+    return sinceMs !== undefined && nowMs - sinceMs >= waitMs && this.isUnheardByMost(node);
   }
 
   /** How long this coordinator has not heard the node; 0 while most other nodes hear it. */

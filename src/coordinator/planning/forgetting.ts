@@ -4,7 +4,16 @@
  * node would go on connecting to them.
  */
 import { NODES_FORGOTTEN_SINCE, type MonoMs } from '../../base/index.js';
-import { encodeForget, refusalToForget, type MetaNode, type MetaState } from '../../meta/index.js';
+import {
+  encodeBeginPlan,
+  encodeForget,
+  groupOn,
+  hasEnded,
+  refusalToForget,
+  refusalToLeave,
+  type MetaNode,
+  type MetaState,
+} from '../../meta/index.js';
 import type { DeadNodes } from './dead-nodes.js';
 import type { CoordinatorPorts } from '../ports.js';
 
@@ -29,7 +38,7 @@ export class Forgetting {
     this.notBeforeMs = nowMs + RETRY_MS;
     const node = state.nodes.find((known) => this.isDue(state, known, nowMs));
     const profile = state.profiles.find((known) => known.node === node?.id);
-    if (node === undefined || profile === undefined) return;
+    if (node === undefined || profile === undefined) return this.removeEnded(state);
     this.isAsking = true;
     this.ports.propose(encodeForget(profile), (refusal) => {
       this.isAsking = false;
@@ -42,9 +51,21 @@ export class Forgetting {
     });
   }
 
+  /** The first node can't be forgotten. If it was in memory and has ended, it is removed instead. */
+  private removeEnded(state: MetaState): void {
+    const [first] = state.nodes;
+    if (first?.state !== 'up' || !hasEnded(state, first.id)) return;
+    if (groupOn(state, first.id) !== null || refusalToLeave(state, first.id) !== null) return;
+    this.isAsking = true;
+    const note = `node ${first.id} was in memory, and has ended`;
+    this.ports.propose(encodeBeginPlan({ id: 0, kind: 'remove', node: first.id, note, moves: [] }), () => {
+      this.isAsking = false;
+    });
+  }
+
   private isDue(state: MetaState, node: MetaNode, nowMs: MonoMs): boolean {
     const absentMs = this.deadNodes.absentForMs(node.id, nowMs);
-    if (absentMs < REPLACED_MS) return false;
+    if (absentMs < (absentMs > 0 && hasEnded(state, node.id) ? 0 : REPLACED_MS)) return false;
     const isReplaced = state.nodes.some(
       (other) => other.id > node.id && other.addresses.peer === node.addresses.peer,
     );

@@ -52,7 +52,8 @@ export class NodeAccess {
     const file = settings.auth.adminPasswordFile;
     if (settings.auth.recovery) ports.logger.warn('auth.recovery: clients on this machine may do everything');
     if (state !== null) return done(this.join(state));
-    if (file === '') return done(settings.join.length > 0 && !settings.single ? null : this.refusalToFound());
+    const onlyJoins = settings.join.length > 0 && !settings.single && settings.storage === 'disk';
+    if (file === '') return done(onlyJoins ? null : this.refusalToFound());
     ports.files.readAll(file, (error, bytes) => {
       const password = bytes === null ? '' : decodeUtf8(bytes).replace(/\r?\n$/, '');
       const problem = error?.message ?? (bytes === null ? `there is no file ${file}` : `${file} is empty`);

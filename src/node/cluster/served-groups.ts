@@ -10,6 +10,7 @@
 import { META_GROUP, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
+import { hasEnded } from '../../meta/index.js';
 import type { Clock } from '../../ports/index.js';
 import { isVoter } from '../../raft/index.js';
 import type { NodeSettings } from '../../settings/index.js';
@@ -132,7 +133,9 @@ export class ServedGroups {
   /** The nodes that commands can reach: directly, or through a third node that hears both. */
   private findReached(): Set<NodeId> {
     const { nodeId, view, isAlive } = this.deps;
-    const members = view.state.nodes.filter(({ state }) => state !== 'removed').map(({ id }) => id);
+    const members = view.state.nodes
+      .filter(({ id, state }) => state !== 'removed' && !hasEnded(view.state, id))
+      .map(({ id }) => id);
     const heard = members.filter((node) => node !== nodeId && isAlive(node));
     const reaches = (node: NodeId): boolean =>
       node === nodeId ||

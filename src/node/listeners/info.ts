@@ -96,6 +96,7 @@ export class RedisOperations implements NodeOperations, NodeService {
         lastAtMs: this.lastCheckpointAtMs,
         newerEntries: replicas.reduce((sum, replica) => sum + entriesSinceCheckpoint(replica), 0),
       },
+      isInMemory: this.deps.settings.storage === 'memory',
       expiredKeys: metrics.sum('cache_expired_total'),
       evictedKeys: metrics.sum('cache_evicted_total'),
       databases: databasesOf(replicas, clock.wallMs()),
@@ -105,6 +106,7 @@ export class RedisOperations implements NodeOperations, NodeService {
           rows: [
             ['cluster_id', state.clusterId],
             ['node_id', host.nodeId],
+            ['storage', this.deps.settings.storage],
             ['map_version', state.mapVersion],
             ['nodes', view.map.nodes.length],
             ['shards', state.shards.length],
@@ -120,8 +122,8 @@ export class RedisOperations implements NodeOperations, NodeService {
   config(): readonly ConfigRow[] {
     const { settings, memory, view } = this.deps;
     return [
-      ['appendonly', 'yes'],
-      ['appendfsync', settings.log.sync ? 'always' : 'no'],
+      ['appendonly', settings.storage === 'disk' ? 'yes' : 'no'],
+      ['appendfsync', settings.storage === 'disk' && settings.log.sync ? 'always' : 'no'],
       ['save', ''],
       ['databases', '16'],
       ['maxmemory', String(memory.ownLimits.bytesMax)],

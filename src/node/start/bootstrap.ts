@@ -1,7 +1,7 @@
 /**
  * A server that is no member of a cluster yet. It calls its `--join` addresses, remembers other servers that wait, and becomes
  * a member in one of three ways:
- *   - It founds a cluster: for an administrator's `init`, or with `--single`.
+ *   - It founds a cluster: for an administrator's `init`, or by itself with `--single` or `--storage memory`.
  *   - Another server founds a cluster and includes this one.
  *   - It finds a cluster, and joins it.
  *
@@ -12,7 +12,9 @@
 import {
   CLUSTER_SECRET_SINCE,
   describeVersions,
+  IN_MEMORY_PREFIX,
   isAddress,
+  isInMemory,
   toHex,
   USERS_SINCE,
   type ErrorReason,
@@ -21,6 +23,7 @@ import {
 } from '../../base/index.js';
 import { foundingVersion, planGenesis } from '../../coordinator/index.js';
 import { encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
+import type { NodeSettings } from '../../settings/index.js';
 import type { AddressProblems } from '../cluster/address-problems.js';
 import { callNode, greet } from '../cluster/node-calls.js';
 import type { Membership } from './node-identity.js';
@@ -60,9 +63,21 @@ type Reply<M extends keyof ControlMethods> = (
   response: ControlMethods[M]['response'] | null,
 ) => void;
 
+/** The cluster that a server founds without an administrator. */
+export interface OwnCluster {
+  readonly shards: number;
+  readonly replicas: number;
+}
+
+export function ownClusterOf({ single, storage, shards, replicas }: NodeSettings): OwnCluster | null {
+  return single || storage === 'memory' ? { shards, replicas: single ? 1 : replicas } : null;
+}
+
 export interface UninitialisedNodeDeps {
   readonly self: Instance;
   readonly join: readonly string[];
+  /** Founded as soon as all servers of `join` wait for a cluster; null: only `init` founds one. */
+  readonly ownCluster: OwnCluster | null;
   /** Why this server may not found a cluster; null when it may. */
   readonly refusalToFound: string | null;
   /** The table of users of a cluster that this node founds. */
@@ -92,6 +107,8 @@ interface Founding {
 export class UninitialisedNode {
   private readonly heard = new Map<string, { instance: Instance; atMs: MonoMs }>();
   private readonly answered = new Set<string>();
+  /** The addresses whose last answer was that of a server that waits. */
+  private readonly waitingAt = new Set<string>();
   private claim: { founder: Instance; atMs: MonoMs } | null = null;
   private founding: Founding | null = null;
   private over = false;
@@ -100,6 +117,10 @@ export class UninitialisedNode {
   private becoming: { readonly clusterId: string; readonly done: (() => void)[] } | null = null;
 
   constructor(private readonly deps: UninitialisedNodeDeps) {}
+
+  private get isInMemory(): boolean {
+    return isInMemory(this.deps.self.instanceId);
+  }
 
   start(): void {
     this.sayHello();
@@ -121,6 +142,7 @@ export class UninitialisedNode {
 
   private note(instance: Instance): void {
     if (instance.instanceId === this.deps.self.instanceId || !isAddress(instance.addresses.grpc)) return;
+    if (isInMemory(instance.instanceId) !== this.isInMemory) return;
     if (this.heard.size >= HEARD_MAX && !this.heard.has(instance.instanceId)) return;
     this.heard.set(instance.instanceId, { instance, atMs: this.deps.clock.monoMs() });
   }
@@ -141,6 +163,7 @@ export class UninitialisedNode {
     addresses.delete(this.deps.self.addresses.grpc);
     for (const address of addresses) this.helloTo(address);
     this.deps.timers.after(HELLO_MS, () => this.sayHello());
+    this.foundOwnCluster();
   }
 
   private helloTo(address: string): void {
@@ -152,6 +175,7 @@ export class UninitialisedNode {
       (failure, response) => {
         if (this.over) return;
         const isGiven = this.deps.join.includes(address);
+        this.waitingAt.delete(address);
         if (response === null) {
           const reason = failure?.message ?? `${address}: no answer`;
           if (isGiven) this.deps.problems.note(address, `--join ${reason}`);
@@ -167,6 +191,10 @@ export class UninitialisedNode {
             this.deps.problems.note(address, `--join ${address} runs a build without join tokens: ${next}`);
           return;
         }
+        if (isInMemory(response.clusterId || response.self.instanceId) !== this.isInMemory) {
+          if (isGiven) this.deps.problems.note(address, `--join ${address}: ${this.otherStorage()}`);
+          return;
+        }
         if (isGiven) this.deps.problems.clear(address);
         this.answered.add(address);
         if (response.clusterId !== '') {
@@ -177,8 +205,15 @@ export class UninitialisedNode {
         for (const instance of response.waiting) {
           if (!this.heard.has(instance.instanceId)) this.note(instance);
         }
+        if (isGiven) this.waitingAt.add(address);
+        this.foundOwnCluster();
       },
     );
+  }
+
+  private otherStorage(): string {
+    const [own, other] = this.isInMemory ? ['memory', 'disk'] : ['disk', 'memory'];
+    return `it runs with --storage ${other}, and this server with --storage ${own}; a cluster has only one kind`;
   }
 
   private joinAt(member: Instance): void {
@@ -312,17 +347,17 @@ export class UninitialisedNode {
     this.tryFound();
   }
 
-  /** Founds a cluster of this node alone (`--single`). */
-  foundAlone(shards: number): void {
-    const request = { shards, replicas: 1, waitMs: 0, allowFewer: true };
-    this.founding = {
-      request,
-      reply: () => undefined,
-      sinceMs: this.deps.clock.monoMs(),
-      untilMs: this.deps.clock.monoMs(),
-      decided: false,
-    };
-    this.decide(this.founding, [this.deps.self]);
+  /** A server that does not answer may be a member of a cluster, so all of `join` have to wait. A failed attempt is repeated. */
+  private foundOwnCluster(): void {
+    const { ownCluster, join, self, refusalToFound } = this.deps;
+    if (ownCluster === null || refusalToFound !== null || this.over || this.founding !== null) return;
+    if (join.some((address) => address !== self.addresses.grpc && !this.waitingAt.has(address))) return;
+    const instances = this.waiting();
+    // Of two servers at one address, one has ended, and is soon forgotten.
+    if (new Set(instances.map(({ addresses }) => addresses.peer)).size < instances.length) return;
+    // All servers in memory would found the cluster. One is enough.
+    if (this.isInMemory && instances.some(({ instanceId }) => instanceId < self.instanceId)) return;
+    this.onInit({ ...ownCluster, waitMs: 0, allowFewer: true }, () => undefined);
   }
 
   private tryFound(): void {
@@ -395,7 +430,7 @@ export class UninitialisedNode {
 
   private decide(founding: Founding, instances: readonly Instance[]): void {
     founding.decided = true;
-    const clusterId = toHex(this.deps.entropy.bytes(8));
+    const clusterId = (this.isInMemory ? IN_MEMORY_PREFIX : '') + toHex(this.deps.entropy.bytes(8));
     const planned = planGenesis({
       clusterId,
       instances,

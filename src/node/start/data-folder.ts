@@ -8,6 +8,8 @@ import type { NodeSettings } from '../../settings/index.js';
 import { DiskGuard, FolderGuard, raiseFormat, StorageError } from '../../storage/index.js';
 import type { NodePorts } from '../api.js';
 
+const NO_RESERVE: NodeSettings['disk'] = { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 };
+
 export interface DataFolderDeps {
   readonly ports: NodePorts;
   readonly settings: NodeSettings;
@@ -30,10 +32,16 @@ export class DataFolder {
     const { ports, settings, nonce, fatal, onLow } = deps;
     const { logger, files, timers, metrics } = ports;
     const folder = settings.data;
-    this.space = new DiskGuard({ folder, files, timers, logger, metrics, ...settings.disk }, (state) => {
+    const disk = settings.storage === 'memory' ? NO_RESERVE : settings.disk;
+    this.space = new DiskGuard({ folder, files, timers, logger, metrics, ...disk }, (state) => {
       logger.warn('disk space', { state, freeBytes: this.space.freeBytes });
       if (state === 'low') onLow();
     });
+    metrics.gaugeValue(
+      'storage_in_memory',
+      '1 if the node runs with `--storage memory`: it keeps nothing on disk, and is a new node after a restart',
+      () => (settings.storage === 'memory' ? 1 : 0),
+    );
     this.presence = new FolderGuard({ folder: `${folder}/log`, files, timers, mark: nonce }, () => {
       const gone = this.goneError();
       fatal('disk', gone.message, gone);

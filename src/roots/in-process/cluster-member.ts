@@ -12,6 +12,7 @@ export interface ClusterMemberDeps {
   readonly clock: Clock;
   readonly log: (entry: LogEntry) => void;
   readonly memberAt: (address: string) => ClusterMember | undefined;
+  readonly memberWith: (id: NodeId) => ClusterMember | undefined;
 }
 
 const ignore = (): void => undefined;
@@ -26,6 +27,8 @@ export class ClusterMember {
   map: RoutingMap | null = null;
   private node: InProcessNode | null = null;
   private network: PartitionedNetwork | null = null;
+  /** The last change that was asked for is a start. */
+  private isWanted = false;
   private earlierFailure: QuorateError | null = null;
   /** The last change that was asked for. Each waits for the one before. */
   private changing: Promise<unknown> = Promise.resolve();
@@ -55,8 +58,20 @@ export class ClusterMember {
     return this.node?.isRunning === true ? this.node.status() : null;
   }
 
+  /** What a cluster in memory still has to do before it can lose another node; one sentence for each thing. */
+  unfinished(): string[] {
+    if (this.loaded.settings.storage === 'disk' || !this.isWanted) return [];
+    const status = this.status();
+    if (status === null) return [`node ${this.id} begins anew`];
+    const { memberWith } = this.deps;
+    return status.replicas
+      .filter(({ configuration }) => configuration.homes.some(({ node }) => memberWith(node) === undefined))
+      .map(({ group }) => `group ${group} has a replica of a node that has restarted`);
+  }
+
   /** Kills the node first, if it runs. */
   start(): Promise<void> {
+    this.isWanted = true;
     return this.change(async () => {
       await this.node?.kill();
       const { clock, log, memberAt } = this.deps;
@@ -77,6 +92,8 @@ export class ClusterMember {
       this.node = new InProcessNode(this.loaded, {
         clock,
         log: (entry) => log({ ...entry, fields: { node: this.id, ...entry.fields } }),
+        // If the start fails, `failure` says why.
+        onClusterLost: () => void (this.isWanted && this.start().catch(ignore)),
         changePorts: (ports) => ({ ...ports, ...network.wrap(ports), observer }),
       });
       await this.node.start();
@@ -84,11 +101,13 @@ export class ClusterMember {
   }
 
   kill(): Promise<void> {
+    this.isWanted = false;
     void this.node?.kill(); // at once, also in the middle of a stop
     return this.change(() => this.node?.kill());
   }
 
   stop(): Promise<void> {
+    this.isWanted = false;
     return this.change(() => this.node?.stop());
   }
 

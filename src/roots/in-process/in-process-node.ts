@@ -49,6 +49,8 @@ export interface InProcessNodeDeps {
   readonly joinToken?: string | undefined;
   /** Changes the ports before the node gets them. */
   readonly changePorts?: (ports: NodePorts) => NodePorts;
+  /** The node's cluster was in memory, and is lost. The owner is to kill the node, and start another one. */
+  readonly onClusterLost: () => void;
 }
 
 export class InProcessNode {
@@ -65,13 +67,16 @@ export class InProcessNode {
   private onEnded: (failure: QuorateError | null) => void = () => undefined;
 
   /** Throws INVALID_ARGUMENT if the certificates can't be used, and REFUSED if the data directory is in use. */
-  constructor(loaded: LoadedSettings, { clock, log, joinToken, changePorts }: InProcessNodeDeps) {
+  constructor(
+    loaded: LoadedSettings,
+    { clock, log, joinToken, changePorts, onClusterLost }: InProcessNodeDeps,
+  ) {
     const { life } = this;
     const settings = (this.settings = resolveMemory(loaded.settings, 1));
     const logger = (this.logger = loggerOver(log, settings.logLevel, {}));
     const certificates = loadNodeCertificates(settings, clock.wallMs);
     for (const warning of loaded.warnings) logger.warn('settings', { warning });
-    const freeDirectory = claimDataDirectory(settings.data);
+    const freeDirectory = settings.storage === 'disk' ? claimDataDirectory(settings.data) : undefined;
     const metrics = new MetricsRegistry();
     const tls = createNodeTls(settings, certificates, { metrics, logger, clock });
     const stopSampling = registerProcessMetrics(metrics, VERSION);
@@ -93,7 +98,7 @@ export class InProcessNode {
       admit: (socket) => life.admit(socket),
     });
     const ports = guardPorts(real, life);
-    this.node = createNode(changePorts?.(ports) ?? ports, settings);
+    this.node = createNode(changePorts?.(ports) ?? ports, settings, { onClusterLost });
     this.ended = new Promise<QuorateError | null>((resolve) => (this.onEnded = resolve)).finally(
       freeDirectory,
     );

@@ -28,6 +28,7 @@ const DEFAULT_SETTINGS = {
 /** Settings that the cluster chooses for each node. */
 const OWN_SETTINGS = [
   'data',
+  'storage',
   'grpc',
   'peer',
   'resp',
@@ -36,6 +37,7 @@ const OWN_SETTINGS = [
   'join',
   'single',
   'shards',
+  'replicas',
   'tls.cert',
 ];
 
@@ -59,14 +61,16 @@ export class LocalCluster implements TestCluster {
   private constructor(private readonly deadlineMs: number) {}
 
   static async start(options: TestClusterOptions): Promise<LocalCluster> {
-    checkOptionNames(options, ['nodes', 'shards', 'replicas', 'settings', 'log', 'deadline']);
+    checkOptionNames(options, ['nodes', 'shards', 'replicas', 'storage', 'settings', 'log', 'deadline']);
     const nodes = readCount('nodes', options.nodes ?? 3, NODES_MAX);
     const shards = readCount('shards', options.shards ?? 4, SHARDS_MAX);
     const replicas = readCount('replicas', options.replicas ?? Math.min(3, nodes), nodes);
     const cluster = new LocalCluster(parseDuration('deadline', options.deadline ?? READY_MS_DEFAULT));
     try {
-      await cluster.addMembers(nodes, options);
-      await cluster.found(shards, replicas);
+      await cluster.addMembers(nodes, { ...options, shards, replicas });
+      if (options.storage === 'memory') await Promise.all(cluster.members.map((member) => member.start()));
+      else await cluster.found(shards, replicas);
+      await cluster.listNodes();
       return cluster;
     } catch (error) {
       await cluster.close().catch(() => undefined); // the first error says more
@@ -79,7 +83,7 @@ export class LocalCluster implements TestCluster {
   }
 
   get redisUrl(): string {
-    return (this.nodes.find(({ isRunning }) => isRunning) ?? this.node(1)).redisUrl;
+    return (this.nodes.find(({ isRunning }) => isRunning) ?? (this.nodes[0] as TestNode)).redisUrl;
   }
 
   async connect(given: ClientOptions = {}): Promise<CacheClient> {
@@ -146,6 +150,7 @@ export class LocalCluster implements TestCluster {
       const leaderless = groupsOf(this.members).filter((group) => leaderOf(group) === null);
       return [
         ...(leaderless.length > 0 ? [`no leader for the groups ${leaderless.join(', ')}`] : []),
+        ...this.members.flatMap((member) => member.unfinished()),
         ...this.members.flatMap((member) =>
           (member.status()?.missing ?? []).map((why) => `node ${member.id}: ${why}`),
         ),
@@ -163,23 +168,27 @@ export class LocalCluster implements TestCluster {
 
   private async addMembers(
     count: number,
-    { settings = {}, log = () => undefined }: TestClusterOptions,
+    { storage = 'disk', shards, replicas, settings = {}, log = () => undefined }: TestClusterOptions,
   ): Promise<void> {
     const given = namesGiven(settings);
     const own = OWN_SETTINGS.find((name) => given.has(name));
     if (own !== undefined)
       throw invalidOption('settings', `${own} can't be set in a test cluster: leave it out`);
-    this.folder = await mkdtemp(path.join(os.tmpdir(), 'quorate-test-'));
+    if (storage === 'disk') this.folder = await mkdtemp(path.join(os.tmpdir(), 'quorate-test-'));
+    const memberWith = (id: number): ClusterMember | undefined =>
+      this.members.find((member) => member.id === id);
     const memberAt = (address: string): ClusterMember | undefined =>
       this.members.find((member) => member.listensAt(address));
-    for (let i = 0; i < count; i++) {
-      const reserved = await reserveAddresses();
-      this.reserved.push(reserved);
-      // The last one founds the cluster, with all that it is told to join.
-      const join = i === count - 1 ? this.members.map(({ urls }) => urls.endpoint) : [];
-      const data = path.join(this.folder, String(i));
-      const loaded = readNodeSettings(DEFAULT_SETTINGS, settings, { ...reserved.addresses, data, join });
-      this.members.push(new ClusterMember(loaded, { clock: this.time.forNodes, log, memberAt }));
+    for (let i = 0; i < count; i++) this.reserved.push(await reserveAddresses());
+    const all = this.reserved.map(({ addresses }) => addresses.grpc);
+    for (const [i, { addresses }] of this.reserved.entries()) {
+      // On disk the last one founds the cluster, with all that it is told to join. In memory they do that by themselves.
+      const own =
+        this.folder === null
+          ? { storage, shards, replicas, join: all }
+          : { data: path.join(this.folder, String(i)), join: i === count - 1 ? all.slice(0, -1) : [] };
+      const loaded = readNodeSettings(DEFAULT_SETTINGS, settings, { ...addresses, ...own });
+      this.members.push(new ClusterMember(loaded, { clock: this.time.forNodes, log, memberAt, memberWith }));
     }
   }
 
@@ -197,11 +206,16 @@ export class LocalCluster implements TestCluster {
         else reject(new QuorateError(failure.code, `the cluster was not founded: ${failure.message}`));
       });
     });
+  }
+
+  private async listNodes(): Promise<void> {
     await this.ready();
-    this.nodes = members
+    this.nodes = this.members
       .toSorted((a, b) => a.id - b.id)
       .map((member) => ({
-        id: member.id,
+        get id() {
+          return member.id;
+        },
         ...member.urls,
         get isRunning() {
           return member.isRunning;

@@ -10,6 +10,8 @@ export interface TestClusterOptions {
   readonly shards?: number;
   /** Replicas of each shard. Default: 3, or all nodes if there are fewer. */
   readonly replicas?: number;
+  /** `memory`: no files are written, and a node that restarts is a new, empty one with another id. Default: `disk`, a temporary folder. */
+  readonly storage?: 'disk' | 'memory';
   /** For every node. Unlike in a server, `log.sync` is false, `memory.max` is 256mb, `raft.diskStallMs` is a minute, and no disk space is reserved. */
   readonly settings?: Settings;
   /** Gets the logs of all nodes, each entry with the field `node`. Default: they are dropped. */
@@ -18,7 +20,7 @@ export interface TestClusterOptions {
   readonly deadline?: Duration;
 }
 
-/** A node keeps its id and its addresses when it is restarted. */
+/** A node keeps its addresses when it is restarted, and its id unless its storage is `memory`. */
 export interface TestNode extends NodeUrls {
   /** From 1, as in `quorate status`. */
   readonly id: number;

@@ -3,11 +3,13 @@ import type { SettingName } from '../names.js';
 
 export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   data: './data',
+  storage: 'disk',
   grpc: '127.0.0.1:7600',
   peer: '127.0.0.1:7650',
   http: '127.0.0.1:7700',
   httpApi: 'local',
   shards: '16',
+  replicas: '3',
   weight: '1',
   reads: 'quorum',
   logLevel: 'info',

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';
+import { MemoryWorld } from '../worlds/memory-world.js';
 
 const RUN = { timeout: 200_000 };
 const STORE = '/data/log';
@@ -187,3 +188,16 @@ test('finding open_files_few: the node is started with a higher limit', RUN, asy
   world.restart(second);
   await world.untilGone();
 });
+
+test(
+  'finding storage_in_memory: status, doctor and INFO name it, and nothing else is wrong',
+  RUN,
+  async () => {
+    const world = MemoryWorld.start(2, 41);
+    world.run(5000);
+    const findings = (await world.examine()) ?? [];
+    expect(findings.map(({ kind }) => kind)).toEqual(Array(3).fill('storage_in_memory'));
+    expect((await world.type('quorate status --endpoint n1:7600')).out).toContain('storage: memory only');
+    expect(world.ask(['INFO']).join()).toMatch(/aof_enabled:0.*storage:memory/);
+  },
+);

@@ -1,16 +1,17 @@
 /** The real node, as the server builds it, or with one rule of its consensus core or of its state machine broken on purpose. */
 import { createKv } from '../../../src/kv/index.js';
-import { createNode } from '../../../src/node/index.js';
+import { createNode, type CreateNodeOptions } from '../../../src/node/index.js';
 import { createRaft } from '../../../src/raft/index.js';
 import { breakRaft, type BreakRule } from '../bugs/break-rules.js';
 import { brokenKv, isKvBug, type KvBug } from '../bugs/kv-bugs.js';
 import type { CreateSimNode } from '../world/cluster.js';
 
-export function nodeUnderTest(rule: BreakRule | KvBug | null): CreateSimNode {
+export function nodeUnderTest(rule: BreakRule | KvBug | null, more: CreateNodeOptions = {}): CreateSimNode {
   const create = rule === null || isKvBug(rule) ? createRaft : breakRaft(createRaft, rule);
   const createMachine = rule !== null && isKvBug(rule) ? brokenKv.bind(null, rule) : createKv;
   return (ports, settings, onRaft, onKv) =>
     createNode(ports, settings, {
+      ...more,
       createRaft: (options, initial) => {
         const raft = create(options, initial);
         onRaft(raft);

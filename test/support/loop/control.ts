@@ -12,7 +12,7 @@ import type {
 } from '../../../src/ports/index.js';
 import { KNOWN_VERSIONS, type NodeAddresses, type VersionRange } from '../../../src/base/index.js';
 import { AddressProblems } from '../../../src/node/cluster/address-problems.js';
-import { UninitialisedNode } from '../../../src/node/start/bootstrap.js';
+import { UninitialisedNode, type OwnCluster } from '../../../src/node/start/bootstrap.js';
 import {
   applyMetaCommand,
   decodeMetaState,
@@ -103,11 +103,13 @@ export class TestServer {
     join: readonly number[],
     instanceId?: string,
     versions: VersionRange = KNOWN_VERSIONS,
+    ownCluster: OwnCluster | null = null,
   ) {
     this.self = { ...makeInstance(i, instanceId), versions };
     const address = this.self.addresses.grpc;
     this.problems = new AddressProblems(net.world.clock, quietLogger);
     this.waiting = new UninitialisedNode({
+      ownCluster,
       refusalToFound: null,
       firstUsers: null,
       self: this.self,

@@ -234,9 +234,8 @@ test('a founder that has not decided gives way to another founding', () => {
 });
 
 test('--single founds a cluster of one node at once', () => {
-  const { all, world } = servers(1);
-  const server = at(all, 1);
-  server.waiting.foundAlone(8);
+  const { net, world } = servers(0);
+  const server = new TestServer(net, 1, [], undefined, undefined, { shards: 8, replicas: 1 });
   world.run(50);
   expect(server.member).toMatchObject({ nodeId: 1 });
   expect(server.member?.state.shards).toHaveLength(8);

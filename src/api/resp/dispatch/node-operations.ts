@@ -53,6 +53,8 @@ export interface NodeFacts {
   readonly processFigures: ProcessFigures;
   readonly memory: MemoryFacts;
   readonly checkpoints: CheckpointFacts;
+  /** The node writes nothing to disk. Default: it does. */
+  readonly isInMemory?: boolean;
   /** Items that this node dropped because their time was over, or to make room. */
   readonly expiredKeys: number;
   readonly evictedKeys: number;

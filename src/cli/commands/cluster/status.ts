@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 
 import { QuorateError, type ErrorReason } from '../../../base/errors/index.js';
+import { isInMemory } from '../../../base/index.js';
 import type { ClusterResponse } from '../../../ports/index.js';
 import { describeNodes, describeShards } from '../../output/cluster-text.js';
 import { describeStatus } from '../../output/node-status.js';
@@ -33,8 +34,10 @@ const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
 async function showStatus(run: CommandRun): Promise<void> {
   const answer = await askCoordinator(run);
   const problems = problemsOf(answer);
-  run.print({ ...answer, plans: answer.plans.map(planData), troubles: problems }, [
+  const storage = isInMemory(answer.clusterId) ? 'memory' : 'disk';
+  run.print({ ...answer, storage, plans: answer.plans.map(planData), troubles: problems }, [
     summary(answer),
+    ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
     ...describeReadOnly(answer, Date.now()),
     ...problems.map((problem) => `! ${problem}`),
     ...describeCluster(answer, run.deps.tty.width),

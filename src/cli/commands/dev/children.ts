@@ -23,6 +23,8 @@ export interface Ending {
 
 export class NodeProcess {
   readonly pid: number;
+  /** The arguments that start this node. */
+  readonly words: readonly string[];
   /** Null while the process runs. */
   ending: Ending | null = null;
   private readonly process: ChildProcess;
@@ -32,11 +34,14 @@ export class NodeProcess {
     readonly node: PlannedNode,
     self: readonly [string, ...string[]],
     others: readonly PlannedNode[],
+    /** Further flags of `quorate server`. */
+    flags: readonly string[],
     onEnd: (child: NodeProcess, ending: Ending) => void,
   ) {
+    this.words = [...serverWords(node, others), ...flags];
     const log = openSync(node.logFile, 'a');
     const [command, ...leading] = self;
-    this.process = spawn(command, [...leading, ...serverWords(node, others)], {
+    this.process = spawn(command, [...leading, ...this.words, '--watch-parent'], {
       stdio: ['pipe', log, log],
       detached: true,
       // The nodes divide the machine's memory.
@@ -89,7 +94,7 @@ export class NodeProcess {
 
 /** Every address is given by flag, so that a later start with other `--base-*` ports changes the stored ones. */
 function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[] {
-  const words = ['server', '--watch-parent', '--data', node.folder];
+  const words = ['server', '--data', node.folder];
   const { grpc, peer, resp, moved, http } = node.addresses;
   words.push(
     '--grpc',

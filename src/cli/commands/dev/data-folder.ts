@@ -56,6 +56,11 @@ export function inspectFolder(data: string): FolderState {
   return readShape(path.join(data, SHAPE_FILE));
 }
 
+/** Whether a node has run on disk here. A cluster in memory leaves only logs, and no shape that has to be kept. */
+export function hasNodeData(data: string): boolean {
+  return readdirSync(data).some((name) => /^n\d+$/.test(name));
+}
+
 function readShape(file: string): FolderState {
   let stored: Partial<ClusterShape & { format: number }>;
   try {

@@ -1,5 +1,5 @@
 /** `quorate dev`: runs a local cluster. */
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 
 import { countBetween } from '../../runtime/arguments.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
@@ -28,6 +28,7 @@ interface Flags {
   readonly baseHttp: number;
   readonly data: string;
   readonly fresh?: boolean;
+  readonly storage: 'disk' | 'memory';
 }
 
 export function define(dev: Command, { deps, setExitCode }: CommandSetup): void {
@@ -36,6 +37,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     dev,
     'quorate dev --nodes 5  # the data stay in ./data/dev',
     'quorate dev --fresh  # starts with an empty cluster',
+    'quorate dev --storage memory  # keeps no data on disk',
   )
     .option('--nodes <COUNT>', 'number of nodes (default: 3)', countBetween(1, NODES_MAX))
     .option('--shards <COUNT>', 'number of shards (default: 16)', countBetween(1, 4096))
@@ -51,6 +53,11 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .option('--base-http <PORT>', 'port for health and metrics', port, 7700)
     .option('--data <DIR>', 'directory of the local cluster', DEV_DATA)
     .option('--fresh', 'delete what is in that directory first')
+    .addOption(
+      new Option('--storage <WHERE>', 'with memory, only logs are written, and each start is empty')
+        .choices(['disk', 'memory'])
+        .default('disk'),
+    )
     .addHelpText('after', NOTES)
     .action(async (flags: Flags) => {
       const { runLocalCluster } = await import('./local-cluster.js');
@@ -75,5 +82,6 @@ function optionsFrom(flags: Flags): DevOptions {
     basePorts,
     data: flags.data,
     fresh: flags.fresh === true,
+    storage: flags.storage,
   };
 }

@@ -19,6 +19,7 @@ import { commandLine, NodeProcess, restartCommand } from './children.js';
 import {
   findRunning,
   forgetRunning,
+  hasNodeData,
   inspectFolder,
   prepareFolder,
   wipeFolder,
@@ -67,8 +68,10 @@ async function prepare(options: DevOptions): Promise<Prepared> {
       exitCode: EXIT_CODES.refused,
     };
   }
-  const stored = folder.kind === 'ours' && !options.fresh ? folder.shape : null;
-  const decided = decideShape(options.asked, stored, options.data);
+  const stored = folder.kind === 'ours' && !options.fresh && hasNodeData(options.data) ? folder.shape : null;
+  // A cluster in memory leaves the data of an earlier one on disk as they are.
+  const isInMemory = options.storage === 'memory';
+  const decided = decideShape(options.asked, isInMemory ? null : stored, options.data);
   if (!decided.ok) return { ...decided, exitCode: EXIT_CODES[decided.kind] };
   const nodes = planNodes(options, decided.shape.nodes);
   const misfit = checkPorts(nodes);
@@ -78,7 +81,7 @@ async function prepare(options: DevOptions): Promise<Prepared> {
   if (options.fresh && folder.kind === 'ours') wipeFolder(options.data);
   prepareFolder(
     options.data,
-    decided.shape,
+    isInMemory ? (stored ?? decided.shape) : decided.shape,
     nodes.map((node) => node.logFile),
   );
   return { shape: decided.shape, nodes };
@@ -112,7 +115,10 @@ class LocalCluster {
       onEndNow: () => this.children.forEach((child) => child.kill()),
     });
     this.printNote(
-      `starting ${count(this.shape.nodes, 'node')} in ${this.options.data}, their logs beside their folders`,
+      `starting ${count(this.shape.nodes, 'node')} ` +
+        (this.isInMemory
+          ? `in memory, their logs in ${this.options.data}`
+          : `in ${this.options.data}, their logs beside their folders`),
     );
     this.children = this.nodes.map(
       (node) =>
@@ -120,6 +126,7 @@ class LocalCluster {
           node,
           this.deps.self,
           this.nodes.filter((other) => other !== node),
+          this.serverFlags(node),
           (child) => this.onChildEnd(child),
         ),
     );
@@ -132,10 +139,21 @@ class LocalCluster {
     return this.exitCode;
   }
 
+  private get isInMemory(): boolean {
+    return this.options.storage === 'memory';
+  }
+
+  private serverFlags({ addresses }: PlannedNode): string[] {
+    if (!this.isInMemory) return [];
+    const { nodes, shards, replicas } = this.shape;
+    const alone = nodes === 1 ? ['--join', addresses.grpc] : [];
+    return ['--storage', 'memory', '--shards', String(shards), '--replicas', String(replicas), ...alone];
+  }
+
   private async bringUp(): Promise<void> {
     const statuses = await this.waitForAll('to listen', () => true);
     if (!statuses) return;
-    if (statuses.every((status) => status.clusterId === '')) await this.found();
+    if (!this.isInMemory && statuses.every((status) => status.clusterId === '')) await this.found();
     const ready = await this.waitForAll('to be ready', (status) => status.ready);
     if (!ready || this.phase !== 'starting') return;
     this.phase = 'ready';
@@ -152,7 +170,8 @@ class LocalCluster {
       })),
     );
     this.deps.print(
-      `quorate: ready, ${count(this.shape.nodes, 'node')}, ${count(this.shape.shards, 'shard')}`,
+      `quorate: ready, ${count(this.shape.nodes, 'node')}, ${count(this.shape.shards, 'shard')}` +
+        (this.isInMemory ? ', storage in memory only' : ''),
     );
     this.printAddresses();
     this.printExamples();
@@ -213,7 +232,10 @@ class LocalCluster {
     this.deps.printError(
       `quorate: node ${number} (pid ${child.pid}) ended: ${child.describeEnding()}. The others continue. Start it again with`,
     );
-    this.deps.printError(`  ${restartCommand(this.deps.self, child.node)}`);
+    const { self } = this.deps;
+    this.deps.printError(
+      `  ${this.isInMemory ? commandLine(self, child.words) : restartCommand(self, child.node)}`,
+    );
     if (this.children.every((other) => other.ending)) {
       this.deps.printError('quorate: every node has ended');
       this.deps.printError('  next: repeat the command to start them again; --fresh would wipe their data');
@@ -259,7 +281,7 @@ class LocalCluster {
       `  ${commandLine(this.deps.self, ['status', '--endpoint', first.addresses.grpc])}`,
       `  curl http://${first.addresses.http}/metrics`,
       '',
-      `Ctrl-C stops all nodes; their data stay in ${this.options.data}.`,
+      `Ctrl-C stops all nodes; their data ${this.isInMemory ? 'are lost then' : `stay in ${this.options.data}`}.`,
     ];
     for (const line of lines) this.deps.printError(line);
   }

@@ -18,6 +18,8 @@ export interface DevOptions {
   readonly basePorts: Readonly<Record<DevListener, number>>;
   readonly data: string;
   readonly fresh: boolean;
+  /** `memory`: the directory has only the nodes' logs. Default: disk. */
+  readonly storage?: 'disk' | 'memory';
 }
 
 export interface PlannedNode {

@@ -107,7 +107,15 @@ export function judgeDisk(
       ),
     );
   }
-  if (metrics.sum('log_sync_disabled') > 0) {
+  if (metrics.sum('storage_in_memory') > 0) {
+    found.push(
+      notice(
+        'storage_in_memory',
+        `node ${id}: \`storage\` is memory, so keys, users and settings are lost when most nodes restart`,
+        'to keep them, start a new cluster without --storage memory',
+      ),
+    );
+  } else if (metrics.sum('log_sync_disabled') > 0) {
     found.push(
       notice(
         'log_not_synced',

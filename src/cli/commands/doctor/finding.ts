@@ -43,6 +43,7 @@ export const FINDING_KINDS = [
   'log_stalled',
   'log_slow',
   'log_not_synced',
+  'storage_in_memory',
   'checkpoints_failed',
   'clock_off',
   'open_files_few',

@@ -165,7 +165,7 @@ function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
     ['rdb_last_bgsave_time_sec', -1],
     ['rdb_current_bgsave_time_sec', -1],
     ['rdb_saves', written],
-    ['aof_enabled', 1],
+    ['aof_enabled', facts.isInMemory === true ? 0 : 1],
     ['aof_rewrite_in_progress', 0],
     ['aof_rewrite_scheduled', 0],
     ['aof_last_rewrite_time_sec', -1],

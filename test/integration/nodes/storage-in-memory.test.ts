@@ -1,0 +1,60 @@
+/** `--storage memory` with real sockets: in servers, in a test cluster, and in an embedded node. */
+import { readdirSync } from 'node:fs';
+import { expect, it, onTestFinished } from 'vitest';
+
+import { startNode } from '../../../src/roots/embedded.js';
+import { testCluster } from '../../../src/roots/testing.js';
+import { connect } from '../../../src/sdk.js';
+import { createNodes, Sandbox, until, untilReady } from '../../support/processes/process-cluster.js';
+import type { ServerNode } from '../../support/processes/process-cluster.js';
+
+const PATIENT = { deadline: '90s', breaker: false } as const;
+const AS_STRING = { as: 'string' } as const;
+
+it('two of three servers restart: the third drops its data, and a client and its watch follow to the new cluster', async () => {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  const nodes = await createNodes(sandbox, 3, ['--storage', 'memory', '--shards', '2']);
+  const [survivor, ...others] = nodes as [ServerNode, ...ServerNode[]];
+  for (const node of nodes) node.start();
+  for (const node of nodes) await untilReady(node, 'founded without init');
+  const cache = await connect({ endpoints: nodes.map(({ grpc }) => grpc), ...PATIENT });
+  onTestFinished(() => cache.close());
+  await cache.set('key', 'old');
+  const watch = cache.watch({ key: 'key' });
+  await watch.ready();
+
+  for (const node of others) await node.kill();
+  for (const node of others) {
+    node.running = null; // with all its flags, since it has stored none
+    node.start();
+  }
+  await until(() => survivor.log().includes('the cluster is lost'), 'the third server notices');
+  for (const node of [...others, survivor]) await untilReady(node, 'founded again');
+
+  expect(await cache.get('key', AS_STRING)).toBeNull();
+  await cache.set('key', 'new');
+  expect(await cache.get('key', AS_STRING)).toBe('new');
+  expect((await watch[Symbol.asyncIterator]().next()).value).toMatchObject({ type: 'resync' });
+  expect(survivor.log()).toContain('storage is memory');
+  expect((await survivor.kill('SIGTERM')).code).toBe(0);
+  expect(readdirSync(sandbox.folder).sort()).toEqual(['n1.log', 'n2.log', 'n3.log']);
+});
+
+it('a node of a test cluster comes back under another id, and no key is lost', async () => {
+  await using cluster = await testCluster({ storage: 'memory', shards: 1, deadline: '90s' });
+  const cache = await cluster.connect(PATIENT);
+  await cache.set('key', 'value');
+  await cluster.restart(2);
+  await cluster.ready();
+  expect(cluster.nodes.map(({ id }) => id)).toEqual([1, 4, 3]);
+  await cluster.kill(1);
+  expect(await cache.get('key', AS_STRING)).toBe('value');
+});
+
+it('an embedded node needs no directory', async () => {
+  await expect(startNode({ storage: 'memory', dataDir: 'data' })).rejects.toThrow('no data directory');
+  await using node = await startNode({ storage: 'memory', client: PATIENT, deadline: '90s' });
+  await node.client.set('key', 'value');
+  expect(await node.client.get('key', AS_STRING)).toBe('value');
+});
