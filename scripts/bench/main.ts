@@ -13,7 +13,7 @@ import { Children, hasTool, REDIS_PROGRAM } from './processes/children.js';
 import { describeConditions, readConditions } from './processes/machine.js';
 import { HELP, parseOptions } from './options.js';
 import type { Options } from './options.js';
-import { runProfile } from './profile.js';
+import { DEFAULT_PROFILE_ROWS, runProfile } from './profile/run-profile.js';
 import { docsRows, keepResults } from './results/docs-table.js';
 import { rowTable, systemsText, verdictTable } from './results/report.js';
 import { rotate, ROWS, selectRows, TURNS } from './results/rows.js';
@@ -26,7 +26,6 @@ import { runTurn } from './turns.js';
 
 /** `--quick` promises less than 90 s: what has not begun by then is left out. */
 const QUICK_MS_MAX = 75_000;
-const DEFAULT_PROFILE_ROW = 'spread.writes.64x1';
 const ROUNDS_FOR_FIGURES = 5;
 const ENDED_BY_SIGNAL = 130;
 
@@ -44,7 +43,7 @@ async function main(): Promise<number> {
     say(HELP);
     return 0;
   }
-  const only = options.profile && options.only.length === 0 ? [DEFAULT_PROFILE_ROW] : options.only;
+  const only = options.profile && options.only.length === 0 ? DEFAULT_PROFILE_ROWS : options.only;
   const selection = selectRows(rowsOf(options, only), only);
   if (!selection.ok) return usage(selection.problem);
   if (options.list) {
@@ -70,10 +69,7 @@ async function measure(options: Options, asked: readonly Row[], program: string)
   const scratch = mkdtempSync(path.join(os.tmpdir(), 'quorate-bench-'));
   endWhenAsked(children, scratch);
   try {
-    const { rows, etcdload } = await withoutWhatIsMissing(
-      options.profile ? asked.slice(0, 1) : asked,
-      children,
-    );
+    const { rows, etcdload } = await withoutWhatIsMissing(asked, children);
     const hasMoved = hasMovedListeners(program);
     const context: BenchContext = {
       options,
@@ -103,10 +99,9 @@ async function measure(options: Options, asked: readonly Row[], program: string)
 }
 
 async function profile(context: BenchContext, rows: readonly Row[]): Promise<number> {
-  const row = rows[0];
-  if (row?.turn !== 'cluster')
-    return usage('--profile takes a row of the cluster: map, spread, node, grpc, grpcjs, sdk or paced');
-  return (await runProfile(context, row, say)) ? 0 : 1;
+  if (rows.length === 0 || rows.some((row) => row.turn !== 'cluster'))
+    return usage('--profile takes rows of the cluster: map, spread, node, grpc, grpcjs, sdk or paced');
+  return (await runProfile(context, rows, say)) ? 0 : 1;
 }
 
 async function runRound(

@@ -36,8 +36,8 @@ Measures Quorate beside etcd and Redis, in turn, on this machine, and prints med
   --keys N          keys that are written and read (default 100000)
   --value-bytes N   size of a value (default 128)
   --program FILE    quorate.js to measure, instead of this checkout's build
-  --profile         run one row (default spread.writes.64x1; choose with --only) with CPU profiles of the three
-                    nodes, and print where their time went
+  --profile         print what a SET and a GET cost in each stage, with 1, 64 and 256 clients and with 64 x 16.
+                    --only chooses other rows; of a single row the modules and functions are printed, too
   --help            this text
 
 etcd needs Debian's etcd-server; it and grpc need golang and golang-etcd-server-dev; Redis and most loads need

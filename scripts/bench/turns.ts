@@ -373,7 +373,7 @@ export async function measureCluster(
   await measureRows(round, rows, cluster, (row) => measureClusterRow(round, row, cluster));
 }
 
-async function measureClusterRow(round: Round, row: Row, cluster: RunningQuorate): Promise<Sample> {
+export async function measureClusterRow(round: Round, row: Row, cluster: RunningQuorate): Promise<Sample> {
   const counters = async (): Promise<ReturnType<typeof readCountersOf>> =>
     readCountersOf(await cluster.metrics());
   let before = await counters();

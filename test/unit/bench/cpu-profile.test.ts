@@ -1,8 +1,8 @@
 /** Self time from a CPU profile: by function, by module, within a window, with idle time apart. */
 import { describe, expect, it } from 'vitest';
 
-import { describeProfile, moduleOf, summariseProfiles } from '../../../scripts/bench/cpu-profile.js';
-import type { CpuProfile } from '../../../scripts/bench/cpu-profile.js';
+import { describeProfile, moduleOf, summariseProfiles } from '../../../scripts/bench/profile/cpu-profile.js';
+import type { CpuProfile } from '../../../scripts/bench/profile/cpu-profile.js';
 
 const frame = (id: number, functionName: string, url: string): CpuProfile['nodes'][number] => ({
   id,

@@ -9,6 +9,7 @@ export interface CpuProfile {
   readonly nodes: readonly {
     readonly id: number;
     readonly callFrame: { readonly functionName: string; readonly url: string; readonly lineNumber: number };
+    readonly children?: readonly number[];
   }[];
   /** Microseconds of the system's monotonic clock. */
   readonly startTime: number;
@@ -67,14 +68,25 @@ function addSelfTimes(profile: CpuProfile, fromUs: number, toUs: number, selfUs:
   const keys = new Map(
     profile.nodes.map(({ id, callFrame }) => [id, keyOf(callFrame.functionName, callFrame.url)]),
   );
+  forEachSample(profile, fromUs, toUs, (id, lastsUs) => {
+    const key = keys.get(id);
+    if (key !== undefined) selfUs.set(key, (selfUs.get(key) ?? 0) + lastsUs);
+  });
+}
+
+/** Calls `visit` with the node and the duration of each sample from `fromUs` to `toUs`. */
+export function forEachSample(
+  profile: CpuProfile,
+  fromUs: number,
+  toUs: number,
+  visit: (id: number, lastsUs: number) => void,
+): void {
   let nowUs = profile.startTime;
   for (const [i, id] of profile.samples.entries()) {
     // Delta i lies before sample i; sample i lasts until the next one.
     nowUs += profile.timeDeltas[i] ?? 0;
     const lastsUs = profile.timeDeltas[i + 1] ?? 0;
-    const key = keys.get(id);
-    if (key === undefined || nowUs < fromUs || nowUs >= toUs || lastsUs <= 0) continue;
-    selfUs.set(key, (selfUs.get(key) ?? 0) + lastsUs);
+    if (nowUs >= fromUs && nowUs < toUs && lastsUs > 0) visit(id, lastsUs);
   }
 }
 

@@ -1,0 +1,100 @@
+/**
+ * `--profile`: what one command costs in each stage, on a cluster whose nodes write CPU profiles.
+ *
+ * A profile counts the time in which a thread waited for a processor, too. So it gives only the shares of the stages, and the
+ * time that is shared out is the processor time that the system has counted.
+ */
+import { mkdirSync, readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import type { BenchContext } from '../bench-context.js';
+import { cpuSecondsOf } from '../processes/children.js';
+import { sumOfMetric } from '../processes/parse-metrics.js';
+import { parseProcStat } from '../processes/parse-output.js';
+import type { Row } from '../results/rows.js';
+import { Results } from '../results/samples.js';
+import { startCluster, type RunningQuorate } from '../systems/quorate.js';
+import { measureCluster, measureClusterRow, type Round } from '../turns.js';
+import { describeProfile, summariseProfiles, type CpuProfile } from './cpu-profile.js';
+import { describeCosts, sharesOfStages } from './stages.js';
+
+export const DEFAULT_PROFILE_ROWS = ['writes', 'reads'].flatMap((load) =>
+  ['1x1', '64x1', '256x1', '64x16'].map((shape) => `map.${load}.${shape}`),
+);
+const COSTS_SHOWN = 20;
+const SAMPLING_US = 1_000;
+/** V8 compiles for so long. */
+const WARM_UP_MS = 20_000;
+
+/** Counters of all nodes together. */
+interface Reading {
+  /** By the clock of V8's profiles. */
+  readonly atUs: number;
+  readonly commands: number;
+  readonly cpuSeconds: number;
+  readonly mainThreadSeconds: number;
+}
+
+/** Returns true when there is something to see. Of a single row it also prints the modules and functions. */
+export async function runProfile(
+  context: BenchContext,
+  rows: readonly Row[],
+  say: (line: string) => void,
+): Promise<boolean> {
+  const profilesFolder = path.join(context.scratch, 'profiles');
+  const folder = path.join(context.scratch, 'profiled');
+  mkdirSync(profilesFolder, { recursive: true });
+  mkdirSync(folder, { recursive: true });
+  const nodeWords = ['--cpu-prof', '--cpu-prof-dir', profilesFolder, '--cpu-prof-interval', `${SAMPLING_US}`];
+  const cluster = await startCluster({ ...context, nodeWords }, folder);
+  const round: Round = { context, number: 0, results: new Results(), say, hasTime: () => true };
+  const windows: { name: string; from: Reading; to: Reading }[] = [];
+  try {
+    say(`warming up for at least ${WARM_UP_MS / 1000} s`);
+    const warmAtMs = performance.now() + WARM_UP_MS;
+    while (performance.now() < warmAtMs)
+      await measureCluster({ ...round, say: () => undefined }, rows, cluster);
+    for (const row of rows) {
+      const from = await readingOf(cluster);
+      const { perSecond } = await measureClusterRow(round, row, cluster);
+      windows.push({ name: row.id, from, to: await readingOf(cluster) });
+      say(`${row.id}: ${Math.round(perSecond).toLocaleString('en')}/s`);
+    }
+  } finally {
+    await cluster.stop(); // a node writes its profile when it ends in order
+  }
+  const profiles = readdirSync(profilesFolder)
+    .filter((name) => name.endsWith('.cpuprofile'))
+    .map((name) => JSON.parse(readFileSync(path.join(profilesFolder, name), 'utf8')) as CpuProfile);
+  if (profiles.length !== cluster.pids.length) {
+    say(`${profiles.length} of ${cluster.pids.length} nodes left a profile`);
+    return false;
+  }
+  const costs = windows.map(({ name, from, to }) => {
+    const mainThreadSeconds = to.mainThreadSeconds - from.mainThreadSeconds;
+    return {
+      name,
+      commands: to.commands - from.commands,
+      mainThreadSeconds,
+      otherThreadSeconds: to.cpuSeconds - from.cpuSeconds - mainThreadSeconds,
+      shares: sharesOfStages(profiles, from.atUs, to.atUs),
+    };
+  });
+  say(`\nProcessor time of all ${profiles.length} nodes together\n\n${describeCosts(costs)}`);
+  const [only] = windows;
+  if (only !== undefined && windows.length === 1)
+    say(`\n${describeProfile(summariseProfiles(profiles, only.from.atUs, only.to.atUs), COSTS_SHOWN)}`);
+  return true;
+}
+
+async function readingOf(cluster: RunningQuorate): Promise<Reading> {
+  const { pids } = cluster;
+  const pages = await cluster.metrics();
+  const mainThreads = pids.map((pid) => parseProcStat(readFileSync(`/proc/${pid}/task/${pid}/stat`, 'utf8')));
+  return {
+    atUs: Number(process.hrtime.bigint() / 1000n),
+    commands: sumOfMetric(pages.join('\n'), 'quorate_requests_total') ?? 0,
+    cpuSeconds: cpuSecondsOf(pids),
+    mainThreadSeconds: mainThreads.reduce((sum, { own }) => sum + own, 0),
+  };
+}

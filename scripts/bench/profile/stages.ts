@@ -1,0 +1,109 @@
+/**
+ * Divides the samples of CPU profiles among the stages that a command passes. Pure.
+ *
+ * A sample belongs to the innermost function on its stack whose file has a stage. So a copy or a checksum counts for the stage
+ * that asked for it. Everything below a checkpoint counts for the checkpoint.
+ */
+import { forEachSample, type CpuProfile } from './cpu-profile.js';
+
+export const STAGES = [
+  'socket',
+  'parse',
+  'route',
+  'batch',
+  'log',
+  'replicate',
+  'apply',
+  'reply',
+  'checkpoint',
+  'timers',
+  'collector',
+  'other',
+] as const;
+export type Stage = (typeof STAGES)[number];
+
+/** The first pattern that matches a function's file decides. */
+const STAGE_OF_FILE: readonly (readonly [RegExp, Stage])[] = [
+  [/\/src\/(storage\/checkpoints|group\/snapshots\/snapshot-|kv\/state\/snapshot)/, 'checkpoint'],
+  [/^node:(net|internal\/stream)|\/src\/adapters\/tcp\/(direct-io|streams|buffers)/, 'socket'],
+  [/^node:internal\/timers|\/src\/(adapters\/timers|host\/quiescence|raft\/tick)/, 'timers'],
+  [
+    /(abstract|classic)-level|\/src\/(storage|codec\/disk|adapters\/disk\/(level|node)-|host\/persist)/,
+    'log',
+  ],
+  [
+    /\/src\/api\/(resp\/(reply-|pending-|metrics|statistics|protocol\/re)|command-answers|stream-|grpc\/outcome)/,
+    'reply',
+  ],
+  [/@grpc|\/src\/(api\/(resp|grpc)|adapters\/(grpc|http2)|codec\/cache)\//, 'parse'],
+  [/\/src\/(api|topology|codec\/peer\/forward)/, 'route'],
+  [/\/src\/group\/(writes|reads\/read-(queue|index))/, 'batch'],
+  [/\/src\/(group\/(entry-applier|reads)|kv\/(?!encoding))/, 'apply'],
+  [/\/src\/(raft|codec\/peer|adapters\/tcp|host|group)\//, 'replicate'],
+];
+
+/** What V8 calls the time outside JavaScript. `(program)` is the event loop, which reads the sockets. */
+const STAGE_OF_NAME: Readonly<Record<string, Stage | 'idle'>> = {
+  '(idle)': 'idle',
+  '(program)': 'socket',
+  '(garbage collector)': 'collector',
+};
+
+/** Each stage's share of the time in which the main threads were busy, from 0 to 1. */
+export function sharesOfStages(
+  profiles: readonly CpuProfile[],
+  fromUs: number,
+  toUs: number,
+): Record<Stage, number> {
+  const shares = Object.fromEntries(STAGES.map((stage) => [stage, 0])) as Record<Stage, number>;
+  let busyUs = 0;
+  for (const profile of profiles) {
+    const stages = stagesOfNodes(profile);
+    forEachSample(profile, fromUs, toUs, (id, lastsUs) => {
+      const stage = stages.get(id) ?? 'other';
+      if (stage === 'idle') return;
+      shares[stage] += lastsUs;
+      busyUs += lastsUs;
+    });
+  }
+  if (busyUs > 0) for (const stage of STAGES) shares[stage] /= busyUs;
+  return shares;
+}
+
+function stagesOfNodes({ nodes }: CpuProfile): Map<number, Stage | 'idle'> {
+  const stages = new Map<number, Stage | 'idle'>();
+  // V8 lists a caller before the functions that it calls. Until its own turn, a node has the stage of its caller.
+  for (const { id, callFrame, children = [] } of nodes) {
+    const inherited = stages.get(id) ?? 'other';
+    const own =
+      STAGE_OF_NAME[callFrame.functionName] ?? STAGE_OF_FILE.find(([file]) => file.test(callFrame.url))?.[1];
+    const stage = inherited === 'checkpoint' ? inherited : (own ?? inherited);
+    for (const node of [id, ...children]) stages.set(node, stage);
+  }
+  return stages;
+}
+
+/** What one row cost on all nodes together. */
+export interface RowCost {
+  readonly name: string;
+  readonly commands: number;
+  readonly mainThreadSeconds: number;
+  /** LevelDB with its fsyncs and compactions, files, and V8's compiler and collector. */
+  readonly otherThreadSeconds: number;
+  readonly shares: Readonly<Record<Stage, number>>;
+}
+
+/** A table in Markdown with a column for each row: microseconds of processor time for one command. */
+export function describeCosts(costs: readonly RowCost[]): string {
+  const line = (name: string, cellOf: (cost: RowCost) => string): string =>
+    `| ${name.padEnd(13)} | ${costs.map((cost) => cellOf(cost).padStart(cost.name.length)).join(' | ')} |`;
+  const timeLine = (name: string, secondsOf: (cost: RowCost) => number): string =>
+    line(name, (cost) => ((1e6 * secondsOf(cost)) / cost.commands).toFixed(1));
+  return [
+    line('µs a command', (cost) => cost.name),
+    `|---|${'--:|'.repeat(costs.length)}`,
+    ...STAGES.map((stage) => timeLine(stage, (cost) => cost.shares[stage] * cost.mainThreadSeconds)),
+    timeLine('other threads', (cost) => cost.otherThreadSeconds),
+    timeLine('all', (cost) => cost.mainThreadSeconds + cost.otherThreadSeconds),
+  ].join('\n');
+}
