@@ -1,4 +1,8 @@
 /** Listeners for clients: byte streams (RESP), and HTTP (health, metrics, the API and the console). */
+
+/** A stream keeps no write of fewer bytes than this, so the writer may use their memory again. */
+export const COPIED_WRITE_BYTES = 8 * 1024;
+
 export interface ByteStream {
   /** Unique among the streams of this process. */
   readonly id: number;
@@ -8,8 +12,8 @@ export interface ByteStream {
   /** As `Caller.subject`; absent without TLS. */
   readonly subject?: string;
   /**
-   * Queues the bytes, which must not be changed afterwards. Returns false when the queue is full: the caller
-   * has to wait for `onDrain`.
+   * Queues the bytes. If they are `COPIED_WRITE_BYTES` or more, they must not be changed afterwards. Returns false when the
+   * queue is full: the caller has to wait for `onDrain`.
    */
   write(bytes: Uint8Array): boolean;
   /** Queued bytes. */

@@ -20,6 +20,7 @@ import {
   putPiece,
 } from '../../codec/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Crc32 } from '../../ports/index.js';
+import { DirectWriter } from './direct-io.js';
 
 /**
  * Size of a shared segment: enough for the small frames of a turn, or for a chunk of a checkpoint (128 KiB)
@@ -65,6 +66,7 @@ export class Outbox {
   private writing: Segment[] = [];
   private writingBytes = 0;
   private closed = false;
+  private readonly direct: DirectWriter;
   private readonly written = (): void => this.onWritten();
 
   constructor(
@@ -75,7 +77,9 @@ export class Outbox {
     private readonly overtaking: boolean,
     /** Something was written, so the queue may have space again. */
     private readonly onProgress: () => void,
-  ) {}
+  ) {
+    this.direct = new DirectWriter(socket);
+  }
 
   /** Large frames that a small one would pass. */
   get largeFrames(): number {
@@ -123,6 +127,9 @@ export class Outbox {
   /** Passes as much to the socket as it may have now, as one write. */
   pump(): void {
     if (this.closed || this.writingBytes >= WRITE_AHEAD_BYTES || !this.hasMore()) return;
+    const first = this.express[0];
+    const isAlone = this.express.length === 1 && this.large.length === 0 && this.writing.length === 0;
+    if (isAlone && first !== undefined && !(first instanceof FrameCutter)) return this.writeAlone(first);
     this.socket.cork();
     while (this.writingBytes < WRITE_AHEAD_BYTES) {
       const next = this.express[0] ?? this.large[0]?.cutter;
@@ -136,6 +143,14 @@ export class Outbox {
       }
     }
     this.socket.uncork();
+  }
+
+  /** Usually all frames of a turn are in one segment, and the system takes it at once. */
+  private writeAlone(segment: Segment): void {
+    this.express.pop();
+    const writtenBytes = this.direct.write(segment.buffer, segment.length);
+    if (writtenBytes === segment.length) this.release(segment);
+    else this.write(segment, segment.buffer.subarray(writtenBytes, segment.length));
   }
 
   private writePiece(cutter: FrameCutter): void {
@@ -175,6 +190,10 @@ export class Outbox {
     const segment = this.writing.shift();
     assert(segment !== undefined, 'a write ended that had not begun');
     this.writingBytes -= segment.length;
+    this.release(segment);
+  }
+
+  private release(segment: Segment): void {
     this.bytes -= segment.length;
     this.pool.give(segment.buffer);
     this.pump();

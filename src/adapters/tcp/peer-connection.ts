@@ -15,7 +15,7 @@ import {
   type Welcome,
 } from '../../codec/index.js';
 import type { Clock, Crc32 } from '../../ports/index.js';
-import { plainBytes } from './buffers.js';
+import { readDirectly } from './direct-io.js';
 import { Outbox, type SegmentPool } from './outbox.js';
 
 /** Nothing is called after `onClosed`, which is called once, and not from within `close`. */
@@ -92,7 +92,7 @@ export class PeerConnection {
   /** Begins to read and to send. Until then the socket belongs to TLS and to the authenticator. */
   release(): void {
     this.isHeld = false;
-    this.socket.on('data', (bytes) => this.onData(plainBytes(bytes)));
+    readDirectly(this.socket, (bytes) => this.onData(bytes));
     this.flush();
   }
 

@@ -1,7 +1,14 @@
 /** Byte streams of RESP clients over `node:net`, and a function to open one. */
 import { connect, createServer, type Socket } from 'node:net';
-import type { ByteStream, CloseListener, StreamHandler, StreamListeners } from '../../ports/index.js';
-import { plainBytes } from './buffers.js';
+import {
+  COPIED_WRITE_BYTES,
+  type ByteStream,
+  type CloseListener,
+  type StreamHandler,
+  type StreamListeners,
+} from '../../ports/index.js';
+import { copyOf } from './buffers.js';
+import { DirectWriter, isBorrowed, readDirectly } from './direct-io.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { closeServer, listenOn } from './listen.js';
 import { subjectOf } from '../access/callers.js';
@@ -74,16 +81,18 @@ class TcpStream implements ByteStream {
   readonly remoteAddress: string;
   readonly localAddress: string;
   readonly subject: string;
+  private readonly direct: DirectWriter;
 
   constructor(private readonly socket: Socket) {
     this.remoteAddress = formatAddress(socket.remoteAddress, socket.remotePort);
     this.subject = subjectOf(socket);
+    this.direct = new DirectWriter(socket);
     this.localAddress = formatAddress(socket.localAddress, socket.localPort);
   }
 
   attach(handler: StreamHandler): void {
     const { socket } = this;
-    socket.on('data', (bytes) => handler.onData(plainBytes(bytes)));
+    readDirectly(socket, (bytes) => handler.onData(isBorrowed(bytes) ? copyOf(bytes) : bytes));
     socket.on('drain', () => handler.onDrain());
     // A client that ended its side (`printf … | nc`) still gets the answers under way.
     socket.on('end', () => socket.setTimeout(HALF_OPEN_MS, () => socket.end()));
@@ -92,7 +101,9 @@ class TcpStream implements ByteStream {
 
   write(bytes: Uint8Array): boolean {
     if (this.socket.destroyed || this.socket.writableEnded) return false;
-    return this.socket.write(bytes);
+    if (bytes.length >= COPIED_WRITE_BYTES) return this.socket.write(bytes);
+    const written = this.direct.write(bytes, bytes.length);
+    return written === bytes.length || this.socket.write(Buffer.from(bytes.subarray(written)));
   }
 
   bufferedBytes(): number {

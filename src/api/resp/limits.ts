@@ -66,5 +66,3 @@ export const KEYS_CURSORS_MAX = 8;
 
 /** An empty buffer above this size is given back: 10,000 idle connections must stay cheap. */
 export const IDLE_BUFFER_BYTES_MAX = 16 * 1024;
-/** A reply buffer above this size is handed to the stream as it is; a smaller one is copied and used again. */
-export const UNCOPIED_BYTES_MIN = 8 * 1024;

@@ -3,7 +3,8 @@
  * has read the one before.
  */
 import { ByteWriter, EMPTY_BYTES } from '../../base/index.js';
-import { UNCOPIED_BYTES_MIN, OUTPUT_PIECE_BYTES } from './limits.js';
+import { COPIED_WRITE_BYTES } from '../../ports/index.js';
+import { OUTPUT_PIECE_BYTES } from './limits.js';
 
 const BYTES_INITIAL = 128;
 
@@ -18,13 +19,13 @@ export class ReplyOutput {
     return this.writer.length + this.sending.length - this.sentBytes;
   }
 
-  /** The next piece. Nobody changes its bytes afterwards. */
+  /** The next piece. It must be written to the stream at once: the next reply overwrites a short one, which the stream copies. */
   take(): Uint8Array {
     if (this.sending.length === 0) {
-      if (this.writer.length < UNCOPIED_BYTES_MIN) {
-        const copy = this.writer.take();
+      if (this.writer.length < COPIED_WRITE_BYTES) {
+        const piece = this.writer.view();
         this.writer.reset();
-        return copy;
+        return piece;
       }
       this.sending = this.writer.view();
       this.writer = new ByteWriter(BYTES_INITIAL);

@@ -5,7 +5,13 @@
  * is cut off, everything on its way waits, the news of an end too: TCP would send it again.
  */
 import type { Prng } from '../../../src/base/index.js';
-import type { ByteStream, CloseListener, StreamHandler, StreamListeners } from '../../../src/ports/index.js';
+import {
+  COPIED_WRITE_BYTES,
+  type ByteStream,
+  type CloseListener,
+  type StreamHandler,
+  type StreamListeners,
+} from '../../../src/ports/index.js';
 import type { Owner } from './loop.js';
 import { addressInUse, type SimListener, type SimWire } from './network-wire.js';
 
@@ -155,8 +161,9 @@ class SimStream implements ByteStream {
     readonly localAddress: string,
   ) {}
 
-  write(bytes: Uint8Array): boolean {
+  write(written: Uint8Array): boolean {
     if (this.closed || this.ending) return false;
+    const bytes = written.length < COPIED_WRITE_BYTES ? new Uint8Array(written) : written;
     this.buffered += bytes.length;
     if (this.peer?.handler) this.cutAndSend(bytes);
     else this.early.push(bytes);

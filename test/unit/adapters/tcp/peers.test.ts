@@ -3,8 +3,9 @@
  * number of writes. Real sockets on loopback; the tests wait for events.
  */
 import dns from 'node:dns';
-import { connect, Socket } from 'node:net';
+import { connect } from 'node:net';
 import { crc32 } from '../../../../src/adapters/disk/crc32.js';
+import { DirectWriter } from '../../../../src/adapters/tcp/direct-io.js';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import {
   encodeHello,
@@ -252,12 +253,12 @@ describe('writing', () => {
     a.network.setAddress(2, b.address);
     b.network.setAddress(1, a.address);
     await up(a, 2, 'forward');
-    const write = vi.spyOn(Socket.prototype, 'write');
+    const write = vi.spyOn(DirectWriter.prototype, 'write');
     for (let i = 0; i < 500; i++) a.network.send(2, 'forward', new Uint8Array(64));
     expect(write).toHaveBeenCalledTimes(0);
     await Promise.resolve();
     await realWorld.until('all', () => b.frames.filter((size) => size === 64).length === 500);
-    const large = write.mock.calls.filter(([bytes]) => bytes.length > 1000);
+    const large = write.mock.calls.filter(([, length]) => length > 1000);
     expect(large.length).toBe(1);
   });
 });

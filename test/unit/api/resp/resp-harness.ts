@@ -6,13 +6,14 @@ import {
   Prng,
   type Counter,
 } from '../../../../src/base/index.js';
-import type {
-  ByteStream,
-  Clock,
-  Entropy,
-  Logger,
-  StreamHandler,
-  Timers,
+import {
+  COPIED_WRITE_BYTES,
+  type ByteStream,
+  type Clock,
+  type Entropy,
+  type Logger,
+  type StreamHandler,
+  type Timers,
 } from '../../../../src/ports/index.js';
 import {
   createRespServer,
@@ -113,7 +114,11 @@ export class FakeStream implements ByteStream {
 
   write(bytes: Uint8Array): boolean {
     if (this.ended || this.destroyed) throw new Error('write after the end');
-    this.writes.push(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
+    this.writes.push(
+      bytes.length < COPIED_WRITE_BYTES
+        ? Buffer.from(bytes)
+        : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
+    );
     if (this.takes) return true;
     this.waiting += bytes.length;
     return this.waiting <= MARK_BYTES;
