@@ -12,7 +12,8 @@ export class InvariantError extends Error {
 
 /**
  * Throws `InvariantError` with `message` unless `condition` holds. The message should contain the values: the log
- * keeps nothing else.
+ * keeps nothing else. The message is built even if the condition holds, so code that runs for each command or entry
+ * says `if (…) assert(false, …)`.
  */
 export function assert(condition: unknown, message: string): asserts condition {
   if (!condition) throw new InvariantError(message);

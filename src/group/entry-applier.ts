@@ -132,10 +132,8 @@ export class EntryApplier implements EntryResults {
     const { replica, host } = this;
     const { proposals, admission, membership, checkpoints, feed } = this.deps;
     const { index, term, data } = entry;
-    assert(
-      index === this.appliedIndex + 1,
-      `group ${replica.group}: entry ${index} after ${this.appliedIndex}`,
-    );
+    if (index !== this.appliedIndex + 1)
+      assert(false, `group ${replica.group}: entry ${index} after ${this.appliedIndex}`);
     const beganMs = host.clock.monoMs();
     if (entry.kind === EntryKind.normal) {
       this.batch = batch;

@@ -81,6 +81,7 @@ export class ClockOffsets {
    * This node's wall clock, or the median if this node's is ahead of it by more than `CLOCK_OFFSET_MAX_MS`.
    */
   trustedWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs {
+    if (!this.isAnyFarBehind(ownWallMs, monoMs)) return ownWallMs; // this is asked for each batch
     const median = this.timeMedianMs(ownWallMs, monoMs);
     return median !== null && median < -CLOCK_OFFSET_MAX_MS ? Math.floor(ownWallMs + median) : ownWallMs;
   }
@@ -111,6 +112,13 @@ export class ClockOffsets {
       node,
       offsetMs: this.offsetOf(peer, ownWallMs, monoMs),
     }));
+  }
+
+  private isAnyFarBehind(ownWallMs: WallMs, monoMs: MonoMs): boolean {
+    for (const peer of this.peers.values()) {
+      if (this.offsetOf(peer, ownWallMs, monoMs) < -CLOCK_OFFSET_MAX_MS) return true;
+    }
+    return false;
   }
 
   private offsetOf(peer: PeerClock, ownWallMs: WallMs, monoMs: MonoMs): number {

@@ -28,8 +28,8 @@ export function takeCommitted(state: RaftState): readonly Entry[] {
     return NO_ENTRIES;
   }
   const last = page[page.length - 1];
-  assert(last !== undefined && page[0]?.index === low, `committed page does not begin at ${low}`);
-  assert(last.index <= log.applicable, `entry ${last.index} handed out beyond ${log.applicable}`);
+  if (last === undefined || page[0]?.index !== low) assert(false, `committed page does not begin at ${low}`);
+  if (last.index > log.applicable) assert(false, `entry ${last.index} handed out beyond ${log.applicable}`);
   log.applying = last.index;
   return page;
 }

@@ -6,7 +6,8 @@ import { recordVote } from './election/election.js';
 import type { RaftState } from './state.js';
 
 export function handlePersisted(state: RaftState, number: ReadyNumber): void {
-  assert(number <= state.readyNumber, `Ready ${number} was never handed out (last ${state.readyNumber})`);
+  if (number > state.readyNumber)
+    assert(false, `Ready ${number} was never handed out (last ${state.readyNumber})`);
   const line = state.log.ledger.takeUpTo(number);
   if (line === null) return;
   state.tracing?.persisted(number);

@@ -29,6 +29,8 @@ const OPTIONS = {
   keyEncoding: 'view',
   valueEncoding: 'view',
   compression: false,
+  // LevelDB writes a table with two system calls for each block, and the log is read in long ranges only.
+  blockSize: 64 * 1024,
 } as const;
 /** If the system's limit for the process is high enough. */
 const OPEN_FILES_MAX = 1000;

@@ -165,10 +165,11 @@ export function readMessage(reader: ByteReader): Message {
       return { type, ...envelope, pre, granted: (flags & FLAG_GRANTED) !== 0, commit, commitTerm };
     }
     case 'read_round':
-      return { type, ...envelope, round: reader.u64() };
+      return { type, from, to, term, configurationVersion, round: reader.u64() };
     case 'read_round_response': {
       const round = reader.u64();
-      return { type, ...envelope, round, promised: (flags & FLAG_PROMISED) !== 0 };
+      const promised = (flags & FLAG_PROMISED) !== 0;
+      return { type, from, to, term, configurationVersion, round, promised };
     }
     case 'read_request':
       return { type, ...envelope, context: reader.u64() };

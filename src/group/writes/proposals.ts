@@ -49,7 +49,7 @@ export class Proposals {
   /** Removes the batch that `peek` returned, and returns when it was proposed. */
   take(index: LogIndex): number {
     const first = this.queue[this.head];
-    assert(first !== undefined && first.index === index, `no proposal at ${index}`);
+    if (first?.index !== index) assert(false, `no proposal at ${index}`);
     this.drop();
     return first.proposedAtMs;
   }

@@ -76,7 +76,7 @@ export class FeedWindow {
     slots[slot] = hash;
     slots[slot + 1] = keyAt;
     slots[slot + 2] = (((database << KIND_BITS) | kind) << KEY_LENGTH_BITS) | length;
-    slots[slot + 3] = index % 2 ** 32;
+    slots[slot + 3] = index >>> 0;
     this.keyBytes += length;
     if (keyAt + length > keys.length) {
       const split = keyStart + keys.length - keyAt;

@@ -83,7 +83,7 @@ export class ChangeFeed {
 
   /** Must be called for every entry, before it is applied. */
   advance(index: LogIndex, term: Term): void {
-    assert(index > this.index, `the feed is at entry ${this.index}, and gets entry ${index}`);
+    if (index <= this.index) assert(false, `the feed is at entry ${this.index}, and gets entry ${index}`);
     if (term !== this.term) this.beginTerm(index, term);
     this.index = index;
     if (index - this.window.baseIndex > INDEX_SPAN_MAX) this.window.clear(index - 1);
@@ -91,7 +91,7 @@ export class ChangeFeed {
 
   /** Records a change that the present entry makes. `version` is the state's version after it. */
   record(kind: EventKind, version: number, database: number, item: Item): void {
-    assert(version === this.version + 1, `event ${version} after ${this.version}`);
+    if (version !== this.version + 1) assert(false, `event ${version} after ${this.version}`);
     this.version = version;
     this.window.push(kind, this.index, database, item);
   }

@@ -102,7 +102,7 @@ export function countIn(shape: number): number {
 }
 
 export function sizeIn(shape: number): number {
-  return shape & (2 ** CLASS_BITS - 1);
+  return shape & ((1 << CLASS_BITS) - 1);
 }
 
 function reverseBits(hash: number): number {

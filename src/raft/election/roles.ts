@@ -102,12 +102,14 @@ export function restartElectionTimer(state: RaftState): void {
 /** A message of this term's leader arrived. */
 export function hearLeader(state: RaftState, leader: ReplicaId): void {
   // There can't be two leaders in a term: such a message was dropped as impossible.
-  assert(state.role !== 'leader', `replicas ${state.id} and ${leader} both lead term ${state.term}`);
+  if (state.role === 'leader')
+    assert(false, `replicas ${state.id} and ${leader} both lead term ${state.term}`);
   if (state.role !== 'follower' || state.leader === 0) {
     becomeFollower(state, state.term, leader);
     return;
   }
-  assert(state.leader === leader, `replicas ${state.leader} and ${leader} both lead term ${state.term}`);
+  if (state.leader !== leader)
+    assert(false, `replicas ${state.leader} and ${leader} both lead term ${state.term}`);
   state.electionElapsed = 0;
 }
 

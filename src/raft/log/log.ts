@@ -129,14 +129,15 @@ export class RaftLog {
 
   persistTo(index: LogIndex): void {
     if (index <= this.persisted) return;
-    assert(index <= this.handed, `persisted ${index} was never handed out (handed ${this.handed})`);
+    if (index > this.handed) assert(false, `persisted ${index} was never handed out (handed ${this.handed})`);
     this.persisted = index;
     this.evict();
   }
 
   applyTo(index: LogIndex): void {
     if (index <= this.applied) return;
-    assert(index <= this.applying, `applied ${index} was never handed out (applying ${this.applying})`);
+    if (index > this.applying)
+      assert(false, `applied ${index} was never handed out (applying ${this.applying})`);
     this.applied = index;
   }
 

@@ -106,7 +106,7 @@ function nextEntries(state: RaftState, follower: Progress): readonly Entry[] {
 /** In `replicate` only: sends the entries, and continues as if they had arrived. */
 function sendEntries(state: RaftState, follower: Progress, entries: readonly Entry[]): void {
   const last = entries[entries.length - 1];
-  assert(last !== undefined, `no entries to send to replica ${follower.id}`);
+  if (last === undefined) assert(false, `no entries to send to replica ${follower.id}`);
   sendAppend(state, follower, entries);
   follower.next = last.index + 1;
   follower.inflights.add(last.index, totalBytes(entries));
@@ -115,7 +115,7 @@ function sendEntries(state: RaftState, follower: Progress, entries: readonly Ent
 function sendAppend(state: RaftState, follower: Progress, entries: readonly Entry[]): void {
   const { log } = state;
   const prevIndex = follower.next - 1;
-  assert(prevIndex >= log.truncatedIndex, `term of truncated entry ${prevIndex} is unknown`);
+  if (prevIndex < log.truncatedIndex) assert(false, `term of truncated entry ${prevIndex} is unknown`);
   state.outbox.messages.push({
     type: 'append',
     from: state.id,

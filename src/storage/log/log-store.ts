@@ -220,10 +220,11 @@ export class LevelLogStore implements LogStore {
     const first = entries[0];
     if (!first) return;
     const log = this.logOf(group);
-    assert(
-      first.index > log.truncatedIndex && first.index <= log.lastIndex + 1,
-      `group ${group}: append at ${first.index}, log is (${log.truncatedIndex}, ${log.lastIndex}]`,
-    );
+    if (!(first.index > log.truncatedIndex && first.index <= log.lastIndex + 1))
+      assert(
+        false,
+        `group ${group}: append at ${first.index}, log is (${log.truncatedIndex}, ${log.lastIndex}]`,
+      );
     this.writer.onChanged(log, first.index);
     const replaced = log.lastIndex - first.index + 1;
     if (replaced > 0) log.sizes.dropLast(replaced);

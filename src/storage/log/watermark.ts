@@ -113,7 +113,7 @@ export class Watermark {
 
   /** Must be called when a batch is durable. */
   advance(batch: BatchNumber): void {
-    assert(batch >= this.latest, `watermark goes back from ${this.latest} to ${batch}`);
+    if (batch < this.latest) assert(false, `watermark goes back from ${this.latest} to ${batch}`);
     this.latest = batch;
     if (!this.writing && !this.failure) this.next();
   }

@@ -7,6 +7,8 @@ import type { Arguments } from '../protocol/parser.js';
 import type { CommandContext } from './command-context.js';
 
 const STAR = 42;
+/** A function takes only so many arguments. */
+const TEXT_PIECE_BYTES = 4096;
 
 export const SYNTAX_ERROR = 'ERR syntax error';
 export const NOT_AN_INTEGER = 'ERR value is not an integer or out of range';
@@ -60,8 +62,12 @@ export function lower(c: number): number {
 export function textOf(args: Arguments, index: number, bytesMax = 128): string {
   const start = args.start(index);
   const end = Math.min(args.end(index), start + bytesMax);
+  // A text that grows by one character at a time is a chain of as many objects, which the collector has to copy.
   let text = '';
-  for (let i = start; i < end; i++) text += String.fromCharCode(args.bytes[i] as number);
+  for (let at = start; at < end; at += TEXT_PIECE_BYTES) {
+    const piece = args.bytes.subarray(at, Math.min(end, at + TEXT_PIECE_BYTES));
+    text += Reflect.apply(String.fromCharCode, null, piece) as string;
+  }
   return text;
 }
 
