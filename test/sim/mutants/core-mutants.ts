@@ -150,7 +150,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
     without: [
       {
         file: 'src/raft/log/log.ts',
-        find: '    assert(index <= this.handed, `persisted ${index} was never handed out (handed ${this.handed})`);\n    this.persisted = index;',
+        find: '    if (index > this.handed) assert(false, `persisted ${index} was never handed out (handed ${this.handed})`);\n    this.persisted = index;',
         replace: '    this.persisted = Math.min(index, this.handed);',
       },
     ],

@@ -113,7 +113,7 @@ const STATE_MUTANTS: readonly Mutant[] = [
     without: [
       {
         file: 'src/kv/feed/feed.ts',
-        find: '    assert(version === this.version + 1, `event ${version} after ${this.version}`);\n',
+        find: '    if (version !== this.version + 1) assert(false, `event ${version} after ${this.version}`);\n',
         replace: '',
       },
     ],
