@@ -4,6 +4,8 @@ export interface Options {
   readonly rounds: number;
   /** How long a row is measured, about. */
   readonly seconds: number;
+  /** How long a server in Node.js is under load before its first row counts. */
+  readonly warmSeconds: number;
   readonly keys: number;
   readonly valueBytes: number;
   readonly quick: boolean;
@@ -29,6 +31,7 @@ Measures Quorate beside etcd and Redis, in turn, on this machine, and prints med
   --quick           about a minute: fewer rows, 2 rounds, 0.7 s each. Rough: good to see that nothing broke
   --rounds N        rounds, in each of which every system has one turn (default 5)
   --seconds N       how long each row is measured (default 3)
+  --warm-seconds N  load on a fresh server in Node.js before its first row, while V8 compiles (default 12)
   --only WORDS      rows by system, load, shape or name, separated by commas: --only map,etcd,writes
   --docs            measure the rows of the table in docs/benchmarks.md, keep the results, and write the table
   --list            print the rows and end
@@ -46,6 +49,7 @@ redis-tools. What is missing is named, and the rest is measured. Exit codes: 0 m
 const COUNTS = {
   '--rounds': { name: 'rounds', min: 1, max: 100 },
   '--seconds': { name: 'seconds', min: 0.1, max: 600 },
+  '--warm-seconds': { name: 'warmSeconds', min: 0, max: 600 },
   '--keys': { name: 'keys', min: 100, max: 10_000_000 },
   '--value-bytes': { name: 'valueBytes', min: 1, max: 1_000_000 },
 } as const;
@@ -93,6 +97,7 @@ export function parseOptions(words: readonly string[]): ParsedOptions {
   const defaults: Options = {
     rounds: quick ? 2 : 5,
     seconds: quick ? 0.7 : 3,
+    warmSeconds: quick ? 0 : 12,
     keys: 100_000,
     valueBytes: 128,
     quick,

@@ -42,6 +42,8 @@ export interface Round {
 
 type Measure = (row: Row) => Promise<Sample>;
 
+/** The turns in which a server in Node.js is under load. */
+const WARMED_TURNS: ReadonlySet<Turn> = new Set(['cluster', 'oneshard', 'tls', 'acl', 'single', 'bare']);
 const IDLE_SHARDS = 1000;
 const IDLE_SETTLE_MS = 8000;
 /** Less can't be told from nothing: the system counts processor time in steps of 10 ms. */
@@ -90,6 +92,11 @@ async function measureRows(
   system: RunningSystem,
   measure: Measure,
 ): Promise<void> {
+  await warmUp(
+    round,
+    rows.filter((row) => WARMED_TURNS.has(row.turn)),
+    measure,
+  );
   for (const row of rows) {
     if (!round.hasTime()) {
       round.results.refuse(row.id, `round ${round.number + 1} left out: the time was over`);
@@ -105,6 +112,15 @@ async function measureRows(
       round.results.refuse(row.id, why);
       round.say(`${row.id}: REFUSED, ${why}`);
     }
+  }
+}
+
+/** Runs the rows without counting them, until V8 has compiled the server. A row that fails says so when it counts. */
+async function warmUp(round: Round, rows: readonly Row[], measure: Measure): Promise<void> {
+  const endMs = performance.now() + round.context.options.warmSeconds * 1000;
+  for (let i = 0; rows.length > 0 && performance.now() < endMs && round.hasTime(); i++) {
+    const sample = await measure(rows[i % rows.length] as Row).catch(() => null);
+    if (sample === null) return;
   }
 }
 

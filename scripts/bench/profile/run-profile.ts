@@ -23,8 +23,6 @@ export const DEFAULT_PROFILE_ROWS = ['writes', 'reads'].flatMap((load) =>
 );
 const COSTS_SHOWN = 20;
 const SAMPLING_US = 1_000;
-/** V8 compiles for so long. */
-const WARM_UP_MS = 20_000;
 
 /** Counters of all nodes together. */
 interface Reading {
@@ -50,10 +48,8 @@ export async function runProfile(
   const round: Round = { context, number: 0, results: new Results(), say, hasTime: () => true };
   const windows: { name: string; from: Reading; to: Reading }[] = [];
   try {
-    say(`warming up for at least ${WARM_UP_MS / 1000} s`);
-    const warmAtMs = performance.now() + WARM_UP_MS;
-    while (performance.now() < warmAtMs)
-      await measureCluster({ ...round, say: () => undefined }, rows, cluster);
+    say('warming up: every row runs once before it counts');
+    await measureCluster({ ...round, say: () => undefined }, rows, cluster);
     for (const row of rows) {
       const from = await readingOf(cluster);
       const { perSecond } = await measureClusterRow(round, row, cluster);

@@ -28,10 +28,7 @@ interface Target {
   readonly rows: readonly string[];
   readonly better: 'higher' | 'lower';
   readonly figure: (results: Results) => Spread | null;
-  /** The figure and each bound are one number; when the later bound is about another figure, `thenFigure` gives it. */
-  readonly thenFigure?: (results: Results) => Spread | null;
   readonly unit: string;
-  readonly thenUnit?: string;
   readonly first: Bound;
   readonly then: Bound;
 }
@@ -60,7 +57,7 @@ function writesAndReads(system: string, what: string): Target[] {
       better: 'higher',
       figure: ratio(`${system}.writes.64x1`, 'etcd.writes.64x1'),
       unit: 'x etcd',
-      first: { text: '2.5 x etcd', limit: 2.5 },
+      first: { text: '3 x etcd', limit: 3 },
       then: { text: '4 x etcd (and 2 x RedisRaft, not measured here)', limit: 4 },
     },
     {
@@ -74,14 +71,12 @@ function writesAndReads(system: string, what: string): Target[] {
     },
     {
       what: `linearizable reads, 64 clients, ${what}`,
-      rows: [`${system}.reads.64x1`, 'etcd.reads.64x1'],
+      rows: [`${system}.reads.64x1`, 'bare.reads.64x1'],
       better: 'higher',
-      figure: ratio(`${system}.reads.64x1`, 'etcd.reads.64x1'),
-      thenFigure: ratio(`${system}.reads.64x1`, 'bare.reads.64x1'),
-      unit: 'x etcd',
-      thenUnit: 'x bare',
-      first: { text: '4 x etcd', limit: 4 },
-      then: { text: '0.7 x a bare Node server', limit: 0.7 },
+      figure: ratio(`${system}.reads.64x1`, 'bare.reads.64x1'),
+      unit: 'x bare',
+      first: { text: '0.7 x a bare Node server', limit: 0.7 },
+      then: { text: '0.85 x', limit: 0.85 },
     },
     {
       what: `linearizable reads, 64 x 16, ${what}`,
@@ -89,7 +84,7 @@ function writesAndReads(system: string, what: string): Target[] {
       better: 'higher',
       figure: plain(`${system}.reads.64x16`, rate),
       unit: '/s',
-      first: { text: '200,000/s', limit: 200_000 },
+      first: { text: '350,000/s', limit: 350_000 },
       then: { text: '500,000/s', limit: 500_000 },
     },
   ];
@@ -151,8 +146,17 @@ export const TARGETS: readonly Target[] = [
     better: 'higher',
     figure: plain('sdk.mix.64x16', rate),
     unit: '/s',
-    first: { text: '50,000/s', limit: 50_000 },
+    first: { text: '100,000/s', limit: 100_000 },
     then: { text: '200,000/s', limit: 200_000 },
+  },
+  {
+    what: 'writes, 64 clients, single gRPC calls',
+    rows: ['grpc.writes.64x1', 'etcd.writes.64x1'],
+    better: 'higher',
+    figure: ratio('grpc.writes.64x1', 'etcd.writes.64x1'),
+    unit: 'x etcd',
+    first: { text: '1 x etcd', limit: 1 },
+    then: { text: '2 x etcd', limit: 2 },
   },
   {
     what: 'one node, one replica, fsync, 50 x 16 writes',
@@ -160,8 +164,8 @@ export const TARGETS: readonly Target[] = [
     better: 'higher',
     figure: ratio('single.writes.50x16', 'redis.writes.50x16'),
     unit: 'x Redis',
-    first: { text: '0.25 x Redis, AOF always', limit: 0.25 },
-    then: { text: '0.6 x', limit: 0.6 },
+    first: { text: '0.5 x Redis, AOF always', limit: 0.5 },
+    then: { text: '0.8 x', limit: 0.8 },
   },
   steady('writes'),
   steady('reads'),
@@ -273,15 +277,11 @@ export function judge(results: Results, target: Target): Verdict {
   }
   const holds = (value: number, limit: number | null): boolean =>
     limit !== null && (target.better === 'higher' ? value >= limit : value <= limit);
-  const later = target.thenFigure === undefined ? spread : target.thenFigure(results);
-  const parts = [`${describe(spread.median)}${unitOf(target.unit)}`];
-  if (later !== null && later !== spread)
-    parts.push(`${describe(later.median)}${unitOf(target.thenUnit ?? '')}`);
   const isFirst = holds(spread.median, target.first.limit);
-  const isThen = isFirst && later !== null && holds(later.median, target.then.limit);
+  const isThen = isFirst && holds(spread.median, target.then.limit);
   return {
     what,
-    measured: parts.join(', '),
+    measured: `${describe(spread.median)}${unitOf(target.unit)}`,
     first,
     then,
     state: isThen ? 'then' : isFirst ? 'first' : 'missed',

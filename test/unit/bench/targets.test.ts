@@ -43,8 +43,8 @@ const WRITES = 'writes, 64 clients, keys over all shards';
 
 describe('a target', () => {
   it.each([
-    [2499, 'missed'],
-    [2500, 'first'],
+    [2999, 'missed'],
+    [3000, 'first'],
     [3999, 'first'],
     [4000, 'then'],
   ])('that wants a ratio is judged by it: %i against 1000', (ours, state) => {
@@ -64,14 +64,12 @@ describe('a target', () => {
     expect(verdict(results, 'p99 at half of the top rate, reads').state).toBe(state);
   });
 
-  it('whose later stage asks for another figure needs that one', () => {
+  it('for reads is judged beside a bare Node server', () => {
     const results = new Results();
     results.add('spread.reads.64x1', 0, sample(8000));
-    results.add('etcd.reads.64x1', 0, sample(1000));
     const what = 'linearizable reads, 64 clients, keys over all shards';
-    expect(verdict(results, what).state).toBe('first');
     results.add('bare.reads.64x1', 0, sample(10_000));
-    expect(verdict(results, what)).toMatchObject({ state: 'then', measured: '8.00 x etcd, 0.80 x bare' });
+    expect(verdict(results, what)).toMatchObject({ state: 'first', measured: '0.80 x bare' });
   });
 
   it('without its rows is not measured, and says why', () => {
