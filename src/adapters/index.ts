@@ -9,6 +9,7 @@ export { createGrpcNodeServer } from './grpc/node-server.js';
 export { createGrpcServer, type GrpcServerLimits } from './grpc/server.js';
 export { createHttpListeners } from './http/http-listener.js';
 export { collectOldGenerationRarely, keepYoungGenerationSmall } from './process/engine-memory.js';
+export { collectWhenIdle } from './process/idle-collection.js';
 export { limitDeadBuffers } from './process/buffer-garbage.js';
 export { levelStores, openLevelStore } from './disk/level-store.js';
 export { createLuaEngine } from './lua/lua-engine.js';

@@ -369,5 +369,7 @@ export interface RaftStatus {
   readonly configuration: Configuration;
   readonly transferTarget: ReplicaId;
   readonly uncommittedBytes: number;
+  /** Bytes of the entries that are in memory. */
+  readonly tailBytes: number;
   readonly followers: readonly FollowerStatus[];
 }

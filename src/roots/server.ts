@@ -17,6 +17,7 @@ import {
   limitDeadBuffers,
   loadNodeCertificates,
   collectOldGenerationRarely,
+  collectWhenIdle,
   keepYoungGenerationSmall,
   levelStores,
   lz4Compressor,
@@ -75,6 +76,7 @@ function runNode(
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
   else collectOldGenerationRarely();
   if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);
+  collectWhenIdle(!plan.keepsYoungGenerationSmall);
   const logger = createPinoLogger({ level: settings.logLevel, fields: { pid: process.pid } });
   const fatal = createFatal(logger);
   endOnUncaught(fatal);

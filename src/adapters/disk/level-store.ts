@@ -13,6 +13,7 @@ import { mkdir } from 'node:fs/promises';
 import { ClassicLevel } from 'classic-level';
 import { assert } from '../../base/index.js';
 import { CrashLoopGuard } from './crash-loop-guard.js';
+import { IDLE_CHECK_MS, IdleFlush, mayFlush } from './idle-flush.js';
 import {
   STORE_BUFFER_BYTES,
   type Done,
@@ -37,6 +38,8 @@ const OPEN_FILES_MAX = 1000;
 /** Records per call into LevelDB while scanning. */
 const SCAN_STEP_RECORDS = 1000;
 const SCAN_STEP_BYTES = 1024 * 1024;
+/** Behind every key of the store. */
+const NO_KEY = new Uint8Array(16).fill(0xff);
 
 /** Opens stores with a write buffer, and files, of this many bytes. */
 export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_MAX): OpenOrderedStore {
@@ -53,7 +56,7 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
       return level;
     };
     open().then(
-      (level) => onNextTurn(() => done(null, new LevelStore(level, guard))),
+      (level) => onNextTurn(() => done(null, new LevelStore(level, guard, writeBufferSize))),
       (error: unknown) => {
         if ((error as Coded).code !== 'LOG_UNUSABLE') guard.end();
         onNextTurn(() => done(describe(error, `${path} can't be opened`), null));
@@ -64,33 +67,52 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
 
 export const openLevelStore: OpenOrderedStore = levelStores(STORE_BUFFER_BYTES);
 
+/** The methods that classic-level implements for abstract-level. Unlike the public ones they work after a write, too. */
+interface NativeBatch {
+  _put(key: Uint8Array, value: Uint8Array): void;
+  _del(key: Uint8Array): void;
+  _clear(): void;
+  _write(options: { sync: boolean }): Promise<void>;
+  close(): Promise<void>;
+}
+
 class LevelBatch implements StoreBatch {
-  constructor(readonly chain: ReturnType<Level['batch']>) {}
+  length = 0;
+  valueBytes = 0;
+
+  constructor(readonly native: NativeBatch) {}
 
   put(key: Uint8Array, value: Uint8Array): void {
-    this.chain.put(key, value);
+    this.native._put(key, value);
+    this.length++;
+    this.valueBytes += value.length;
   }
 
   del(key: Uint8Array): void {
-    this.chain.del(key);
-  }
-
-  get length(): number {
-    return this.chain.length;
+    this.native._del(key);
+    this.length++;
   }
 }
 
 class LevelStore implements OrderedStore {
   private writing = false;
   private failure: Error | null = null;
+  /**
+   * Batches that were written, to be used again. The library frees a batch only in a full garbage collection, and V8,
+   * which doesn't know its size, sees no reason for one: new batches would keep every byte of the log for that long.
+   */
+  private readonly spareBatches: NativeBatch[] = [];
+  private readonly idleFlush = new IdleFlush();
+  private readonly idleTimer = setInterval(() => this.flushIfIdle(), IDLE_CHECK_MS).unref();
 
   constructor(
     private readonly level: Level,
     private readonly guard: CrashLoopGuard,
+    private readonly bufferBytes: number,
   ) {}
 
   batch(): StoreBatch {
-    return new LevelBatch(this.level.batch());
+    return new LevelBatch(this.spareBatches.pop() ?? (this.level.batch() as unknown as NativeBatch));
   }
 
   write(batch: StoreBatch, sync: boolean, done: Done): void {
@@ -98,9 +120,10 @@ class LevelStore implements OrderedStore {
     assert(!this.writing, 'two writes in flight on one store');
     if (this.failure) return onNextTurn(() => done(this.failure));
     this.writing = true;
-    batch.chain.write({ sync }).then(
-      () => onNextTurn(() => this.onWritten(null, done)),
-      (error: unknown) => onNextTurn(() => this.onWritten(describe(error, 'write failed'), done)),
+    this.idleFlush.onWrite(batch.valueBytes);
+    batch.native._write({ sync }).then(
+      () => onNextTurn(() => this.onWritten(batch, null, done)),
+      (error: unknown) => onNextTurn(() => this.onWritten(batch, describe(error, 'write failed'), done)),
     );
   }
 
@@ -114,6 +137,7 @@ class LevelStore implements OrderedStore {
 
   close(done: Done): void {
     this.failure ??= new Error('the store is closed');
+    clearInterval(this.idleTimer);
     this.level.close().then(
       () => {
         this.guard.end();
@@ -123,8 +147,26 @@ class LevelStore implements OrderedStore {
     );
   }
 
-  private onWritten(error: Error | null, done: Done): void {
+  private flushIfIdle(): void {
+    // If a flush fails, so does the next write.
+    if (!this.writing && this.idleFlush.isDue()) this.flush().catch(() => undefined);
+  }
+
+  /**
+   * To compact a range without keys does nothing but flush the write buffer. It is done twice because of the C library,
+   * which returns memory only from the top of a heap. That is where the first flush puts the next, empty buffer.
+   */
+  private async flush(): Promise<void> {
+    // They are as large as the largest write.
+    for (const batch of this.spareBatches.splice(0)) await batch.close();
+    if (!mayFlush(this.level.location, this.bufferBytes)) return;
+    for (let i = 0; i < 2 && this.failure === null; i++) await this.level.compactRange(NO_KEY, NO_KEY);
+  }
+
+  private onWritten({ native }: LevelBatch, error: Error | null, done: Done): void {
     this.writing = false;
+    native._clear();
+    this.spareBatches.push(native);
     if (error) this.failure = error;
     done(error);
   }

@@ -53,6 +53,7 @@ export function limitDeadBuffers(growthBytesMax: number): void {
   }, CHECK_MS).unref();
 }
 
-function triggerMarking(): ArrayBuffer {
+/** Has V8 begin a marking. The result is to be dropped. */
+export function triggerMarking(): ArrayBuffer {
   return new ArrayBuffer(PRESSURE_BYTES);
 }

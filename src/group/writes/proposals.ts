@@ -19,7 +19,8 @@ interface Proposal {
 }
 
 export class Proposals {
-  private queue: Proposal[] = [];
+  /** Places before `head` are empty, so that a batch is garbage while it is still young. */
+  private queue: (Proposal | undefined)[] = [];
   private head = 0;
   private readonly scratch = new ByteWriter(128);
 
@@ -77,7 +78,7 @@ export class Proposals {
   }
 
   private drop(): void {
-    this.head++;
+    this.queue[this.head++] = undefined;
     if (this.head > 64 && this.head * 2 > this.queue.length) {
       this.queue = this.queue.slice(this.head);
       this.head = 0;

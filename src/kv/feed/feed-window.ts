@@ -1,6 +1,6 @@
 /**
  * The last events of a shard, in ring buffers of numbers and bytes, which cost the garbage collector nothing. An
- * event takes 16 bytes and its key. The buffers are doubled up to their limits; then the oldest events are dropped.
+ * event takes 16 bytes and its key. The buffers grow up to their limits; then the oldest events are dropped.
  *
  * Invariants: the log indexes of events are ascending, and less than 2^32 above `baseIndex`; an event's key is in the
  * ring as long as the event.
@@ -24,6 +24,17 @@ const SLOTS_MIN = 64;
 const KEY_BYTES_MIN = 1024;
 /** Shorter keys are copied byte by byte: `set(subarray)` allocates a view. */
 const LOOP_COPY_MAX = 48;
+
+/** A ring of this size belongs to a shard that is written to in earnest. */
+const DOUBLED_BYTES_MAX = 16 * 1024;
+
+/**
+ * The next size of a ring. Larger ones grow in one leap: each smaller buffer would leave a hole in the heap of the C library,
+ * as much as the rings themselves in all, while pages that were never written take no memory.
+ */
+function grown(bytes: number): number {
+  return bytes * (bytes < DOUBLED_BYTES_MAX ? 2 : 32);
+}
 
 export class FeedWindow {
   /** Number of events in the window. */
@@ -160,7 +171,7 @@ export class FeedWindow {
       this.dropOldest();
       return;
     }
-    this.slotCount = Math.min(this.slotsMax, Math.max(SLOTS_MIN, 2 * slotCount));
+    this.slotCount = Math.min(this.slotsMax, Math.max(SLOTS_MIN, grown(slots.byteLength) / SLOT_BYTES));
     this.slots = new Uint32Array(this.slotCount * SLOT_WORDS);
     this.slots.set(slots.subarray(first * SLOT_WORDS));
     this.slots.set(slots.subarray(0, first * SLOT_WORDS), (slotCount - first) * SLOT_WORDS);
@@ -171,7 +182,7 @@ export class FeedWindow {
   private makeRoom(length: number): void {
     const { keyBytesMax } = this;
     if (this.keys.length < keyBytesMax) {
-      let capacity = Math.max(KEY_BYTES_MIN, 2 * this.keys.length);
+      let capacity = Math.max(KEY_BYTES_MIN, grown(this.keys.length));
       while (capacity < this.keyBytes + length) capacity *= 2;
       this.growKeys(Math.min(keyBytesMax, capacity));
     }

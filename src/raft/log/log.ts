@@ -18,7 +18,7 @@ import type { Entry, RaftInitial } from '../types.js';
 /** Large entries stay in the tail until they are applied, unless the committed ones there have more bytes than this. */
 const UNAPPLIED_BYTES_MAX = 32 * 1024 * 1024;
 /** Entries that nobody needs stay up to this size: the replica may become leader, with a follower that is a little behind. */
-export const SPARE_TAIL_BYTES_MAX = 128 * 1024;
+export const SPARE_TAIL_BYTES_MAX = 16 * 1024;
 
 export class RaftLog {
   readonly tail: Tail;

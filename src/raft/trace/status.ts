@@ -18,6 +18,7 @@ export function statusOf(state: RaftState): RaftStatus {
     configuration: state.configuration,
     transferTarget: state.transferTarget,
     uncommittedBytes: log.uncommittedBytes,
+    tailBytes: log.tail.bytes,
     followers: state.followers.map((follower) => ({
       id: follower.id,
       state: follower.state,

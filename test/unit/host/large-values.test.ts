@@ -68,3 +68,23 @@ describe('large values', () => {
     expect(hosts.peers.frames.filter(({ bytes }) => bytes.length > VALUE_BYTES)).toHaveLength(2);
   });
 });
+
+describe('the tail of a log', () => {
+  it('gives its entries up when all followers have them, and keeps them for one that is behind', () => {
+    const hosts = startHosts([1]);
+    const leader = hosts.leader(1);
+    const sink = new RecordingSink();
+    const writeMany = (): void => {
+      for (let i = 0; i < 20; i++) {
+        write(hosts, 1, sink, setCommand(`k${i}`, 'x'.repeat(10_000)));
+        hosts.world.run(20);
+      }
+    };
+    const tailBytes = (node: TestNode): number => node.replica(1).raft.status().tailBytes;
+    writeMany();
+    expect(Math.max(...hosts.nodes.map(tailBytes))).toBeLessThan(40_000);
+    hosts.peers.fill((leader.id % 3) + 1);
+    writeMany();
+    expect(tailBytes(leader)).toBeGreaterThan(200_000);
+  });
+});

@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest';
+import { IdleTime } from '../../../../src/adapters/process/idle-collection.js';
+
+const MIB = 1024 * 1024;
+
+function dueAt(idleTime: IdleTime, checks: number, busyShare: number, bytes: number): number[] {
+  return Array.from({ length: checks }, (_, i) => i).filter(() => idleTime.isDue(busyShare, bytes));
+}
+
+test('a collection is due once after a burst of work, and never during it or in a short pause', () => {
+  const idleTime = new IdleTime();
+  expect(dueAt(idleTime, 20, 0.9, 100 * MIB)).toEqual([]);
+  expect(dueAt(idleTime, 3, 0, 100 * MIB)).toEqual([]);
+  expect(dueAt(idleTime, 1, 0.9, 100 * MIB)).toEqual([]);
+  expect(dueAt(idleTime, 20, 0, 100 * MIB)).toEqual([3]);
+});
+
+test('the next one is due when memory has grown from what the last one left', () => {
+  const idleTime = new IdleTime();
+  dueAt(idleTime, 4, 0, 100 * MIB);
+  expect(dueAt(idleTime, 10, 0, 60 * MIB)).toEqual([]);
+  expect(dueAt(idleTime, 10, 0, 70 * MIB)).toEqual([]);
+  expect(dueAt(idleTime, 10, 0, 80 * MIB)).toEqual([0]);
+});
