@@ -11,6 +11,7 @@ export { createHttpListeners } from './http/http-listener.js';
 export { collectOldGenerationRarely, keepYoungGenerationSmall } from './process/engine-memory.js';
 export { collectWhenIdle } from './process/idle-collection.js';
 export { limitDeadBuffers } from './process/buffer-garbage.js';
+export { levelColdDisks } from './disk/level-cold-disk.js';
 export { levelStores, openLevelStore } from './disk/level-store.js';
 export { createLuaEngine } from './lua/lua-engine.js';
 export { lz4Compressor } from './disk/lz4.js';

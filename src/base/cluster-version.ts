@@ -66,6 +66,8 @@ export const CLUSTER_SECRET_SINCE = 6;
 export const TRANSACTIONS_SINCE = 6;
 /** From this version on shards have rules by key prefix (docs/decisions/0047-rules-by-prefix.md). */
 export const RULES_SINCE = 6;
+/** From this version on a rule may let items go to disk (docs/decisions/0059-cold-tier.md). */
+export const COLD_TIER_SINCE = 6;
 /** From this version on shards can be read-only (docs/decisions/0057-read-only-cluster.md). */
 export const READ_ONLY_SINCE = 6;
 

@@ -36,6 +36,9 @@ export class EntryApplier implements EntryResults {
   /** The batch of the entry that is being applied; null when another replica proposed it. */
   private batch: WriteBatch | null = null;
   private stopped = false;
+  private readonly wake = (): void => {
+    if (!this.stopped) this.replica.markDirty();
+  };
 
   constructor(
     private readonly replica: ReplicaContext,
@@ -79,15 +82,16 @@ export class EntryApplier implements EntryResults {
     let appliedCount = 0;
     /**
      * The next entry changes the configuration, and its record is not durable yet. The replica is woken when it
-     * is durable.
+     * is durable. The same holds while the disk of the shard's cold tier is behind.
      */
-    let waitsForDurability = false;
-    while (this.hasEntries && !replica.isInstalling) {
+    let waitsForDisk =
+      this.hasEntries && replica.machine.memory?.coldTier?.deps.store.mustWait(this.wake) === true;
+    while (this.hasEntries && !replica.isInstalling && !waitsForDisk) {
       const entry = this.queue[this.head] as Entry;
       const batch = proposals.peek(entry.index, entry.term);
       if (batch !== null && !this.answerReadsBefore(entry, batch.readBarrier, untilMonoMs)) break;
       if (entry.kind === EntryKind.configuration && !membership.isDurable(entry)) {
-        waitsForDurability = true;
+        waitsForDisk = true;
         break;
       }
       this.head++;
@@ -111,7 +115,7 @@ export class EntryApplier implements EntryResults {
       /* each call runs one batch */
     }
     const isTimeOver = clock.monoMs() >= untilMonoMs;
-    const canApplyMore = this.hasEntries && !waitsForDurability && (appliedCount > 0 || isTimeOver);
+    const canApplyMore = this.hasEntries && !waitsForDisk && (appliedCount > 0 || isTimeOver);
     return canApplyMore || reads.canRun;
   }
 

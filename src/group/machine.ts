@@ -6,10 +6,12 @@ import type { ByteWriter, LogIndex } from '../base/index.js';
 import type {
   Budget,
   ChangeFeed,
+  ColdTier,
   DatabaseFigures,
   EvictionPolicy,
   Evictor,
   Item,
+  ItemRef,
   KeySampler,
   Rule,
   ShardRules,
@@ -20,7 +22,11 @@ import type { StateMachine, StateRehash } from '../ports/index.js';
 
 export interface MachineFigures {
   readonly items: number;
+  /** Bytes of keys and values in memory. */
   readonly bytes: number;
+  /** The part of `items` that is on disk, and the bytes of their keys and values. */
+  readonly coldItems: number;
+  readonly coldBytes: number;
   readonly sessions: number;
   /** Writes that clients repeated in their session, since the process started. */
   readonly sessionDuplicates: number;
@@ -94,8 +100,9 @@ export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
   /** The sum of the items' charges. */
   readonly charge: number;
+  /** Items in memory, … */
   readonly itemCount: number;
-  /** Bytes of keys and values. */
+  /** … and the bytes of their keys and values. */
   readonly bytes: number;
   /** All memory that is used for them. */
   readonly memoryBytes: number;
@@ -111,5 +118,11 @@ export interface MachineMemory extends ValueLengths {
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict; null when none may be evicted, and writes are refused when memory is full. */
   readonly evictor: Evictor | null;
+  /** Writes the command that frees the memory of items which the evictor has chosen. */
+  encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
+  /** Null unless the shard may have items on disk. */
+  readonly coldTier: ColdTier | null;
+  /** Whether the key of database 0 is on disk. */
+  isCold(key: Uint8Array): boolean;
   setEviction(policy: EvictionPolicy, seed: number): void;
 }

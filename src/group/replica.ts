@@ -183,8 +183,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.reaper = new ExpiryReaper(this, host.metrics.expired, (command) =>
       this.submitWrite(command.buffer, 0, command.length, this.reaper, 0, CommandFlag.alone),
     );
-    this.ruleUpkeep = new RuleUpkeep(this, host.metrics.evictedByRules, (command) =>
-      this.submitWrite(command.buffer, 0, command.length, this.ruleUpkeep, 0, CommandFlag.alone),
+    this.ruleUpkeep = new RuleUpkeep(this, host.metrics.evictedByRules, (command, sink) =>
+      this.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone),
     );
     this.quiescence = new ReplicaQuiescence(this, host, () => this.hasWork);
     this.feed.place(this.appliedIndex, this.raft.termAt(this.appliedIndex));

@@ -93,7 +93,17 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
     'Items of the shard on this node, expired ones not yet dropped included',
     (f) => f.items,
   );
-  shards('cache_bytes', 'Bytes of keys and values of the shard on this node', (f) => f.bytes);
+  shards('cache_bytes', 'Bytes of keys and values of the shard on this node, in memory', (f) => f.bytes);
+  shards(
+    'cold_items',
+    'Items of the shard that are on disk, in the cold tier of this node',
+    (f) => f.coldItems,
+  );
+  shards(
+    'cold_bytes',
+    'Bytes of keys and values of the shard in the cold tier of this node',
+    (f) => f.coldBytes,
+  );
   const feeds = (name: string, help: string, value: (feed: ChangeFeed) => number): void => {
     registry.gauge(name, help, () =>
       [...replicas.values()].flatMap(({ group, machine: { feed } }) =>

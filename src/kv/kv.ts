@@ -30,6 +30,7 @@ import type {
   StateMachine,
   StateRehash,
 } from '../ports/index.js';
+import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
 import { databaseOf, isNewOp, isWriteOp } from './encoding/command-encoding.js';
 import { Digest } from './table/digest.js';
@@ -40,7 +41,7 @@ import type { Item } from './table/item.js';
 import { hashText, StateHashHistory } from './state/state-hash-history.js';
 import type { ValueLengths } from './commands/growth.js';
 import { readOp } from './commands/operands.js';
-import { encodeReap } from './commands/internal-commands.js';
+import { encodeDemote, encodeEvict, encodeReap } from './commands/internal-commands.js';
 import { KvRehash } from './state/rehash.js';
 import { KvError, putError, putFailed } from './encoding/result.js';
 import { CommandContext, WORK_BYTES_MAX, WrongShardError } from './commands/command-context.js';
@@ -75,16 +76,22 @@ export interface KvOptions {
   readonly feed?: FeedLimits;
   /** Runs scripts, on all replicas alike. Every node has it; tests without scripts need none. */
   readonly scripts?: ScriptRunner;
+  /** Where cold items are kept; not part of the state. Default: in memory. */
+  readonly cold?: ColdTierDeps;
 }
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 
+/** Counts for metrics. `items` are those of both tiers; `bytes` and `coldBytes` are those of keys and values in each. */
+export type KvFigures = Readonly<
+  Record<'items' | 'bytes' | 'coldItems' | 'coldBytes' | 'sessions' | 'sessionDuplicates', number>
+>;
+
 export interface Kv extends StateMachine, ValueLengths {
-  /** Counts for metrics; `bytes` are those of keys and values. */
-  figures(): { items: number; bytes: number; sessions: number; sessionDuplicates: number };
+  figures(): KvFigures;
   /** Figures of each database that has items. */
   databaseFigures(): readonly DatabaseFigures[];
-  /** Items in all databases, including expired ones that are not reaped yet. */
+  /** Items in memory, of all databases, including expired ones that are not reaped yet. */
   readonly itemCount: number;
   /** Bytes of their keys and values. */
   readonly bytes: number;
@@ -134,6 +141,12 @@ export interface Kv extends StateMachine, ValueLengths {
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict; null without a budget, or if neither the policy nor a rule lets any go. */
   readonly evictor: Evictor | null;
+  /** Writes the command that frees the memory of items which the evictor has chosen. */
+  encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
+  /** Null unless the shard may have cold items. */
+  readonly coldTier: ColdTier | null;
+  /** Whether the key of database 0 is on disk. It doesn't count as a use. */
+  isCold(key: Uint8Array): boolean;
   /** Not part of the state. Replaces the evictor, and with it all access statistics. `seed` is for its random choices. */
   setEviction(policy: EvictionPolicy, seed: number): void;
   /**
@@ -202,18 +215,18 @@ class ShardKv implements Kv {
     const { initialClusterVersion = versions.max } = options;
     assert(Number.isSafeInteger(hashSeed) && hashSeed >= 0, `hash seed ${hashSeed}`);
     this.feed = new ChangeFeed(options.feed ?? DEFAULT_FEED);
-    this.state = new ShardState({ hashSeed, firstSlot, lastSlot });
+    this.state = new ShardState({ hashSeed, firstSlot, lastSlot }, options.cold);
     this.state.clusterVersion = initialClusterVersion;
     this.state.feed = this.feed;
     this.context = new CommandContext(this.state, valueBytesMax, versions, options.scripts ?? null);
   }
 
   get itemCount(): number {
-    return this.state.databases.itemCount;
+    return this.state.databases.itemsInMemory;
   }
 
   get bytes(): number {
-    return this.state.databases.contentBytes;
+    return this.state.databases.contentBytes - this.state.databases.coldBytes;
   }
 
   get hashSeed(): number {
@@ -357,6 +370,20 @@ class ShardKv implements Kv {
     return evictor !== null && (this.policy !== 'none' || rules.hasItemsToEvict) ? evictor : null;
   }
 
+  encodeEviction(items: readonly ItemRef[], out: ByteWriter): void {
+    if (this.policy === 'none' && this.rules.hasTier) encodeDemote(out, items);
+    else encodeEvict(out, items);
+  }
+
+  get coldTier(): ColdTier | null {
+    return this.state.databases.tier;
+  }
+
+  isCold(key: Uint8Array): boolean {
+    const cold = this.state.databases.coldItemsOf(0);
+    return cold !== null && cold.find(this.state.hash(key, 0, key.length), key, 0, key.length) !== null;
+  }
+
   setEviction(policy: EvictionPolicy, seed: number): void {
     this.policy = policy;
     this.evictionSeed = seed;
@@ -375,15 +402,17 @@ class ShardKv implements Kv {
     const { state } = this;
     const evictsByDefault = this.policy !== 'none';
     const policy = evictsByDefault ? this.policy : state.rules.evictionPolicy;
-    const mayEvict = (item: Item): boolean => state.rules.mayEvict(item, evictsByDefault);
+    const mayEvict = (item: Item): boolean =>
+      state.rules.mayEvict(item, evictsByDefault) || state.rules.mayDemote(item);
     const { bytesMax, itemsMax } = state.budget;
     if (policy === 'none' || (bytesMax === 0 && itemsMax === 0)) state.evictor = null;
-    else state.evictor ??= createEvictor(policy, state.databases, this.evictionSeed, mayEvict);
+    else state.evictor ??= createEvictor(policy, state.databases.inMemory, this.evictionSeed, mayEvict);
   }
 
-  figures(): { items: number; bytes: number; sessions: number; sessionDuplicates: number } {
-    const { count, duplicates } = this.state.sessions;
-    return { items: this.itemCount, bytes: this.bytes, sessions: count, sessionDuplicates: duplicates };
+  figures(): KvFigures {
+    const { count: sessions, duplicates: sessionDuplicates } = this.state.sessions;
+    const { itemCount: items, coldItemCount: coldItems, coldBytes } = this.state.databases;
+    return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates };
   }
 
   databaseFigures(): readonly DatabaseFigures[] {
@@ -494,14 +523,15 @@ class ShardKv implements Kv {
   }
 
   loader(): SnapshotLoader {
-    return new KvSnapshotLoader(this.context.versions, (state) => {
+    const install = (state: ShardState): void => {
       this.replaceState(state);
       state.feed = this.feed;
       this.feed.restartAt(0, 0, state.lastVersion);
       this.context.state = state;
       this.setEviction(this.policy, this.evictionSeed);
       this.hashHistory.clear();
-    });
+    };
+    return new KvSnapshotLoader(this.context.versions, install, this.state.cold);
   }
 
   /** Checks the whole entry, then advances the shard's time. Returns false, and changes nothing, when it is malformed. */

@@ -13,6 +13,7 @@ import type {
   Logger,
   NodeAuthenticator,
   NodeCallServer,
+  OpenColdDisk,
   OpenOrderedStore,
   PasswordHasher,
   PeerNetwork,
@@ -38,6 +39,7 @@ export interface NodePorts {
   /** The memory for requests that have arrived in part. The gRPC server uses the same budget. */
   readonly input: InputBudget;
   readonly openStore: OpenOrderedStore;
+  readonly openColdDisk: OpenColdDisk;
   readonly files: Files;
   readonly crc32: Crc32;
   readonly compressor: Compressor;

@@ -1,6 +1,6 @@
 /** What a node is built from once it belongs to a cluster. */
 import type { ErrorReason, NodeId, QuorateError, VersionRange } from '../base/index.js';
-import type { createKv, ScriptRunner } from '../kv/index.js';
+import type { ColdTierDeps, createKv, ScriptRunner } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { Instance } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';
@@ -16,6 +16,7 @@ export interface ClusterNodeOptions {
   readonly access: NodeAccess;
   readonly store: LogStore;
   readonly checkpointStore: CheckpointStore;
+  readonly cold: ColdTierDeps;
   readonly createRaft: typeof createRaft;
   /** Tests may give another one. */
   readonly createKv: typeof createKv;

@@ -63,6 +63,7 @@ import {
   VALUE_REFUSAL,
   type Membership,
 } from './start/node-identity.js';
+import { openColdTier, type NodeColdTier } from './replicas/cold-tier.js';
 import { createFirstReplicas, createLostReplicas } from './replicas/missing-replicas.js';
 import { SecretKeeper } from './secret/secret-keeper.js';
 import { clusterNodeStatus, statusResponse, WAITING_STATUS, withProblems } from './status.js';
@@ -78,6 +79,7 @@ export function createNode(ports: NodePorts, settings: NodeSettings, options: Cr
 class QuorateNode implements Node {
   private store: LogStore | null = null;
   private checkpoints: CheckpointStore | null = null;
+  private cold: NodeColdTier | null = null;
   private readonly folder: DataFolder;
   private readonly access: NodeAccess;
   private readonly secret: SecretKeeper;
@@ -203,11 +205,11 @@ class QuorateNode implements Node {
   }
 
   private closeStore(): void {
-    const store = this.store;
-    if (store === null) {
-      this.onStopped();
-      return;
-    }
+    const { store, cold } = this;
+    this.cold = null;
+    // The cold tier ends first: the log's lock protects its folder, too.
+    if (cold !== null) return cold.store.close(() => this.closeStore());
+    if (store === null) return this.onStopped();
     store.close((error) => {
       if (error !== null) this.ports.logger.warn('closing the log store failed', { error: String(error) });
       this.onStopped();
@@ -482,6 +484,7 @@ class QuorateNode implements Node {
       access: this.access,
       store,
       checkpointStore: checkpoints,
+      cold: (this.cold = openColdTier(ports, settings.data, this.fatal)),
       createRaft: this.options.createRaft ?? createRaft,
       createKv: this.options.createKv ?? createKv,
       scripts: createScriptRunner(ports.scriptEngine),

@@ -9,6 +9,7 @@ export * from './calls/cache-calls.js';
 export type * from './calls/checkpoint-calls.js';
 export * from './client-transport.js';
 export * from './clock.js';
+export type * from './cold-store.js';
 export type * from './calls/control-fields.js';
 export * from './calls/control.js';
 export * from './events.js';

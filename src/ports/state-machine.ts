@@ -34,6 +34,8 @@ export interface SnapshotLoader {
    * `UnknownVersionError` if this program does not know their layout or cluster version.
    */
   push(chunk: Uint8Array): void;
+  /** Whether the next chunk should wait, because a disk is behind. If so, `resume` is called when it may come. */
+  mustWait?(resume: () => void): boolean;
   /**
    * Replaces the state machine's state by the pushed one. Throws a `RangeError`, and replaces nothing, if the
    * pushed state is incomplete or damaged.

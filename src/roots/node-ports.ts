@@ -15,6 +15,7 @@ import {
   createSystemEntropy,
   createTcpPeers,
   createTcpStreams,
+  levelColdDisks,
   levelStores,
   lz4Compressor,
   machineMemoryBytes,
@@ -114,7 +115,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     input,
     ...(isInMemory
       ? createMemoryStorage()
-      : { openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax), files: nodeFiles }),
+      : { openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax), openColdDisk: levelColdDisks(openFiles.storeFilesMax / 2), files: nodeFiles }),
     crc32,
     compressor: lz4Compressor,
     scriptEngine: createLuaEngine(),

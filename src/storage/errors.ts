@@ -15,6 +15,8 @@ export type StorageErrorCode =
   | 'DAMAGED_NODE_RECORD'
   /** A log entry is not the same as when it was written. */
   | 'DAMAGED_ENTRY'
+  /** A record of the cold tier is missing, or not the same as when it was written. */
+  | 'DAMAGED_COLD_RECORD'
   /** The file of a recorded checkpoint doesn't exist. */
   | 'MISSING_CHECKPOINT'
   /** The checkpoint file is empty. */

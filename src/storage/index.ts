@@ -4,6 +4,7 @@
  */
 export type * from './api.js';
 export { openCheckpoints, SNAPSHOTS_FAILED_HELP, type CheckpointDeps } from './checkpoints/checkpoints.js';
+export { BufferedColdStore } from './cold/buffered-cold-store.js';
 export { DiskGuard, type DiskGuardDeps, type DiskState } from './disk-guard.js';
 export { StorageError, type StorageErrorCode } from './errors.js';
 export { FolderGuard, type FolderGuardDeps } from './folder-guard.js';

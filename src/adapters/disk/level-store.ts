@@ -59,7 +59,7 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
       (level) => onNextTurn(() => done(null, new LevelStore(level, guard, writeBufferSize))),
       (error: unknown) => {
         if ((error as Coded).code !== 'LOG_UNUSABLE') guard.end();
-        onNextTurn(() => done(describe(error, `${path} can't be opened`), null));
+        onNextTurn(() => done(describeLevelError(error, `${path} can't be opened`), null));
       },
     );
   };
@@ -123,7 +123,7 @@ class LevelStore implements OrderedStore {
     this.idleFlush.onWrite(batch.valueBytes);
     batch.native._write({ sync }).then(
       () => onNextTurn(() => this.onWritten(batch, null, done)),
-      (error: unknown) => onNextTurn(() => this.onWritten(batch, describe(error, 'write failed'), done)),
+      (error: unknown) => onNextTurn(() => this.onWritten(batch, describeLevelError(error, 'write failed'), done)),
     );
   }
 
@@ -131,7 +131,7 @@ class LevelStore implements OrderedStore {
     if (this.failure) return onNextTurn(() => done(this.failure, []));
     this.collect(range).then(
       (records) => onNextTurn(() => done(null, records)),
-      (error: unknown) => onNextTurn(() => done((this.failure = describe(error, 'scan failed')), [])),
+      (error: unknown) => onNextTurn(() => done((this.failure = describeLevelError(error, 'scan failed')), [])),
     );
   }
 
@@ -143,7 +143,7 @@ class LevelStore implements OrderedStore {
         this.guard.end();
         onNextTurn(() => done(null));
       },
-      (error: unknown) => onNextTurn(() => done(describe(error, 'close failed'))),
+      (error: unknown) => onNextTurn(() => done(describeLevelError(error, 'close failed'))),
     );
   }
 
@@ -214,7 +214,7 @@ interface Coded {
 }
 
 /** Adds the error codes that callers check. LevelDB has them only as text. */
-function describe(thrown: unknown, what: string): Error & { code?: string } {
+export function describeLevelError(thrown: unknown, what: string): Error & { code?: string } {
   const cause = (thrown as Coded).cause ?? thrown;
   const text = cause instanceof Error ? cause.message : String(cause);
   const error: Error & { code?: string } = new Error(`${what}: ${text}`, { cause: thrown });

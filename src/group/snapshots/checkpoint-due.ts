@@ -65,6 +65,14 @@ export class CheckpointDue {
   }
 
   /**
+   * A checkpoint has all cold items, and a restart has to load them. So a shard with much on disk waits until its log is as
+   * large as these, or takes as long to apply.
+   */
+  isWorth(coldBytes: number): boolean {
+    return this.bytes >= coldBytes || this.workMs >= coldBytes / WRITE_BYTES_PER_MS;
+  }
+
+  /**
    * The time that a restart would take to replay the log, divided by the time that writing a checkpoint
    * takes.
    */

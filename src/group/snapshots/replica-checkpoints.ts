@@ -79,7 +79,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   maybeStart(): void {
-    if (this.due.isDue(this.limits)) this.start();
+    if (this.due.isDue(this.limits) && this.due.isWorth(this.replica.machine.figures?.().coldBytes ?? 0))
+      this.start();
   }
 
   /** Writes a checkpoint if the newest is older than `ageMs` and entries were applied since. */
@@ -98,7 +99,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   private get stateBytes(): number {
-    return this.replica.machine.figures?.().bytes ?? 0;
+    const figures = this.replica.machine.figures?.();
+    return figures === undefined ? 0 : figures.bytes + figures.coldBytes;
   }
 
   /**

@@ -1,11 +1,13 @@
 /**
  * Proposes the commands that rules by key prefix need: steps of the scan of existing keys, and evictions for prefixes above
  * their limits (docs/decisions/0047-rules-by-prefix.md). One command is in flight at a time, and the rules take turns.
+ * It also drives the promotion of cold items.
  */
 import { ByteReader, ByteWriter, type Counter } from '../../base/index.js';
 import { needsCommand, Tag, type Rule } from '../../kv/index.js';
 import type { CommandSink } from '../command-sink.js';
 import type { ReplicaContext } from '../replica-context.js';
+import { Promoter } from './promoter.js';
 
 export class RuleUpkeep implements CommandSink {
   private inFlight = false;
@@ -13,13 +15,16 @@ export class RuleUpkeep implements CommandSink {
   /** Rules whose last search for items to evict found little. Each tick releases the one that has waited longest. */
   private readonly paused: Rule[] = [];
   private readonly out = new ByteWriter(64);
+  private readonly promoter: Promoter;
 
   constructor(
     private readonly replica: ReplicaContext,
     private readonly evicted: Counter,
-    /** Submits a command to the replica; its result comes back to `onResult`. */
-    private readonly submit: (command: ByteWriter) => void,
-  ) {}
+    /** Submits a command to the replica; its result goes to the sink. */
+    private readonly submit: (command: ByteWriter, sink: CommandSink) => void,
+  ) {
+    this.promoter = new Promoter(replica, submit);
+  }
 
   get isBusy(): boolean {
     return this.inFlight || this.replica.machine.memory?.rules.list.some(needsCommand) === true;
@@ -32,6 +37,7 @@ export class RuleUpkeep implements CommandSink {
 
   tick(): void {
     this.paused.shift();
+    this.promoter.tick();
     this.poll();
   }
 
@@ -39,6 +45,7 @@ export class RuleUpkeep implements CommandSink {
   poll(): void {
     const { replica, out } = this;
     const { memory } = replica.machine;
+    this.promoter.poll();
     if (memory === undefined || memory.rules.isEmpty || this.inFlight || !replica.serves) return;
     const { list } = memory.rules;
     for (let left = list.length; left > 0; left--) {
@@ -48,7 +55,7 @@ export class RuleUpkeep implements CommandSink {
       out.reset();
       if (!memory.encodeRuleCommand(rule, out)) this.paused.push(rule);
       this.inFlight = out.length > 0;
-      if (this.inFlight) this.submit(out);
+      if (this.inFlight) this.submit(out, this);
       return;
     }
   }

@@ -26,15 +26,7 @@ import {
   type LogIndex,
   type MonoMs,
 } from '../../base/index.js';
-import {
-  encodeEvict,
-  growth,
-  growthOf,
-  limitGrowth,
-  Tag,
-  type Budget,
-  type ItemRef,
-} from '../../kv/index.js';
+import { growth, growthOf, limitGrowth, Tag, type Budget, type ItemRef } from '../../kv/index.js';
 import type { CommandSink } from '../command-sink.js';
 import type { HostServices } from '../host-services.js';
 import type { MachineMemory } from '../machine.js';
@@ -345,7 +337,7 @@ export class WriteAdmission implements CommandSink {
   private complete(batch: WriteBatch, reservation: MemoryReservation, stampMs: number): WriteBatch {
     if (this.victims.length === 0) return withReservation(batch, stampMs, reservation);
     this.out.reset();
-    encodeEvict(this.out, this.victims);
+    (this.memory as MachineMemory).encodeEviction(this.victims, this.out);
     return withLeadingCommand(batch, this.out, this, stampMs, reservation);
   }
 }

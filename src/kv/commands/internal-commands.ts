@@ -3,7 +3,9 @@
  *
  * - `reap` removes expired items, `evict` removes items that the eviction policy chose. Both list items of any database by
  *   hash and version. An item that was written again since the leader made the list has another version, and stays.
- *   `evictForRules` is `evict` for prefixes above their limits, and removes no more items than these need.
+ *   `evictForRules` is `evict` for prefixes above their limits, and removes no more items than these need. Both move an
+ *   item to disk instead, if its rules have room there. `demote` is `evict` where the cluster's policy lets no key go: an item
+ *   that finds no room on disk stays, unless its own rule evicts.
  * - `setBudget` sets the shard's memory budget. Its version never goes back, so a late or repeated command changes nothing.
  * - `mark` changes nothing: it gives replicas an index at which they compare their states.
  * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build that
@@ -35,6 +37,10 @@ export function encodeEvict(w: ByteWriter, items: readonly ItemRef[]): void {
   encodeItemRefs(w, Op.evict, items);
 }
 
+export function encodeDemote(w: ByteWriter, items: readonly ItemRef[]): void {
+  encodeItemRefs(w, Op.demote, items);
+}
+
 export function encodeEvictForRules(w: ByteWriter, items: readonly ItemRef[]): void {
   encodeItemRefs(w, Op.evictForRules, items);
 }
@@ -60,7 +66,10 @@ export function encodeRecovered(w: ByteWriter): void {
 }
 
 /** Removes the listed items that still have the listed version. `reap` removes only those that are expired. */
-export function runRemoveItems(context: CommandContext, kind: 'reap' | 'evict' | 'evictForRules'): void {
+export function runRemoveItems(
+  context: CommandContext,
+  kind: 'reap' | 'evict' | 'demote' | 'evictForRules',
+): void {
   const { reader, state } = context;
   const { found, timestampMs } = state;
   const count = readItemRefCount(reader, kind);
@@ -70,8 +79,13 @@ export function runRemoveItems(context: CommandContext, kind: 'reap' | 'evict' |
     const version = reader.u64();
     if (!state.findVersion(hash, version)) continue;
     if (kind === 'reap' && (found.expiryMs === 0 || found.expiryMs > timestampMs)) continue;
-    // The rules may have changed since the leader chose the item.
-    if (kind === 'evict' && !state.rules.mayEvict(found, true)) continue;
+    const freesMemory = kind === 'evict' || kind === 'demote';
+    // The rules, and the item's tier, may have changed since the leader chose it.
+    if (freesMemory ? state.rules.mayDemote(found) : kind !== 'reap' && state.rules.isToDemote(found)) {
+      state.moveFound();
+      continue;
+    }
+    if (freesMemory && (found.isCold || !state.rules.mayEvict(found, kind === 'evict'))) continue;
     if (kind === 'evictForRules' && !state.rules.isExcess(found)) continue;
     state.removeFound(kind === 'reap' ? EventKind.expired : EventKind.evicted);
     removed++;

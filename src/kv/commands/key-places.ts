@@ -16,6 +16,8 @@ type InternalOp =
   | 'raiseVersion'
   | 'recovered'
   | 'setReadOnly'
+  | 'demote'
+  | 'promote'
   | 'setRules'
   | 'scanForRules'
   | 'evictForRules';

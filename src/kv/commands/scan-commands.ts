@@ -45,7 +45,7 @@ export function runScan(context: CommandContext): void {
   let lastHash = fromHash;
   let looked = 0;
   let listed = 0;
-  state.table.scan(fromHash, found, () => {
+  const visit = (): boolean => {
     if (found.hash !== lastHash) {
       const steps = glob === null ? 0 : glob.steps;
       if (looked >= countMax || out.length - mark > PAGE_BYTES_MAX || steps > PAGE_STEPS_MAX) {
@@ -61,7 +61,8 @@ export function runScan(context: CommandContext): void {
       listed++;
     }
     return true;
-  });
+  };
+  state.table.scan(fromHash, found, visit, false);
   const end = out.length;
   out.length = mark;
   putHead(context, nextHash, listed);
@@ -92,8 +93,8 @@ export function runRandomKey(context: CommandContext): void {
     putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
     return false;
   };
-  table.scan(atHash, found, visit);
+  table.scan(atHash, found, visit, false);
   if (out.length === mark && passed <= EXPIRED_PASSED_MAX)
-    table.scan(0, found, () => found.hash < atHash && visit());
+    table.scan(0, found, () => found.hash < atHash && visit(), false);
   if (out.length === mark) context.putNil();
 }

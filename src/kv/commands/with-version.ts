@@ -69,7 +69,12 @@ export function finishVersioned(context: CommandContext, mark: number): void {
   } else if (context.setVersion !== 0) {
     putInt(out, context.setVersion);
   } else {
-    putInt(out, context.findLastKey() ? context.state.found.version : 0);
+    // This second lookup is no use of the key.
+    const { state } = context;
+    const { isReading } = state;
+    state.isReading = false;
+    putInt(out, context.findLastKey() ? state.found.version : 0);
+    state.isReading = isReading;
   }
 }
 

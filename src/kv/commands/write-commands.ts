@@ -2,6 +2,7 @@
  * Commands that change the state. Each reads all operands first, then decides, then changes something. So a command
  * that is refused or malformed changes nothing. Expiry is decided by the applied timestamp alone.
  */
+import { runPromote } from '../cold/promote-command.js';
 import { DATABASE_COUNT, Op } from '../encoding/command-encoding.js';
 import { KvError, putError, putInt } from '../encoding/result.js';
 import { EventKind } from '../feed/feed-events.js';
@@ -95,6 +96,10 @@ function runByOp(context: CommandContext, op: number): void {
       return runRemoveItems(context, 'reap');
     case Op.evict:
       return runRemoveItems(context, 'evict');
+    case Op.demote:
+      return runRemoveItems(context, 'demote');
+    case Op.promote:
+      return runPromote(context);
     case Op.setBudget:
       return runSetBudget(context);
     case Op.mark:

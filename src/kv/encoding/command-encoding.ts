@@ -29,7 +29,8 @@
  *
  * Internal commands, which only a leader proposes (commands/internal-commands.ts):
  *
- *   reap, evict, evictForRules: u32 count | (u64 hash | u64 version)…
+ *   reap, evict, evictForRules, demote: u32 count | (u64 hash | u64 version)…
+ *   promote: u32 count | u32 hash…
  *   setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             scanForRules: nothing
  *   setReadOnly: state/read-only.ts
@@ -158,6 +159,10 @@ export const Op = {
   scanForRules: 207,
   /** int: items dropped. */
   evictForRules: 208,
+  /** int: items dropped. */
+  demote: 230,
+  /** int: items that came back into memory. */
+  promote: 231,
   /** int: the version of the mode in force. */
   setReadOnly: 220,
 } as const;
@@ -169,7 +174,7 @@ export function isWriteOp(op: number): boolean {
 
 /** Whether the command came with cluster version `TRANSACTIONS_SINCE`. Builds before that don't know it. */
 export function isNewOp(op: number): boolean {
-  if (op === Op.setReadOnly) return true;
+  if (op === Op.setReadOnly || op === Op.demote || op === Op.promote) return true;
   if (op >= Op.setRules) return op <= Op.evictForRules;
   return (op > Op.randomKey && op < Op.set) || (op > Op.incrByFloat && op < Op.reap);
 }

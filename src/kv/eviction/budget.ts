@@ -18,6 +18,9 @@ export const NO_BUDGET: Budget = { version: 0, bytesMax: 0, itemsMax: 0 };
 /** Stands for the item's header, its entry in the index and its share of garbage. */
 export const ITEM_CHARGE_BYTES = 16;
 
+/** What stays in memory of a cold item: its place in the filter (cold/cuckoo-filter.ts). */
+export const COLD_ITEM_CHARGE_BYTES = 12;
+
 export function chargeOf(keyBytes: number, valueBytes: number): number {
   return keyBytes + valueBytes + ITEM_CHARGE_BYTES;
 }

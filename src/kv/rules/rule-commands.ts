@@ -3,7 +3,8 @@
  *
  * - `setRules` replaces the shard's rules. Their version never goes back, so a late or repeated command changes nothing.
  * - `scanForRules` applies new rules to the next existing keys: it counts them, and shortens their expiries.
- * - `evictForRules` (commands/internal-commands.ts) removes items of prefixes that are above their limits.
+ * - `evictForRules` (commands/internal-commands.ts) removes items of prefixes that are above their limits, or moves them to
+ *   disk.
  */
 import type { ByteWriter } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
@@ -11,11 +12,13 @@ import { encodeEvictForRules } from '../commands/internal-commands.js';
 import { expectEnd } from '../commands/operands.js';
 import { beginCommand, DATABASE_COUNT, Op } from '../encoding/command-encoding.js';
 import { putInt } from '../encoding/result.js';
+import type { SweepSource } from '../eviction/access-stats.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { Item } from '../table/item.js';
 import type { ItemRef } from '../table/table.js';
 import { putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
+import type { RuleEvictor } from './rule-evictor.js';
 import { END_OF_HASHES } from './rule-usage.js';
 import type { Rule } from './rule.js';
 import { hasPrefixOf, outlives, ShardRules } from './shard-rules.js';
@@ -40,7 +43,7 @@ export function runSetRules(context: CommandContext): void {
   const list = readRuleList(reader);
   expectEnd(reader);
   if (list.version > state.rules.version) {
-    state.rules = new ShardRules(list, state.rules);
+    state.setRules(new ShardRules(list, state.rules));
     scanStep(state);
   }
   putInt(context.out, state.rules.version);
@@ -54,7 +57,11 @@ export function runScanForRules(context: CommandContext): void {
 
 /** Whether the leader has a command to propose for this rule. */
 export function needsCommand(rule: Rule): boolean {
-  return rule.usage.isScanning || (rule.excessBytes > 0 && rule.evictor?.isExhausted === false);
+  return (
+    rule.usage.isScanning ||
+    (rule.excessBytes > 0 && rule.evictor?.isExhausted === false) ||
+    (rule.coldExcessBytes > 0 && rule.coldEvictor?.isExhausted === false)
+  );
 }
 
 /**
@@ -63,17 +70,26 @@ export function needsCommand(rule: Rule): boolean {
  */
 export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter): boolean {
   const { rules, databases, lastVersion } = state;
-  const { evictor, usage, excessBytes } = rule;
-  if (evictor === null || usage.isScanning) {
+  const { evictor, coldEvictor, usage, excessBytes, coldExcessBytes } = rule;
+  if (usage.isScanning) {
     beginCommand(w, Op.scanForRules);
     return true;
   }
   let visited = 0;
   const isCandidate = (item: Item): boolean => {
     visited++;
-    return hasPrefixOf(rule, item) && rules.mayEvict(item, false);
+    if (!hasPrefixOf(rule, item)) return false;
+    return rules.mayEvict(item, false) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
   };
-  const victims = evictor.choose(databases, isCandidate, excessBytes, lastVersion);
+  const choose = (from: RuleEvictor | null, source: SweepSource, bytes: number): ItemRef[] =>
+    from === null || from.isExhausted || bytes === 0
+      ? []
+      : from.choose(source, isCandidate, bytes, lastVersion);
+  // Cold items go first, and make room on the disk for the others.
+  const victims = [
+    ...choose(coldEvictor, databases.onDisk, coldExcessBytes),
+    ...choose(evictor, databases.inMemory, excessBytes),
+  ];
   if (victims.length === 0) return false;
   encodeEvictForRules(w, victims);
   return victims.length >= WORTHWHILE_VICTIMS_MIN || visited <= SCAN_ITEMS_MAX;
@@ -94,7 +110,7 @@ function scanDatabase(state: ShardState, database: number, fromHash: number, ite
   let nextHash = END_OF_HASHES;
   let lastHash = fromHash;
   let work = 0;
-  state.databases.toRead(database).scan(fromHash, found, () => {
+  const visit = (): boolean => {
     const { hash, version } = found;
     if (work >= itemsMax && hash !== lastHash) {
       nextHash = hash;
@@ -104,14 +120,17 @@ function scanDatabase(state: ShardState, database: number, fromHash: number, ite
     work++;
     const longest = rules.ruleOf(found);
     for (let rule = longest; rule !== null; rule = rule.parent) {
-      if (!rule.usage.isCounted(database, hash)) rule.usage.add(database, chargeOfItem(found), 1);
+      if (rule.usage.isCounted(database, hash)) continue;
+      rule.usage.add(database, chargeOfItem(found), 1);
+      if (found.isCold) rule.usage.addCold(database, chargeOfItem(found), 1);
     }
     if (longest !== null && outlives(longest, found, timestampMs)) {
       outliving.push({ hash, version });
       work += Math.floor(chargeOfItem(found) / REWRITTEN_BYTES_PER_ITEM);
     }
     return true;
-  });
+  };
+  state.databases.toRead(database).scan(fromHash, found, visit, false);
   for (const { usage } of rules.list) usage.advance(database, nextHash);
   for (const { hash, version } of outliving) {
     state.findVersion(hash, version);

@@ -1,7 +1,9 @@
 /**
  * A rule by key prefix as a shard gets it, and its bytes in the log and in snapshots.
  *
- *   u64 version | u16 count | (u16 length + prefix | u64 bytesMax | u64 ttlMs | u8 eviction)…, prefixes ascending
+ *   u64 version | u16 count | (u16 length + prefix | u64 bytesMax | u64 ttlMs | u8 eviction | [u64 diskBytesMax])…, prefixes ascending
+ *
+ * The highest bit of `eviction` says that `diskBytesMax` is there.
  */
 import { copyBytes, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
 import { putKey } from '../encoding/command-encoding.js';
@@ -10,6 +12,8 @@ import { putKey } from '../encoding/command-encoding.js';
 const EVICTIONS = ['inherited', 'never', 'lru', 'lfu', 'volatile'] as const;
 export type RuleEviction = (typeof EVICTIONS)[number];
 
+const HAS_DISK = 0x80;
+
 /** As many as the meta group has settings. */
 const RULES_MAX = 256;
 /** Keeps every expiry a safe integer. */
@@ -17,8 +21,10 @@ const TTL_MS_MAX = 2 ** 42;
 
 export interface RuleOptions {
   readonly prefix: Uint8Array;
-  /** The most that the charges of the prefix's items may sum to in this shard; 0: no limit. */
+  /** The most that the charges of the prefix's items in memory may sum to in this shard; 0: no limit. */
   readonly bytesMax: number;
+  /** The same for its items on disk; 0 or absent: the rule has no cold tier of its own. */
+  readonly diskBytesMax?: number;
   /** The longest time to live; 0: no limit. */
   readonly ttlMs: number;
   readonly eviction: RuleEviction;
@@ -37,7 +43,9 @@ export function putRuleList(w: ByteWriter, { version, rules }: RuleList): void {
     putKey(w, rule.prefix);
     w.u64(rule.bytesMax);
     w.u64(rule.ttlMs);
-    w.u8(EVICTIONS.indexOf(rule.eviction));
+    const { diskBytesMax = 0 } = rule;
+    w.u8(EVICTIONS.indexOf(rule.eviction) | (diskBytesMax > 0 ? HAS_DISK : 0));
+    if (diskBytesMax > 0) w.u64(diskBytesMax);
   }
 }
 
@@ -51,9 +59,16 @@ export function readRuleList(reader: ByteReader): RuleList {
     const prefix = copyBytes(reader.bytes(reader.u16()));
     const bytesMax = reader.u64();
     const ttlMs = reader.u64();
-    const eviction = EVICTIONS[reader.u8()];
+    const kind = reader.u8();
+    const eviction = EVICTIONS[kind & ~HAS_DISK];
     if (eviction === undefined || ttlMs > TTL_MS_MAX) throw new ShortBytesError('options of a rule');
-    const rule = { prefix, bytesMax, ttlMs, eviction };
+    const rule = {
+      prefix,
+      bytesMax,
+      ttlMs,
+      eviction,
+      ...(kind >= HAS_DISK && { diskBytesMax: reader.u64() }),
+    };
     if (i > 0 && byPrefix(rules[i - 1] as RuleOptions, rule) >= 0)
       throw new ShortBytesError('order of rules');
     rules.push(rule);

@@ -1,6 +1,7 @@
 /**
  * Chooses the items to evict when a prefix is above its limit. It ranks them as the shard's evictor does, but the keys of a
  * prefix may be rare in the table. So it gathers one sample from many pages, and takes the lowest items of that.
+ * Cold items are all little used, so of them those go first that were written first.
  *
  * It is not part of the replicated state. The work of each call is bounded.
  */
@@ -41,7 +42,7 @@ export class RuleEvictor {
   private endsPassed = 0;
 
   constructor(
-    private readonly policy: 'lru' | 'lfu',
+    readonly policy: 'lru' | 'lfu' | 'oldest',
     private readonly usage: RuleUsage,
   ) {}
 
@@ -75,14 +76,14 @@ export class RuleEvictor {
     lastVersion: number,
   ): ItemRef[] {
     const { item } = this;
-    const ranking = this.fittedRanking();
+    const ranking = this.policy === 'oldest' ? null : this.fittedRanking();
     const sample: Candidate[] = [];
     let sampledBytes = 0;
     const visit = (): void => {
       if (!isCandidate(item)) return;
       const { hash, version } = item;
       const charge = chargeOfItem(item);
-      sample.push({ hash, version, charge, score: ranking.score(item, version / lastVersion) });
+      sample.push({ hash, version, charge, score: ranking?.score(item, version / lastVersion) ?? 0 });
       sampledBytes += charge;
     };
     const first = this.cursor;
@@ -106,7 +107,7 @@ export class RuleEvictor {
   }
 
   private fittedRanking(): Ranking {
-    const { items } = this.usage;
+    const items = this.usage.itemsInMemory;
     this.ranking ??=
       this.policy === 'lru' ? new RecencyRanking(items) : new FrequencyRanking(items, RANKING_SEED);
     this.ranking.fit(items);

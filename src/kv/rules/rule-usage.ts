@@ -5,6 +5,7 @@
  *   for each database: u64 bytes | u64 items | u64 countedTo | u64 scannedTo
  *
  * Invariant: `bytes` and `items` are those of the prefix's items whose hashes are below `countedTo`, expired or not.
+ * `coldBytes` and `coldItems` are the part of them that is on disk; a snapshot's cold items give them.
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
@@ -15,6 +16,8 @@ export const END_OF_HASHES = 2 ** 32;
 class DatabaseUsage {
   bytes = 0;
   items = 0;
+  coldBytes = 0;
+  coldItems = 0;
   countedTo = 0;
   /** At most `countedTo`. It goes back to 0 when the rule gets a shorter time to live. */
   scannedTo = 0;
@@ -24,6 +27,8 @@ export class RuleUsage {
   /** The sum of the charges in all databases. */
   bytes = 0;
   items = 0;
+  coldBytes = 0;
+  coldItems = 0;
   /** Whether some existing keys have not been scanned yet. */
   isScanning = true;
   private readonly databases = Array.from({ length: DATABASE_COUNT }, () => new DatabaseUsage());
@@ -38,6 +43,23 @@ export class RuleUsage {
     usage.items += items;
     this.bytes += bytes;
     this.items += items;
+  }
+
+  /** Items that `add` has counted have gone to disk, or left it. */
+  addCold(database: number, bytes: number, items: number): void {
+    const usage = this.of(database);
+    usage.coldBytes += bytes;
+    usage.coldItems += items;
+    this.coldBytes += bytes;
+    this.coldItems += items;
+  }
+
+  get bytesInMemory(): number {
+    return this.bytes - this.coldBytes;
+  }
+
+  get itemsInMemory(): number {
+    return this.items - this.coldItems;
   }
 
   scannedTo(database: number): number {
@@ -58,8 +80,9 @@ export class RuleUsage {
   }
 
   clear(database: number): void {
-    const { bytes, items } = this.of(database);
+    const { bytes, items, coldBytes, coldItems } = this.of(database);
     this.add(database, -bytes, -items);
+    this.addCold(database, -coldBytes, -coldItems);
     this.advance(database, END_OF_HASHES);
   }
 

@@ -4,7 +4,7 @@ import { RuleEvictor } from './rule-evictor.js';
 import { RuleUsage } from './rule-usage.js';
 
 /**
- * A rule that evicts may exceed its limit until the leader has evicted: by this share of the limit, and a small limit by its
+ * A rule that evicts or demotes may exceed its limit until the leader has evicted: by this share of the limit, and a small limit by its
  * own size up to this many bytes. Both decide results, so they belong to the cluster version.
  */
 const OVERDRAFT_SHARE = 1 / 8;
@@ -18,10 +18,16 @@ export class Rule {
   readonly eviction: RuleEviction;
   /** Whether that eviction lets keys go, whatever the cluster's policy is. */
   readonly evicts: boolean;
-  /** A write is refused if it would raise the usage above this; Infinity: never. */
+  /** The rule's own limit for its cold items; 0: none. */
+  readonly diskBytesMax: number;
+  /** Whether this rule or a parent lets keys go to disk (docs/decisions/0059-cold-tier.md). */
+  readonly hasTier: boolean;
+  /** A write is refused if it would raise the usage of both tiers together above this; Infinity: never. */
   readonly ceilingBytes: number;
-  /** Null unless the rule evicts to stay within a limit. Not part of the state. */
+  /** Chooses among the items in memory; null unless the rule evicts or demotes to stay within a limit. Not part of the state. */
   readonly evictor: RuleEvictor | null = null;
+  /** The same for the items on disk; null unless the rule evicts. */
+  readonly coldEvictor: RuleEvictor | null = null;
   /** Writes that were refused since the node last took this number. Not part of the state. */
   refusedWrites = 0;
 
@@ -32,26 +38,61 @@ export class Rule {
     /** The rule with the same prefix that this one replaces. */
     former: Rule | null,
   ) {
-    const { bytesMax, ttlMs, eviction } = options;
+    const { bytesMax, diskBytesMax = 0, ttlMs, eviction } = options;
     this.usage = former?.usage ?? new RuleUsage();
     this.ttlMs = Math.min(ttlMs || Infinity, parent?.ttlMs ?? Infinity);
     if (former !== null && this.ttlMs < former.ttlMs) this.usage.scanAgain();
     this.eviction = eviction === 'inherited' && parent !== null ? parent.eviction : eviction;
     this.evicts = this.eviction !== 'inherited' && this.eviction !== 'never';
-    this.ceilingBytes = bytesMax || Infinity;
-    if (!this.evicts || bytesMax === 0) return;
-    this.ceilingBytes += Math.max(
-      Math.floor(bytesMax * OVERDRAFT_SHARE),
-      Math.min(bytesMax, OVERDRAFT_BYTES),
-    );
-    const kept = former?.eviction === this.eviction ? former.evictor : null;
-    this.evictor = kept ?? new RuleEvictor(this.eviction === 'lfu' ? 'lfu' : 'lru', this.usage);
+    this.diskBytesMax = diskBytesMax;
+    this.hasTier = diskBytesMax > 0 || parent?.hasTier === true;
+    this.ceilingBytes = bytesMax === 0 ? Infinity : this.ceilingOf(bytesMax + diskBytesMax);
+    if (this.evicts) this.coldEvictor = new RuleEvictor('oldest', this.usage);
+    if (bytesMax === 0 || (!this.evicts && diskBytesMax === 0)) return;
+    const policy = this.evicts && this.eviction !== 'lfu' ? 'lru' : 'lfu';
+    this.evictor = former?.evictor?.policy === policy ? former.evictor : new RuleEvictor(policy, this.usage);
     this.evictor.searchAgain();
   }
 
-  /** How many bytes the rule has to evict. */
+  /** How many bytes of items in memory the rule has to evict, or to move to its disk. */
   get excessBytes(): number {
-    return this.evictor === null ? 0 : Math.max(0, this.usage.bytes - this.options.bytesMax);
+    const { usage } = this;
+    if (this.evictor === null) return 0;
+    return Math.max(0, (this.diskBytesMax > 0 ? usage.bytesInMemory : usage.bytes) - this.options.bytesMax);
+  }
+
+  /** How many bytes of cold items the rule has to evict. */
+  get coldExcessBytes(): number {
+    const { coldBytes } = this.usage;
+    if (!this.evicts || coldBytes === 0) return 0;
+    if (this.diskBytesMax === 0) return Math.min(coldBytes, this.excessBytes);
+    return Math.max(0, coldBytes - this.diskBytesMax);
+  }
+
+  /** Whether one more key of this rule may go to disk. So a limit may be exceeded by one key. */
+  get hasDiskRoom(): boolean {
+    const { diskBytesMax, parent } = this;
+    if (diskBytesMax > 0 && this.usage.coldBytes >= this.ceilingOf(diskBytesMax)) return false;
+    return parent?.hasTier === true ? parent.hasDiskRoom : diskBytesMax > 0;
+  }
+
+  /** Whether this many more bytes may be in memory, until the leader has moved others to disk. */
+  hasMemoryFor(bytes: number): boolean {
+    const { bytesMax } = this.options;
+    const isBounded = this.diskBytesMax > 0 && bytesMax > 0;
+    if (isBounded && this.usage.bytesInMemory + bytes > withOverdraft(bytesMax)) return false;
+    return this.parent?.hasMemoryFor(bytes) ?? true;
+  }
+
+  /** There may be new items for the evictors of this rule and its parents. */
+  searchAgain(): void {
+    this.evictor?.searchAgain();
+    this.coldEvictor?.searchAgain();
+    this.parent?.searchAgain();
+  }
+
+  private ceilingOf(limitBytes: number): number {
+    return this.evicts ? withOverdraft(limitBytes) : limitBytes;
   }
 
   /** Whether the rule lets an item with this expiry be evicted; `byDefault` if it leaves that to the cluster's policy. */
@@ -59,4 +100,10 @@ export class Rule {
     if (this.eviction === 'inherited') return byDefault;
     return this.eviction === 'volatile' ? expiryMs !== 0 : this.evicts;
   }
+}
+
+function withOverdraft(limitBytes: number): number {
+  return (
+    limitBytes + Math.max(Math.floor(limitBytes * OVERDRAFT_SHARE), Math.min(limitBytes, OVERDRAFT_BYTES))
+  );
 }

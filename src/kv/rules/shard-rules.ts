@@ -22,6 +22,8 @@ export class ShardRules {
   readonly list: Rule[] = [];
   readonly isEmpty: boolean;
   readonly hasLimits: boolean;
+  /** Whether a rule lets keys go to disk. */
+  readonly hasTier: boolean;
   /** Whether reads have to be reported (`onRead`). */
   readonly hasEvictors: boolean;
   private readonly encodedList: Uint8Array;
@@ -39,6 +41,7 @@ export class ShardRules {
     }
     this.isEmpty = this.list.length === 0;
     this.hasLimits = list.rules.some(({ bytesMax }) => bytesMax > 0);
+    this.hasTier = this.list.some(({ hasTier }) => hasTier);
     this.hasEvictors = this.list.some(({ evictor }) => evictor !== null);
     const w = new ByteWriter(64);
     putRuleList(w, list);
@@ -62,7 +65,10 @@ export class ShardRules {
   mixInto(digest: Digest): void {
     digest.word(this.listDigest.a);
     digest.word(this.listDigest.b);
-    for (const { usage } of this.list) digest.integer(usage.bytes);
+    for (const { usage } of this.list) {
+      digest.integer(usage.bytes);
+      if (usage.coldBytes !== 0) digest.integer(usage.coldBytes);
+    }
   }
 
   get memoryBytes(): number {
@@ -107,11 +113,23 @@ export class ShardRules {
     return this.ruleOf(item)?.mayEvict(item.expiryMs, byDefault) ?? byDefault;
   }
 
-  /** Whether the item may be evicted, and one of its rules has to evict. */
+  /** Whether the item may be evicted, and one of its rules has to evict in the item's tier. */
   isExcess(item: Item): boolean {
     let rule = this.ruleOf(item);
     if (rule?.mayEvict(item.expiryMs, false) !== true) return false;
-    while (rule !== null && rule.excessBytes === 0) rule = rule.parent;
+    while (rule !== null && (item.isCold ? rule.coldExcessBytes : rule.excessBytes) === 0) rule = rule.parent;
+    return rule !== null;
+  }
+
+  /** Whether the item is in memory, and may go to disk. */
+  mayDemote(item: Item): boolean {
+    return this.hasTier && !item.isCold && this.ruleOf(item)?.hasDiskRoom === true;
+  }
+
+  /** Whether the item may go to disk, and one of its rules has too much in memory and a disk for that. */
+  isToDemote(item: Item): boolean {
+    let rule = this.mayDemote(item) ? this.ruleOf(item) : null;
+    while (rule !== null && (rule.diskBytesMax === 0 || rule.excessBytes === 0)) rule = rule.parent;
     return rule !== null;
   }
 
@@ -123,12 +141,14 @@ export class ShardRules {
   /** How a full shard ranks the items that rules let go, when the cluster's policy evicts nothing. */
   get evictionPolicy(): EvictionPolicy {
     if (this.list.some(({ eviction }) => eviction === 'lfu')) return 'lfu';
-    return this.list.some(({ evicts }) => evicts) ? 'lru' : 'none';
+    if (this.list.some(({ evicts }) => evicts)) return 'lru';
+    return this.hasTier ? 'lfu' : 'none';
   }
 
-  /** Whether a rule that lets items go has any. */
+  /** Whether a rule that lets items go, or go to disk, has any in memory. */
   get hasItemsToEvict(): boolean {
-    for (const { evicts, usage } of this.list) if (evicts && usage.items > 0) return true;
+    for (const rule of this.list)
+      if (rule.usage.itemsInMemory > 0 && (rule.evicts || rule.hasDiskRoom)) return true;
     return false;
   }
 
@@ -140,15 +160,18 @@ export class ShardRules {
   }
 
   /**
-   * To be called before `item` is stored: shortens its expiry, and counts it. Throws `PREFIX_FULL`. `moved` is an item that the
-   * same command removes afterwards; only its key and the length of its value are read.
+   * To be called before `item` is stored: shortens its expiry, chooses its tier, and counts it. Throws `PREFIX_FULL`.
+   * `moved` is an item that the same command removes afterwards; only its key and the length of its value are read.
    */
   beforePut(table: Table, database: number, item: Item, nowMs: number, moved: Item | null): void {
     const rule = this.ruleOf(item);
+    item.isCold = false;
     if (rule === null) return;
     const replaced = this.chargeIn(table, item.hash, item.keyBytes, item.keyStart, item.keyEnd);
     grow(rule, database, item.hash, chargeOfItem(item) - replaced, replaced === 0, moved);
     limitExpiry(rule, item, nowMs);
+    const coldBefore = replaced > 0 && this.present.isCold ? replaced : 0;
+    if (rule.hasTier || coldBefore > 0) place(rule, database, item, coldBefore);
   }
 
   /** To be called before the item's value is edited in place, and becomes longer by `addedBytes`. Throws `PREFIX_FULL`. */
@@ -168,6 +191,13 @@ export class ShardRules {
       if (rule.usage.isCounted(database, item.hash))
         rule.usage.add(database, change * chargeOfItem(item), change);
     }
+    if (item.isCold) this.countCold(database, item, change);
+  }
+
+  /** Counts an item as one that is on disk (1), or is there no more (-1). */
+  countCold(database: number, item: Item, change: 1 | -1): void {
+    const rule = this.ruleOf(item);
+    if (rule !== null) addCold(rule, database, item.hash, change * chargeOfItem(item), change);
   }
 
   onRead(hash: number, bytes: Uint8Array, start: number, end: number, hit: boolean): void {
@@ -180,9 +210,9 @@ export class ShardRules {
   }
 
   onSwapped(a: number, b: number): void {
-    for (const { usage, evictor } of this.list) {
-      usage.swap(a, b);
-      evictor?.searchAgain();
+    for (const rule of this.list) {
+      rule.usage.swap(a, b);
+      rule.searchAgain();
     }
   }
 }
@@ -200,8 +230,27 @@ export function outlives(rule: Rule, item: Item, nowMs: number): boolean {
 
 function limitExpiry(longest: Rule, item: Item, nowMs: number): void {
   if (outlives(longest, item, nowMs)) item.expiryMs = nowMs + longest.ttlMs;
-  if (!longest.mayEvict(item.expiryMs, false)) return;
-  for (let rule: Rule | null = longest; rule !== null; rule = rule.parent) rule.evictor?.searchAgain();
+  if (longest.hasTier || longest.mayEvict(item.expiryMs, false)) longest.searchAgain();
+}
+
+/**
+ * Chooses the tier of an item that is written, and is counted already. `coldBefore` is the charge of the cold item that it
+ * replaces, or 0. A cold key stays cold, so a write needs no more memory than the leader has reserved for it. Another key goes
+ * straight to disk when writes come faster than the leader demotes.
+ */
+function place(longest: Rule, database: number, item: Item, coldBefore: number): void {
+  const charge = chargeOfItem(item);
+  if (coldBefore > 0) item.isCold = charge <= coldBefore || longest.hasDiskRoom;
+  else item.isCold = !longest.hasMemoryFor(0) && longest.hasDiskRoom;
+  if (coldBefore > 0) addCold(longest, database, item.hash, -coldBefore, -1);
+  if (item.isCold) addCold(longest, database, item.hash, charge, 1);
+}
+
+function addCold(longest: Rule, database: number, hash: number, bytes: number, items: number): void {
+  for (let rule: Rule | null = longest; rule !== null; rule = rule.parent) {
+    if (rule.usage.isCounted(database, hash)) rule.usage.addCold(database, bytes, items);
+  }
+  longest.searchAgain();
 }
 
 /** Adds `bytes` to the usage of a rule and its parents, or to none of them. A write that adds nothing is never refused. */

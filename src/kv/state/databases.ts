@@ -6,13 +6,17 @@
  * Database 0 always has a table. Another one gets a table from the first write, and loses it while the shard is idle, if it
  * is empty by then.
  */
+import type { ColdItems } from '../cold/cold-items.js';
+import type { ColdTier } from '../cold/cold-tier.js';
+import { TieredTable } from '../cold/tiered-table.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
+import type { SweepSource } from '../eviction/access-stats.js';
 import { CompactTable } from '../table/compact-table.js';
 import { Digest } from '../table/digest.js';
 import type { Item } from '../table/item.js';
 import type { KeyHasher } from '../table/key-hash.js';
 import type { ItemRef, Table } from '../table/table.js';
-import { FrozenDatabases } from './frozen-databases.js';
+import { FrozenDatabases, type FrozenPart } from './frozen-databases.js';
 
 /** Cursors of a sweep: database * this + cursor in its table. */
 const HASH_COUNT = 2 ** 32;
@@ -39,6 +43,8 @@ export class Databases {
   /** The tables that exist, database 0 first. Most shards have only that one. */
   private existing: Table[];
   private readonly digest = new Digest();
+  /** Null until a rule gives the shard a cold tier. From then on all tables are tiered. */
+  tier: ColdTier | null = null;
 
   constructor(private readonly hasher: KeyHasher) {
     const first = new CompactTable(hasher);
@@ -55,10 +61,52 @@ export class Databases {
   toWrite(database: number): Table {
     const table = this.tables[database] ?? null;
     if (table !== null) return table;
-    const created = new CompactTable(this.hasher);
+    const hot = new CompactTable(this.hasher);
+    const created = this.tier === null ? hot : new TieredTable(hot, this.tier);
     this.replace(database, created);
     return created;
   }
+
+  /** Lets all tables have cold items. Afterwards a database must be selected again. */
+  useTier(tier: ColdTier): void {
+    this.tier = tier;
+    this.tables.forEach((table, database) => this.replace(database, table && new TieredTable(table, tier)));
+  }
+
+  /** Null if the database has no cold items. */
+  coldItemsOf(database: number): ColdItems | null {
+    const table = this.tables[database];
+    return table instanceof TieredTable && table.cold.itemCount > 0 ? table.cold : null;
+  }
+
+  get coldItemCount(): number {
+    let sum = 0;
+    if (this.tier !== null) for (const table of this.existing) sum += (table as TieredTable).cold.itemCount;
+    return sum;
+  }
+
+  /** Bytes of the keys and values of cold items; `contentBytes` includes them. */
+  get coldBytes(): number {
+    let sum = 0;
+    if (this.tier !== null)
+      for (const table of this.existing) sum += (table as TieredTable).cold.contentBytes;
+    return sum;
+  }
+
+  get itemsInMemory(): number {
+    return this.itemCount - this.coldItemCount;
+  }
+
+  /** What evictors choose from: the items in memory, … */
+  readonly inMemory: SweepSource = sourceOf(
+    () => this.itemsInMemory,
+    (cursor, into, visit) => this.sweep(cursor, into, visit),
+  );
+  /** … and those on disk. */
+  readonly onDisk: SweepSource = sourceOf(
+    () => this.coldItemCount,
+    (cursor, into, visit) => this.sweep(cursor, into, visit, true),
+  );
 
   /** Number of items in database 0. */
   get firstItemCount(): number {
@@ -101,7 +149,7 @@ export class Databases {
   get memoryBytes(): number {
     let sum = 0;
     for (const table of this.existing) sum += table.memoryBytes;
-    return sum;
+    return sum + (this.tier?.memoryBytes ?? 0);
   }
 
   get pinnedBytes(): number {
@@ -140,26 +188,32 @@ export class Databases {
 
   /**
    * Adds the digests of all items to `sum`. Those of another database than 0 are mixed with its number, so that the same
-   * item counts differently there.
+   * item counts differently there. Those of cold items are added once more, so that replicas also agree on the tiers.
    */
   addDigests(sum: Digest): void {
     const first = this.existing[0] as Table;
     sum.a = (sum.a + first.sumA) | 0;
     sum.b = (sum.b + first.sumB) | 0;
-    if (this.existing.length === 1) return;
-    const { digest } = this;
-    for (let database = 1; database < DATABASE_COUNT; database++) {
+    if (this.existing.length === 1 && this.tier === null) return;
+    for (let database = 0; database < DATABASE_COUNT; database++) {
       const table = this.tables[database] ?? null;
       if (table === null || table.itemCount === 0) continue;
-      digest.begin();
-      digest.integer(database);
-      digest.integer(table.itemCount);
-      digest.word(table.sumA);
-      digest.word(table.sumB);
-      digest.end();
-      sum.a = (sum.a + digest.a) | 0;
-      sum.b = (sum.b + digest.b) | 0;
+      if (database > 0) this.addMixed(sum, database, table);
+      const cold = this.coldItemsOf(database);
+      if (cold !== null) this.addMixed(sum, DATABASE_COUNT + database, cold);
     }
+  }
+
+  private addMixed(sum: Digest, place: number, items: Pick<Table, 'itemCount' | 'sumA' | 'sumB'>): void {
+    const { digest } = this;
+    digest.begin();
+    digest.integer(place);
+    digest.integer(items.itemCount);
+    digest.word(items.sumA);
+    digest.word(items.sumB);
+    digest.end();
+    sum.a = (sum.a + digest.a) | 0;
+    sum.b = (sum.b + digest.b) | 0;
   }
 
   /** At most `countMax` expired items of any database; see `Table.due`. */
@@ -180,10 +234,10 @@ export class Databases {
     return -1;
   }
 
-  /** Visits the items of one page of one database, as `Table.sweep` does; goes through all databases. */
-  sweep(cursor: number, into: Item, visit: () => void): number {
+  /** Visits the items of one page of one database and tier, as `Table.sweep` does; goes through all databases. */
+  sweep(cursor: number, into: Item, visit: () => void, isCold = false): number {
     const database = databaseOfCursor(cursor);
-    const table = this.tables[database] ?? null;
+    const table = isCold ? this.coldItemsOf(database) : (this.tables[database] ?? null);
     const next = table === null ? 0 : table.sweep(cursor % HASH_COUNT, into, visit);
     if (next > 0) return database * HASH_COUNT + next;
     for (let other = database + 1; other < DATABASE_COUNT; other++) {
@@ -194,11 +248,17 @@ export class Databases {
 
   /** A view of all databases as they are now, one after the other. */
   freeze(): FrozenDatabases {
-    return new FrozenDatabases(
-      this.tables.map((table) =>
-        table === null ? null : { items: table.freeze(), itemCount: table.itemCount },
-      ),
-    );
+    const hotParts: FrozenPart[] = [];
+    const coldParts: FrozenPart[] = [];
+    this.tables.forEach((table, database) => {
+      const cold = this.coldItemsOf(database);
+      const itemCount = (table?.itemCount ?? 0) - (cold?.itemCount ?? 0);
+      if (table !== null && (itemCount > 0 || database === 0))
+        hotParts.unshift({ database, isCold: false, items: table.freeze(), itemCount });
+      if (cold !== null)
+        coldParts.push({ database, isCold: true, items: cold.freeze(), itemCount: cold.itemCount });
+    });
+    return new FrozenDatabases([...hotParts, ...coldParts]);
   }
 
   /** As `Table.maintain`. Afterwards a database must be selected again. */
@@ -226,4 +286,13 @@ export class Databases {
     this.tables[database] = table;
     this.existing = this.tables.filter((each) => each !== null);
   }
+}
+
+function sourceOf(countItems: () => number, sweep: SweepSource['sweep']): SweepSource {
+  return {
+    get itemCount() {
+      return countItems();
+    },
+    sweep,
+  };
 }

@@ -6,12 +6,14 @@
  * version is ever used twice.
  */
 import { assert, KNOWN_VERSIONS } from '../../base/index.js';
+import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
+import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
-import { ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from '../eviction/budget.js';
+import { COLD_ITEM_CHARGE_BYTES, ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from '../eviction/budget.js';
 import type { Evictor } from '../eviction/evictor.js';
 import { EventKind } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
-import { NO_RULES } from '../rules/shard-rules.js';
+import { NO_RULES, type ShardRules } from '../rules/shard-rules.js';
 import { Item } from '../table/item.js';
 import { KeyHasher } from '../table/key-hash.js';
 import { Sessions } from '../sessions/sessions.js';
@@ -75,7 +77,10 @@ export class ShardState {
 
   private readonly hasher: KeyHasher;
 
-  constructor(readonly seed: StateSeed) {
+  constructor(
+    readonly seed: StateSeed,
+    readonly cold: ColdTierDeps = { store: MEMORY_COLD_STORE },
+  ) {
     this.hasher = new KeyHasher(seed.hashSeed);
     this.databases = new Databases(this.hasher);
     this.table = this.databases.toWrite(0);
@@ -89,10 +94,27 @@ export class ShardState {
     this.database = database;
   }
 
-  /** The sum of the items' charges. */
+  /** The sum of the items' charges: what they take of the shard's memory. */
   get charge(): number {
-    const { contentBytes, itemCount } = this.databases;
-    return contentBytes + ITEM_CHARGE_BYTES * itemCount;
+    const { databases } = this;
+    const charge = databases.contentBytes + ITEM_CHARGE_BYTES * databases.itemCount;
+    if (databases.tier === null) return charge;
+    return (
+      charge - databases.coldBytes - (ITEM_CHARGE_BYTES - COLD_ITEM_CHARGE_BYTES) * databases.coldItemCount
+    );
+  }
+
+  setRules(rules: ShardRules): void {
+    this.rules = rules;
+    this.draft.isCold = false; // only rules set it
+    if (rules.hasTier) this.useTier();
+  }
+
+  /** From now on the shard may have cold items. */
+  useTier(): void {
+    if (this.databases.tier !== null) return;
+    this.databases.useTier(new ColdTier(this.cold, this));
+    this.table = this.databases.toWrite(this.database);
   }
 
   hash(bytes: Uint8Array, start: number, end: number): number {
@@ -179,6 +201,16 @@ export class ShardState {
     this.onChange(kind, this.found);
     if (!this.rules.isEmpty) this.rules.count(this.database, this.found, -1);
     this.table.remove(this.found);
+  }
+
+  /** Moves the item that was found to the other tier. Clients see no change, so it keeps its version, and has no event. */
+  moveFound(): void {
+    const { found, rules, database } = this;
+    rules.count(database, found, -1);
+    found.isCold = !found.isCold;
+    rules.count(database, found, 1);
+    this.cold.counters?.[found.isCold ? 'demoted' : 'promoted'].inc();
+    this.table.put(found);
   }
 
   /** To be called before each change of an item, which gets the version `lastVersion`. */

@@ -10,14 +10,16 @@
  *   if any:       u8 3 (sessions), see session-chunks.ts; before the items
  *   each other:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
  *   before them:  u8 4 (items of another database than 0) | u8 database | u64 items in it | items as above
+ *   behind them:  u8 5 (cold items) | u8 database | items as above
  *
- * `itemCount` and the sums are those of all databases. At the end the loaded state must have the same. So a lost, repeated or damaged
+ * `itemCount` is that of the items in memory of all databases; the sums cover the cold items, too. At the end the loaded state must have the same. So a lost, repeated or damaged
  * chunk is found even if the checks of the transport missed it.
  */
 import {
   assert,
   ByteReader,
   ByteWriter,
+  COLD_TIER_SINCE,
   knowsVersion,
   READ_ONLY_SINCE,
   RULES_SINCE,
@@ -27,6 +29,7 @@ import {
   type VersionRange,
 } from '../../base/index.js';
 import type { SnapshotLoader, SnapshotSource } from '../../ports/index.js';
+import type { ColdTierDeps } from '../cold/cold-tier.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import { ShardRules } from '../rules/shard-rules.js';
 import { Digest } from '../table/digest.js';
@@ -34,13 +37,16 @@ import { Item } from '../table/item.js';
 import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions/session-chunks.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState } from './shard-state.js';
-import type { FrozenDatabases } from './frozen-databases.js';
+import type { FrozenDatabases, FrozenPart } from './frozen-databases.js';
 
 const CHUNK_HEADER = 1;
 const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_READ_ONLY = 9;
+const CHUNK_COLD_ITEMS = 5;
 const LAYOUT = 4;
+/** Each cold item is a read of the disk, and nothing else runs while a chunk is made. */
+const CHUNK_COLD_ITEMS_MAX = 512;
 
 /** Reads a frozen view of the state, while the state goes on changing. */
 export class KvSnapshotSource implements SnapshotSource {
@@ -58,25 +64,29 @@ export class KvSnapshotSource implements SnapshotSource {
   next(bytesMax: number): Uint8Array | null {
     const before = this.head.pop();
     if (before !== undefined) return before;
-    do if (this.writeItems(bytesMax)) return this.writer.view();
-    while (this.items.nextDatabase());
+    for (const { items } = this; items.part !== undefined; items.nextPart())
+      if (this.writeItems(items.part, bytesMax)) return this.writer.view();
     return null;
   }
 
-  /** Writes a chunk with the next items of the present database; false when there are none. */
-  private writeItems(bytesMax: number): boolean {
-    const { writer, item, items } = this;
+  /** Writes a chunk with the next items of the part; false when there are none. */
+  private writeItems({ database, isCold, items, itemCount }: FrozenPart, bytesMax: number): boolean {
+    const { writer, item } = this;
     writer.reset();
-    if (items.database === 0) writer.u8(CHUNK_ITEMS);
+    if (isCold) {
+      writer.u8(CHUNK_COLD_ITEMS);
+      writer.u8(database);
+    } else if (database === 0) writer.u8(CHUNK_ITEMS);
     else {
       writer.u8(CHUNK_DATABASE_ITEMS);
-      writer.u8(items.database);
-      writer.u64(items.itemCount);
+      writer.u8(database);
+      writer.u64(itemCount);
     }
     const headBytes = writer.length;
-    while (writer.length < bytesMax || writer.length === headBytes) {
-      if (!items.nextHere(item)) {
-        if (items.isCutOff) throw new Error('the table was closed while a snapshot of it was read');
+    const countMax = isCold ? CHUNK_COLD_ITEMS_MAX : Infinity;
+    for (let count = 0; count === 0 || (count < countMax && writer.length < bytesMax); count++) {
+      if (!items.next(item)) {
+        if (this.items.isCutOff) throw new Error('the table was closed while a snapshot of it was read');
         break;
       }
       encodeItem(writer, item);
@@ -114,7 +124,12 @@ export class KvSnapshotLoader implements SnapshotLoader {
   constructor(
     private readonly known: VersionRange,
     private readonly install: (state: ShardState) => void,
+    private readonly cold?: ColdTierDeps,
   ) {}
+
+  mustWait(resume: () => void): boolean {
+    return this.state?.databases.tier?.deps.store.mustWait(resume) ?? false;
+  }
 
   push(chunk: Uint8Array): void {
     try {
@@ -136,6 +151,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
     if (this.state === null) {
       refuseIf(kind !== CHUNK_HEADER, `begins with a chunk of kind ${kind}`);
       this.readHeader(reader);
+    } else if (kind === CHUNK_COLD_ITEMS && this.state.clusterVersion >= COLD_TIER_SINCE) {
+      this.readColdItems(reader, this.state);
     } else if (kind === CHUNK_READ_ONLY && this.state.clusterVersion >= READ_ONLY_SINCE) {
       this.state.readOnly = readReadOnlyMode(reader);
       refuseIf(reader.remaining !== 0, 'read-only mode of another length');
@@ -148,6 +165,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
         kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS,
         `chunk of kind ${kind} after the first`,
       );
+      refuseIf(this.state.databases.coldItemCount > 0, 'items in memory behind cold ones');
       this.selectDatabase(reader, kind, this.state);
       while (reader.remaining > 0) this.readItem(reader, this.state);
     }
@@ -168,7 +186,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   private check(state: ShardState): void {
     const { expected } = this;
-    const { itemCount } = state.databases;
+    const itemCount = state.databases.itemsInMemory;
     const { a: sumA, b: sumB } = digestsOf(state);
     refuseIf(itemCount !== expected.itemCount, `${itemCount} items instead of ${expected.itemCount}`);
     refuseIf(sumA !== expected.sumA || sumB !== expected.sumB, 'its items are not those that were written');
@@ -191,7 +209,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const firstSlot = reader.u16();
     const lastSlot = reader.u16();
     refuseIf(lastSlot < firstSlot || lastSlot >= SLOT_COUNT, `slots ${firstSlot} to ${lastSlot}`);
-    const state = new ShardState({ hashSeed, firstSlot, lastSlot });
+    const state = new ShardState({ hashSeed, firstSlot, lastSlot }, this.cold);
     state.clusterVersion = clusterVersion;
     state.timestampMs = reader.u64();
     state.lastVersion = reader.u64();
@@ -201,7 +219,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     expected.sessionsA = reader.u32();
     expected.sessionsB = reader.u32();
     this.expected = expected;
-    if (reader.remaining > 0 && clusterVersion >= RULES_SINCE) state.rules = ShardRules.load(reader);
+    if (reader.remaining > 0 && clusterVersion >= RULES_SINCE) state.setRules(ShardRules.load(reader));
     refuseIf(reader.remaining !== 0, 'header of another length');
     this.state = state;
   }
@@ -216,6 +234,19 @@ export class KvSnapshotLoader implements SnapshotLoader {
     refuseIf(itemCount < 0 || itemCount > this.expected.itemCount, 'more items than in its header');
     state.select(database);
     if (state.table.itemCount === 0) state.table.expect(itemCount);
+  }
+
+  /** The header has the usage of the rules without the part that is on disk, which is counted here. */
+  private readColdItems(reader: ByteReader, state: ShardState): void {
+    const database = reader.u8();
+    refuseIf(database >= DATABASE_COUNT, `items of database ${database}`);
+    state.useTier();
+    state.select(database);
+    this.item.isCold = true;
+    while (reader.remaining > 0) {
+      this.readItem(reader, state);
+      state.rules.countCold(database, this.item, 1);
+    }
   }
 
   private readItem(reader: ByteReader, state: ShardState): void {
@@ -247,7 +278,7 @@ function encodeHeader(state: ShardState): Uint8Array {
   w.u16(seed.lastSlot);
   w.u64(state.timestampMs);
   w.u64(state.lastVersion);
-  w.u64(databases.itemCount);
+  w.u64(databases.itemsInMemory);
   w.u32(sumA);
   w.u32(sumB);
   w.u64(budget.version);

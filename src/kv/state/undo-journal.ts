@@ -4,7 +4,7 @@
  * Before each change the present item of the key is copied; `undo` puts the items back in the opposite order, with their
  * versions. The events of the change feed are recorded by `commit`, since readers must not see changes that are undone.
  *
- *   u8 event kind | u8 database | u64 version | u32 hash | key | u8 exists | if it does: u64 version | u64 expiryMs | value
+ *   u8 event kind | u8 database | u64 version | u32 hash | key | u8 `Before` | unless absent: u64 version | u64 expiryMs | value
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
 import type { EventKind } from '../feed/feed-events.js';
@@ -16,6 +16,9 @@ import type { Table } from '../table/table.js';
 /** A larger buffer isn't kept between scripts. */
 const KEPT_BYTES_MAX = 64 * 1024;
 const INITIAL_BYTES = 256;
+
+/** Where the key's item was before a change. */
+const Before = { absent: 0, hot: 1, cold: 2 } as const;
 
 /** The table of the selected database. */
 interface SelectedTable {
@@ -54,7 +57,7 @@ export class UndoJournal {
     out.u32(hash);
     putBytes(out, keyBytes, keyStart, keyEnd);
     const exists = table.find(hash, keyBytes, keyStart, keyEnd, item);
-    out.u8(exists ? 1 : 0);
+    out.u8(!exists ? Before.absent : item.isCold ? Before.cold : Before.hot);
     this.touchedBytes += changed.valueEnd - changed.valueStart;
     if (!exists) return;
     out.u64(item.version);
@@ -77,7 +80,9 @@ export class UndoJournal {
         rules.count(this.database, this.present, -1);
         table.remove(this.present);
       }
-      if (reader.u8() === 1) {
+      const before = reader.u8();
+      if (before !== Before.absent) {
+        item.isCold = before === Before.cold;
         item.version = reader.u64();
         item.expiryMs = reader.u64();
         const length = reader.u32();

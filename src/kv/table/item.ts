@@ -4,6 +4,9 @@
  */
 import { EMPTY_BYTES } from '../../base/index.js';
 
+/** No item in memory has this position. */
+const COLD_POSITION = -1;
+
 export class Item {
   /** The table's hash of the key. */
   hash = 0;
@@ -21,6 +24,26 @@ export class Item {
   valueBytes: Uint8Array = EMPTY_BYTES;
   valueStart = 0;
   valueEnd = 0;
+
+  /** Whether the item is on disk (kv/cold/). Of an item that is to be stored it says where it goes. */
+  get isCold(): boolean {
+    return this.position === COLD_POSITION;
+  }
+
+  set isCold(isCold: boolean) {
+    this.position = isCold ? COLD_POSITION : 0;
+  }
+
+  /** Makes this a view of the same item as `other`. */
+  show(other: Item): void {
+    this.hash = other.hash;
+    this.version = other.version;
+    this.expiryMs = other.expiryMs;
+    this.readCount = other.readCount;
+    this.position = other.position;
+    this.setKey(other.keyBytes, other.keyStart, other.keyEnd);
+    this.setValue(other.valueBytes, other.valueStart, other.valueEnd);
+  }
 
   setKey(bytes: Uint8Array, start: number, end: number): void {
     this.keyBytes = bytes;

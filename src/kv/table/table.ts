@@ -1,5 +1,6 @@
 /**
- * The interface of the table that holds a shard's items; `CompactTable` implements it. Keys and values are bytes. A table
+ * The interface of the table that holds a shard's items; `CompactTable` and `TieredTable` implement it.
+ * Keys and values are bytes. A table
  * asks no clock: an expired item stays until it is removed.
  */
 import type { Item } from './item.js';
@@ -72,9 +73,10 @@ export interface Table {
   /**
    * Visits items by hash, then by version, from `fromHash` on: fills `into` and calls `visit`, until that returns false. The
    * order depends on the items alone, not on the table's layout. `visit` must not change the table. The work is
-   * proportional to the items visited, one page of the index, and the number of empty pages on the way.
+   * proportional to the items visited, one page of the index, and the number of empty pages on the way. Without `needsValues`
+   * a value may have only its length, which spares the disk of a cold tier.
    */
-  scan(fromHash: number, into: Item, visit: () => boolean): void;
+  scan(fromHash: number, into: Item, visit: () => boolean, needsValues?: boolean): void;
   /**
    * Visits all items of one page of the index, in no order: fills `into` and calls `visit`, which must not change the table.
    * `cursor` is 0 for the first page, then what the last call returned, which is 0 after the last page. A page has about 50

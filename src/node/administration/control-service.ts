@@ -182,8 +182,10 @@ function traceKey(
   reply: Reply<'traceKey'>,
 ): void {
   const deletions = options.access.control.deletions.find(key, options.ports.clock.monoMs());
-  const kept = host.replica(shard)?.feed.kept;
-  reply(null, { deletions, keptChanges: kept?.count ?? 0, hasAllChanges: kept?.isAll ?? false });
+  const replica = host.replica(shard);
+  const kept = replica?.feed.kept;
+  const isCold = replica?.machine.memory?.isCold(key) ?? false;
+  reply(null, { deletions, keptChanges: kept?.count ?? 0, hasAllChanges: kept?.isAll ?? false, isCold });
 }
 
 function storeUsers(

@@ -17,11 +17,13 @@ type Reply = (failure: ControlFailure | null, response: ConfigResponse | null) =
 
 const ROW = {
   isDefault: false,
-  accepts: 'one or more of ttl=TIME max-memory=SIZE evict=never|lfu|lru|volatile',
+  accepts: 'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile',
   help: 'a rule for the keys with this prefix',
 };
 
-export function answerRuleConfig({ meta, view }: ClusterNode, request: ConfigRequest, reply: Reply): void {
+const NO_DISK = 'max-disk needs a disk, and this node runs with --storage memory: use max-memory alone';
+
+export function answerRuleConfig({ meta, view, options }: ClusterNode, request: ConfigRequest, reply: Reply): void {
   const { action, name } = request;
   const done = (failure: ControlFailure | null, outcome: MetaResult | null): void => {
     if (outcome === null) return reply(failure, null);
@@ -39,7 +41,8 @@ export function answerRuleConfig({ meta, view }: ClusterNode, request: ConfigReq
   if (action === 'reset') return meta.set(name, '', done);
   const read = readRule(pattern, request.value);
   if (!read.ok) return reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
-  const refusal = refusalOf(view.state, pattern);
+  const lacksDisk = read.rule.maxDiskBytes !== null && options.settings.storage === 'memory';
+  const refusal = lacksDisk ? NO_DISK : refusalOf(view.state, pattern);
   if (refusal !== null) return reply({ code: 'REFUSED', message: refusal }, null);
   meta.set(name, describeRule(read.rule), done);
 }

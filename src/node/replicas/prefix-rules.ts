@@ -69,6 +69,16 @@ export class PrefixRules {
       (r) => r.maxMemoryBytes ?? 0,
     );
     gauge(
+      'rule_disk_bytes',
+      'What the cold keys of a rule take, in the shards that this node leads',
+      (r) => r.diskBytes,
+    );
+    gauge(
+      'rule_disk_limit_bytes',
+      'The disk limit of a rule in the whole cluster; 0: it has no cold tier',
+      (r) => r.maxDiskBytes ?? 0,
+    );
+    gauge(
       'rule_full_shards',
       'Shards led here in which a rule refused a write within the last minute',
       (r) => r.fullShards,
@@ -115,14 +125,17 @@ export class PrefixRules {
     const wanted = this.optionsOf(rule, group);
     const applied = machine.memory?.rules.withPrefix(wanted.prefix) ?? null;
     if (applied === null) return null;
-    const { bytes, items, isScanning } = applied.usage;
+    const { bytes, bytesInMemory, coldBytes, items, coldItems, isScanning } = applied.usage;
+    const limitBytes = wanted.bytesMax + wanted.diskBytesMax;
     return {
       ...rule,
-      usedBytes: bytes,
+      usedBytes: bytesInMemory,
+      diskBytes: coldBytes,
       keys: items,
+      coldKeys: coldItems,
       appliedShards: hasOptions(applied, wanted) && !isScanning ? 1 : 0,
       fullShards: this.polledAtMs - (this.refusedAtMs.get(applied) ?? -Infinity) < FULL_MS ? 1 : 0,
-      fullestShardRatio: wanted.bytesMax === 0 ? 0 : bytes / wanted.bytesMax,
+      fullestShardRatio: limitBytes === 0 ? 0 : (wanted.bytesMax === 0 ? coldBytes : bytes) / limitBytes,
     };
   }
 
@@ -144,21 +157,28 @@ export class PrefixRules {
     replica.submitWrite(w.buffer, 0, w.length, NO_ANSWER, 0, CommandFlag.alone);
   }
 
-  /** The rule with one shard's part of the limit. */
-  private optionsOf({ pattern, ttlMs, maxMemoryBytes, evict }: PrefixRule, group: GroupId): RuleOptions {
+  /** The rule with one shard's part of the limits. */
+  private optionsOf(rule: PrefixRule, group: GroupId): Required<RuleOptions> {
+    const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict } = rule;
     const share = HASH_TAG.test(pattern) ? 1 : (this.slotCounts.get(group) ?? SLOT_COUNT) / SLOT_COUNT;
+    const partOf = (bytes: number | null): number =>
+      bytes === null ? 0 : Math.max(1, Math.floor(bytes * share));
     return {
       prefix: encodeUtf8(pattern.slice(0, -1)),
-      bytesMax: maxMemoryBytes === null ? 0 : Math.max(1, Math.floor(maxMemoryBytes * share)),
+      bytesMax: partOf(maxMemoryBytes),
+      diskBytesMax: partOf(maxDiskBytes),
       ttlMs: ttlMs ?? 0,
       eviction: evict ?? 'inherited',
     };
   }
 }
 
-function hasOptions(rule: Rule | null, { bytesMax, ttlMs, eviction }: RuleOptions): boolean {
+function hasOptions(rule: Rule | null, { bytesMax, diskBytesMax, ttlMs, eviction }: RuleOptions): boolean {
   return (
-    rule?.options.bytesMax === bytesMax && rule.options.ttlMs === ttlMs && rule.options.eviction === eviction
+    rule?.options.bytesMax === bytesMax &&
+    rule.diskBytesMax === diskBytesMax &&
+    rule.options.ttlMs === ttlMs &&
+    rule.options.eviction === eviction
   );
 }
 

@@ -10,12 +10,12 @@ import type { Memory } from './memory.js';
 
 export function createStateMachine(
   group: GroupId,
-  options: Pick<ClusterNodeOptions, 'createKv' | 'scripts' | 'settings' | 'versions'>,
+  options: Pick<ClusterNodeOptions, 'cold' | 'createKv' | 'scripts' | 'settings' | 'versions'>,
   view: ClusterView,
   memory: Memory,
 ): Machine {
   if (group === META_GROUP) return new MetaReplicaMachine((state) => view.update(state));
-  const { createKv, scripts, settings, versions } = options;
+  const { cold, createKv, scripts, settings, versions } = options;
   const { shards } = view.state;
   const shard = shards.find(({ id }) => id === group);
   const initialClusterVersion = shard?.initialClusterVersion ?? versions.min;
@@ -27,6 +27,7 @@ export function createStateMachine(
     initialClusterVersion,
     versions,
     scripts,
+    cold,
     feed: {
       bytesMax: feedBytesMax(memoryPlan(settings.memory.max), shards.length, settings.feed.bytesMax),
       eventsMax: settings.feed.eventsMax,

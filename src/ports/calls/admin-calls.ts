@@ -53,6 +53,8 @@ const TRACE_KEY_RESPONSE = message({
   /** How many changes the feed of this node's replica keeps, and whether it still has the shard's first change. */
   keptChanges: [2, ROUNDED64],
   hasAllChanges: [3, BOOL],
+  /** Whether that replica has the key in its cold tier. */
+  isCold: [4, BOOL],
 });
 
 const NODE_INFO = message({

@@ -3,6 +3,7 @@ import type { NodePorts } from '../../node/index.js';
 import type {
   CacheHandler,
   CloseListener,
+  ColdDisk,
   ControlClient,
   Files,
   OpenFile,
@@ -32,6 +33,7 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
       life.work(done, (opened) =>
         ports.openStore(path, (error, store) => opened(error, store && guardStore(store, life))),
       ),
+    openColdDisk: (folder) => guardColdDisk(ports.openColdDisk(folder), life),
     auditFiles: {
       append: (file, lines, done) => life.work(done, (then) => ports.auditFiles.append(file, lines, then)),
     },
@@ -106,6 +108,15 @@ function guardStore(store: OrderedStore, life: Lifetime): OrderedStore {
     write: (batch, sync, done) => life.work(done, (then) => store.write(batch, sync, then)),
     scan: (range, done) => life.work(done, (then) => store.scan(range, then)),
     close: life.hold<[Error | null]>((done) => store.close(done)),
+  };
+}
+
+function guardColdDisk(disk: ColdDisk, life: Lifetime): ColdDisk {
+  return {
+    get: (key) => disk.get(key),
+    write: (writes, done) => life.work(done, (then) => disk.write(writes, then)),
+    clear: (gte, lt, done) => life.work(done, (then) => disk.clear(gte, lt, then)),
+    close: life.hold<[Error | null]>((done) => disk.close(done)),
   };
 }
 

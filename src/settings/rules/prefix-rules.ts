@@ -1,7 +1,7 @@
 /**
  * Rules by key prefix, as administrators write them. The meta group stores each as a setting of the cluster:
  *
- *   rule:session:*  =  ttl=30m max-memory=1gb evict=lru
+ *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru
  */
 import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from '../units.js';
 
@@ -22,6 +22,8 @@ export interface PrefixRule {
   readonly ttlMs: number | null;
   /** For all shards together. */
   readonly maxMemoryBytes: number | null;
+  /** The same for keys that go to disk when memory has no room for them. */
+  readonly maxDiskBytes: number | null;
   readonly evict: (typeof EVICTIONS)[number] | null;
 }
 
@@ -41,7 +43,7 @@ export function patternProblem(pattern: string): string | null {
 export function readRule(pattern: string, text: string): RuleOrProblem {
   const problem = patternProblem(pattern);
   if (problem !== null) return { ok: false, problem };
-  let rule: PrefixRule = { pattern, ttlMs: null, maxMemoryBytes: null, evict: null };
+  let rule: PrefixRule = { pattern, ttlMs: null, maxMemoryBytes: null, maxDiskBytes: null, evict: null };
   for (const word of text.split(' ')) {
     const [, name = '', value = ''] = /^(.*?)=(.*)$/.exec(word) ?? [];
     const expected = (what: string): RuleOrProblem => ({
@@ -58,23 +60,28 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
       const maxMemoryBytes = parseByteSize(value) ?? 0;
       if (maxMemoryBytes < BYTES_MIN) return expected('a size of at least 1kb such as 512mb or 2gb');
       rule = { ...rule, maxMemoryBytes };
+    } else if (name === 'max-disk') {
+      const maxDiskBytes = parseByteSize(value) ?? 0;
+      if (maxDiskBytes < BYTES_MIN) return expected('a size of at least 1kb such as 512mb or 20gb');
+      rule = { ...rule, maxDiskBytes };
     } else if (name === 'evict') {
       const evict = EVICTIONS.find((known) => known === value.toLowerCase());
       if (evict === undefined) return expected(EVICTIONS.join(', '));
       rule = { ...rule, evict };
     } else {
       const got = word === '' ? '' : `; got "${word}"`;
-      return { ok: false, problem: `a rule needs one or more of ttl, max-memory and evict${got}` };
+      return { ok: false, problem: `a rule needs one or more of ttl, max-memory, max-disk and evict${got}` };
     }
   }
   return { ok: true, rule };
 }
 
 /** The value of the rule's setting. */
-export function describeRule({ ttlMs, maxMemoryBytes, evict }: PrefixRule): string {
+export function describeRule({ ttlMs, maxMemoryBytes, maxDiskBytes, evict }: PrefixRule): string {
   return [
     ...(ttlMs === null ? [] : [`ttl=${describeDurationMs(ttlMs)}`]),
     ...(maxMemoryBytes === null ? [] : [`max-memory=${describeByteSize(maxMemoryBytes)}`]),
+    ...(maxDiskBytes === null ? [] : [`max-disk=${describeByteSize(maxDiskBytes)}`]),
     ...(evict === null ? [] : [`evict=${evict}`]),
   ].join(' ');
 }
@@ -91,13 +98,17 @@ export function rulesOf(
 
 /** A rule with its usage in some shards. A node's status has one for the shards that the node leads. */
 export interface RuleReport extends PrefixRule {
+  /** In memory. */
   readonly usedBytes: number;
+  readonly diskBytes: number;
+  /** The keys of both tiers, and those of them that are on disk. */
   readonly keys: number;
+  readonly coldKeys: number;
   /** Shards in which the rule is in force, and has been applied to all existing keys. */
   readonly appliedShards: number;
   /** Shards that refused a write for this rule within the last minute. */
   readonly fullShards: number;
-  /** The highest share of its part of the limit that one shard uses; 0 without a limit. */
+  /** The highest share of its part of the limits that one shard uses, of memory and disk together; 0 without a limit. */
   readonly fullestShardRatio: number;
 }
 
@@ -108,7 +119,9 @@ export function sumOfReports(rule: PrefixRule, reports: readonly RuleReport[]): 
   return {
     ...rule,
     usedBytes: sum(({ usedBytes }) => usedBytes),
+    diskBytes: sum(({ diskBytes }) => diskBytes),
     keys: sum(({ keys }) => keys),
+    coldKeys: sum(({ coldKeys }) => coldKeys),
     appliedShards: sum(({ appliedShards }) => appliedShards),
     fullShards: sum(({ fullShards }) => fullShards),
     fullestShardRatio: Math.max(0, ...reports.map(({ fullestShardRatio }) => fullestShardRatio)),

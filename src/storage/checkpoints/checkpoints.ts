@@ -278,7 +278,11 @@ class FileCheckpoints implements CheckpointStore {
     this.deps.files.open(this.pathOf(group, pointer), 'read', (openError, file) => {
       if (openError || !file) return done(asMissing(openError, pointer), null);
       const push = (chunk: Uint8Array): void => loader.push(chunk);
-      scanCheckpoint(file, { ...this.deps, timers }, push, (error, facts) => {
+      const paced: Timers = {
+        after: (delayMs, run) => timers.after(delayMs, run),
+        soon: (run) => timers.soon(() => void (loader.mustWait?.(run) === true || run())),
+      };
+      scanCheckpoint(file, { ...this.deps, timers: paced }, push, (error, facts) => {
         const wrong = facts && mismatch(group, pointer, facts.meta);
         closeAfter(file, error ?? wrong, (failure) => done(failure, failure ? null : facts));
       });

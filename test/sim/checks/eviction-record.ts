@@ -63,7 +63,8 @@ export class EvictionRecord {
       const name = `${kv.firstSlot} ${version}`;
       if (this.known.has(name)) continue;
       const database = databasesOf(kv).findVersion(hash, version, item);
-      if (database < 0) continue;
+      // An item that is on disk, or may go there, must stay.
+      if (database < 0 || item.isCold || kv.rules.mayDemote(item)) continue;
       if (item.expiryMs !== 0 && item.expiryMs <= stampMs) continue;
       this.known.add(name);
       const key = nameOf(database, decodeUtf8(item.keyBytes, item.keyStart, item.keyEnd));

@@ -50,6 +50,9 @@ export const MARKS = [
   'evicted',
   'prefix_full',
   'evicted_by_rule',
+  'demoted',
+  'promoted',
+  'cold_read',
   'feed_resync',
   'feed_ahead',
   'plan_begun',
@@ -93,6 +96,9 @@ const OF_FIGURES: Readonly<Record<string, Mark>> = {
   cache_evicted_total: 'evicted',
   rule_refused_total: 'prefix_full',
   rule_evicted_total: 'evicted_by_rule',
+  cold_demoted_total: 'demoted',
+  cold_promoted_total: 'promoted',
+  cold_hits_total: 'cold_read',
   feed_resyncs_total: 'feed_resync',
 };
 

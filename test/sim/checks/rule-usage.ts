@@ -25,21 +25,29 @@ function checkRule({ databases, timestampMs }: ShardState, { options, usage }: R
   const { prefix, ttlMs } = options;
   const name = `the rule ${Buffer.from(prefix).toString()}*`;
   const item = new Item();
-  let [bytes, items] = [0, 0];
+  let [bytes, items, coldBytes, coldItems] = [0, 0, 0, 0];
   for (let database = 0; database < DATABASE_COUNT; database++) {
     const visit = (): void => {
       const { keyBytes, keyStart, keyEnd } = item;
       if (!prefix.every((byte, i) => keyStart + i < keyEnd && keyBytes[keyStart + i] === byte)) return;
       if (usage.isScanning && !usage.isCounted(database, item.hash)) return;
-      bytes += chargeOf(keyEnd - keyStart, item.valueEnd - item.valueStart);
+      const charge = chargeOf(keyEnd - keyStart, item.valueEnd - item.valueStart);
+      bytes += charge;
       items++;
+      if (item.isCold) [coldBytes, coldItems] = [coldBytes + charge, coldItems + 1];
       if (!usage.isScanning && ttlMs > 0 && (item.expiryMs || Infinity) > timestampMs + ttlMs)
         throw new RuleViolation(`a key outlives ${name}`);
     };
-    let cursor = 0;
-    do cursor = databases.toRead(database).sweep(cursor, item, visit);
-    while (cursor !== 0);
+    for (const items of [databases.toRead(database), databases.coldItemsOf(database)]) {
+      let cursor = 0;
+      do cursor = items?.sweep(cursor, item, visit) ?? 0;
+      while (cursor !== 0);
+    }
   }
+  if (coldBytes !== usage.coldBytes || coldItems !== usage.coldItems)
+    throw new RuleViolation(
+      `${name} counts ${usage.coldItems} cold keys of ${usage.coldBytes} bytes, and has ${coldItems} of ${coldBytes}`,
+    );
   if (bytes !== usage.bytes || items !== usage.items)
     throw new RuleViolation(
       `${name} counts ${usage.items} keys of ${usage.bytes} bytes, and has ${items} of ${bytes}`,

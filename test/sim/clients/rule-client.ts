@@ -20,6 +20,12 @@ const RULES = [
   'ttl=500ms',
   'evict=never',
 ];
+/** Only in runs with a cold tier. */
+const TIER_RULES = [
+  'max-memory=1kb max-disk=1kb',
+  'max-memory=1kb max-disk=2kb evict=lfu',
+  'max-disk=1kb evict=volatile',
+];
 const RULE_CHANCE = 0.3;
 const BURST_COMMANDS = 6;
 const BURST_MS = 200;
@@ -36,6 +42,7 @@ export class SimRuleClient {
     private readonly world: ClientWorld,
     private readonly cluster: SimCluster,
     private readonly prng: Prng,
+    private readonly hasTier: boolean,
   ) {
     this.owner = world.loop.owner();
   }
@@ -63,7 +70,7 @@ export class SimRuleClient {
 
   private changeRule(): void {
     const { cluster, prng } = this;
-    const value = prng.pick(RULES);
+    const value = prng.pick(this.hasTier ? [...RULES, ...TIER_RULES] : RULES);
     const request = {
       action: value === '' ? 'reset' : 'set',
       name: `rule:${prng.pick(PREFIXES)}*`,

@@ -4,7 +4,7 @@
  * client must write, every shard must take a write and a read, and the cluster must converge. At last the history must
  * be linearizable. A run is a function of its options: the same ones give the same trace hash.
  */
-import { Prng } from '../../../src/base/index.js';
+import { must, Prng } from '../../../src/base/index.js';
 import { RequestDispatcher } from '../../../src/client/index.js';
 import { checkHistory } from '../../support/history/check-history.js';
 import {
@@ -178,7 +178,7 @@ class Run {
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
       options.createNode(ports, settings, onRaft, (kv) => {
         this.evictions.watch(kv);
-        if (swarm.hasRules) watchRuleUsage(kv);
+        if (swarm.hasRules || swarm.hasTier) watchRuleUsage(kv);
         onKv(kv);
       });
     this.cluster = new SimCluster(loop, this.network, prng.stream('nodes'), createNode, observer, {
@@ -242,7 +242,7 @@ class Run {
       this.transactors.push(new SimTransactionClient(world, prng.stream(`transactions ${i}`), this.tally));
     }
     if (this.swarm.hasRules)
-      this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules')));
+      this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules'), this.swarm.hasTier));
   }
 
   play(): void {
@@ -308,6 +308,31 @@ class Run {
     this.until(BIRTH_MS_MAX, () =>
       founded && this.cluster.ready ? null : 'the cluster is not ready after init',
     );
+    if (this.swarm.hasTier) this.startTier();
+  }
+
+  /** Where the nodes have a memory limit, that one sends keys to disk. */
+  private startTier(): void {
+    const { cluster, swarm } = this;
+    const value = swarm.memory === null ? 'max-memory=1kb max-disk=1gb' : 'max-disk=1gb';
+    let state: 'unset' | 'asked' | 'set' = 'unset';
+    this.until(BIRTH_MS_MAX, () => {
+      if (state === 'unset') {
+        state = 'asked';
+        cluster.call(
+          must(cluster.machines[0], 'machine'),
+          'config',
+          { action: 'set', name: 'rule:*', value },
+          (failure) => {
+            state = failure === null ? 'set' : 'unset';
+          },
+        );
+      }
+      const kvs = cluster.machines.flatMap(({ life }) => life?.kvs ?? []);
+      return state === 'set' && kvs.every(({ rules }) => rules.hasTier)
+        ? null
+        : 'the cold tier is not in force';
+    });
   }
 
   /** Under faults: until enough was acknowledged, or time is up. */

@@ -23,6 +23,8 @@ export interface Swarm {
   readonly transactionClients: number;
   /** Whether one more client changes rules by key prefix, and writes to their keys. */
   readonly hasRules: boolean;
+  /** Whether a rule for all keys lets them go to disk, and leaves memory for few of them. */
+  readonly hasTier: boolean;
   /** Longest pause of a client between two requests. */
   readonly thinkMsMax: number;
   readonly network: NetworkProfile;
@@ -71,6 +73,7 @@ const DAMAGE_ON = 0.3;
 const LEFT_OUT = 0.25;
 const BUDGET_ON = 0.3;
 const RULES_ON = 0.3;
+const TIER_ON = 0.2;
 const UNSYNCED = 0.1;
 /** How early a key may go says less in such runs. */
 const CLOCKS_STEP_ON = 0.2;
@@ -126,6 +129,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     sync,
     weakMachine: sync ? drawnFirst.weakMachine : weakMachine,
     hasRules: only === null && prng.chance(RULES_ON),
+    hasTier: only === null && prng.chance(TIER_ON),
     ...fixed,
   };
   if (swarm.memory === null) return swarm;
@@ -192,6 +196,7 @@ export function describeSwarm(swarm: Swarm): string {
       : [`memory ${swarm.memory.bytesMax} bytes ${swarm.memory.itemsMax} items`]),
     ...(swarm.inflightBytesMax < 1024 * 1024 ? [`in flight ${swarm.inflightBytesMax} bytes`] : []),
     ...(swarm.hasRules ? ['rules by prefix'] : []),
+    ...(swarm.hasTier ? ['cold tier'] : []),
     ...(swarm.sync ? [] : ['without fsync']),
     `weak disk ${weak}${swarm.isWeakLeftOut ? ' (left out at the end)' : ''}`,
     `${swarm.faultsPerSecond} faults/s of ${swarm.kinds.join(' ')}`,

@@ -31,6 +31,7 @@ import type {
 import type { Raft } from '../../../src/raft/index.js';
 import { nodeSettingsSchema, type NodeSettings } from '../../../src/settings/index.js';
 import { scriptEngine } from '../../support/script-engine.js';
+import { SimColdDisk } from './cold-disk.js';
 import { SimDisk } from './disk.js';
 import { WORLD, type Owner, type SimLoop } from './loop.js';
 import type { SimNetwork } from './network.js';
@@ -218,6 +219,8 @@ export class SimCluster {
         metrics,
         input: new InputBudget(INPUT_BYTES_MAX, (ms, run) => void timers.after(ms, run)),
         openStore: machine.disk.openStore(owner),
+        openColdDisk: () =>
+          new SimColdDisk(timers, this.prng.stream(`cold ${machine.name} ${machine.lives}`)),
         files: machine.disk.files(owner),
         crc32,
         compressor: plainCompressor,

@@ -24,6 +24,7 @@ export type Items = Map<string, string>;
 
 const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
+const CHUNK_COLD_ITEMS = 5;
 /** Ends the number of a database in a name. No key has it, as each character of a key is a byte. */
 const DATABASE_END = '\u0100';
 /** Of an item that a later change took the place of, which an event must tell, too. */
@@ -159,7 +160,7 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
   for (const chunk of chunks) {
     const reader = new ByteReader(chunk);
     const kind = reader.u8();
-    if (kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS) continue;
+    if (kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS && kind !== CHUNK_COLD_ITEMS) continue;
     const database = kind === CHUNK_ITEMS ? 0 : reader.u8();
     if (kind === CHUNK_DATABASE_ITEMS) reader.skip(8);
     while (reader.remaining > 0) {

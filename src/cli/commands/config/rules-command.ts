@@ -20,13 +20,16 @@ import type { CommandSetup } from '../../runtime/command-setup.js';
 interface SetOptions {
   readonly ttl?: string;
   readonly maxMemory?: string;
+  readonly maxDisk?: string;
   readonly evict?: string;
 }
 
 const PATTERN_HELP = "a prefix and *, in quotes: 'session:*'";
 const SET_HELP = `
 A rule holds for existing keys too, in all databases. It replaces the whole rule with the same pattern.
-Each shard gets its part of --max-memory. At that limit writes are refused, unless --evict lets keys go.`;
+Each shard gets its part of --max-memory. At that limit writes are refused, unless --evict lets keys go.
+With --max-disk the least used keys go to disk when the prefix or the node has no more memory, and come back when they
+are used. Writes are then refused, or keys evicted, only when that limit is reached too (docs/cold-tier.md).`;
 
 export function define(rules: Command, { cluster }: CommandSetup): void {
   cluster.define(
@@ -43,12 +46,17 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
         "quorate rules set 'tenant7:*' --max-memory 1gb",
         "quorate rules set 'session:*' --ttl 30m --max-memory 1gb --evict lru",
         "quorate rules set 'lock:*' --evict never",
+        "quorate rules set 'page:*' --max-memory 1gb --max-disk 20gb --evict lfu",
       ],
       asks: true,
     })
     .argument('<PATTERN>', PATTERN_HELP)
     .option('--ttl <TIME>', 'longest time to live, also of keys that are written without one')
     .option('--max-memory <SIZE>', 'most memory for these keys in the whole cluster, without copies')
+    .option(
+      '--max-disk <SIZE>',
+      'let as much go to disk when memory has no room; whole cluster, without copies',
+    )
     .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among the keys that expire)')
     .addHelpText('after', SET_HELP);
   cluster
@@ -67,8 +75,12 @@ async function readRules(run: CommandRun): Promise<PrefixRule[]> {
   return rulesOf(settings);
 }
 
-async function set(run: CommandRun, pattern: string, { ttl, maxMemory, evict }: SetOptions): Promise<void> {
-  const given = Object.entries({ ttl, 'max-memory': maxMemory, evict }).filter(
+async function set(
+  run: CommandRun,
+  pattern: string,
+  { ttl, maxMemory, maxDisk, evict }: SetOptions,
+): Promise<void> {
+  const given = Object.entries({ ttl, 'max-memory': maxMemory, 'max-disk': maxDisk, evict }).filter(
     ([, value]) => value !== undefined,
   );
   const read = readRule(pattern, given.map((option) => option.join('=')).join(' '));
@@ -89,11 +101,16 @@ async function set(run: CommandRun, pattern: string, { ttl, maxMemory, evict }: 
 }
 
 /** How the rule may delete keys that the former one kept. */
-function lossesOf({ ttlMs, maxMemoryBytes, evict }: PrefixRule, former: PrefixRule | undefined): string[] {
+function lossesOf(
+  { ttlMs, maxMemoryBytes, maxDiskBytes, evict }: PrefixRule,
+  former: PrefixRule | undefined,
+): string[] {
   const losses: string[] = [];
   if (ttlMs !== null && ttlMs < (former?.ttlMs ?? Infinity))
     losses.push(`expire within ${describeDurationMs(ttlMs)}`);
-  const isLower = (maxMemoryBytes ?? Infinity) < (former?.maxMemoryBytes ?? Infinity);
+  const isLower =
+    (maxMemoryBytes ?? Infinity) < (former?.maxMemoryBytes ?? Infinity) ||
+    (maxDiskBytes ?? 0) < (former?.maxDiskBytes ?? 0);
   const evictsMore = evict === null ? former?.evict === 'never' : evict !== former?.evict || isLower;
   if (evict !== 'never' && evictsMore) losses.push('may be evicted');
   return losses;
@@ -121,8 +138,10 @@ async function list(run: CommandRun): Promise<void> {
     await Promise.all(nodes.map(({ id, addresses }) => statusOf(run, id, addresses.grpc))),
   );
   const rules = stored.map((rule) => usageOf(rule, reports));
-  const head = ['PATTERN', 'TTL', 'EVICT', 'LIMIT', 'USED', 'KEYS', 'FULLEST SHARD', 'STATE'];
-  run.print({ shards, rules }, alignColumns([head, ...rules.map((rule) => rowOf(rule, shards))]));
+  const hasTier = rules.some(({ maxDiskBytes, coldKeys }) => maxDiskBytes !== null || coldKeys > 0);
+  const ofTier = hasTier ? ['DISK LIMIT', 'ON DISK', 'COLD KEYS'] : [];
+  const head = ['PATTERN', 'TTL', 'EVICT', 'LIMIT', 'USED', 'KEYS', ...ofTier, 'FULLEST SHARD', 'STATE'];
+  run.print({ shards, rules }, alignColumns([head, ...rules.map((rule) => rowOf(rule, shards, hasTier))]));
 }
 
 async function statusOf(run: CommandRun, id: number, address: string): Promise<StatusResponse | null> {
@@ -135,8 +154,8 @@ async function statusOf(run: CommandRun, id: number, address: string): Promise<S
   }
 }
 
-function rowOf(rule: RuleReport, shards: number): string[] {
-  const { ttlMs, maxMemoryBytes, appliedShards, fullShards } = rule;
+function rowOf(rule: RuleReport, shards: number, hasTier: boolean): string[] {
+  const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards } = rule;
   const progress =
     appliedShards < shards ? `counted in ${appliedShards} of ${count(shards, 'shard')}` : 'in force';
   return [
@@ -146,7 +165,14 @@ function rowOf(rule: RuleReport, shards: number): string[] {
     maxMemoryBytes === null ? '-' : bytesText(maxMemoryBytes),
     bytesText(rule.usedBytes),
     String(rule.keys),
-    maxMemoryBytes === null ? '-' : `${Math.round(100 * rule.fullestShardRatio)} %`,
+    ...(hasTier
+      ? [
+          maxDiskBytes === null ? '-' : bytesText(maxDiskBytes),
+          bytesText(rule.diskBytes),
+          String(rule.coldKeys),
+        ]
+      : []),
+    (maxMemoryBytes ?? maxDiskBytes) === null ? '-' : `${Math.round(100 * rule.fullestShardRatio)} %`,
     fullShards > 0 ? `full in ${count(fullShards, 'shard')}` : progress,
   ];
 }

@@ -10,16 +10,19 @@ export function findFullPrefixes({ nodes }: Facts): Finding[] {
     reports.filter(({ fullShards }) => fullShards > 0).map((rule) => [rule.pattern, rule]),
   );
   return [...full.values()].flatMap((rule) => {
-    const { pattern, usedBytes, fullShards, fullestShardRatio, maxMemoryBytes } = usageOf(rule, reports);
+    const { pattern, maxMemoryBytes, maxDiskBytes } = rule;
+    const { usedBytes, diskBytes, fullShards, fullestShardRatio } = usageOf(rule, reports);
     if (maxMemoryBytes === null) return [];
-    const raised = {
-      ...rule,
-      maxMemoryBytes: maxMemoryBytes * Math.max(2, Math.floor(fullestShardRatio) + 1),
-    };
+    const limitBytes = maxMemoryBytes + (maxDiskBytes ?? 0);
+    const raisedBytes = limitBytes * Math.max(2, Math.floor(fullestShardRatio) + 1);
+    const raised =
+      maxDiskBytes === null
+        ? { ...rule, maxMemoryBytes: raisedBytes }
+        : { ...rule, maxDiskBytes: raisedBytes - maxMemoryBytes };
     return wrong(
       'prefix_full',
       `writes to ${pattern} are refused: the prefix is full in ${count(fullShards, 'shard')}, ` +
-        `and uses ${bytesText(usedBytes)} of ${bytesText(maxMemoryBytes)} in all`,
+        `and uses ${bytesText(usedBytes + diskBytes)} of ${bytesText(limitBytes)} in all`,
       'each shard has its part of the limit. Delete keys with this prefix, or raise the limit',
       `quorate rules set ${ruleArguments(raised)}`,
     );

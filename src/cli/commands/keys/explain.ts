@@ -9,7 +9,8 @@ import { withCache, writeOut } from './with-cache.js';
 
 const HELP = `
 Why a key is gone comes from the last changes of its shard, and who asked for it from the last deleting requests
-of each node. Both are short memories. The second needs the right quorate|trace, which the role admin has.`;
+of each node. Both are short memories. The second needs the right quorate|trace, which the role admin has.
+So does the tier of a key whose rule has --max-disk. The command reads the key, which counts as a use of it.`;
 
 export function define(command: Command, { cluster }: CommandSetup): void {
   cluster

@@ -7,13 +7,19 @@ import type { ExplainedEntry, Explanation, Gone, Placement, Request } from './ex
 /** A name, and its lines. A row without lines is left out. */
 type Row = readonly [name: string, ...lines: string[]];
 
+const TIER_TEXTS = {
+  memory: 'in memory',
+  disk: 'on disk (cold); it comes back into memory when it is used again',
+};
+
 export function explanationLines(explanation: Explanation): string[] {
-  const { key, slot, shard, leader, replicas, version, ttlMs, bytes, rules, entry, gone, notes } =
+  const { key, slot, shard, leader, replicas, version, ttlMs, bytes, tier, rules, entry, gone, notes } =
     explanation;
   const ofValue: Row[] = [
     ['version', String(version)],
     ['ttl', ttlMs === null ? 'none' : durationText(ttlMs)],
     ['size', bytesText(bytes ?? 0)],
+    ['tier', ...(tier === null ? [] : [TIER_TEXTS[tier]])],
   ];
   const rows: Row[] = [
     ['key', lineOf(key)],

@@ -23,6 +23,8 @@ export interface Explanation {
   readonly version: number | null;
   readonly ttlMs: number | null;
   readonly bytes: number | null;
+  /** Null for an absent key, for one that no rule lets go to disk, and if the leader could not be asked. */
+  readonly tier: 'memory' | 'disk' | null;
   /** Null if they could not be read. */
   readonly rules: readonly PrefixRule[] | null;
   readonly entry: ExplainedEntry | null;
@@ -80,6 +82,9 @@ export async function explainKey(run: CommandRun, cache: CacheClient, key: strin
     })),
   );
   const gone = await goneOf(key, removal);
+  const matching = rules?.filter(({ pattern }) => key.startsWith(pattern.slice(0, -1))) ?? null;
+  const hasTier = stored !== null && matching?.some(({ maxDiskBytes }) => maxDiskBytes !== null) === true;
+  const tier = hasTier ? await calls.tier(nodes, { key, shard, leader }) : null;
   return {
     key,
     state:
@@ -91,7 +96,8 @@ export async function explainKey(run: CommandRun, cache: CacheClient, key: strin
     version: stored?.version ?? null,
     ttlMs: stored?.ttlMs ?? null,
     bytes: stored?.value.length ?? null,
-    rules: rules?.filter(({ pattern }) => key.startsWith(pattern.slice(0, -1))) ?? null,
+    tier,
+    rules: matching,
     entry: entry && {
       kind: entry.kind,
       codec: entry.codec,
@@ -120,6 +126,15 @@ class OptionalCalls {
     const call = this.run.call('config', { action: 'list', name: RULE_SETTING, value: '' });
     const config = await this.orNote(call, 'the rules are not known');
     return config && rulesOf(config.settings);
+  }
+
+  async tier(
+    nodes: readonly NodeInfo[],
+    { key, shard, leader }: { key: string; shard: number; leader: string },
+  ): Promise<Explanation['tier']> {
+    const node = nodes.find(({ addresses }) => addresses.grpc === leader);
+    const [answer] = node === undefined ? [] : await this.traceAt(node, key, shard);
+    return answer === undefined ? null : answer.isCold ? 'disk' : 'memory';
   }
 
   /** Adds to a removal what the nodes remember. */

@@ -20,6 +20,9 @@ export interface NodeLoad {
   /** How far the slowest replica is behind a leader on this node. */
   readonly lagEntries: number;
   readonly memoryBytes: number;
+  /** Bytes of keys and values in the cold tier, and reads that found their key there. */
+  readonly coldBytes: number;
+  readonly coldReadsPerSecond: number;
   /** Time to write and fsync the log, as p99. */
   readonly logWriteMs: number;
 }
@@ -41,14 +44,19 @@ export function loadOf(id: NodeId, before: PageAt, now: PageAt): NodeLoad {
     leaders: now.metrics.sum('raft_led_groups'),
     lagEntries: now.metrics.max('raft_replication_lag_entries'),
     memoryBytes: now.metrics.sum('cache_bytes'),
+    coldBytes: now.metrics.sum('cold_bytes'),
+    coldReadsPerSecond: rate('cold_hits_total'),
     logWriteMs: latencyMs('log_fsync_seconds', 0.99),
   };
 }
 
 const HEADER = ['node', 'ops/s', 'p99', 'leads', 'lag', 'p50', 'reads/s', 'writes/s', 'memory', 'log p99'];
+/** These are shown only while there are cold keys. */
+const COLD_HEADER = ['cold', 'cold reads/s'];
 
 /** The most important columns first: a narrow terminal cuts the others off. */
 export function describeLoads(ids: readonly NodeId[], loads: readonly NodeLoad[]): string[] {
+  const hasCold = loads.some(({ coldBytes }) => coldBytes > 0);
   const rows = ids.map((id) => {
     const load = loads.find((other) => other.id === id);
     if (load === undefined) return [String(id), 'silent'];
@@ -63,9 +71,10 @@ export function describeLoads(ids: readonly NodeId[], loads: readonly NodeLoad[]
       String(load.writesPerSecond),
       bytesText(load.memoryBytes),
       msText(load.logWriteMs),
+      ...(hasCold ? [bytesText(load.coldBytes), String(load.coldReadsPerSecond)] : []),
     ];
   });
-  return alignColumns([HEADER, ...rows]);
+  return alignColumns([hasCold ? [...HEADER, ...COLD_HEADER] : HEADER, ...rows]);
 }
 
 function msText(ms: number): string {

@@ -17,7 +17,7 @@ import { showTopKeys } from './top-keys.js';
 const HELP = `
 ops/s: commands of clients that the node answered. p50, p99: their latency, as the upper bound of its bucket.
 leads: groups that it leads. lag: log entries that the slowest replica is behind a leader here. log p99: time to
-write and fsync the log.
+write and fsync the log. cold: keys and values on disk, if a rule has --max-disk. cold reads/s: reads that found them.
 
 With --keys: hot keys are estimated from a sample of the last minute, of all protocols, scripts and transactions. Big
 keys are searched in small steps while you look. Keys that you may not read are shown as (hidden).`;

@@ -37,6 +37,8 @@ export function runCopy(context: CommandContext): void {
   const version = found.version;
   const sourceDatabase = state.database;
   const isMove = (flags & CopyFlag.move) !== 0;
+  /** A key that is moved takes no more memory, unless it comes from disk. */
+  const needsMemory = !isMove || found.isCold;
   draft.setValue(found.valueBytes, found.valueStart, found.valueEnd);
   draft.expiryMs = found.expiryMs;
   state.select(database);
@@ -47,7 +49,7 @@ export function runCopy(context: CommandContext): void {
     return putInt(out, isSame && (flags & CopyFlag.replace) !== 0 ? 1 : 0);
   }
   const length = draft.valueEnd - draft.valueStart;
-  const hasMemory = isMove || context.hasMemoryFor(length);
+  const hasMemory = !needsMemory || context.hasMemoryFor(length);
   if (!hasMemory || !context.mayGoThrough(length)) {
     draft.release();
     return putError(out, hasMemory ? KvError.tooMuchWork : KvError.outOfMemory);

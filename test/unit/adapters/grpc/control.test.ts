@@ -125,6 +125,7 @@ const SAMPLES: {
         },
       ],
       keptChanges: 12,
+      isCold: true,
       hasAllChanges: true,
     },
   },

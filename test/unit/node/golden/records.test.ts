@@ -80,6 +80,7 @@ describe('bytes of state machines and nodes, version 1', () => {
       'kv-scripts-v1.json',
       'kv-bits-v1.json',
       'kv-rules-v1.json',
+      'kv-cold-v1.json',
       'kv-databases-v1.json',
       'kv-budget-v1.json',
       'kv-sessions-v1.json',

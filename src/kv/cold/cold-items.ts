@@ -1,0 +1,182 @@
+/**
+ * The cold items of one database: those that are on disk instead of in memory. They keep their versions and expiries, and count
+ * for the state's hash as they did in memory. Every call is synchronous, and may read the disk.
+ */
+import { equalBytes } from '../../base/index.js';
+import type { ColdStore } from '../../ports/index.js';
+import { Digest } from '../table/digest.js';
+import type { Item } from '../table/item.js';
+import type { FrozenItems, ItemRef } from '../table/table.js';
+import { ColdRecords, NO_ITEMS } from './cold-records.js';
+import { END_OF_HASHES } from './cuckoo-filter.js';
+import { FrozenColdItems } from './frozen-cold-items.js';
+
+/** Records that one `sweep` reads. */
+const SWEEP_RECORDS = 8;
+const NO_HASH = -1;
+
+export class ColdItems {
+  itemCount = 0;
+  /** Bytes of all keys and values. */
+  contentBytes = 0;
+  expiringCount = 0;
+  /** The sum of the expiries in whole seconds. */
+  expirySeconds = 0;
+  /** The two lanes of the sum of all items' digests. */
+  sumA = 0;
+  sumB = 0;
+
+  private readonly records: ColdRecords;
+  private readonly views = new Set<FrozenColdItems>();
+  private isRetired = false;
+  private readonly digest = new Digest();
+  /** The record that was read last: one command may look its key up several times. */
+  private lastHash = NO_HASH;
+  private lastItems = NO_ITEMS;
+  /** The hashes that `sweep` visits next, descending, and the cursor with which it does. */
+  private sweepHashes: number[] = [];
+  private sweepCursor = NO_HASH;
+
+  constructor(private readonly store: ColdStore) {
+    this.records = new ColdRecords(store.createSpace());
+  }
+
+  get memoryBytes(): number {
+    return this.records.filter.memoryBytes;
+  }
+
+  /** Whether views of these items are being read. */
+  get isFrozen(): boolean {
+    return this.views.size > 0;
+  }
+
+  /** The items with this hash, by version. Of a long value they have only the length, until `withValue`. */
+  withHash(hash: number): readonly Item[] {
+    if (hash !== this.lastHash) {
+      this.lastItems = this.records.read(hash);
+      this.lastHash = hash;
+    }
+    return this.lastItems;
+  }
+
+  /** Completes an item that `withHash` has returned since the last change. */
+  withValue(item: Item): Item {
+    return this.records.loadValue(item);
+  }
+
+  /** The item with this key and its hash, with its value; null if there is none. */
+  find(hash: number, bytes: Uint8Array, start: number, end: number): Item | null {
+    for (const item of this.withHash(hash)) {
+      if (equalBytes(bytes, item.keyBytes, start, end, item.keyStart, item.keyEnd))
+        return this.withValue(item);
+    }
+    return null;
+  }
+
+  /** Inserts the item, or replaces the one with its key. Copies the bytes. */
+  put(item: Item): void {
+    this.replace(item.hash, this.find(item.hash, item.keyBytes, item.keyStart, item.keyEnd), item);
+  }
+
+  /** Removes the item with the same key, if there is one. */
+  remove({ hash, keyBytes, keyStart, keyEnd }: Item): void {
+    const old = this.find(hash, keyBytes, keyStart, keyEnd);
+    if (old !== null) this.replace(hash, old, null);
+  }
+
+  /** The items from this hash on, by hash and then by version, as `withHash` returns them. Nothing may change meanwhile. */
+  *from(fromHash: number): Generator<Item, void> {
+    const { filter } = this.records;
+    for (let at = fromHash; at < END_OF_HASHES; at = filter.pageEnd(at)) {
+      for (const hash of filter.hashesIn(at, filter.pageEnd(at))) yield* this.records.read(hash);
+    }
+  }
+
+  /** As `Table.sweep`, for a few items. Of a long value `into` has only the length. */
+  sweep(cursor: number, into: Item, visit: () => void): number {
+    const { filter } = this.records;
+    const end = filter.pageEnd(cursor);
+    if (cursor !== this.sweepCursor) this.sweepHashes = [...filter.hashesIn(cursor, end)].reverse();
+    for (const hash of this.sweepHashes.splice(-SWEEP_RECORDS)) {
+      for (const item of this.records.read(hash)) {
+        into.show(item);
+        visit();
+      }
+    }
+    into.release();
+    this.sweepCursor = this.sweepHashes.at(-1) ?? NO_HASH;
+    return this.sweepCursor === NO_HASH ? end % END_OF_HASHES : this.sweepCursor;
+  }
+
+  /** As `Table.due`, but an item is due only from the next whole second on. */
+  due(nowMs: number, countMax: number): ItemRef[] {
+    return this.records.filter
+      .due(nowMs, countMax)
+      .flatMap((hash) => this.records.read(hash))
+      .filter(({ expiryMs }) => expiryMs !== 0 && expiryMs <= nowMs)
+      .slice(0, countMax)
+      .map(({ hash, version }) => ({ hash, version }));
+  }
+
+  get nextDueMs(): number {
+    return this.records.filter.nextDueMs;
+  }
+
+  freeze(): FrozenItems {
+    const view = new FrozenColdItems(this.records, this.store, (over) => {
+      this.views.delete(over);
+      if (this.isRetired && !this.isFrozen) this.records.drop();
+    });
+    this.views.add(view);
+    return view;
+  }
+
+  /** Drops the references to what was read last, which may be a long value. */
+  forget(): void {
+    this.lastHash = NO_HASH;
+    this.lastItems = NO_ITEMS;
+    this.digest.forget();
+  }
+
+  /** The items are deleted as soon as no view needs them. Afterwards only `cutOffViews` may be called. */
+  retire(): void {
+    this.isRetired = true;
+    if (!this.isFrozen) this.records.drop();
+  }
+
+  cutOffViews(): void {
+    for (const view of this.views) view.cutOff();
+  }
+
+  private replace(hash: number, old: Item | null, item: Item | null): void {
+    const { records } = this;
+    const before = this.withHash(hash);
+    for (const view of this.views) view.beforeChange(hash, before);
+    const after = before.filter((each) => each !== old);
+    if (old !== null) {
+      this.count(old, -1);
+      records.deleteValue(old);
+    }
+    if (item !== null) {
+      this.count(item, 1);
+      records.addValue(item);
+      after.push(item);
+    }
+    after.sort((a, b) => a.version - b.version);
+    if (after.length === 0) records.delete(hash);
+    else records.write(hash, after);
+    this.forget();
+  }
+
+  private count(item: Item, change: 1 | -1): void {
+    const { digest } = this;
+    digest.ofItem(item);
+    this.sumA = (this.sumA + change * digest.a) >>> 0;
+    this.sumB = (this.sumB + change * digest.b) >>> 0;
+    this.itemCount += change;
+    this.contentBytes += change * (item.keyEnd - item.keyStart + item.valueEnd - item.valueStart);
+    if (item.expiryMs === 0) return;
+    this.expiringCount += change;
+    this.expirySeconds += change * Math.floor(item.expiryMs / 1000);
+  }
+}

@@ -1,0 +1,235 @@
+/**
+ * Knows which hashes have a record on disk, so that a lookup of an absent key doesn't read it. It is a cuckoo filter (Fan,
+ * Andersen, Kaminsky and Mitzenmacher): a fingerprint stands in one of two buckets of four slots, and a new one may push others
+ * to their second bucket.
+ *
+ * The fingerprint is the key's whole 32-bit hash. That takes two bytes more than usual, and has three uses. A shard with a
+ * million cold keys reads its disk for one in 4,000 absent keys. The filter grows and shrinks without reading the disk: it has
+ * pages, each for a range of hashes, and a page that is full is split. And it can list its hashes in order, which scans need.
+ *
+ * With each hash it keeps a stamp of the record, and the second in which the record's first item expires. The layout is not
+ * part of the state: replicas may have other pages for the same hashes.
+ */
+
+/** Hashes are below this. */
+export const END_OF_HASHES = 2 ** 32;
+/** Stamps are from 1 to this. */
+export const STAMP_MAX = 0xffff;
+
+const BUCKET_BITS = 8;
+const BUCKET_SLOTS = 4;
+const PAGE_SLOTS = BUCKET_SLOTS << BUCKET_BITS;
+/** With this many moves a page fills to about 95 %. */
+const KICKS_MAX = 128;
+/** Two neighbours with at most this many hashes together become one page. */
+const MERGE_COUNT_MAX = PAGE_SLOTS / 2;
+const SECONDS_MAX = 2 ** 32 - 1;
+
+interface Entry {
+  hash: number;
+  stamp: number;
+  /** 0: never. */
+  dueSeconds: number;
+}
+
+class FilterPage {
+  count = 0;
+  readonly hashes = new Uint32Array(PAGE_SLOTS);
+  /** 0 for a free slot. */
+  readonly stamps = new Uint16Array(PAGE_SLOTS);
+  /** Null until one of its records expires. */
+  dueSeconds: Uint32Array | null = null;
+  /** No record of the page is due before this. */
+  leastSeconds = Infinity;
+
+  constructor(readonly firstHash: number) {}
+
+  /** -1 if the hash is absent. */
+  slotOf(hash: number): number {
+    const slot = this.slotIn(firstBucket(hash), hash);
+    return slot >= 0 ? slot : this.slotIn(secondBucket(hash), hash);
+  }
+
+  /** Adds an absent hash. Returns false when the page is full: `entry` then has one that is left without a slot. */
+  add(entry: Entry): boolean {
+    let bucket = firstBucket(entry.hash);
+    let slot = this.freeSlotIn(bucket);
+    if (slot < 0) slot = this.freeSlotIn((bucket = secondBucket(entry.hash)));
+    for (let kicks = 0; slot < 0 && kicks < KICKS_MAX; kicks++) {
+      const taken = bucket + (((entry.hash >>> BUCKET_BITS) + kicks) % BUCKET_SLOTS);
+      const pushed = this.entryAt(taken);
+      this.setAt(taken, entry);
+      Object.assign(entry, pushed);
+      bucket = bucket === firstBucket(entry.hash) ? secondBucket(entry.hash) : firstBucket(entry.hash);
+      slot = this.freeSlotIn(bucket);
+    }
+    if (slot < 0) return false;
+    this.setAt(slot, entry);
+    this.count++;
+    return true;
+  }
+
+  setAt(slot: number, { hash, stamp, dueSeconds }: Entry): void {
+    this.hashes[slot] = hash;
+    this.stamps[slot] = stamp;
+    if (dueSeconds !== 0) {
+      this.dueSeconds ??= new Uint32Array(PAGE_SLOTS);
+      this.leastSeconds = Math.min(this.leastSeconds, dueSeconds);
+    }
+    if (this.dueSeconds !== null) this.dueSeconds[slot] = dueSeconds;
+  }
+
+  entries(): Entry[] {
+    const entries: Entry[] = [];
+    for (let slot = 0; slot < PAGE_SLOTS; slot++)
+      if (this.stamps[slot] !== 0) entries.push(this.entryAt(slot));
+    return entries;
+  }
+
+  /** Appends due hashes to `into` until it has `countMax`, and makes `leastSeconds` exact. */
+  findDue(nowSeconds: number, countMax: number, into: number[]): void {
+    this.leastSeconds = Infinity;
+    for (let slot = 0; slot < PAGE_SLOTS; slot++) {
+      const dueSeconds = this.dueSeconds?.[slot] ?? 0;
+      if (dueSeconds === 0) continue;
+      this.leastSeconds = Math.min(this.leastSeconds, dueSeconds);
+      if (dueSeconds <= nowSeconds && into.length < countMax) into.push(this.hashes[slot] as number);
+    }
+  }
+
+  private entryAt(slot: number): Entry {
+    const dueSeconds = this.dueSeconds?.[slot] ?? 0;
+    return { hash: this.hashes[slot] as number, stamp: this.stamps[slot] as number, dueSeconds };
+  }
+
+  private slotIn(bucket: number, hash: number): number {
+    for (let slot = bucket; slot < bucket + BUCKET_SLOTS; slot++)
+      if (this.hashes[slot] === hash && this.stamps[slot] !== 0) return slot;
+    return -1;
+  }
+
+  private freeSlotIn(bucket: number): number {
+    for (let slot = bucket; slot < bucket + BUCKET_SLOTS; slot++) if (this.stamps[slot] === 0) return slot;
+    return -1;
+  }
+}
+
+/** A bucket is given by its first slot. */
+function firstBucket(hash: number): number {
+  return (hash & ((1 << BUCKET_BITS) - 1)) * BUCKET_SLOTS;
+}
+
+function secondBucket(hash: number): number {
+  return (Math.imul(hash, 0x9e3779b1) >>> (32 - BUCKET_BITS)) * BUCKET_SLOTS;
+}
+
+export class CuckooFilter {
+  /** By `firstHash`, which is 0 for the first. */
+  private readonly pages = [new FilterPage(0)];
+  private leastSeconds = Infinity;
+
+  get memoryBytes(): number {
+    let bytes = 0;
+    for (const { hashes, stamps, dueSeconds } of this.pages)
+      bytes += hashes.byteLength + stamps.byteLength + (dueSeconds?.byteLength ?? 0);
+    return bytes;
+  }
+
+  /** 0 if the hash is absent. */
+  stampOf(hash: number): number {
+    const page = this.pageAt(this.indexOf(hash));
+    const slot = page.slotOf(hash);
+    return slot < 0 ? 0 : (page.stamps[slot] as number);
+  }
+
+  /** Adds the hash, or changes what is kept with it. `dueMs` is rounded up to a second; Infinity: never. */
+  set(hash: number, stamp: number, dueMs: number): void {
+    const dueSeconds = dueMs === Infinity ? 0 : Math.min(SECONDS_MAX, Math.ceil(dueMs / 1000));
+    if (dueSeconds !== 0) this.leastSeconds = Math.min(this.leastSeconds, dueSeconds);
+    this.setEntry({ hash, stamp, dueSeconds });
+  }
+
+  delete(hash: number): void {
+    const index = this.indexOf(hash);
+    const page = this.pageAt(index);
+    const slot = page.slotOf(hash);
+    if (slot < 0) return;
+    page.setAt(slot, { hash: 0, stamp: 0, dueSeconds: 0 });
+    page.count--;
+    if (!this.merge(index)) this.merge(index - 1);
+  }
+
+  /** The first hash behind the page that has this one. */
+  pageEnd(hash: number): number {
+    return this.pages[this.indexOf(hash) + 1]?.firstHash ?? END_OF_HASHES;
+  }
+
+  /** The hashes from `from` up to, and without, `end`, ascending. Costs the pages that they are in. */
+  hashesIn(from: number, end: number): Uint32Array {
+    const found: number[] = [];
+    for (let index = this.indexOf(from); (this.pages[index]?.firstHash ?? end) < end; index++) {
+      const { hashes, stamps } = this.pageAt(index);
+      for (let slot = 0; slot < PAGE_SLOTS; slot++) {
+        const hash = hashes[slot] as number;
+        if (stamps[slot] !== 0 && hash >= from && hash < end) found.push(hash);
+      }
+    }
+    return Uint32Array.from(found).sort();
+  }
+
+  /** No record is due before this, in milliseconds; Infinity when none expires. */
+  get nextDueMs(): number {
+    return this.leastSeconds * 1000;
+  }
+
+  /** At most `countMax` hashes whose records are due at `nowMs`. Looks into `countMax` pages at most. */
+  due(nowMs: number, countMax: number): number[] {
+    const found: number[] = [];
+    if (this.nextDueMs > nowMs) return found;
+    const nowSeconds = Math.floor(nowMs / 1000);
+    let pagesLeft = countMax;
+    this.leastSeconds = Infinity;
+    for (const page of this.pages) {
+      if (page.leastSeconds <= nowSeconds && found.length < countMax && pagesLeft-- > 0)
+        page.findDue(nowSeconds, countMax, found);
+      this.leastSeconds = Math.min(this.leastSeconds, page.leastSeconds);
+    }
+    return found;
+  }
+
+  private setEntry(entry: Entry): void {
+    const index = this.indexOf(entry.hash);
+    const page = this.pageAt(index);
+    const slot = page.slotOf(entry.hash);
+    if (slot >= 0) return page.setAt(slot, entry);
+    if (page.add(entry)) return;
+    const entries = [...page.entries(), entry];
+    const middle = Uint32Array.from(entries, ({ hash }) => hash).sort()[entries.length >>> 1] as number;
+    this.pages.splice(index, 1, new FilterPage(page.firstHash), new FilterPage(middle));
+    for (const each of entries) this.setEntry(each);
+  }
+
+  /** Joins the page with the next one, if they have few hashes. */
+  private merge(index: number): boolean {
+    if (index < 0 || index + 1 >= this.pages.length) return false;
+    const next = this.pageAt(index + 1);
+    if (this.pageAt(index).count + next.count > MERGE_COUNT_MAX) return false;
+    this.pages.splice(index + 1, 1);
+    for (const entry of next.entries()) this.setEntry(entry);
+    return true;
+  }
+
+  private indexOf(hash: number): number {
+    let low = 0;
+    for (let high = this.pages.length - 1; low < high;) {
+      const middle = (low + high + 1) >>> 1;
+      if (this.pageAt(middle).firstHash <= hash) low = middle;
+      else high = middle - 1;
+    }
+    return low;
+  }
+
+  private pageAt(index: number): FilterPage {
+    return this.pages[index] as FilterPage;
+  }
+}

@@ -1,0 +1,197 @@
+/**
+ * A table whose items are either in memory or on disk. Commands use it as any other table, so each of them works on cold keys.
+ * A shard without a cold tier has no such table, and pays nothing for it.
+ *
+ * Invariants: a key is in at most one of the two tiers; a lookup moves nothing; `put` stores an item in the tier that
+ * `Item.isCold` names.
+ */
+import { Item } from '../table/item.js';
+import type { FrozenItems, ItemRef, Table } from '../table/table.js';
+import { ColdItems } from './cold-items.js';
+import type { ColdTier } from './cold-tier.js';
+import { END_OF_HASHES } from './cuckoo-filter.js';
+
+export class TieredTable implements Table {
+  cold: ColdItems;
+  /** Cold items that were cleared while views of them are read. */
+  private cleared: ColdItems[] = [];
+  private readonly hotItem = new Item();
+
+  constructor(
+    readonly hot: Table,
+    private readonly tier: ColdTier,
+  ) {
+    this.cold = new ColdItems(tier.deps.store);
+  }
+
+  get itemCount(): number {
+    return this.hot.itemCount + this.cold.itemCount;
+  }
+
+  get contentBytes(): number {
+    return this.hot.contentBytes + this.cold.contentBytes;
+  }
+
+  get expiringCount(): number {
+    return this.hot.expiringCount + this.cold.expiringCount;
+  }
+
+  get averageExpiryMs(): number {
+    const { hot, cold, expiringCount } = this;
+    const sumMs = hot.averageExpiryMs * hot.expiringCount + cold.expirySeconds * 1000;
+    return expiringCount === 0 ? 0 : Math.round(sumMs / expiringCount);
+  }
+
+  get sumA(): number {
+    return (this.hot.sumA + this.cold.sumA) >>> 0;
+  }
+
+  get sumB(): number {
+    return (this.hot.sumB + this.cold.sumB) >>> 0;
+  }
+
+  get isSummed(): boolean {
+    return this.hot.isSummed;
+  }
+
+  get memoryBytes(): number {
+    return this.hot.memoryBytes + this.cold.memoryBytes;
+  }
+
+  get pinnedBytes(): number {
+    return this.hot.pinnedBytes;
+  }
+
+  get isCompacting(): boolean {
+    return this.hot.isCompacting;
+  }
+
+  get nextDueMs(): number {
+    return Math.min(this.hot.nextDueMs, this.cold.nextDueMs);
+  }
+
+  find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item): boolean {
+    if (this.hot.find(hash, bytes, start, end, into)) return true;
+    const item = this.cold.find(hash, bytes, start, end);
+    if (item === null) return false;
+    into.show(item);
+    this.tier.onFound(hash);
+    return true;
+  }
+
+  findVersion(hash: number, version: number, into: Item): boolean {
+    if (this.hot.findVersion(hash, version, into)) return true;
+    if (hash >= END_OF_HASHES) return false;
+    const item = this.cold.withHash(hash).find((each) => each.version === version);
+    if (item !== undefined) into.show(this.cold.withValue(item));
+    return item !== undefined;
+  }
+
+  put(item: Item): void {
+    if (item.isCold) return this.putCold(item);
+    this.cold.remove(item);
+    this.hot.put(item);
+  }
+
+  putAtLookup(item: Item): void {
+    if (item.isCold) {
+      this.tier.onUse(item.hash);
+      return this.putCold(item);
+    }
+    this.cold.remove(item);
+    this.hot.putAtLookup(item);
+  }
+
+  add(item: Item): void {
+    if (item.isCold) this.cold.put(item);
+    else this.hot.add(item);
+  }
+
+  canEdit(item: Item): boolean {
+    return !item.isCold && this.hot.canEdit(item);
+  }
+
+  editAtLookup(version: number, offset: number, bytes: Uint8Array, start: number, end: number): void {
+    this.hot.editAtLookup(version, offset, bytes, start, end);
+  }
+
+  expect(itemCount: number): void {
+    this.hot.expect(itemCount);
+  }
+
+  remove(item: Item): void {
+    if (item.isCold) this.cold.remove(item);
+    else this.hot.remove(item);
+  }
+
+  countRead(item: Item): void {
+    if (!item.isCold) this.hot.countRead(item);
+  }
+
+  clear(): void {
+    this.hot.clear();
+    this.cold.retire();
+    this.cleared = [...this.cleared, this.cold].filter(({ isFrozen }) => isFrozen);
+    this.cold = new ColdItems(this.tier.deps.store);
+  }
+
+  close(): void {
+    this.hot.close();
+    this.clear();
+    for (const cold of this.cleared.splice(0)) cold.cutOffViews();
+  }
+
+  scan(fromHash: number, into: Item, visit: () => boolean, needsValues = true): void {
+    const { hotItem, cold } = this;
+    const coldItems = cold.from(fromHash);
+    let next = coldItems.next().value;
+    let goesOn = true;
+    const visitColdBefore = (hash: number, version: number): void => {
+      for (; goesOn && next !== undefined; next = goesOn ? coldItems.next().value : undefined) {
+        if ((next.hash - hash || next.version - version) > 0) return;
+        into.show(needsValues ? cold.withValue(next) : next);
+        goesOn = visit();
+      }
+    };
+    this.hot.scan(fromHash, hotItem, () => {
+      visitColdBefore(hotItem.hash, hotItem.version);
+      if (!goesOn) return false;
+      into.show(hotItem);
+      return (goesOn = visit());
+    });
+    hotItem.release();
+    visitColdBefore(END_OF_HASHES, 0);
+  }
+
+  /** Visits items in memory only: evictors use this. */
+  sweep(cursor: number, into: Item, visit: () => void): number {
+    return this.hot.sweep(cursor, into, visit);
+  }
+
+  /** A view of the items in memory only; `cold` has one of its own. */
+  freeze(): FrozenItems {
+    return this.hot.freeze();
+  }
+
+  due(nowMs: number, countMax: number): ItemRef[] {
+    const found = this.hot.due(nowMs, countMax);
+    return found.length < countMax ? [...found, ...this.cold.due(nowMs, countMax - found.length)] : found;
+  }
+
+  maintain(itemsMax: number): boolean {
+    return this.hot.maintain(itemsMax);
+  }
+
+  compact(itemsMax: number): boolean {
+    this.cold.forget();
+    return this.hot.compact(itemsMax);
+  }
+
+  /** The item may point to the bytes of the one in memory that it replaces, so it is copied before that is removed. */
+  private putCold(item: Item): void {
+    const { hot, hotItem } = this;
+    this.cold.put(item);
+    if (hot.find(item.hash, item.keyBytes, item.keyStart, item.keyEnd, hotItem)) hot.remove(hotItem);
+    hotItem.release();
+  }
+}

@@ -1,0 +1,246 @@
+/**
+ * The `ColdStore` of a node: synchronous records over a disk whose writes take time. A record stays in memory until the disk
+ * has it. One batch is written at a time, for all shards together.
+ *
+ *   key:    u64 space | u64 id
+ *   value:  the record | u32 CRC-32 of key and record
+ *
+ * LevelDB doesn't verify its own checksums when it reads, so each record has one. Any failure ends the node: a shard that
+ * can't read an item can't apply its log. The next start fills the store again from checkpoints and logs.
+ */
+import { readU32, type Counter, type Fatal, type MetricsRegistry } from '../../base/index.js';
+import type {
+  CancelTimer,
+  ColdDisk,
+  ColdSpace,
+  ColdStore,
+  ColdWrite,
+  Crc32,
+  Done,
+  Timers,
+} from '../../ports/index.js';
+import { StorageError, toError } from '../errors.js';
+
+/** Writers pause while more than this waits for the disk. */
+const BACKLOG_BYTES_MAX = 4 * 1024 * 1024;
+/** What a waiting record takes besides its bytes. So the limit also bounds the number of records in a batch. */
+const RECORD_OVERHEAD_BYTES = 256;
+/** Records are collected for this long, unless writers wait. */
+const COLLECT_MS = 10;
+const KEY_BYTES = 16;
+const CRC_BYTES = 4;
+
+export interface ColdStoreDeps {
+  readonly disk: ColdDisk;
+  readonly crc32: Crc32;
+  readonly timers: Timers;
+  readonly metrics: MetricsRegistry;
+  readonly fatal: Fatal;
+}
+
+/** Records by id, with their CRCs; null for one that is deleted. */
+type Records = Map<number, Uint8Array | null>;
+
+interface Space {
+  readonly number: number;
+  /** Records for the next batch, and those of the batch that is being written. */
+  waiting: Records | null;
+  writing: Records | null;
+  isOnDisk: boolean;
+}
+
+export class BufferedColdStore implements ColdStore {
+  private spaceCount = 0;
+  /** The spaces that have waiting records. */
+  private changed: Space[] = [];
+  /** Dropped spaces that still have records on the disk. */
+  private readonly dropped: Space[] = [];
+  private waitingBytes = 0;
+  private writingBytes = 0;
+  private isWriting = false;
+  private isClearing = false;
+  private isOver = false;
+  private cancelTimer: CancelTimer | null = null;
+  private readonly paused = new Set<() => void>();
+  private readonly key = new Uint8Array(KEY_BYTES);
+  private readonly keyView = new DataView(this.key.buffer);
+  private readonly reads: Counter;
+  private readonly writtenBytes: Counter;
+  private readonly pauses: Counter;
+
+  constructor(private readonly deps: ColdStoreDeps) {
+    const { metrics } = deps;
+    this.reads = metrics.counter(
+      'cold_disk_reads_total',
+      'Records that the cold tier read from its disk, for commands, checkpoints and evictions',
+    );
+    this.writtenBytes = metrics.counter(
+      'cold_disk_written_bytes_total',
+      'Bytes of the records that the cold tier wrote to its disk',
+    );
+    this.pauses = metrics.counter(
+      'cold_disk_pauses_total',
+      "Times that a shard paused because the cold tier's disk was behind",
+    );
+  }
+
+  createSpace(): ColdSpace {
+    const space: Space = { number: ++this.spaceCount, waiting: null, writing: null, isOnDisk: false };
+    return {
+      get: (id) => this.get(space, id),
+      put: (id, bytes) => this.change(space, id, this.withCrc(space, id, bytes)),
+      delete: (id) => this.change(space, id, null),
+      drop: () => this.drop(space),
+      reportDamage: (what) => this.failRead(damaged(what)),
+    };
+  }
+
+  mustWait(resume: () => void): boolean {
+    if (!this.isBehind) return false;
+    if (!this.paused.has(resume)) this.pauses.inc();
+    this.paused.add(resume);
+    this.flush();
+    return true;
+  }
+
+  /** Records that wait are not written any more. */
+  close(done: Done): void {
+    this.isOver = true;
+    this.cancelTimer?.();
+    this.deps.disk.close(done);
+  }
+
+  private get isBehind(): boolean {
+    return this.waitingBytes + this.writingBytes > BACKLOG_BYTES_MAX;
+  }
+
+  private get(space: Space, id: number): Uint8Array {
+    let stored = space.waiting?.get(id);
+    if (stored === undefined) stored = space.writing?.get(id);
+    if (stored === undefined) stored = this.read(this.keyOf(space.number, id));
+    if (stored === null) return this.failRead(damaged('a record is missing'));
+    return stored.subarray(0, stored.length - CRC_BYTES);
+  }
+
+  private read(key: Uint8Array): Uint8Array | null {
+    const { disk, crc32 } = this.deps;
+    let stored: Uint8Array | null;
+    try {
+      stored = disk.get(key);
+    } catch (error) {
+      return this.failRead(toError(error));
+    }
+    this.reads.inc();
+    if (stored === null) return null;
+    const length = stored.length - CRC_BYTES;
+    if (length >= 0 && crc32(stored.subarray(0, length), crc32(key)) === readU32(stored, length))
+      return stored;
+    return this.failRead(damaged('a record has a wrong CRC'));
+  }
+
+  private withCrc(space: Space, id: number, bytes: Uint8Array): Uint8Array {
+    const { crc32 } = this.deps;
+    const stored = new Uint8Array(bytes.length + CRC_BYTES);
+    stored.set(bytes);
+    const crc = crc32(bytes, crc32(this.keyOf(space.number, id)));
+    for (let i = 0; i < CRC_BYTES; i++) stored[bytes.length + i] = crc >>> (24 - 8 * i);
+    return stored;
+  }
+
+  private change(space: Space, id: number, stored: Uint8Array | null): void {
+    if (space.waiting === null) {
+      space.waiting = new Map();
+      this.changed.push(space);
+    }
+    space.waiting.set(id, stored);
+    this.waitingBytes += RECORD_OVERHEAD_BYTES + (stored?.length ?? 0);
+    this.flushSoon();
+  }
+
+  private drop(space: Space): void {
+    space.waiting?.clear();
+    if (!space.isOnDisk) return;
+    this.dropped.push(space);
+    this.flushSoon();
+  }
+
+  private flushSoon(): void {
+    if (this.isWriting || this.isOver) return;
+    this.cancelTimer ??= this.deps.timers.after(COLLECT_MS, () => this.flush());
+  }
+
+  private flush(): void {
+    if (this.isWriting || this.isOver) return;
+    this.cancelTimer?.();
+    this.cancelTimer = null;
+    // Only between two batches: one that is being written could put records back behind the deletion.
+    this.clearNext();
+    const spaces = this.changed;
+    if (spaces.length === 0) return;
+    this.changed = [];
+    const writes: ColdWrite[] = [];
+    for (const space of spaces) {
+      for (const [id, value] of space.waiting ?? []) {
+        writes.push({ key: this.keyOf(space.number, id).slice(), value });
+        this.writtenBytes.inc(value?.length ?? 0);
+        space.isOnDisk = true;
+      }
+      space.writing = space.waiting;
+      space.waiting = null;
+    }
+    this.writingBytes = this.waitingBytes;
+    this.waitingBytes = 0;
+    this.isWriting = true;
+    this.deps.disk.write(writes, (error) => this.onWritten(spaces, error));
+  }
+
+  private onWritten(spaces: readonly Space[], error: Error | null): void {
+    if (error !== null) return this.fail('writing', error);
+    for (const space of spaces) space.writing = null;
+    this.writingBytes = 0;
+    this.isWriting = false;
+    if (this.isBehind) return this.flush();
+    if (this.changed.length + this.dropped.length > 0) this.flushSoon();
+    const paused = [...this.paused];
+    this.paused.clear();
+    if (!this.isOver) for (const resume of paused) resume();
+  }
+
+  private clearNext(): void {
+    const space = this.isClearing ? undefined : this.dropped.shift();
+    if (space === undefined) return;
+    this.isClearing = true;
+    const first = this.keyOf(space.number, 0).slice();
+    this.deps.disk.clear(first, this.keyOf(space.number + 1, 0).slice(), (error) => {
+      if (error !== null) return this.fail('writing', error);
+      this.isClearing = false;
+      if (this.dropped.length > 0) this.flushSoon();
+    });
+  }
+
+  /** Valid until the next call. */
+  private keyOf(space: number, id: number): Uint8Array {
+    const { keyView } = this;
+    keyView.setUint32(0, space / 2 ** 32);
+    keyView.setUint32(4, space);
+    keyView.setUint32(8, id / 2 ** 32);
+    keyView.setUint32(12, id);
+    return this.key;
+  }
+
+  private failRead(error: Error): never {
+    this.fail('reading', error);
+    throw error;
+  }
+
+  private fail(doing: string, error: Error): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    const message = `${doing} the cold tier failed; no key is lost, and the next start builds the tier again`;
+    this.deps.fatal('disk', message, error);
+  }
+}
+
+function damaged(what: string): StorageError {
+  return new StorageError('DAMAGED_COLD_RECORD', `cold tier: ${what}`);
+}

@@ -1,0 +1,161 @@
+/**
+ * A shard with a cold tier answers every command as one without does, whichever keys are on disk. Its log gives the same state
+ * on a follower, and so does a snapshot that is read while the state changes.
+ */
+import { expect, test } from 'vitest';
+import { ByteWriter, copyBytes, must, Prng } from '../../../src/base/index.js';
+import {
+  decodeChanges,
+  encodeChanges,
+  encodePromote,
+  CopyFlag,
+  Op,
+  SetFlag,
+  type FeedPosition,
+} from '../../../src/kv/index.js';
+import { KeyHasher } from '../../../src/kv/table/key-hash.js';
+import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
+import { CountingStore } from '../../unit/kv/cold/counting-store.js';
+import { cmd, DEFAULTS, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';
+import { encoded, RuleDriver } from '../../unit/kv/rules/rule-driver.js';
+import { stringCmd } from '../../unit/kv/string-cmd.js';
+import { scriptRunner } from '../../support/script-engine.js';
+
+const STEPS = 1000;
+
+/** Two pairs of keys with equal hashes, which share a record. */
+function collidingKeys(): string[] {
+  const hasher = new KeyHasher(DEFAULTS.hashSeed);
+  const seen = new Map<number, string>();
+  const keys: string[] = [];
+  for (let i = 0; keys.length < 4; i++) {
+    const key = `c${i}`;
+    const hash = hasher.hash(Buffer.from(key), 0, key.length);
+    const other = seen.get(hash);
+    if (other !== undefined) keys.push(key, other);
+    seen.set(hash, key);
+  }
+  return keys;
+}
+
+const KEYS = [...collidingKeys(), ...Array.from({ length: 20 }, (_, i) => `k${i}`)];
+
+function drawCommand(prng: Prng, versionOf: (key: string) => number): Uint8Array {
+  const [key, other] = [prng.pick(KEYS), prng.pick(KEYS)];
+  const value = prng.pick([
+    '',
+    String(prng.below(100)),
+    'v'.repeat(prng.below(200)),
+    'w'.repeat(2040 + prng.below(20)),
+  ]);
+  const px = 1 + prng.below(4000);
+  if (prng.chance(0.01))
+    return prng.pick([cmd.flush(), cmd.flushAll(), cmd.swapDatabases(0, 3), cmd.swapDatabases(3, 0)]);
+  const command = prng.pick<() => Uint8Array>([
+    () => cmd.set(key, value),
+    () => cmd.set(key, value, { px }),
+    () => cmd.set(key, value, { flags: prng.pick([SetFlag.ifAbsent, SetFlag.returnOld, SetFlag.keepTtl]) }),
+    () =>
+      cmd.mset([
+        [key, value],
+        [other, value],
+      ]),
+    () => stringCmd.msetnx([[key, value]]),
+    () => cmd.versioned(cmd.incrby(key, 3n)),
+    () => cmd.incrByFloat(key, '0.5'),
+    () => cmd.cas(key, versionOf(key), value),
+    () => cmd.cad(key, versionOf(key)),
+    () => cmd.append(key, value.slice(0, 30)),
+    () => cmd.setRange(key, prng.below(2100), 'range'),
+    () => stringCmd.setBit(key, prng.below(900), 1),
+    () => stringCmd.bitOp(1, [key, other, prng.pick(KEYS)]),
+    () => stringCmd.copy(key, other, prng.pick([0, CopyFlag.replace, CopyFlag.replace | CopyFlag.move])),
+    () => stringCmd.lcs(key, 'k0'),
+    () => stringCmd.digest(key),
+    () => cmd.expire(key, { px }),
+    () => cmd.persist(key),
+    () => cmd.getEx(key, { px }),
+    () => cmd.getDel(key),
+    () => cmd.many(prng.pick([Op.del, Op.exists, Op.mget]), [key, other]),
+    () => cmd.getMeta(key),
+    () => cmd.scan(prng.u32(), 1 + prng.below(12)),
+    () => cmd.randomKey(prng.u32()),
+    () => cmd.dbsize(),
+    () => cmd.transaction([cmd.incrby(key, 1n), cmd.get(other)], [[other, versionOf(other)]]),
+  ])();
+  return prng.chance(0.2) ? cmd.inDatabase(3, command) : command;
+}
+
+function drawScript(prng: Prng): string {
+  const [key, other] = [prng.pick(KEYS), prng.pick(KEYS)];
+  const end = prng.chance(0.5) ? "error('no')" : 'return old';
+  return `local old = redis.call('GET', '${key}') redis.call('APPEND', '${key}', 'x') redis.call('DEL', '${other}') ${end}`;
+}
+
+/** The events of the feed with their values, without the log positions, which differ. */
+function changesOf(shard: RuleDriver, from: FeedPosition): string[] {
+  const out = new ByteWriter();
+  const filter = { prefixes: [new Uint8Array(0)], keys: [], withValues: true, allDatabases: true };
+  const command = encoded((w) => encodeChanges(w, from, filter));
+  shard.kv.readAt(command, 0, command.length, 0, out);
+  return decodeChanges(out.buffer, 0, out.length, true).changes.map(
+    ({ kind, database, position, key, value }) =>
+      `${kind} ${database} ${position.version} ${latin1(key)} ${value && latin1(value)}`,
+  );
+}
+
+test.each([1, 2])('seed %i', (seed) => {
+  const prng = new Prng(seed);
+  const store = new CountingStore();
+  const tiered = new RuleDriver({ '': { bytesMax: 600, diskBytesMax: 1 << 30 } }, { cold: { store } });
+  const plain = new RuleDriver();
+  const versionOf = (key: string): number => Number(plain.read(cmd.getMeta(key))?.[1 as never] ?? 0) || 0;
+  let coldSteps = 0;
+  const step = (): void => {
+    plain.nowMs = tiered.nowMs += prng.below(20);
+    const [tieredFrom, plainFrom] = [tiered.kv.feed.newest, plain.kv.feed.newest];
+    if (prng.chance(0.05)) {
+      const script = drawScript(prng);
+      expect(tiered.script(script)).toBe(plain.script(script));
+    } else {
+      const command = drawCommand(prng, versionOf);
+      expect(tiered.run(command)).toEqual(plain.run(command));
+    }
+    const get = cmd.getMeta(prng.pick(KEYS));
+    expect(tiered.read(get)).toEqual(plain.read(get));
+    if (prng.chance(0.2))
+      tiered.run(encoded((w) => encodePromote(w, must(tiered.kv.coldTier, 'tier').takeWanted())));
+    if (prng.chance(0.3)) tiered.settle();
+    expect(changesOf(tiered, tieredFrom)).toEqual(changesOf(plain, plainFrom));
+    if (prng.chance(0.02)) {
+      // At a whole second both tiers have the same keys due. They take their versions in another order.
+      plain.nowMs = tiered.nowMs = Math.ceil(tiered.nowMs / 1000) * 1000;
+      expect(tiered.reap()).toBe(plain.reap());
+    }
+    if (tiered.kv.figures().coldItems > tiered.kv.itemCount) coldSteps++;
+  };
+
+  for (let steps = 0; steps < STEPS;) {
+    const [hash, applied] = [tiered.kv.stateHash(), tiered.log.length];
+    const [source, rehash] = [tiered.kv.snapshot(), tiered.kv.rehash()];
+    const chunks: Uint8Array[] = [];
+    for (let chunk = source.next(1); chunk !== null; chunk = source.next(1)) {
+      chunks.push(copyBytes(chunk));
+      for (let left = prng.below(6); left > 0; left--, steps++) step();
+    }
+    source.release();
+    while (rehash.step());
+    expect(rehash.isRotten).toBe(false);
+    const follower = loadedFrom(chunks, { valueBytesMax: 1 << 20, scripts: scriptRunner });
+    expect(follower.stateHash()).toBe(hash);
+    tiered.log.slice(applied).forEach((entry, i) => follower.apply(applied + 1 + i, 1, entry, null));
+    expect(follower.stateHash()).toBe(tiered.kv.stateHash());
+    checkRuleUsage(tiered.kv);
+  }
+  expect(coldSteps).toBeGreaterThan(STEPS / 4);
+  tiered.run(cmd.many(Op.del, KEYS));
+  tiered.run(cmd.inDatabase(3, cmd.flush()));
+  tiered.nowMs += 10_000;
+  tiered.reap();
+  expect(store.recordCount).toBe(0);
+});

@@ -1,0 +1,53 @@
+/** The disk of a node's cold tier in the simulator: a map whose writes take time. It ends with the node's life. */
+import { assert, copyBytes, toHex, type Prng } from '../../../src/base/index.js';
+import type { ColdDisk, ColdWrite, Done, Timers } from '../../../src/ports/index.js';
+
+const WORK_MS_MAX = 30;
+
+export class SimColdDisk implements ColdDisk {
+  /** By the key in hexadecimal digits, which sort as the bytes do. Tests damage it. */
+  readonly records = new Map<string, Uint8Array>();
+  /** While set, writes fail with it. */
+  failure: Error | null = null;
+  private isWriting = false;
+
+  constructor(
+    private readonly timers: Timers,
+    private readonly prng: Prng,
+  ) {}
+
+  get(key: Uint8Array): Uint8Array | null {
+    const value = this.records.get(toHex(key));
+    return value === undefined ? null : copyBytes(value);
+  }
+
+  write(writes: readonly ColdWrite[], done: Done): void {
+    assert(!this.isWriting, 'two writes in flight on one cold disk');
+    this.isWriting = true;
+    this.later(done, () => {
+      this.isWriting = false;
+      for (const { key, value } of writes) {
+        if (value === null) this.records.delete(toHex(key));
+        else this.records.set(toHex(key), copyBytes(value));
+      }
+    });
+  }
+
+  clear(gte: Uint8Array, lt: Uint8Array, done: Done): void {
+    const [first, end] = [toHex(gte), toHex(lt)];
+    this.later(done, () => {
+      for (const key of this.records.keys()) if (key >= first && key < end) this.records.delete(key);
+    });
+  }
+
+  close(done: Done): void {
+    done(null);
+  }
+
+  private later(done: Done, work: () => void): void {
+    this.timers.after(this.prng.unit() * WORK_MS_MAX, () => {
+      if (this.failure === null) work();
+      done(this.failure);
+    });
+  }
+}

@@ -1,0 +1,246 @@
+/** The cold tier of one shard: what goes to disk and comes back, the limits, and the bytes of its commands and snapshots. */
+import { readFileSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
+import { encodeUtf8, must } from '../../../../src/base/index.js';
+import { encodeDemote } from '../../../../src/kv/commands/internal-commands.js';
+import { encodeEvict, encodePromote, encodeSetBudget, Op, type ItemRef } from '../../../../src/kv/index.js';
+import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
+import { chunksOf, cmd, loadedFrom } from '../kv-driver.js';
+import { encoded, RuleDriver, type Rules } from '../rules/rule-driver.js';
+import { CountingStore } from './counting-store.js';
+
+/** With it the keys of `fill` have a charge of 100 bytes. */
+const VALUE = 'v'.repeat(78);
+const keyOf = (number: number): string => `k:${String(number).padStart(4, '0')}`;
+const numbers = (count: number): number[] => Array.from({ length: count }, (_, i) => i);
+
+class TierDriver extends RuleDriver {
+  constructor(
+    rules: Rules,
+    readonly store = new CountingStore(),
+  ) {
+    super(rules, { cold: { store }, initialClusterVersion: 6 });
+  }
+
+  get usage() {
+    return must(this.kv.rules.list[0], 'rule').usage;
+  }
+
+  /** Returns how many writes were taken. */
+  fill(count: number, value = VALUE): number {
+    return numbers(count).filter((i) => {
+      const result = this.run(cmd.set(keyOf(i), value));
+      this.settle();
+      return result === 'OK';
+    }).length;
+  }
+
+  isCold(key: string): boolean {
+    return this.kv.isCold(encodeUtf8(key));
+  }
+
+  coldKeys(count: number): string[] {
+    return numbers(count)
+      .map(keyOf)
+      .filter((key) => this.isCold(key));
+  }
+
+  promote(): void {
+    this.run(encoded((w) => encodePromote(w, must(this.kv.coldTier, 'tier').takeWanted())));
+    this.settle();
+  }
+
+  victims(bytes: number): ItemRef[] {
+    const victims: ItemRef[] = [];
+    must(this.kv.evictor, 'evictor').choose(bytes, 512, victims);
+    return victims;
+  }
+
+  setBudget(bytesMax: number): void {
+    this.run(encoded((w) => encodeSetBudget(w, { version: 1, bytesMax, itemsMax: 0 })));
+  }
+}
+
+describe('limits', () => {
+  test('keys beyond max-memory go to disk, and writes are refused only when that is full too', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 5000 } });
+    expect(shard.fill(70)).toBe(60);
+    expect([shard.usage.bytesInMemory, shard.usage.coldBytes]).toEqual([1000, 5000]);
+    expect(shard.kv.figures()).toMatchObject({ items: 60, coldItems: 50 });
+    expect(shard.kv.charge).toBe(1000 + 50 * 12);
+    expect(
+      shard.run(
+        cmd.mset([
+          [keyOf(0), 'x'],
+          [keyOf(99), VALUE],
+        ]),
+      ),
+    ).toBe('-prefixFull');
+    expect(numbers(60).filter((i) => shard.read(cmd.get(keyOf(i))) !== `$${VALUE}`)).toEqual([]);
+  });
+
+  test('a rule that evicts drops the cold keys that were written first', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 5000, eviction: 'lru' } });
+    expect(shard.fill(300)).toBe(300);
+    expect([shard.usage.bytesInMemory, shard.usage.coldBytes]).toEqual([1000, 5000]);
+    const kept = numbers(300).filter((i) => shard.read(cmd.get(keyOf(i))) !== null);
+    expect(Math.min(...kept)).toBeGreaterThan(150);
+    expect(shard.store.recordCount).toBe(50);
+  });
+
+  test('writes that come faster than the leader demotes go straight to disk', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 50_000 } });
+    const results = shard.apply(...numbers(200).map((i) => cmd.set(keyOf(i), VALUE)));
+    expect(new Set(results)).toEqual(new Set(['OK']));
+    expect([shard.usage.bytesInMemory, shard.usage.coldBytes]).toEqual([2000, 18_000]);
+  });
+
+  test('a longer prefix uses the disk of a shorter one, and its own limit holds for both tiers', () => {
+    const shard = new TierDriver({
+      k: { bytesMax: 300, diskBytesMax: 50_000 },
+      'k:': { bytesMax: 2000, eviction: 'lru' },
+    });
+    expect(shard.fill(100)).toBe(100);
+    expect(shard.usedBytes('k:')).toBeLessThanOrEqual(2000);
+    expect(shard.usage.coldBytes).toBeGreaterThan(1000);
+    checkRuleUsage(shard.kv);
+  });
+
+  test('a full shard demotes, also if the cluster evicts nothing; then it drops no key when the disk is full', () => {
+    const shard = new TierDriver({ 'k:': { diskBytesMax: 1000 } });
+    shard.fill(50);
+    shard.setBudget(2000);
+    const victims = shard.victims(3000);
+    const command = encoded((w) => shard.kv.encodeEviction(victims, w));
+    expect([victims.length, command[0], shard.run(command)]).toEqual([30, Op.demote, 0n]);
+    expect(shard.kv.figures()).toMatchObject({ items: 50, coldItems: 10 });
+    expect(shard.kv.evictor).toBe(null);
+    // Where the cluster's policy evicts, those go that are still in memory.
+    expect(shard.run(encoded((w) => encodeEvict(w, victims)))).toBe(20n);
+    expect(shard.kv.figures()).toMatchObject({ items: 30, coldItems: 10 });
+  });
+
+  test('without their rule cold keys stay readable, and come back when they are written or used', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 5000 } });
+    shard.fill(30);
+    shard.setRules({});
+    const [written = '', used = '', other = ''] = shard.coldKeys(30);
+    expect(shard.run(cmd.append(written, 'x'))).toBe(79n);
+    for (const key of [used, used, other]) expect(shard.read(cmd.get(key))).toBe(`$${VALUE}`);
+    shard.promote();
+    expect([written, used, other].map((key) => shard.isCold(key))).toEqual([false, false, true]);
+  });
+
+  test('a new rule counts cold keys, and shortens their expiries where they are', () => {
+    const shard = new TierDriver({ k: { bytesMax: 1000, diskBytesMax: 500_000 } });
+    shard.apply(...numbers(1500).map((i) => cmd.set(keyOf(i), VALUE)));
+    shard.settle();
+    shard.setRules({ 'k:': { ttlMs: 1000 } });
+    shard.settle();
+    expect([shard.usage.items, shard.usage.coldItems]).toEqual([1500, 1490]);
+    shard.nowMs += 1000;
+    expect(shard.reap(2000)).toBe(1500n);
+    expect([shard.usage.bytes, shard.usage.coldBytes, shard.store.recordCount]).toEqual([0, 0, 0]);
+  });
+});
+
+describe('use', () => {
+  test('a key comes back with its second use, keeps its version, and has no event', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 5000, eviction: 'lru' } });
+    shard.fill(40);
+    const [once = '', twice = '', counter = ''] = shard.coldKeys(40);
+    shard.run(cmd.set(counter, '1'));
+    expect([shard.run(cmd.incrby(counter, 1n)), shard.isCold(counter)]).toEqual([2n, true]);
+    shard.read(cmd.versioned(cmd.get(once)));
+    shard.read(cmd.get(twice));
+    const before = [shard.read(cmd.getMeta(twice)), shard.kv.lastVersion, shard.kv.feed.eventCount];
+    shard.promote();
+    expect([once, twice, counter].map((key) => shard.isCold(key))).toEqual([true, false, false]);
+    expect([shard.read(cmd.getMeta(twice)), shard.kv.lastVersion, shard.kv.feed.eventCount]).toEqual(before);
+    expect(shard.usage.bytesInMemory).toBeLessThanOrEqual(1000);
+  });
+
+  test('absent keys cost no read of the disk, a cold key one, and a scan reads no long value', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 1_000_000 } });
+    shard.fill(100, 'v'.repeat(5000));
+    shard.run(cmd.set('k:short', VALUE.repeat(20)));
+    shard.settle();
+    shard.store.reads = shard.store.readBytes = 0;
+    for (let i = 0; i < 1000; i++) shard.read(cmd.get(`k:absent ${i}`));
+    expect(shard.store.reads).toBe(0);
+    shard.read(cmd.get('k:short'));
+    expect(shard.store.reads).toBe(1);
+    expect(shard.read(cmd.scan(0, 1000))?.[1 as never]).toHaveLength(101);
+    expect(shard.store.readBytes).toBeLessThan(10_000);
+  });
+
+  test('a shard without a rule for the disk has no tier', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1000, eviction: 'lru' } });
+    shard.fill(30);
+    expect([shard.kv.coldTier, shard.store.recordCount]).toEqual([null, 0]);
+  });
+});
+
+describe('snapshots', () => {
+  test('replicas that differ only in the tier of a key have different hashes', () => {
+    const hashes = [0, 1].map((which) => {
+      const shard = new TierDriver({ 'k:': { diskBytesMax: 5000 } });
+      shard.fill(2);
+      shard.setBudget(100);
+      shard.run(encoded((w) => encodeDemote(w, shard.victims(200).slice(which, which + 1))));
+      return shard.kv.stateHash();
+    });
+    expect(hashes[0]).not.toBe(hashes[1]);
+  });
+
+  test('one that lacks a chunk of cold items is refused, and leaves no record behind', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 50_000 } });
+    shard.fill(100);
+    const store = new CountingStore();
+    expect(() => loadedFrom(chunksOf(shard.kv, 1000).slice(0, -1), { cold: { store } })).toThrow(
+      'its items are not those that were written',
+    );
+    expect(store.recordCount).toBe(0);
+  });
+
+  test('a shard that is closed cuts its snapshot off, and deletes its records', () => {
+    const shard = new TierDriver({ 'k:': { bytesMax: 1, diskBytesMax: 50_000 } });
+    shard.fill(100);
+    const source = shard.kv.snapshot();
+    for (let chunks = 0; chunks < 2; chunks++) source.next(1000);
+    shard.fill(100, 'other');
+    shard.kv.close();
+    expect(() => source.next(1000)).toThrow('the table was closed');
+    expect(shard.store.recordCount).toBe(0);
+  });
+});
+
+describe('the bytes are those of test/golden/kv-cold-v1.json', () => {
+  const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
+  const golden = JSON.parse(
+    readFileSync(new URL('../../../golden/kv-cold-v1.json', import.meta.url), 'utf8'),
+  ) as { 'kv snapshot': string[]; 'kv state hash': string };
+
+  test('what this program writes is the sample', () => {
+    const shard = new TierDriver({ 'k:': { diskBytesMax: 2000 } });
+    shard.apply(cmd.set('k:1', 'one'), cmd.set('k:2', 'two', { px: 5000 }));
+    shard.run(cmd.inDatabase(2, cmd.set('k:3', 'three')));
+    shard.setBudget(200);
+    const victims = shard.victims(200).sort((a, b) => a.version - b.version);
+    shard.run(encoded((w) => encodeDemote(w, victims)));
+    for (let uses = 0; uses < 2; uses++) shard.read(cmd.get('k:1'));
+    shard.promote();
+    const written = {
+      'kv entries': shard.log.map(hex),
+      'kv snapshot': chunksOf(shard.kv).map(hex),
+      'kv state hash': shard.kv.stateHash(),
+    };
+    expect(written).toEqual(golden);
+  });
+
+  test('the sample can be read', () => {
+    const kv = loadedFrom(golden['kv snapshot'].map((text) => Uint8Array.from(Buffer.from(text, 'hex'))));
+    expect(kv.stateHash()).toBe(golden['kv state hash']);
+    expect(kv.figures()).toMatchObject({ items: 3, coldItems: 2 });
+  });
+});

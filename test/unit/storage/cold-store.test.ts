@@ -1,0 +1,121 @@
+/** The store of the cold tier over a simulated disk, and the same disk's behaviour in LevelDB. */
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { crc32, createMemoryStorage, levelColdDisks, systemTimers } from '../../../src/adapters/index.js';
+import { decodeUtf8, encodeUtf8, MetricsRegistry, must, Prng } from '../../../src/base/index.js';
+import type { ColdDisk, Done } from '../../../src/ports/index.js';
+import { BufferedColdStore } from '../../../src/storage/index.js';
+import { SimColdDisk } from '../../sim/world/cold-disk.js';
+import { SimLoop } from '../../sim/world/loop.js';
+import { NodeClock, NodeTimers } from '../../sim/world/ports.js';
+import { cmd } from '../kv/kv-driver.js';
+import { RuleDriver } from '../kv/rules/rule-driver.js';
+
+function simulated() {
+  const loop = new SimLoop();
+  const timers = new NodeTimers(loop, loop.owner(), new NodeClock(loop, 1, 0), 'cold');
+  const disk = new SimColdDisk(timers, new Prng(1));
+  const ends: string[] = [];
+  const fatal = (reason: string, _message: string, cause?: unknown): void =>
+    void ends.push(`${reason}: ${String(cause)}`);
+  const store = new BufferedColdStore({ disk, crc32, timers, metrics: new MetricsRegistry(), fatal });
+  return { loop, disk, store, ends, settle: () => loop.runUntil(loop.now() + 1000) };
+}
+
+describe('the store', () => {
+  test('a read sees the last write, wherever that is on its way to the disk; dropped spaces leave nothing', () => {
+    const { loop, disk, store, settle } = simulated();
+    const prng = new Prng(3);
+    const create = () => ({ space: store.createSpace(), model: new Map<number, string>() });
+    const spaces = [create(), create()];
+    for (let step = 0; step < 3000; step++) {
+      const which = prng.below(spaces.length);
+      const { space, model } = must(spaces[which], 'space');
+      const id = prng.pick([0, 1, 2, 2 ** 32 - 1, 2 ** 32, 2 ** 53 - 1]);
+      if (model.has(id)) expect(decodeUtf8(space.get(id))).toBe(model.get(id));
+      if (prng.chance(0.02)) {
+        space.drop();
+        spaces[which] = create();
+      } else if (prng.chance(0.3) && model.delete(id)) space.delete(id);
+      else {
+        model.set(id, String(step));
+        space.put(id, encodeUtf8(String(step)));
+      }
+      loop.runUntil(loop.now() + prng.below(8));
+    }
+    settle();
+    expect(disk.records.size).toBe(spaces.reduce((sum, { model }) => sum + model.size, 0));
+  });
+
+  test('writers wait while much is not on the disk, and are called once', () => {
+    const { store, settle } = simulated();
+    const space = store.createSpace();
+    let calls = 0;
+    const resume = (): void => void calls++;
+    let megabytes = 0;
+    while (!store.mustWait(resume)) space.put(megabytes++, new Uint8Array(1024 * 1024));
+    expect([megabytes, store.mustWait(resume), calls]).toEqual([4, true, 0]);
+    settle();
+    expect([store.mustWait(resume), calls]).toEqual([false, 1]);
+  });
+
+  test('a full disk ends the node, and until then no record is lost', () => {
+    const { disk, store, ends, settle } = simulated();
+    const space = store.createSpace();
+    disk.failure = new Error('No space left on device');
+    space.put(1, encodeUtf8('one'));
+    settle();
+    expect([ends, decodeUtf8(space.get(1))]).toEqual([['disk: Error: No space left on device'], 'one']);
+  });
+
+  type Damage = (records: Map<string, Uint8Array>, key: string, older: Uint8Array) => void;
+  test.each<[string, Damage]>([
+    ['has a wrong CRC', (records, key) => void (must(records.get(key), 'record')[20]! ^= 1)],
+    ['is missing', (records, key) => void records.delete(key)],
+    ['is older than its last write', (records, key, older) => void records.set(key, older)],
+  ])('a record that %s ends the node, and gives no answer, not even through a script', (what, damage) => {
+    const { disk, store, ends, settle } = simulated();
+    const shard = new RuleDriver({ '': { bytesMax: 1, diskBytesMax: 1000 } }, { cold: { store } });
+    shard.run(cmd.set('key', 'old'));
+    settle();
+    const [key, older] = must([...disk.records][0], 'record');
+    shard.run(cmd.set('key', 'new'));
+    settle();
+    damage(disk.records, key, older);
+    expect(() => shard.read(cmd.get('key'))).toThrow(what);
+    expect(() => shard.script("return redis.pcall('GET', 'key')")).toThrow(what);
+    expect(ends).toEqual([`disk: StorageError: cold tier: a record ${what}`]);
+  });
+});
+
+describe('the disk', () => {
+  const finished = (work: (done: Done) => void): Promise<Error | null> => new Promise(work);
+  const temporaryFolder = (): string => {
+    const folder = mkdtempSync(join(tmpdir(), 'quorate-cold-'));
+    onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+    return folder;
+  };
+
+  test.each<[string, () => ColdDisk]>([
+    ['LevelDB', () => levelColdDisks(100)(temporaryFolder())],
+    ['the one in memory', () => createMemoryStorage().openColdDisk('')],
+    ['the simulated one', () => new SimColdDisk(systemTimers, new Prng(1))],
+  ])('%s writes, deletes, and clears a range', async (_name, open) => {
+    const disk = open();
+    const keys = [1, 2, 3, 4].map((byte) => Uint8Array.of(byte, 0));
+    const writes = [...keys.map((key) => ({ key, value: key })), { key: Uint8Array.of(1, 0), value: null }];
+    expect(await finished((done) => disk.write(writes, done))).toBe(null);
+    expect(await finished((done) => disk.clear(Uint8Array.of(3, 0), Uint8Array.of(4, 0), done))).toBe(null);
+    expect(keys.map((key) => disk.get(key)?.[0] ?? null)).toEqual([null, 2, null, 4]);
+    expect(await finished((done) => disk.close(done))).toBe(null);
+  });
+
+  test('LevelDB deletes what an earlier process left, and creates nothing without a write', async () => {
+    const folder = temporaryFolder();
+    writeFileSync(join(folder, 'CURRENT'), 'torn');
+    expect(await finished((done) => levelColdDisks(100)(folder).close(done))).toBe(null);
+    expect(existsSync(folder)).toBe(false);
+  });
+});
