@@ -38,6 +38,7 @@ import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evi
 import type { FeedLimits } from './feed/feed-window.js';
 import { ChangeFeed } from './feed/feed.js';
 import type { Item } from './table/item.js';
+import { hashState } from './state/state-hash.js';
 import { hashText, StateHashHistory } from './state/state-hash-history.js';
 import type { ValueLengths } from './commands/growth.js';
 import { readOp } from './commands/operands.js';
@@ -269,7 +270,7 @@ class ShardKv implements Kv {
     // The digest of a large value that was appended to is computed later: it costs a pass over the whole value.
     if (!this.state.databases.isSummed && !this.context.isMarked) return;
     this.context.isMarked = false;
-    this.hashState();
+    hashState(this.state, this.digest);
     this.hashHistory.record(index, this.digest.a, this.digest.b);
   }
 
@@ -472,7 +473,7 @@ class ShardKv implements Kv {
   }
 
   stateHash(): string {
-    this.hashState();
+    hashState(this.state, this.digest);
     return hashText(this.digest.a, this.digest.b);
   }
 
@@ -486,31 +487,6 @@ class ShardKv implements Kv {
 
   rehash(): StateRehash {
     return new KvRehash(this.state);
-  }
-
-  /** Computes the hash of the whole state, in the digest's two lanes. */
-  private hashState(): void {
-    const { state, digest } = this;
-    digest.begin();
-    digest.integer(state.clusterVersion);
-    digest.integer(state.timestampMs);
-    digest.integer(state.lastVersion);
-    digest.integer(state.databases.firstItemCount);
-    digest.integer(state.seed.hashSeed);
-    if (state.budget.version !== 0) {
-      digest.integer(state.budget.version);
-      digest.integer(state.budget.bytesMax);
-      digest.integer(state.budget.itemsMax);
-    }
-    if (state.rules.version !== 0) state.rules.mixInto(digest);
-    if (state.readOnly.version !== 0) {
-      digest.integer(state.readOnly.version);
-      digest.integer(state.readOnly.isOn ? state.readOnly.writer + 1 : 0);
-    }
-    digest.end();
-    digest.a = (digest.a + state.sessions.sumA) | 0;
-    digest.b = (digest.b + state.sessions.sumB) | 0;
-    state.databases.addDigests(digest);
   }
 
   snapshot(): SnapshotSource {

@@ -20,6 +20,8 @@ export interface ChaosOptions {
   readonly workloads: readonly WorkloadName[];
   /** Nodes have little memory, and evict what is used least. */
   readonly evicts: boolean;
+  /** Most keys are in the cold tier. */
+  readonly hasTier?: true;
   /** With TLS and users. */
   readonly isSecure?: true;
   /** The nodes run a build with this rule broken. */
@@ -46,6 +48,8 @@ export interface Evidence {
   readonly keyWatch: WatchFindings | null;
   /** Null, too, where they were not to be read. */
   readonly feeds: FeedFindings | null;
+  /** The nodes' metrics after the last reads; only with a cold tier. */
+  readonly metrics?: readonly string[] | null;
   /** At rest, before the nodes were stopped. */
   readonly cluster: ClusterResponse | null;
   /** What nodes still believed when they should have known better, in words. */

@@ -1,6 +1,6 @@
 /**
- * `npm run chaos:nightly`: three long runs with every kind of fault, each with a report of its own. The second has TLS and
- * users. In the last the change feeds are read, too, for which nodes run an edited build. Passed only when each run passed and no
+ * `npm run chaos:nightly`: three long runs with every kind of fault, each with a report of its own. The first has a cold
+ * tier, the second TLS and users. In the last the change feeds are read, too, for which nodes run an edited build. Passed only when each run passed and no
  * kind of fault was too rare to say anything.
  */
 import path from 'node:path';
@@ -13,7 +13,7 @@ import { play } from './play.js';
 import { hasPassed, type Report } from './report/report.js';
 
 /** The arguments by which the runs differ. */
-const RUNS = [[], ['--secure'], ['--workload', WORKLOADS.join(',')]];
+const RUNS = [['--tier'], ['--secure'], ['--workload', WORKLOADS.join(',')]];
 const TIMES_MIN = 20;
 
 const { values } = parseArgs({

@@ -15,6 +15,7 @@ export const HELP = `npm run chaos -- [options]
   --faults LIST    ${FAULTS.join(',')} (default: all; loss takes root and nft), or none
   --workload LIST  ${WORKLOADS.join(',')} (default: all but feed, for which nodes run an edited build)
   --evict          nodes have little memory, and evict (they run an edited build that tells what)
+  --tier           a rule leaves memory for a handful of keys, and the others are in the cold tier; not with --evict
   --secure         with TLS between all, and clients that log in
   --break BUG      the nodes run a build with this rule broken, which the run has to find: ${BUGS.join(',')}
                    (default for faults, workload and evict then: what shows it)
@@ -44,6 +45,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const possible = FAULTS.filter((name) => name !== 'loss' || whyNoLoss === null);
   const usual = bug === null ? { faults: possible, workloads: CLIENT_WORKLOADS } : PLANTED_BUGS[bug];
   const evicts = values.evict || (bug !== null && PLANTED_BUGS[bug].evicts === true);
+  if (evicts && values.tier) throw new UsageError('--tier: not with --evict, since no key would be evicted');
   // Where one of two keys may be evicted alone, a pair proves nothing.
   const possibleWorkloads: readonly WorkloadName[] = evicts
     ? WORKLOADS.filter((name) => name !== 'transaction')
@@ -64,6 +66,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
       workloads,
       evicts,
       bug,
+      ...(values.tier ? { hasTier: true } : {}),
       ...(values.secure ? { isSecure: true } : {}),
     },
     folder: path.resolve(values.report),
@@ -81,6 +84,7 @@ function parse(args: readonly string[]) {
         faults: { type: 'string' },
         workload: { type: 'string' },
         evict: { type: 'boolean', default: false },
+        tier: { type: 'boolean', default: false },
         secure: { type: 'boolean', default: false },
         break: { type: 'string' },
         report: { type: 'string', default: 'data/chaos' },
@@ -98,6 +102,7 @@ export function repeatLine(options: CommandLine['options']): string {
     `npm run chaos -- --nodes ${nodes} --minutes ${seconds / 60} --seed ${seed} ` +
     `--faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}` +
     (evicts ? ' --evict' : '') +
+    (options.hasTier === true ? ' --tier' : '') +
     (options.isSecure === true ? ' --secure' : '') +
     (bug === null ? '' : ` --break ${bug}`)
   );

@@ -36,6 +36,7 @@ import { Nemesis } from './faults.js';
 import { isEnded } from './report/story.js';
 import { serversFor } from './cluster/servers.js';
 import type { DiskContents } from './verdict/check-disks.js';
+import { TIER_RULE } from './verdict/check-tier.js';
 import { readDisk } from './verdict/read-disks.js';
 import { socketsOf, Watch } from './watch.js';
 
@@ -69,6 +70,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     serversFor(sandbox, options, access),
   );
   if (options.evicts) await cluster.configure('eviction.policy', 'lfu');
+  if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);
   const shards = (await clusterOf(cluster)).shards.filter(({ id }) => id > 0);
   const socketsBefore = cluster.pids().map(socketsOf);
   // Without breakers every call is really tried: what fails then says something of the cluster, and not of the client.
@@ -138,6 +140,8 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   note('reading once more');
   const lastReads = await look('the last reads', readLastly(floor));
   const keyWatch = await look('catching up with the watch', watcher.finish());
+  const metrics =
+    options.hasTier === true ? await look('reading metrics', cluster.metrics(access.httpHeaders)) : null;
   await look('closing the client', sdk.close());
   const differences = await look('comparing replicas', cluster.verify());
   note('waiting until the cluster is at rest');
@@ -159,6 +163,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     ...{
       near,
       keyWatch,
+      metrics,
       feeds: found,
       cluster: last,
       zombies,

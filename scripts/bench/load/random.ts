@@ -19,3 +19,20 @@ export class Dice {
 export function keyName(number: number): string {
   return `key:${String(number).padStart(12, '0')}`;
 }
+
+/** Draws among the given numbers of keys: key n with a weight of 1 / (n + 1) ^ `exponent`. */
+export function zipfPicker(keys: Uint32Array, exponent: number, seed: number): () => number {
+  const dice = new Dice(seed);
+  let total = 0;
+  const sums = Float64Array.from(keys, (key) => (total += (key + 1) ** -exponent));
+  return () => {
+    const drawn = (dice.below(2 ** 32) / 2 ** 32) * total;
+    let low = 0;
+    for (let high = sums.length - 1; low < high;) {
+      const middle = (low + high) >>> 1;
+      if ((sums[middle] as number) > drawn) high = middle;
+      else low = middle + 1;
+    }
+    return keys[low] as number;
+  };
+}

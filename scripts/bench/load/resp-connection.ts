@@ -45,6 +45,8 @@ export async function loadLimiter(address: string, caFile = ''): Promise<void> {
 export class RespConnection {
   /** Called when the last open command was answered. */
   onIdle: () => void = () => undefined;
+  /** Chooses the key of each command that `send` sends; by default all keys of the node are equally likely. */
+  nextKey = (): number => this.keys[this.dice.below(this.keys.length)] as number;
   private readonly socket: Socket;
   /** When each unanswered command was due, in order; those before `answered` are history. */
   private due: number[] = [];
@@ -85,7 +87,7 @@ export class RespConnection {
 
   /** Sends `count` commands on random keys of this node in one write. `dueMs` is when the first should have left. */
   send(count: number, dueMs: number, betweenMs = 0): void {
-    this.write(count, () => this.keys[this.dice.below(this.keys.length)] as number, dueMs, betweenMs);
+    this.write(count, this.nextKey, dueMs, betweenMs);
   }
 
   /** Sends commands on the keys in the order of the list, from `from` on. */

@@ -12,7 +12,7 @@ import { slotOfKey } from '../../../src/base/index.js';
 import { Meter, readConfig, untilAnswered } from './meter.js';
 import type { Timing } from './meter.js';
 import { openSocket } from './open-socket.js';
-import { keyName } from './random.js';
+import { keyName, zipfPicker } from './random.js';
 import { loadLimiter, RespConnection } from './resp-connection.js';
 import { parseReply, slotOwners } from './resp-values.js';
 
@@ -29,6 +29,8 @@ export interface RespLoadConfig extends Timing {
   readonly perSecond: number;
   readonly keys: number;
   readonly valueBytes: number;
+  /** Exponent of a Zipf distribution over the keys; absent: all are equally likely. */
+  readonly zipf?: number;
 }
 
 const TICK_MS = 1;
@@ -59,6 +61,11 @@ const connections = Array.from({ length: config.clients }, (_, i) => {
     config.ca,
   );
 });
+const { zipf } = config;
+if (zipf !== undefined) {
+  const pickers = targets.map(({ keys }, seed) => zipfPicker(keys, zipf, seed));
+  connections.forEach((connection, i) => (connection.nextKey = pickers[i % targets.length] as () => number));
+}
 const openCount = (): number => connections.reduce((sum, connection) => sum + connection.openCount, 0);
 
 if (config.mode === 'fill') await fill();

@@ -250,7 +250,7 @@ function keysOf(context: BenchContext): { readonly keys: number; readonly valueB
   return { keys: context.options.keys, valueBytes: context.options.valueBytes };
 }
 
-async function runGenerator<Result = LoadResult>(
+export async function runGenerator<Result = LoadResult>(
   context: BenchContext,
   file: string,
   config: object,

@@ -7,12 +7,13 @@
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
+ *   if any are cold:  u8 6 | u64 cold items
  *   if any:       u8 3 (sessions), see session-chunks.ts; before the items
  *   each other:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
  *   before them:  u8 4 (items of another database than 0) | u8 database | u64 items in it | items as above
  *   behind them:  u8 5 (cold items) | u8 database | items as above
  *
- * `itemCount` is that of the items in memory of all databases; the sums cover the cold items, too. At the end the loaded state must have the same. So a lost, repeated or damaged
+ * `itemCount` and the sums are those of all databases and both tiers. At the end the loaded state must have the same. So a lost, repeated or damaged
  * chunk is found even if the checks of the transport missed it.
  */
 import {
@@ -44,6 +45,7 @@ const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_READ_ONLY = 9;
 const CHUNK_COLD_ITEMS = 5;
+const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
 /** Each cold item is a read of the disk, and nothing else runs while a chunk is made. */
 const CHUNK_COLD_ITEMS_MAX = 512;
@@ -57,7 +59,12 @@ export class KvSnapshotSource implements SnapshotSource {
   private readonly writer = new ByteWriter(4096);
 
   constructor(state: ShardState) {
-    this.head = [...encodeSessions(state.sessions).reverse(), ...encodeReadOnly(state), encodeHeader(state)];
+    this.head = [
+      ...encodeSessions(state.sessions).reverse(),
+      ...encodeColdCount(state),
+      ...encodeReadOnly(state),
+      encodeHeader(state),
+    ];
     this.items = state.databases.freeze();
   }
 
@@ -118,6 +125,7 @@ const NOTHING: ExpectedEnd = { itemCount: 0, sumA: 0, sumB: 0, sessions: 0, sess
 export class KvSnapshotLoader implements SnapshotLoader {
   private state: ShardState | null = null;
   private expected: ExpectedEnd = NOTHING;
+  private coldItemCount = 0;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly item = new Item();
 
@@ -151,6 +159,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     if (this.state === null) {
       refuseIf(kind !== CHUNK_HEADER, `begins with a chunk of kind ${kind}`);
       this.readHeader(reader);
+    } else if (kind === CHUNK_COLD_COUNT && this.state.clusterVersion >= COLD_TIER_SINCE) {
+      this.coldItemCount = reader.u64();
+      refuseIf(reader.remaining !== 0, 'number of cold items of another length');
     } else if (kind === CHUNK_COLD_ITEMS && this.state.clusterVersion >= COLD_TIER_SINCE) {
       this.readColdItems(reader, this.state);
     } else if (kind === CHUNK_READ_ONLY && this.state.clusterVersion >= READ_ONLY_SINCE) {
@@ -186,7 +197,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   private check(state: ShardState): void {
     const { expected } = this;
-    const itemCount = state.databases.itemsInMemory;
+    const { itemCount } = state.databases;
     const { a: sumA, b: sumB } = digestsOf(state);
     refuseIf(itemCount !== expected.itemCount, `${itemCount} items instead of ${expected.itemCount}`);
     refuseIf(sumA !== expected.sumA || sumB !== expected.sumB, 'its items are not those that were written');
@@ -229,7 +240,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const isFirst = kind === CHUNK_ITEMS;
     const database = isFirst ? 0 : reader.u8();
     // Database 0 comes last, and has the rest.
-    const itemCount = isFirst ? this.expected.itemCount - state.databases.itemCount : reader.u64();
+    const itemCount = isFirst
+      ? this.expected.itemCount - this.coldItemCount - state.databases.itemCount
+      : reader.u64();
     refuseIf(database >= DATABASE_COUNT || (database === 0 && !isFirst), `items of database ${database}`);
     refuseIf(itemCount < 0 || itemCount > this.expected.itemCount, 'more items than in its header');
     state.select(database);
@@ -278,7 +291,7 @@ function encodeHeader(state: ShardState): Uint8Array {
   w.u16(seed.lastSlot);
   w.u64(state.timestampMs);
   w.u64(state.lastVersion);
-  w.u64(databases.itemsInMemory);
+  w.u64(databases.itemCount);
   w.u32(sumA);
   w.u32(sumB);
   w.u64(budget.version);
@@ -289,6 +302,15 @@ function encodeHeader(state: ShardState): Uint8Array {
   w.u32(sessions.sumB);
   if (state.rules.version !== 0) state.rules.encode(w);
   return w.take();
+}
+
+/** A loader needs this to know how many items will be in memory. */
+function encodeColdCount({ databases: { coldItemCount } }: ShardState): Uint8Array[] {
+  if (coldItemCount === 0) return [];
+  const w = new ByteWriter(16);
+  w.u8(CHUNK_COLD_COUNT);
+  w.u64(coldItemCount);
+  return [w.take()];
 }
 
 function encodeReadOnly({ readOnly }: ShardState): Uint8Array[] {

@@ -27,6 +27,8 @@ export interface ClusterAccess {
   readonly commandFlags: readonly string[];
   /** Users to add before the clients begin. */
   readonly users: readonly UsersRequest[];
+  /** Of a request for a node's metrics. */
+  readonly httpHeaders: Readonly<Record<string, string>>;
   readonly sdkOptions: Partial<ConnectOptions>;
   readonly createControl: () => ReturnType<typeof createGrpcControlClient>;
   readonly connectResp: (address: string) => Promise<RespClient>;
@@ -36,6 +38,7 @@ export const OPEN_ACCESS: ClusterAccess = {
   serverFlags: [],
   commandFlags: [],
   users: [],
+  httpHeaders: {},
   sdkOptions: {},
   createControl: () => createGrpcControlClient(),
   connectResp: (address) => RespClient.connect(address),
@@ -60,6 +63,7 @@ export async function secureAccess(sandbox: Sandbox): Promise<ClusterAccess> {
       ),
     commandFlags: '--tls-ca ca --user admin --password-file password'.split(' '),
     users: [{ action: 'setUser', name: WORKER.user, rules, tokenName: '', lifetimeMs: 0 }],
+    httpHeaders: { authorization: `Basic ${btoa(`${ADMIN.user}:${ADMIN.password}`)}` },
     sdkOptions: { tls: { ca }, ...WORKER },
     createControl: () =>
       createGrpcControlClient(() => ({ credentials, isOptional: false }), authorizationOf(ADMIN)),

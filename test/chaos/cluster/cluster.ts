@@ -119,6 +119,13 @@ export class ChaosCluster {
     return this.nodes.map(({ ports }) => `${PROXY_HOST}:${ports.grpc}`);
   }
 
+  /** The metrics page of each node. */
+  metrics(headers: Readonly<Record<string, string>>): Promise<string[]> {
+    const pageAt = async (port: number): Promise<string> =>
+      (await fetch(`http://127.0.0.1:${port}/metrics`, { headers })).text();
+    return Promise.all(this.nodes.map(({ ports }) => pageAt(ports.http)));
+  }
+
   peerPort(place: number): number {
     return this.node(place).ports.peer;
   }

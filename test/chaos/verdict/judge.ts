@@ -13,6 +13,7 @@ import { checkKeys } from './check-keys.js';
 import { checkNear } from './check-near.js';
 import { checkHandles, checkMemory } from './check-resources.js';
 import { checkSets } from './check-sets.js';
+import { checkTier } from './check-tier.js';
 import { checkWatch } from './check-watch.js';
 
 /** What could not be looked at has no check of its own; `course` says why, and fails. */
@@ -27,6 +28,7 @@ export function judge(run: Evidence): Check[] {
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
   if (options.evicts) checks.push(checkEvictions(run));
+  if (run.metrics) checks.push(checkTier(run.metrics));
   if (feeds !== null) checks.push(checkFeeds(feeds));
   if (zombies !== null) checks.push(checkZombies(zombies));
   if (differences !== null) checks.push(checkReplicas(differences));

@@ -2,7 +2,7 @@
  * A simulated client that changes rules by key prefix, and writes more keys than they allow. It reads no replies: replicas
  * are compared by their hashes, and with their items (checks/rule-usage.ts). The other clients must notice nothing of it.
  */
-import type { Prng } from '../../../src/base/index.js';
+import { must, type Prng } from '../../../src/base/index.js';
 import type { SimCluster } from '../world/cluster.js';
 import type { Owner } from '../world/loop.js';
 import type { ClientWorld } from './clients.js';
@@ -32,6 +32,28 @@ const BURST_MS = 200;
 
 export function isRuledKey(key: string): boolean {
   return key.startsWith('ruled:');
+}
+
+/** Gives all keys a rule with a cold tier. Poll the result: it says what is missing, and null when all replicas have the rule. */
+export function startTier(cluster: SimCluster, value: string): () => string | null {
+  let mustAsk = true;
+  let problem = 'the cold tier is not in force';
+  return () => {
+    if (mustAsk) {
+      mustAsk = false;
+      cluster.call(
+        must(cluster.machines[0], 'machine'),
+        'config',
+        { action: 'set', name: 'rule:*', value },
+        (failure) => {
+          mustAsk = failure !== null;
+          problem = failure?.message ?? problem;
+        },
+      );
+    }
+    const kvs = cluster.machines.flatMap(({ life }) => life?.kvs ?? []);
+    return kvs.length > 0 && kvs.every(({ rules }) => rules.hasTier) ? null : problem;
+  };
 }
 
 export class SimRuleClient {

@@ -7,6 +7,7 @@ import { FEED_MUTANTS } from './feed-mutants.js';
 import { GROUP_MUTANTS } from './group-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
+import { TIER_MUTANTS } from './tier-mutants.js';
 import { UPGRADE_MUTANTS } from './upgrade-mutants.js';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -17,5 +18,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...GROUP_MUTANTS,
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
+  ...TIER_MUTANTS,
   ...UPGRADE_MUTANTS,
 ];

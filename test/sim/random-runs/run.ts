@@ -4,7 +4,7 @@
  * client must write, every shard must take a write and a read, and the cluster must converge. At last the history must
  * be linearizable. A run is a function of its options: the same ones give the same trace hash.
  */
-import { must, Prng } from '../../../src/base/index.js';
+import { Prng } from '../../../src/base/index.js';
 import { RequestDispatcher } from '../../../src/client/index.js';
 import { checkHistory } from '../../support/history/check-history.js';
 import {
@@ -24,7 +24,7 @@ import { FeedReaders } from '../clients/feed-readers.js';
 import { MarkingObserver, Marks, type Mark } from '../checks/marks.js';
 import { Orphans } from '../checks/orphans.js';
 import { watchRuleUsage } from '../checks/rule-usage.js';
-import { SimRuleClient } from '../clients/rule-client.js';
+import { SimRuleClient, startTier } from '../clients/rule-client.js';
 import { SimScanner } from '../clients/scan-client.js';
 import { SimTransactionClient, TransactionTally } from '../clients/transaction-client.js';
 import { SdkCounters, SimSdkClient, type CreateEngine, type SdkWorld } from '../clients/sdk-client.js';
@@ -308,31 +308,10 @@ class Run {
     this.until(BIRTH_MS_MAX, () =>
       founded && this.cluster.ready ? null : 'the cluster is not ready after init',
     );
-    if (this.swarm.hasTier) this.startTier();
-  }
-
-  /** Where the nodes have a memory limit, that one sends keys to disk. */
-  private startTier(): void {
-    const { cluster, swarm } = this;
-    const value = swarm.memory === null ? 'max-memory=1kb max-disk=1gb' : 'max-disk=1gb';
-    let state: 'unset' | 'asked' | 'set' = 'unset';
-    this.until(BIRTH_MS_MAX, () => {
-      if (state === 'unset') {
-        state = 'asked';
-        cluster.call(
-          must(cluster.machines[0], 'machine'),
-          'config',
-          { action: 'set', name: 'rule:*', value },
-          (failure) => {
-            state = failure === null ? 'set' : 'unset';
-          },
-        );
-      }
-      const kvs = cluster.machines.flatMap(({ life }) => life?.kvs ?? []);
-      return state === 'set' && kvs.every(({ rules }) => rules.hasTier)
-        ? null
-        : 'the cold tier is not in force';
-    });
+    if (!this.swarm.hasTier) return;
+    // Where the nodes have a memory limit, that one sends keys to disk.
+    const rule = this.swarm.memory === null ? 'max-memory=1kb max-disk=1gb' : 'max-disk=1gb';
+    this.until(BIRTH_MS_MAX, startTier(this.cluster, rule));
   }
 
   /** Under faults: until enough was acknowledged, or time is up. */

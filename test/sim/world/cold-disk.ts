@@ -2,13 +2,15 @@
 import { assert, copyBytes, toHex, type Prng } from '../../../src/base/index.js';
 import type { ColdDisk, ColdWrite, Done, Timers } from '../../../src/ports/index.js';
 
-const WORK_MS_MAX = 30;
-
 export class SimColdDisk implements ColdDisk {
   /** By the key in hexadecimal digits, which sort as the bytes do. Tests damage it. */
   readonly records = new Map<string, Uint8Array>();
   /** While set, writes fail with it. */
   failure: Error | null = null;
+  /** How long a write takes at most. */
+  workMsMax = 30;
+  /** The most bytes that one write had. */
+  writeBytesMax = 0;
   private isWriting = false;
 
   constructor(
@@ -24,6 +26,8 @@ export class SimColdDisk implements ColdDisk {
   write(writes: readonly ColdWrite[], done: Done): void {
     assert(!this.isWriting, 'two writes in flight on one cold disk');
     this.isWriting = true;
+    const bytes = writes.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+    this.writeBytesMax = Math.max(this.writeBytesMax, bytes);
     this.later(done, () => {
       this.isWriting = false;
       for (const { key, value } of writes) {
@@ -45,7 +49,7 @@ export class SimColdDisk implements ColdDisk {
   }
 
   private later(done: Done, work: () => void): void {
-    this.timers.after(this.prng.unit() * WORK_MS_MAX, () => {
+    this.timers.after(this.prng.unit() * this.workMsMax, () => {
       if (this.failure === null) work();
       done(this.failure);
     });

@@ -11,6 +11,7 @@ import { checkSets } from '../../chaos/verdict/check-sets.js';
 import { findZombies } from '../../chaos/verdict/check-zombies.js';
 import { checkAvailability, longestOfOneFault } from '../../chaos/verdict/check-availability.js';
 import { checkEnough } from '../../chaos/verdict/check-enough.js';
+import { checkTier } from '../../chaos/verdict/check-tier.js';
 import { checkCourse, checkEvictions, checkPlans } from '../../chaos/verdict/judge.js';
 import {
   History,
@@ -359,4 +360,10 @@ test('one leader for each shard, members only and one state of the meta group pa
   expect(find(nodeWith(1), nodeWith(2, { hash: 'b' }))).toEqual([
     'replicas of the meta group differ: 7/a, 7/b',
   ]);
+});
+
+test('a run with a cold tier in which no key was on disk, was read there, or came back, is refused', () => {
+  const page = 'quorate_cold_items{shard="1"} 3\nquorate_cold_hits_total 2\nquorate_cold_promoted_total 1\n';
+  expect(checkTier([page, '']).problems).toEqual([]);
+  expect(checkTier([page.replace(/ \d/g, ' 0')]).problems).toHaveLength(3);
 });

@@ -198,7 +198,7 @@ describe('snapshots', () => {
     shard.fill(100);
     const store = new CountingStore();
     expect(() => loadedFrom(chunksOf(shard.kv, 1000).slice(0, -1), { cold: { store } })).toThrow(
-      'its items are not those that were written',
+      'items instead of 100',
     );
     expect(store.recordCount).toBe(0);
   });
@@ -207,7 +207,7 @@ describe('snapshots', () => {
     const shard = new TierDriver({ 'k:': { bytesMax: 1, diskBytesMax: 50_000 } });
     shard.fill(100);
     const source = shard.kv.snapshot();
-    for (let chunks = 0; chunks < 2; chunks++) source.next(1000);
+    for (let chunks = 0; chunks < 3; chunks++) source.next(1000);
     shard.fill(100, 'other');
     shard.kv.close();
     expect(() => source.next(1000)).toThrow('the table was closed');

@@ -81,6 +81,7 @@ describe('bytes of state machines and nodes, version 1', () => {
       'kv-bits-v1.json',
       'kv-rules-v1.json',
       'kv-cold-v1.json',
+      'kv-read-only-v1.json',
       'kv-databases-v1.json',
       'kv-budget-v1.json',
       'kv-sessions-v1.json',

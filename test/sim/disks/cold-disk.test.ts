@@ -1,0 +1,67 @@
+/** A node whose cold tier has a disk that is slow, full or damaged. */
+import { expect, test } from 'vitest';
+import { must } from '../../../src/base/index.js';
+import type { SimColdDisk } from '../world/cold-disk.js';
+import { askRedis } from '../clients/resp-call.js';
+import { startTier } from '../clients/rule-client.js';
+import type { CreateSimNode, Machine } from '../world/cluster.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+
+const MIB = 1024 * 1024;
+
+/** One node, all of whose keys are on disk. `prepare` gets the disk of each of its lives. */
+function coldNode(prepare: (disk: SimColdDisk) => void = () => undefined) {
+  const disks: SimColdDisk[] = [];
+  const createNode: CreateSimNode = (ports, ...rest) => {
+    const disk = ports.openColdDisk('') as SimColdDisk;
+    prepare(disk);
+    disks.push(disk);
+    return nodeUnderTest(null)({ ...ports, openColdDisk: () => disk }, ...rest);
+  };
+  const world = new PlainWorld(1, 1, { nodes: 1, createNode });
+  const { cluster } = world;
+  const [machine] = cluster.machines as [Machine];
+  world.until('the rule', 30_000, startTier(cluster, 'max-memory=1kb max-disk=1gb'));
+  const untilBack = (): void => {
+    const { lives } = machine;
+    world.until('back', 300_000, () => (machine.lives > lives && cluster.ready ? null : 'not ready'));
+  };
+  const ask = (...words: string[]): string => askRedis(world, machine, words);
+  return { world, machine, disks, ask, untilBack };
+}
+
+test('a slow disk holds up writes, and the loading of a checkpoint, instead of filling the memory', () => {
+  const { world, machine, disks, ask } = coldNode((disk) => (disk.workMsMax = 1500));
+  const keys = Array.from({ length: 48 }, (_, i) => `key ${i}`);
+  for (const key of keys) expect(ask('SETRANGE', key, String(MIB / 2), 'x')).toBe(String(MIB / 2 + 1));
+  world.cluster.call(machine, 'checkpoint', { group: 1, timeoutMs: 10_000 }, () => undefined);
+  world.run(10_000);
+  world.cluster.crash(machine, 'power');
+  world.cluster.start(machine);
+  world.until('back', 300_000, () => (world.cluster.ready ? null : 'not ready'));
+  expect(ask('EXISTS', ...keys)).toBe('48');
+  expect(machine.life?.metrics.sum('snapshots_loaded_total')).toBeGreaterThan(0);
+  for (const { writeBytesMax } of disks) expect(writeBytesMax).toBeLessThan(7 * MIB);
+});
+
+test('a node ends when that disk is full, and has all keys after its next start', () => {
+  const { machine, disks, ask, untilBack } = coldNode();
+  machine.faultsDue = 1;
+  must(disks[0], 'disk').failure = Object.assign(new Error('No space left on device'), { code: 'ENOSPC' });
+  expect(ask('SET', 'key', 'v'.repeat(3000))).toBe('OK');
+  untilBack();
+  expect([machine.endedBy, ask('STRLEN', 'key')]).toEqual(['ENOSPC', '3000']);
+});
+
+test('a node ends at a damaged record without applying the write, and applies it once after its next start', () => {
+  const { world, machine, disks, ask, untilBack } = coldNode();
+  machine.faultsDue = 1;
+  expect(ask('SET', 'key', 'v'.repeat(3000))).toBe('OK');
+  world.run(1000);
+  for (const bytes of must(disks[0], 'disk').records.values()) bytes.fill(0, 10, 20);
+  expect(() => ask('APPEND', 'key', 'x')).toThrow('cold tier: a record has a wrong CRC');
+  expect([machine.life, machine.endedBy]).toEqual([null, 'DAMAGED_COLD_RECORD']);
+  untilBack();
+  expect(ask('GET', 'key')).toBe(`${'v'.repeat(3000)}x`);
+});
