@@ -115,7 +115,11 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     input,
     ...(isInMemory
       ? createMemoryStorage()
-      : { openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax), openColdDisk: levelColdDisks(openFiles.storeFilesMax / 2), files: nodeFiles }),
+      : {
+          openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax),
+          openColdDisk: levelColdDisks(openFiles.storeFilesMax / 2),
+          files: nodeFiles,
+        }),
     crc32,
     compressor: lz4Compressor,
     scriptEngine: createLuaEngine(),

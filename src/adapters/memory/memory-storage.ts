@@ -4,11 +4,19 @@ import { createMemoryColdDisk } from './memory-cold-disk.js';
 import { MemoryFiles } from './memory-files.js';
 import { memoryStores } from './memory-store.js';
 
-export function createMemoryStorage(): { readonly files: Files; readonly openStore: OpenOrderedStore; readonly openColdDisk: OpenColdDisk } {
+export function createMemoryStorage(): {
+  readonly files: Files;
+  readonly openStore: OpenOrderedStore;
+  readonly openColdDisk: OpenColdDisk;
+} {
   const files = new MemoryFiles();
   const open = memoryStores();
   // A store makes its folder, in which the node keeps a file of its own.
-  return { files, openStore: (path, done) => files.makeFolder(path, () => open(path, done)), openColdDisk: createMemoryColdDisk };
+  return {
+    files,
+    openStore: (path, done) => files.makeFolder(path, () => open(path, done)),
+    openColdDisk: createMemoryColdDisk,
+  };
 }
 
 /** Writes the audit trail to the node's log, where it has no folder. */

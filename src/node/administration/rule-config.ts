@@ -23,7 +23,11 @@ const ROW = {
 
 const NO_DISK = 'max-disk needs a disk, and this node runs with --storage memory: use max-memory alone';
 
-export function answerRuleConfig({ meta, view, options }: ClusterNode, request: ConfigRequest, reply: Reply): void {
+export function answerRuleConfig(
+  { meta, view, options }: ClusterNode,
+  request: ConfigRequest,
+  reply: Reply,
+): void {
   const { action, name } = request;
   const done = (failure: ControlFailure | null, outcome: MetaResult | null): void => {
     if (outcome === null) return reply(failure, null);
