@@ -1,5 +1,6 @@
 /** Level 1: one shard's state machine; commands and results as bytes. */
-export { createKv, DEFAULT_FEED, type Kv, type KvOptions } from './kv.js';
+export type { Kv, KvOptions } from './api.js';
+export { createKv, DEFAULT_FEED } from './kv.js';
 export type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 export { encodePromote } from './cold/promote-command.js';
 export * from './encoding/command-encoding.js';

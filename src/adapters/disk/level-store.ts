@@ -123,7 +123,8 @@ class LevelStore implements OrderedStore {
     this.idleFlush.onWrite(batch.valueBytes);
     batch.native._write({ sync }).then(
       () => onNextTurn(() => this.onWritten(batch, null, done)),
-      (error: unknown) => onNextTurn(() => this.onWritten(batch, describeLevelError(error, 'write failed'), done)),
+      (error: unknown) =>
+        onNextTurn(() => this.onWritten(batch, describeLevelError(error, 'write failed'), done)),
     );
   }
 
@@ -131,7 +132,8 @@ class LevelStore implements OrderedStore {
     if (this.failure) return onNextTurn(() => done(this.failure, []));
     this.collect(range).then(
       (records) => onNextTurn(() => done(null, records)),
-      (error: unknown) => onNextTurn(() => done((this.failure = describeLevelError(error, 'scan failed')), [])),
+      (error: unknown) =>
+        onNextTurn(() => done((this.failure = describeLevelError(error, 'scan failed')), [])),
     );
   }
 

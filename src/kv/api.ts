@@ -1,0 +1,141 @@
+/** The interface of a shard's state machine, and its options. kv.ts implements it. */
+import type { ByteWriter, LogIndex, VersionRange } from '../base/index.js';
+import type { StateMachine, StateRehash } from '../ports/index.js';
+import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
+import type { Budget } from './eviction/budget.js';
+import type { EvictionPolicy, Evictor } from './eviction/evictor.js';
+import type { FeedLimits } from './feed/feed-window.js';
+import type { ChangeFeed } from './feed/feed.js';
+import type { Item } from './table/item.js';
+import type { ValueLengths } from './commands/growth.js';
+import type { DatabaseFigures } from './state/databases.js';
+import type { ReadOnlyMode } from './state/read-only.js';
+import type { ScriptRunner } from './scripts/script-runner.js';
+import type { ItemRef } from './table/table.js';
+import type { Rule } from './rules/rule.js';
+import type { ShardRules } from './rules/shard-rules.js';
+import type { KeySampler } from './usage/key-sampler.js';
+
+export interface KvOptions {
+  /** A safe, non-negative integer. Replicated state: drawn when the shard is created, equal on every replica. */
+  readonly hashSeed: number;
+  readonly valueBytesMax: number;
+  readonly firstSlot: number;
+  /** Inclusive. */
+  readonly lastSlot: number;
+  /** Replicated state: the cluster version at which the shard's log begins. Default: the newest known. */
+  readonly initialClusterVersion?: number;
+  /** Cluster versions that this build knows. Only tests set it. */
+  readonly versions?: VersionRange;
+  /** How much of the change feed is kept; not part of the state. Default: `DEFAULT_FEED`. */
+  readonly feed?: FeedLimits;
+  /** Runs scripts, on all replicas alike. Every node has it; tests without scripts need none. */
+  readonly scripts?: ScriptRunner;
+  /** Where cold items are kept; not part of the state. Default: in memory. */
+  readonly cold?: ColdTierDeps;
+}
+
+/** Counts for metrics. `items` are those of both tiers; `bytes` and `coldBytes` are those of keys and values in each. */
+export type KvFigures = Readonly<
+  Record<'items' | 'bytes' | 'coldItems' | 'coldBytes' | 'sessions' | 'sessionDuplicates', number>
+>;
+
+export interface Kv extends StateMachine, ValueLengths {
+  figures(): KvFigures;
+  /** Figures of each database that has items. */
+  databaseFigures(): readonly DatabaseFigures[];
+  /** Items in memory, of all databases, including expired ones that are not reaped yet. */
+  readonly itemCount: number;
+  /** Bytes of their keys and values. */
+  readonly bytes: number;
+  /** Hash seed and slots come from the options, or from the last snapshot that was loaded. */
+  readonly hashSeed: number;
+  readonly firstSlot: number;
+  readonly lastSlot: number;
+  /** Grows with every mutation. */
+  readonly lastVersion: number;
+  /** The cluster version that the shard's log has reached. */
+  readonly clusterVersion: number;
+
+  /**
+   * Runs the read command `bytes[start, end)` against the applied state and appends its result to `out`. Returns
+   * 'needs_time', and writes nothing, when the command reads an item that is live at the applied timestamp but expired at
+   * `nowMs` (the leader's log clock). The caller then has an entry applied whose timestamp is at least `nowMs`, and
+   * repeats the read.
+   */
+  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): 'done' | 'needs_time';
+  /**
+   * Runs the read at the time `stampMs`: for a read that comes right before an entry with that timestamp. Always
+   * writes a result.
+   */
+  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): void;
+  /** At most `countMax` items that are expired at `nowMs`, for a `reap` command. Returns the same ones until they are reaped. */
+  dueForReap(nowMs: number, countMax: number): readonly ItemRef[];
+  /**
+   * Writes one `reap` command for those items; returns their number (with 0 nothing is written). The entry's timestamp
+   * must be `nowMs` or later.
+   */
+  encodeReap(nowMs: number, countMax: number, out: ByteWriter): number;
+  /** A lower bound of when the next item expires (ms, log time); Infinity when no item has an expiry. */
+  nextDueMs(): number;
+
+  /** The state machine itself, as the part that write admission uses to keep the shard within its budget. */
+  readonly memory: Kv;
+  /** Memory of the table and the evictor. */
+  readonly memoryBytes: number;
+  /** The part of `memoryBytes` that is garbage, but still needed by a snapshot or a verification that is being read. */
+  readonly pinnedBytes: number;
+  /** The sum of the items' charges. */
+  readonly charge: number;
+  readonly budget: Budget;
+  readonly rules: ShardRules;
+  readonly readOnly: ReadOnlyMode;
+  /** See `encodeRuleCommand` in rules/rule-commands.ts. */
+  encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
+  /** Chooses the items to evict; null without a budget, or if neither the policy nor a rule lets any go. */
+  readonly evictor: Evictor | null;
+  /** Writes the command that frees the memory of items which the evictor has chosen. */
+  encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
+  /** Null unless the shard may have cold items. */
+  readonly coldTier: ColdTier | null;
+  /** Whether the key of database 0 is on disk. It doesn't count as a use. */
+  isCold(key: Uint8Array): boolean;
+  /** Not part of the state. Replaces the evictor, and with it all access statistics. `seed` is for its random choices. */
+  setEviction(policy: EvictionPolicy, seed: number): void;
+  /**
+   * `stateHash` after the entry of this index. The last 1,000 are kept; null for any other. An entry with a `mark`
+   * always has one.
+   */
+  hashAt(index: LogIndex): string | null;
+  /** All hashes kept up to this index, in the encoding of state-hash-history.ts. */
+  hashesUpTo(index: LogIndex): Uint8Array;
+  /** Begins to hash the present items again. */
+  rehash(): StateRehash;
+  /**
+   * How far the shard's time is ahead of the wall clock, in milliseconds; 0 while they agree. Not part of the state:
+   * `expireTime` subtracts it, to answer by the wall clock.
+   */
+  aheadOfWallMs: number;
+  /** Replaces absolute expiries in an entry that is about to be proposed by relative ones (relative-expiry.ts). */
+  makeExpiriesRelative(entry: Uint8Array, wallMs: number): void;
+  /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
+  readonly feed: ChangeFeed;
+  /**
+   * Finds the item that an event of the feed wrote, unless a later change replaced it. Fills `into`, which is valid until
+   * the state changes.
+   */
+  itemOf(hash: number, version: number, into: Item): boolean;
+  /** Visits the items of one page of one database (`Databases.sweep`). */
+  sweep(cursor: number, into: Item, visit: () => void): number;
+  /** Not part of the state. A snapshot that is loaded removes the sampler. */
+  setSampler(sampler: KeySampler | null): void;
+  /** Compacts the table by at most `itemsMax` items, to give memory back; false when there was nothing to do. */
+  maintain(itemsMax: number): boolean;
+  /**
+   * Empties the table and ends its frozen views. This is needed because all tables share their memory. A snapshot that is
+   * being read then reports that it is incomplete.
+   */
+  close(): void;
+  /** `maintain` has begun to compact this table, and has not finished. */
+  readonly isCompacting: boolean;
+}
