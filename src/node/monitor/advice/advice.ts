@@ -169,6 +169,7 @@ function keepFromEviction(row: PrefixCounts, facts: Facts): [next: string, comma
     pattern,
     ttlMs: null,
     maxMemoryBytes: null,
+    maxDiskBytes: null,
   };
   const next =
     'if these keys matter more than others, let others go instead; once they fill the memory, writes are refused';
