@@ -45,9 +45,14 @@ export {
   type NodeCertificates,
   type NodeTls,
 } from './tls/node-tls.js';
-export { machineMemoryBytes } from './process/machine-memory.js';
+export { machineCores, machineMemoryBytes } from './process/machine-limits.js';
 export { SocketAllowLists } from './access/allow-lists.js';
 export { createAuditFiles } from './access/audit-files.js';
 export { authorizationOf } from './grpc/authorization.js';
 export { passwordHasher } from './access/password-hasher.js';
 export { createLoggedAuditFiles, createMemoryStorage } from './memory/memory-storage.js';
+export { SupervisorChannel, type ProcessOrder } from './supervisor/channel.js';
+export { ForkedProcess } from './supervisor/child-process.js';
+export { drawMachineId, ProcessFolders } from './supervisor/process-folders.js';
+export { listenShared } from './supervisor/shared-listeners.js';
+export { Supervisor } from './supervisor/supervisor.js';

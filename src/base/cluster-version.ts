@@ -83,6 +83,9 @@ export const CLUSTER_BUS_SINCE = 6;
 /** From this version on replicas check each other by themselves (docs/decisions/0060-replicas-check-each-other.md). */
 export const REPLICA_CHECKS_SINCE = 6;
 
+/** From this version on the meta group counts the processes of one server as one node (docs/decisions/0053-processes.md). */
+export const MACHINES_SINCE = 6;
+
 export function knowsVersion(range: VersionRange, version: number): boolean {
   return range.min <= version && version <= range.max;
 }

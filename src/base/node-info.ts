@@ -37,3 +37,15 @@ export const IN_MEMORY_PREFIX = 'memory-';
 export function isInMemory(id: string): boolean {
   return id.startsWith(IN_MEMORY_PREFIX);
 }
+
+/** The processes of one server have a label that begins with this. They never hold two replicas of a group (docs/decisions/0053-processes.md). */
+export const MACHINE_LABEL = 'quorate.machine=';
+
+/** What nodes on one machine have in common. A node without the label is a machine of its own, and `own` stands for it. */
+export function machineOf<T>(labels: readonly string[] | undefined, own: T): string | T {
+  return labels?.find((label) => label.startsWith(MACHINE_LABEL)) ?? own;
+}
+
+export function countMachines(nodes: readonly { readonly labels?: readonly string[] | undefined }[]): number {
+  return new Set(nodes.map(({ labels }, i) => machineOf(labels, i))).size;
+}

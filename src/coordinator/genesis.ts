@@ -1,5 +1,5 @@
 /** Makes the first state of a cluster: node ids, shards, replicas, and the members of the meta group. Pure. */
-import { assert, COORDINATOR_SINCE, knowsVersion, DEFAULT_WEIGHT } from '../base/index.js';
+import { assert, COORDINATOR_SINCE, machineOf, knowsVersion, DEFAULT_WEIGHT } from '../base/index.js';
 import {
   firstMembers,
   NO_COORDINATION,
@@ -38,7 +38,9 @@ export function planGenesis(options: GenesisOptions): MetaState {
     versions: instance.versions,
   }));
   const profiles = instances.map(({ profile }, i): NodeProfile => ({ node: i + 1, ...profile }));
-  const replicas = Math.min(options.replicas, nodes.length);
+  const machines = profiles.map(({ node, labels }) => machineOf(labels, node));
+  const firstOfEachMachine = nodes.filter((_, i) => machines.indexOf(machines[i] ?? 0) === i);
+  const replicas = Math.min(options.replicas, firstOfEachMachine.length);
   const ranges = slotRanges(options.shards);
   const placed = profiles.map(({ node, weight, labels }) => ({
     id: node,
@@ -58,9 +60,9 @@ export function planGenesis(options: GenesisOptions): MetaState {
       ...firstMembers(members.map((node, r) => ({ replica: r + 1, node }))),
     };
   });
-  const metaCount = nodes.length >= META_VOTERS ? META_VOTERS : 1;
+  const metaCount = firstOfEachMachine.length >= META_VOTERS ? META_VOTERS : 1;
   const takers = placed.map((node): PlacementNode => ({ ...node, role: 'takes' }));
-  const first = nodes.slice(0, metaCount).map(({ id }) => id);
+  const first = firstOfEachMachine.slice(0, metaCount).map(({ id }) => id);
   const metaNodes = votersAfter(first, planMetaVoters(takers, first, metaCount));
   return {
     clusterId: options.clusterId,

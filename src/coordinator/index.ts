@@ -1,5 +1,5 @@
 /** Level 6: decides about the whole cluster. The first state, which nodes have which replicas, and which replicas lead. */
-export { nextShares, type NodeLimits, type ShardUse } from './memory-shares.js';
+export { nextShares, shardsByMachine, type NodeLimits, type ShardUse } from './memory-shares.js';
 export { compareAddresses, foundingVersion, planGenesis, type GenesisOptions } from './genesis.js';
 export { ShutdownTransfers } from './leaders/shutdown-transfers.js';
 export { LeaderBalance } from './leaders/leader-balance.js';

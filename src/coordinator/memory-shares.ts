@@ -8,8 +8,8 @@
  *   - Memory is given to a shard only when it is known to be free. After a limit fell, or a replica came, other shares shrink
  *     first.
  */
-import type { GroupId, NodeId } from '../base/index.js';
-import type { MemoryShare, MetaShard, NewShare } from '../meta/index.js';
+import { machineOf, type GroupId, type NodeId } from '../base/index.js';
+import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
 
 /** The part of the limit that is kept for garbage and index, beyond the charges of the items. */
 const OVERHEAD_RATIO = 1 / 8;
@@ -47,6 +47,25 @@ export interface ShareInputs {
   /** The limits of the nodes that reported them. */
   readonly limits: ReadonlyMap<NodeId, NodeLimits>;
   readonly uses: ReadonlyMap<GroupId, ShardUse>;
+}
+
+/**
+ * The processes of a server have one limit together. Returns the shards as if all replicas of a machine were on one of its nodes
+ * that has reported the limit.
+ */
+export function shardsByMachine({ shards, profiles }: MetaState, limits: ShareInputs['limits']): MetaShard[] {
+  const machines = new Map(profiles.map(({ node, labels }) => [node, machineOf(labels, node)]));
+  const holders = new Set(shards.flatMap(({ replicas }) => replicas.map(({ node }) => node)));
+  const reporters = new Map(
+    [...holders].filter((node) => limits.has(node)).map((node) => [machines.get(node) ?? node, node]),
+  );
+  return shards.map((shard) => ({
+    ...shard,
+    replicas: shard.replicas.map((one) => ({
+      ...one,
+      node: reporters.get(machines.get(one.node) ?? one.node) ?? one.node,
+    })),
+  }));
 }
 
 /** Returns the shares that change; none when nothing is to be done. */

@@ -5,6 +5,8 @@
 import {
   COORDINATOR_SINCE,
   isInMemory,
+  machineOf,
+  MACHINES_SINCE,
   type NodeAddresses,
   type NodeId,
   type VersionRange,
@@ -59,9 +61,12 @@ export function refusalToLeave(state: MetaState, id: NodeId): string | null {
   const node = state.nodes.find((known) => known.id === id);
   if (node === undefined) return noSuchNode(state, id);
   if (node.state === 'removed') return `node ${id} was removed already`;
-  const others = state.nodes.filter((other) => other.id !== id && other.state === 'up').length;
+  const machines = machinesOf(state, (other) => other.id !== id && other.state === 'up');
+  const others = machines.size;
   const wanted = wantedReplicas(state);
-  if (others >= wanted && others > 0) return null;
+  // Another process on its machine takes its place.
+  const [own = id] = machinesOf(state, (other) => other.id === id);
+  if (machines.has(own) || (others >= wanted && others > 0)) return null;
   return (
     `without node ${id} there would be ${others} nodes for ${wanted} replicas of each shard: ` +
     'start another node first, or lower the setting replicas'
@@ -76,9 +81,22 @@ export function refusalOfReplicas(state: MetaState, settings: MetaState['setting
   if (state.clusterVersion < COORDINATOR_SINCE || replicasIn(settings) === replicasIn(state.settings))
     return null;
   const wanted = wantedReplicas({ ...state, settings });
-  const nodes = state.nodes.filter((node) => node.state === 'up').length;
+  const nodes = machinesOf(state, (node) => node.state === 'up').size;
   if (nodes >= wanted) return null;
+  if (state.nodes.filter((node) => node.state === 'up').length > nodes)
+    return `${wanted} replicas of each shard need ${wanted} machines, and ${nodes} are up: start servers on more of them first`;
   return `${wanted} replicas of each shard need ${wanted} nodes, and ${nodes} are up: start more of them first`;
+}
+
+/** The machines of these nodes. The processes of one server count once. */
+function machinesOf(
+  { clusterVersion, nodes, profiles }: MetaState,
+  isWanted: (node: MetaNode) => boolean,
+): Set<string | NodeId> {
+  const labels = new Map(
+    (clusterVersion < MACHINES_SINCE ? [] : profiles).map((profile) => [profile.node, profile.labels]),
+  );
+  return new Set(nodes.filter(isWanted).map(({ id }) => machineOf(labels.get(id), id)));
 }
 
 /** The number of replicas that each shard should have. */

@@ -133,6 +133,8 @@ export interface CreateNodeOptions {
    * new one on empty storage. Without this, the node ends with a fatal error.
    */
   readonly onClusterLost?: (why: string) => void;
+  /** The node has itself removed from its cluster, and then ends with the reason `removed`. */
+  readonly isLeaving?: boolean;
   /** Replacements for parts of the node, and cluster versions of another build. For tests. */
   readonly createRaft?: typeof createRaft;
   readonly createKv?: typeof createKv;

@@ -48,4 +48,5 @@ export interface ClusterNodeOptions {
   readonly onRefused: (refusal: QuorateError, wasMember: boolean) => void;
   /** See `CreateNodeOptions`. */
   readonly onClusterLost: (why: string) => void;
+  readonly isLeaving: boolean;
 }

@@ -33,6 +33,7 @@ import { clusterSettingsOf } from '../settings/index.js';
 import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
 import { Coordination } from './administration/coordination.js';
+import { SelfRemoval } from './administration/self-removal.js';
 import type { ClusterNodeOptions } from './cluster-node-options.js';
 import { ClusterLoss } from './cluster/cluster-loss.js';
 import { ClusterView } from './cluster/cluster-view.js';
@@ -285,6 +286,7 @@ export class ClusterNode {
       new ClusterLoss({ ...common, served: this.served, unheard }),
       registration,
       new SelfDrain({ ...common, liveness, administration: this.administration }),
+      new SelfRemoval({ ...common, administration: this.administration }),
       this.hintCache,
       this.verifier,
       this.loadHistory,

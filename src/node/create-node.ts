@@ -510,6 +510,7 @@ class QuorateNode implements Node {
       hasRoomFor: (bytes) => this.folder.hasRoomFor(bytes),
       addressProblems: this.addressProblems,
       onRefused: (refusal, wasMember) => this.onRefused(refusal, wasMember),
+      isLeaving: this.options.isLeaving ?? false,
       onClusterLost: this.options.onClusterLost ?? ((why) => ports.fatal('refused', why)),
     });
     this.clusterNode = clusterNode;

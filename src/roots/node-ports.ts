@@ -59,12 +59,17 @@ export interface RealNodePorts extends NodePorts {
 const AUTO_MEMORY_RATIOS = { disk: 1 / 2, memory: 1 / 6 };
 
 /** Replaces `auto`: a share of the machine's memory, divided by the number of nodes that run on it. */
-export function resolveMemory(settings: NodeSettings, nodesHere: number): NodeSettings {
+export function resolveMemory(settings: NodeSettings, sharers: number): NodeSettings {
   if (settings.memory.max !== 'auto') return settings;
   const max = Math.floor(
-    (machineMemoryBytes() * AUTO_MEMORY_RATIOS[settings.storage]) / Math.max(1, nodesHere),
+    (machineMemoryBytes() * AUTO_MEMORY_RATIOS[settings.storage]) / Math.max(1, sharers),
   );
   return { ...settings, memory: { ...settings.memory, max } };
+}
+
+/** How many servers share this machine, as `quorate dev` tells them. */
+export function nodesHere(): number {
+  return Number(process.env['QUORATE_NODES_HERE']) || 1;
 }
 
 /** How long an orderly stop is waited for. */

@@ -27,58 +27,95 @@ import {
   readSettings,
   registerProcessMetrics,
   storeSettings,
+  SupervisorChannel,
+  type ProcessOrder,
   systemClock,
   systemTimers,
 } from '../adapters/index.js';
-import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION } from '../base/index.js';
+import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
 import type { ServerRequest } from '../cli/index.js';
 import { createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
 import { examineCluster } from '../cli/index.js';
-import { STORE_BUFFER_BYTES } from '../ports/index.js';
+import { STORE_BUFFER_BYTES, type CancelTimer } from '../ports/index.js';
 import { describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
 import type { LoadedSettings, NodeSettings } from '../settings/index.js';
 import {
   createAuthenticator,
   createNodePorts,
+  nodesHere,
   resolveMemory,
   stopMsMaxOf,
   type NodePortsDeps,
 } from './node-ports.js';
+import { processesOf, runSupervisor } from './supervisor.js';
 
-/** Runs a node until it has ended; resolves with the exit code. */
-export function runServer(request: ServerRequest): Promise<number> {
+/** How often a supervised node looks whether it is ready: while it is, and while it is not. */
+const TELL_READY_MS = 1_000;
+const TELL_STARTING_MS = 100;
+
+/** Runs a server until it has ended; resolves with the exit code. */
+export async function runServer(request: ServerRequest): Promise<number> {
+  const channel = SupervisorChannel.open();
+  if (channel !== null) {
+    const order = await channel.receiveOrder();
+    if (order === null) return 0;
+    const loaded = { settings: order.settings, origins: new Map(), toStore: '', warnings: [] };
+    return runLoaded(loaded, { channel, order });
+  }
   const read = readSettings({ ...request, environment: process.env });
   if (!read.ok) {
     for (const problem of read.problems) process.stderr.write(`quorate: ${problem}\n`);
     process.stderr.write('  next: correct what is named above; `quorate server --help` lists the settings\n');
-    return Promise.resolve(EXIT_CODES[read.reason]);
+    return EXIT_CODES[read.reason];
   }
+  return runLoaded(read.loaded, request.watchParent);
+}
+
+/** A supervisor and what it asks of this process; or else whether the process that started this one is watched. */
+type Parent = { readonly channel: SupervisorChannel; readonly order: ProcessOrder } | boolean;
+
+function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number> {
   let certificates: NodeCertificates;
   try {
-    certificates = loadNodeCertificates(read.loaded.settings, systemClock.wallMs);
+    certificates = loadNodeCertificates(loaded.settings, systemClock.wallMs);
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
     process.stderr.write(`quorate: tls: ${error.message}\n`);
     return Promise.resolve(EXIT_CODES.usage);
   }
-  return new Promise((resolve) => runNode(read.loaded, certificates, request.watchParent, resolve));
+  let own = loaded;
+  if (typeof parent === 'boolean') {
+    const processes = processesOf(loaded.settings);
+    if (processes.numbers.length > 1) return runSupervisor(loaded, processes, parent);
+    own = { ...loaded, settings: { ...loaded.settings, processes: 1 } };
+  }
+  return new Promise((resolve) => runNode(own, certificates, parent, resolve));
 }
 
 function runNode(
   loaded: LoadedSettings,
   certificates: NodeCertificates,
-  watchParent: boolean,
+  parent: Parent,
   ended: (exitCode: number) => void,
 ): void {
-  const settings = resolveMemory(loaded.settings, Number(process.env['QUORATE_NODES_HERE']) || 1);
+  const settings = resolveMemory(loaded.settings, nodesHere());
+  const supervised = typeof parent === 'boolean' ? null : parent;
   const plan = memoryPlan(settings.memory.max);
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
   else collectOldGenerationRarely();
   if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);
   collectWhenIdle(!plan.keepsYoungGenerationSmall);
-  const logger = createPinoLogger({ level: settings.logLevel, fields: { pid: process.pid } });
-  const fatal = createFatal(logger);
+  const logger = createPinoLogger({
+    level: settings.logLevel,
+    fields: { pid: process.pid, process: supervised?.order.number },
+  });
+  const end = createFatal(logger);
+  const fatal: Fatal = (reason, message, cause) => {
+    if (reason === 'removed' || (QuorateError.is(cause) && cause.code === 'NODE_REMOVED'))
+      supervised?.channel.tellRemoved();
+    end(reason, message, cause);
+  };
   endOnUncaught(fatal);
   for (const warning of loaded.warnings) logger.warn('settings', { warning });
   logger.info('starting', {
@@ -104,6 +141,7 @@ function runNode(
   const start = (): StartedNode =>
     startNode(loaded, settings, {
       certificates,
+      supervised,
       logger,
       fatal,
       environment: { ...environment },
@@ -115,20 +153,25 @@ function runNode(
         }),
     });
   let started = start();
-  onStopRequest(watchParent, started.reload && (() => started.reload?.()), (why) => {
-    isStopping = true;
-    logger.info('stopping', { why });
-    started.stop((isInTime) => {
-      if (isInTime) logger.info('stopped');
-      else logger.warn('the stop took too long', { stopMsMax: stopMsMaxOf(settings) });
-      ended(0);
-    });
-  });
+  onStopRequest(
+    typeof parent === 'boolean' ? parent : 'channel',
+    started.reload && (() => started.reload?.()),
+    (why) => {
+      isStopping = true;
+      logger.info('stopping', { why });
+      started.stop((isInTime) => {
+        if (isInTime) logger.info('stopped');
+        else logger.warn('the stop took too long', { stopMsMax: stopMsMaxOf(settings) });
+        ended(0);
+      });
+    },
+  );
 }
 
 interface StartNodeDeps extends Pick<NodePortsDeps, 'logger' | 'fatal' | 'environment'> {
   readonly certificates: NodeCertificates;
   readonly onClusterLost: () => void;
+  readonly supervised: Exclude<Parent, boolean> | null;
 }
 
 interface StartedNode {
@@ -138,7 +181,7 @@ interface StartedNode {
 }
 
 function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNodeDeps): StartedNode {
-  const { certificates, logger, fatal, environment, onClusterLost } = deps;
+  const { certificates, logger, fatal, environment, onClusterLost, supervised } = deps;
   const metrics = new MetricsRegistry();
   const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
   const stopSampling = registerProcessMetrics(metrics, VERSION);
@@ -152,13 +195,23 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     renderMetrics: createPromRenderer(metrics),
     tls,
   });
-  const node = createNode({ ...ports, examineCluster }, settings, { onClusterLost });
+  const node = createNode({ ...ports, examineCluster }, settings, {
+    onClusterLost,
+    isLeaving: supervised?.order.isLeaving ?? false,
+  });
+  let cancelTelling: CancelTimer | undefined;
+  const tell = (channel: SupervisorChannel): void => {
+    const { ready } = node.status();
+    channel.tell(ready ? 'ready' : 'listening');
+    cancelTelling = systemTimers.after(ready ? TELL_READY_MS : TELL_STARTING_MS, () => tell(channel));
+  };
   node.start((error) => {
     if (error) {
       fatal(fatalReasonOf(error), describeStartFailure(error, settings.data), error);
       return;
     }
-    if (settings.storage === 'disk') storeSettings(settings.data, loaded.toStore);
+    if (supervised !== null) tell(supervised.channel);
+    else if (settings.storage === 'disk') storeSettings(settings.data, loaded.toStore);
     logger.info('listening', {
       grpc: settings.grpc,
       peer: settings.peer,
@@ -170,6 +223,8 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   return {
     reload: tls.reload,
     stop(done) {
+      cancelTelling?.();
+      supervised?.channel.tell('listening');
       const timer = setTimeout(() => done(false), stopMsMaxOf(settings));
       node.stop(() => {
         clearTimeout(timer);

@@ -29,3 +29,4 @@ export { dataFolderOf, hasStoredSettings, loadSettings } from './load.js';
 export type { LoadedSettings, LoadResult, SettingOrigin, SettingsSources, SettingsText } from './load.js';
 export { parseNetworks, type AuditRule } from './access-settings.js';
 export { flattenSettings } from './values.js';
+export * from './processes.js';

@@ -71,6 +71,16 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'NAMES',
     'further host names under which the HTTP API serves clients without a password',
   ),
+  processes: everyday(
+    'text',
+    'auto|COUNT',
+    'processes that share the addresses, data directory and memory of this server; auto: one for each core',
+  ),
+  processPorts: everyday(
+    'integer',
+    'PORT',
+    'first of the ports that each of several processes has for itself, ten for each (default: the gRPC port + 10000)',
+  ),
   advertiseHost: everyday(
     'text',
     'HOST',
@@ -171,7 +181,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'memory.max': everyday(
     'text',
     'SIZE',
-    'memory for data on this node, such as 512mb or 2gb; 0: no limit (default: half of the machine; a sixth with --storage memory)',
+    'memory for data on this node, or in all its processes together, such as 512mb or 2gb; 0: no limit (default: half of the machine; a sixth with --storage memory)',
   ),
   'memory.maxItems': everyday('integer', 'COUNT', 'number of items on this node; 0: no limit'),
   'feed.bytesMax': tuning('integer', 'BYTES', "memory of each shard's change feed; 0: none is kept"),

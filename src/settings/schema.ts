@@ -43,6 +43,19 @@ const memorySchema = z
   })
   .prefault('auto');
 
+export const PROCESSES_MAX = 64;
+
+const processesSchema = z
+  .unknown()
+  .transform((value, context): number | 'auto' => {
+    if (value === 'auto') return value;
+    const count = /^\d+$/.test(String(value)) ? Number(value) : 0;
+    if (count >= 1 && count <= PROCESSES_MAX) return count;
+    context.addIssue({ code: 'custom', message: `expected auto, or a number from 1 to ${PROCESSES_MAX}` });
+    return z.NEVER;
+  })
+  .prefault(1);
+
 /** What a listener does otherwise than `tls.*` say. */
 const tlsOverrideSchema = z
   .string()
@@ -67,6 +80,10 @@ export const nodeSettingsSchema = z.strictObject({
   httpApi: z.enum(['local', 'on', 'off']).default('local'),
   /** Further names under which clients without a password reach the HTTP API, with commas between them. */
   httpHosts: z.string().default(''),
+  /** How many nodes the server runs, each in a process of its own (processes.ts); `auto`: one for each core. */
+  processes: processesSchema,
+  /** The first of the ports that these processes have for themselves; 0: derived from the gRPC port. */
+  processPorts: z.int().min(0).max(65_535).default(0),
   /** Host under which clients and other nodes reach this one; empty: the listening host. */
   advertiseHost: z.string().default(''),
   /** gRPC addresses of nodes of the cluster to join. */

@@ -14,19 +14,22 @@ export interface StuckNode {
 export function placementProblems(
   root: Domain,
   replicas: number,
+  /** How many machines the nodes that accept replicas are on. */
+  machines: number,
   stuck: readonly StuckNode[],
 ): readonly string[] {
   const problems: string[] = [];
-  if (root.acceptingNodes < replicas) {
+  if (machines < replicas) {
+    const takers = machines < root.acceptingNodes ? 'machines' : 'nodes';
     problems.push(
-      `${replicas} replicas of each shard are wanted, and only ${root.acceptingNodes} nodes take replicas`,
+      `${replicas} replicas of each shard are wanted, and only ${machines} ${takers} take replicas`,
     );
   }
   for (const { id, count } of stuck) {
     problems.push(`node ${id} leaves, and no other node can take its replicas of ${count} shards`);
   }
   const domain = widestWithParts(root);
-  if (domain.acceptingParts < Math.min(replicas, root.acceptingNodes)) {
+  if (domain.acceptingParts < Math.min(replicas, machines)) {
     const names = domain.subdomains
       .filter(({ acceptingNodes }) => acceptingNodes > 0)
       .map(({ name }) => name);

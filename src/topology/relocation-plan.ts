@@ -4,10 +4,12 @@
  * balance: the fewest moves that bring each node to its fair share, rounded up or down. Replicas within that stay
  * where they are, so after a plan is carried out there is nothing left to plan.
  *
+ * Two replicas never come to the same machine, even if a shard then has too few.
+ *
  * The ring proposes where a replica goes, among the nodes with space for it. Nodes and shards are numbers from 0
  * here, in the order of their ids, so that the result doesn't depend on the order of the input.
  */
-import { assert, must, type GroupId, type NodeId } from '../base/index.js';
+import { assert, machineOf, must, type GroupId, type NodeId } from '../base/index.js';
 import { FailureDomains, type Domain } from './failure-domains.js';
 import { fairShares } from './fair-shares.js';
 import { balance, transferAll, type TransferGraph, type NodeFilter } from './transfer-graph.js';
@@ -52,6 +54,9 @@ class Placement {
   private readonly domains: FailureDomains;
   private readonly accepts: boolean[];
   private readonly acceptingNodes: number[];
+  /** The machine of each node; null if each node is a machine of its own. */
+  private readonly machines: readonly (string | number)[] | null;
+  private readonly acceptingMachines: number;
   /** The present nodes of each shard's replicas. */
   private readonly before: number[][];
   /** The planned nodes of each shard's replicas, without those that leave. */
@@ -76,6 +81,9 @@ class Placement {
     const numbers = new Map(this.nodes.map(({ id }, i) => [id, i]));
     this.accepts = this.nodes.map(({ role }) => role === 'takes');
     this.acceptingNodes = [...this.nodes.keys()].filter((node) => this.accepts[node]);
+    const machines = this.nodes.map(({ labels }, node) => machineOf(labels, node));
+    this.machines = new Set(machines).size < machines.length ? machines : null;
+    this.acceptingMachines = new Set(this.acceptingNodes.map((node) => machines[node])).size;
     this.before = this.shards.map((shard) => shard.nodes.map((id) => must(numbers.get(id), 'node')));
     this.domains = new FailureDomains(
       this.nodes.map(({ labels }) => labels ?? []),
@@ -102,7 +110,7 @@ class Placement {
   fill(): void {
     let rings: OpenRing[] | null = null;
     const place = (shard: number, members: readonly number[]): boolean => {
-      const least = this.domains.leastSharing(members);
+      const least = this.leastSharing(members);
       if (least === Infinity) return false;
       rings ??= [
         this.openRing((node) => this.load(node) < this.low(node)),
@@ -110,7 +118,7 @@ class Placement {
         this.openRing(() => true),
       ];
       const sharesLeast: NodeFilter = (node) =>
-        !members.includes(node) && this.domains.sharing(members, node) === least;
+        this.isApart(members, node) && this.domains.sharing(members, node) === least;
       for (const ring of rings) {
         const node = ring.first(this.groupOf(shard), sharesLeast);
         if (node < 0) continue;
@@ -166,7 +174,7 @@ class Placement {
       });
     }
     const stuckById = [...stuck].map(([node, count]) => ({ id: this.idOf(node), count }));
-    const problems = placementProblems(this.domains.root, this.replicas, stuckById);
+    const problems = placementProblems(this.domains.root, this.replicas, this.acceptingMachines, stuckById);
     return { relocations, problems };
   }
 
@@ -182,7 +190,7 @@ class Placement {
     let total = 0;
     for (const members of this.members) {
       const keeping = members.filter((node) => !this.accepts[node]);
-      total += Math.min(this.replicas - keeping.length, this.acceptingNodes.length);
+      total += Math.min(this.replicas - keeping.length, this.acceptingMachines);
       for (const node of keeping) {
         for (const domain of this.domains.domainsOf(node)) kept.set(domain, (kept.get(domain) ?? 0) + 1);
       }
@@ -190,7 +198,7 @@ class Placement {
     return fairShares(this.domains.root, {
       total,
       shards: this.shards.length,
-      replicas: this.replicas,
+      replicas: Math.min(this.replicas, this.acceptingMachines),
       weights: this.nodes.map(({ weight }) => weight ?? 1),
       kept,
     });
@@ -254,14 +262,33 @@ class Placement {
       return before.find((to) => this.accepts[to] && sharesNoMore(to) && isFound(to)) ?? -1;
     }
     const others = (this.members[shard] as number[]).filter((node) => node !== from);
-    return pool.find(others, this.domains.sharing(others, from), isFound);
+    return pool.find(
+      others,
+      this.domains.sharing(others, from),
+      (to) => this.isApart(others, to) && isFound(to),
+    );
   }
 
   private sharesNoMore(shard: number, from: number): (to: number) => boolean {
     const members = this.members[shard] as number[];
     const others = members.filter((node) => node !== from);
     const sharing = this.domains.sharing(others, from);
-    return (to) => !members.includes(to) && this.domains.sharing(others, to) <= sharing;
+    return (to) => to !== from && this.isApart(others, to) && this.domains.sharing(others, to) <= sharing;
+  }
+
+  /** Whether the node is on another machine than all of these. */
+  private isApart(others: readonly number[], node: number): boolean {
+    const { machines } = this;
+    return machines === null
+      ? !others.includes(node)
+      : others.every((other) => machines[other] !== machines[node]);
+  }
+
+  /** The least that an accepting node on another machine would share; infinite when there is none. */
+  private leastSharing(others: readonly number[]): number {
+    if (this.machines === null) return this.domains.leastSharing(others);
+    const apart = this.acceptingNodes.filter((node) => this.isApart(others, node));
+    return Math.min(...apart.map((node) => this.domains.sharing(others, node)));
   }
 
   /** The member that another node could replace to share less; -1 when there is none. */
@@ -273,7 +300,7 @@ class Placement {
       const others = members.filter((other) => other !== node);
       const sharing = this.domains.sharing(others, node);
       if (sharing === 0) continue;
-      const gain = sharing - this.domains.leastSharing(others);
+      const gain = sharing - this.leastSharing(others);
       if (gain <= gainMax) continue;
       found = node;
       gainMax = gain;

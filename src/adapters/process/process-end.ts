@@ -114,11 +114,11 @@ export function endOnUncaught(fatal: Fatal): void {
 
 /**
  * Calls `onRequest` when the process is first asked to stop. A second signal ends it at once. With
- * `watchParent`, the end of standard input is such a request, too. SIGHUP calls `reload` instead, if there is something to
+ * `watchParent`, the end of standard input is such a request, too, or that of the channel to a supervisor. SIGHUP calls `reload` instead, if there is something to
  * load again.
  */
 export function onStopRequest(
-  watchParent: boolean,
+  watchParent: boolean | 'channel',
   reload: (() => void) | null,
   onRequest: (why: string) => void,
 ): void {
@@ -139,11 +139,16 @@ export function onStopRequest(
         reload();
         return;
       }
-      if (isStopping) process.exit(128 + number);
+      // A service manager may signal all processes of a server, and then the supervisor does so again.
+      if (isStopping && watchParent !== 'channel') process.exit(128 + number);
       request(signal);
     });
   }
-  if (!watchParent) return;
+  if (watchParent === 'channel') {
+    if (process.connected) process.once('disconnect', () => request('its supervisor has ended'));
+    else process.nextTick(request, 'its supervisor has ended');
+  }
+  if (watchParent !== true) return;
   // The process that started this one holds the other end of standard input, and never writes: the input ends
   // when that process does.
   process.stdin.on('end', () => request('the process that started it has ended'));

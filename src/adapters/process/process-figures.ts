@@ -1,7 +1,7 @@
 /** Reads what INFO shows of the process: processor time and memory. */
 import { machine, release, type } from 'node:os';
 import type { ProcessFigures } from '../../ports/index.js';
-import { machineMemoryBytes } from './machine-memory.js';
+import { machineMemoryBytes } from './machine-limits.js';
 
 const MICROSECONDS_A_SECOND = 1e6;
 const BYTES_A_KIB = 1024;

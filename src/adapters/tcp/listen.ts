@@ -1,5 +1,8 @@
 /** Listening and closing, for all TCP adapters. */
-import type { Server } from 'node:net';
+import type { Server, Socket } from 'node:net';
+
+/** The servers of this process, by the address that they were given. */
+const servers = new Map<string, Server>();
 
 /** Calls `done` once. The error names the address. */
 export function listenOn(
@@ -14,8 +17,19 @@ export function listenOn(
     server.off('error', failed);
     // Later errors concern single connections, for example when no file descriptor is left.
     server.on('error', () => undefined);
+    servers.set(address, server);
+    server.once('close', () => servers.get(address) === server && servers.delete(address));
     done(null);
   });
+}
+
+/** Serves a connection that another process accepted, as if the server at this address had. Closes it if there is none. */
+export function adoptConnection(address: string, socket: Socket): void {
+  const server = servers.get(address);
+  if (server?.listening !== true) return void socket.destroy();
+  socket.allowHalfOpen = 'allowHalfOpen' in server && server.allowHalfOpen === true;
+  socket.setNoDelay(true);
+  server.emit('connection', socket);
 }
 
 /** The error of `listen` with the address in its message and its code kept (`EADDRINUSE`, …). */

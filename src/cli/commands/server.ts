@@ -14,6 +14,8 @@ import { withExamples } from '../runtime/examples.js';
 const EXAMPLES = [
   'quorate server --data ./data --single',
   '    A cluster of one node that founds itself.',
+  'quorate server --data ./data --single --processes auto',
+  '    The same on all cores of this machine.',
   'quorate server --data ./n1 --grpc 127.0.0.1:7600',
   'quorate server --data ./n2 --grpc 127.0.0.1:7601 --join 127.0.0.1:7600',
   'quorate server --data ./n3 --grpc 127.0.0.1:7602 --join 127.0.0.1:7600',

@@ -3,7 +3,7 @@
  * number of replicas, to give the meta group the right size, and to rebalance nodes. A pure function of the state of the meta
  * group and the health of the nodes. When the plans are done, it finds nothing more to do.
  */
-import { META_GROUP, type NodeId, type WallMs } from '../../base/index.js';
+import { countMachines, META_GROUP, type NodeId, type WallMs } from '../../base/index.js';
 import {
   isPlanOver,
   wantedReplicas,
@@ -105,7 +105,7 @@ interface MetaChange {
 /**
  * The change of the meta group's members that is needed, or null. With two nodes, the second one has a learner: two voters
  * would lose their majority with either node. The same applies while a third node waits for admission, or is down and never had
- * a vote.
+ * a vote. The processes of one machine count as one node.
  */
 function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): MetaChange | null {
   if (openMoves(state).has(META_GROUP)) return null;
@@ -117,9 +117,10 @@ function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): Meta
     .filter(({ isLearner, node }) => isLearner && !voters.includes(node))
     .map(({ node }) => node);
   // A node that is down gets no vote, but its absence does not make the group smaller either.
-  const able = present.filter(({ id, role }) => role === 'takes' || voters.includes(id)).length;
-  const votersMax = votersMaxOf(Math.min(present.length, Math.max(able, voters.length)));
-  const needsCopy = votersMax === 1 && present.length > 1;
+  const able = countMachines(present.filter(({ id, role }) => role === 'takes' || voters.includes(id)));
+  const machines = countMachines(present);
+  const votersMax = votersMaxOf(Math.min(machines, Math.max(able, voters.length)));
+  const needsCopy = votersMax === 1 && machines > 1;
   const stale = copies.filter((id) => !needsCopy || !present.some((node) => node.id === id));
   // A learner that is not needed is removed first: a voter on its node gets a new id.
   if (stale.length > 0) return metaChange([], stale, false);
@@ -128,7 +129,10 @@ function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): Meta
   const inTheWay = copies.filter((id) => relocation?.add.includes(id) === true);
   if (inTheWay.length > 0) return metaChange([], inTheWay, false);
   if (relocation !== null) return { relocation, staysLearner: false };
-  const spare = present.find(({ id, role }) => role === 'takes' && !voters.includes(id));
+  const voting = nodes.filter(({ id }) => voters.includes(id));
+  const isApart = (node: PlacementNode): boolean =>
+    !voting.includes(node) && countMachines([...voting, node]) > countMachines(voting);
+  const spare = present.find((node) => node.role === 'takes' && isApart(node));
   if (!needsCopy || copies.length > 0 || spare === undefined) return null;
   return metaChange([spare.id], [], true);
 }

@@ -29,9 +29,10 @@ const PEAK_CHECK_MS = 5_000;
 /** The names that Redis has for these policies. */
 const REDIS_POLICIES = { none: 'noeviction', lru: 'allkeys-lru', lfu: 'allkeys-lfu' } as const;
 
-/** The memory that the node gives to tables, by its own settings. */
-export function memoryLimits({ memory }: NodeSettings): NodeLimits {
-  return { bytesMax: memory.max === 'auto' ? 0 : memory.max, itemsMax: memory.maxItems };
+/** The memory that the node gives to tables, by its own settings. With several processes it is that of all of them together. */
+export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {
+  const bytesMax = memory.max === 'auto' ? 0 : memory.max * (processes === 'auto' ? 1 : processes);
+  return { bytesMax, itemsMax: memory.maxItems };
 }
 
 export interface RedisOperationsDeps {

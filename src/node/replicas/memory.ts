@@ -17,7 +17,7 @@ import {
   type MemoryReport,
   type MemoryRow,
 } from '../../codec/index.js';
-import { nextShares, type NodeLimits, type ShardUse } from '../../coordinator/index.js';
+import { nextShares, shardsByMachine, type NodeLimits, type ShardUse } from '../../coordinator/index.js';
 import { CommandFlag, type CommandSink, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { encodeSetBudget } from '../../kv/index.js';
@@ -260,7 +260,12 @@ export class Memory {
     if (!isComplete && nowMs - this.leadsMetaSinceMs < PATIENCE_MS) return;
     this.divideAtMs = nowMs + DIVIDE_MS;
     const limits = new Map([...this.limits].map(([node, own]) => [node, this.effective(own)]));
-    const shares = nextShares({ shards: state.shards, shares: state.shares, limits, uses: this.uses });
+    const shares = nextShares({
+      shards: shardsByMachine(state, limits),
+      shares: state.shares,
+      limits,
+      uses: this.uses,
+    });
     if (shares.length === 0) return;
     this.isDividing = true;
     this.deps.proposeShares(state.mapVersion, shares, () => {

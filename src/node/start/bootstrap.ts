@@ -11,6 +11,7 @@
  */
 import {
   CLUSTER_SECRET_SINCE,
+  countMachines,
   describeVersions,
   IN_MEMORY_PREFIX,
   isAddress,
@@ -369,7 +370,8 @@ export class UninitialisedNode {
       (address) => address !== this.deps.self.addresses.grpc && !this.answered.has(address),
     );
     const timeUp = this.deps.clock.monoMs() >= founding.untilMs;
-    const enough = instances.length >= request.replicas;
+    const machines = countMachines(instances.map(({ profile }) => profile));
+    const enough = machines >= request.replicas;
     if (this.claimedByOther(this.deps.self)) {
       if (timeUp)
         this.failFounding('ALREADY_INITIALISED', 'another init claimed this node; ask again for its outcome');
@@ -387,7 +389,7 @@ export class UninitialisedNode {
       const [problem] = this.deps.authenticator?.problems() ?? [];
       this.failFounding(
         'UNAVAILABLE',
-        `${request.replicas} replicas need ${request.replicas} nodes, ${instances.length} are here` +
+        `${request.replicas} replicas need ${request.replicas} ${machines < instances.length ? 'machines' : 'nodes'}, ${machines} are here` +
           ` (${instances.map((i) => i.addresses.grpc).join(', ')})${names}${problem === undefined ? '' : `; ${problem}`}. ` +
           'Start more servers with --join, or pass --allow-fewer to begin with fewer replicas.',
       );
@@ -456,7 +458,7 @@ export class UninitialisedNode {
           clusterId,
           nodes: state.nodes.map(({ id, addresses }) => ({ id, addresses })),
           shards: state.shards.length,
-          replicas: Math.min(state.replicas, state.nodes.length),
+          replicas: state.shards[0]?.replicas.length ?? 0,
         });
       });
     });

@@ -20,7 +20,8 @@ export function readNodeSettings(...layers: readonly Settings[]): LoadedSettings
   const read = loadSettings({ flags: new Map(), environment: {}, file, stored: null });
   if (!read.ok)
     throw new QuorateError('INVALID_ARGUMENT', read.problems.join('\n'), { argument: 'settings' });
-  const { grpc, peer, resp, http } = read.loaded.settings;
+  const { grpc, peer, resp, http, processes } = read.loaded.settings;
+  if (processes !== 1) throw invalidOption('settings', 'processes is for `quorate server`: leave it out');
   if ([grpc, peer, http, ...resp.map(({ address }) => address)].some((address) => address.endsWith(':0'))) {
     throw invalidOption('settings', 'an address has port 0: for free ports leave the addresses out');
   }

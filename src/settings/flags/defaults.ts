@@ -8,6 +8,8 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   peer: '127.0.0.1:7650',
   http: '127.0.0.1:7700',
   httpApi: 'local',
+  processes: '1',
+  processPorts: '0',
   shards: '16',
   replicas: '3',
   weight: '1',

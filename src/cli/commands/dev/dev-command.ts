@@ -28,6 +28,8 @@ interface Flags {
   readonly baseHttp: number;
   readonly data: string;
   readonly fresh?: boolean;
+  readonly processes?: string;
+  readonly baseProcess?: number;
   readonly storage: 'disk' | 'memory';
 }
 
@@ -38,8 +40,18 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     'quorate dev --nodes 5  # the data stay in ./data/dev',
     'quorate dev --fresh  # starts with an empty cluster',
     'quorate dev --storage memory  # keeps no data on disk',
+    'quorate dev --processes auto  # one server on all cores, behind one address',
   )
-    .option('--nodes <COUNT>', 'number of nodes (default: 3)', countBetween(1, NODES_MAX))
+    .option(
+      '--nodes <COUNT>',
+      'number of nodes (default: 3, or 1 with --processes)',
+      countBetween(1, NODES_MAX),
+    )
+    .option(
+      '--processes <auto|COUNT>',
+      'processes of each node; auto: the nodes share out the cores',
+      (text) => (text === 'auto' ? text : String(countBetween(1, NODES_MAX)(text))),
+    )
     .option('--shards <COUNT>', 'number of shards (default: 16)', countBetween(1, 4096))
     .option(
       '--replicas <COUNT>',
@@ -51,6 +63,11 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .option('--base-resp <PORT>', "port for Redis' protocol", port, 7379)
     .option('--base-moved <PORT>', "port for Redis Cluster's clients (default: the RESP port + 100)", port)
     .option('--base-http <PORT>', 'port for health and metrics', port, 7700)
+    .option(
+      '--base-process <PORT>',
+      'first of the ports that processes have for themselves (default: the gRPC port + 10000)',
+      port,
+    )
     .option('--data <DIR>', 'directory of the local cluster', DEV_DATA)
     .option('--fresh', 'delete what is in that directory first')
     .addOption(
@@ -83,5 +100,7 @@ function optionsFrom(flags: Flags): DevOptions {
     data: flags.data,
     fresh: flags.fresh === true,
     storage: flags.storage,
+    processes: flags.processes,
+    baseProcessPort: flags.baseProcess,
   };
 }

@@ -11,6 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { EXIT_CODES, QuorateError } from '../../../base/index.js';
 import type { StatusResponse } from '../../../ports/index.js';
+import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../../settings/index.js';
 import { callControl } from '../../runtime/control-call.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import type { CliDeps } from '../../runtime/cli-deps.js';
@@ -37,6 +38,8 @@ const INIT_WAIT_MS = 30_000;
 const INIT_DEADLINE_MS = 60_000;
 /** If the start takes longer, it prints what it waits for. */
 const PROGRESS_MS = 2_000;
+/** The ports that the processes of one server may need. */
+const PROCESS_PORTS_MAX = PROCESSES_MAX * PORTS_PER_PROCESS;
 const OTHER_FOLDER = 'name another directory with --data DIR';
 
 export async function runLocalCluster(options: DevOptions, deps: CliDeps): Promise<number> {
@@ -71,7 +74,10 @@ async function prepare(options: DevOptions): Promise<Prepared> {
   const stored = folder.kind === 'ours' && !options.fresh && hasNodeData(options.data) ? folder.shape : null;
   // A cluster in memory leaves the data of an earlier one on disk as they are.
   const isInMemory = options.storage === 'memory';
-  const decided = decideShape(options.asked, isInMemory ? null : stored, options.data);
+  const kept = isInMemory ? null : stored;
+  const asked =
+    kept === null && options.processes !== undefined ? { nodes: 1, ...options.asked } : options.asked;
+  const decided = decideShape(asked, kept, options.data);
   if (!decided.ok) return { ...decided, exitCode: EXIT_CODES[decided.kind] };
   const nodes = planNodes(options, decided.shape.nodes);
   const misfit = checkPorts(nodes);
@@ -126,7 +132,7 @@ class LocalCluster {
           node,
           this.deps.self,
           this.nodes.filter((other) => other !== node),
-          this.serverFlags(node),
+          [...this.storageFlags(node), ...this.processFlags(node)],
           (child) => this.onChildEnd(child),
         ),
     );
@@ -143,7 +149,19 @@ class LocalCluster {
     return this.options.storage === 'memory';
   }
 
-  private serverFlags({ addresses }: PlannedNode): string[] {
+  /** Without `--processes` a server goes on with what its directory stores. */
+  private processFlags({ number }: PlannedNode): string[] {
+    const { processes, basePorts, baseProcessPort = basePorts.grpc + PROCESS_PORTS_OFFSET } = this.options;
+    if (processes === undefined) return [];
+    return [
+      '--processes',
+      processes,
+      '--process-ports',
+      String(baseProcessPort + (number - 1) * PROCESS_PORTS_MAX),
+    ];
+  }
+
+  private storageFlags({ addresses }: PlannedNode): string[] {
     if (!this.isInMemory) return [];
     const { nodes, shards, replicas } = this.shape;
     const alone = nodes === 1 ? ['--join', addresses.grpc] : [];

@@ -20,6 +20,9 @@ export interface DevOptions {
   readonly fresh: boolean;
   /** `memory`: the directory has only the nodes' logs. Default: disk. */
   readonly storage?: 'disk' | 'memory';
+  /** For `--processes` of each server, and the first port of their own. Default: as at the last start, or one. */
+  readonly processes?: string | undefined;
+  readonly baseProcessPort?: number | undefined;
 }
 
 export interface PlannedNode {

@@ -1,0 +1,166 @@
+/**
+ * Starts the processes of a server, starts them again when they end, passes connections to them, and stops them
+ * (docs/decisions/0053-processes.md).
+ *
+ * The first process starts alone: it takes the lock of the data directory, and has the cluster secret for new ones. Clients get in
+ * once all processes have listened, so that a cluster is founded with all of them.
+ */
+import type { Socket } from 'node:net';
+
+import { EXIT_CODES } from '../../base/index.js';
+import type { CancelTimer, Clock, Logger, Timers } from '../../ports/index.js';
+import { REMOVED_EXIT_CODE, type ProcessOrder } from './channel.js';
+import type { ProcessEvents, SupervisedProcess } from './child-process.js';
+
+const RESTART_MS_MIN = 250;
+const RESTART_MS_MAX = 30_000;
+/** A process that ran for this long had no trouble to start. */
+const STEADY_MS = 60_000;
+/** The processes of a supervisor that was killed hold ports and directories while they stop. They are waited for this long. */
+const PREDECESSORS_MS = 36_000;
+const TAKEN_CODES: readonly (number | null)[] = [EXIT_CODES.port_in_use, EXIT_CODES.refused];
+const TAKEN_RETRY_MS_MAX = 4_000;
+const HTTP_LISTENER = 0;
+
+export interface SupervisorDeps {
+  /** The numbers of the processes to start, ascending from 1. Those above `count` are to leave. */
+  readonly numbers: readonly number[];
+  readonly count: number;
+  /** After this time, processes that were told to stop are killed. */
+  readonly stopMsMax: number;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly logger: Logger;
+  /** Called before each start of a process. */
+  readonly orderFor: (number: number) => ProcessOrder;
+  readonly fork: (order: ProcessOrder, events: ProcessEvents) => SupervisedProcess;
+  readonly deleteFolder: (number: number) => void;
+  /** All processes have listened. */
+  readonly onStarted: () => void;
+  /** No process is left. */
+  readonly onEnded: (exitCode: number) => void;
+}
+
+interface Slot {
+  readonly number: number;
+  running: SupervisedProcess | null;
+  hasListened: boolean;
+  waitMs: number;
+  cancelStart: CancelTimer | null;
+}
+
+export class Supervisor {
+  private slots: Slot[];
+  private phase: 'first' | 'others' | 'serving' | 'stopping' = 'first';
+  private readonly beganAtMs: number;
+  private turn = 0;
+  private exitCode = 0;
+
+  constructor(private readonly deps: SupervisorDeps) {
+    this.beganAtMs = deps.clock.monoMs();
+    this.slots = deps.numbers.map((number) => ({
+      number,
+      running: null,
+      hasListened: false,
+      waitMs: RESTART_MS_MIN,
+      cancelStart: null,
+    }));
+  }
+
+  start(): void {
+    for (const slot of this.slots.slice(0, 1)) this.run(slot);
+  }
+
+  /** All at the same time, so that leaderships go to other machines. */
+  stop(): void {
+    if (this.phase === 'stopping') return;
+    this.phase = 'stopping';
+    for (const { cancelStart } of this.slots) cancelStart?.();
+    this.signal('SIGTERM');
+    this.deps.timers.after(this.deps.stopMsMax, () => this.signal('SIGKILL'));
+    this.advance();
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    for (const { running } of this.slots) running?.signal(signal);
+  }
+
+  /** Metrics stay comparable if one process answers HTTP. Other connections go to each process in turn. */
+  onConnection(socket: Socket, listener: number): void {
+    const all = this.phase === 'serving' ? this.slots.flatMap(({ running }) => running ?? []) : [];
+    const ready = all.filter(({ state, order }) => state === 'ready' && !order.isLeaving);
+    const able = ready.length > 0 ? ready : all.filter(({ state }) => state !== 'starting');
+    const backlog = Math.min(...able.map((one) => one.backlog));
+    const idlest = able.filter((one) => one.backlog === backlog);
+    const chosen = listener === HTTP_LISTENER ? able[0] : idlest[this.turn++ % idlest.length];
+    if (chosen === undefined) socket.destroy();
+    else chosen.pass(socket, listener);
+  }
+
+  private run(slot: Slot): void {
+    const { orderFor, fork, clock, logger } = this.deps;
+    const order = orderFor(slot.number);
+    const startedAtMs = clock.monoMs();
+    slot.running = fork(order, {
+      onState: () => {
+        slot.hasListened = true;
+        this.advance();
+      },
+      onEnd: (code, why) => {
+        slot.running = null;
+        if (clock.monoMs() - startedAtMs >= STEADY_MS) slot.waitMs = RESTART_MS_MIN;
+        if (code === REMOVED_EXIT_CODE) this.onRemoved(slot, order);
+        else if (this.phase !== 'stopping') this.onFailed(slot, code, why);
+        this.advance();
+      },
+    });
+    const { isLeaving, settings } = order;
+    const facts = { process: slot.number, processPid: slot.running.pid, grpc: settings.grpc, isLeaving };
+    logger.info('process started', facts);
+  }
+
+  private onRemoved(slot: Slot, { isLeaving, settings }: ProcessOrder): void {
+    const { deleteFolder, logger, count } = this.deps;
+    const { number } = slot;
+    if (isLeaving) {
+      deleteFolder(number);
+      logger.info('a surplus process has left the cluster, and its folder was deleted', { process: number });
+    } else {
+      const next = `to let it join anew, delete its data in ${settings.data} and restart the server`;
+      logger.warn('the node of a process was removed from the cluster', { process: number, next });
+    }
+    if (isLeaving && number <= count && this.phase !== 'stopping') this.run(slot);
+    else this.slots = this.slots.filter((other) => other !== slot);
+  }
+
+  private onFailed(slot: Slot, code: number | null, why: string): void {
+    const { clock, timers, logger } = this.deps;
+    const mayBeTaken = TAKEN_CODES.includes(code) && clock.monoMs() - this.beganAtMs < PREDECESSORS_MS;
+    if (!slot.hasListened && !mayBeTaken) {
+      logger.error('a process could not start: its own last line says why', { process: slot.number, why });
+      this.exitCode = code || EXIT_CODES.internal;
+      this.stop();
+      return;
+    }
+    logger.error('a process ended, and is started again', { process: slot.number, why, inMs: slot.waitMs });
+    slot.cancelStart = timers.after(slot.waitMs, () => this.run(slot));
+    slot.waitMs = Math.min(2 * slot.waitMs, slot.hasListened ? RESTART_MS_MAX : TAKEN_RETRY_MS_MAX);
+  }
+
+  private advance(): void {
+    const { slots, deps } = this;
+    if (slots.length === 0 || (this.phase === 'stopping' && slots.every(({ running }) => running === null))) {
+      deps.onEnded(this.exitCode);
+    } else if (
+      this.phase === 'first' &&
+      slots.every(({ number, hasListened }) => number > 1 || hasListened)
+    ) {
+      this.phase = 'others';
+      for (const slot of slots) if (slot.number > 1) this.run(slot);
+      this.advance();
+    } else if (this.phase === 'others' && slots.every(({ hasListened }) => hasListened)) {
+      this.phase = 'serving';
+      deps.onStarted();
+    }
+  }
+}

@@ -1,0 +1,135 @@
+/** Composition root of a server with several processes (docs/decisions/0053-processes.md). Each of them runs server.ts. */
+import {
+  createFatal,
+  createPinoLogger,
+  createSystemEntropy,
+  describeStartFailure,
+  drawMachineId,
+  endOnUncaught,
+  fatalReasonOf,
+  ForkedProcess,
+  listenShared,
+  machineCores,
+  machineMemoryBytes,
+  onStopRequest,
+  ProcessFolders,
+  storeSettings,
+  Supervisor,
+  systemClock,
+  systemTimers,
+} from '../adapters/index.js';
+import { EXIT_CODES, isError, VERSION } from '../base/index.js';
+import { encodeTokenId, formatJoinToken, SECRET_KEY_BYTES, TOKEN_NONCE_BYTES } from '../codec/index.js';
+import {
+  checkProcesses,
+  clientAddresses,
+  describeRespListener,
+  isLocalNode,
+  JOIN_TOKEN_VARIABLE,
+  processCount,
+  settingsOfProcess,
+  tlsOfListener,
+  type LoadedSettings,
+  type NodeSettings,
+} from '../settings/index.js';
+import { nodesHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
+
+/** A process ends by itself within its time limit. This is added for one that stands still. */
+const KILL_AFTER_MS = 2_000;
+/** A token that only this server's processes know ends with the supervisor. */
+const OWN_TOKEN_MS = 10 * 365 * 86_400_000;
+
+export interface Processes {
+  readonly count: number;
+  /** Those to start: the wanted ones, and surplus ones that still have data. */
+  readonly numbers: readonly number[];
+}
+
+export function processesOf(settings: NodeSettings): Processes {
+  const count = processCount(settings, machineCores() / nodesHere(), machineMemoryBytes() / nodesHere());
+  const stored = settings.storage === 'disk' ? new ProcessFolders(settings.data).numbers() : [];
+  const wanted = Array.from({ length: count }, (_, i) => i + 1);
+  return { count, numbers: [...wanted, ...stored.filter((number) => number > count)] };
+}
+
+/** Runs the processes until they have ended; resolves with the exit code. */
+export async function runSupervisor(
+  loaded: LoadedSettings,
+  processes: Processes,
+  watchParent: boolean,
+): Promise<number> {
+  const settings = resolveMemory(loaded.settings, nodesHere());
+  const problems = checkProcesses(settings, Math.max(...processes.numbers));
+  for (const problem of problems) process.stderr.write(`quorate: ${problem}\n`);
+  if (problems.length > 0) return EXIT_CODES.usage;
+  const logger = createPinoLogger({ level: settings.logLevel, fields: { pid: process.pid } });
+  const fatal = createFatal(logger);
+  endOnUncaught(fatal);
+  for (const warning of loaded.warnings) logger.warn('settings', { warning });
+  logger.info('supervising', {
+    version: VERSION,
+    processes: processes.count,
+    memoryMax: settings.memory.max,
+  });
+
+  const folders = settings.storage === 'disk' ? new ProcessFolders(settings.data) : null;
+  const environment = { ...process.env, ...ownTokenFor(settings) };
+  let supervisor: Supervisor | null = null;
+  let stopListening: () => void;
+  let id: string;
+  try {
+    stopListening = await listenShared(clientAddresses(settings), (socket, listener) =>
+      supervisor === null ? socket.destroy() : supervisor.onConnection(socket, listener),
+    );
+    id = folders?.open() ?? drawMachineId();
+  } catch (error) {
+    if (!isError(error)) throw error;
+    fatal(fatalReasonOf(error), describeStartFailure(error, settings.data), error);
+    return EXIT_CODES[fatalReasonOf(error)];
+  }
+
+  return new Promise((resolve) => {
+    const started = (supervisor = new Supervisor({
+      ...processes,
+      stopMsMax: stopMsMaxOf(settings) + KILL_AFTER_MS,
+      clock: systemClock,
+      timers: systemTimers,
+      logger,
+      orderFor: (number) => ({
+        number,
+        settings: settingsOfProcess(settings, { id, ...processes }, number),
+        isLeaving: folders?.prepare(number, number > processes.count) ?? false,
+      }),
+      fork: (order, events) => new ForkedProcess(order, environment, events),
+      deleteFolder: (number) => folders?.delete(number),
+      onStarted: () => {
+        if (folders !== null) storeSettings(settings.data, loaded.toStore);
+        const { grpc, resp, http, storage } = settings;
+        logger.info('all processes listen', { grpc, resp: resp.map(describeRespListener), http, storage });
+      },
+      onEnded: resolve,
+    }));
+    // A second Ctrl-C ends this process at once, and the others with it.
+    process.once('exit', () => started.signal('SIGKILL'));
+    onStopRequest(watchParent, settings.tls.cert === '' ? null : () => started.signal('SIGHUP'), (why) => {
+      logger.info('stopping', { why });
+      stopListening();
+      started.stop();
+    });
+    started.start();
+  });
+}
+
+/** A single server that other machines can reach without TLS needs no join token, but its processes do, to find each other. */
+function ownTokenFor(settings: NodeSettings): NodeJS.ProcessEnv {
+  const isGiven = settings.joinTokenFile !== '' || Boolean(process.env[JOIN_TOKEN_VARIABLE]);
+  if (!settings.single || isGiven || isLocalNode(settings) || tlsOfListener(settings, 'peer') !== null)
+    return {};
+  const entropy = createSystemEntropy();
+  const id = encodeTokenId(
+    null,
+    Math.floor(systemClock.wallMs()) + OWN_TOKEN_MS,
+    entropy.bytes(TOKEN_NONCE_BYTES),
+  );
+  return { [JOIN_TOKEN_VARIABLE]: formatJoinToken({ id, key: entropy.bytes(SECRET_KEY_BYTES) }) };
+}

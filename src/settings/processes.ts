@@ -1,0 +1,98 @@
+/** Derives the settings of each process of a server with `--processes` (docs/decisions/0053-processes.md). Pure. */
+import { LABELS_MAX, MACHINE_LABEL } from '../base/index.js';
+import { joinAddress, splitAddress } from './addresses.js';
+import type { NodeSettings } from './schema.js';
+
+/** Each process has a block of this many ports: for gRPC, other nodes, HTTP, and then its RESP listeners. */
+export const PORTS_PER_PROCESS = 10;
+const FIRST_RESP_OFFSET = 3;
+/** The first block begins this far above the gRPC port, unless `processPorts` is set. */
+export const PROCESS_PORTS_OFFSET = 10_000;
+
+/** What `auto` gives at most: as many as a cluster has shards by default. */
+const AUTO_PROCESSES_MAX = 16;
+/** Half of the machine is for tables, and a process needs up to 256 MiB beside them. */
+const MACHINE_BYTES_PER_PROCESS = 512 * 1024 * 1024;
+
+export interface Machine {
+  readonly id: string;
+  /** How many processes it is to have. They share `memory.max`. */
+  readonly count: number;
+  /** The numbers of the processes that run, from 1. Those above `count` are leaving. */
+  readonly numbers: readonly number[];
+}
+
+/** Replaces `auto`: one process for each core that the server may use, as far as the memory allows. */
+export function processCount({ processes }: NodeSettings, cores: number, memoryBytes: number): number {
+  if (processes !== 'auto') return processes;
+  const count = Math.min(cores, memoryBytes / MACHINE_BYTES_PER_PROCESS, AUTO_PROCESSES_MAX);
+  return Math.max(1, Math.floor(count));
+}
+
+/** The folder of a process within the data directory. */
+export function processFolder(data: string, number: number): string {
+  return number === 1 ? data : `${data}/processes/${number}`;
+}
+
+/** `server`: the settings of the whole server, with a number in `memory.max`. */
+export function settingsOfProcess(server: NodeSettings, machine: Machine, number: number): NodeSettings {
+  const { memory, audit, advertiseHost } = server;
+  const own = (address: string, offset: number, of = number): string =>
+    joinAddress(splitAddress(address).host, firstPortOf(server, of) + offset);
+  const advertised =
+    advertiseHost === '' ? server.grpc : joinAddress(advertiseHost.replace(/^\[|\]$/g, ''), 0);
+  const siblings = machine.numbers
+    .filter((other) => other !== number)
+    .map((other) => own(advertised, 0, other));
+  return {
+    ...server,
+    processes: machine.count,
+    data: processFolder(server.data, number),
+    grpc: own(server.grpc, 0),
+    peer: number === 1 ? server.peer : own(server.peer, 1),
+    http: own(server.http, 2),
+    resp: server.resp.map((listener, i) => ({
+      ...listener,
+      address: own(listener.address, FIRST_RESP_OFFSET + i),
+      advertise: listener.advertise === '' ? '' : own(listener.advertise, FIRST_RESP_OFFSET + i),
+    })),
+    join: [...siblings, ...server.join],
+    // The first process founds the cluster, with all its siblings.
+    single: server.single && number === 1,
+    replicas: server.single ? 1 : server.replicas,
+    label: [...server.label, `${MACHINE_LABEL}${machine.id}`],
+    memory: { ...memory, max: memory.max === 'auto' ? 'auto' : Math.floor(memory.max / machine.count) },
+    audit: { ...audit, folder: audit.folder === '' ? '' : processFolder(audit.folder, number) },
+  };
+}
+
+/** The addresses that all processes share, or those of one process: HTTP first. */
+export function clientAddresses({ http, grpc, resp }: NodeSettings): string[] {
+  return [http, grpc, ...resp.map(({ address }) => address)];
+}
+
+/** Why a server can't run processes up to this number, one line each. */
+export function checkProcesses(server: NodeSettings, highest: number): string[] {
+  const problems: string[] = [];
+  const [first, last] = [firstPortOf(server, 1), firstPortOf(server, highest + 1) - 1];
+  const ports = [server.peer, ...clientAddresses(server)].map((address) => splitAddress(address).port);
+  if (ports.includes(0))
+    problems.push('processes: an address has port 0; several processes need fixed ports');
+  else if (last > 65_535 || ports.some((port) => first <= port && port <= last)) {
+    problems.push(
+      `processPorts: ${highest} processes need the ports ${first} to ${last} for themselves; name others with --process-ports FIRST`,
+    );
+  }
+  const respMax = PORTS_PER_PROCESS - FIRST_RESP_OFFSET;
+  if (server.resp.length > respMax)
+    problems.push(`resp: with several processes, at most ${respMax} listeners`);
+  if (server.label.length >= LABELS_MAX || server.label.some((label) => label.startsWith(MACHINE_LABEL)))
+    problems.push(
+      `label: with several processes, at most ${LABELS_MAX - 1} labels, and none that begins with ${MACHINE_LABEL}`,
+    );
+  return problems;
+}
+
+function firstPortOf({ processPorts, grpc }: NodeSettings, number: number): number {
+  return (processPorts || splitAddress(grpc).port + PROCESS_PORTS_OFFSET) + (number - 1) * PORTS_PER_PROCESS;
+}

@@ -1,0 +1,138 @@
+/** Nodes that are the processes of one server: they count as one machine, share its memory, and can come and go. */
+import { expect, test } from 'vitest';
+import { MACHINE_LABEL } from '../../../src/base/index.js';
+import type { ClusterResponse } from '../../../src/ports/index.js';
+import type { Machine } from '../world/cluster.js';
+import { LosingWorld } from '../worlds/losing-world.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+
+const RUN = { timeout: 200_000 };
+const SHARDS = 6;
+const MEMORY_BYTES = 96 * 1024 * 1024;
+
+/** `servers`: one letter for each node. Nodes whose address is in `leaving` ask to be removed. */
+function start(servers: string, seed: number, leaving = new Set<string>()): LosingWorld {
+  const world = new LosingWorld(SHARDS, seed, {
+    nodes: servers.length,
+    isUnfounded: true,
+    createNode: (ports, settings, ...told) =>
+      nodeUnderTest(null, { isLeaving: leaving.has(settings.grpc) })(ports, settings, ...told),
+  });
+  world.cluster.machines.forEach((node, i) => restart(world, node, servers.charAt(i), 2));
+  return world;
+}
+
+function restart(world: LosingWorld, node: Machine, server: string, processes: number): void {
+  world.cluster.crash(node, 'kill');
+  const memory = { ...node.settings.memory, max: MEMORY_BYTES / processes };
+  node.settings = { ...node.settings, label: [MACHINE_LABEL + server], processes, memory };
+  world.cluster.start(node);
+}
+
+function init(world: LosingWorld, replicas: number): string {
+  let answer = 'no answer';
+  world.run(1000);
+  const request = { shards: SHARDS, replicas, waitMs: 500, allowFewer: false };
+  world.cluster.call(
+    world.cluster.machines[0] as Machine,
+    'init',
+    request,
+    (failure) => (answer = failure?.message ?? ''),
+  );
+  world.run(5000);
+  return answer;
+}
+
+/** For each group, the meta group first: the servers of its replicas. */
+function serversOf({ nodes, shards }: ClusterResponse): string[] {
+  const serverOf = (node: number): string => nodes.find(({ id }) => id === node)?.labels[0]?.at(-1) ?? '?';
+  return shards.map(({ replicas }) =>
+    replicas
+      .map(({ node }) => serverOf(node))
+      .sort()
+      .join(''),
+  );
+}
+
+function until(world: LosingWorld, what: string, holds: (cluster: ClusterResponse) => boolean): void {
+  world.until(what, 90_000, () => {
+    const cluster = world.look();
+    const isQuiet = cluster?.plans.every(({ state }) => state === 'done' || state === 'aborted') === true;
+    return cluster !== null && isQuiet && holds(cluster) ? null : JSON.stringify(cluster);
+  });
+}
+
+test('three replicas need three machines, however many processes there are', RUN, () => {
+  expect(init(start('aabb', 1), 3)).toContain('3 replicas need 3 machines, 2 are here');
+});
+
+test(
+  'a dead process is replaced on its own machine, and a dead machine is not replaced on another one',
+  RUN,
+  () => {
+    const world = start('aabbcc', 2);
+    expect(init(world, 3)).toBe('');
+    world.set('repair.afterMs', '3000');
+    const isSpread = (cluster: ClusterResponse): boolean =>
+      serversOf(cluster).every((servers) => servers === 'abc');
+    until(world, 'founded', isSpread);
+    const [, , , , fifth, sixth] = world.cluster.machines as [
+      Machine,
+      Machine,
+      Machine,
+      Machine,
+      Machine,
+      Machine,
+    ];
+    world.cluster.leaveOut(fifth);
+    until(world, 'repaired', (cluster) => cluster.nodes[4]?.replicas === 0 && isSpread(cluster));
+    world.cluster.leaveOut(sixth);
+    world.run(30_000);
+    until(world, 'waiting', (cluster) =>
+      serversOf(cluster)
+        .slice(1)
+        .every((servers) => servers === 'abc'),
+    );
+    expect(world.ask(['SET', 'key', 'value']).join()).toContain('OK');
+  },
+);
+
+test('a machine alone gets a third process, and loses two: keys and memory shares stay', RUN, () => {
+  const leaving = new Set<string>();
+  const world = start('aa', 3, leaving);
+  expect(init(world, 1)).toBe('');
+  const keys = Array.from({ length: 40 }, (_, i) => `key-${i}`);
+  world.ask(...keys.map((key) => ['SET', key, key]));
+  // An eighth of the limit is kept for overhead. A share may be a tenth off before it is written again.
+  const expectWholeMemoryShared = (): void => {
+    const shared = (world.checkers.truth.state?.shares ?? []).reduce(
+      (sum, { bytesMax }) => sum + bytesMax,
+      0,
+    );
+    expect(shared).toBeLessThanOrEqual((MEMORY_BYTES * 7) / 8);
+    expect(shared).toBeGreaterThan((MEMORY_BYTES * 6) / 8);
+  };
+
+  world.cluster.add();
+  const [first, ...others] = world.cluster.machines as [Machine, ...Machine[]];
+  for (const node of world.cluster.machines) restart(world, node, 'a', 3);
+  world.run(8000);
+  expectWholeMemoryShared();
+  until(
+    world,
+    'rebalanced',
+    ({ nodes }) => nodes.length === 3 && nodes.every(({ replicas }) => replicas >= 2),
+  );
+
+  for (const { settings } of others) leaving.add(settings.grpc);
+  world.cluster.wasRemoved = () => true;
+  for (const node of world.cluster.machines) restart(world, node, 'a', 1);
+  for (const node of others) node.isLeftOut = true; // once it has ended
+  until(world, 'removed', ({ nodes }) => nodes.map(({ state }) => state).join() === 'up,removed,removed');
+  world.until('ended', 10_000, () => (others.every(({ life }) => life === null) ? null : 'they run'));
+  expect(world.cluster.status(first)?.replicas).toHaveLength(SHARDS + 1);
+  expect(
+    world.ask(...keys.map((key) => ['GET', key])).every((answer, i) => answer.includes(`"key-${i}"`)),
+  ).toBe(true);
+  expectWholeMemoryShared();
+});
