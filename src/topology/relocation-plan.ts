@@ -160,6 +160,7 @@ class Placement {
       // If no other node can take its replica, a leaving node keeps it: there must never be fewer voters than before.
       const stay = before
         .filter((node) => this.nodes[node]?.role === 'leaves')
+        .sort((a, b) => Number(this.isApart(members, b)) - Number(this.isApart(members, a)))
         .slice(0, Math.max(0, Math.min(this.replicas, before.length) - members.length));
       for (const node of stay) stuck.set(node, (stuck.get(node) ?? 0) + 1);
       const after = [...members, ...stay];
