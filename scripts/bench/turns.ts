@@ -76,6 +76,7 @@ const TURN_OF: Readonly<Record<Turn, (round: Round, rows: readonly Row[], folder
     oneshard: (round, rows, folder) => clusterTurn(round, rows, folder, 1),
     tls: tlsTurn,
     acl: aclTurn,
+    unsampled: (...turn) => turnAfter(['config', 'set', 'keys.sampling', 'off'], ...turn),
     sdk: sdkTurn,
     redis: redisTurn,
     single: singleTurn,
@@ -325,26 +326,29 @@ async function tlsTurn(round: Round, rows: readonly Row[], folder: string): Prom
 }
 
 /** The clients are the user `default`. Only the last of its patterns fits their keys, and they never reach its quotas. */
-async function aclTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+function aclTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+  const rules = `resetkeys ~session:* ~cart:* ~${keyName(0).replace(/\d+$/, '*')} -flushall requests=1g bytes=1t`;
+  return turnAfter(['user', 'set', 'default', '--rules', rules], round, rows, folder);
+}
+
+/** Measures as `spread`, in a cluster that has got this command of `quorate`. */
+async function turnAfter(
+  words: readonly string[],
+  round: Round,
+  rows: readonly Row[],
+  folder: string,
+): Promise<void> {
   const { context } = round;
   const cluster = await startCluster(context, folder, 16);
   try {
-    const rules = `resetkeys ~session:* ~cart:* ~${keyName(0).replace(/\d+$/, '*')} -flushall requests=1g bytes=1t`;
-    const words = [
-      'user',
-      'set',
-      'default',
-      '--rules',
-      rules,
+    const command = [
+      process.execPath,
+      context.program,
+      ...words,
       '--endpoint',
       addressesOf(cluster.grpcPorts).join(),
     ];
-    await context.children.run(
-      'quorate user',
-      [process.execPath, context.program, ...words],
-      COMMAND_MS_MAX,
-      folder,
-    );
+    await context.children.run(`quorate ${words[0]}`, command, COMMAND_MS_MAX, folder);
     await measureSpread(round, rows, cluster, '');
   } finally {
     await cluster.stop();

@@ -230,7 +230,8 @@ export class ClusterNode {
     const fronts = { listeners, resp, cache, forwardServer };
     this.shutdown = new GracefulShutdown({ ...common, ...fronts, timeoutMs: settings.shutdown.timeoutMs });
     this.readiness = new Readiness(this, clock, metrics);
-    this.monitor = new Monitor({ ...common, liveness, resp });
+    const isStopping = (node: NodeId): boolean => this.shutdown.isStopping(node);
+    this.monitor = new Monitor({ ...common, liveness, resp, isStopping });
     this.gateway = gateway;
     this.forwardServer = forwardServer;
     this.cache = cache;

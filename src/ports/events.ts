@@ -23,6 +23,8 @@ export const EVENT_SEVERITIES = {
   disk_freed: 'info',
   login_refused: 'warning',
   setting: 'info',
+  read_only: 'warning',
+  writable: 'info',
   users: 'info',
   alert: 'error',
   alert_over: 'info',

@@ -116,6 +116,20 @@ function withCostOf(row: 'tls' | 'acl', load: string, shape: string): Target {
   };
 }
 
+/** Sampling is on by default only as long as it costs less than a percent. */
+function withSampling(load: string): Target {
+  const rows = [`spread.${load}.64x16`, `unsampled.${load}.64x16`] as const;
+  return {
+    what: `${load}, 64 x 16, with sampling of keys against without`,
+    rows,
+    better: 'higher',
+    figure: ratio(...rows),
+    unit: 'x',
+    first: { text: '0.98 x', limit: 0.98 },
+    then: { text: '0.99 x', limit: 0.99 },
+  };
+}
+
 function steady(load: string): Target {
   return {
     what: `p99 at half of the top rate, ${load}`,
@@ -186,6 +200,8 @@ export const TARGETS: readonly Target[] = [
   withCostOf('tls', 'reads', '64x16'),
   withCostOf('acl', 'writes', '64x16'),
   withCostOf('acl', 'reads', '64x16'),
+  withSampling('writes'),
+  withSampling('reads'),
   {
     what: 'leader killed: time until its shards write again',
     rows: ['failover.leader-killed'],

@@ -11,7 +11,7 @@ const STEP_MS = 10_000;
 const STEPS = 6;
 const KEYS_MAX = 512;
 /** A key that was drawn less often may have been drawn by chance. */
-const SAMPLES_MIN = 3;
+const SAMPLES_MIN = 10;
 
 /** One use of a key that was drawn for the sample. */
 export interface SampledUse {

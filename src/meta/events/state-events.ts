@@ -10,6 +10,10 @@ import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from '../plan
 import { historyOf } from '../recoveries.js';
 import type { MetaState } from '../state.js';
 
+/** The setting of settings/read-only.ts. Its value may end with the token of a writer, which says nothing to people. */
+const READ_ONLY = 'readOnly';
+const NOT_SET = 'not set';
+
 export type AddEvent = (kind: ClusterEventKind, text: string, node?: NodeId, shard?: GroupId) => void;
 
 export function addEventsBetween(before: MetaState, after: MetaState, add: AddEvent): void {
@@ -43,13 +47,21 @@ function addOfNodes(before: MetaState, after: MetaState, add: AddEvent): void {
 
 function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void {
   const valueOf = ({ settings }: MetaState, name: string): string => {
-    const value = settings.find((setting) => setting.name === name)?.value ?? 'not set';
-    return value === FORMER_EVICTION_POLICY ? 'lfu' : value;
+    const value = settings.find((setting) => setting.name === name)?.value ?? NOT_SET;
+    return value === FORMER_EVICTION_POLICY ? 'lfu' : value.replace(/ \[writer \d+\]$/, '');
   };
   for (const name of new Set([...before.settings, ...after.settings].map(({ name }) => name))) {
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
-    if (was !== is) add('setting', `${name} is ${is} now, and was ${was}`);
+    // The program that follows another cluster stores its progress in a setting, again and again.
+    if (was === is || name.startsWith(`${READ_ONLY}.`)) continue;
+    if (name !== READ_ONLY) add('setting', `${name} is ${is} now, and was ${was}`);
+    else if (!isWritable(is)) add('read_only', `the cluster refuses the writes of clients: ${is}`);
+    else if (!isWritable(was)) add('writable', `the cluster takes writes again, after: ${was}`);
   }
+}
+
+function isWritable(readOnly: string): boolean {
+  return readOnly === NOT_SET || readOnly === 'off';
 }
 
 function addOfPlans(before: MetaState, after: MetaState, add: AddEvent): void {

@@ -58,8 +58,10 @@ export function joinClients(
   { answers, silentNodes }: Answers<ClientsResponse>,
   limit: number,
 ): ClientsResponse {
+  const idleMsOf = ({ protocol, idleMs, ageMs }: ClientInfo): number =>
+    protocol === 'resp' ? idleMs : ageMs;
   const busierFirst = (a: ClientInfo, b: ClientInfo): number =>
-    b.pendingCommands - a.pendingCommands || b.unsentBytes - a.unsentBytes || a.idleMs - b.idleMs;
+    b.pendingCommands - a.pendingCommands || b.unsentBytes - a.unsentBytes || idleMsOf(a) - idleMsOf(b);
   const clients = answers.flatMap((answer) => answer.clients).sort(busierFirst);
   return { clients: clients.slice(0, limit), total: sumOf(answers, 'total'), silentNodes };
 }

@@ -22,7 +22,7 @@ import {
 import { AlertEvents, type AlertEventsDeps } from './events/alert-events.js';
 import { answerEvents, type EventReaderDeps } from './events/event-reader.js';
 import { EventSender, type EventSenderDeps } from './events/event-sender.js';
-import { MemberEvents, type MemberEventsDeps } from './events/member-events.js';
+import { MemberEvents, stoppingText, type MemberEventsDeps } from './events/member-events.js';
 import { NodeEvents, type NodeEventsDeps } from './events/node-events.js';
 import { KeySampling } from './key-sampling.js';
 import { NodeFigures, type NodeFiguresDeps } from './node-figures.js';
@@ -76,9 +76,10 @@ export class Monitor implements NodeService {
     for (const part of this.polled) part.poll(nowMs);
   }
 
-  /** The node begins to stop. It doesn't wait for the event, which is lost if the meta group can't take it at once. */
+  /** The node begins to stop, and sends its last events without waiting. The other nodes record the stop, if there are any. */
   onLeaving(): void {
-    this.deps.events.record('node_stopping', `node ${this.deps.nodeId} was told to stop`);
+    const { nodeId, view, events } = this.deps;
+    if (view.map.nodes.length === 1) events.record('node_stopping', stoppingText(nodeId));
     this.sender.send();
   }
 

@@ -40,15 +40,22 @@ test('starts, ends, settings, moves, checkpoints, full disks and alerts are list
   await type('config set eviction.policy lfu');
   expect(await textsOf(world, 'setting')).toEqual(['eviction.policy is lfu now, and was not set']);
 
+  for (const value of ['moving [writer 1]', 'moving [writer 2]', 'off']) world.set('readOnly', value);
+  expect(await textsOf(world, 'read_only', 'writable')).toEqual([
+    'the cluster refuses the writes of clients: moving',
+    'the cluster takes writes again, after: moving',
+  ]);
+
   const leader = world.leaderOf(META_GROUP);
-  world.cluster.crash(leader, 'kill');
+  world.cluster.stop(leader, () => undefined);
   world.run(15_000);
   world.cluster.start(leader);
   world.run(10_000);
-  expect((await textsOf(world, 'node_down', 'node_started', 'node_back')).sort()).toEqual([
+  expect((await textsOf(world, 'node_stopping', 'node_down', 'node_started', 'node_back')).sort()).toEqual([
     `node ${leader.nodeId} answers again`,
     `node ${leader.nodeId} does not answer`,
     `node ${leader.nodeId} was started again`,
+    `node ${leader.nodeId} was told to stop`,
   ]);
 
   world.ask(['SET', 'a', '1'], ['SET', 'b', '1']);
