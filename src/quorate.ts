@@ -79,7 +79,8 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     authorization = (await import('./adapters/index.js')).authorizationOf(login);
     sdkOptions = { ...sdkOptions, ...login };
   },
-  connect: async (options) => (await import('./sdk.js')).connect({ ...sdkOptions, ...options }),
+  connect: async (options, cluster) =>
+    (await import('./sdk.js')).connect(cluster === 'other' ? options : { ...sdkOptions, ...options }),
   contextsFile: contextsFile(),
   defaultEndpoints,
   print: (line) => void process.stdout.write(`${line}\n`),

@@ -42,6 +42,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: writes to a key prefix are refused, because it has reached the memory limit of its rule"
           description: "Next: `quorate rules list` shows the usage; delete keys with that prefix, or raise its limit."
+      - alert: QuorateFollowerBehind
+        expr: quorate_follow_lag_seconds > 60
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: the cluster follows a source, and has not got its writes for more than a minute"
+          description: "Next: check that `quorate follow` runs and reaches both clusters; `quorate status` shows the lag."
       - alert: QuorateEvicting
         expr: sum by (node) (increase(quorate_cache_evicted_total[15m])) > 0
         for: 5m

@@ -57,6 +57,14 @@ export const ALERTS: readonly Alert[] = [
     todo: '`quorate rules list` shows the usage; delete keys with that prefix, or raise its limit',
   },
   {
+    name: 'QuorateFollowerBehind',
+    expr: 'quorate_follow_lag_seconds > 60',
+    holds: '2m',
+    severity: 'ticket',
+    means: 'the cluster follows a source, and has not got its writes for more than a minute',
+    todo: 'check that `quorate follow` runs and reaches both clusters; `quorate status` shows the lag',
+  },
+  {
     name: 'QuorateEvicting',
     expr: 'sum by (node) (increase(quorate_cache_evicted_total[15m])) > 0',
     holds: '5m',

@@ -31,7 +31,6 @@ const MOVE_BYTES_PER_SECOND_MIN = 64 * 1024;
 const NODE = 'node';
 const OFF = 'off';
 const ALL = 'all';
-const ISO_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 /** The meta group stores no longer value. */
 const VALUE_LENGTH_MAX = 1024;
 
@@ -233,8 +232,8 @@ export const CLUSTER_SETTINGS = {
   'readOnly.copiedUpTo': {
     help: 'the time up to which a following cluster has all writes of its source; quorate follow keeps it',
     fallback: OFF,
-    accepts: `a time such as 2030-01-31T12:00:00.000Z, or ${OFF}`,
-    read: (text) => (text === OFF || (ISO_TIME.test(text) && Date.parse(text) > 0) ? text : null),
+    accepts: `milliseconds since the Unix epoch, or ${OFF}`,
+    read: (text) => (text === OFF ? OFF : wholeNumber(1, 10 ** 15)(text)),
   },
 } as const satisfies Record<string, Row>;
 
@@ -315,7 +314,6 @@ function readSettings({ clusterVersion, settings }: SettingsState): ClusterSetti
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],
     readOnly,
-    copiedUpToMs:
-      readOnly === null || readOnly.writer === 0 ? 0 : Date.parse(textOf('readOnly.copiedUpTo')) || 0,
+    copiedUpToMs: readOnly === null || readOnly.writer === 0 ? 0 : Number(textOf('readOnly.copiedUpTo')) || 0,
   };
 }

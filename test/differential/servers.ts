@@ -17,8 +17,8 @@ import { streamsOf } from './streams.js';
  * The program of Redis' server is also that of `redis-check-rdb`, and its name decides what it does. So Debian's
  * `redis-tools` is enough, which unlike `redis-server` starts no service.
  */
-const PROGRAM = 'redis-check-rdb';
-const AS_SERVER = { argv0: 'redis-server' };
+export const PROGRAM = 'redis-check-rdb';
+export const AS_SERVER = { argv0: 'redis-server' };
 const VERSION = 'v=7.0.';
 
 /** Whether there is a Redis server of the version that Quorate follows. */

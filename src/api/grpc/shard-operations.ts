@@ -18,6 +18,7 @@ import {
   beginCommand,
   beginNestedCommands,
   DATABASE_COUNT,
+  encodeKeyCommand,
   encodeScan,
   finishTransaction,
   KEY_BYTES_MAX,
@@ -84,6 +85,8 @@ export class ShardOperation {
   /** What the audit trail records once the operation has its result. */
   readonly audited: AuditEvent[] = [];
   private readonly steps: Step[] = [];
+  /** Each step is followed by a command that reads the expiry of its key. */
+  private withExpiryTimes = false;
 
   constructor(
     private readonly kind: OperationKind,
@@ -161,7 +164,13 @@ export class ShardOperation {
   ): Refusal | null {
     const { guard, deps } = this;
     if (deps.clusterVersion() < TRANSACTIONS_SINCE) return KV_REFUSALS[KvError.notServedYet];
-    const { comparisons, database, writer, isRead } = TRANSACTION_COMPARISONS.decode(body);
+    const { comparisons, database, writer, isRead, withExpiryTimes, clusterId } =
+      TRANSACTION_COMPARISONS.decode(body);
+    if (clusterId !== '' && clusterId !== deps.directory.clusterId()) {
+      const message = `the node belongs to cluster ${deps.directory.clusterId()} now, and the request was for another one`;
+      return { reason: 'WRONG_CLUSTER', message };
+    }
+    this.withExpiryTimes = isRead && withExpiryTimes;
     const step = new PipelineRequestReader().reset(body);
     if (comparisons.length + step.count === 0 && writer === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
@@ -192,12 +201,22 @@ export class ShardOperation {
       if (refusal !== null) return refusal;
       putDatabase(command.buffer, 0, database);
       appendCommand(w, command.buffer, 0, command.length);
+      if (this.withExpiryTimes) {
+        command.reset();
+        encodeKeyCommand(command, Op.expireTime, body, step.keyStart, step.keyEnd);
+        putDatabase(command.buffer, 0, database);
+        appendCommand(w, command.buffer, 0, command.length);
+      }
       this.steps.push({ id: step.id, kind: step.kind, flags: resultFlags(step) | ResultFlag.nested });
       this.audit(guard.sample(step, body));
     }
     if (isRead && (writer !== 0 || this.steps.some(({ kind }) => kind !== OperationKind.get))) return NO_READ;
-    finishTransaction(w, start, commandsAt, this.steps.length, isRead);
+    finishTransaction(w, start, commandsAt, this.commandCount, isRead);
     return w.length > deps.limits.commandBytesMax ? TRANSACTION_TOO_LARGE : null;
+  }
+
+  private get commandCount(): number {
+    return this.steps.length * (this.withExpiryTimes ? 2 : 1);
   }
 
   private checkDatabase(database: number): Refusal | null {
@@ -207,7 +226,7 @@ export class ShardOperation {
 
   /** The reader is behind the tag of the transaction's array. Returns a `TransactionResult`. */
   private resultsOf(reader: ByteReader): Uint8Array {
-    if (reader.u32() !== this.steps.length) throw new UnexpectedResult('another number of results');
+    if (reader.u32() !== this.commandCount) throw new UnexpectedResult('another number of results');
     const outcome = new OperationOutcome();
     const results = new PipelineResponseWriter();
     results.begin();
@@ -215,6 +234,12 @@ export class ShardOperation {
       const start = reader.position;
       skipResult(reader);
       outcome.read(kind, flags, reader.buffer, start, reader.position);
+      if (this.withExpiryTimes) {
+        const expiry = new ByteReader(reader.buffer, reader.position, reader.end);
+        skipResult(reader);
+        if (expiry.u8() === Tag.int) outcome.ttlMs = Math.max(0, Number(expiry.i64()));
+        else outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
+      }
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
     }
     return results.finish(0);

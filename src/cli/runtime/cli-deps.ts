@@ -24,8 +24,11 @@ export interface CliDeps {
   useTls(files: TlsFiles): Promise<void>;
   /** Logs in with all calls. To be called before the first one. */
   useLogin(login: LoginOptions): Promise<void>;
-  /** A client of the SDK, with the certificates and the login of `control`. Rejects as `connect` of the SDK does. */
-  connect(options: Pick<ConnectOptions, 'endpoints' | 'deadline'>): Promise<CacheClient>;
+  /**
+   * A client of the SDK, with the certificates and the login of `control`, unless it is for another cluster. Rejects as `connect` of
+   * the SDK does.
+   */
+  connect(options: ConnectOptions, cluster?: 'other'): Promise<CacheClient>;
   /** File with the contexts of this user; null: there can be none. */
   readonly contextsFile: string | null;
   /** gRPC addresses to try when the user names none. */

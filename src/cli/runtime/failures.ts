@@ -8,6 +8,7 @@ import { EXIT } from './exit-codes.js';
 const EXIT_BY_CODE: Partial<Record<ErrorReason, number>> = {
   INVALID_ARGUMENT: EXIT.usage,
   REFUSED: EXIT.refused,
+  READ_ONLY: EXIT.refused,
   ALREADY_INITIALISED: EXIT.refused,
   UNAUTHENTICATED: EXIT.refused,
   PERMISSION_DENIED: EXIT.refused,

@@ -10,6 +10,7 @@ import { parseReadOnly, readOnlyText, type ReadOnlySetting } from '../../setting
 import type { CommandRun } from './command-run.js';
 
 const NAME = 'readOnly';
+const PROGRESS = 'readOnly.copiedUpTo';
 const OFF = 'off';
 const POLL_MS = 50;
 const WRITER_MAX = 2 ** 48 - 1;
@@ -20,23 +21,26 @@ export async function readOnlyOf(run: CommandRun): Promise<ReadOnlySetting | nul
   return parseReadOnly(settings[0]?.value ?? OFF);
 }
 
+/** A token for the setting and for `BulkClient.write`. */
+export function drawWriter(): number {
+  return randomInt(1, WRITER_MAX);
+}
+
 /**
- * Returns the new setting, whose `writer` is for `BulkClient.write`. From then on no shard applies a write of a client, or of an
+ * Stores the setting. When this resolves, no shard applies a write of a client, or of an
  * earlier writer. `seen` is what `readOnlyOf` returned. Rejects with REFUSED if the setting has changed since.
  */
 export async function becomeWriter(
   run: CommandRun,
   bulk: BulkClient,
   seen: ReadOnlySetting | null,
-  reason: string,
-): Promise<ReadOnlySetting> {
-  const setting = { reason, writer: randomInt(1, WRITER_MAX) };
+  setting: ReadOnlySetting,
+): Promise<void> {
   await replace(run, seen, setting);
   while ((await bulk.shardsOfWriter(setting.writer)).length < bulk.shards.length) {
     if ((await readOnlyOf(run))?.writer !== setting.writer) throw changedMeanwhile();
     await run.deps.tty.sleep(POLL_MS);
   }
-  return setting;
 }
 
 /** Resolves when no shard applies a write of the former writer any more. Rejects as `becomeWriter` does. */
@@ -44,6 +48,17 @@ export async function makeWritable(run: CommandRun, bulk: BulkClient, seen: Read
   await replace(run, seen, null);
   while (seen.writer !== 0 && (await bulk.shardsOfWriter(seen.writer)).length > 0)
     await run.deps.tty.sleep(POLL_MS);
+}
+
+/** The time up to which the writer has copied its source, in milliseconds since the epoch; 0: it has no complete copy. */
+export async function copiedUpToOf(run: CommandRun): Promise<number> {
+  const { settings } = await run.call('config', { action: 'get', name: PROGRESS, value: '' });
+  return Number(settings[0]?.value) || 0;
+}
+
+export async function setCopiedUpTo(run: CommandRun, timeMs: number): Promise<void> {
+  const value = timeMs === 0 ? OFF : String(timeMs);
+  await run.call('config', { action: 'set', name: PROGRESS, value });
 }
 
 async function replace(

@@ -1,6 +1,7 @@
 /**
  * Reads and writes keys of all databases in large batches, for the commands that copy data. It is no part of the SDK's public API.
  * A batch is a transaction of one shard, so it finds its leader and is applied once, as any call of the SDK.
+ * It names the cluster, so a new cluster at the same addresses is never taken for the old one.
  */
 import {
   concatBytes,
@@ -76,6 +77,16 @@ export class BulkClient {
     return this.deps.dispatcher.routes.shards;
   }
 
+  /** Converts a time of the client's monotonic clock, such as `completeAt` of a watch, to milliseconds since the epoch. */
+  wallMsOf(monoMs: number): number {
+    const { clock } = this.deps;
+    return Math.floor(clock.wallMs() - (clock.monoMs() - monoMs));
+  }
+
+  get wallMs(): number {
+    return this.deps.clock.wallMs();
+  }
+
   /** The keys of one database in a shard, page by page. Each key that exists during the whole scan comes once. */
   async *keysOf(
     { firstSlot }: ShardSlots,
@@ -90,7 +101,7 @@ export class BulkClient {
     }
   }
 
-  /** What the keys hold now, in no particular order. Expiries are converted by this machine's clock. */
+  /** What the keys hold now, in no particular order. */
   async read(database: number, keys: readonly Uint8Array[]): Promise<KeyState[]> {
     const groups = groupBy(keys, (key) => this.shardOf(key));
     return (await Promise.all(groups.map((group) => this.readInShard(database, group)))).flat();
@@ -157,23 +168,27 @@ export class BulkClient {
   /** Null if the values are too large for one answer. */
   private readBatch(database: number, keys: readonly Uint8Array[]): Promise<KeyState[] | null> {
     const steps = beginSteps();
-    for (const key of keys) steps.get(0, key, true);
-    return this.transact(keys[0] as Uint8Array, { database, isRead: true }, steps.finish(), (answer) => {
-      if (answer.valueStart === answer.valueEnd) return null;
-      const nowMs = Math.round(this.deps.clock.wallMs());
-      const results = new PipelineResponseReader().reset(
-        copyBytes(answer.bytes, answer.valueStart, answer.valueEnd),
-      );
-      const states: KeyState[] = [];
-      for (const key of keys) {
-        results.nextResult();
-        const { errorReason, found, bytes, valueStart, valueEnd, ttlMs } = results;
-        if (errorReason !== 0) return null;
-        const value = found ? bytes.subarray(valueStart, valueEnd) : null;
-        states.push({ database, key, value, expiresAtMs: ttlMs === 0 ? 0 : nowMs + ttlMs });
-      }
-      return states;
-    });
+    for (const key of keys) steps.get(0, key, false);
+    return this.transact(
+      keys[0] as Uint8Array,
+      { database, isRead: true, withExpiryTimes: true },
+      steps.finish(),
+      (answer) => {
+        if (answer.valueStart === answer.valueEnd) return null;
+        const results = new PipelineResponseReader().reset(
+          copyBytes(answer.bytes, answer.valueStart, answer.valueEnd),
+        );
+        const states: KeyState[] = [];
+        for (const key of keys) {
+          results.nextResult();
+          const { errorReason, found, bytes, valueStart, valueEnd, ttlMs } = results;
+          if (errorReason !== 0) return null;
+          const value = found ? bytes.subarray(valueStart, valueEnd) : null;
+          states.push({ database, key, value, expiresAtMs: ttlMs });
+        }
+        return states;
+      },
+    );
   }
 
   /** A batch that is rejected as a whole is halved, until the keys that cause it are alone. */
@@ -208,12 +223,15 @@ export class BulkClient {
 
   private transact<T>(
     key: Uint8Array,
-    fields: { readonly database?: number; readonly writer?: number; readonly isRead?: boolean },
+    fields: Parameters<typeof TRANSACTION_COMPARISONS.encode>[0],
     steps: Uint8Array,
     read: AnswerReader<T>,
   ): Promise<T> {
     const call = new Call(OperationKind.transaction, key, read);
-    call.value = concatBytes([steps, TRANSACTION_COMPARISONS.encode(fields)]);
+    call.value = concatBytes([
+      steps,
+      TRANSACTION_COMPARISONS.encode({ ...fields, clusterId: this.clusterId }),
+    ]);
     return this.run(call);
   }
 

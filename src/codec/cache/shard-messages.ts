@@ -11,6 +11,7 @@ import {
   LIST_OF_BYTES,
   listOf,
   message,
+  STRING,
   UINT32,
   UINT64,
   type MessageOf,
@@ -25,6 +26,8 @@ export const TRANSACTION_COMPARISONS = message({
   database: [4, UINT32],
   writer: [5, UINT64],
   isRead: [6, BOOL],
+  withExpiryTimes: [7, BOOL],
+  clusterId: [8, STRING],
 });
 
 export const SCAN_OPERATION = message({

@@ -10,7 +10,7 @@ import { examplesOf } from '../../../src/cli/runtime/examples.js';
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
-const PAGES = ['docs/operations.md', 'docs/cli.md', 'docs/upgrades.md'];
+const PAGES = ['docs/operations.md', 'docs/cli.md', 'docs/upgrades.md', 'docs/migration.md'];
 
 const program = new Command('quorate');
 let tree: CommandNode[];

@@ -6,7 +6,7 @@ import { assert, ByteReader, ByteWriter, reasonFromNumber, type ErrorReason } fr
 import { readMessages, Tag } from '../../../kv/index.js';
 import { Outcome, outcomeOf } from '../../front-end-metrics.js';
 import { IDLE_BUFFER_BYTES_MAX } from '../limits.js';
-import { putDumpPayload } from './dump/dump-payload.js';
+import { putDumpPayload } from './dump-payload.js';
 import { failureText, kvErrorText } from './error-table.js';
 import {
   writeArray,

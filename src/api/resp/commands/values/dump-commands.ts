@@ -5,7 +5,7 @@ import { checkKey, isWord, NOT_AN_INTEGER, SYNTAX_ERROR } from '../../dispatch/a
 import type { CommandContext } from '../../dispatch/command-context.js';
 import type { CommandSpec } from '../../dispatch/command-spec.js';
 import { runKeyCommand, submitForKey } from '../../dispatch/shard-submission.js';
-import { readDumpPayload } from '../../protocol/dump/dump-payload.js';
+import { readDumpPayload } from '../../protocol/dump-payload.js';
 import { invalidExpireText } from '../../protocol/error-table.js';
 import { parseInteger } from '../../protocol/integers.js';
 import { Shape } from '../../protocol/result-encoder.js';

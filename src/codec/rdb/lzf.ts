@@ -1,5 +1,5 @@
 /**
- * Decompresses LZF, with which Redis compresses longer values in a DUMP:
+ * Decompresses LZF, with which Redis compresses longer values in a DUMP or an RDB file:
  *
  *   000lllll                    l + 1 bytes follow as they are
  *   lllooooo oooooooo           l + 2 bytes (l from 1 to 6) are repeated from o + 1 bytes before

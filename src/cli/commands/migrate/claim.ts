@@ -1,0 +1,155 @@
+/**
+ * A command's hold on the cluster that it fills: decides whether it may, makes the cluster read-only for all others, and
+ * notices when that has ended (docs/decisions/0058-import-and-follow.md).
+ */
+import { QuorateError } from '../../../base/errors/index.js';
+import type { BulkClient } from '../../../client/index.js';
+import type { ReadOnlySetting } from '../../../settings/index.js';
+import type { CommandRun } from '../../runtime/command-run.js';
+import {
+  becomeWriter,
+  drawWriter,
+  makeWritable,
+  readOnlyOf,
+  setCopiedUpTo,
+} from '../../runtime/read-only.js';
+import type { Tally } from './tally.js';
+import { DATABASES, Target, type DatabaseChoice } from './target.js';
+
+export interface ClaimOptions {
+  /** What refused clients and `quorate status` are told. A command with the same reason goes on where another has stopped. */
+  readonly reason: string;
+  readonly choice: DatabaseChoice | null;
+  /** What to do with a cluster that has keys: leave it alone, delete them, or add to them while clients go on writing. */
+  readonly mode: 'refuse' | 'replace' | 'merge';
+  /** The options that the refusal suggests. */
+  readonly advice: string;
+}
+
+export class Claim {
+  /** The setting as it was before this command; null: the cluster was writable. */
+  former: ReadOnlySetting | null = null;
+  private wasEmpty = false;
+  /** Every token that this command has tried to store: an answer may have been lost. */
+  private readonly tokens = new Set<number>();
+  private target: Target | null = null;
+  private writer = 0;
+
+  constructor(
+    private readonly run: CommandRun,
+    private readonly bulk: BulkClient,
+    private readonly options: ClaimOptions,
+  ) {}
+
+  /** Whether an earlier run of the same command has left the cluster read-only. */
+  get isResumed(): boolean {
+    return this.former !== null && this.former.writer !== 0 && this.former.reason === this.options.reason;
+  }
+
+  /** The present token; 0 when merging. */
+  get token(): number {
+    return this.writer;
+  }
+
+  /** Whether this command has sent no key to the cluster. */
+  get isUnused(): boolean {
+    return this.target?.isEmpty ?? this.wasEmpty;
+  }
+
+  /** Changes nothing. Rejects with REFUSED if the cluster has something to lose, and the user has not agreed to that. */
+  async check(): Promise<void> {
+    const { run, options } = this;
+    this.former = await readOnlyOf(run);
+    this.wasEmpty = !(await hasKeys(this.bulk));
+    if (options.mode !== 'merge' && this.isResumed) return;
+    if (this.former !== null && (options.mode !== 'replace' || this.former.writer === 0)) {
+      throw new QuorateError('REFUSED', `the cluster is read-only: ${this.former.reason}`, {
+        next: 'nothing was changed; `quorate promote` makes it writable',
+      });
+    }
+    if (options.mode === 'merge' || (this.wasEmpty && this.former === null)) return;
+    if (options.mode === 'refuse')
+      throw new QuorateError('REFUSED', 'the cluster has keys', {
+        next: `nothing was changed; ${options.advice}`,
+      });
+    await run.confirm(`Cluster ${this.bulk.clusterId} will lose all keys that the source does not have`);
+  }
+
+  /** Stores a new token, so that no write under an earlier one is applied any more. Rejects as `verify` does. */
+  async renew(tally: Tally): Promise<Target> {
+    const { run, bulk, options } = this;
+    if (options.mode !== 'merge') {
+      const isFirst = this.tokens.size === 0;
+      const seen = isFirst ? this.former : await this.verify();
+      if (isFirst && !this.isResumed) await setCopiedUpTo(run, 0);
+      this.writer = drawWriter();
+      this.tokens.add(this.writer);
+      await becomeWriter(run, bulk, seen, { reason: options.reason, writer: this.writer });
+      // A client may have written since the check.
+      if (isFirst && this.wasEmpty) {
+        this.wasEmpty = !(await hasKeys(bulk));
+        if (!this.wasEmpty && this.former === null && options.mode === 'refuse') {
+          await this.release();
+          throw new QuorateError('REFUSED', 'clients write to the cluster', { next: options.advice });
+        }
+      }
+    }
+    return (this.target = new Target(bulk, tally, {
+      ...options,
+      writer: this.writer,
+      isEmpty: this.isUnused,
+    }));
+  }
+
+  /** Returns the setting. Rejects with `Promoted` if the cluster is writable, and with REFUSED if it has another writer. */
+  async verify(): Promise<ReadOnlySetting> {
+    const setting = await readOnlyOf(this.run);
+    if (setting === null) throw new Promoted();
+    if (this.tokens.has(setting.writer)) return setting;
+    throw new QuorateError('REFUSED', `another command has taken over the cluster: ${setting.reason}`, {
+      next: 'this one writes no more; `quorate status` shows the state of the cluster',
+    });
+  }
+
+  /** Makes the cluster writable. */
+  async release(): Promise<void> {
+    if (this.tokens.size > 0) await makeWritable(this.run, this.bulk, await this.verify());
+  }
+
+  /** After a failure: releases a cluster that is as it was found, or else adds to the error what state it is in. */
+  async explain(error: unknown): Promise<unknown> {
+    if (
+      !QuorateError.is(error) ||
+      error.code === 'REFUSED' ||
+      error.code === 'WRONG_CLUSTER' ||
+      this.target === null
+    )
+      return error;
+    if (this.isUnused && this.former === null)
+      return this.release().then(
+        () => error,
+        () => error,
+      );
+    const state = this.writer === 0 ? 'some keys may have been written' : 'the cluster stays read-only';
+    const isFull = error.code === 'PREFIX_FULL' || error.details['lastReason'] === 'OUT_OF_MEMORY';
+    const first = isFull ? 'give the cluster more memory (`quorate doctor`)' : error.details['next'];
+    const next = `${first === undefined ? '' : `${first}; `}${state}: repeat the command to finish the copy`;
+    return new QuorateError(error.code, error.message, { next });
+  }
+}
+
+async function hasKeys(bulk: BulkClient): Promise<boolean> {
+  for (const shard of bulk.shards) {
+    const pages = await Promise.all(DATABASES.map((database) => bulk.keysOf(shard, database).next()));
+    if (pages.some(({ done }) => done !== true)) return true;
+  }
+  return false;
+}
+
+export class Promoted extends QuorateError {
+  constructor() {
+    super('REFUSED', 'the cluster was promoted before the copy was complete', {
+      next: 'clients may write to it now; --merge adds the keys all the same',
+    });
+  }
+}

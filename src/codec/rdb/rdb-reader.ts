@@ -1,0 +1,238 @@
+/**
+ * Reads an RDB file of Redis or Valkey that comes in pieces of any size. It keeps one string at most, and skips all other values.
+ *
+ *   "REDIS" and 4 digits, or "VALKEY" and 3 | (u8 opcode | operands, or u8 type | key | value)… | u8 255 | u64 CRC-64, or 0
+ *
+ * A newer version is read as far as its types are known. The checksum is compared at the end, so entries may come before the
+ * file turns out to be damaged.
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  EMPTY_BYTES,
+  equalBytes,
+  ShortBytesError,
+} from '../../base/index.js';
+import { Crc64 } from './crc64.js';
+import { MalformedRdb, readLittleEndian, readString } from './rdb-strings.js';
+import {
+  LENGTH,
+  MODULE_TYPE,
+  moduleData,
+  repeated,
+  sequence,
+  skipped,
+  STRING,
+  STRING_TYPE,
+  valueTypeOf,
+  type Dialect,
+  type Layout,
+  type Step,
+} from './rdb-values.js';
+
+const Opcode = {
+  /** Redis: what modules keep beside a key. Valkey: slots that are being moved to the server. */
+  keyMetaOrSlotImport: 243,
+  slotInfo: 244,
+  functions: 245,
+  moduleAux: 247,
+  idleTime: 248,
+  frequency: 249,
+  aux: 250,
+  resize: 251,
+  expiryMs: 252,
+  expirySeconds: 253,
+  select: 254,
+  end: 255,
+} as const;
+
+const HEADER_BYTES = 9;
+const CHECKSUM_BYTES = 8;
+const CHECKSUM_SINCE = 5;
+const MODULE_NAME_CHARACTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+const BYTE: Step = { read: (reader) => reader.u8() };
+const EXPIRY_MS: Step = { read: (reader) => readLittleEndian(reader, 8) };
+const EXPIRY_SECONDS: Step = { read: (reader) => readLittleEndian(reader, 4) };
+
+export interface RdbEntry {
+  readonly database: number;
+  readonly key: Uint8Array;
+  /** As TYPE names it. */
+  readonly type: string;
+  /** Null unless it is a string of at most `stringBytesMax`. */
+  readonly value: Uint8Array | null;
+  /** In milliseconds since the epoch; 0: never. */
+  readonly expiresAtMs: number;
+}
+
+export class RdbReader {
+  isDone = false;
+  /** False for a file that was written without a checksum. Known when `isDone`. */
+  hasChecksum = false;
+  /** Libraries of functions, which are no keys. */
+  functionLibraries = 0;
+
+  /** Bytes that have come, and are not read yet. */
+  private readonly pending = new ByteWriter(4096);
+  private readonly reader = new ByteReader(EMPTY_BYTES);
+  private readonly crc = new Crc64();
+  private readonly layout = this.file();
+  private step = this.layout.next(0).value as Step;
+  private skipBytes = 0;
+  /** Bytes of the file before `pending`. */
+  private offset = 0;
+  private entries: RdbEntry[] = [];
+  private dialect: Dialect = 'redis';
+  /** What the last `stringStep` has read. */
+  private string: Uint8Array | null = null;
+
+  constructor(private readonly stringBytesMax: number) {}
+
+  /** Returns the entries that are complete with these bytes. Throws `MalformedRdb`. */
+  push(bytes: Uint8Array): RdbEntry[] {
+    const { pending, reader } = this;
+    pending.bytes(bytes);
+    reader.reset(pending.buffer, 0, pending.length);
+    try {
+      while (!this.isDone && this.runStep());
+    } catch (error) {
+      if (!(error instanceof MalformedRdb)) throw error;
+      throw new MalformedRdb(`${error.message}, near byte ${this.offset + reader.position}`);
+    }
+    if (!this.isDone) this.crc.add(pending.buffer, 0, reader.position);
+    if (reader.position > 0) pending.buffer.copyWithin(0, reader.position, pending.length);
+    pending.length -= reader.position;
+    this.offset += reader.position;
+    const { entries } = this;
+    this.entries = [];
+    return entries;
+  }
+
+  /** What has come behind the end of the file. Throws `MalformedRdb` if the end has not come. */
+  finish(): Uint8Array {
+    if (this.isDone) return this.pending.view();
+    throw new MalformedRdb(`it is cut off after ${this.offset + this.pending.length} bytes`);
+  }
+
+  /** Returns false if it needs more bytes. */
+  private runStep(): boolean {
+    const { reader, step } = this;
+    const skippedBytes = Math.min(this.skipBytes, reader.remaining);
+    reader.skip(skippedBytes);
+    this.skipBytes -= skippedBytes;
+    if (this.skipBytes > 0) return false;
+    const start = reader.position;
+    let number: number;
+    try {
+      number = step.read(reader);
+    } catch (error) {
+      if (!(error instanceof ShortBytesError)) throw error;
+      reader.position = start;
+      return false;
+    }
+    if (step.skips === true) this.skipBytes = number;
+    const next = this.layout.next(number);
+    if (next.done === true) this.isDone = true;
+    else this.step = next.value;
+    return true;
+  }
+
+  private *file(): Layout {
+    const version = yield { read: (reader) => this.readHeader(reader) };
+    const stringStep: Step = { read: (reader) => this.readWholeString(reader) };
+    let [database, expiresAtMs] = [0, 0];
+    for (let code = yield BYTE; code !== Opcode.end; code = yield BYTE) {
+      if (code === Opcode.select) database = yield LENGTH;
+      else if (code === Opcode.expiryMs) expiresAtMs = Math.max(1, yield EXPIRY_MS);
+      else if (code === Opcode.expirySeconds) expiresAtMs = Math.max(1, 1000 * (yield EXPIRY_SECONDS));
+      else if (code >= Opcode.keyMetaOrSlotImport) yield* this.operandsOf(code);
+      else {
+        const valueType = valueTypeOf(code, this.dialect);
+        if (code !== STRING_TYPE && valueType === undefined)
+          throw new MalformedRdb(`it has the unknown type ${code} (RDB version ${version})`);
+        yield stringStep;
+        const key = this.string;
+        if (key === null) throw new MalformedRdb(`a key is longer than ${this.stringBytesMax} bytes`);
+        let type = valueType?.[0] ?? 'string';
+        if (valueType === undefined) {
+          yield stringStep;
+          if (this.string === null) yield STRING;
+        } else {
+          if (code === MODULE_TYPE) yield { read: (reader) => (type = readModuleName(reader)).length };
+          yield* valueType[1]();
+        }
+        this.entries.push({
+          database,
+          key,
+          type,
+          value: code === STRING_TYPE ? this.string : null,
+          expiresAtMs,
+        });
+        expiresAtMs = 0;
+      }
+    }
+    if (version >= CHECKSUM_SINCE) yield { read: (reader) => this.readChecksum(reader) };
+  }
+
+  private *operandsOf(opcode: number): Layout {
+    if (opcode === Opcode.aux) yield* sequence(STRING, STRING);
+    else if (opcode === Opcode.resize) yield* sequence(LENGTH, LENGTH);
+    else if (opcode === Opcode.idleTime) yield LENGTH;
+    else if (opcode === Opcode.frequency) yield BYTE;
+    else if (opcode === Opcode.slotInfo) yield* sequence(LENGTH, LENGTH, LENGTH);
+    else if (opcode === Opcode.functions) {
+      this.functionLibraries++;
+      yield STRING;
+    } else if (opcode === Opcode.moduleAux) {
+      yield LENGTH; // the module's id
+      yield* moduleData();
+    } else if (opcode !== Opcode.keyMetaOrSlotImport)
+      throw new MalformedRdb(`it has the unknown opcode ${opcode}`);
+    else if (this.dialect === 'valkey') {
+      yield STRING;
+      yield* repeated(LENGTH, LENGTH);
+    } else {
+      for (let left = yield LENGTH; left > 0; left--) {
+        yield skipped(4); // the class of the data
+        yield* moduleData();
+      }
+    }
+  }
+
+  /** Returns the version. */
+  private readHeader(reader: ByteReader): number {
+    reader.skip(HEADER_BYTES);
+    const header = String.fromCharCode(...reader.buffer.subarray(0, HEADER_BYTES));
+    const [, name, version] = /^(REDIS|VALKEY)(\d+)$/.exec(header) ?? [];
+    if (name === undefined) throw new MalformedRdb('it does not begin as an RDB file does');
+    this.dialect = name === 'VALKEY' ? 'valkey' : 'redis';
+    return Number(version);
+  }
+
+  private readWholeString(reader: ByteReader): number {
+    const string = readString(reader, this.stringBytesMax);
+    this.string = string?.buffer === reader.buffer.buffer ? copyBytes(string) : string;
+    return 0;
+  }
+
+  private readChecksum(reader: ByteReader): number {
+    const at = reader.position;
+    reader.skip(CHECKSUM_BYTES);
+    const stored = reader.buffer.subarray(at, reader.position);
+    const computed = new Uint8Array(CHECKSUM_BYTES);
+    this.crc.add(reader.buffer, 0, at).writeTo(computed, 0);
+    this.hasChecksum = stored.some((byte) => byte !== 0);
+    if (this.hasChecksum && !equalBytes(stored, computed)) throw new MalformedRdb('its checksum is wrong');
+    return 0;
+  }
+}
+
+/** A module's id is a length of 64 bits: nine characters of 6 bits each, and 10 bits of a version. */
+function readModuleName(reader: ByteReader): string {
+  reader.skip(1);
+  const id = reader.i64();
+  const characterAt = (i: number): string =>
+    MODULE_NAME_CHARACTERS.charAt(Number((id >> BigInt(58 - 6 * i)) & 63n));
+  return Array.from({ length: 9 }, (_, i) => characterAt(i)).join('');
+}

@@ -1,0 +1,92 @@
+/**
+ * Lengths and strings, of which all of RDB is made.
+ *
+ *   length: 00llllll                              6 bits
+ *           01llllll llllllll                     14 bits
+ *           10000000 u32, 10000001 u64
+ *   string: length | bytes
+ *           11000000 i8, 11000001 i16, 11000010 i32   the number as decimal text, lowest byte first
+ *           11000011                              compressed length | length | bytes (lzf.ts)
+ *
+ * The readers throw `ShortBytesError` where more bytes would help, and `MalformedRdb` where they would not.
+ */
+import { encodeUtf8, type ByteReader, type ByteWriter } from '../../base/index.js';
+import { decompressLzf } from './lzf.js';
+
+const SIX_BITS = 64;
+const FOURTEEN_BITS = 16_384;
+const U32_LENGTH = 0x80;
+const U64_LENGTH = 0x81;
+export const StringEncoding = { int8: 0xc0, int16: 0xc1, int32: 0xc2, lzf: 0xc3 } as const;
+
+export class MalformedRdb extends Error {
+  override readonly name = 'MalformedRdb';
+}
+
+export function putLength(w: ByteWriter, length: number): void {
+  if (length < SIX_BITS) return w.u8(length);
+  if (length < FOURTEEN_BITS) return w.u16(0x4000 | length);
+  w.u8(U32_LENGTH);
+  w.u32(length);
+}
+
+/** A number above 2^53 is rounded. Only ids are that large. */
+export function readLength(reader: ByteReader): number {
+  const first = reader.u8();
+  if (first < SIX_BITS) return first;
+  if (first < U32_LENGTH) return ((first & 0x3f) << 8) | reader.u8();
+  if (first === U32_LENGTH) return reader.u32();
+  if (first === U64_LENGTH) return reader.u32() * 2 ** 32 + reader.u32();
+  throw new MalformedRdb(`a length begins with the byte ${first}`);
+}
+
+/** An unsigned number of so many bytes, the lowest first. */
+export function readLittleEndian(reader: ByteReader, byteCount: number): number {
+  let number = 0;
+  for (let i = 0; i < byteCount; i++) number += reader.u8() * 256 ** i;
+  return number;
+}
+
+/** The result may be a view of the reader's bytes. Returns null, and reads nothing, if the string is longer than `bytesMax`. */
+export function readString(reader: ByteReader, bytesMax: number): Uint8Array | null {
+  const start = reader.position;
+  const first = reader.u8();
+  const integerBytes = integerBytesOf(first);
+  if (integerBytes > 0) {
+    const unused = 32 - 8 * integerBytes;
+    return encodeUtf8(String((readLittleEndian(reader, integerBytes) << unused) >> unused));
+  }
+  const isCompressed = first === StringEncoding.lzf;
+  if (!isCompressed) reader.position = start;
+  const storedLength = readLength(reader);
+  const length = isCompressed ? readLength(reader) : storedLength;
+  if (length > bytesMax) {
+    reader.position = start;
+    return null;
+  }
+  // LZF adds at most one byte to each byte.
+  if (storedLength > 2 * length) throw new MalformedRdb('a compressed string is longer than it can be');
+  const at = reader.position;
+  reader.skip(storedLength);
+  if (!isCompressed) return reader.buffer.subarray(at, reader.position);
+  const plain = decompressLzf(reader.buffer, at, reader.position, length);
+  if (plain === null) throw new MalformedRdb('a compressed string is damaged');
+  return plain;
+}
+
+/** Reads the head of a string, and returns the number of bytes that follow it. */
+export function readStringHead(reader: ByteReader): number {
+  const first = reader.u8();
+  const integerBytes = integerBytesOf(first);
+  if (integerBytes > 0) return integerBytes;
+  if (first !== StringEncoding.lzf) reader.position--;
+  const storedLength = readLength(reader);
+  if (first === StringEncoding.lzf) readLength(reader);
+  return storedLength;
+}
+
+function integerBytesOf(first: number): number {
+  return first >= StringEncoding.int8 && first <= StringEncoding.int32
+    ? 1 << (first - StringEncoding.int8)
+    : 0;
+}

@@ -1,0 +1,370 @@
+/**
+ * `quorate import` and `export` against real Redis servers, and the recipe of docs/migration.md. One cluster in this process serves
+ * all tests. The program itself runs where it is killed, and for the recipe.
+ */
+import { spawn } from 'node:child_process';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { Cluster, Redis } from 'ioredis';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+
+import { freePorts } from '../../../scripts/own-ports.js';
+import { createGrpcControlClient } from '../../../src/adapters/index.js';
+import { ttyOfProcess } from '../../../src/cli/index.js';
+import { BulkClient } from '../../../src/client/index.js';
+import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
+import { connect } from '../../../src/sdk.js';
+import { AS_SERVER, hasRedis, PROGRAM } from '../../differential/servers.js';
+import { TestAuthority } from '../../support/certificates.js';
+import { describeKeys, keysOfCluster, stateOf } from '../../support/clients/cluster-keys.js';
+import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
+import { Running, Sandbox, until } from '../../support/processes/process-cluster.js';
+
+const VALUE_BYTES_MAX = 200_000;
+const SAMPLE = 'test/data/rdb/redis-7.0.rdb';
+
+const control = createGrpcControlClient();
+const sandbox = new Sandbox();
+const clients: { disconnect(): void }[] = [];
+let cluster: TestCluster;
+let bulk: BulkClient;
+let quorate: Redis;
+
+beforeAll(async () => {
+  cluster = await testCluster({
+    nodes: 1,
+    shards: 3,
+    deadline: '60s',
+    settings: { limits: { valueBytesMax: VALUE_BYTES_MAX } },
+  });
+  bulk = new BulkClient(await cluster.connect({ deadline: '60s' }));
+  clients.push((quorate = new Redis(cluster.redisUrl)));
+});
+afterEach(async () => {
+  await run('promote --force --yes');
+  await until(
+    () =>
+      quorate.flushall().then(
+        () => true,
+        () => false,
+      ),
+    'the cluster is writable',
+  );
+});
+afterAll(async () => {
+  for (const client of clients) client.disconnect();
+  await sandbox.close();
+  await cluster.close();
+});
+
+const wordsOf = (line: string): string[] => [
+  ...line.split(' '),
+  '--endpoint',
+  cluster.endpoints[0] ?? '',
+  '--timeout',
+  '60s',
+];
+const { monoMs, sleep } = ttyOfProcess();
+
+/** The command in this process. */
+function start(line: string): { notes: string[]; ended: Promise<RanCommand> } {
+  const notes: string[] = [];
+  const deps = { connect, printError: (note: string) => void notes.push(note) };
+  const ended = runCommand(wordsOf(line), control, { monoMs, sleep }, deps).then((ran) => ({
+    ...ran,
+    err: notes.join('\n'),
+  }));
+  return { notes, ended };
+}
+const run = (line: string): Promise<RanCommand> => start(line).ended;
+const has = (text: string): string => expect.stringContaining(text) as string;
+
+async function startRedis(...settings: string[]): Promise<{ port: number; url: string; redis: Redis }> {
+  const [port = 0, busPort = 0] = await freePorts(2);
+  const folder = sandbox.path(`redis-${port}`);
+  mkdirSync(folder);
+  const words = `--port ${port} --cluster-port ${busPort} --bind 127.0.0.1 --dir ${folder} --repl-diskless-sync-delay 0`;
+  const server = new Running(spawn(PROGRAM, [...words.split(' '), '--save', '', ...settings], AS_SERVER));
+  sandbox.alsoKill(server.pid);
+  await server.untilPrinted('Ready to accept connections');
+  const redis = new Redis(port, '127.0.0.1');
+  clients.push(redis);
+  return { port, url: `redis://127.0.0.1:${port}`, redis };
+}
+
+/** The strings of a server, as `keysOfCluster` gives them. */
+async function keysOfRedis(redis: Redis, databases = [0, 1, 2]): Promise<Record<string, string>> {
+  const keys: Record<string, string> = {};
+  for (const database of [...databases].reverse()) {
+    await redis.select(database);
+    const read = async (key: Buffer): Promise<void> => {
+      const [value, time] = await Promise.all([
+        redis.getBuffer(key).catch(() => null),
+        redis.pexpiretime(key),
+      ]);
+      Object.assign(keys, describeKeys([{ database, key, value, expiresAtMs: Math.max(0, time) }]));
+    };
+    await Promise.all((await redis.keysBuffer('*')).map(read));
+  }
+  return keys;
+}
+
+async function untilEqual(expected: Record<string, string>): Promise<void> {
+  const textOf = (keys: object): string => JSON.stringify(Object.entries(keys).sort());
+  await until(async () => textOf(await keysOfCluster(bulk)) === textOf(expected), 'the copy is equal').catch(
+    () => undefined,
+  );
+  expect(await keysOfCluster(bulk)).toEqual(expected);
+}
+
+const fill = (redis: Redis, count: number, prefix = 'k'): Promise<unknown> =>
+  redis.mset(Array.from({ length: count }, (_, i) => [`${prefix}${i}`, `v${i}`]).flat());
+
+/** Each way in which a string can change, on the keys of `fill`. */
+async function changeEverything(redis: Redis): Promise<void> {
+  const lines = `INCR n|APPEND k0 x|SETRANGE k1 3 y|SETBIT k2 1 1|BITOP OR bits k3 k4|RENAME k5 renamed|COPY k6 copied DB 1|MOVE k7 2
+    |DEL k8 k9|UNLINK k10|GETDEL k11|EXPIRE k12 100000|SET k13 v PX 1|GETEX k14 EX 100000|PERSIST k14|MSET k15 a k16 b
+    |SADD set a|SUNIONSTORE k17 set|SORT set ALPHA STORE k18|INCRBYFLOAT f 0.1|PFADD counted a|SET k19 v EX 100000`;
+  for (const [name = '', ...words] of lines.split('|').map((line) => line.trim().split(' ')))
+    await redis.call(name, ...words);
+  await redis.multi().set('k20', 'multi').del('k21').exec();
+  await redis.eval("redis.call('SET', 'undeclared', 'script')", 0);
+  await redis.set(Buffer.of(0xff, 13, 10), Buffer.of(0, 0x80));
+  await until(async () => (await redis.exists('k13')) === 0, 'the key has expired');
+}
+
+describe('files', () => {
+  it('an export has all databases, bytes and expiries, and is imported as it was', async () => {
+    const states = [
+      stateOf('\xff\n', '\x00\x80', 15, 4_102_444_800_000),
+      stateOf('large', 'x'.repeat(VALUE_BYTES_MAX)),
+      stateOf('', ''),
+    ];
+    await bulk.write(states);
+    const file = sandbox.path('keys.jsonl');
+    expect(await run(`export ${file}`)).toMatchObject({ code: 0, out: has('exported 3 keys') });
+    expect((await run('export --prefix lar --database 0')).out.split('\n')).toHaveLength(4);
+    await quorate.set('extra', '1');
+    expect(await run(`import ${file}`)).toMatchObject({ code: 3, err: has('--merge adds') });
+    expect((await run(`import ${file} --replace --yes`)).code).toBe(0);
+    expect(await keysOfCluster(bulk)).toEqual(describeKeys(states));
+    expect((await run(`import ${SAMPLE} --merge --database 3 --to-database 0`)).code).toBe(0);
+    expect(await keysOfCluster(bulk)).toEqual({ ...describeKeys(states), '0 text': 'in database 3' });
+  });
+
+  it('an export that the disk does not take leaves no file', async () => {
+    await quorate.set('a', 'x'.repeat(10_000));
+    const wrap = ['bash', '-c', 'trap "" XFSZ; ulimit -f 4; exec "$@"', 'bash'];
+    const ended = await sandbox.start(wordsOf('export full.jsonl'), { wrap }).ended;
+    expect(ended).toMatchObject({ code: 1, err: has('full.jsonl cannot be written') });
+    expect(['full.jsonl', 'full.jsonl.partial'].filter((name) => existsSync(sandbox.path(name)))).toEqual([]);
+  });
+
+  it('I5 nothing of a damaged file is written', async () => {
+    writeFileSync(sandbox.path('cut.rdb'), readFileSync(SAMPLE).subarray(0, -3));
+    expect(await run(`import ${sandbox.path('cut.rdb')}`)).toMatchObject({
+      code: 2,
+      err: has('it is cut off'),
+    });
+    expect([await keysOfCluster(bulk), await quorate.set('a', '1')]).toEqual([{}, 'OK']);
+  });
+
+  it('I5 after kill -9 the cluster says that it is not complete, and the same command finishes it', async () => {
+    const killed = sandbox.start(wordsOf('import -'));
+    killed.process.stdin?.write('{"key":"first","value":"1"}\n');
+    await until(async () => (await quorate.exists('first')) === 1, 'a key is imported');
+    await killed.kill();
+    await expect(quorate.set('a', '1')).rejects.toThrow(
+      /^READONLY .*the import of standard input is not complete/,
+    );
+    await expect(quorate.multi().set('a', '1').exec()).rejects.toThrow('READONLY');
+    await expect(quorate.eval("return redis.call('SET', KEYS[1], 1)", 1, 'a')).rejects.toThrow('READONLY');
+    expect((await run('status')).out).toContain('read-only: the import of standard input is not complete');
+    const again = sandbox.start(wordsOf('import -'));
+    again.process.stdin?.end('{"key":"second","value":"2"}\n');
+    expect((await again.ended).code).toBe(0);
+    expect([await keysOfCluster(bulk), await quorate.set('a', '1')]).toEqual([{ '0 second': '2' }, 'OK']);
+  });
+
+  it('a cluster without room for the keys stays read-only, and the error says what to do', async () => {
+    await run('rules set full:* --max-memory 1kb --evict never');
+    await until(
+      async () => (await run('rules list --json')).out.includes('"appliedShards": 3'),
+      'the rule is in force',
+    );
+    writeFileSync(sandbox.path('full.json'), JSON.stringify({ key: 'full:1', value: 'x'.repeat(5000) }));
+    const { code, err } = await run(`import ${sandbox.path('full.json')}`);
+    expect([code, err]).toEqual([1, expect.stringMatching(/PREFIX_FULL[^]*more memory.*stays read-only/)]);
+  });
+});
+
+if (!hasRedis())
+  console.warn('The tests of imports from Redis are skipped: they need Redis 7.0 (Debian: redis-tools).');
+
+describe.skipIf(!hasRedis())('a running Redis', () => {
+  it('I3 the recipe of docs/migration.md loses no write, also when the import is killed in between', async () => {
+    const { port, redis } = await startRedis();
+    await fill(redis, 3000);
+    const [, block = ''] =
+      /## From Redis to Quorate without a stop[^]*?```\n([^]*?)```/.exec(
+        readFileSync('docs/migration.md', 'utf8'),
+      ) ?? [];
+    const lines = block
+      .trim()
+      .split('\n')
+      .map((line) => line.replace(/\s*#.*| &(?=\s|$)/g, '').replace('old-redis:6379', `127.0.0.1:${port}`));
+    const [dryRun = '', following = '', status = '', pause = '', promote = ''] = lines;
+    expect(lines).toHaveLength(5);
+    const wrap = ['env', `QUORATE_CONTEXTS=${sandbox.path('contexts.json')}`];
+    const type = (line: string): Running => sandbox.start(wordsOf(line.replace(/^quorate /, '')), { wrap });
+    expect(await type(dryRun).ended).toMatchObject({ code: 0, out: has('has 3000 keys') });
+
+    // An application that counts until Redis holds its writes back.
+    const application = redis.duplicate();
+    clients.push(application);
+    let counted = 0;
+    void (async () => {
+      for (;;) counted = await application.incr('counter').finally(() => sleep(5));
+    })().catch(() => undefined);
+    const killed = type(following);
+    await until(() => killed.err.includes('the copy is complete'), 'the first copy');
+    await killed.kill();
+    await changeEverything(redis);
+    const follower = type(following);
+    await until(() => follower.err.includes('the copy is complete'), 'the second start');
+    expect(await redis.info('stats')).toMatch(/sync_full:1\r\nsync_partial_ok:1\r/);
+    expect((await type(status).ended).out).toMatch(/read-only: it follows Redis at .*\nlag /);
+
+    const [name = '', ...words] = pause.replace(/^redis-cli -u \S+ /, '').split(' ');
+    await redis.call(name, ...words);
+    expect((await type(promote).ended).code).toBe(0);
+    expect(await keysOfCluster(bulk)).toEqual(await keysOfRedis(redis));
+    expect(await quorate.incr('counter')).toBe(counted + 1);
+    expect(await follower.ended).toMatchObject({ code: 0, out: has('the cluster was promoted') });
+  });
+
+  it.each(['psync', 'scan'])(
+    'I3 is followed by %s through flushes, swaps and lost connections',
+    async (method) => {
+      const managed = [
+        '--rename-command',
+        'PSYNC',
+        '',
+        '--rename-command',
+        'CONFIG',
+        '',
+        '--notify-keyspace-events',
+        'KA',
+      ];
+      const { url, redis } = await startRedis(
+        ...(method === 'scan' ? managed : ['--repl-backlog-size', '16kb', '--repl-diskless-sync', 'no']),
+      );
+      await fill(redis, 100);
+      const follower = start(`import ${url} --follow`);
+      await untilEqual(await keysOfRedis(redis));
+      await changeEverything(redis);
+      await untilEqual(await keysOfRedis(redis));
+      await redis.multi().swapdb(0, 1).flushdb().exec();
+      await untilEqual(await keysOfRedis(redis));
+      // More is missed than the backlog holds.
+      const kill = ['KILL', 'TYPE', method === 'scan' ? 'pubsub' : 'replica'];
+      await redis
+        .multi()
+        .call('CLIENT', ...kill)
+        .select(1)
+        .del('k30')
+        .set('large', 'x'.repeat(100_000))
+        .exec();
+      await fill(redis, 5000, 'more');
+      await untilEqual(await keysOfRedis(redis));
+      await run('promote --force --yes');
+      const { code, err } = await follower.ended;
+      expect([code, err]).toEqual([
+        0,
+        has(method === 'scan' ? 'using SCAN and keyspace notifications' : 'trying again'),
+      ]);
+      expect(err).toContain('and all keys like it: type set');
+    },
+  );
+
+  it('is refused without notifications, and the cluster is left writable', async () => {
+    const { url } = await startRedis();
+    expect(await run(`import ${url} --follow --method scan`)).toMatchObject({
+      code: 2,
+      err: has('CONFIG SET notify-keyspace-events EA'),
+    });
+    expect(await quorate.set('a', '1')).toBe('OK');
+  });
+
+  it('is read with TLS, as a user with few rights; what has no place is named', async () => {
+    const { ca = '', cert = '', key = '' } = await (await TestAuthority.create()).issue(['127.0.0.1']);
+    for (const [name, text] of Object.entries({ ca, cert, key, secret: 'sesame\n', wrong: 'no' }))
+      writeFileSync(sandbox.path(name), text);
+    const [tlsPort] = await freePorts(1);
+    const tls = `--tls-port ${tlsPort} --tls-auth-clients no --tls-cert-file ${sandbox.path('cert')} --tls-key-file ${sandbox.path('key')}`;
+    const { redis } = await startRedis(...tls.split(' '), '--databases', '20');
+    const [, rules = ''] =
+      /^ACL SETUSER importer on >PASSWORD (.*)$/m.exec(readFileSync('docs/migration.md', 'utf8')) ?? [];
+    await redis.call('ACL', 'SETUSER', 'importer', 'on', '>sesame', ...rules.split(' '));
+    await redis
+      .multi()
+      .set('a', '1')
+      .set('huge', 'x'.repeat(VALUE_BYTES_MAX + 1))
+      .hset('h', 'f', 1)
+      .select(17)
+      .set('far', '1')
+      .exec();
+    const from = `import rediss://importer@127.0.0.1:${tlsPort}`;
+    const login = (file: string): string =>
+      `--source-tls-ca ${sandbox.path('ca')} --source-password-file ${sandbox.path(file)}`;
+    expect(await run(from)).toMatchObject({ code: 5, err: has('certificate') });
+    expect(await run(`${from} ${login('wrong')}`)).toMatchObject({ code: 3, err: has('WRONGPASS') });
+    for (const method of ['psync', 'scan']) {
+      const ran = await run(
+        `${from} ${login('secret')} --method ${method} --replace --yes --skipped-file ${sandbox.path('skipped')}`,
+      );
+      expect(ran).toMatchObject({ code: 1, out: has('limits.valueBytesMax') });
+      expect(
+        readFileSync(sandbox.path('skipped'), 'utf8')
+          .match(/(?<="key":")\w+/g)
+          ?.sort(),
+      ).toEqual(['far', 'h', 'huge']);
+      expect(await keysOfCluster(bulk)).toEqual({ '0 a': '1' });
+    }
+  });
+
+  it('I3 as a cluster is followed at all primaries, also while a slot moves', async () => {
+    const [one, two] = await Promise.all([
+      startRedis('--cluster-enabled', 'yes'),
+      startRedis('--cluster-enabled', 'yes'),
+    ]);
+    await one.redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 8000);
+    await two.redis.call('CLUSTER', 'ADDSLOTSRANGE', 8001, 16_383);
+    const [, busPort = ''] = (await two.redis.config('GET', 'cluster-port')) as string[];
+    await one.redis.call('CLUSTER', 'MEET', '127.0.0.1', two.port, busPort);
+    for (const { redis } of [one, two])
+      await until(
+        async () => String(await redis.call('CLUSTER', 'INFO')).includes('cluster_state:ok'),
+        'the cluster serves',
+      );
+    const both = new Cluster([{ host: '127.0.0.1', port: one.port }]);
+    clients.push(both);
+    await Promise.all(Array.from({ length: 50 }, (_, i) => both.set(`k${i}`, i)));
+    await both.mset('{b}moved', 1, '{b}left', 1); // slot 3300
+    const follower = start(`import ${one.url} --follow`);
+    const expected = { ...(await keysOfRedis(one.redis, [0])), ...(await keysOfRedis(two.redis, [0])) };
+    await untilEqual(expected);
+
+    const [from, to] = (await Promise.all([one, two].map(({ redis }) => redis.call('CLUSTER', 'MYID')))) as [
+      string,
+      string,
+    ];
+    await two.redis.call('CLUSTER', 'SETSLOT', 3300, 'IMPORTING', from);
+    await one.redis.call('CLUSTER', 'SETSLOT', 3300, 'MIGRATING', to);
+    await one.redis.call('MIGRATE', '127.0.0.1', two.port, '{b}moved', 0, 60_000);
+    await Promise.all([both.incr('{b}moved'), both.incr('{b}left'), both.del('k1')]);
+    delete expected['0 k1'];
+    await untilEqual({ ...expected, '0 {b}moved': '2', '0 {b}left': '2' });
+    await run('promote --force --yes');
+    expect((await follower.ended).code).toBe(0);
+  });
+});

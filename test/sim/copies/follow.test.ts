@@ -1,0 +1,178 @@
+/** `quorate follow` and `quorate promote` between two simulated clusters. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { afterAll, expect, test } from 'vitest';
+import { BulkClient, type CacheClient, type KeyState } from '../../../src/client/index.js';
+import { stateOf } from '../../support/clients/cluster-keys.js';
+import { FollowingWorld, type SimulatedCommand } from '../worlds/following-world.js';
+
+const RUN = { timeout: 300_000 };
+const YEAR_2100_MS = 4_102_444_800_000;
+const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-follow-'));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+const many = (count: number, prefix: string, value: string | null): KeyState[] =>
+  Array.from({ length: count }, (_, i) => stateOf(`${prefix}${i}`, value));
+
+function follow(world: FollowingWorld, stateFile: string, more = ''): SimulatedCommand {
+  return world.start(`follow source:1 --state-file ${path.join(folder, stateFile)}${more}`);
+}
+
+function untilComplete(world: FollowingWorld, follower: SimulatedCommand): Promise<void> {
+  return world.until(() => follower.notes.some((note) => note.startsWith('the copy is complete')));
+}
+
+/** Random writes, deletions and expiries in three databases, until the returned function is called. */
+function keepWriting(world: FollowingWorld, source: CacheClient): () => Promise<void> {
+  const { prng } = world.source;
+  let isStopped = false;
+  const writing = (async () => {
+    for (let round = 0; !isStopped; round++) {
+      const stateAt = (): KeyState =>
+        stateOf(
+          `k${prng.below(40)}`,
+          prng.below(4) === 0 ? null : `v${round}`,
+          5 * prng.below(3),
+          prng.below(2) * (YEAR_2100_MS + round),
+        );
+      await world.write(source, Array.from({ length: 3 }, stateAt));
+      await world.source.sleep(50);
+    }
+  })();
+  return () => {
+    isStopped = true;
+    return writing;
+  };
+}
+
+test.each([1, 2])(
+  'I3 I4 the promoted cluster equals its source, although followers and leaders were killed (seed %i)',
+  RUN,
+  (seed) => {
+    const world = new FollowingWorld(seed);
+    return world.play(async (source, target) => {
+      await world.write(source, [
+        ...many(500, 'old', 'x'),
+        stateOf('\xff\x00', '\x80'),
+        stateOf('large', 'y'.repeat(100_000), 15),
+      ]);
+      const stop = keepWriting(world, source);
+      for (const cluster of [world.source, world.target, null, null]) {
+        const killed = follow(world, `random-${seed}`);
+        await world.target.sleep(world.target.prng.below(cluster === null ? 300 : 3000));
+        const machine = cluster?.leaderOf(1);
+        if (machine !== undefined) cluster?.cluster.crash(machine, 'kill');
+        await world.target.sleep(world.target.prng.below(cluster === null ? 10 : 3000));
+        killed.kill();
+        if (machine !== undefined) cluster?.cluster.start(machine);
+      }
+      const follower = follow(world, `random-${seed}`);
+      await untilComplete(world, follower);
+      await expect(target.set('k1', 'client')).rejects.toMatchObject({ code: 'READ_ONLY' });
+      expect((await world.run('status')).out).toMatch(
+        /\nread-only: it follows cluster \w+ until it is promoted\nlag /,
+      );
+      await stop();
+      expect(await world.run('promote')).toMatchObject({ code: 0 });
+      expect(await world.keysOf(target)).toEqual(await world.keysOf(source));
+
+      // The follower has not noticed yet.
+      await target.set('k1', 'client');
+      await source.set('k1', 'late');
+      expect(await follower.ended).toMatchObject({
+        code: 0,
+        out: expect.stringContaining('was promoted') as string,
+      });
+      expect((await world.keysOf(target))['0 k1']).toBe('client');
+      const again = await follow(world, `random-${seed}`, ' --replace --yes').ended;
+      expect(again).toMatchObject({
+        code: 3,
+        err: expect.stringContaining('the cluster was promoted') as string,
+      });
+    });
+  },
+);
+
+test(
+  'I3 a follower goes on at its position; behind the window, without its file, or after a flush it also deletes',
+  RUN,
+  () => {
+    const world = new FollowingWorld(3);
+    return world.play(async (source, target) => {
+      await world.write(source, many(1500, 'a', '1'));
+      const versionOfA0 = async (): Promise<unknown> => (await target.getWithMeta('a0'))?.version;
+      const restart = async (changes: readonly KeyState[]): Promise<SimulatedCommand> => {
+        await world.write(source, changes);
+        const follower = follow(world, 'resumed');
+        await untilComplete(world, follower);
+        expect(await world.keysOf(target)).toEqual(await world.keysOf(source));
+        return follower;
+      };
+      (await restart([])).kill();
+      const version = await versionOfA0();
+      (await restart([stateOf('a1', null), stateOf('b', '2', 7)])).kill();
+      expect(await versionOfA0()).toBe(version);
+
+      const behind = await restart([stateOf('b', null, 7), ...many(1000, 'a', null)]);
+      expect(behind.notes.join()).toContain('copying it anew');
+      behind.kill();
+
+      writeFileSync(path.join(folder, 'resumed'), '{"version":1,"wri');
+      await restart([stateOf('a1400', null)]);
+      await source.clear();
+      await source.set('after', 'flush');
+      await world.until(async () => JSON.stringify(await world.keysOf(target)) === '{"0 after":"flush"}');
+    });
+  },
+);
+
+test('a cluster with keys is not overwritten unasked, and a second follower ends the first', RUN, () => {
+  const world = new FollowingWorld(4);
+  return world.play(async (source, target) => {
+    await Promise.all([source.set('theirs', '1'), world.write(target, [stateOf('ours', '1', 9)])]);
+    expect(await follow(world, 'first').ended).toMatchObject({
+      code: 3,
+      err: expect.stringContaining('has keys') as string,
+    });
+    expect((await follow(world, 'first', ' --replace').ended).code).toBe(3);
+    await target.set('writable', '1');
+    const first = follow(world, 'first', ' --replace --yes');
+    await untilComplete(world, first);
+    expect(await world.keysOf(target)).toEqual({ '0 theirs': '1' });
+    follow(world, 'second');
+    expect(await first.ended).toMatchObject({
+      code: 3,
+      err: expect.stringContaining('taken over') as string,
+    });
+  });
+});
+
+test('I4 without its source a cluster is promoted only by force, and says what it has', RUN, () => {
+  const world = new FollowingWorld(5);
+  return world.play(async (source, target) => {
+    await source.set('a', '1');
+    const follower = follow(world, 'forced');
+    await untilComplete(world, follower);
+    world.source.killAllBut(0);
+    const refused = await world.run('promote --timeout 6s');
+    expect(refused).toMatchObject({
+      code: 3,
+      err: expect.stringMatching(/not caught up: it has all writes .* up to \d{4}-/) as string,
+    });
+    expect((await world.run('promote --force')).code).toBe(3);
+    expect((await world.run('promote --force --yes')).code).toBe(0);
+    await target.set('b', '2');
+    expect(await world.keysOf(target)).toEqual({ '0 a': '1', '0 b': '2' });
+    expect((await follower.ended).code).toBe(0);
+  });
+});
+
+test('a node of another cluster at the address of the source is not believed', RUN, () => {
+  const world = new FollowingWorld(6);
+  return world.play(async (source) => {
+    const bulk = new BulkClient(source);
+    Object.defineProperty(bulk, 'clusterId', { value: 'the former one' });
+    await expect(bulk.read(0, [Buffer.from('a')])).rejects.toMatchObject({ code: 'WRONG_CLUSTER' });
+  });
+});

@@ -1,0 +1,93 @@
+/** Two simulated clusters in the same time, and the real command line, which makes one of them follow the other. */
+import type { CliDeps } from '../../../src/cli/index.js';
+import { BulkClient, type CacheClient, type KeyState } from '../../../src/client/index.js';
+import type { ControlClient } from '../../../src/ports/index.js';
+import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
+import { keysOfCluster } from '../../support/clients/cluster-keys.js';
+import { CacheWorld } from './cache-world.js';
+
+const STEP_MS = 2;
+const PLAY_MS_MAX = 600_000;
+
+export interface SimulatedCommand {
+  readonly ended: Promise<RanCommand>;
+  /** Its standard error so far. */
+  readonly notes: string[];
+  /** As `kill -9`: nothing of it runs any more, and what it has sent stays under way. */
+  kill(): void;
+}
+
+export class FollowingWorld {
+  readonly source: CacheWorld;
+  readonly target: CacheWorld;
+
+  /** The two have different numbers of shards. The source's feed keeps 200 changes of each. */
+  constructor(seed: number) {
+    this.source = new CacheWorld({ shards: 3, seed, feed: { bytesMax: 1024 * 1024, eventsMax: 200 } });
+    this.target = new CacheWorld({ shards: 2, seed: seed + 1000 });
+  }
+
+  /** Runs a command on the target. */
+  start(line: string): SimulatedCommand {
+    const { source, target } = this;
+    const owner = target.loop.owner();
+    const kills = [(): void => target.loop.kill(owner)];
+    const control: ControlClient = target.network.control(owner).client;
+    const connect: CliDeps['connect'] = async (options, cluster) => {
+      const world = cluster === 'other' ? source : target;
+      const client = await world.connect({ deadline: options.deadline ?? '5s' });
+      kills.push(() => world.loop.kill(world.ownerOf(client)));
+      return client;
+    };
+    const tty = {
+      monoMs: () => target.loop.now(),
+      sleep: (ms: number) => new Promise<void>((resolve) => void target.loop.schedule(owner, ms, resolve)),
+    };
+    const notes: string[] = [];
+    const endpoints = target.cluster.machines.map(({ settings }) => settings.grpc).join();
+    const words = [...line.split(' '), '--endpoint', endpoints];
+    const ended = runCommand(words, control, tty, { connect, printError: (note) => void notes.push(note) });
+    return {
+      ended: ended.then((ran) => ({ ...ran, err: notes.join('\n') })),
+      notes,
+      kill: () => kills.forEach((kill) => kill()),
+    };
+  }
+
+  run(line: string): Promise<RanCommand> {
+    return this.start(line).ended;
+  }
+
+  async until(condition: () => boolean | Promise<boolean>): Promise<void> {
+    while (!(await condition())) await this.target.sleep(100);
+  }
+
+  keysOf(client: CacheClient): Promise<Record<string, string>> {
+    return keysOfCluster(new BulkClient(client));
+  }
+
+  async write(client: CacheClient, states: readonly KeyState[]): Promise<void> {
+    await new BulkClient(client).write(states);
+  }
+
+  async play(scenario: (source: CacheClient, target: CacheClient) => Promise<void>): Promise<void> {
+    const { source, target } = this;
+    const worlds = [source, target];
+    let nowMs = Math.max(source.loop.now(), target.loop.now());
+    for (const { loop } of worlds) loop.runUntil(nowMs);
+    const endMs = nowMs + PLAY_MS_MAX;
+    let isOver = false;
+    const outcome = (async () =>
+      scenario(await source.connect({ deadline: '60s' }), await target.connect({ deadline: '60s' })))();
+    void outcome.catch(() => undefined).then(() => (isOver = true));
+    while (!isOver) {
+      if (nowMs > endMs) throw new Error(`the scenario did not end within ${PLAY_MS_MAX} simulated ms`);
+      await new Promise((resolve) => void setImmediate(resolve));
+      nowMs += STEP_MS;
+      for (const { loop } of worlds) loop.runUntil(nowMs);
+    }
+    for (const { cluster } of worlds)
+      if (cluster.failure !== null) throw new Error(`a node has failed: ${String(cluster.failure)}`);
+    return outcome;
+  }
+}

@@ -1,0 +1,189 @@
+/** RDB files that real servers wrote (test/data/rdb), exports, and what `quorate import` says of damaged ones. */
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { Readable } from 'node:stream';
+import { describe, expect, it } from 'vitest';
+
+import { entriesOf } from '../../../../../src/cli/commands/migrate/files/file-entries.js';
+import { ExportWriter } from '../../../../../src/cli/commands/migrate/files/json-lines.js';
+import { StateFile } from '../../../../../src/cli/commands/migrate/mirror/state-file.js';
+import type { SourceEntry } from '../../../../../src/cli/commands/migrate/tally.js';
+import { RdbReader } from '../../../../../src/codec/rdb/index.js';
+import { FakeCluster } from '../../../../support/clients/cluster-answers.js';
+import { describeKeys, stateOf } from '../../../../support/clients/cluster-keys.js';
+import { runCommand } from '../../../../support/clients/command-line.js';
+
+const STRINGS = {
+  '0 text': 'hello',
+  '0 \xff\x00': '\x80\r\n',
+  '0 empty': '',
+  '0 int8': '-7',
+  '0 int16': '-3000',
+  '0 int32': '2000000000',
+  '0 int64': '9007199254740993',
+  '0 compressed': 'abc'.repeat(100),
+  '0 expiring': 'later until 4102444800000',
+  '3 text': 'in database 3',
+};
+const COMMON = { string: 10, list: 1, set: 3, zset: 2, hash: 4, stream: 1 };
+const SAMPLES = [
+  ['redis-7.0', COMMON],
+  ['redis-7.4', COMMON],
+  ['redis-8.8', { ...COMMON, array: 1, vectorset: 1 }],
+  ['valkey-9.1', COMMON],
+] as const;
+
+const GOLDEN = JSON.parse(readFileSync('test/golden/migration-v1.json', 'utf8')) as {
+  export: string;
+  position: string;
+};
+
+const sample = (name: string): Buffer => readFileSync(`test/data/rdb/${name}.rdb`);
+
+async function read(...chunks: Uint8Array[]): Promise<SourceEntry[]> {
+  const entries: SourceEntry[] = [];
+  for await (const some of entriesOf('it', Readable.from(chunks), () => undefined)) entries.push(...some);
+  return entries;
+}
+
+const problemOf = (bytes: Uint8Array): Promise<string> =>
+  read(bytes).then(
+    () => 'accepted',
+    (error: { code?: string; message: string }) => `${error.code}: ${error.message}`,
+  );
+
+function typesOf(entries: readonly SourceEntry[]): Record<string, number> {
+  const counts: Record<string, number> = {};
+  for (const { type = '' } of entries) counts[type] = (counts[type] ?? 0) + 1;
+  return counts;
+}
+
+/** The positions at which a file is still accepted when it is cut off there, or has a bit flipped there. */
+async function unnoticed(whole: Buffer): Promise<string[]> {
+  const found: string[] = [];
+  for (let at = 0; at < whole.length; at++) {
+    const flipped = Buffer.from(whole);
+    flipped[at] = (whole[at] as number) ^ (1 << (at % 8));
+    if (!(await problemOf(flipped)).startsWith('INVALID_ARGUMENT')) found.push(`flip ${at}`);
+    if (!(await problemOf(whole.subarray(0, at))).startsWith('INVALID_ARGUMENT')) found.push(`cut ${at}`);
+  }
+  return found;
+}
+
+describe('an RDB file', () => {
+  it.each(SAMPLES)(
+    'of %s gives its strings and the types of all other keys, in pieces of any size',
+    async (name, types) => {
+      const entries = await read(sample(name));
+      expect(describeKeys(entries)).toEqual(STRINGS);
+      expect(typesOf(entries)).toEqual(types);
+      expect(await read(...[...sample(name)].map((byte) => Uint8Array.of(byte)))).toEqual(entries);
+    },
+  );
+
+  it('may have the encodings of old servers, data of modules, and the records of a cluster', async () => {
+    // Each key is one letter, and each packed value is "p".
+    const packed = [9, 10, 12, 13, 23].map((type) => [type, 1, 0x6b, 1, 0x70]);
+    const records = [
+      [244, 1, 2, 0], // the size of a slot
+      [247, 0x81, 1, 2, 3, 4, 5, 6, 7, 8, 2, 2, 3, 1, 2, 3, 4, 0], // of a module
+      [243, 1, 1, 2, 3, 4, 5, 1, 0x70, 0], // beside a key
+      [1, 1, 0x6b, 2, 1, 0x70, 0xc0, 7],
+      [3, 1, 0x6b, 2, 1, 0x70, 1, 0x31, 1, 0x71, 254],
+      [14, 1, 0x6b, 1, 1, 0x70],
+      [15, 1, 0x6b, 0, 0, 0, 0, 1, 1, 0x67, 0, 0, 0, 1, 1, 0x63, ...new Array<number>(8).fill(0), 0],
+      [22, 1, 0x6b, 1, 0, 1, 0x70, 1, 0x70],
+      ...packed,
+      [248, 5, 253, 0x00, 0x57, 0x86, 0xf4, 0, 1, 0x6b, 1, 0x76], // idle time, and an expiry in seconds
+    ];
+    const entries = await read(Buffer.from('REDIS0004'), Uint8Array.from([...records.flat(), 255]));
+    expect(typesOf(entries)).toEqual({ list: 3, zset: 2, stream: 1, hash: 4, string: 1 });
+    expect(describeKeys(entries)).toEqual({ '0 k': 'v until 4102444800000' });
+  });
+
+  it('has no value kept that is longer than the limit', () => {
+    const entries = new RdbReader(100).push(sample('redis-7.0'));
+    expect(entries.filter(({ type, value }) => type === 'string' && value === null)).toMatchObject([
+      { key: Uint8Array.from(Buffer.from('compressed')) },
+    ]);
+  });
+
+  it('I5 is refused if it is cut off anywhere, or has a bit flipped anywhere', async () => {
+    expect(await unnoticed(sample('redis-8.8'))).toEqual([]);
+    expect(await problemOf(sample('redis-7.0').subarray(0, 300))).toContain('it is cut off after 300 bytes');
+  });
+
+  it('of a later version is refused at its first unknown type, and so is an append-only file', async () => {
+    expect(await problemOf(Buffer.from('REDIS0099\x63'))).toContain(
+      'the unknown type 99 (RDB version 99), near byte 10',
+    );
+    expect(await problemOf(Buffer.concat([sample('redis-7.0'), Buffer.from('*1\r\n')]))).toContain(
+      'append-only',
+    );
+  });
+});
+
+describe('an export', () => {
+  const golden = Buffer.from(GOLDEN.export);
+  const states = [
+    stateOf('greeting', 'h\xc3\xa9llo\n\x1b'),
+    stateOf('\xff\x00', '\x80', 15, 4_102_444_800_000),
+    stateOf('', ''),
+  ];
+
+  it('is written as in its golden sample, and read back from pieces of any size', async () => {
+    const writer = new ExportWriter();
+    const written = [
+      writer.head('c1', 1_700_000_000_000),
+      writer.lines([...states, stateOf('gone', null)]),
+      writer.end(),
+    ];
+    expect(Buffer.concat(written).toString()).toBe(golden.toString());
+    expect(await read(...[...golden].map((byte) => Uint8Array.of(byte)))).toEqual(states);
+  });
+
+  it('I5 is refused if it is cut off anywhere before its last line break, or has a bit flipped anywhere', async () => {
+    expect(await unnoticed(golden)).toEqual([`cut ${golden.length - 1}`]);
+  });
+
+  it.each([
+    ['{"format":"quorate-export","version":2}', 'line 1 has the version 2, and this program knows 1'],
+    ['{"key":"a","value":"1"}\n{"key":"b"}', 'line 2 needs either a string as value'],
+    ['{"key":"a","valueBase64":"?"}', 'Base64 as valueBase64'],
+    ['{"key":"a","value":"1","ttl":5}', 'the unknown field "ttl"'],
+    ['{"key":"a","value":"1"}\r\n\n{"key":"b","value":""}', 'accepted'],
+  ])('%s: %s', async (text, problem) => expect(await problemOf(Buffer.from(text))).toContain(problem));
+});
+
+it("a follower's position is written as in its golden sample, and counts only for its writer", () => {
+  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-position-'));
+  const file = new StateFile(path.join(folder, 'state'), expect.unreachable);
+  const position = [[1, { index: 9, term: 2, version: 5 }]];
+  file.store(7, position);
+  const found = [readFileSync(file.file ?? '', 'utf8'), file.positionOf(7), file.positionOf(8)];
+  rmSync(folder, { recursive: true });
+  expect(found).toEqual([GOLDEN.position, position, null]);
+});
+
+describe('without asking a cluster', () => {
+  const run = (line: string) =>
+    runCommand(line.split(' '), new FakeCluster(() => expect.unreachable('no cluster is asked')));
+
+  it('a dry run tells size, time and what it would skip', async () => {
+    const { code, out } = await run('import test/data/rdb/redis-7.0.rdb --dry-run');
+    expect(code).toBe(0);
+    expect(out).toMatch(
+      /^redis-7.0.rdb has 10 keys \(411 B\) to import.*\nmemory: 571 B.*\ntime: about \d+ s/,
+    );
+    expect(out).toMatch(/\n {2}1 key +type stream +stream\n/);
+    expect(
+      JSON.parse((await run('import test/data/rdb/redis-7.0.rdb --dry-run --database 3 --json')).out),
+    ).toMatchObject({ keys: 1, skipped: [] });
+  });
+
+  it('a password in the address is refused, and not repeated', async () => {
+    const { code, err } = await run('import redis://:hunter2@127.0.0.1');
+    expect([code, err.includes('--source-password-file'), err.includes('hunter2')]).toEqual([2, true, false]);
+  });
+});
