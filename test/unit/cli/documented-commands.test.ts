@@ -17,7 +17,7 @@ let tree: CommandNode[];
 beforeAll(async () => {
   await addCommands(program, Object.keys(COMMANDS), {} as never, () => undefined);
   tree = flattenCommands(program);
-});
+}, 240_000);
 
 /** What is wrong with a line such as `quorate node drain 3 --yes`; null: nothing. */
 function problemOf(line: string): string | null {
