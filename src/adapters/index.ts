@@ -56,3 +56,5 @@ export { ForkedProcess } from './supervisor/child-process.js';
 export { drawMachineId, ProcessFolders } from './supervisor/process-folders.js';
 export { listenShared } from './supervisor/shared-listeners.js';
 export { Supervisor } from './supervisor/supervisor.js';
+export { createOtlpExporter } from './telemetry/otlp-exporter.js';
+export { createTracer } from './telemetry/tracer.js';

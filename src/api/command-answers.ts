@@ -6,6 +6,7 @@
 import { ByteWriter, ERROR_REASONS, type Counter, type ErrorReason, type NodeId } from '../base/index.js';
 import { putFailed } from '../kv/index.js';
 import type { Timers } from '../ports/index.js';
+import type { CommandSpans } from './forwarding/command-spans.js';
 import type { ResultSink } from './gateway-port.js';
 import type { PendingTable } from './pending-table.js';
 
@@ -14,6 +15,7 @@ const ROOM_AGAIN = 0.8;
 
 export interface CommandAnswersDeps {
   readonly table: PendingTable;
+  readonly spans: CommandSpans | null;
   readonly timers: Timers;
   /** Counts commands that found no row in the table. */
   readonly overloaded: () => Counter;
@@ -61,6 +63,7 @@ export class CommandAnswers {
     const { table, release } = this.deps;
     const sink = table.sinkOf(row);
     const token = table.tokenOf(row);
+    this.deps.spans?.onAnswer(table.handleOf(row), bytes, start);
     release(row);
     sink.onResult(token, bytes, start, end);
     this.announceRoom();

@@ -8,6 +8,7 @@ import type { Host } from '../host/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import type { LeaderHints } from '../topology/index.js';
 import type { CommandAnswers } from './command-answers.js';
+import type { CommandSpans } from './forwarding/command-spans.js';
 import type { Forwarder } from './forwarding/forwarder.js';
 import { encodeHops } from './forwarding/hop-flags.js';
 import type { Relays } from './forwarding/relays.js';
@@ -26,6 +27,7 @@ export interface CommandRouterDeps {
   readonly metrics: GatewayMetrics;
   readonly table: PendingTable;
   readonly answers: CommandAnswers;
+  readonly spans: CommandSpans | null;
   readonly forwarder: Forwarder;
   readonly sessionForwards: SessionForwards;
   /** Gets the results of the replicas here. */
@@ -71,6 +73,7 @@ export class CommandRouter {
     const replica = host.replica(table.shardOf(row));
     if (replica === null || replica.accepts || !replica.servesAnyReads) return false;
     table.setLocal(row, nodeId);
+    this.deps.spans?.onSubmitted(handle, replica, flags);
     replica.submitRead(bytes, start, end, sink, handle, flags);
     return true;
   }
@@ -122,6 +125,7 @@ export class CommandRouter {
       return true;
     }
     const replica = host.replica(route.shard) as Replica;
+    this.deps.spans?.onSubmitted(handle, replica, flags);
     if (sessionForwards.isSessionNeedless(row)) {
       const plain = sessionForwards.withoutSession(row, bytes, start, end);
       replica.submitWrite(plain, 0, plain.length, sink, handle, flags);

@@ -1,6 +1,7 @@
 /** What the front ends (RESP and gRPC) know of the gateway and the cluster. Their tests use fakes. */
 import type { GroupId, MonoMs, NodeId, Slot, Term } from '../base/index.js';
 import type { PendingCounts } from './pending-counts.js';
+import type { Span } from '../ports/index.js';
 import type { ShardMap } from '../topology/index.js';
 
 /** Gets the results of submitted commands. `bytes[start, end)` is one result (kv/encoding/result.ts), valid during the call. */
@@ -24,7 +25,7 @@ export interface CommandGateway {
    * owns `slot`. Exactly one `sink.onResult(token, …)` follows, never from inside this call, by `deadline` at the
    * latest. Commands of one sink on one shard take effect in the order of the calls. `flags` (of reads alone) are those of
    * `readFlags`; a read that any replica may answer sees the writes called before it, and may see some that were called
-   * after it.
+   * after it. `span` is that of the client's request, if it is traced.
    */
   submit(
     slot: Slot,
@@ -35,6 +36,7 @@ export interface CommandGateway {
     sink: ResultSink,
     token: number,
     flags?: number,
+    span?: Span | null,
   ): void;
   /** The sink's connection is closed: its results are dropped. */
   forget(sink: ResultSink): void;

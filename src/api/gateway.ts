@@ -20,10 +20,11 @@ import {
 import { CommandFlag, consistencyOf, isInLog, maxStalenessMsOf, type CommandSink } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import { isClientWrite, isWriteOp } from '../kv/index.js';
-import type { Clock, Timers } from '../ports/index.js';
+import type { Clock, Timers, Span } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
 import { CommandAnswers } from './command-answers.js';
 import { CommandRouter } from './command-router.js';
+import { CommandSpans, shardAttributes } from './forwarding/command-spans.js';
 import { Forwarder, isSessionRefusal } from './forwarding/forwarder.js';
 import { NodeSession } from './forwarding/node-session.js';
 import type { Relays } from './forwarding/relays.js';
@@ -57,6 +58,8 @@ export interface GatewayDeps {
   readonly readOnlyReason: () => string | null;
   /** Grants the node's own session. */
   readonly sessions: SessionGrants;
+  /** Whether all nodes can read the context of a forwarded command. Absent: they can't. */
+  readonly maySendContext?: () => boolean;
 }
 
 export class Gateway implements CommandGateway, CommandSink {
@@ -65,6 +68,7 @@ export class Gateway implements CommandGateway, CommandSink {
   private readonly forwarder: Forwarder;
   private readonly sessionForwards: SessionForwards;
   private readonly router: CommandRouter;
+  private readonly spans: CommandSpans | null;
   private lastSweepMs: MonoMs = 0;
   private isPolling = false;
   private isStopped = false;
@@ -72,8 +76,11 @@ export class Gateway implements CommandGateway, CommandSink {
   constructor(private readonly deps: GatewayDeps) {
     const { table } = this;
     const { clock, timers, metrics } = deps;
+    const spans = deps.host.stages === null ? null : new CommandSpans(this, deps.host.stages);
+    this.spans = spans;
     this.answers = new CommandAnswers({
       table,
+      spans,
       timers,
       overloaded: () => metrics.overloaded('pending'),
       pendingBytesMax: deps.inflightBytesMax,
@@ -85,6 +92,7 @@ export class Gateway implements CommandGateway, CommandSink {
       mapVersion: () => deps.map().version,
       now: () => clock.monoMs(),
       sink: this,
+      contextOf: spans === null ? undefined : (handle, node, via) => this.contextOf(handle, node, via),
       firstBatch: deps.firstBatch,
       latency: metrics.forwardLatency,
       onLost: (handle, command, start, end) => this.onLost(handle, command, start, end),
@@ -107,6 +115,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.router = new CommandRouter({
       ...deps,
       table,
+      spans,
       answers: this.answers,
       forwarder: this.forwarder,
       sessionForwards: this.sessionForwards,
@@ -142,6 +151,7 @@ export class Gateway implements CommandGateway, CommandSink {
     sink: ResultSink,
     token: number,
     readFlags = 0,
+    span: Span | null = null,
   ): void {
     const { table, answers, router } = this;
     if (table.full) {
@@ -156,6 +166,7 @@ export class Gateway implements CommandGateway, CommandSink {
     const flags = isOfAnyAge ? asked : sink.unanswered.withOrder(asked, shard);
     const sequence = router.routeOf(shard).nextSequence();
     const handle = table.add(sink, token, shard, asked, deadline, sequence, end - start);
+    if (span !== null) this.spans?.add(handle, span.child('route', shardAttributes(shard)));
     if (!this.isPolling) this.startPolling();
     if (shard < 0) {
       answers.failSoon(handle, 'NOT_INITIALISED', 'this node does not know the shard map yet');
@@ -192,7 +203,13 @@ export class Gateway implements CommandGateway, CommandSink {
   private release(row: number): void {
     if (this.table.stateOf(row) === PendingState.sent) this.router.onSettled(row);
     this.sessionForwards.settle(row);
+    this.spans?.end(this.table.handleOf(row), 'CANCELLED');
     this.table.free(row);
+  }
+
+  private contextOf(handle: number, node: NodeId, via: NodeId): string {
+    const context = this.spans?.onForwarded(handle, node, via) ?? '';
+    return context !== '' && this.deps.maySendContext?.() === true ? context : '';
   }
 
   // ---- CommandSink: answers of replicas and peers --------------------------------------------------------------
@@ -223,6 +240,7 @@ export class Gateway implements CommandGateway, CommandSink {
     const { table, isStopped } = this;
     const row = table.rowOf(handle);
     if (row < 0) return;
+    this.spans?.onAttemptFailed(handle, reason);
     if (table.targetOf(row) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
     // Only the front end can repeat after STALE_MAP: it chose the shard, by the map that is out of date.
     const mayRepeat =
@@ -244,6 +262,7 @@ export class Gateway implements CommandGateway, CommandSink {
       return;
     }
     this.deps.metrics.forwardFailures('link_lost').inc();
+    this.spans?.onAttemptFailed(handle, 'OUTCOME_UNKNOWN');
     if (this.sessionForwards.repeat(handle, command, start, end)) return;
     router.reroute(router.routeOf(table.shardOf(row)));
     router.onMayHaveRun(row);

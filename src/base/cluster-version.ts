@@ -86,6 +86,9 @@ export const REPLICA_CHECKS_SINCE = 6;
 /** From this version on the meta group counts the processes of one server as one node (docs/decisions/0053-processes.md). */
 export const MACHINES_SINCE = 6;
 
+/** From this version on a forwarded command may have the context of its request (docs/decisions/0066-traces.md). */
+export const REQUEST_CONTEXT_SINCE = 6;
+
 export function knowsVersion(range: VersionRange, version: number): boolean {
   return range.min <= version && version <= range.max;
 }

@@ -57,6 +57,7 @@ export class EntryApplier implements EntryResults {
 
   add(entries: readonly Entry[]): void {
     for (const entry of entries) this.queue.push(entry);
+    if (entries.length > 0) this.host.stages?.onCommitted(this.replica);
   }
 
   /** A snapshot up to this index has replaced the state. */
@@ -141,6 +142,7 @@ export class EntryApplier implements EntryResults {
     const beganMs = host.clock.monoMs();
     if (entry.kind === EntryKind.normal) {
       this.batch = batch;
+      if (batch !== null) host.stages?.onRunning();
       replica.machine.apply(index, term, data, batch === null ? null : this);
       this.batch = null;
     } else {

@@ -5,6 +5,7 @@ import type { Message } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
 import type { GroupMetrics } from './group-metrics.js';
 import type { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
+import type { CommandStages } from './writes/command-stages.js';
 
 export interface HostServices {
   readonly nodeId: NodeId;
@@ -15,6 +16,8 @@ export interface HostServices {
   /** The limits that all snapshot streams of the node share. */
   readonly snapshotTraffic: SnapshotTraffic;
   readonly observer: ReplicaObserver | null;
+  /** Null on a node without tracing. */
+  readonly stages: CommandStages | null;
   readonly fatal: Fatal;
   /** This node's wall clock, or the median of the peers' clocks when this one is ahead of it. */
   trustedWallMs(): WallMs;

@@ -16,3 +16,4 @@ export type { CommandSink } from './command-sink.js';
 export { SnapshotReceiver, snapshotMessage, type SnapshotOffer } from './snapshots/snapshot-receiver.js';
 export type { StreamStatus } from './snapshots/snapshot-streams.js';
 export { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
+export { CommandStages, type FollowedCommand } from './writes/command-stages.js';

@@ -20,8 +20,17 @@ import {
   type GroupMetrics,
   type Replica,
   type ReplicaHost,
+  CommandStages,
 } from '../group/index.js';
-import type { Clock, Logger, PeerChannel, PeerNetwork, ReplicaObserver, Timers } from '../ports/index.js';
+import type {
+  Clock,
+  Logger,
+  PeerChannel,
+  PeerNetwork,
+  ReplicaObserver,
+  Timers,
+  Tracer,
+} from '../ports/index.js';
 import type { Message, RoleChange } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
 import { CheckpointQueue } from './checkpoint-queue.js';
@@ -65,6 +74,7 @@ export interface HostOptions {
   readonly checkpoints: CheckpointStore;
   readonly peers: PeerNetwork;
   readonly observer: ReplicaObserver | null;
+  readonly tracer?: Tracer;
   readonly fatal: Fatal;
   /** The node on which a replica lives by the shard map; 0 when it is not known. */
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId;
@@ -92,6 +102,7 @@ export class Host implements ReplicaHost {
   readonly store: LogStore;
   readonly checkpoints: CheckpointStore;
   readonly metrics: GroupMetrics;
+  readonly stages: CommandStages | null;
   readonly observer: ReplicaObserver | null;
   readonly fatal: Fatal;
   readonly clockOffsets: ClockOffsets;
@@ -121,6 +132,8 @@ export class Host implements ReplicaHost {
     this.store = store;
     this.checkpoints = options.checkpoints;
     this.observer = options.observer;
+    this.stages =
+      options.tracer === undefined ? null : new CommandStages(options.clock, (run) => this.whenDurable(run));
     this.fatal = options.fatal;
     this.metrics = createGroupMetrics(metrics);
     const hostMetrics = createHostMetrics({ ...options, replicas, clockOffsets: this.clockOffsets });
@@ -152,6 +165,7 @@ export class Host implements ReplicaHost {
       store,
       quiescence: this.quiescence,
       droppedMessages: this.droppedMessages,
+      stages: this.stages,
       onHeader: (from, header) => this.onHeader(from, header),
       refusalToLead: () => this.refusalToLead,
       onUnknownReplica: options.onUnknownReplica,

@@ -7,7 +7,7 @@
  */
 import { BoundedQueue, must, type GroupId, type NodeId } from '../base/index.js';
 import { decodeRaftFrame, MalformedFrame, type RaftFrameHeader } from '../codec/index.js';
-import type { Replica } from '../group/index.js';
+import type { Replica, CommandStages } from '../group/index.js';
 import { areLarge, totalBytes, type Message } from '../raft/index.js';
 import type { LogStore } from '../storage/index.js';
 import type { DroppedMessages } from './dropped-messages.js';
@@ -31,6 +31,7 @@ export interface MessageInboxDeps {
   readonly store: LogStore;
   readonly quiescence: HostQuiescence;
   readonly droppedMessages: DroppedMessages;
+  readonly stages: CommandStages | null;
   /** Called for each frame, before its messages. */
   readonly onHeader: (from: NodeId, header: RaftFrameHeader) => void;
   /** Why this node accepts no leadership now; null when it does. */
@@ -108,6 +109,7 @@ export class MessageInbox {
     else {
       const problem = this.refusalOf(replica, from, header, message) ?? replica.step(message);
       if (problem !== 'taken') this.deps.droppedMessages.note(from, problem, group, message);
+      else this.deps.stages?.onMessage(replica, from, message);
     }
   }
 

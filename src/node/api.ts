@@ -22,6 +22,7 @@ import type {
   RpcServer,
   StreamListeners,
   Timers,
+  Tracer,
 } from '../ports/index.js';
 import type { ExamineCluster } from '../api/index.js';
 import type { ChangeSubscriptions, StreamStatus } from '../group/index.js';
@@ -61,6 +62,8 @@ export interface NodePorts {
   readonly readProcess: ReadProcess;
   /** The judgement of `quorate doctor`, for the HTTP API. Only a server has it. */
   readonly examineCluster?: ExamineCluster;
+  /** Absent without `tracing.endpoint`. */
+  readonly tracer?: Tracer;
   readonly fatal: Fatal;
   readonly observer: ReplicaObserver | null;
 }

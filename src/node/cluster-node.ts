@@ -124,6 +124,10 @@ export class ClusterNode {
     const { clock, logger, metrics, peers } = ports;
     const view = new ClusterView(options.state, (state) => this.onMap(state));
     ports.observer?.onMap(nodeId, view.map);
+    ports.tracer?.describeNode({
+      'service.instance.id': `${options.clusterId}-${nodeId}`,
+      'quorate.node': nodeId,
+    });
     const host = this.createHost(view);
     const calls = new NodeCalls({ host, view, client: ports.controlClient });
     const leaderOf = (group: GroupId): NodeId => this.leaderOf(group);

@@ -27,3 +27,4 @@ export type * from './process.js';
 export * from './state-machine.js';
 export type * from './calls/verify-calls.js';
 export * from './observer.js';
+export type * from './tracing.js';

@@ -12,10 +12,12 @@ import {
   createLuaEngine,
   createMemoryStorage,
   createNodeControlClient,
+  createOtlpExporter,
   createSystemEntropy,
   createTcpPeers,
   createTcpStreams,
   levelColdDisks,
+  createTracer,
   levelStores,
   lz4Compressor,
   machineMemoryBytes,
@@ -96,6 +98,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
   const { clock, timers, logger, fatal, metrics, renderMetrics, tls } = deps;
   const plan = memoryPlan(settings.memory.max);
   const isInMemory = settings.storage === 'memory';
+  const { tracing } = settings;
   const entropy = createSystemEntropy();
   const openFiles = openFilesPlan(openFilesLimit());
   const clients = new ClientSockets({
@@ -172,6 +175,15 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
             folder: settings.audit.folder || `${settings.data}/audit`,
           }),
     readProcess: readProcessFigures,
+    ...(tracing.endpoint === ''
+      ? {}
+      : {
+          tracer: createTracer(tracing, {
+            ...deps,
+            entropy,
+            exportSpans: createOtlpExporter(tracing, clock),
+          }),
+        }),
     fatal,
     observer: null,
   };

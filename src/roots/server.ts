@@ -231,7 +231,8 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
         tls.stop();
         stopSampling();
         ports.controlClient.close();
-        done(true);
+        if (ports.tracer === undefined) done(true);
+        else ports.tracer.flush(() => done(true));
       });
     },
   };

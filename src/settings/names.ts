@@ -145,6 +145,26 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'audit.folder': tuning('text', 'DIR', 'folder of the audit trail (default: audit in the data directory)'),
   'audit.fileBytesMax': tuning('integer', 'BYTES', 'size at which a file of the audit trail is rotated'),
   'audit.filesKept': tuning('integer', 'COUNT', 'rotated files of each kind that are kept'),
+  'tracing.endpoint': everyday(
+    'text',
+    'URL',
+    'OpenTelemetry collector that gets traces by OTLP over HTTP, such as http://collector:4318',
+  ),
+  'tracing.headersFile': tuning(
+    'text',
+    'FILE',
+    'headers for the collector, such as a token: a line NAME: VALUE for each',
+  ),
+  'tracing.sampleRatio': tuning(
+    'number',
+    'RATIO',
+    'share of the requests without a traceparent that is traced',
+  ),
+  'tracing.requestsPerSecondMax': tuning(
+    'integer',
+    'COUNT',
+    'requests of clients that this node traces in a second',
+  ),
   'raft.tickMs': tuning('integer', 'MS', "length of a tick, Raft's unit of time"),
   'raft.electionTicks': tuning('integer', 'TICKS', 'ticks without a leader before an election'),
   'raft.heartbeatTicks': tuning('integer', 'TICKS', 'ticks between heartbeats'),

@@ -148,6 +148,21 @@ export const nodeSettingsSchema = z.strictObject({
       filesKept: z.int().min(1).max(1000).default(4),
     })
     .prefault({}),
+  tracing: z
+    .strictObject({
+      /** Empty: nothing is traced. It has no password, since settings are logged and stored. */
+      endpoint: z
+        .string()
+        .refine(
+          (text) => text === '' || (/^https?:\/\/[^/@]+(\/|$)/.test(text) && z.url().safeParse(text).success),
+          'expected a URL without a password, such as http://collector:4318; credentials go into tracing.headersFile',
+        )
+        .default(''),
+      headersFile: z.string().default(''),
+      sampleRatio: z.number().min(0).max(1).default(0.001),
+      requestsPerSecondMax: z.int().min(1).max(10_000).default(100),
+    })
+    .prefault({}),
   raft: z
     .strictObject({
       tickMs: z.int().min(5).max(10_000).default(50),

@@ -74,12 +74,18 @@ export function cacheMethods(logIn: LogIn): [string, Method][] {
 function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMethod): void {
   readRequest(call, call.origin.messageBytesMax, (request) => {
     let isAnswered = false;
-    const cancel = cache.unary(method, request, timeToAnswerMs(call), (failure, response) => {
-      isAnswered = true;
-      if (failure !== null) fail(call, failure);
-      else if (response === null) call.finish(status.INTERNAL, 'no answer');
-      else call.answer(response);
-    });
+    const cancel = cache.unary(
+      method,
+      request,
+      timeToAnswerMs(call),
+      (failure, response) => {
+        isAnswered = true;
+        if (failure !== null) fail(call, failure);
+        else if (response === null) call.finish(status.INTERNAL, 'no answer');
+        else call.answer(response);
+      },
+      call.header('traceparent'),
+    );
     return () => {
       if (!isAnswered) cancel();
     };

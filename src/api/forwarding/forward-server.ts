@@ -7,11 +7,12 @@
  */
 import { ByteWriter, copyBytes, type ErrorReason, type GroupId, type NodeId } from '../../base/index.js';
 import { ForwardResponseWriter } from '../../codec/index.js';
-import { isInLog, type CommandSink } from '../../group/index.js';
+import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { isWriteOp, putFailed } from '../../kv/index.js';
-import type { Timers } from '../../ports/index.js';
+import type { Timers, Tracer } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
+import { CommandSpans, shardAttributes } from './command-spans.js';
 import { decodeHops, hopCountOf } from './hop-flags.js';
 import { firstHop, type Relays } from './relays.js';
 
@@ -32,6 +33,7 @@ export interface ForwardServerDeps {
   readonly relays: Relays;
   readonly timers: Timers;
   readonly metrics: GatewayMetrics;
+  readonly tracer?: Tracer | undefined;
   readonly mapVersion: () => number;
   /** The leader of a group as far as this node knows, or 0. */
   readonly leaderOf: (group: GroupId) => NodeId;
@@ -49,19 +51,25 @@ class PeerAnswers implements CommandSink {
   heldBytes = 0;
   /** The link broke: a new process of the node may use the same ids for other commands, so they are not sent any more. */
   dead = false;
+  readonly spans: CommandSpans | null;
 
   constructor(
     readonly node: NodeId,
     /** The relay, or 0. */
     readonly via: NodeId,
     private readonly server: ForwardServer,
-  ) {}
+    stages: CommandStages | null,
+  ) {
+    this.spans = stages === null ? null : new CommandSpans(this, stages);
+  }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
+    this.spans?.onAnswer(token, bytes, start);
     this.add(this.settle(token), bytes, start, end);
   }
 
   onRefused(token: number, reason: ErrorReason, leaderNode: NodeId): void {
+    this.spans?.end(token, reason);
     this.refuse(this.settle(token), reason, leaderNode);
   }
 
@@ -134,7 +142,7 @@ export class ForwardServer {
 
   constructor(private readonly deps: ForwardServerDeps) {}
 
-  /** `via`: the relay that passed the request on; 0: it came directly. */
+  /** `via`: the relay that passed the request on; 0: it came directly. `context`: see forward-frame.ts. */
   onRequest(
     from: NodeId,
     via: NodeId,
@@ -145,10 +153,14 @@ export class ForwardServer {
     bytes: Uint8Array,
     start: number,
     end: number,
+    context = '',
   ): void {
     const answers = this.answersOf(from, via);
+    const span =
+      context === '' ? null : (this.deps.tracer?.beginForwarded(context, shardAttributes(shard)) ?? null);
     const refusal = this.refusalOf(shard, hops, remainingMs, bytes, start, end, answers);
     if (refusal !== null) {
+      span?.end(refusal);
       answers.refuse(id, refusal, this.deps.leaderOf(shard));
       return;
     }
@@ -156,6 +168,10 @@ export class ForwardServer {
     if (replica === null) return;
     const token = answers.take(id, end - start);
     const flags = decodeHops(hops, isWriteOp(bytes[start] as number));
+    if (span !== null) {
+      answers.spans?.add(token, span);
+      answers.spans?.onSubmitted(token, replica, flags);
+    }
     if (isInLog(flags)) replica.submitWrite(bytes, start, end, answers, token, flags);
     else replica.submitRead(bytes, start, end, answers, token, flags);
   }
@@ -244,7 +260,7 @@ export class ForwardServer {
     const key = via * VIA_FACTOR + node;
     let answers = this.answers.get(key);
     if (answers === undefined) {
-      answers = new PeerAnswers(node, via, this);
+      answers = new PeerAnswers(node, via, this, this.deps.host.stages);
       this.answers.set(key, answers);
     }
     return answers;

@@ -62,6 +62,8 @@ export interface ForwarderDeps {
   readonly latency: Histogram;
   /** The first batch gets the number after this one. */
   readonly firstBatch: number;
+  /** Called for each command that is sent: returns the context of its request, or ''. Absent: no command has one. */
+  readonly contextOf?: ((handle: number, node: NodeId, via: NodeId) => string) | undefined;
   /** Gets results and refusals by handle. */
   readonly sink: CommandSink;
   /** The link broke before the command was answered. */
@@ -116,7 +118,8 @@ export class Forwarder {
     const batch = outbox.batch ?? this.openBatch(outbox, node, via);
     const position = batch.handles.length;
     const id = batch.number * BATCH_COMMANDS_MAX + position;
-    outbox.writer.add(id, shard, hops, deadline - this.deps.now(), command, start, end);
+    const context = this.deps.contextOf?.(handle, node, via) ?? '';
+    outbox.writer.add(id, shard, hops, deadline - this.deps.now(), command, start, end, context);
     batch.handles.push(handle);
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);
     batch.unanswered++;

@@ -5,6 +5,7 @@
  * Invariants. No operation is submitted before the whole request was read and found well-formed. The response fits into
  * one message: values that do not fit are answered with `TOO_LARGE`, one by one.
  */
+import type { Span } from '../../ports/index.js';
 import type { AuditEvent } from '../access/index.js';
 import {
   ByteReader,
@@ -79,7 +80,9 @@ export class BatchCall implements ResultSink {
   private startedMs: MonoMs = 0;
   private deadline: MonoMs = 0;
   private readFlags = 0;
-  private traceParent = '';
+  /** That of the call's metadata, unless the request's header has one. */
+  traceParent = '';
+  private span: Span | null = null;
   private isOver = false;
 
   constructor(
@@ -172,7 +175,8 @@ export class BatchCall implements ResultSink {
   /** Checks the call as a whole; false when it was refused. */
   private begin(header: RequestHeader, count: number, callMs: number): boolean {
     const { deps } = this;
-    this.traceParent = header.traceParent;
+    this.traceParent = header.traceParent || this.traceParent;
+    this.span = deps.tracer?.beginRequest('grpc', this.method, this.traceParent) ?? null;
     this.deadline = deadlineOf(deps, header, this.startedMs, callMs);
     this.readFlags = readFlagsOf(header);
     const refusal = refusalOfHeader(header, true);
@@ -191,7 +195,17 @@ export class BatchCall implements ResultSink {
     const { gateway, scratch } = this.deps;
     const token = this.commands.size;
     this.commands.set(token, items);
-    gateway.submit(slot, scratch.buffer, 0, scratch.length, this.deadline, this, token, this.readFlags);
+    gateway.submit(
+      slot,
+      scratch.buffer,
+      0,
+      scratch.length,
+      this.deadline,
+      this,
+      token,
+      this.readFlags,
+      this.span,
+    );
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
@@ -254,6 +268,7 @@ export class BatchCall implements ResultSink {
     deps.metrics.bytesOut.inc(bytes.length);
     this.end();
     this.reply(null, bytes);
+    this.span?.endWithReply(null);
   }
 
   /** The client cancelled the call. Writes that were submitted may still take effect; their results are dropped. */
@@ -261,6 +276,7 @@ export class BatchCall implements ResultSink {
     if (this.isOver) return;
     for (const { audited } of this.items) this.guard.record(audited, 'OUTCOME_UNKNOWN');
     this.deps.gateway.forget(this);
+    this.span?.end('CANCELLED');
     this.end();
   }
 
@@ -268,6 +284,7 @@ export class BatchCall implements ResultSink {
     this.deps.logFailure(this.method, reason, message, this.traceParent);
     this.end();
     this.reply(this.deps.encoder.callFailure(reason, message), null);
+    this.span?.endWithReply(reason);
   }
 
   private end(): void {

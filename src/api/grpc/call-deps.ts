@@ -2,7 +2,7 @@
 import type { ByteWriter, ErrorReason, MonoMs } from '../../base/index.js';
 import type { RequestHeader } from '../../codec/cache/index.js';
 import type { SessionFieldsSlot } from '../../kv/index.js';
-import type { Clock } from '../../ports/index.js';
+import type { Clock, Tracer } from '../../ports/index.js';
 import type { Login } from '../access/index.js';
 import type { ClusterDirectory, CommandGateway } from '../gateway-port.js';
 import type { GrpcMetrics } from './metrics.js';
@@ -36,6 +36,7 @@ export interface CallDeps {
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
   readonly limits: GrpcLimits;
+  readonly tracer: Tracer | null;
   readonly metrics: GrpcMetrics;
   readonly encoder: OutcomeEncoder;
   /** Where the next command is encoded; valid until the next operation. */

@@ -23,7 +23,7 @@ import {
   type OperationKind,
 } from '../../codec/cache/index.js';
 import type { SessionGrant } from '../../kv/index.js';
-import type { MessageStream, MessageStreamHandler } from '../../ports/index.js';
+import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import type { ResultSink } from '../gateway-port.js';
 import { PendingCounts } from '../pending-counts.js';
 import { StreamFlowControl, UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
@@ -84,6 +84,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private readonly shardOperations = new Map<number, ShardOperation>();
   /** The keys of some unanswered operations, by token, while the slow log asks for them. */
   private readonly slowKeys = new Map<number, Uint8Array>();
+  /** The spans of the operations that are traced, by token. */
+  private readonly spans = new Map<number, Span>();
+  /** See `MessageStream.span`. */
+  private readonly requestSpan: Span | null | undefined;
   private readonly onLoginEnded = (): void => this.closeWhenIdle();
 
   // From the header of the message that is being read.
@@ -102,6 +106,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     private readonly guard: OperationGuard,
   ) {
     guard.streams.add(this.onLoginEnded);
+    this.requestSpan = stream.span;
     const { turns, gateway, clock, limits } = deps;
     this.flow = new StreamFlowControl(
       { stream, owner: this, turns, gateway, clock },
@@ -215,7 +220,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     scratch.reset();
     const ofShard = isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard) : null;
     const refusal = this.refusal ?? (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
+    const span = this.beginSpan();
     if (refusal !== null) {
+      span?.endWithReply(refusal.reason);
       outcome.refuse(refusal);
       return this.answer(reader.id, reader.kind, NO_SHARD, this.nowMs);
     }
@@ -233,7 +240,25 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     }
     if (deps.slowLog.remembersKeys(this.nowMs))
       this.slowKeys.set(token, copyBytes(reader.bytes, reader.keyStart, reader.keyEnd));
-    gateway.submit(slot, scratch.buffer, 0, scratch.length, this.deadline, this, token, this.readFlags);
+    if (span !== null) this.spans.set(token, span);
+    const parent = span ?? this.requestSpan;
+    gateway.submit(
+      slot,
+      scratch.buffer,
+      0,
+      scratch.length,
+      this.deadline,
+      this,
+      token,
+      this.readFlags,
+      parent,
+    );
+  }
+
+  private beginSpan(): Span | null {
+    const { tracer } = this.deps;
+    if (tracer === null || this.requestSpan !== undefined) return null;
+    return tracer.beginRequest('grpc', OPERATION_NAMES[this.reader.kind], this.reader.header.traceParent);
   }
 
   private encodeOfKey(): Refusal | null {
@@ -276,6 +301,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const key = this.slowKeys.size === 0 ? null : (this.slowKeys.get(token) ?? null);
     if (key !== null) this.slowKeys.delete(token);
     this.answer(operations.idOf(token), kind, operations.shardOf(token), operations.startedMsOf(token), key);
+    if (this.spans.size === 0) return;
+    this.spans.get(token)?.endWithReply(deps.outcome.failure);
+    this.spans.delete(token);
   }
 
   /** Adds the outcome at hand (`deps.outcome`) to the response. */
@@ -358,6 +386,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.shardOperations.clear();
     this.guard.streams.delete(this.onLoginEnded);
     this.deps.gateway.forget(this);
+    for (const span of this.spans.values()) span.end('CANCELLED');
+    this.spans.clear();
     this.operations = new PendingOperations();
     this.inbox = [];
     this.isInMessage = false;

@@ -11,6 +11,7 @@ import type {
   MessageStream,
   MessageStreamHandler,
   Timers,
+  Tracer,
 } from '../../ports/index.js';
 import type { ClusterDirectory, CommandGateway } from '../gateway-port.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../limits.js';
@@ -36,6 +37,7 @@ export interface CacheServerDeps {
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
   readonly limits: GrpcLimits;
+  readonly tracer?: Tracer;
   readonly sessions: SessionGrants;
   readonly slowLog: SlowOperationLog;
   readonly changes: WatchesDeps['changes'];
@@ -70,6 +72,7 @@ class Server implements CacheServer, PipelineDeps {
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
   readonly limits: GrpcLimits;
+  readonly tracer: Tracer | null;
   readonly encoder: OutcomeEncoder;
   readonly slowLog: SlowOperationLog;
   readonly metrics: GrpcMetrics;
@@ -92,6 +95,7 @@ class Server implements CacheServer, PipelineDeps {
     this.clock = deps.clock;
     this.limits = deps.limits;
     this.slowLog = deps.slowLog;
+    this.tracer = deps.tracer ?? null;
     this.encoder = new OutcomeEncoder(directory);
     this.metrics = new GrpcMetrics(deps.metrics, () => this.pendingCount);
     this.turns = new StreamTurns({ gateway, timers, afterTurn: () => this.shrinkScratch() });
@@ -112,7 +116,8 @@ class Server implements CacheServer, PipelineDeps {
 
   handlerFor(guard: OperationGuard): CacheHandler {
     return {
-      unary: (method, request, deadlineMs, answer) => this.unary(guard, method, request, deadlineMs, answer),
+      unary: (method, request, deadlineMs, answer, traceParent = '') =>
+        this.unary(guard, method, request, deadlineMs, answer, traceParent),
       pipeline: (stream) => this.pipeline(guard, stream),
       watch: (stream) => this.watches.open(stream, guard),
       watchShardMap: (request, stream) => this.watchShardMap(guard, request, stream),
@@ -125,6 +130,7 @@ class Server implements CacheServer, PipelineDeps {
     request: Uint8Array,
     deadlineMs: number,
     answer: Answer,
+    traceParent: string,
   ): () => void {
     this.metrics.bytesIn.inc(request.length);
     if (this.onAllClosed !== null) {
@@ -146,6 +152,7 @@ class Server implements CacheServer, PipelineDeps {
       method === 'BatchGet' || method === 'BatchWrite'
         ? new BatchCall(this, guard, method, answer, onOver)
         : new SingleCall(this, guard, method, answer, onOver);
+    call.traceParent = traceParent;
     this.calls.add(call);
     try {
       call.start(request, deadlineMs);

@@ -14,7 +14,7 @@ import {
   type RequestHeader,
 } from '../../codec/cache/index.js';
 import { putSessionFields } from '../../kv/index.js';
-import type { CacheFailure, CacheUnaryMethod } from '../../ports/index.js';
+import type { CacheFailure, CacheUnaryMethod, Span } from '../../ports/index.js';
 import type { ResultSink } from '../gateway-port.js';
 import { PendingCounts } from '../pending-counts.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';
@@ -143,7 +143,9 @@ export class SingleCall implements ResultSink {
   private kind: OperationKind = OperationKind.none;
   private flags = 0;
   private key: Uint8Array | null = null;
-  private traceParent = '';
+  /** That of the call's metadata, unless the request's header has one. */
+  traceParent = '';
+  private span: Span | null = null;
   private isOver = false;
   private audited: AuditEvent | null = null;
 
@@ -168,7 +170,8 @@ export class SingleCall implements ResultSink {
     this.kind = fields.kind;
     this.key = key;
     this.flags = resultFlags(fields);
-    this.traceParent = header.traceParent;
+    this.traceParent = header.traceParent || this.traceParent;
+    this.span = deps.tracer?.beginRequest('grpc', this.method, this.traceParent) ?? null;
     const headerRefusal = refusalOfHeader(header, false);
     if (headerRefusal !== null) return this.fail(headerRefusal.reason, headerRefusal.message);
     if (callMs <= 0) return this.fail('DEADLINE_EXCEEDED', 'the call came after its deadline');
@@ -198,7 +201,17 @@ export class SingleCall implements ResultSink {
     const slot = slotOfKey(key);
     this.shard = deps.gateway.shardOf(slot);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
-    deps.gateway.submit(slot, scratch.buffer, 0, scratch.length, deadline, this, 0, readFlagsOf(header));
+    deps.gateway.submit(
+      slot,
+      scratch.buffer,
+      0,
+      scratch.length,
+      deadline,
+      this,
+      0,
+      readFlagsOf(header),
+      this.span,
+    );
   }
 
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
@@ -217,6 +230,7 @@ export class SingleCall implements ResultSink {
     deps.metrics.bytesOut.inc(response.length);
     this.end();
     this.reply(null, response);
+    this.span?.endWithReply(null);
   }
 
   /** The client cancelled the call. A write that was submitted may still take effect; its result is dropped. */
@@ -224,6 +238,7 @@ export class SingleCall implements ResultSink {
     if (this.isOver) return;
     this.guard.record(this.audited, 'OUTCOME_UNKNOWN');
     this.deps.gateway.forget(this);
+    this.span?.end('CANCELLED');
     this.end();
   }
 
@@ -233,6 +248,7 @@ export class SingleCall implements ResultSink {
     deps.logFailure(this.method, reason, message, this.traceParent);
     this.end();
     this.reply(deps.encoder.callFailure(reason, message, this.shard, leader), null);
+    this.span?.endWithReply(reason);
   }
 
   private count(failure: ErrorReason | null, found: boolean): void {

@@ -12,6 +12,7 @@ import type {
   HttpListeners,
   Logger,
   Timers,
+  Tracer,
 } from '../../ports/index.js';
 import type { GrpcLimits } from '../grpc/index.js';
 
@@ -49,6 +50,7 @@ export interface HttpApiDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
+  readonly tracer?: Tracer;
   readonly http: Pick<HttpListeners, 'readConsoleFile'>;
   readonly limits: GrpcLimits;
   readonly exposure: ApiExposure;

@@ -24,7 +24,7 @@ import type { RouteCall } from './route.js';
 /** Other nodes that are asked at the same time. */
 const ASKED_AT_ONCE = 64;
 
-export type Caller = Pick<RouteCall, 'deps' | 'session' | 'request'>;
+export type Caller = Pick<RouteCall, 'deps' | 'session' | 'request'> & Partial<Pick<RouteCall, 'span'>>;
 
 /** Throws unless the user has the right, and its quota allows another request. */
 export function demand(session: ApiSession, act: Act): void {
@@ -85,7 +85,7 @@ export class CacheStream {
   private readonly timers: Timers;
 
   constructor(
-    { deps, session, request }: Caller,
+    { deps, session, request, span = null }: Caller,
     method: 'pipeline' | 'watch',
     message: Uint8Array,
     listener: StreamListener,
@@ -94,6 +94,7 @@ export class CacheStream {
     this.timers.soon(() => {
       this.handler = session.cache[method]({
         remoteAddress: request.caller.address,
+        span,
         write: (bytes) => !this.isClosed && listener.onMessage(bytes),
         bufferedBytes: () => 0,
         pause: () => undefined,

@@ -1,6 +1,6 @@
 /** A route of the HTTP API. One description serves to check its requests and to write the OpenAPI document. */
 import type { JsonSchema } from '../../base/protobuf/index.js';
-import type { HttpRequest, HttpResponse } from '../../ports/index.js';
+import type { HttpRequest, HttpResponse, Span } from '../../ports/index.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 
 export interface Route {
@@ -35,6 +35,8 @@ export interface RouteCall {
   readonly deps: HttpApiDeps;
   readonly request: HttpRequest;
   readonly session: ApiSession;
+  /** Null if the request is not traced. */
+  readonly span: Span | null;
   readonly key: Uint8Array;
   readonly query: object;
   readonly body: object;

@@ -8,7 +8,7 @@
  *   5. The route calls the same handlers as gRPC does, which check rights and quotas.
  */
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
-import type { HttpRequest, HttpResponse } from '../../ports/index.js';
+import type { HttpRequest, HttpResponse, Span } from '../../ports/index.js';
 import { fromBase64, fromPercentEncoding } from './bytes-text.js';
 import { ConsolePages } from './console-pages.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
@@ -85,9 +85,31 @@ export class HttpApi {
 
     const session = await this.logIn(request);
     refuseFor(refusalOfHost(request, session.login, deps.exposure));
+    // A stream of events has no end, and so no span.
+    const isTraced = route.tag === 'Keys' && route.responses[200]?.body !== 'events';
+    const name = `${route.method} ${route.path}`;
+    const span =
+      (isTraced ? deps.tracer?.beginRequest('http', name, request.header('traceparent')) : null) ?? null;
+    try {
+      const response = await this.run(route, request, session, span);
+      span?.endWithReply(null);
+      return response;
+    } catch (error) {
+      span?.endWithReply(QuorateError.is(error) ? error.code : 'INTERNAL');
+      throw error;
+    }
+  }
+
+  private async run(
+    route: Route,
+    request: HttpRequest,
+    session: ApiSession,
+    span: Span | null,
+  ): Promise<HttpResponse | null> {
+    const { deps } = this;
     const query = readQuery(route.query ?? NO_QUERY, request.query);
-    const key = keyOf(route, path, query);
-    return route.serve({ deps, request, session, key, query, body: await this.bodyOf(route, request) });
+    const key = keyOf(route, request.path, query);
+    return route.serve({ deps, request, session, span, key, query, body: await this.bodyOf(route, request) });
   }
 
   private logIn(request: HttpRequest): Promise<ApiSession> {

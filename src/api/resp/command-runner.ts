@@ -5,6 +5,7 @@
  * shards through the gateway; their results come back by token, and `replies` puts the replies in the order of the
  * commands.
  */
+import type { Tracer } from '../../ports/index.js';
 import {
   assert,
   Consistency,
@@ -22,6 +23,7 @@ import type { ResultSink } from '../gateway-port.js';
 import { PendingCounts } from '../pending-counts.js';
 import { ClientAccess } from './access/client-access.js';
 import { CommandObserver } from './statistics/command-observer.js';
+import { RequestSpans } from './statistics/request-spans.js';
 import { ShardAccess } from './commands/command-table.js';
 import { isWord } from './dispatch/arguments.js';
 import { ClientState } from './dispatch/client-state.js';
@@ -54,6 +56,7 @@ export interface CommandRunnerDeps extends CommandServer, ReplyQueueDeps {
   readonly limits: CommandServer['limits'] &
     ReplyQueueDeps['limits'] & { readonly requestTimeoutMs: number; readonly commandBytesMax: number };
   readonly transactions: TransactionBuilder;
+  readonly tracer: Tracer | null;
   /** Memory for commands that are not complete yet, or wait for an EXEC. */
   readonly input: InputBudget;
 }
@@ -100,6 +103,7 @@ export class CommandRunner
   private isExpelled = false;
   private readonly deferred: Deferred[] = [];
   private readonly observer: CommandObserver;
+  private readonly spans: RequestSpans | null;
 
   // These describe the command that is being run.
   private row = UNKNOWN_ROW;
@@ -115,7 +119,9 @@ export class CommandRunner
   ) {
     super();
     this.login = new ClientAccess(server, this, source.remoteAddress, source.subject);
+    this.spans = server.tracer === null ? null : new RequestSpans(server.tracer);
     this.observer = new CommandObserver({
+      spans: this.spans,
       server,
       args,
       client: this.client,
@@ -286,6 +292,7 @@ export class CommandRunner
         this,
         replies.addPart(),
         this.flags,
+        this.spans?.current,
       );
     }
     if (partCount === 0) this.onResult(replies.addPart(), OK_RESULT, 0, OK_RESULT.length);
@@ -311,6 +318,7 @@ export class CommandRunner
     if (!this.replies.hasReadsToResend) return true;
     this.startClock();
     this.flags = readFlags(Consistency.linearizable);
+    if (this.spans !== null) this.spans.current = null;
     this.replies.resendReads(this);
     return !this.replies.isStuck(this.nowMs, this.server.limits.requestTimeoutMs);
   }
@@ -323,6 +331,7 @@ export class CommandRunner
     this.client.isClosed = true;
     this.login.close();
     this.server.gateway.forget(this);
+    this.spans?.close();
     this.server.monitors.remove(this);
     this.replies = new ReplyQueue(this.server, this.observer);
   }
@@ -353,6 +362,7 @@ export class CommandRunner
   private addCommand(keys: number, bytes: number): number {
     const sequence = this.replies.addCommand(this.row, this.client.replyForm, keys, bytes, this.nowMs);
     this.observer.onSent(sequence, this.nowMs);
+    this.spans?.begin(sequence, this.lastCommand);
     return sequence;
   }
 
@@ -368,7 +378,17 @@ export class CommandRunner
 
   private submitScratch(slot: Slot, token: number): void {
     const { gateway, scratch } = this.server;
-    gateway.submit(slot, scratch.buffer, 0, scratch.length, this.deadline, this, token, this.flags);
+    gateway.submit(
+      slot,
+      scratch.buffer,
+      0,
+      scratch.length,
+      this.deadline,
+      this,
+      token,
+      this.flags,
+      this.spans?.current,
+    );
   }
 
   resend(sequence: number, slot: Slot, bytes: Uint8Array, start: number, end: number): void {
@@ -444,6 +464,7 @@ export class CommandRunner
       if (this.isClosed) return;
       if (result.length > 0) return this.onResult(sequence, result, 0, result.length);
       this.replies.endWithoutReply(sequence);
+      this.spans?.end(sequence, result, 0);
       this.source.onReply();
     };
     if (mustWait) this.deferred.push({ sequence, start: () => start(answer) });

@@ -8,7 +8,7 @@ import {
   type InputBudget,
   type MetricsRegistry,
 } from '../../base/index.js';
-import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers } from '../../ports/index.js';
+import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers, Tracer } from '../../ports/index.js';
 import { RESP_ROUTINGS, type RespRouting } from '../../settings/index.js';
 import type { ClusterDirectory, CommandGateway } from '../gateway-port.js';
 import type { MessageBus } from '../forwarding/cluster-bus.js';
@@ -58,6 +58,7 @@ export interface RespServerDeps {
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
+  readonly tracer?: Tracer;
   readonly input: InputBudget;
   readonly limits: RespLimits;
   readonly scripts: ScriptStore;
@@ -123,6 +124,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly scripts: ScriptStore;
   readonly node: NodeOperations;
   readonly metrics: RespMetrics;
+  readonly tracer: Tracer | null;
   readonly settings: RuntimeSettings;
   readonly statistics: ServerStatistics;
   readonly monitors: MonitorFeed;
@@ -158,6 +160,7 @@ class Server implements RespServer, ConnectionDeps {
     this.limits = deps.limits;
     this.scripts = deps.scripts;
     this.node = deps.node;
+    this.tracer = deps.tracer ?? null;
     this.metrics = new RespMetrics(deps.metrics, this.commands.rows, () => this.connections.size);
     this.settings = new RuntimeSettings(deps.limits.connectionsMax);
     this.statistics = new ServerStatistics(this.commands.rows, this.metrics, this.settings, clock, {

@@ -7,6 +7,9 @@
  *   map request  u64 the version that the sender has
  *   map          u64 version | u32 length | encoded map
  *
+ * If the highest bit of a request's length is set, the context of the client's request stands before the command, as a
+ * string16 (docs/decisions/0066-traces.md).
+ *
  * The other kinds are in node-reports.ts, relay-frames.ts and bus-frame.ts.
  *
  * Deadlines are sent as the remaining time, since the nodes' clocks differ. Writers are reused, and visitors get plain
@@ -48,11 +51,13 @@ const GOSSIP_HEADER_BYTES = 18;
 const REQUEST_BYTES_MIN = 17;
 const RESPONSE_BYTES_MIN = 8;
 const GOSSIP_BYTES = 20;
+const HAS_CONTEXT = 2 ** 31;
 
 /** Gets the content of a frame. `bytes[start, end)` is a part of the frame, valid during the call. */
 export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFrameVisitor {
   /** Called before the requests of a frame. */
   onRequests(mapVersion: MapVersion, count: number): void;
+  /** `context` is empty if the request has none. */
   onRequest(
     id: number,
     shard: GroupId,
@@ -61,6 +66,7 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
     bytes: Uint8Array,
     start: number,
     end: number,
+    context: string,
   ): void;
   /** Called before the responses of a frame. */
   onResponses(mapVersion: MapVersion, count: number): void;
@@ -123,7 +129,7 @@ export class ForwardRequestWriter extends BatchWriter {
     this.w.u32(0);
   }
 
-  /** Copies `command[start, end)`. `remainingMs` is rounded down, and at most 2^32 - 1. */
+  /** Copies `command[start, end)`. `remainingMs` is rounded down, and at most 2^32 - 1. Only nodes of cluster version 6 read a `context`. */
   add(
     id: number,
     shard: GroupId,
@@ -132,6 +138,7 @@ export class ForwardRequestWriter extends BatchWriter {
     command: Uint8Array,
     start = 0,
     end = command.length,
+    context = '',
   ): void {
     this.addItem();
     putId(this.w, id);
@@ -139,7 +146,8 @@ export class ForwardRequestWriter extends BatchWriter {
     assert(hops >= 0 && hops <= 255, 'hops out of range');
     this.w.u8(hops);
     this.w.u32(Math.min(0xffffffff, Math.max(0, Math.floor(remainingMs))));
-    this.w.u32(end - start);
+    this.w.u32(end - start + (context === '' ? 0 : HAS_CONTEXT));
+    if (context !== '') this.w.string16(context);
     this.w.bytes(command, start, end);
   }
 }
@@ -281,10 +289,12 @@ function readRequests(reader: ByteReader, visitor: ForwardVisitor): void {
     const shard = reader.u32();
     const hops = reader.u8();
     const remainingMs = reader.u32();
-    const length = reader.u32();
+    const flaggedLength = reader.u32();
+    const hasContext = flaggedLength >= HAS_CONTEXT;
+    const context = hasContext ? reader.string16() : '';
     const start = reader.position;
-    reader.skip(length);
-    visitor.onRequest(id, shard, hops, remainingMs, reader.buffer, start, start + length);
+    reader.skip(hasContext ? flaggedLength - HAS_CONTEXT : flaggedLength);
+    visitor.onRequest(id, shard, hops, remainingMs, reader.buffer, start, reader.position, context);
   }
 }
 

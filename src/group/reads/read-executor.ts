@@ -51,6 +51,7 @@ export class ReadExecutor {
     const nowMs = leads && !isLearned(batch) ? replica.logTimeMs() : readIndex.wallMsOf(batch);
     const { machine } = replica;
     if (!leads) machine.aheadOfWallMs = aheadOfMostClocks(machine.timestampMs(), nowMs, host);
+    host.stages?.onRunning();
     let isTimeOver = false;
     let isLeaseLost = false;
     let timeReads: ReadBatch | null = null;
@@ -121,6 +122,7 @@ export class ReadExecutor {
   runBefore(entry: Entry, barrier: number): boolean {
     const batch = this.writes.takeTimeReadUpTo(barrier) ?? this.reads.takeTimeReadUpTo(barrier, entry.index);
     if (batch === null) return false;
+    this.host.stages?.onRunning();
     batch.runAt(entryStampMs(entry.data), this.replica.machine, this.out);
     return true;
   }

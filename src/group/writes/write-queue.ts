@@ -181,6 +181,7 @@ export class WriteQueue {
     if (result.kind === 'appended') {
       host.metrics.proposals.inc();
       this.proposals.add(result.index, result.term, batch, host.clock.monoMs());
+      host.stages?.onProposed(replica, batch, result.index, result.term);
       return result.index;
     }
     host.metrics.proposalsFailed(result.reason).inc();

@@ -1,5 +1,11 @@
 /** Creates the parts that forward commands: from a client's node to the leader of the shard, and the answers back. */
-import { RELAYS_SINCE, SESSIONS_SINCE, type GroupId, type NodeId } from '../../base/index.js';
+import {
+  RELAYS_SINCE,
+  SESSIONS_SINCE,
+  type GroupId,
+  type NodeId,
+  REQUEST_CONTEXT_SINCE,
+} from '../../base/index.js';
 import { createGatewayMetrics, ForwardServer, Gateway, Relays, SessionGrants } from '../../api/index.js';
 import type { Host } from '../../host/index.js';
 import { clusterSettingsOf, memoryPlan } from '../../settings/index.js';
@@ -57,6 +63,7 @@ export function createCommandPaths(options: ClusterNodeOptions, parts: CommandPa
     writeRefusal,
     readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
     sessions,
+    maySendContext: () => view.state.clusterVersion >= REQUEST_CONTEXT_SINCE,
   });
   const mapVersion = (): number => view.version;
   const forwardServer = new ForwardServer({
@@ -64,6 +71,7 @@ export function createCommandPaths(options: ClusterNodeOptions, parts: CommandPa
     relays,
     timers,
     metrics,
+    tracer: ports.tracer,
     mapVersion,
     leaderOf,
     writeRefusal,

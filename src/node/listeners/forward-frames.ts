@@ -38,8 +38,19 @@ export class ForwardFrames {
     const { gossip, forwardServer, gateway, memory, shutdown, bus } = deps;
     this.visitor = {
       onRequests: (version) => gossip.onMapVersion(this.from, version),
-      onRequest: (id, shard, hops, remainingMs, bytes, start, end) => {
-        forwardServer.onRequest(this.from, this.via, id, shard, hops, remainingMs, bytes, start, end);
+      onRequest: (id, shard, hops, remainingMs, bytes, start, end, context) => {
+        forwardServer.onRequest(
+          this.from,
+          this.via,
+          id,
+          shard,
+          hops,
+          remainingMs,
+          bytes,
+          start,
+          end,
+          context,
+        );
       },
       onResponses: (version) => gossip.onMapVersion(this.from, version),
       onResponse: (id, bytes, start, end) => gateway.onResponse(this.from, id, bytes, start, end),

@@ -4,6 +4,7 @@
  * connection arrive in the order in which they were sent.
  */
 import type { ErrorReason } from '../../base/index.js';
+import type { Span } from '../tracing.js';
 
 export type CacheUnaryMethod =
   | 'Get'
@@ -29,6 +30,8 @@ export interface CacheFailure {
 /** A stream of messages to one client. */
 export interface MessageStream {
   readonly remoteAddress: string;
+  /** Present if all operations of the stream belong to one request, as with the HTTP API: its span, or null without one. */
+  readonly span?: Span | null;
   /**
    * Queues one message; the bytes must not be changed afterwards. Returns false when the queue is full: the
    * caller has to wait for `onDrain`.
@@ -57,12 +60,14 @@ export interface CacheHandler {
   /**
    * Answers one call. `deadlineMs`: time until the gRPC deadline; Infinity without one. `answer` is called
    * once, unless the returned function was called before, which means that the client has cancelled the call.
+   * `traceParent`: the call's metadata of that name.
    */
   unary(
     method: CacheUnaryMethod,
     request: Uint8Array,
     deadlineMs: number,
     answer: (failure: CacheFailure | null, response: Uint8Array | null) => void,
+    traceParent?: string,
   ): () => void;
   pipeline(stream: MessageStream): MessageStreamHandler;
   watch(stream: MessageStream): MessageStreamHandler;

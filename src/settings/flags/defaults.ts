@@ -19,6 +19,8 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   'tls.clientAuth': 'none',
   'audit.fileBytesMax': '16777216',
   'audit.filesKept': '4',
+  'tracing.sampleRatio': '0.001',
+  'tracing.requestsPerSecondMax': '100',
   'raft.tickMs': '50',
   'raft.electionTicks': '6',
   'raft.heartbeatTicks': '2',

@@ -33,6 +33,7 @@ export class ManualHost implements ReplicaHost {
   readonly metrics: GroupMetrics = createGroupMetrics(new MetricsRegistry());
   readonly snapshotTraffic = new SnapshotTraffic(1 << 30);
   readonly observer = null;
+  readonly stages = null;
   readonly fatal = throwingFatal;
   readonly sent: Message[] = [];
   readonly bulk: BulkFrame[] = [];

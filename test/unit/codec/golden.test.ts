@@ -101,6 +101,9 @@ function encodeAll(): Record<string, string> {
   const requests = new ForwardRequestWriter();
   requests.begin(9);
   requests.add(0xffffffff, 16, 2, 4999, Uint8Array.of(1, 2, 3));
+  const withContext = new ForwardRequestWriter();
+  withContext.begin(9);
+  withContext.add(7, 16, 1, 4999, Uint8Array.of(1, 2), 0, 2, 'abc');
   const responses = new ForwardResponseWriter();
   responses.begin(10);
   responses.add(5, Uint8Array.of(9, 8));
@@ -116,6 +119,7 @@ function encodeAll(): Record<string, string> {
     raftReads: raftFrame(READ_MESSAGES),
     raftQuiet: hex(quiet.finish()),
     requests: hex(requests.finish()),
+    requestWithContext: hex(withContext.finish()),
     responses: hex(responses.finish()),
     gossip: hex(gossip.finish()),
     mapRequest: hex(encodeMapRequest(w, 3)),
@@ -179,8 +183,8 @@ describe('version 1 on the wire', () => {
         void heard.push([name, ...fields]);
     const visitor: ForwardVisitor = {
       onRequests: note('requests'),
-      onRequest: (id, shard, hops, remainingMs, bytes, start, end) =>
-        void heard.push([id, shard, hops, remainingMs, copyBytes(bytes, start, end)]),
+      onRequest: (id, shard, hops, remainingMs, bytes, start, end, context) =>
+        void heard.push([id, shard, hops, remainingMs, copyBytes(bytes, start, end), context]),
       onResponses: note('responses'),
       onResponse: (id, bytes, start, end) => void heard.push([id, copyBytes(bytes, start, end)]),
       onGossip: note('gossip'),
@@ -200,6 +204,7 @@ describe('version 1 on the wire', () => {
     };
     const names = [
       'requests',
+      'requestWithContext',
       'responses',
       'gossip',
       'mapRequest',
@@ -216,7 +221,9 @@ describe('version 1 on the wire', () => {
     for (const name of names) decodeForwardFrame(fromGolden(name), visitor);
     expect(heard).toEqual([
       ['requests', 9, 1],
-      [0xffffffff, 16, 2, 4999, Uint8Array.of(1, 2, 3)],
+      [0xffffffff, 16, 2, 4999, Uint8Array.of(1, 2, 3), ''],
+      ['requests', 9, 1],
+      [7, 16, 1, 4999, Uint8Array.of(1, 2), 'abc'],
       ['responses', 10, 1],
       [5, Uint8Array.of(9, 8)],
       ['gossip', 2, 11],

@@ -6,6 +6,7 @@ import type { CommandServer } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import type { RespParser } from '../protocol/parser.js';
 import type { ReplyListener } from '../reply-queue.js';
+import type { RequestSpans } from './request-spans.js';
 import { quotedArguments, shortArguments } from './shown-arguments.js';
 
 /** Commands whose arguments are remembered for the slow log. */
@@ -16,6 +17,7 @@ export interface ObserverDeps {
     readonly commands: { readonly rows: readonly CommandSpec[] };
   };
   readonly audit: CommandAudit;
+  readonly spans: RequestSpans | null;
   readonly args: RespParser;
   readonly client: ClientState;
   readonly source: { readonly remoteAddress: string };
@@ -38,6 +40,7 @@ export class CommandObserver implements ReplyListener {
 
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void {
     this.deps.audit.onReply(sequence, bytes, start);
+    if (sequence !== null) this.deps.spans?.end(sequence, bytes, start);
   }
 
   private remember(sequence: number): void {

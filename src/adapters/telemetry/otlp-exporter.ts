@@ -1,0 +1,109 @@
+/**
+ * Sends spans to a collector by OTLP over HTTP, in its JSON encoding. A request that fails is not repeated. The file with
+ * headers is read for each request, so a token in it can be changed while the node runs.
+ */
+import { readFile } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import { VERSION, type MonoMs } from '../../base/index.js';
+import type { Clock, SpanAttributes } from '../../ports/index.js';
+import type { EndedSpan, ExportSpans } from './tracer.js';
+
+const TIMEOUT_MS = 10_000;
+const TRACES_PATH = '/v1/traces';
+const KINDS = { internal: 1, server: 2, client: 3 } as const;
+const STATUS_ERROR = 2;
+/** The wall clock has whole milliseconds, so a smaller difference says nothing. */
+const CLOCK_STEP_MS_MIN = 2;
+
+export interface OtlpOptions {
+  /** A URL. Without a path it gets the standard one. */
+  readonly endpoint: string;
+  /** A file with a line `NAME: VALUE` for each header; empty: none. */
+  readonly headersFile: string;
+}
+
+export function createOtlpExporter({ endpoint, headersFile }: OtlpOptions, clock: Clock): ExportSpans {
+  const url = new URL(endpoint);
+  if (url.pathname === '/') url.pathname = TRACES_PATH;
+  const service = { 'service.name': 'quorate', 'service.version': VERSION, 'host.name': hostname() };
+  const send = async (body: string): Promise<void> => {
+    const headers = headersFile === '' ? {} : parseHeaders(await readFile(headersFile, 'utf8'), headersFile);
+    await post(url, { ...headers, 'content-type': 'application/json' }, body);
+  };
+  return (spans, node, done) => {
+    const originMs = monoOriginMs(clock);
+    const scopeSpans = [
+      { scope: { name: 'quorate', version: VERSION }, spans: spans.map((span) => spanOf(span, originMs)) },
+    ];
+    const resource = { attributes: attributesOf({ ...service, ...node }) };
+    send(JSON.stringify({ resourceSpans: [{ resource, scopeSpans }] })).then(
+      () => done(null),
+      (error: NodeJS.ErrnoException) => done(error.message || (error.code ?? error.name)),
+    );
+  };
+}
+
+/** The wall time at which the monotonic clock was 0. Node.js knows it exactly, unless the wall clock was set since. */
+function monoOriginMs(clock: Clock): number {
+  const measuredMs = clock.wallMs() - clock.monoMs();
+  return Math.abs(measuredMs - performance.timeOrigin) < CLOCK_STEP_MS_MIN
+    ? performance.timeOrigin
+    : measuredMs;
+}
+
+function spanOf(
+  { traceId, spanId, parentId, name, kind, startMs, endMs, attributes, error }: EndedSpan,
+  originMs: number,
+): object {
+  const nanosOf = (ms: MonoMs): string => `${Math.round((originMs + ms) * 1000)}000`;
+  return {
+    traceId,
+    spanId,
+    parentSpanId: parentId,
+    name,
+    kind: KINDS[kind],
+    startTimeUnixNano: nanosOf(startMs),
+    endTimeUnixNano: nanosOf(endMs),
+    attributes: attributesOf(error === null ? attributes : { ...attributes, 'error.type': error }),
+    status: error === null ? {} : { code: STATUS_ERROR, message: error },
+  };
+}
+
+function attributesOf(attributes: SpanAttributes): object[] {
+  return Object.entries(attributes).map(([key, value]) => ({
+    key,
+    value: typeof value === 'string' ? { stringValue: value } : { intValue: String(Math.round(value)) },
+  }));
+}
+
+/** An error names the line by its number alone, since it may hold a secret. */
+function parseHeaders(text: string, file: string): Record<string, string> {
+  const headers: Record<string, string> = {};
+  for (const [i, line] of text.split('\n').entries()) {
+    if (line.trim() === '') continue;
+    const [, name, value = ''] = /^([\w-]+):\s*([ -~]+)$/.exec(line.trim()) ?? [];
+    if (name === undefined) throw new Error(`line ${i + 1} of ${file} is not NAME: VALUE`);
+    headers[name.toLowerCase()] = value;
+  }
+  return headers;
+}
+
+async function post(url: URL, headers: Record<string, string>, body: string): Promise<void> {
+  const { request } = url.protocol === 'https:' ? await import('node:https') : await import('node:http');
+  return new Promise((resolve, reject) => {
+    const sent = request(url, { method: 'POST', headers }, (response) => {
+      const { statusCode = 0 } = response;
+      response.on('error', reject).resume();
+      if (statusCode < 300) response.on('end', resolve);
+      else reject(new Error(`${url.origin}${url.pathname} answered with status ${statusCode}`));
+    });
+    const timer = setTimeout(
+      () => sent.destroy(new Error(`${url.origin} did not answer in ${TIMEOUT_MS} ms`)),
+      TIMEOUT_MS,
+    );
+    timer.unref();
+    sent.on('socket', (socket) => socket.unref());
+    sent.on('error', reject).on('close', () => clearTimeout(timer));
+    sent.end(body);
+  });
+}

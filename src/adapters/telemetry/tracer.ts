@@ -1,0 +1,285 @@
+/**
+ * Samples requests, gives their spans ids, and collects the spans that have ended for an exporter.
+ *
+ * Invariants: at most `requestsPerSecondMax` requests of clients are traced, whatever the clients ask for. A request has at
+ * most `SPANS_OF_REQUEST_MAX` spans on one node. At most `WAITING_SPANS_MAX` spans wait, and one export is under way. Spans
+ * beyond these limits are dropped and counted; no request ever waits for the collector.
+ */
+import type { Counter, MetricsRegistry, MonoMs } from '../../base/index.js';
+import type { Clock, Entropy, Logger, Span, SpanAttributes, Timers, Tracer } from '../../ports/index.js';
+
+export const SPANS_OF_REQUEST_MAX = 256;
+export const WAITING_SPANS_MAX = 8192;
+/** Writing this many spans stops the event loop for a millisecond or two. */
+const EXPORTED_SPANS_MAX = 256;
+/** How long spans are collected, and how long a failed export is followed by no other. */
+const EXPORT_DELAY_MS = 1_000;
+const FLUSH_MS_MAX = 1_000;
+const WARN_EVERY_MS = 60_000;
+/** Later versions than 00 may have more fields. */
+const TRACE_PARENT =
+  /^(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-|$)/;
+const SPANS_HELP = 'Spans of traces, by whether they reached the collector';
+
+export interface EndedSpan {
+  readonly traceId: string;
+  readonly spanId: string;
+  /** Empty for the first span of a trace. */
+  readonly parentId: string;
+  readonly name: string;
+  readonly kind: 'server' | 'internal' | 'client';
+  readonly startMs: MonoMs;
+  readonly endMs: MonoMs;
+  readonly attributes: SpanAttributes;
+  readonly error: string | null;
+}
+
+/** Sends spans to a collector. `done` is called once, within seconds, with null or with what went wrong. */
+export type ExportSpans = (
+  spans: readonly EndedSpan[],
+  node: SpanAttributes,
+  done: (problem: string | null) => void,
+) => void;
+
+export interface TracerOptions {
+  /** The share of the requests without a `traceparent` that is traced. */
+  readonly sampleRatio: number;
+  readonly requestsPerSecondMax: number;
+}
+
+export interface TracerDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly entropy: Entropy;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+  readonly exportSpans: ExportSpans;
+}
+
+export function createTracer(options: TracerOptions, deps: TracerDeps): Tracer {
+  return new SamplingTracer(options, deps);
+}
+
+/** What the spans of one request on this node share. */
+interface Request {
+  readonly tracer: SamplingTracer;
+  readonly traceId: string;
+  spanCount: number;
+}
+
+class SamplingTracer implements Tracer {
+  readonly dropped: Counter;
+  private readonly exported: Counter;
+  private readonly limited: Counter;
+  private node: SpanAttributes = {};
+  /** Requests that are passed over before the next one is sampled. */
+  private skipCount: number;
+  private tokens: number;
+  private tokensAtMs: MonoMs;
+  private readonly waiting: EndedSpan[] = [];
+  private isExporting = false;
+  private isExportDue = false;
+  private whenFlushed: (() => void) | null = null;
+  private warnedAtMs = -Infinity;
+
+  constructor(
+    private readonly options: TracerOptions,
+    readonly deps: TracerDeps,
+  ) {
+    const { metrics, clock } = deps;
+    this.exported = metrics.counter('trace_spans_total', SPANS_HELP, { outcome: 'exported' });
+    this.dropped = metrics.counter('trace_spans_total', SPANS_HELP, { outcome: 'dropped' });
+    this.limited = metrics.counter(
+      'trace_requests_limited_total',
+      'Sampled requests that were not traced because of tracing.requestsPerSecondMax',
+    );
+    this.skipCount = this.drawSkipCount();
+    this.tokens = options.requestsPerSecondMax;
+    this.tokensAtMs = clock.monoMs();
+  }
+
+  beginRequest(protocol: string, operation: string, traceParent: string): Span | null {
+    const parent = traceParent === '' ? null : parseTraceParent(traceParent);
+    if (!(parent?.isSampled ?? this.isNextSampled()) || !this.takeToken()) return null;
+    const attributes = {
+      'db.system.name': 'quorate',
+      'db.operation.name': operation,
+      'quorate.protocol': protocol,
+    };
+    return this.begin(
+      parent?.traceId ?? this.drawId() + this.drawId(),
+      parent?.spanId ?? '',
+      operation,
+      attributes,
+    );
+  }
+
+  beginForwarded(traceParent: string, attributes: SpanAttributes): Span | null {
+    const parent = parseTraceParent(traceParent);
+    return parent?.isSampled === true
+      ? this.begin(parent.traceId, parent.spanId, 'forwarded', attributes)
+      : null;
+  }
+
+  describeNode(attributes: SpanAttributes): void {
+    this.node = { ...this.node, ...attributes };
+  }
+
+  private begin(traceId: string, parentId: string, name: string, attributes: SpanAttributes): Span {
+    return new OpenSpan({ tracer: this, traceId, spanCount: 1 }, parentId, name, 'server', attributes);
+  }
+
+  // Sampling.
+
+  private isNextSampled(): boolean {
+    if (this.skipCount-- > 0) return false;
+    this.skipCount = this.drawSkipCount();
+    return true;
+  }
+
+  /** One draw from the geometric distribution does what a draw for each request would do. */
+  private drawSkipCount(): number {
+    const { sampleRatio } = this.options;
+    if (sampleRatio === 0) return Infinity;
+    return Math.floor(Math.log((this.deps.entropy.u32() + 1) / 2 ** 32) / Math.log1p(-sampleRatio));
+  }
+
+  private takeToken(): boolean {
+    const perSecond = this.options.requestsPerSecondMax;
+    const nowMs = this.deps.clock.monoMs();
+    this.tokens = Math.min(perSecond, this.tokens + ((nowMs - this.tokensAtMs) * perSecond) / 1000);
+    this.tokensAtMs = nowMs;
+    if (this.tokens < 1) {
+      this.limited.inc();
+      return false;
+    }
+    this.tokens--;
+    return true;
+  }
+
+  /** Returns 8 bytes in hexadecimal, which are never all zero. */
+  drawId(): string {
+    const { entropy } = this.deps;
+    return entropy.u32().toString(16).padStart(8, '0') + (entropy.u32() || 1).toString(16).padStart(8, '0');
+  }
+
+  // Export.
+
+  onEnded(span: EndedSpan): void {
+    if (this.waiting.length >= WAITING_SPANS_MAX) return this.dropped.inc();
+    this.waiting.push(span);
+    this.exportLater();
+  }
+
+  flush(done: () => void): void {
+    const finish = (): void => {
+      this.whenFlushed = null;
+      cancel();
+      done();
+    };
+    const cancel = this.deps.timers.after(FLUSH_MS_MAX, finish);
+    this.whenFlushed = finish;
+    this.exportNow();
+  }
+
+  private exportLater(): void {
+    if (this.isExportDue) return;
+    this.isExportDue = true;
+    this.deps.timers.after(EXPORT_DELAY_MS, () => {
+      this.isExportDue = false;
+      this.exportNow();
+    });
+  }
+
+  private exportNow(): void {
+    if (this.isExporting) return;
+    if (this.waiting.length === 0) return this.whenFlushed?.();
+    const spans = this.waiting.splice(0, EXPORTED_SPANS_MAX);
+    this.isExporting = true;
+    this.deps.exportSpans(spans, this.node, (problem) => {
+      this.isExporting = false;
+      (problem === null ? this.exported : this.dropped).inc(spans.length);
+      if (problem !== null) this.warn(problem);
+      const goesOn =
+        this.whenFlushed !== null || (problem === null && this.waiting.length >= EXPORTED_SPANS_MAX);
+      if (goesOn) this.exportNow();
+      else if (this.waiting.length > 0) this.exportLater();
+    });
+  }
+
+  private warn(problem: string): void {
+    const nowMs = this.deps.clock.monoMs();
+    if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
+    this.warnedAtMs = nowMs;
+    this.deps.logger.warn('spans were lost: check tracing.endpoint and the collector', { problem });
+  }
+}
+
+class OpenSpan implements Span {
+  private readonly spanId: string;
+  private isOver = false;
+
+  constructor(
+    private readonly request: Request,
+    private readonly parentId: string,
+    private readonly name: string,
+    private readonly kind: EndedSpan['kind'],
+    private readonly attributes: SpanAttributes,
+    private readonly startMs = request.tracer.deps.clock.monoMs(),
+  ) {
+    this.spanId = request.tracer.drawId();
+  }
+
+  get traceParent(): string {
+    return `00-${this.request.traceId}-${this.spanId}-01`;
+  }
+
+  child(
+    name: string,
+    attributes: SpanAttributes = {},
+    kind: EndedSpan['kind'] = 'internal',
+    startMs?: MonoMs,
+  ): OpenSpan | null {
+    const { request } = this;
+    if (request.spanCount++ < SPANS_OF_REQUEST_MAX)
+      return new OpenSpan(request, this.spanId, name, kind, attributes, startMs);
+    request.tracer.dropped.inc();
+    return null;
+  }
+
+  record(name: string, startMs: MonoMs, endMs: MonoMs, attributes?: SpanAttributes): void {
+    this.child(name, attributes, 'internal', startMs)?.end(null, endMs);
+  }
+
+  end(error: string | null = null, endMs = this.request.tracer.deps.clock.monoMs()): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    const { request, spanId, parentId, name, kind, startMs, attributes } = this;
+    request.tracer.onEnded({
+      traceId: request.traceId,
+      spanId,
+      parentId,
+      name,
+      kind,
+      startMs,
+      endMs,
+      attributes,
+      error,
+    });
+  }
+
+  endWithReply(error: string | null): void {
+    const reply = this.child('reply');
+    this.request.tracer.deps.timers.soon(() => {
+      reply?.end();
+      this.end(error);
+    });
+  }
+}
+
+/** Returns null if the text is not valid: the standard says to begin a new trace then. */
+function parseTraceParent(text: string): { traceId: string; spanId: string; isSampled: boolean } | null {
+  const [, version, traceId = '', spanId = '', flags = '', rest] = TRACE_PARENT.exec(text) ?? [];
+  if (version === undefined || (version === '00' && rest !== '')) return null;
+  return { traceId, spanId, isSampled: (parseInt(flags, 16) & 1) === 1 };
+}

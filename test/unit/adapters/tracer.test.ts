@@ -1,0 +1,191 @@
+/** Which requests are sampled, the limits for their spans, and their way to a collector. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
+
+import { systemClock } from '../../../src/adapters/clock.js';
+import { createOtlpExporter } from '../../../src/adapters/telemetry/otlp-exporter.js';
+import {
+  createTracer,
+  WAITING_SPANS_MAX,
+  type EndedSpan,
+  type TracerOptions,
+} from '../../../src/adapters/telemetry/tracer.js';
+import { MetricsRegistry, Prng, type Counter } from '../../../src/base/index.js';
+import type { Logger } from '../../../src/ports/index.js';
+import { loadSettings } from '../../../src/settings/index.js';
+import { SeededEntropy } from '../../sim/world/ports.js';
+import { OtlpReceiver } from '../../support/clients/otlp-receiver.js';
+import { ManualTime } from '../api/resp/resp-harness.js';
+
+const TRACE_ID = '0af7651916cd43dd8448eb211c80319c';
+const SPAN_ID = 'b7ad6b7169203331';
+const SAMPLED = `00-${TRACE_ID}-${SPAN_ID}-01`;
+
+function setUp(options: Partial<TracerOptions> = {}) {
+  const time = new ManualTime();
+  const metrics = new MetricsRegistry();
+  const warnings: unknown[] = [];
+  const ignore = (): void => undefined;
+  const logger: Logger = {
+    debug: ignore,
+    info: ignore,
+    error: ignore,
+    warn: (_event, fields) => warnings.push(fields),
+    child: () => logger,
+  };
+  const exports: { spans: readonly EndedSpan[]; done: (problem: string | null) => void }[] = [];
+  const tracer = createTracer(
+    { sampleRatio: 0, requestsPerSecondMax: 100_000, ...options },
+    {
+      clock: time,
+      timers: time,
+      entropy: new SeededEntropy(new Prng(66)),
+      logger,
+      metrics,
+      exportSpans: (spans, _node, done) => exports.push({ spans, done }),
+    },
+  );
+  /** Returns how many of so many requests were traced. */
+  const send = (count: number, traceParent = ''): number =>
+    Array.from({ length: count }, () => tracer.beginRequest('grpc', 'Get', traceParent))
+      .filter((span) => span !== null)
+      .map((span) => span.end()).length;
+  const counted = (name: string): number[] =>
+    metrics
+      .list()
+      .find((family) => family.name === name)
+      ?.cells.map(({ cell }) => (cell as Counter).value) ?? [];
+  return { time, tracer, exports, warnings, send, counted };
+}
+
+describe('sampling', () => {
+  it('follows the ratio', () => {
+    expect([0, 1].map((sampleRatio) => setUp({ sampleRatio }).send(1000))).toEqual([0, 1000]);
+    expect(Math.abs(setUp({ sampleRatio: 0.01 }).send(100_000) - 1000)).toBeLessThan(120);
+  });
+
+  it("follows the client's decision instead, if it has made one", () => {
+    expect(setUp({ sampleRatio: 0 }).send(10, SAMPLED)).toBe(10);
+    expect(setUp({ sampleRatio: 0 }).send(10, `01-${TRACE_ID}-${SPAN_ID}-03-more`)).toBe(10);
+    expect(setUp({ sampleRatio: 1 }).send(10, `00-${TRACE_ID}-${SPAN_ID}-02`)).toBe(0);
+  });
+
+  it.each([
+    'nonsense',
+    `${SAMPLED}-more`,
+    SAMPLED.toUpperCase(),
+    SAMPLED.replace('00', 'ff'),
+    SAMPLED.replace(TRACE_ID, '0'.repeat(32)),
+    SAMPLED.replace(SPAN_ID, '0'.repeat(16)),
+  ])('takes %s for no context', (text) => {
+    expect(setUp({ sampleRatio: 0 }).send(1, text)).toBe(0);
+    const { tracer } = setUp({ sampleRatio: 1 });
+    expect(tracer.beginForwarded(text, {})).toBeNull();
+    expect(tracer.beginRequest('http', 'GET', text)?.traceParent).toMatch(
+      /^00-(?!0af7|0000)[0-9a-f]{32}-[0-9a-f]{16}-01$/,
+    );
+  });
+
+  it('O2 keeps to the rate, whatever clients ask for', () => {
+    const { time, send, counted } = setUp({ requestsPerSecondMax: 100 });
+    expect(send(1000, SAMPLED)).toBe(100);
+    time.advance(250);
+    expect(send(1000, SAMPLED)).toBe(25);
+    expect(counted('trace_requests_limited_total')).toEqual([1875]);
+  });
+});
+
+describe('the export', () => {
+  it('O2 holds a limited number of spans for a silent collector, and catches up when it answers', () => {
+    const { time, send, exports, counted } = setUp();
+    send(10_000, SAMPLED);
+    time.advance(5_000);
+    expect(exports).toHaveLength(1);
+    for (const { done } of exports) done(null);
+    expect(counted('trace_spans_total')).toEqual([WAITING_SPANS_MAX, 10_000 - WAITING_SPANS_MAX]);
+  });
+
+  it('drops what the collector refuses, waits before the next attempt, and warns once a minute', () => {
+    const { time, send, exports, warnings, counted } = setUp();
+    send(1000, SAMPLED);
+    for (let i = 0; i < 3; i++) {
+      time.advance(1_000);
+      exports[i]?.done('refused');
+      expect(exports).toHaveLength(i + 1);
+    }
+    expect([warnings, counted('trace_spans_total')]).toEqual([[{ problem: 'refused' }], [0, 768]]);
+  });
+
+  it.each([true, false])('lets a node stop, whether the collector answers or not (%s)', (answers) => {
+    const { time, tracer, send, exports } = setUp();
+    let flushedCount = 0;
+    send(1, SAMPLED);
+    tracer.flush(() => flushedCount++);
+    if (answers) exports[0]?.done(null);
+    expect(flushedCount).toBe(Number(answers));
+    time.advance(1_000);
+    expect([exports.length, flushedCount]).toEqual([1, 1]);
+  });
+});
+
+describe('OTLP', () => {
+  const span: EndedSpan = {
+    traceId: TRACE_ID,
+    spanId: SPAN_ID,
+    parentId: '',
+    name: 'set',
+    kind: 'server',
+    startMs: 1,
+    endMs: 3.5,
+    attributes: { 'quorate.shard': 7 },
+    error: 'OVERLOADED',
+  };
+  const exportTo = (endpoint: string, headersFile = ''): Promise<string | null> =>
+    new Promise((resolve) =>
+      createOtlpExporter({ endpoint, headersFile }, systemClock)([span], { 'quorate.node': 2 }, resolve),
+    );
+
+  it('sends spans with the headers of the file, and says why that fails', async () => {
+    const receiver = new OtlpReceiver();
+    const url = await receiver.listen();
+    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-otlp-'));
+    onTestFinished(() => rmSync(folder, { recursive: true }));
+    const file = path.join(folder, 'headers');
+    writeFileSync(file, 'Authorization: Bearer secret\r\n\n');
+    expect([await exportTo(url, file), await exportTo(`${url}/own/path`)]).toEqual([null, null]);
+    expect(receiver.requests).toMatchObject([
+      { path: '/v1/traces', headers: { authorization: 'Bearer secret', 'content-type': 'application/json' } },
+      { path: '/own/path' },
+    ]);
+    const { startTimeUnixNano = '', endTimeUnixNano = '', ...fields } = receiver.spans[0] ?? {};
+    expect(Number(BigInt(endTimeUnixNano) - BigInt(startTimeUnixNano)) / 1e6).toBeCloseTo(2.5, 1);
+    expect(fields).toMatchObject({
+      kind: 2,
+      attributes: { 'quorate.shard': '7', 'error.type': 'OVERLOADED' },
+      status: { code: 2 },
+      resource: { 'service.name': 'quorate', 'quorate.node': '2' },
+    });
+
+    writeFileSync(file, 'secret');
+    expect(await exportTo(url, file)).toBe(`line 1 of ${file} is not NAME: VALUE`);
+    receiver.status = 503;
+    expect(await exportTo(url)).toBe(`${url}/v1/traces answered with status 503`);
+    await receiver.close();
+    expect(await exportTo('http://127.0.0.1:1')).toContain('ECONNREFUSED');
+  });
+
+  it.each(['collector:4318', 'grpc://collector:4317', 'http://user:secret@collector', 'http://a b'])(
+    'refuses the endpoint %s',
+    (endpoint) => {
+      const read = loadSettings({
+        flags: new Map([['tracing.endpoint', endpoint]]),
+        environment: {},
+        file: null,
+        stored: null,
+      });
+      expect(read).toMatchObject({ ok: false, problems: [expect.stringContaining('http://collector:4318')] });
+    },
+  );
+});
