@@ -153,6 +153,8 @@ async function withoutWhatIsMissing(
   }
   if (!hasTool(REDIS_PROGRAM))
     leaveOut('Redis is not installed (Debian: redis-tools)', (row) => row.turn === 'redis');
+  if (!hasTool('memcached'))
+    leaveOut('memcached is not installed (Debian: memcached)', (row) => row.turn === 'memcached');
   if (!hasTool('redis-benchmark')) {
     const driven = ['redis', 'single', 'bare', 'map', 'node'];
     leaveOut('redis-benchmark is not installed (Debian: redis-tools)', (row) => driven.includes(row.system));

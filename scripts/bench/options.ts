@@ -26,13 +26,14 @@ export type ParsedOptions =
 
 export const HELP = `npm run bench -- [options]
 
-Measures Quorate beside etcd and Redis, in turn, on this machine, and prints medians, spreads, ratios and CPU.
+Measures Quorate beside etcd, Redis and memcached, in turn, on this machine, and prints medians, spreads, ratios and CPU.
 
   --quick           about a minute: fewer rows, 2 rounds, 0.7 s each. Rough: good to see that nothing broke
   --rounds N        rounds, in each of which every system has one turn (default 5)
   --seconds N       how long each row is measured (default 3)
   --warm-seconds N  load on a fresh server in Node.js before its first row, while V8 compiles (default 12)
   --only WORDS      rows by system, load, shape or name, separated by commas: --only map,etcd,writes
+                    --only ycsb is YCSB's workloads A to F, on Quorate and on Redis
   --docs            measure the rows of the table in docs/benchmarks.md, keep the results, and write the table
   --list            print the rows and end
   --json FILE       also write everything that was measured to FILE

@@ -12,6 +12,7 @@ import {
   driveResp,
   driveSdk,
   driveSdkCase,
+  driveYcsb,
   fillEtcd,
   fillResp,
   runRedisBenchmark,
@@ -24,11 +25,13 @@ import { rotate } from './results/rows.js';
 import type { Row, Turn } from './results/rows.js';
 import type { Results, Sample } from './results/samples.js';
 import { startEtcd } from './systems/etcd.js';
+import { startMemcached } from './systems/memcached.js';
 import { measureTransferPause } from './transfer-pause.js';
 import { startCluster, startSingle } from './systems/quorate.js';
 import type { RunningQuorate } from './systems/quorate.js';
 import { startBareServer, startRedis } from './systems/single-process.js';
 import { topRate } from './results/targets.js';
+import { isYcsb } from './load/ycsb.js';
 import { keyName } from './load/random.js';
 
 export interface Round {
@@ -79,6 +82,7 @@ const TURN_OF: Readonly<Record<Turn, (round: Round, rows: readonly Row[], folder
     unsampled: (...turn) => turnAfter(['config', 'set', 'keys.sampling', 'off'], ...turn),
     sdk: sdkTurn,
     redis: redisTurn,
+    memcached: memcachedTurn,
     single: singleTurn,
     bare: bareTurn,
     idle: idleTurn,
@@ -146,16 +150,33 @@ async function redisTurn(round: Round, rows: readonly Row[], folder: string): Pr
   const redis = await startRedis(context, folder);
   const target = { port: redis.port, cluster: false, keys: context.options.keys };
   const addresses = addressesOf([redis.port]);
-  const drive = (row: Row): Promise<Driven> =>
-    row.system === 'ioredis'
-      ? driveSdk(context, row, redis.pids, addresses)
-      : driveRedisBenchmark(context, row, redis.pids, target);
+  const drive = (row: Row): Promise<Driven> => {
+    if (row.system === 'ioredis') return driveSdk(context, row, redis.pids, addresses);
+    if (isYcsb(row.load))
+      return driveYcsb(context, row, { address: addresses[0] ?? '', protocol: 'resp', pids: redis.pids });
+    return driveRedisBenchmark(context, row, redis.pids, target);
+  };
   try {
-    if (rows.some((row) => row.load === 'mix'))
+    if (rows.some((row) => row.load === 'mix' || isYcsb(row.load)))
       await fillResp(context, { addresses, slotMap: false, pids: redis.pids });
     await measureRows(round, rows, redis, async (row) => (await drive(row)).sample);
   } finally {
     await redis.stop();
+  }
+}
+
+async function memcachedTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+  const memcached = await startMemcached(round.context, folder);
+  const target = { address: memcached.address, protocol: 'memcached', pids: memcached.pids } as const;
+  try {
+    await measureRows(
+      round,
+      rows,
+      memcached,
+      async (row) => (await driveYcsb(round.context, row, target)).sample,
+    );
+  } finally {
+    await memcached.stop();
   }
 }
 
@@ -424,6 +445,8 @@ function driveClusterRow(
     slotMap: true,
     pids,
   };
+  if (isYcsb(row.load))
+    return driveYcsb(context, row, { address: spread.addresses[0] ?? '', protocol: 'cluster', pids });
   switch (row.system) {
     case 'map':
       return driveRedisBenchmark(context, row, pids, mapTarget(context, cluster), beforeMeasuring);

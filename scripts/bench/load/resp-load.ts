@@ -11,10 +11,9 @@
 import { slotOfKey } from '../../../src/base/index.js';
 import { Meter, readConfig, untilAnswered } from './meter.js';
 import type { Timing } from './meter.js';
-import { openSocket } from './open-socket.js';
 import { keyName, zipfPicker } from './random.js';
 import { loadLimiter, RespConnection } from './resp-connection.js';
-import { parseReply, slotOwners } from './resp-values.js';
+import { askForSlotMap } from './slot-map.js';
 
 export interface RespLoadConfig extends Timing {
   /** With `slotMap` the first is asked for the map; else clients are spread over them. */
@@ -155,50 +154,12 @@ async function findTargets(): Promise<Target[]> {
       keys: config.mode === 'fill' ? all.filter((key) => key % count === node) : all,
     }));
   }
-  const { addresses, ownerOf } = await askForMap();
+  const { addresses, ownerOf } = await askForSlotMap(config.addresses[0] ?? '', config.ca ?? '');
   const owned: number[][] = addresses.map(() => []);
   for (const key of all) owned[ownerOf[slotOfKey(Buffer.from(keyName(key)))] as number]?.push(key);
   return addresses
     .map((address, node) => ({ address, keys: Uint32Array.from(owned[node] ?? []) }))
     .filter((target) => target.keys.length > 0);
-}
-
-/** During an election a shard's slots have no owner for a moment; so the map is asked for again, for ten seconds. */
-async function askForMap(): Promise<ReturnType<typeof slotOwners>> {
-  const endMs = performance.now() + 10_000;
-  for (;;) {
-    const answer = await ask(config.addresses[0] ?? '', ['CLUSTER', 'SLOTS']);
-    try {
-      return slotOwners(answer);
-    } catch (error) {
-      if (performance.now() > endMs) throw error;
-    }
-    await new Promise((resolve) => setTimeout(resolve, 200));
-  }
-}
-
-function ask(address: string, words: readonly string[]): Promise<ReturnType<typeof slotsOf>> {
-  return new Promise((resolve, reject) => {
-    const socket = openSocket(address, config.ca ?? '');
-    let text = '';
-    socket.on('error', reject);
-    socket.on('data', (bytes) => {
-      text += bytes.toString('latin1');
-      try {
-        const slots = slotsOf(text);
-        if (slots === null) return;
-        resolve(slots);
-      } catch (error) {
-        reject(error as Error);
-      }
-      socket.destroy();
-    });
-    socket.write(`*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`);
-  });
-}
-
-function slotsOf(text: string): NonNullable<ReturnType<typeof parseReply>>['value'] | null {
-  return parseReply(text)?.value ?? null;
 }
 
 function fail(why: string): void {

@@ -11,6 +11,8 @@ import type { LoadResult } from '../load/meter.js';
 import type { RespLoadConfig } from '../load/resp-load.js';
 import type { SdkCaseConfig } from '../load/sdk-cases.js';
 import type { SdkLoadConfig } from '../load/sdk-load.js';
+import { isYcsb, type WorkloadName } from '../load/ycsb.js';
+import type { YcsbLoadConfig } from '../load/ycsb-load.js';
 import { parseEtcdLoad, parseRedisBenchmark } from './parse-output.js';
 import type { Rate } from './parse-output.js';
 import type { Row } from '../results/rows.js';
@@ -158,7 +160,7 @@ export async function driveResp(
   perSecond = 0,
 ): Promise<Driven> {
   const { clients, pipeline } = row;
-  const mode = row.load === 'other' ? 'reads' : row.load;
+  const mode = row.load === 'other' || isYcsb(row.load) ? 'reads' : row.load;
   const config = { ...target, ...timing(context), mode, clients, pipeline, perSecond } as const;
   const result = await runGenerator(context, 'resp-load.ts', {
     ...config,
@@ -169,6 +171,24 @@ export async function driveResp(
     notes.push(`the pace was not held: ${Math.round(result.perSecond)}/s of ${Math.round(perSecond)}/s due`);
   }
   return drivenFrom(result, notes, perSecond);
+}
+
+/** These rows are many, so each gets half of the time. */
+export async function driveYcsb(
+  context: BenchContext,
+  row: Row,
+  target: Pick<YcsbLoadConfig, 'address' | 'protocol' | 'pids'>,
+): Promise<Driven> {
+  const { warmSeconds, seconds } = timing(context);
+  const config: YcsbLoadConfig = {
+    ...target,
+    ...keysOf(context),
+    warmSeconds: warmSeconds / 2,
+    seconds: seconds / 2,
+    workload: row.load as WorkloadName,
+    clients: row.clients,
+  };
+  return drivenFrom(await runGenerator(context, 'ycsb-load.ts', config), [], 0);
 }
 
 /** A leader that moves meanwhile leaves some keys unwritten; then all are written again. */

@@ -1,4 +1,5 @@
 /** Results as text: the table of rows, the verdicts, the conditions. Pure. */
+import { isYcsb } from '../load/ycsb.js';
 import type { Row } from './rows.js';
 import { SYSTEMS } from './rows.js';
 import type { Results, Sample } from './samples.js';
@@ -9,6 +10,7 @@ import type { Verdict } from './targets.js';
 export function peerOf(row: Row): string | null {
   if (row.system === 'sdk' && row.load === 'mix' && row.clients > 1)
     return `ioredis.mix.${row.clients}x${row.pipeline}`;
+  if (row.system === 'spread' && isYcsb(row.load)) return `redis.${row.load}.${row.clients}x1`;
   if (row.load !== 'writes' && row.load !== 'reads') return null;
   switch (row.system) {
     case 'map':
@@ -16,6 +18,8 @@ export function peerOf(row: Row): string | null {
     case 'node':
     case 'grpc':
       return `etcd.${row.load}.${row.clients}x1`;
+    case 'memcached':
+      return `spread.${row.load}.${row.clients}x1`;
     case 'single':
       return `redis.${row.load}.${row.clients}x${row.pipeline}`;
     default:

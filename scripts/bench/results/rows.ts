@@ -2,8 +2,9 @@
  * What can be measured: one row per system, load and shape (clients x commands that each keeps open). Pure data.
  *
  * A turn is one start of a system on the otherwise idle machine; all rows of a turn use that start. Rows marked `once`
- * are about Quorate alone and are taken in the first round only.
+ * are taken in the first round only.
  */
+import { YCSB_LOADS, type YcsbLoad } from '../load/ycsb.js';
 
 export const TURNS = [
   'etcd',
@@ -14,6 +15,7 @@ export const TURNS = [
   'unsampled',
   'sdk',
   'redis',
+  'memcached',
   'single',
   'bare',
   'idle',
@@ -24,7 +26,7 @@ export const TURNS = [
 export type Turn = (typeof TURNS)[number];
 
 /** `limits`: each command runs the script of a rate limiter. */
-export type Load = 'writes' | 'reads' | 'limits' | 'mix' | 'other';
+export type Load = 'writes' | 'reads' | 'limits' | 'mix' | YcsbLoad | 'other';
 
 export interface Row {
   readonly id: string;
@@ -43,6 +45,7 @@ export interface Row {
 export const SYSTEMS: Readonly<Record<string, string>> = {
   etcd: 'etcd, 3 members, clients spread over the members',
   redis: 'Redis, one process, AOF with fsync always',
+  memcached: 'memcached with four threads: no disk, no replicas; own generator',
   bare: "a bare RESP server in Node: a Map, no disk, no peers (what the protocol's work alone costs)",
   map: 'Quorate, 3 nodes, redis-benchmark --cluster (one slot for each node: 3 shards of 16 work)',
   spread: 'Quorate, 3 nodes, own generator with the slot map, keys over all 16 shards',
@@ -124,6 +127,11 @@ export const ROWS: readonly Row[] = [
   row('paced', 'cluster', 'reads', 64, 16),
   row('redis', 'redis', 'writes', 50, 1),
   row('redis', 'redis', 'writes', 50, 16, QUICK),
+  ...YCSB_LOADS.flatMap((load) => [
+    row('spread', 'cluster', load, 64, 1),
+    row('redis', 'redis', load, 64, 1, { once: true }),
+  ]),
+  ...grid('memcached', 'memcached', [64], [1]),
   row('single', 'single', 'writes', 50, 1),
   row('single', 'single', 'writes', 50, 16, QUICK),
   row('bare', 'bare', 'reads', 64, 1, QUICK),
@@ -146,7 +154,8 @@ export type Selection =
 
 /**
  * Rows that `--only` asks for. Words name systems, loads, shapes or whole rows; words of one kind add up, kinds narrow
- * each other: `map,etcd,writes` is the writes of both. `sdk` brings `ioredis` along. Without words, all rows.
+ * each other: `map,etcd,writes` is the writes of both. `sdk` brings `ioredis` along, and `ycsb` stands for its six loads.
+ * Without words, all rows.
  */
 export function selectRows(all: readonly Row[], words: readonly string[]): Selection {
   const known = {
@@ -161,7 +170,7 @@ export function selectRows(all: readonly Row[], words: readonly string[]): Selec
     load: new Set<string>(),
     shape: new Set<string>(),
   };
-  for (const word of words) {
+  for (const word of words.flatMap((each) => (each === 'ycsb' ? YCSB_LOADS : [each]))) {
     const kind = (['id', 'system', 'load', 'shape'] as const).find((name) => known[name].has(word));
     if (kind === undefined) {
       const systems = [...known.system].join(', ');

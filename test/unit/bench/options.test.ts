@@ -81,6 +81,7 @@ describe('rows', () => {
     expect(ids('node.reads.1x1')).toEqual(['node.reads.1x1']);
     expect(ids('sdk', 'node.reads.1x1')).toContain('node.reads.1x1');
     expect(ids('sdk', 'node.reads.1x1')).toContain('sdk.mix.64x16');
+    expect(ids('spread', 'ycsb')).toEqual([...'abcdef'].map((letter) => `spread.ycsb-${letter}.64x1`));
     expect(ids()).toEqual(ROWS.map((row) => row.id));
   });
 

@@ -1,0 +1,39 @@
+/** Builds another commit in a temporary folder. The checkout and its repository are not changed. */
+import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
+import path from 'node:path';
+
+import { say, UsageError } from '../bench-command.js';
+import type { BenchContext } from '../bench-context.js';
+
+const STEP_MS_MAX = 600_000;
+
+/** Returns the path of its quorate.js. Throws `UsageError` if git doesn't know the commit. */
+export async function buildCommit(
+  { children, root, scratch }: BenchContext,
+  commit: string,
+): Promise<string> {
+  const run = async (cwd: string, ...words: string[]): Promise<string> =>
+    (await children.run(words.slice(0, 2).join(' '), words, STEP_MS_MAX, cwd)).out.trim();
+  const hash = await run(
+    root,
+    'git',
+    'rev-parse',
+    '--verify',
+    '--end-of-options',
+    `${commit}^{commit}`,
+  ).catch(() => {
+    throw new UsageError(`--base: git knows no commit "${commit}" here`);
+  });
+  say(`building the base, ${await run(root, 'git', 'log', '-1', '--format=%h of %as', hash)}`);
+  const folder = path.join(scratch, 'base');
+  const archive = path.join(scratch, 'base.tar');
+  mkdirSync(folder);
+  await run(root, 'git', 'archive', '--output', archive, hash);
+  await run(folder, 'tar', '-xf', archive);
+  const lockOf = (checkout: string): string => readFileSync(path.join(checkout, 'package-lock.json'), 'utf8');
+  if (lockOf(folder) === lockOf(root))
+    symlinkSync(path.join(root, 'node_modules'), path.join(folder, 'node_modules'));
+  else await run(folder, 'npm', 'ci', '--no-audit', '--no-fund');
+  await run(folder, 'npm', 'run', 'build');
+  return path.join(folder, 'dist', 'src', 'quorate.js');
+}

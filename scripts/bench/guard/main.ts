@@ -1,0 +1,97 @@
+/** `npm run bench:guard`: fails if this checkout is slower than another commit. */
+import path from 'node:path';
+import { parseArgs } from 'node:util';
+
+import { inFolder, numberOption, runBenchCommand, say, UsageError } from '../bench-command.js';
+import type { BenchContext } from '../bench-context.js';
+import { rotate, ROWS, selectRows, type Row } from '../results/rows.js';
+import { Results } from '../results/samples.js';
+import { startCluster } from '../systems/quorate.js';
+import { measureCluster } from '../turns.js';
+import { buildCommit } from './base-build.js';
+import { describeVerdicts, exitCodeOf, judgeRow } from './verdict.js';
+
+const OPTIONS = {
+  base: { type: 'string', default: 'HEAD~1' },
+  'base-program': { type: 'string' },
+  'cpu-max': { type: 'string', default: '1.15' },
+  'rate-min': { type: 'string', default: '0.75' },
+  rounds: { type: 'string', default: '5' },
+  seconds: { type: 'string', default: '3' },
+  only: { type: 'string', default: 'spread,writes,reads' },
+  json: { type: 'boolean', default: false },
+  help: { type: 'boolean', short: 'h', default: false },
+} as const;
+
+const HELP = `npm run bench:guard -- [options]
+
+Builds another commit, and measures it and this checkout in turns, each on a new cluster of three nodes that was warmed
+up. For each row the median of the ratios within rounds has to be within both bounds. It takes about eight minutes.
+
+  --base COMMIT         what to compare with (default ${OPTIONS.base.default})
+  --base-program FILE   a quorate.js that is built already, instead of a commit
+  --cpu-max RATIO       the servers' processor time for a command, to that of the base (default ${OPTIONS['cpu-max'].default})
+  --rate-min RATIO      commands a second, to those of the base (default ${OPTIONS['rate-min'].default})
+  --rounds N            (default ${OPTIONS.rounds.default})
+  --seconds N           for each row (default ${OPTIONS.seconds.default})
+  --only WORDS          rows of the cluster, as for npm run bench (default ${OPTIONS.only.default})
+  --json                the last line has the verdicts as JSON
+
+  npm run bench:guard -- --base main
+  npm run bench:guard -- --base HEAD --only sdk.mix.64x16     # what uncommitted changes do to the SDK
+
+Exit codes: 0 within the bounds; 1 past one, or not measured; 2 usage.`;
+
+await runBenchCommand('bench:guard', async (defaults) => {
+  const { values } = parseArgs({ options: OPTIONS });
+  if (values.help) {
+    say(HELP);
+    return 0;
+  }
+  const bounds = {
+    cpuRatioMax: numberOption('cpu-max', values['cpu-max'], 0.1, 10),
+    rateRatioMin: numberOption('rate-min', values['rate-min'], 0, 10),
+  };
+  const rounds = Math.floor(numberOption('rounds', values.rounds, 1, 100));
+  const options = { ...defaults.options, seconds: numberOption('seconds', values.seconds, 0.1, 600) };
+  const selection = selectRows(
+    ROWS.filter((row) => row.turn === 'cluster'),
+    values.only.split(','),
+  );
+  if (!selection.ok) throw new UsageError(selection.problem);
+  const given = values['base-program'];
+  const baseProgram = given === undefined ? await buildCommit(defaults, values.base) : path.resolve(given);
+  const ours = { name: 'this checkout', program: defaults.program, results: new Results() };
+  const base = { name: 'the base', program: baseProgram, results: new Results() };
+  for (let round = 0; round < rounds; round++) {
+    for (const { name, program, results } of rotate([base, ours], round)) {
+      say(`round ${round + 1} of ${rounds}, ${name}`);
+      await measure({ ...defaults, options, program }, selection.rows, round, results);
+    }
+  }
+  const verdicts = selection.rows.map(({ id }) => judgeRow(id, ours.results, base.results, rounds, bounds));
+  say(
+    `\nThis checkout to the base, median (lowest to highest) of ${rounds} rounds:\n${describeVerdicts(verdicts)}`,
+  );
+  if (values.json) say(JSON.stringify({ bounds, verdicts }));
+  return exitCodeOf(verdicts);
+});
+
+/** All rows run twice. The first time warms the nodes up, which would else be measured while they compile. */
+function measure(
+  context: BenchContext,
+  rows: readonly Row[],
+  number: number,
+  results: Results,
+): Promise<void> {
+  return inFolder(context, async (folder) => {
+    const cluster = await startCluster(context, folder);
+    const round = { context, number, hasTime: () => true };
+    try {
+      await measureCluster({ ...round, results: new Results(), say: () => undefined }, rows, cluster);
+      await measureCluster({ ...round, results, say: (line) => say(`  ${line}`) }, rows, cluster);
+    } finally {
+      await cluster.stop();
+    }
+  });
+}

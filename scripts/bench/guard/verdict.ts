@@ -1,0 +1,62 @@
+/** Whether this checkout is slower than its base, from the samples of both. Pure. */
+import { align, perOperationUs } from '../results/report.js';
+import type { Results, Sample } from '../results/samples.js';
+import { ratioOf, type Spread } from '../results/statistics.js';
+
+export interface Bounds {
+  /** The servers' processor time for a command may be this many times that of the base. */
+  readonly cpuRatioMax: number;
+  /** Commands a second must be at least this share of the base's. It finds waiting, which takes no processor time. */
+  readonly rateRatioMin: number;
+}
+
+export interface RowVerdict {
+  readonly row: string;
+  /** Ratios of this checkout to the base within rounds; null if no round has both. */
+  readonly cpu: Spread | null;
+  readonly rate: Spread | null;
+  /** Null: the row has passed. */
+  readonly problem: string | null;
+}
+
+/** The median of the ratios decides, so a disturbed round doesn't. A row that wasn't measured in most rounds fails. */
+export function judgeRow(
+  row: string,
+  ours: Results,
+  base: Results,
+  rounds: number,
+  bounds: Bounds,
+): RowVerdict {
+  const ratio = (pick: (sample: Sample) => number): Spread | null =>
+    ratioOf(ours.byRound(row, pick), base.byRound(row, pick));
+  const cpu = ratio((sample) => perOperationUs(sample.serverCpuSeconds, sample));
+  const rate = ratio((sample) => sample.perSecond);
+  let problem: string | null = null;
+  if (cpu === null || rate === null || 2 * cpu.count <= rounds) {
+    const why = [...ours.whyNot(row), ...base.whyNot(row).map((text) => `the base: ${text}`)];
+    problem = [`measured in ${cpu?.count ?? 0} of ${rounds} rounds`, ...why].join('; ');
+  } else if (cpu.median > bounds.cpuRatioMax)
+    problem = `more than ${bounds.cpuRatioMax} x the processor time`;
+  else if (rate.median < bounds.rateRatioMin) problem = `less than ${bounds.rateRatioMin} x the rate`;
+  return { row, cpu, rate, problem };
+}
+
+export function exitCodeOf(verdicts: readonly RowVerdict[]): number {
+  return verdicts.length > 0 && verdicts.every(({ problem }) => problem === null) ? 0 : 1;
+}
+
+export function describeVerdicts(verdicts: readonly RowVerdict[]): string {
+  const cell = (ratio: Spread | null): string =>
+    ratio === null
+      ? ''
+      : `${ratio.median.toFixed(2)} x (${ratio.low.toFixed(2)} to ${ratio.high.toFixed(2)})`;
+  return align([
+    ['row', 'processor time', 'rate', 'verdict'],
+    ...verdicts.map(({ row, cpu, rate, problem }) => [
+      row,
+      cell(cpu),
+      cell(rate),
+      problem === null ? 'ok' : `FAILED: ${problem}`,
+    ]),
+  ]);
+}

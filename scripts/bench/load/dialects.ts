@@ -1,0 +1,55 @@
+/**
+ * Reads and writes in the protocols of Redis and memcached, for a generator with one request open on a connection. Every key
+ * exists and all values are the same, so the length of a reply is known in advance. Pure.
+ */
+import { keyName } from './random.js';
+
+export interface Request {
+  readonly text: string;
+  readonly replyBytes: number;
+}
+
+export interface Dialect {
+  /** Reads `count` keys from the number `first` on. */
+  read(first: number, count: number): Request;
+  write(key: number): Request;
+  /** Given the last bytes of a reply that is shorter than expected: the error or miss that they show, or null if more will come. */
+  problemIn(chunk: Buffer): string | null;
+}
+
+const KEY_BYTES = keyName(0).length;
+
+function keyNames(first: number, count: number): string[] {
+  return Array.from({ length: count }, (_, i) => keyName(first + i));
+}
+
+export function respDialect(valueBytes: number): Dialect {
+  const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`;
+  const value = bulk('x'.repeat(valueBytes));
+  return {
+    read: (first, count) => ({
+      text: `*${count + 1}\r\n${bulk(count === 1 ? 'GET' : 'MGET')}${keyNames(first, count).map(bulk).join('')}`,
+      replyBytes: count * value.length + (count === 1 ? 0 : `*${count}\r\n`.length),
+    }),
+    write: (key) => ({
+      text: `*3\r\n$3\r\nSET\r\n${bulk(keyName(key))}${value}`,
+      replyBytes: '+OK\r\n'.length,
+    }),
+    // Only an error and a missing value have a minus.
+    problemIn: (chunk) =>
+      chunk.includes('-') ? chunk.toString('latin1', chunk.indexOf('-')).slice(0, 200) : null,
+  };
+}
+
+export function memcachedDialect(valueBytes: number): Dialect {
+  const value = `${valueBytes}\r\n${'x'.repeat(valueBytes)}\r\n`;
+  const itemBytes = 'VALUE  0 '.length + KEY_BYTES + value.length;
+  return {
+    read: (first, count) => ({
+      text: `get ${keyNames(first, count).join(' ')}\r\n`,
+      replyBytes: count * itemBytes + 'END\r\n'.length,
+    }),
+    write: (key) => ({ text: `set ${keyName(key)} 0 0 ${value}`, replyBytes: 'STORED\r\n'.length }),
+    problemIn: (chunk) => /END\r\n|\w*ERROR.*/.exec(chunk.toString('latin1'))?.[0] ?? null,
+  };
+}

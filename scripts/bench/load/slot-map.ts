@@ -1,0 +1,41 @@
+/** Asks a node which node leads each slot. */
+import { openSocket } from './open-socket.js';
+import { parseReply, slotOwners } from './resp-values.js';
+
+/** During an election a shard's slots have no owner for a moment; so the map is asked for again, for ten seconds. */
+export async function askForSlotMap(address: string, caFile: string): Promise<ReturnType<typeof slotOwners>> {
+  const endMs = performance.now() + 10_000;
+  for (;;) {
+    const answer = await ask(address, caFile, ['CLUSTER', 'SLOTS']);
+    try {
+      return slotOwners(answer);
+    } catch (error) {
+      if (performance.now() > endMs) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, 200));
+  }
+}
+
+function ask(address: string, caFile: string, words: readonly string[]): Promise<ReturnType<typeof slotsOf>> {
+  return new Promise((resolve, reject) => {
+    const socket = openSocket(address, caFile);
+    let text = '';
+    socket.on('error', reject);
+    socket.on('data', (bytes) => {
+      text += bytes.toString('latin1');
+      try {
+        const slots = slotsOf(text);
+        if (slots === null) return;
+        resolve(slots);
+      } catch (error) {
+        reject(error as Error);
+      }
+      socket.destroy();
+    });
+    socket.write(`*${words.length}\r\n${words.map((word) => `$${word.length}\r\n${word}\r\n`).join('')}`);
+  });
+}
+
+function slotsOf(text: string): NonNullable<ReturnType<typeof parseReply>>['value'] | null {
+  return parseReply(text)?.value ?? null;
+}

@@ -1,0 +1,81 @@
+/**
+ * A YCSB workload in a process of its own. Every client has one operation open. With the slot map it has a connection to each
+ * node, and sends a request to the leader of its first key. A key that is missing ends the run: it would be cheap to read.
+ */
+import type { Socket } from 'node:net';
+
+import { slotOfKey } from '../../../src/base/index.js';
+import { memcachedDialect, respDialect, type Request } from './dialects.js';
+import { Meter, readConfig, type Timing } from './meter.js';
+import { openSocket } from './open-socket.js';
+import { keyName } from './random.js';
+import { askForSlotMap } from './slot-map.js';
+import { OperationSource, type WorkloadName } from './ycsb.js';
+
+export interface YcsbLoadConfig extends Timing {
+  readonly address: string;
+  /** `cluster`: RESP, and the server at `address` is asked for the slot map. */
+  readonly protocol: 'resp' | 'cluster' | 'memcached';
+  readonly workload: WorkloadName;
+  readonly clients: number;
+  readonly keys: number;
+  readonly valueBytes: number;
+}
+
+const config = readConfig<YcsbLoadConfig>();
+const meter = new Meter(config);
+const dialect = (config.protocol === 'memcached' ? memcachedDialect : respDialect)(config.valueBytes);
+const source = new OperationSource(config.workload, config.keys);
+const map = config.protocol === 'cluster' ? await askForSlotMap(config.address, '') : null;
+
+class Connection {
+  readonly socket: Socket;
+  private missingBytes = 0;
+  private answer: (error: string | null) => void = () => undefined;
+
+  constructor(address: string) {
+    this.socket = openSocket(address, '');
+    this.socket.on('data', (chunk) => this.onData(chunk));
+    this.socket.on('error', (error) => fail(error.message));
+    this.socket.on('end', () => fail(`${address} closed the connection`));
+  }
+
+  /** Resolves with the server's error, or null. */
+  send({ text, replyBytes }: Request): Promise<string | null> {
+    this.missingBytes = replyBytes;
+    this.socket.write(text, 'latin1');
+    return new Promise((resolve) => (this.answer = resolve));
+  }
+
+  private onData(chunk: Buffer): void {
+    this.missingBytes -= chunk.length;
+    if (this.missingBytes === 0) return this.answer(null);
+    const problem = dialect.problemIn(chunk);
+    if (problem === null && this.missingBytes > 0) return;
+    if (problem !== null && /^-[A-Z]/.test(problem)) this.answer(problem.trim());
+    else fail(`a key is missing, or has another value: ${JSON.stringify(problem)}`);
+  }
+}
+
+await Promise.all([meter.run(), ...Array.from({ length: config.clients }, runClient)]);
+meter.print();
+
+async function runClient(): Promise<void> {
+  const connections = (map?.addresses ?? [config.address]).map((address) => new Connection(address));
+  while (meter.isRunning) {
+    const { kind, key, count } = source.next();
+    const connection = connections[map?.ownerOf[slotOfKey(Buffer.from(keyName(key)))] ?? 0] as Connection;
+    const reads = kind !== 'update' && kind !== 'insert';
+    const startedMs = performance.now();
+    let error = await connection.send(reads ? dialect.read(key, count) : dialect.write(key));
+    if (kind === 'readModifyWrite') error ??= await connection.send(dialect.write(key));
+    if (kind === 'insert' && error === null) source.onInserted(key);
+    meter.onAnswer(performance.now() - startedMs, error, reads);
+  }
+  for (const { socket } of connections) socket.destroy();
+}
+
+function fail(why: string): void {
+  process.stderr.write(`${why}\n`);
+  process.exit(1);
+}

@@ -1,0 +1,179 @@
+/** Measures what a SET and a GET cost while one thing grows: the keys, the shards, or the size of the values. */
+import { inFolder, loopbackAddresses, say } from '../bench-command.js';
+import type { BenchContext } from '../bench-context.js';
+import { openSocket } from '../load/open-socket.js';
+import { keyName } from '../load/random.js';
+import { ReplyScanner } from '../load/reply-scanner.js';
+import { driveResp } from '../processes/drivers.js';
+import { perOperationUs, whole } from '../results/report.js';
+import type { Row } from '../results/rows.js';
+import type { Sample } from '../results/samples.js';
+import { startCluster, startSingle, type RunningQuorate } from '../systems/quorate.js';
+import { costText, sizeText, type Axis, type Point } from './picture.js';
+
+const KIB = 1024;
+export const SIZES: Readonly<Record<Axis, readonly number[]>> = {
+  keys: [1e4, 1e5, 1e6, 1e7],
+  shards: [1, 16, 128, 1024],
+  values: [16, 256, 4 * KIB, 64 * KIB, 1024 * KIB],
+};
+
+const USUAL = { keys: 20_000, valueBytes: 32, clients: 24, pipeline: 32 };
+type Work = typeof USUAL;
+/** With large values there are fewer keys, and fewer commands open. */
+const DATA_BYTES_MAX = 64 * KIB * KIB;
+const OPEN_BYTES_MAX = 6 * KIB * KIB;
+/** A new node compiles its code during its first seconds of load. */
+const WARM_UP_SECONDS = 3;
+const FILL_BYTES = 64 * KIB;
+const FILL_CONNECTIONS = 4;
+
+export function measureCurve(context: BenchContext, axis: Axis, sizes: readonly number[]): Promise<Point[]> {
+  return { keys: measureKeys, shards: measureShards, values: measureValues }[axis](context, sizes);
+}
+
+/** One node, since three on one machine would take too long for ten million keys. It keeps the keys of the point before. */
+function measureKeys(context: BenchContext, sizes: readonly number[]): Promise<Point[]> {
+  return withNodes(
+    context,
+    (folder) => startSingle(context, folder, 16),
+    async (node) => {
+      const points: Point[] = [];
+      for (const keys of sizes) {
+        await fill(node, points.at(-1)?.size ?? 0, keys, USUAL.valueBytes);
+        points.push(await measurePoint(context, node, 'keys', keys, { ...USUAL, keys }));
+      }
+      return points;
+    },
+  );
+}
+
+async function measureShards(context: BenchContext, sizes: readonly number[]): Promise<Point[]> {
+  const points: Point[] = [];
+  for (const shards of sizes) {
+    await withNodes(
+      context,
+      (folder) => startCluster(context, folder, shards),
+      async (cluster) => {
+        await fill(cluster, 0, USUAL.keys, USUAL.valueBytes);
+        points.push(await measurePoint(context, cluster, 'shards', shards, USUAL));
+      },
+    );
+  }
+  return points;
+}
+
+function measureValues(context: BenchContext, sizes: readonly number[]): Promise<Point[]> {
+  return withNodes(
+    context,
+    (folder) => startCluster(context, folder),
+    async (cluster) => {
+      const points: Point[] = [];
+      for (const valueBytes of sizes) {
+        const keys = Math.min(USUAL.keys, DATA_BYTES_MAX / valueBytes);
+        const clients = Math.min(USUAL.clients, OPEN_BYTES_MAX / valueBytes);
+        const pipeline = Math.min(USUAL.pipeline, OPEN_BYTES_MAX / valueBytes / clients);
+        await fill(cluster, 0, keys, valueBytes);
+        points.push(
+          await measurePoint(context, cluster, 'values', valueBytes, { keys, valueBytes, clients, pipeline }),
+        );
+      }
+      return points;
+    },
+  );
+}
+
+/** Starts the nodes, warms them up with the first keys of every curve, and stops them after `use`. */
+function withNodes<T>(
+  context: BenchContext,
+  start: (folder: string) => Promise<RunningQuorate>,
+  use: (nodes: RunningQuorate) => Promise<T>,
+): Promise<T> {
+  return inFolder(context, async (folder) => {
+    const nodes = await start(folder);
+    try {
+      await drive(context, nodes, 'writes', { ...USUAL, keys: Math.min(...SIZES.keys) }, WARM_UP_SECONDS);
+      return await use(nodes);
+    } finally {
+      await nodes.stop();
+    }
+  });
+}
+
+async function measurePoint(
+  context: BenchContext,
+  nodes: RunningQuorate,
+  axis: Axis,
+  size: number,
+  work: Work,
+): Promise<Point> {
+  const sets = await drive(context, nodes, 'writes', work);
+  const gets = await drive(context, nodes, 'reads', work);
+  const costOf = (sample: Sample): number =>
+    Number(perOperationUs(sample.serverCpuSeconds, sample).toFixed(2));
+  const describe = (sample: Sample): string => `${costText(costOf(sample))} us, ${whole(sample.perSecond)}/s`;
+  say(`${axis} ${sizeText(axis, size)}: SET ${describe(sets)}; GET ${describe(gets)}`);
+  return {
+    size,
+    setUs: costOf(sets),
+    getUs: costOf(gets),
+    setsPerSecond: Math.round(sets.perSecond),
+    getsPerSecond: Math.round(gets.perSecond),
+  };
+}
+
+async function drive(
+  context: BenchContext,
+  { forwardPorts, pids }: RunningQuorate,
+  load: 'writes' | 'reads',
+  { keys, valueBytes, clients, pipeline }: Work,
+  seconds = context.options.seconds,
+): Promise<Sample> {
+  const options = { ...context.options, keys, valueBytes, seconds };
+  const row: Row = {
+    id: load,
+    system: 'spread',
+    turn: 'cluster',
+    load,
+    clients,
+    pipeline,
+    quick: false,
+    once: false,
+  };
+  const target = { addresses: loopbackAddresses(forwardPorts), slotMap: pids.length > 1, pids };
+  return (await driveResp({ ...context, options }, row, target)).sample;
+}
+
+/** Writes the keys from `from` to below `to`, with MSET, which is the fastest way. */
+async function fill(
+  { forwardPorts }: RunningQuorate,
+  from: number,
+  to: number,
+  valueBytes: number,
+): Promise<void> {
+  const [address = ''] = loopbackAddresses(forwardPorts);
+  const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`;
+  const value = bulk('x'.repeat(valueBytes));
+  const keysPerCommand = Math.ceil(FILL_BYTES / value.length);
+  let next = from;
+  const runConnection = (): Promise<void> =>
+    new Promise((resolve, reject) => {
+      const socket = openSocket(address, '');
+      const send = (): void => {
+        const count = Math.min(keysPerCommand, to - next);
+        if (count === 0) return void socket.end(resolve);
+        let command = `*${1 + 2 * count}\r\n${bulk('MSET')}`;
+        for (let i = 0; i < count; i++) command += bulk(keyName(next++)) + value;
+        socket.write(command, 'latin1');
+      };
+      const scanner = new ReplyScanner((error) =>
+        error === null ? send() : socket.destroy(new Error(`MSET: ${error}`)),
+      );
+      socket.on('data', (bytes) => scanner.feed(bytes));
+      socket.on('error', reject);
+      socket.on('close', () => reject(new Error(`${address} closed the connection`)));
+      send();
+    });
+  if (to - from > 1e6) say(`writing ${whole(to - from)} keys`);
+  await Promise.all(Array.from({ length: FILL_CONNECTIONS }, runConnection));
+}

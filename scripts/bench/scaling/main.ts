@@ -1,0 +1,60 @@
+/** `npm run bench:scaling`: what a command costs as the work grows, as figures and as a picture. */
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { parseArgs } from 'node:util';
+
+import { numberOption, runBenchCommand, say, UsageError } from '../bench-command.js';
+import { describeConditions, readConditions } from '../processes/machine.js';
+import { measureCurve, SIZES } from './curves.js';
+import { AXES, drawScaling, type Axis, type Scaling } from './picture.js';
+
+const HELP = `npm run bench:scaling -- [options]
+
+Measures the processor time of the servers for one SET and one GET with 10,000 to 10,000,000 keys, 1 to 1,024 shards,
+and values of 16 bytes to 1 MiB. Writes data/scaling.json and draws data/scaling.svg. It takes about four minutes.
+
+  --only CURVES   keys, shards, values; separated by commas (default all). The others stay as they were measured last
+  --seconds N     for each figure (default 2)
+  --docs          write both files to docs/benchmarks instead
+
+Exit codes: 0 measured; 1 failed; 2 usage.`;
+
+await runBenchCommand('bench:scaling', async (defaults) => {
+  const { values } = parseArgs({
+    options: {
+      only: { type: 'string', default: AXES.join() },
+      seconds: { type: 'string', default: '2' },
+      docs: { type: 'boolean', default: false },
+      help: { type: 'boolean', short: 'h', default: false },
+    },
+  });
+  if (values.help) {
+    say(HELP);
+    return 0;
+  }
+  const axes = values.only.split(',').map(axisNamed);
+  const options = { ...defaults.options, seconds: numberOption('seconds', values.seconds, 0.1, 600) };
+  const folder = path.join(defaults.root, values.docs ? 'docs/benchmarks' : 'data');
+  const [figures, picture] = [path.join(folder, 'scaling.json'), path.join(folder, 'scaling.svg')];
+  const scaling = existsSync(figures) ? (JSON.parse(readFileSync(figures, 'utf8')) as Scaling) : {};
+  const machine = readConditions(defaults.scratch, defaults.root);
+  say(`${describeConditions(machine)}\n`);
+  const { date, commit, cores, cpu, node, loadBefore } = machine;
+  const conditions = `${date.slice(0, 10)}, commit ${commit}, ${cores} cores (${cpu}), Node.js ${node}, load average before ${loadBefore.toFixed(1)}`;
+  mkdirSync(folder, { recursive: true });
+  for (const axis of axes) {
+    scaling[axis] = { conditions, points: await measureCurve({ ...defaults, options }, axis, SIZES[axis]) };
+    writeFileSync(figures, `${JSON.stringify(scaling, null, 2)}\n`);
+    writeFileSync(picture, drawScaling(scaling));
+  }
+  say(
+    `\n${path.relative(process.cwd(), picture)} is drawn, after ${Math.round(performance.now() / 1000)} s.`,
+  );
+  return 0;
+});
+
+function axisNamed(name: string): Axis {
+  const axis = AXES.find((known) => known === name);
+  if (axis === undefined) throw new UsageError(`--only: "${name}" is none of ${AXES.join(', ')}`);
+  return axis;
+}
