@@ -66,7 +66,7 @@ import {
 import { openColdTier, type NodeColdTier } from './replicas/cold-tier.js';
 import { createFirstReplicas, createLostReplicas } from './replicas/missing-replicas.js';
 import { SecretKeeper } from './secret/secret-keeper.js';
-import { clusterNodeStatus, statusResponse, WAITING_STATUS, withProblems } from './status.js';
+import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from './status.js';
 import { ownClusterOf, UninitialisedNode } from './start/bootstrap.js';
 
 /** More calls than people and tools make while the directory is being opened. */
@@ -223,7 +223,8 @@ class QuorateNode implements Node {
   }
 
   status(): NodeStatus {
-    const status = this.clusterNode === null ? WAITING_STATUS : clusterNodeStatus(this.clusterNode);
+    const status =
+      this.clusterNode === null ? waitingStatus(this.settings) : clusterNodeStatus(this.clusterNode);
     return withProblems(status, this.addressProblems.list(), this.secret.problems());
   }
 
@@ -455,7 +456,8 @@ class QuorateNode implements Node {
     const former = state.nodes.find(
       (node) => node.id !== nodeId && node.state !== 'removed' && node.addresses.peer === peer,
     );
-    if (former === undefined) return;
+    // The cluster replaces a former node in memory by itself.
+    if (former === undefined || this.settings.storage === 'memory') return;
     this.ports.logger.warn('this is a new node, at the address of another one', {
       nodeId,
       former: former.id,

@@ -5,7 +5,7 @@ import type { NodeSettings } from '../settings/index.js';
 import type { NodeStatus, ReplicaStatus } from './api.js';
 import type { ClusterNode } from './cluster-node.js';
 
-export const WAITING_STATUS: NodeStatus = {
+const WAITING_STATUS: NodeStatus = {
   nodeId: 0,
   clusterId: '',
   ready: false,
@@ -19,6 +19,14 @@ export const WAITING_STATUS: NodeStatus = {
   addressProblems: [],
   secretProblems: [],
 };
+
+/** A server in memory needs no `init`. */
+export function waitingStatus({ storage }: NodeSettings): NodeStatus {
+  const missing = [
+    'not a member of a cluster yet: it joins one, or founds one when all servers of --join wait for that',
+  ];
+  return storage === 'memory' ? { ...WAITING_STATUS, missing } : WAITING_STATUS;
+}
 
 export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
   const replicas = [...clusterNode.host.all()];

@@ -15,6 +15,7 @@ import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../..
 import { callControl } from '../../runtime/control-call.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import type { CliDeps } from '../../runtime/cli-deps.js';
+import { parseStatus } from '../../output/node-status.js';
 import { count } from '../../output/text.js';
 import { commandLine, NodeProcess, restartCommand } from './children.js';
 import {
@@ -191,6 +192,7 @@ class LocalCluster {
       `quorate: ready, ${count(this.shape.nodes, 'node')}, ${count(this.shape.shards, 'shard')}` +
         (this.isInMemory ? ', storage in memory only' : ''),
     );
+    this.printProcesses(ready[0]);
     this.printAddresses();
     this.printExamples();
   }
@@ -276,6 +278,14 @@ class LocalCluster {
     await Promise.all(this.children.map((child) => child.stop()));
     forgetRunning(this.options.data);
     this.printNote('all nodes have ended');
+  }
+
+  /** The cluster counts each process as a node. */
+  private printProcesses(status: StatusResponse | undefined): void {
+    const { nodes = [] } = (status ? parseStatus(status) : {}) as { nodes?: { state: string }[] };
+    const processes = nodes.filter(({ state }) => state === 'up').length;
+    if (processes > this.nodes.length)
+      this.printNote(`${processes} processes serve these addresses; \`quorate status\` lists each as a node`);
   }
 
   private printAddresses(): void {
