@@ -25,6 +25,8 @@ export const EVENT_SEVERITIES = {
   setting: 'info',
   read_only: 'warning',
   writable: 'info',
+  backup: 'info',
+  restore: 'warning',
   users: 'info',
   alert: 'error',
   alert_over: 'info',

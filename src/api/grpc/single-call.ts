@@ -168,7 +168,8 @@ export class SingleCall implements ResultSink {
     const { header, key, value, fields } = readRequest(this.method, bytes);
     this.startedMs = deps.clock.monoMs();
     this.kind = fields.kind;
-    this.key = key;
+    // For the slow log. A view would keep a large request in memory until it is answered.
+    this.key = value.length > SMALL_INPUT_BYTES ? copyBytes(key) : key;
     this.flags = resultFlags(fields);
     this.traceParent = header.traceParent || this.traceParent;
     this.span = deps.tracer?.beginRequest('grpc', this.method, this.traceParent) ?? null;

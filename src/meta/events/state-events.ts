@@ -12,6 +12,9 @@ import type { MetaState } from '../state.js';
 
 /** The setting of settings/read-only.ts. Its value may end with the token of a writer, which says nothing to people. */
 const READ_ONLY = 'readOnly';
+/** Entries in which backups and restores keep their state. They may name places and prefixes, so no event shows them. */
+const LAST_BACKUP = 'backup:last';
+const RESTORE = 'restore:state';
 const NOT_SET = 'not set';
 
 export type AddEvent = (kind: ClusterEventKind, text: string, node?: NodeId, shard?: GroupId) => void;
@@ -54,10 +57,18 @@ function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
     // The program that follows another cluster stores its progress in a setting, again and again.
     if (was === is || name.startsWith(`${READ_ONLY}.`)) continue;
-    if (name !== READ_ONLY) add('setting', `${name} is ${is} now, and was ${was}`);
+    if (name === LAST_BACKUP) add('backup', 'a backup was finished');
+    else if (name === RESTORE) addOfRestore(was, is, add);
+    else if (name !== READ_ONLY) add('setting', `${name} is ${is} now, and was ${was}`);
     else if (!isWritable(is)) add('read_only', `the cluster refuses the writes of clients: ${is}`);
     else if (!isWritable(was)) add('writable', `the cluster takes writes again, after: ${was}`);
   }
+}
+
+/** The steps in between are left out. */
+function addOfRestore(was: string, is: string, add: AddEvent): void {
+  if (was === NOT_SET) add('restore', 'a restore began');
+  else if (is === NOT_SET) add('restore', 'the restore is over');
 }
 
 function isWritable(readOnly: string): boolean {

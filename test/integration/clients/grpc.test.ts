@@ -85,6 +85,8 @@ describe('gRPC before the cluster is there', () => {
     expect(Number(error?.['retryAfterMs'])).toBeGreaterThan(0);
     expect(await client().health('')).toBe('NOT_SERVING');
     expect(await client().health('quorate.v1.Cache')).toBe('NOT_SERVING');
+    expect(await client().health('readiness')).toBe('NOT_SERVING');
+    expect(await client().health('liveness')).toBe('SERVING');
   });
 });
 

@@ -225,10 +225,20 @@ describe('alert rules', () => {
   it('fire when they should, and only then', ({ skip }) => {
     if (!hasTool('promtool')) skip('promtool is missing (Debian: prometheus)');
     const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-alerts-'));
-    const file = path.join(folder, 'tests.yml');
-    const tests = rules.flatMap(playBoth);
-    writeFileSync(file, stringify({ rule_files: [RULES], evaluation_interval: `${LOOK_S}s`, tests }));
-    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
+    // Each rule is played alone, or promtool would evaluate all of them at every step of every case.
+    const files = rules.map((rule) => {
+      const [ruleFile, file] = [
+        path.join(folder, `${rule.alert}.yml`),
+        path.join(folder, `${rule.alert}.test.yml`),
+      ];
+      const tests = playBoth(rule);
+      writeFileSync(ruleFile, stringify({ groups: [{ name: 'quorate', rules: [rule] }] }));
+      writeFileSync(file, stringify({ rule_files: [ruleFile], evaluation_interval: `${LOOK_S}s`, tests }));
+      return file;
+    });
+    const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', ...files], {
+      encoding: 'utf8',
+    });
     rmSync(folder, { recursive: true });
     expect([status, stdout + stderr]).toEqual([0, expect.stringContaining('SUCCESS')]);
   });

@@ -7,6 +7,7 @@ import {
   encodeBootstrap,
   encodeEventBatch,
   encodeRecordEvents,
+  encodeSetting,
   EventList,
   EVENTS_MAX,
   eventText,
@@ -63,6 +64,20 @@ it('a batch counts once, also after a snapshot, and makes no new map', () => {
   loader.finish();
   apply(copy, encodeRecordEvents(encodeEventBatch(batch(2, 1))));
   expect([copy.events.all, copy.stateHash()]).toEqual([machine.events.all, machine.stateHash()]);
+});
+
+it('backups, restores and followers keep state in settings, of which only the news are events', () => {
+  const machine = machineOf(6);
+  for (const [name, value] of [
+    ['backup:last', '{"target":"s3://secret"}'],
+    ['restore:state', '{"shardsDone":0}'],
+    ['restore:state', '{"shardsDone":1}'],
+    ['restore:state', ''],
+    ['readOnly.copiedUpTo', '2026-01-01T00:00:00Z'],
+  ] as const)
+    apply(machine, encodeSetting(name, value));
+  const texts = machine.events.all.slice(1).map(({ text }) => text);
+  expect(texts).toEqual(['a backup was finished', 'a restore began', 'the restore is over']);
 });
 
 it('an older cluster and a malformed batch add nothing', () => {

@@ -139,6 +139,9 @@ export class GrpcHarness {
   /** For the user `default`. */
   readonly handler: CacheHandler;
   readonly log: unknown[] = [];
+  /** Whether every operation counts as slow, and those that did. */
+  isSlow = false;
+  readonly slowOperations: string[] = [];
   clusterVersion = KNOWN_VERSIONS.max;
 
   constructor(
@@ -148,7 +151,12 @@ export class GrpcHarness {
   ) {
     this.directory = directory;
     this.server = createCacheServer({
-      slowLog: { isSlow: () => false, remembersKeys: () => false, onSlowOperation: () => undefined },
+      slowLog: {
+        isSlow: () => this.isSlow,
+        remembersKeys: () => this.slowOperations.length > 0,
+        onSlowOperation: (name, key) =>
+          void this.slowOperations.push(`${name} ${key && new TextDecoder().decode(key)}`),
+      },
       gateway,
       directory,
       clock: this.time,
