@@ -235,7 +235,7 @@ export class ClusterNode {
     this.shutdown = new GracefulShutdown({ ...common, ...fronts, timeoutMs: settings.shutdown.timeoutMs });
     this.readiness = new Readiness(this, clock, metrics);
     const isStopping = (node: NodeId): boolean => this.shutdown.isStopping(node);
-    this.monitor = new Monitor({ ...common, liveness, resp, isStopping });
+    this.monitor = new Monitor({ ...common, liveness, resp, isStopping, limits: memoryLimits(settings) });
     this.gateway = gateway;
     this.forwardServer = forwardServer;
     this.cache = cache;

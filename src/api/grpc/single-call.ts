@@ -3,7 +3,14 @@
  * stream of operations instead (pipeline.ts).
  */
 import type { AuditEvent } from '../access/index.js';
-import { EMPTY_BYTES, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
+import {
+  copyBytes,
+  SMALL_INPUT_BYTES,
+  EMPTY_BYTES,
+  slotOfKey,
+  type ErrorReason,
+  type MonoMs,
+} from '../../base/index.js';
 import {
   NO_EXPIRY,
   OperationKind,

@@ -2,6 +2,7 @@
 import type { AccessControl } from '../../api/access/index.js';
 import type { RespServer } from '../../api/index.js';
 import type { NodeId, WallMs } from '../../base/index.js';
+import type { NodeLimits } from '../../coordinator/index.js';
 import { LOAD_STEP_MS, SLOTS_PER_RANGE } from '../../kv/index.js';
 import type {
   ClientInfo,
@@ -12,9 +13,7 @@ import type {
   TopKeysResponse,
   UsageResponse,
 } from '../../ports/index.js';
-import type { NodeSettings } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import { memoryLimits } from '../listeners/info.js';
 import type { DiskTrend } from './advice/disk-trend.js';
 import { TOP_KEYS_MAX, type BigKeys, type BigKeysResult } from './big-keys.js';
 import type { KeySampling } from './key-sampling.js';
@@ -27,7 +26,8 @@ export interface NodeFiguresDeps {
   readonly nodeId: NodeId;
   readonly view: Pick<ClusterView, 'map'>;
   readonly clock: Clock;
-  readonly settings: NodeSettings;
+  /** The limits of memory in this node's own settings. */
+  readonly limits: NodeLimits;
   readonly access: { readonly control: AccessControl };
   readonly resp: RespServer;
   readonly sampling: KeySampling;
@@ -96,12 +96,12 @@ export class NodeFigures {
   }
 
   usage(): UsageResponse {
-    const { nodeId: node, sampling, settings, diskTrend } = this.deps;
+    const { nodeId: node, sampling, limits, diskTrend } = this.deps;
     const { prefixes } = sampling.sampler;
-    const { bytesMax: memoryBytesMax, itemsMax: memoryItemsMax } = memoryLimits(settings);
+    const { bytesMax: memoryBytesMax, itemsMax: memoryItemsMax } = limits;
     const { spareBytes: diskSpareBytes, bytesPerHour: diskBytesPerHour } = diskTrend;
-    const limits = { memoryBytesMax, memoryItemsMax, diskSpareBytes, diskBytesPerHour };
-    return { node, windowMs: prefixes.windowMs, prefixes: prefixes.all(), ...limits };
+    const space = { memoryBytesMax, memoryItemsMax, diskSpareBytes, diskBytesPerHour };
+    return { node, windowMs: prefixes.windowMs, prefixes: prefixes.all(), ...space };
   }
 }
 

@@ -204,7 +204,7 @@ function playBoth(rule: Rule): object[] {
 
 describe('alert rules', () => {
   it('have a case each', () => {
-    expect(rules.map(({ alert }) => alert)).toEqual(Object.keys(CASES));
+    expect(rules.map(({ alert }) => alert).sort()).toEqual(Object.keys(CASES).sort());
   });
 
   it('have a recipe each', () => {

@@ -6,8 +6,7 @@ import type { RuntimeSettings } from '../dispatch/runtime-settings.js';
 import { CommandStatistics, type CommandCounters, type CountedCommand } from './command-statistics.js';
 import { ErrorCounts } from './error-counts.js';
 import { LatencyEvents } from './latency-events.js';
-import { shortArgument } from './shown-arguments.js';
-import { SlowLog } from './slow-log.js';
+import { shortArgument, SlowLog } from './slow-log.js';
 import { TrafficRates, type TrafficTotals } from './traffic-rates.js';
 
 /** Counters that go up while the server runs. */

@@ -1,10 +1,9 @@
 /** A command's arguments as SLOWLOG and MONITOR show them: without passwords, and in the slow log shortened. */
-import { textOfBytes } from '../../../kv/index.js';
 import { isWord, textOf } from '../dispatch/arguments.js';
 import type { Arguments } from '../protocol/parser.js';
+import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from './slow-log.js';
 
 const ARGUMENTS_SHOWN_MAX = 32;
-const ARGUMENT_BYTES_SHOWN_MAX = 128;
 const LINE_CHARACTERS_MAX = 64 * 1024;
 const HIDDEN = '(redacted)';
 /** Arguments behind the word AUTH of HELLO: a user and a password. */
@@ -33,15 +32,6 @@ export function shortArguments(args: Arguments): string[] {
   });
   if (shown < args.count) texts.push(`... (${args.count - shown} more arguments)`);
   return texts;
-}
-
-/** One argument in the same form. */
-export function shortArgument(bytes: Uint8Array): string {
-  return withHiddenBytes(textOfBytes(bytes.subarray(0, ARGUMENT_BYTES_SHOWN_MAX)), bytes.length);
-}
-
-function withHiddenBytes(shown: string, length: number): string {
-  return length > shown.length ? `${shown}... (${length - shown.length} more bytes)` : shown;
 }
 
 /** The arguments between quotes, as a line of MONITOR has them. A very long line is cut off. */

@@ -6,11 +6,13 @@
  * slow commands occur, and of a bounded number of commands each second.
  */
 import type { MonoMs, WallMs } from '../../../base/index.js';
+import { textOfBytes } from '../../../kv/index.js';
 
 /** How long arguments are remembered after a slow command. */
 const REMEMBERING_MS = 10_000;
 const REMEMBERED_PER_SECOND = 1_000;
 const SECOND_MS = 1_000;
+export const ARGUMENT_BYTES_SHOWN_MAX = 128;
 const NOT_KEPT = '(arguments not kept)';
 
 export interface SlowCommand {
@@ -73,4 +75,13 @@ export class SlowLog {
   reset(): void {
     this.entries = [];
   }
+}
+
+/** An argument as the log keeps it: its beginning, with one character for each byte. */
+export function shortArgument(bytes: Uint8Array): string {
+  return withHiddenBytes(textOfBytes(bytes.subarray(0, ARGUMENT_BYTES_SHOWN_MAX)), bytes.length);
+}
+
+export function withHiddenBytes(shown: string, length: number): string {
+  return length > shown.length ? `${shown}... (${length - shown.length} more bytes)` : shown;
 }
