@@ -218,6 +218,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: checkpoints repeatedly could not be written, loaded, sent or received"
           description: "Next: the node's log names the reason; logs grow until it works."
+      - alert: QuorateBackupOld
+        expr: time() - quorate_backup_last_success_timestamp_seconds > quorate_backup_age_limit_seconds and quorate_backup_age_limit_seconds > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: the last whole backup is older than `backup.ageMsMax` allows"
+          description: "Next: `quorate doctor` names the backup and its target; the output of `quorate backup create` says why it fails."
       - alert: QuorateCertificateExpires
         expr: quorate_tls_certificate_seconds_left < 14 * 86400
         for: 0s

@@ -233,6 +233,16 @@ export const ALERTS: readonly Alert[] = [
     todo: "the node's log names the reason; logs grow until it works",
   },
   {
+    name: 'QuorateBackupOld',
+    expr:
+      'time() - quorate_backup_last_success_timestamp_seconds > quorate_backup_age_limit_seconds ' +
+      'and quorate_backup_age_limit_seconds > 0',
+    holds: '5m',
+    severity: 'ticket',
+    means: 'the last whole backup is older than `backup.ageMsMax` allows',
+    todo: '`quorate doctor` names the backup and its target; the output of `quorate backup create` says why it fails',
+  },
+  {
     name: 'QuorateCertificateExpires',
     expr: 'quorate_tls_certificate_seconds_left < 14 * 86400',
     holds: '0s',

@@ -6,10 +6,16 @@ import { fileURLToPath } from 'node:url';
 export const root = path.resolve(fileURLToPath(import.meta.url), '../../..');
 
 /**
- * Packages that are not joined into the program: the first has native code, and the others are loaded only when a client asks for
- * gRPC reflection.
+ * Packages that are not joined into the program: the first has native code, the second is loaded only for backups in S3, and the
+ * others only when a client asks for gRPC reflection.
  */
-export const APART = ['classic-level', '@grpc/reflection', '@grpc/proto-loader', 'grpc-health-check'];
+export const APART = [
+  'classic-level',
+  '@aws-sdk/client-s3',
+  '@grpc/reflection',
+  '@grpc/proto-loader',
+  'grpc-health-check',
+];
 
 /** The licences of all packages that these files belong to. */
 export function licencesOf(files) {

@@ -56,6 +56,8 @@ export interface GatewayDeps {
   readonly writeRefusal: () => ErrorReason | null;
   /** Why the cluster is read-only, or null. The shards enforce it; the gateway keeps refused writes out of their logs. */
   readonly readOnlyReason: () => string | null;
+  /** Whether the cluster is being restored, and so refuses all commands. */
+  readonly isRestoring: () => boolean;
   /** Grants the node's own session. */
   readonly sessions: SessionGrants;
   /** Whether all nodes can read the context of a forwarded command. Absent: they can't. */
@@ -170,6 +172,10 @@ export class Gateway implements CommandGateway, CommandSink {
     if (!this.isPolling) this.startPolling();
     if (shard < 0) {
       answers.failSoon(handle, 'NOT_INITIALISED', 'this node does not know the shard map yet');
+      return;
+    }
+    if (this.deps.isRestoring()) {
+      answers.failSoon(handle, 'RESTORING', 'the cluster is being restored from a backup');
       return;
     }
     const refusal = isWrite ? this.deps.writeRefusal() : null;

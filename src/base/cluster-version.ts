@@ -76,6 +76,8 @@ export const EVENTS_SINCE = 6;
 
 /** From this version on the meta group stores users (docs/decisions/0045-users.md). */
 export const USERS_SINCE = 6;
+/** From this version on nodes refuse clients while the cluster is being restored (docs/decisions/0056-restores.md). */
+export const RESTORES_SINCE = 6;
 
 /** From this version on nodes send each other messages over the cluster bus. */
 export const CLUSTER_BUS_SINCE = 6;

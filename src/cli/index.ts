@@ -2,5 +2,5 @@
 export { examineCluster } from './commands/doctor/examine-cluster.js';
 export { defaultEndpoints } from './default-endpoints.js';
 export { runCommandLine } from './program.js';
-export type { CliDeps, RecoveredMeta, ServerRequest, Tty } from './runtime/cli-deps.js';
+export type { BackupStore, CliDeps, RecoveredMeta, ServerRequest, Tty } from './runtime/cli-deps.js';
 export { ttyOfProcess } from './runtime/tty.js';

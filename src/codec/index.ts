@@ -1,4 +1,5 @@
 /** Level 2: encodes values as bytes and decodes them. Each format has a version byte. */
+export * from './backup-records.js';
 export * from './configuration.js';
 export { MalformedFrame } from './malformed.js';
 export * from './disk/checkpoint-file.js';

@@ -62,6 +62,7 @@ export { SESSION_WINDOW } from './sessions/session.js';
 export { SESSION_LIFETIME_MS_MAX } from './sessions/sessions.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { databaseOfCursor, type DatabaseFigures } from './state/databases.js';
+export { SnapshotReader, type SnapshotHeader } from './state/snapshot-reader.js';
 export { Item } from './table/item.js';
 export type { ItemRef } from './table/table.js';
 export { KEY_BYTES_SHOWN_MAX, textOfBytes, usesOf } from './usage/hot-keys.js';

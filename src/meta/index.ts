@@ -56,4 +56,5 @@ export {
 } from './recoveries.js';
 export * from './state.js';
 export { joinRefusal, upgradeTarget } from './upgrade.js';
+export { SETTING_VALUE_MAX } from './settings-and-shares.js';
 export { USER_TABLE_BYTES_MAX, type StoredUsers } from './users.js';

@@ -34,6 +34,8 @@ import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
 import { Coordination } from './administration/coordination.js';
 import { SelfRemoval } from './administration/self-removal.js';
+import { BackupService } from './backup/backup-service.js';
+import { RestoreService } from './backup/restore-service.js';
 import type { ClusterNodeOptions } from './cluster-node-options.js';
 import { ClusterLoss } from './cluster/cluster-loss.js';
 import { ClusterView } from './cluster/cluster-view.js';
@@ -98,6 +100,8 @@ export class ClusterNode {
   readonly verifier: ShardVerifier;
   readonly replicaChecks: ReplicaChecks;
   readonly checkpoints: ShardCheckpoints;
+  readonly backups: BackupService;
+  readonly restores: RestoreService;
   readonly coordination: Coordination;
   readonly administration: Administration;
   /** Replicas are being loaded from disk. */
@@ -189,9 +193,12 @@ export class ClusterNode {
     this.verifier = new ShardVerifier(common);
     this.replicaChecks = new ReplicaChecks({ ...common, verifier: this.verifier });
     this.checkpoints = new ShardCheckpoints({ ...common, intervalMs: settings.log.checkpointIntervalMs });
+    this.backups = new BackupService({ ...common, meta: this.meta });
+    this.restores = new RestoreService({ ...common, meta: this.meta });
 
     // ---- clients
-    const paths = createCommandPaths(options, common);
+    const isRestoring = (): boolean => this.restores.closesCluster;
+    const paths = createCommandPaths(options, { ...common, isRestoring });
     const bus = new ClusterBus({
       ...common,
       nodes: () => this.book.nodes(),
@@ -205,7 +212,7 @@ export class ClusterNode {
       meta: this.meta,
       users: this.users,
       monitor: () => this.monitor,
-      isLoading: () => this.isLoading,
+      isLoading: () => this.isLoading || isRestoring(),
     });
     const { directory } = this;
     const interests = new Interests(bus, ports.timers);
@@ -275,6 +282,8 @@ export class ClusterNode {
       this.powerLoss,
       this.coordination,
       this.checkpoints,
+      this.backups,
+      this.restores,
       memory,
       redisOperations,
       new ShardVersions(host, options.state.clusterVersion),

@@ -31,6 +31,7 @@ const MOVE_BYTES_PER_SECOND_MIN = 64 * 1024;
 const NODE = 'node';
 const OFF = 'off';
 const ALL = 'all';
+const AUTO = 'auto';
 /** The meta group stores no longer value. */
 const VALUE_LENGTH_MAX = 1024;
 
@@ -57,6 +58,8 @@ export interface ClusterSettings {
   /** Time between two comparisons of a group's replicas, and between two rehashes of their tables; Infinity: never. */
   readonly verifyCompareMs: number;
   readonly verifyRehashMs: number;
+  /** The age from which the last backup counts as old; 0: never; null: it follows from the backup's schedule. */
+  readonly backupAgeMsMax: number | null;
   /** Which keyspace notifications Redis clients get (keyspace-events.ts); empty: none. */
   readonly keyspaceEvents: string;
   /** Whether nodes sample the use of keys, for hot keys, the load of slots and advice. */
@@ -118,6 +121,7 @@ const TIME_OR_OFF: Pick<Row, 'accepts' | 'read'> = {
   accepts: `milliseconds from 1000 to 2592000000 (30 days), a time such as 5m, or ${OFF}`,
   read: (text) => (text.toLowerCase() === OFF ? OFF : timeBetween(1000, 2_592_000_000)(text)),
 };
+const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 export const CLUSTER_SETTINGS = {
   'eviction.policy': {
@@ -201,6 +205,12 @@ export const CLUSTER_SETTINGS = {
     help: 'how often the replicas of each shard hash all their items again, at a low rate, to find damaged memory',
     fallback: '600000',
     ...TIME_OR_OFF,
+  },
+  'backup.ageMsMax': {
+    help: 'the age from which doctor and the alert call the last backup old',
+    fallback: AUTO,
+    accepts: `a time such as 26h, ${OFF}, or ${AUTO} (2.5 intervals of the last backup's schedule; 48h without one)`,
+    read: (text) => [AUTO, OFF].find((word) => word === text.toLowerCase()) ?? backupAgeMs(text),
   },
   'notify.keyspaceEvents': {
     help: 'which keyspace notifications Redis clients get, in the letters of notify-keyspace-events',
@@ -309,6 +319,8 @@ function readSettings({ clusterVersion, settings }: SettingsState): ClusterSetti
     repairAfterMs: Number(textOf('repair.afterMs').replace(OFF, 'Infinity')),
     verifyCompareMs: Number(textOf('verify.compareMs').replace(OFF, 'Infinity')),
     verifyRehashMs: Number(textOf('verify.rehashMs').replace(OFF, 'Infinity')),
+    backupAgeMsMax:
+      textOf('backup.ageMsMax') === AUTO ? null : Number(textOf('backup.ageMsMax').replace(OFF, '0')),
     keyspaceEvents: textOf('notify.keyspaceEvents').replace(OFF, ''),
     samplesKeys: textOf('keys.sampling') !== OFF,
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },

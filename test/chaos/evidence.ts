@@ -2,6 +2,7 @@
 import type { Watch } from './watch.js';
 import type { ClusterResponse } from '../../src/ports/calls/admin-calls.js';
 import type { History, RecordedOperation } from '../support/history/history-record.js';
+import type { BackupFindings } from './backups.js';
 import type { BugName } from './bugs/planted-bugs.js';
 import type { WatchFindings } from './clients/key-watcher.js';
 import type { LastReads } from './clients/last-reads.js';
@@ -50,6 +51,8 @@ export interface Evidence {
   readonly feeds: FeedFindings | null;
   /** The nodes' metrics after the last reads; only with a cold tier. */
   readonly metrics?: readonly string[] | null;
+  /** Null, too, where none were to be made. */
+  readonly backups: BackupFindings | null;
   /** At rest, before the nodes were stopped. */
   readonly cluster: ClusterResponse | null;
   /** What nodes still believed when they should have known better, in words. */

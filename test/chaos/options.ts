@@ -3,7 +3,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { BUGS, PLANTED_BUGS, type BugName } from './bugs/planted-bugs.js';
-import { CLIENT_WORKLOADS, WORKLOADS, type WorkloadName } from './clients/workloads.js';
+import { WORKLOADS, type WorkloadName } from './clients/workloads.js';
 import { FAULTS, type FaultName } from './faults.js';
 import { whyNoPacketLoss } from './cluster/packet-loss.js';
 import type { ChaosOptions } from './evidence.js';
@@ -25,6 +25,7 @@ Exit code 0 only if every check held.`;
 
 /** A run without faults: what the machine can do, to compare with. */
 const NONE = 'none';
+const USUAL_WORKLOADS = WORKLOADS.filter((name) => name !== 'feed');
 
 /** Wrong options; the message says which, and what there is. */
 export class UsageError extends Error {
@@ -43,7 +44,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const bug = values.break === undefined ? null : nameOf<BugName>(values.break, BUGS, 'break');
   const whyNoLoss = whyNoPacketLoss();
   const possible = FAULTS.filter((name) => name !== 'loss' || whyNoLoss === null);
-  const usual = bug === null ? { faults: possible, workloads: CLIENT_WORKLOADS } : PLANTED_BUGS[bug];
+  const usual = bug === null ? { faults: possible, workloads: USUAL_WORKLOADS } : PLANTED_BUGS[bug];
   const evicts = values.evict || (bug !== null && PLANTED_BUGS[bug].evicts === true);
   if (evicts && values.tier) throw new UsageError('--tier: not with --evict, since no key would be evicted');
   // Where one of two keys may be evicted alone, a pair proves nothing.

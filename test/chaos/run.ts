@@ -12,6 +12,7 @@ import { toOperation } from '../support/history/evictions.js';
 import { History } from '../support/history/history-record.js';
 import { until, type Sandbox } from '../support/processes/process-cluster.js';
 import { Attempts } from './attempts.js';
+import { Backups } from './backups.js';
 import { readLastly } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
@@ -107,6 +108,11 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const watching = attempts.run('watching', watch.run());
   const near = new NearClients(floor, nearReaders, prng.stream('near'));
   const watcher = new KeyWatcher(floor, watched, shards, prng.stream('watcher'));
+  const backupFlags = (): string[] => ['--endpoint', cluster.grpcAddresses.join(','), ...access.commandFlags];
+  const backups = options.workloads.includes('backup')
+    ? new Backups(sandbox, floor, backupFlags, prng.stream('backups'))
+    : null;
+  const backingUp = backups && attempts.run('making backups', backups.run());
   const clients = [
     near.run(),
     watcher.run(),
@@ -132,6 +138,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const durationMs = nowMs();
   watch.end();
   await watching;
+  await backingUp;
 
   // What did not come back is not waited for again and again.
   const lookMs = isHealed === null ? HOPELESS_MS : LOOK_MS;
@@ -154,6 +161,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   note('stopping the nodes');
   const disks = last === null ? null : await look('reading the disks', stopAndRead(cluster, last));
   cluster.close();
+  const restored = backups && (await look('restoring backups', backups.restore()));
   const asked = new Set(floor.history.operations.map((operation) => operation.asked.key));
   const evictions = readEvictions(cluster.allDataFolders(), beganNs).filter(({ key }) => asked.has(key));
   const mishaps = [...cluster.mishaps, ...attempts.mishaps];
@@ -165,6 +173,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
       keyWatch,
       metrics,
       feeds: found,
+      backups: restored,
       cluster: last,
       zombies,
       differences,

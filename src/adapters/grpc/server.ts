@@ -13,7 +13,7 @@ import {
   type InputBudget,
   type MetricsRegistry,
 } from '../../base/index.js';
-import type { Caller, CloseListener, RpcServer } from '../../ports/index.js';
+import type { Caller, CloseListener, ControlFailure, ControlHandler, RpcServer } from '../../ports/index.js';
 import { Http2Connection } from '../http2/connection.js';
 import { PREFACE } from '../http2/frames.js';
 import { encodeHeaders } from '../http2/hpack.js';
@@ -130,20 +130,28 @@ function dispatch(
   else if (!call.isOver) method(call);
 }
 
-/** Their requests are read before the login, since some need none. So they have to be small. */
+/** Their requests are read before the login, since some need none. So they have to be small, except for the keys and users of a restore. */
 function controlMethods(logIn: LogIn): [string, Method][] {
-  return CONTROL_RPCS.map((rpc) => [
-    rpc.path,
-    (call) =>
+  return CONTROL_RPCS.map((rpc) => {
+    const answer = (call: ServerCall, control: ControlHandler, request: Uint8Array): void =>
+      answerControlCall(rpc, control, request, (outcome) => {
+        if ('code' in outcome) failControlCall(call, outcome);
+        else call.answer(outcome);
+      });
+    const small: Method = (call) =>
       readRequest(call, SMALL_INPUT_BYTES, (request) =>
-        logIn(call, ({ control }) =>
-          answerControlCall(rpc, control, request, (outcome) => {
-            if (!('code' in outcome)) return call.answer(outcome);
-            call.finish(status[ERROR_REASONS[outcome.code].grpc], outcome.message, {
-              [REASON_KEY]: outcome.code,
-            });
-          }),
-        ),
-      ),
-  ]);
+        logIn(call, ({ control }) => answer(call, control, request)),
+      );
+    const large: Method = (call) =>
+      logIn(call, ({ refusal, control }) => {
+        if (refusal !== null) failControlCall(call, refusal);
+        else if (!call.isOver)
+          readRequest(call, call.origin.messageBytesMax, (request) => answer(call, control, request));
+      });
+    return [rpc.path, rpc.method.startsWith('restore') ? large : small];
+  });
+}
+
+function failControlCall(call: ServerCall, { code, message }: ControlFailure): void {
+  call.finish(status[ERROR_REASONS[code].grpc], message, { [REASON_KEY]: code });
 }

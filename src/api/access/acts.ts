@@ -37,5 +37,9 @@ export const ACTS = {
   recover: administrative('quorate|recover'),
   /** Tells who asked to delete any key: users and their addresses. */
   traceKey: administrative('quorate|trace'),
+  /** Reads all keys, and the hashes of all passwords. */
+  backup: administrative('quorate|backup'),
+  /** Writes any key. */
+  restore: administrative('quorate|restore'),
   upgrade: administrative('quorate|upgrade'),
 } as const satisfies Record<string, Act>;

@@ -38,6 +38,8 @@ export interface ForwardServerDeps {
   /** The leader of a group as far as this node knows, or 0. */
   readonly leaderOf: (group: GroupId) => NodeId;
   readonly writeRefusal: () => ErrorReason | null;
+  /** The node that sent a command may not know of the restore yet. */
+  readonly isRestoring: () => boolean;
 }
 
 /** The answers to one node, through one relay or directly. */
@@ -192,6 +194,7 @@ export class ForwardServer {
     const replica = this.deps.host.replica(shard);
     if (replica === null) return 'SHARD_NOT_LOCAL';
     if (!replica.accepts) return 'NOT_LEADER';
+    if (this.deps.isRestoring()) return 'RESTORING';
     const isBehind = answers.heldBytes > HELD_BYTES_MAX / 2;
     // One command may be larger than the limit, when nothing else waits.
     const isFull =

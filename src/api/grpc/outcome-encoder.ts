@@ -13,6 +13,7 @@ const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
   OUT_OF_MEMORY: 200,
   PREFIX_FULL: 200,
   DISK_FULL: 1000,
+  RESTORING: 1000,
   NOT_INITIALISED: 500,
   SHARD_LEADER_UNKNOWN: 100,
 };

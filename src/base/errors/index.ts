@@ -129,6 +129,10 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
+  /** The cluster is being restored from a backup, and has only some of its keys. */
+  RESTORING: { number: 55, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'LOADING' },
+  /** Only from the command line: a file of a backup is missing or damaged. */
+  BAD_BACKUP: { number: 56, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
   /** The cluster setting `readOnly` is on; the message says why. Nothing was changed. */
   READ_ONLY: { number: 57, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'READONLY' },
 } as const satisfies Record<string, ErrorRow>;

@@ -1,7 +1,7 @@
 /**
  * What is wrong with a cluster or needs an administrator, each with the command that helps, where there is one.
  */
-import type { ClusterResponse, NodeInfo, ShardInfo } from '../../ports/index.js';
+import type { ClusterResponse, NodeInfo, RestoreState, ShardInfo } from '../../ports/index.js';
 import { count, rangesText } from './text.js';
 
 /** Groups that do not work as they should, each in the worst list that applies. The meta group is shard 0. */
@@ -36,11 +36,12 @@ export function namesOf(shards: readonly ShardInfo[]): string | null {
 }
 
 export function problemsOf(cluster: ClusterResponse): string[] {
-  const { nodes, plans, replicas } = cluster;
+  const { nodes, plans, replicas, restore } = cluster;
   const members = nodes.filter(({ state }) => state !== 'removed');
   const weak = findWeakShards(cluster);
   const [lost, leaderless, few] = [namesOf(weak.lost), namesOf(weak.leaderless), namesOf(weak.short)];
   return [
+    ...(restore ? [`${describeRestore(restore)}; unless it is running: ${continueRestore(restore)}`] : []),
     ...members.filter(({ isAlive }) => !isAlive).map(deadNode),
     ...(lost === null
       ? []
@@ -60,4 +61,20 @@ export function problemsOf(cluster: ClusterResponse): string[] {
 
 function deadNode({ id, addresses, replicas }: NodeInfo): string {
   return `node ${id} (${addresses.grpc}) does not answer; it has ${count(replicas, 'replica')}`;
+}
+
+export function describeRestore({
+  backup,
+  closesCluster,
+  shardsDone,
+  shardsTotal,
+  options,
+}: RestoreState): string {
+  const effect = closesCluster ? 'the cluster refuses all clients' : `only some keys of ${options} are there`;
+  return `the restore of backup ${backup} is unfinished, with ${shardsDone} of its ${count(shardsTotal, 'shard')} done: ${effect}`;
+}
+
+/** The command that goes on with a restore. */
+export function continueRestore({ source, backup, options }: RestoreState): string {
+  return `quorate restore ${source} --backup ${backup} ${options}`.trimEnd();
 }

@@ -98,3 +98,8 @@ function breakLine(line: string, width: number): string[] {
   }
   return [...broken, rest];
 }
+
+/** The text as one word of a shell's command line. */
+export function shellWord(text: string): string {
+  return /^[\w:./@%+=,-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
+}

@@ -123,8 +123,8 @@ const NOTHING: ExpectedEnd = { itemCount: 0, sumA: 0, sumB: 0, sessions: 0, sess
 
 /** Builds a new state from the chunks, and installs it only when it is complete. */
 export class KvSnapshotLoader implements SnapshotLoader {
-  private state: ShardState | null = null;
-  private expected: ExpectedEnd = NOTHING;
+  protected state: ShardState | null = null;
+  protected expected: ExpectedEnd = NOTHING;
   private coldItemCount = 0;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly item = new Item();
@@ -246,20 +246,24 @@ export class KvSnapshotLoader implements SnapshotLoader {
     refuseIf(database >= DATABASE_COUNT || (database === 0 && !isFirst), `items of database ${database}`);
     refuseIf(itemCount < 0 || itemCount > this.expected.itemCount, 'more items than in its header');
     state.select(database);
+    this.prepareTable(state, itemCount);
+  }
+
+  protected prepareTable(state: ShardState, itemCount: number): void {
     if (state.table.itemCount === 0) state.table.expect(itemCount);
   }
 
-  /** The header has the usage of the rules without the part that is on disk, which is counted here. */
   private readColdItems(reader: ByteReader, state: ShardState): void {
     const database = reader.u8();
     refuseIf(database >= DATABASE_COUNT, `items of database ${database}`);
-    state.useTier();
+    this.prepareTier(state);
     state.select(database);
     this.item.isCold = true;
-    while (reader.remaining > 0) {
-      this.readItem(reader, state);
-      state.rules.countCold(database, this.item, 1);
-    }
+    while (reader.remaining > 0) this.readItem(reader, state);
+  }
+
+  protected prepareTier(state: ShardState): void {
+    state.useTier();
   }
 
   private readItem(reader: ByteReader, state: ShardState): void {
@@ -274,8 +278,17 @@ export class KvSnapshotLoader implements SnapshotLoader {
     refuseIf(item.version === 0 || item.version > state.lastVersion, `item of version ${item.version}`);
     item.setKey(reader.buffer, start, start + keyLength);
     item.setValue(reader.buffer, start + keyLength, reader.position);
-    item.hash = state.hash(reader.buffer, start, start + keyLength);
+    this.addItem(state, item);
+  }
+
+  /**
+   * Every item of a snapshot must pass here: backups are read by a subclass (snapshot-reader.ts). The header has the usage of the
+   * rules without the part that is on disk, which is counted here.
+   */
+  protected addItem(state: ShardState, item: Item): void {
+    item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
     state.table.add(item);
+    if (item.isCold) state.rules.countCold(state.database, item, 1);
   }
 }
 

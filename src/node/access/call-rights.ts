@@ -48,6 +48,17 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     transfer: () => toChange(ACTS.manage),
     verify: () => toChange(ACTS.manage),
     checkpoint: () => toChange(ACTS.manage),
+    // Each backup is recorded once when it begins, and each restore by the changes of its state.
+    backupMeta: () => toChange(ACTS.backup),
+    backupCut: () => toRead(ACTS.backup),
+    backupRead: () => toRead(ACTS.backup),
+    backupChanges: () => toRead(ACTS.backup),
+    backupDone: () => toChange(ACTS.backup),
+    restoreState: ({ action, users }) => {
+      if (action === 'get') return toRead(ACTS.restore);
+      return toChange(users.length > 0 ? ACTS.changeAccess : ACTS.restore);
+    },
+    restoreShard: ({ action }) => (action === 'clear' ? toChange(ACTS.restore) : toRead(ACTS.restore)),
     join: ofNodes,
     found: ofNodes,
     report: ofNodes,

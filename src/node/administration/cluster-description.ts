@@ -12,6 +12,7 @@ import {
 } from '../../meta/index.js';
 import type { ClusterResponse, MoveInfo, NodeInfo, PlanInfo, ShardInfo } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
+import { backupStatusOf, restoreOf } from '../backup/stored-state.js';
 
 interface Progress {
   readonly sentBytes: number;
@@ -45,6 +46,8 @@ export function describeCluster(state: MetaState, seen: Observations): ClusterRe
     nodes: describeNodes(state, shards, seen),
     shards,
     plans: state.plans.map((plan) => describePlan(plan, seen.progressOf)),
+    backup: backupStatusOf(state, seen.wallMs),
+    restore: restoreOf(state) ?? undefined,
     readOnly: clusterSettingsOf(state).readOnly?.reason ?? '',
     copiedUpToMs: clusterSettingsOf(state).copiedUpToMs,
   };

@@ -24,12 +24,13 @@ export interface CommandPathsDeps {
   readonly view: ClusterView;
   /** The node that leads a group, as far as this node knows; 0 when it doesn't. */
   readonly leaderOf: (group: GroupId) => NodeId;
+  readonly isRestoring: () => boolean;
 }
 
 export function createCommandPaths(options: ClusterNodeOptions, parts: CommandPathsDeps): CommandPaths {
   const { ports, settings, nodeId, writeRefusal } = options;
   const { clock, timers, entropy, logger, peers } = ports;
-  const { host, view, leaderOf } = parts;
+  const { host, view, leaderOf, isRestoring } = parts;
   const metrics = createGatewayMetrics(ports.metrics);
   const sessions = new SessionGrants(
     nodeId,
@@ -62,6 +63,7 @@ export function createCommandPaths(options: ClusterNodeOptions, parts: CommandPa
     ),
     writeRefusal,
     readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
+    isRestoring,
     sessions,
     maySendContext: () => view.state.clusterVersion >= REQUEST_CONTEXT_SINCE,
   });
@@ -75,6 +77,7 @@ export function createCommandPaths(options: ClusterNodeOptions, parts: CommandPa
     mapVersion,
     leaderOf,
     writeRefusal,
+    isRestoring,
   });
   return { sessions, relays, gateway, forwardServer };
 }

@@ -13,6 +13,7 @@ import {
   message,
   optional,
   orNull,
+  part,
   required,
   ROUNDED32,
   ROUNDED64,
@@ -21,6 +22,7 @@ import {
   type MessageOf,
 } from '../../base/protobuf/index.js';
 import type { NodeId } from '../../base/index.js';
+import { BACKUP_STATUS, RESTORE_STATE, type BackupStatus, type RestoreState } from './backup-calls.js';
 import {
   GROUP_ID,
   GROUP_MEMBER,
@@ -141,6 +143,9 @@ const CLUSTER_RESPONSE = message({
   /** The meta group first, as shard 0. */
   shards: [7, listOf<ShardInfo>(SHARD_INFO)],
   plans: [8, listOf<PlanInfo>(PLAN_INFO)],
+  backup: [15, optional(part<BackupStatus>(BACKUP_STATUS))],
+  /** Absent if no restore is unfinished. */
+  restore: [16, optional(part<RestoreState>(RESTORE_STATE))],
   /** Why clients may not write; empty: they may. */
   readOnly: [20, STRING],
   /** The time up to which the cluster has all writes of the source that it follows, in ms since the epoch; 0: none. */

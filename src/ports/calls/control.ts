@@ -9,6 +9,7 @@
 import type { ErrorReason } from '../../base/index.js';
 import type { MessageOf } from '../../base/protobuf/index.js';
 import { ADMIN_CALLS, type ManageRequest, type ManageResponse } from './admin-calls.js';
+import { BACKUP_CALLS } from './backup-calls.js';
 import type { CacheFailure, CacheHandler } from './cache-calls.js';
 import { CHECKPOINT_CALLS } from './checkpoint-calls.js';
 import type { Caller, CloseListener } from '../listeners.js';
@@ -28,6 +29,7 @@ export const CONTROL_CALLS = {
   ...CHECKPOINT_CALLS,
   ...ORDER_CALLS,
   ...LOAD_CALLS,
+  ...BACKUP_CALLS,
 };
 type Calls = typeof CONTROL_CALLS;
 

@@ -3,4 +3,5 @@
  * takes to print.
  */
 export * from '../names.js';
+export { parseByteSize } from '../units.js';
 export { FLAG_DEFAULTS } from './defaults.js';

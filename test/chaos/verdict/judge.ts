@@ -6,6 +6,7 @@ import { isEnded } from '../report/story.js';
 import { memoryMaxBytes } from '../cluster/servers.js';
 import { firstFew, type Check } from './check.js';
 import { clientWorkloads } from '../clients/workloads.js';
+import { checkBackups } from './check-backups.js';
 import { checkDisks } from './check-disks.js';
 import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
@@ -30,6 +31,7 @@ export function judge(run: Evidence): Check[] {
   if (options.evicts) checks.push(checkEvictions(run));
   if (run.metrics) checks.push(checkTier(run.metrics));
   if (feeds !== null) checks.push(checkFeeds(feeds));
+  if (run.backups !== null) checks.push(checkBackups(withEvictions(run).operations, run.backups));
   if (zombies !== null) checks.push(checkZombies(zombies));
   if (differences !== null) checks.push(checkReplicas(differences));
   if (cluster !== null) checks.push(checkPlans(cluster.plans));

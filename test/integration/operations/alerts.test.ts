@@ -132,6 +132,17 @@ const CASES: Readonly<Record<string, Case>> = {
     ill: { quorate_snapshots_failed_total: '0x130 1x3 2x400' },
     well: { quorate_snapshots_failed_total: '0x130 1x400' },
   },
+  // The time of these tests begins at 0.
+  QuorateBackupOld: {
+    ill: {
+      quorate_backup_last_success_timestamp_seconds: flat(-101),
+      quorate_backup_age_limit_seconds: flat(100),
+    },
+    well: {
+      quorate_backup_last_success_timestamp_seconds: flat(-101),
+      quorate_backup_age_limit_seconds: flat(0),
+    },
+  },
   QuorateCertificateExpires: {
     ...gauge('quorate_tls_certificate_seconds_left{file="n.crt"}', 1_209_599, 1_209_600),
     labels: { file: 'n.crt' },

@@ -7,7 +7,7 @@ import { Counter, type MetricsRegistry } from '../../../src/base/index.js';
 import type { Finding, FindingKind } from '../../../src/cli/commands/doctor/finding.js';
 import type { CliDeps } from '../../../src/cli/index.js';
 import type { NodeStatus } from '../../../src/node/api.js';
-import type { ControlClient } from '../../../src/ports/index.js';
+import type { ControlClient, ControlMethod } from '../../../src/ports/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { LosingWorld } from './losing-world.js';
@@ -26,6 +26,11 @@ export class DoctorWorld extends LosingWorld {
   readonly accepted = new Set<FindingKind>(['users_none', 'tls_off']);
   /** What `quorate recover-meta` does to a directory. */
   recoverMeta: CliDeps['recoverMeta'] = () => Promise.reject(new Error('no test of this asks for it'));
+  /** What a test changes of the command line's outside. */
+  deps: Partial<CliDeps> = {};
+  tty: Partial<CliDeps['tty']> = {};
+  /** Called before each call of the command line. It may throw. */
+  beforeCall: (method: ControlMethod, address: string, request: object) => void = () => undefined;
   /** What the command line waits for, and how much of that came. */
   private waiting = 0;
   private came = 0;
@@ -62,23 +67,29 @@ export class DoctorWorld extends LosingWorld {
   async type(command: string): Promise<RanCommand> {
     const [, ...words] = command.split(' ').map((word) => word.replace(/^'(.*)'$/, '$1'));
     const endMs = this.loop.now() + COMMAND_MS_MAX;
-    const tty = { monoMs: () => this.loop.now(), sleep: (ms: number) => this.sleep(ms) };
+    const tty = { monoMs: () => this.loop.now(), sleep: (ms: number) => this.sleep(ms), ...this.tty };
     const readPage = (address: string): Promise<string | null> => Promise.resolve(this.pageAt(address));
     this.outside.authorization = '';
     const useLogin: CliDeps['useLogin'] = (login) => {
       this.outside.authorization = authorizationOf(login);
       return Promise.resolve();
     };
-    const ran = runCommand(words, this.control, tty, { readPage, useLogin, recoverMeta: this.recoverMeta });
+    const ran = runCommand(words, this.control, tty, {
+      readPage,
+      useLogin,
+      recoverMeta: this.recoverMeta,
+      ...this.deps,
+    });
     let isOver = false;
-    const over = ran.finally(() => (isOver = true));
+    const end = (): boolean => (isOver = true);
+    void ran.then(end, end);
     while (!isOver) {
       const { came } = this;
       while (this.waiting > 0 && this.came === came)
         if (!this.loop.step(endMs)) throw new Error(`${command}: not over within ${COMMAND_MS_MAX} ms`);
       await new Promise((resolve) => void setImmediate(resolve));
     }
-    return over;
+    return ran;
   }
 
   /** What `quorate doctor` finds, asked at the nodes that are up; null: none answers yet. */
@@ -132,6 +143,7 @@ export class DoctorWorld extends LosingWorld {
 
   private readonly control: ControlClient = {
     call: (address, method, request, deadlineMs, done) => {
+      this.beforeCall(method, address, request);
       const finish = this.wait();
       if (this.hidden.has(address)) {
         this.loop.schedule(WORLD, 1, () =>

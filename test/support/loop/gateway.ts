@@ -192,6 +192,7 @@ export class GatewayNode {
       inflightBytesMax,
       writeRefusal: () => this.refusal,
       readOnlyReason: () => null,
+      isRestoring: () => false,
       sessions: new SessionGrants(id, world.entropy, () => clock.wallMs()),
     });
     this.server = new ForwardServer({
@@ -199,6 +200,7 @@ export class GatewayNode {
       relays,
       timers,
       metrics,
+      isRestoring: () => false,
       mapVersion: () => this.map.version,
       leaderOf: (group) => this.replicas.get(group)?.leaderNode ?? this.hints.nodeOf(group),
       writeRefusal: () => this.refusal,

@@ -85,6 +85,7 @@ describe('settings of the cluster', () => {
       auditRules: [],
       readOnly: null,
       copiedUpToMs: 0,
+      backupAgeMsMax: null,
     };
     expect(clusterSettingsOf({ clusterVersion: 5, settings: [] })).toEqual(defaults);
     const newer = [{ name: 'eviction.policy', value: 'newer' }];
@@ -109,6 +110,7 @@ describe('settings of the cluster', () => {
     expect(clusterSettingsOf({ clusterVersion: 5, settings })).toEqual({
       readOnly: null,
       copiedUpToMs: 0,
+      backupAgeMsMax: null,
       evictionPolicy: 'lru',
       memoryBytesMax: 1024 ** 3,
       memoryItemsMax: 7,

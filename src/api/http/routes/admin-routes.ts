@@ -4,6 +4,7 @@
  */
 import { MalformedMessage, type JsonSchema, type MessageType } from '../../../base/protobuf/index.js';
 import {
+  BACKUP_CALLS,
   CONTROL_CALLS,
   MANAGE_REQUESTS,
   MANAGE_RESPONSE,
@@ -51,6 +52,8 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
 
 function allCalls(): AdminCall[] {
   const plain = Object.entries(CONTROL_CALLS).flatMap(([method, messages]) => {
+    // These are steps of `quorate backup` and `quorate restore`, each for a certain node.
+    if (method in BACKUP_CALLS) return [];
     const actions = messages.request.schema('request').properties?.['action']?.enum ?? [undefined];
     return actions.map((action) => ({ method: method as ControlMethod, action, ...messages }));
   });

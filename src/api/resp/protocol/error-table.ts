@@ -40,6 +40,8 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   REFUSED: 'ERR refused as things stand; nothing was applied',
   NODE_REMOVED: 'CLUSTERDOWN the node was removed from the cluster; nothing was applied',
   TARGET_TOO_SLOW: 'TRYAGAIN the replica is too far behind; nothing was applied',
+  RESTORING: 'LOADING the cluster is being restored from a backup; nothing was applied',
+  BAD_BACKUP: 'ERR the backup is damaged; nothing was applied',
   UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
   PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
   SESSIONS_FULL: 'TRYAGAIN the shard has no room for more writes in sessions; nothing was applied',

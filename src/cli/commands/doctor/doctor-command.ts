@@ -7,6 +7,7 @@ import type { CommandSetup } from '../../runtime/command-setup.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import { findInAccess } from './access-findings.js';
 import { findAdvice } from './advice-findings.js';
+import { findInBackups } from './backup-findings.js';
 import { findInCluster, findUnequalSettings } from './cluster-findings.js';
 import { findCoordinators } from './coordinator-findings.js';
 import { collectFacts, type Facts } from './facts.js';
@@ -37,6 +38,7 @@ export function diagnose(facts: Facts): Finding[] {
   const found = [
     ...findInCluster(facts),
     ...findCoordinators(facts),
+    ...findInBackups(facts),
     ...findInAccess(facts),
     ...findUnequalSettings(facts),
     ...findInNodes(facts),

@@ -60,6 +60,8 @@ export const FINDING_KINDS = [
   'ttl_short',
   'prefix_evicted',
   'disk_filling',
+  'backup_old',
+  'restore_unfinished',
   'certificate_expires',
   'certificates_unusable',
 ] as const;

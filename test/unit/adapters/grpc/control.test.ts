@@ -111,6 +111,46 @@ const SAMPLES: {
       ...{ diskSpareBytes: 5, diskBytesPerHour: 6 },
     },
   },
+  backupMeta: {
+    request: {},
+    response: {
+      ...{ clusterId: 'c', clusterVersion: 6, index: 9, nowMs: 2 ** 41 },
+      content: { settings: [{ name: 'rebalance', value: 'manual' }], users: Uint8Array.of(1) },
+    },
+  },
+  backupCut: { request: { clusterId: 'c', shard: 3 }, response: { cut: 2 ** 33 } },
+  backupRead: {
+    request: { cut: 2 ** 33, offset: 2 ** 32 },
+    response: {
+      ...{ isReady: true, index: 9, term: 2, timeMs: 2 ** 41 },
+      ...{ fileBytes: 2 ** 33, crc: 2 ** 31, dataBytes: 2 ** 34, page: Uint8Array.of(1) },
+    },
+  },
+  backupChanges: {
+    request: { clusterId: 'c', shard: 3, after: { index: 9, term: 2, version: 7 } },
+    response: {
+      ...{ status: 'end', records: Uint8Array.of(1), timeMs: 2 ** 41, keys: 5 },
+      next: { index: 10, term: 2, version: 8 },
+    },
+  },
+  backupDone: { request: { id: 'b', target: '/b', beganMs: 2 ** 41, everyMs: 1000 }, response: {} },
+  restoreState: {
+    request: { action: 'set', expected: 'r', restore: null, users: Uint8Array.of(1) },
+    response: {
+      restore: {
+        ...{ id: 'r', backup: 'b', source: '/b', options: '--ttl rebase', closesCluster: true },
+        ...{ shardsDone: 1, shardsTotal: 2, lastingKeys: 2 ** 33, isFinishing: true },
+      },
+      nowMs: 2 ** 41,
+    },
+  },
+  restoreShard: {
+    request: {
+      ...{ action: 'put', shard: 3, restore: 'r', records: Uint8Array.of(1) },
+      piece: { id: 'p', offset: 4, totalBytes: 5 },
+    },
+    response: { keys: 5 },
+  },
   traceKey: {
     request: { key: Uint8Array.of(0, 255), shard: 3 },
     response: {

@@ -1,0 +1,88 @@
+/** Backups in a folder: a folder for each, with its files. A file gets its name once it is durable, and only its owner may read it. */
+import { createReadStream } from 'node:fs';
+import { mkdir, open, readdir, rename, rm, rmdir, stat } from 'node:fs/promises';
+import path from 'node:path';
+
+const READ_BYTES = 256 * 1024;
+
+export class FolderStore {
+  readonly name: string;
+
+  constructor(folder: string) {
+    this.name = path.resolve(folder);
+  }
+
+  async list(): Promise<Map<string, number>> {
+    const sizes = new Map<string, number>();
+    for (const folder of await unless(['ENOENT'], readdir(this.name), [])) {
+      // Other entries may be files, or be removed just now. A backup that this user may not read is an error.
+      const passing = ['ENOENT', 'ENOTDIR', ...(/^\d/.test(folder) ? [] : ['EACCES'])];
+      for (const file of await unless(passing, readdir(this.pathOf(folder)), [])) {
+        const stats = await unless(passing, stat(this.pathOf(`${folder}/${file}`)), null);
+        if (stats?.isFile() === true) sizes.set(`${folder}/${file}`, stats.size);
+      }
+    }
+    return sizes;
+  }
+
+  read(name: string): AsyncIterable<Uint8Array> {
+    return createReadStream(this.pathOf(name), { highWaterMark: READ_BYTES });
+  }
+
+  async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    const target = this.pathOf(name);
+    const folder = path.dirname(target);
+    const temporary = `${target}.tmp`;
+    await makeFolder(folder);
+    const file = await open(temporary, 'w', 0o600);
+    try {
+      for await (const chunk of chunks) await file.writeFile(chunk);
+      await file.sync();
+    } catch (error) {
+      await rm(temporary, { force: true });
+      throw error;
+    } finally {
+      await file.close();
+    }
+    await rename(temporary, target);
+    await syncFolder(folder);
+  }
+
+  async remove(name: string): Promise<void> {
+    const folder = path.dirname(this.pathOf(name));
+    await rm(this.pathOf(name), { force: true });
+    await unless(['ENOENT'], syncFolder(folder), undefined);
+    await unless(['ENOENT', 'ENOTEMPTY'], rmdir(folder), undefined);
+  }
+
+  private pathOf(name: string): string {
+    return path.join(this.name, name);
+  }
+}
+
+/** Makes a folder and its parents, durably. Node's own recursion never ends where a file system answers `ENOENT`, as /proc does. */
+async function makeFolder(folder: string): Promise<void> {
+  if ((await unless(['ENOENT'], stat(folder), null)) !== null) return;
+  await makeFolder(path.dirname(folder));
+  await unless(['EEXIST'], mkdir(folder, { mode: 0o700 }), undefined);
+  await syncFolder(path.dirname(folder));
+}
+
+async function syncFolder(folder: string): Promise<void> {
+  const handle = await open(folder, 'r');
+  try {
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+}
+
+/** The result, or `fallback` after an error with one of these codes. */
+async function unless<T, F>(codes: readonly string[], result: Promise<T>, fallback: F): Promise<T | F> {
+  try {
+    return await result;
+  } catch (error) {
+    if (codes.includes((error as NodeJS.ErrnoException).code ?? '')) return fallback;
+    throw error;
+  }
+}

@@ -1,0 +1,12 @@
+/** A second entry of `adapters`: where backups are kept, and what is needed to read checkpoints. No node loads it. */
+import { FolderStore } from './folder-store.js';
+import type { S3Store } from './s3-store.js';
+
+export { crc32 } from '../disk/crc32.js';
+export { lz4Compressor as compressor } from '../disk/lz4.js';
+
+/** `target` is `s3://BUCKET/PATH`, or the path of a folder. Nothing is read or written yet. */
+export async function openStore(target: string): Promise<FolderStore | S3Store> {
+  if (!target.startsWith('s3://')) return new FolderStore(target);
+  return new (await import('./s3-store.js')).S3Store(target);
+}

@@ -1,0 +1,34 @@
+/** `--keep`: removes old backups. Manifests go first, so no backup is ever there with only some of its files. */
+import { backupIdOf, filesOf, manifestName, namesIn, type Manifest } from '../format/manifest.js';
+import { missingFiles, type Target } from '../format/target.js';
+
+export interface Removal {
+  /** Ids of the backups that are gone. */
+  readonly removed: readonly string[];
+  /** Why nothing was removed; null if there was no such reason. */
+  readonly problem: string | null;
+}
+
+/**
+ * Keeps the newest `keep` backups of this cluster that have all their files, everything after them, and all backups of other clusters.
+ * `newest` was just made, and stays even if a wrong clock has given it an early id.
+ */
+export async function removeOldBackups(target: Target, newest: Manifest, keep: number): Promise<Removal> {
+  const { manifests, unreadable, sizes } = await target.catalogue();
+  const [failure] = unreadable.values();
+  // Such a manifest may name any file.
+  if (failure !== undefined)
+    return { removed: [], problem: `${failure.message}; remove that file, or mend it` };
+  const own = manifests.filter(({ clusterId }) => clusterId === newest.clusterId);
+  const whole = own.filter((each) => missingFiles(filesOf(each), sizes).length === 0);
+  const [firstKept = ''] = [newest.id, whole.slice(-keep)[0]?.id ?? ''].sort();
+  const old = own.filter(({ id }) => id < firstKept);
+  const needed = namesIn(manifests.filter((each) => !old.includes(each)));
+  const oldManifests = new Set(old.map(({ id }) => manifestName(id)));
+  for (const name of oldManifests) await target.remove(name);
+  for (const name of sizes.keys()) {
+    const isOld = (backupIdOf(name) ?? '') < firstKept;
+    if (isOld && !needed.has(name) && !oldManifests.has(name)) await target.remove(name);
+  }
+  return { removed: old.map(({ id }) => id), problem: null };
+}

@@ -1,0 +1,100 @@
+/**
+ * Encrypts the files of a backup with a key of the user's.
+ *
+ *   file      16 random bytes | segment…
+ *   segment   65,536 bytes in AES-256-GCM, fewer in the last one | 16 bytes of its tag
+ *   nonce     u64 number of the segment | u32 1 for the last one, else 0
+ *
+ * scrypt makes a root key from the user's secret and the manifest's salt. HKDF derives the key of a file from it, with the file's
+ * random bytes and its name. So no file can stand in for another, and none can be cut short.
+ */
+import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, scryptSync } from 'node:crypto';
+
+import { ChunkReader } from './chunk-reader.js';
+import { damaged } from './errors.js';
+
+export const CIPHER = 'aes-256-gcm';
+/** A shorter secret could be guessed. */
+export const SECRET_LENGTH_MIN = 16;
+
+const KEY_BYTES = 32;
+const SALT_BYTES = 16;
+const TAG_BYTES = 16;
+const SEGMENT_BYTES = 64 * 1024;
+const SCRYPT = { N: 2 ** 15, r: 8, p: 1, maxmem: 64 * 1024 * 1024 };
+
+export class BackupKey {
+  private readonly root: Buffer;
+
+  /** `salt` is in hexadecimal digits. */
+  constructor(
+    secret: string,
+    readonly salt = randomBytes(SALT_BYTES).toString('hex'),
+  ) {
+    this.root = scryptSync(secret, Buffer.from(salt, 'hex'), KEY_BYTES, SCRYPT);
+  }
+
+  /** The HMAC of a manifest, in hexadecimal digits. */
+  sign(text: string): string {
+    return createHmac('sha256', this.derive(new Uint8Array(0), 'manifest'))
+      .update(text)
+      .digest('hex');
+  }
+
+  async *encrypt(name: string, chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+    const salt = randomBytes(SALT_BYTES);
+    const key = this.derive(salt, name);
+    const input = new ChunkReader(chunks);
+    try {
+      yield salt;
+      for (let number = 0, isLast = false; !isLast; number++) {
+        const plain = await input.take(SEGMENT_BYTES);
+        isLast = await input.isAtEnd();
+        const cipher = createCipheriv(CIPHER, key, nonceOf(number, isLast));
+        yield Buffer.concat([cipher.update(plain), cipher.final(), cipher.getAuthTag()]);
+      }
+    } finally {
+      await input.close();
+    }
+  }
+
+  /** Yields only bytes that are authentic. */
+  async *decrypt(name: string, chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+    const input = new ChunkReader(chunks);
+    try {
+      const key = this.derive(await input.take(SALT_BYTES), name);
+      for (let number = 0, isLast = false; !isLast; number++) {
+        const segment = await input.take(SEGMENT_BYTES + TAG_BYTES);
+        isLast = await input.isAtEnd();
+        const plain = openSegment(key, nonceOf(number, isLast), segment);
+        if (plain === null) throw damaged(name, `is damaged: segment ${number} is not what was encrypted`);
+        yield plain;
+      }
+    } finally {
+      await input.close();
+    }
+  }
+
+  private derive(salt: Uint8Array, purpose: string): Buffer {
+    return Buffer.from(hkdfSync('sha256', this.root, salt, purpose, KEY_BYTES));
+  }
+}
+
+function openSegment(key: Buffer, nonce: Buffer, segment: Uint8Array): Uint8Array | null {
+  if (segment.length < TAG_BYTES) return null;
+  const decipher = createDecipheriv(CIPHER, key, nonce).setAuthTag(segment.subarray(-TAG_BYTES));
+  const plain = decipher.update(segment.subarray(0, -TAG_BYTES));
+  try {
+    decipher.final();
+    return plain;
+  } catch {
+    return null; // the tag is wrong
+  }
+}
+
+function nonceOf(number: number, isLast: boolean): Buffer {
+  const nonce = Buffer.alloc(12);
+  nonce.writeBigUInt64BE(BigInt(number));
+  nonce.writeUInt32BE(isLast ? 1 : 0, 8);
+  return nonce;
+}

@@ -1,0 +1,96 @@
+/**
+ * Records of keys, as backups have them for changes, and as a restore sends them to a shard:
+ *
+ *   record   u8 kind | u8 database | u64 milliseconds | u16 key length | u32 value length | key | value
+ */
+import { ByteReader, EMPTY_BYTES, ShortBytesError, type ByteWriter } from '../base/index.js';
+
+export const KeyRecordKind = {
+  /** The milliseconds are the time at which the key expires; 0: never. */
+  put: 1,
+  /** The milliseconds are the key's time to live. Only in a restore. */
+  putWithTtl: 2,
+  /** The key is gone. Only among changes. */
+  delete: 3,
+  /** The key was written, and a later record says what became of it. Only among changes that a node sends. */
+  superseded: 4,
+} as const;
+export type KeyRecordKind = (typeof KeyRecordKind)[keyof typeof KeyRecordKind];
+
+/** Length of a record without its key and value. */
+export const KEY_RECORD_HEAD_BYTES = 16;
+
+/** The key is `keyBytes[keyStart, keyEnd)`. */
+export interface KeyView {
+  readonly keyBytes: Uint8Array;
+  readonly keyStart: number;
+  readonly keyEnd: number;
+}
+
+export interface ValueView {
+  readonly valueBytes: Uint8Array;
+  readonly valueStart: number;
+  readonly valueEnd: number;
+}
+
+export const NO_VALUE: ValueView = { valueBytes: EMPTY_BYTES, valueStart: 0, valueEnd: 0 };
+
+export function putKeyRecord(
+  w: ByteWriter,
+  kind: KeyRecordKind,
+  database: number,
+  ms: number,
+  key: KeyView,
+  value: ValueView,
+): void {
+  w.u8(kind);
+  w.u8(database);
+  w.u64(ms);
+  w.u16(key.keyEnd - key.keyStart);
+  w.u32(value.valueEnd - value.valueStart);
+  w.bytes(key.keyBytes, key.keyStart, key.keyEnd);
+  w.bytes(value.valueBytes, value.valueStart, value.valueEnd);
+}
+
+/** Iterates over records. `next` fills the fields; key and value are views of the bytes. */
+export class KeyRecordReader implements KeyView, ValueView {
+  kind: KeyRecordKind = KeyRecordKind.put;
+  database = 0;
+  ms = 0;
+  readonly keyBytes: Uint8Array;
+  keyStart = 0;
+  keyEnd = 0;
+  readonly valueBytes: Uint8Array;
+  valueStart = 0;
+  valueEnd = 0;
+  private readonly reader: ByteReader;
+
+  constructor(bytes: Uint8Array) {
+    this.reader = new ByteReader(bytes);
+    this.keyBytes = this.valueBytes = bytes;
+  }
+
+  /** False at the end. Throws `ShortBytesError` for bytes that are no record. */
+  next(): boolean {
+    const { reader } = this;
+    if (reader.remaining === 0) return false;
+    const kind = reader.u8();
+    if (kind < KeyRecordKind.put || kind > KeyRecordKind.superseded)
+      throw new ShortBytesError(`a record of kind ${kind}`);
+    this.kind = kind as KeyRecordKind;
+    this.database = reader.u8();
+    this.ms = reader.u64();
+    const keyLength = reader.u16();
+    const valueLength = reader.u32();
+    this.keyStart = reader.position;
+    this.keyEnd = this.valueStart = this.keyStart + keyLength;
+    reader.skip(keyLength + valueLength);
+    this.valueEnd = reader.position;
+    return true;
+  }
+
+  /** The whole present record, as a view. */
+  get bytes(): Uint8Array {
+    return this.keyBytes.subarray(this.keyStart - KEY_RECORD_HEAD_BYTES, this.valueEnd);
+  }
+}

@@ -1,0 +1,43 @@
+/**
+ * What the meta group remembers of backups and restores. Both are JSON in entries among its settings, under names that no setting
+ * can have. Pure.
+ */
+import type { WallMs } from '../../base/index.js';
+import type { MetaState } from '../../meta/index.js';
+import type { BackupStatus, LastBackup, RestoreState } from '../../ports/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
+
+export const LAST_BACKUP_ENTRY = 'backup:last';
+export const RESTORE_ENTRY = 'restore:state';
+
+/** With `backup.ageMsMax` at `auto`: for a backup without a schedule, and the least for one with a schedule. */
+const UNSCHEDULED_AGE_MS_MAX = 48 * 3_600_000;
+const SCHEDULED_AGE_MS_MIN = 600_000;
+
+export function lastBackupOf(state: MetaState): LastBackup | null {
+  return entryOf(state, LAST_BACKUP_ENTRY) as LastBackup | null;
+}
+
+export function restoreOf(state: MetaState): RestoreState | null {
+  return entryOf(state, RESTORE_ENTRY) as RestoreState | null;
+}
+
+export function backupStatusOf(state: MetaState, nowMs: WallMs): BackupStatus {
+  const last = lastBackupOf(state);
+  return {
+    last,
+    ageMs: last === null ? 0 : Math.max(0, nowMs - last.beganMs),
+    ageMsMax: clusterSettingsOf(state).backupAgeMsMax ?? automaticAgeMsMax(last),
+  };
+}
+
+/** A schedule may miss one backup. */
+function automaticAgeMsMax(last: LastBackup | null): number {
+  if (last === null) return 0;
+  return last.everyMs === 0 ? UNSCHEDULED_AGE_MS_MAX : Math.max(SCHEDULED_AGE_MS_MIN, 2.5 * last.everyMs);
+}
+
+function entryOf({ settings }: MetaState, name: string): unknown {
+  const entry = settings.find((setting) => setting.name === name);
+  return entry === undefined ? null : JSON.parse(entry.value);
+}

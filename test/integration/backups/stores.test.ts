@@ -1,0 +1,131 @@
+/**
+ * A real folder and a real server for S3 keep the promises of `BackupStore`, and the built program works with that server. The server
+ * is SeaweedFS (`weed`, from conda-forge; .ci/run installs it); without it those tests are skipped.
+ */
+import { spawn, spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+
+import { freePorts } from '../../../scripts/own-ports.js';
+import { openStore } from '../../../src/adapters/backup/index.js';
+import { asChunks, joinChunks } from '../../../src/cli/commands/backup/format/chunk-reader.js';
+import { asTargetError } from '../../../src/cli/commands/backup/format/errors.js';
+import type { BackupStore } from '../../../src/cli/index.js';
+import { RespClient } from '../../support/clients/resp-client.js';
+import {
+  createNodes,
+  Sandbox,
+  until,
+  untilReady,
+  type ServerNode,
+} from '../../support/processes/process-cluster.js';
+
+const HAS_SERVER = spawnSync('weed', ['version']).error === undefined;
+const MIB = 1024 * 1024;
+const SECRET = 'secret of the test';
+const PORT_FLAGS = ['master', 'volume', 'filer', 's3'].flatMap((part) => [
+  `-${part}.port`,
+  `-${part}.port.grpc`,
+]);
+
+const sandbox = new Sandbox();
+afterAll(async () => {
+  vi.unstubAllEnvs();
+  await sandbox.close();
+});
+
+async function keepsItsPromises(store: BackupStore): Promise<void> {
+  expect((await store.list()).size).toBe(0);
+  // For S3: one request, exactly one part, and two parts.
+  const files = new Map([0, 5, 8 * MIB, 8 * MIB + 3].map((bytes) => [`a/${bytes}`, randomBytes(bytes)]));
+  for (const [name, bytes] of files) await store.write(name, asChunks(bytes));
+  async function* broken(): AsyncIterable<Uint8Array> {
+    yield* asChunks(new Uint8Array(9 * MIB));
+    throw new Error('the node is gone');
+  }
+  await expect(store.write('a/5', broken())).rejects.toThrow('the node is gone');
+  expect(await store.list()).toEqual(new Map([...files].map(([name, { length }]) => [name, length])));
+  for (const [name, bytes] of files) {
+    expect(bytes.equals(await joinChunks(store.read(name, bytes.length))), name).toBe(true);
+    await store.remove(name);
+  }
+  await store.remove('a/5');
+  expect((await store.list()).size).toBe(0);
+  await expect(joinChunks(store.read('a/5', 5))).rejects.toSatisfy(
+    ({ code, name }: NodeJS.ErrnoException) => code === 'ENOENT' || name === 'NoSuchKey',
+  );
+}
+
+it('a folder has whole files or none', async () =>
+  keepsItsPromises(await openStore(sandbox.path('new', 'folder'))));
+
+it('H3 a folder on a full disk is called full, and has no file', async () => {
+  mkdirSync(sandbox.path('full', 'a'), { recursive: true });
+  symlinkSync('/dev/full', sandbox.path('full', 'a', 'meta.tmp'));
+  const store = await openStore(sandbox.path('full'));
+  const error = await store.write('a/meta', asChunks(new Uint8Array(10))).catch((thrown: unknown) => thrown);
+  expect(asTargetError(error, 'writing', store.name).code).toBe('DISK_FULL');
+  expect((await store.list()).size).toBe(0);
+});
+
+describe.skipIf(!HAS_SERVER)('S3 (needs weed, the program of SeaweedFS)', () => {
+  beforeAll(async () => {
+    const ports = await freePorts(PORT_FLAGS.length);
+    const identity = {
+      name: 'test',
+      credentials: [{ accessKey: 'test', secretKey: SECRET }],
+      actions: ['Admin'],
+    };
+    writeFileSync(sandbox.path('s3.json'), JSON.stringify({ identities: [identity] }));
+    mkdirSync(sandbox.path('weed'));
+    const words = [
+      ...'server -dir=weed -ip=127.0.0.1 -s3 -s3.config=s3.json -s3.port.iceberg=0 -master.telemetry=false'.split(
+        ' ',
+      ),
+      ...'-master.volumeSizeLimitMB=64 -volume.max=32 -volume.minFreeSpace=0 -master.raftHashicorp'.split(
+        ' ',
+      ),
+      `-filer.localSocket=${sandbox.path('filer.sock')}`,
+      `-s3.localSocket=${sandbox.path('s3.sock')}`,
+      ...PORT_FLAGS.map((flag, i) => `${flag}=${ports[i]}`),
+    ];
+    const server = spawn('weed', words, { cwd: sandbox.folder, stdio: 'ignore' });
+    sandbox.alsoKill(server.pid as number);
+    vi.stubEnv('AWS_ENDPOINT_URL', `http://127.0.0.1:${ports[PORT_FLAGS.indexOf('-s3.port')]}`);
+    vi.stubEnv('AWS_REGION', 'us-east-1');
+    vi.stubEnv('AWS_ACCESS_KEY_ID', 'test');
+    vi.stubEnv('AWS_SECRET_ACCESS_KEY', SECRET);
+    // This server makes a bucket when its administrator first writes to it.
+    const store = await openStore('s3://backups');
+    const takesWrites = (): Promise<boolean> =>
+      store.write('first', asChunks(new Uint8Array(MIB))).then(
+        () => true,
+        () => false,
+      );
+    await until(takesWrites, 'the server for S3 takes writes');
+  });
+
+  it('a bucket has whole files or none', async () =>
+    keepsItsPromises(await openStore('s3://backups/a/path/')));
+
+  it('the program writes a backup there and restores it, and names a wrong secret', async () => {
+    const [node] = (await createNodes(sandbox, 1, ['--single', '--shards', '2'])) as [ServerNode];
+    node.start();
+    await untilReady(node, 'the node is ready');
+    const client = await RespClient.connect(node.resp);
+    await client.call('MSET', 'a', '1', 'b', '2');
+    const at = ['s3://backups/shop', '--endpoint', node.grpc];
+    expect(await sandbox.run('backup', 'create', ...at, '--keep', '1')).toMatchObject({ code: 0 });
+    await client.call('FLUSHALL');
+    expect(await sandbox.run('restore', ...at)).toMatchObject({ code: 0 });
+    expect(await client.call('MGET', 'a', 'b')).toEqual(['1', '2']);
+    client.close();
+    vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'wrong');
+    const { code, err } = await sandbox.run('backup', 'list', 's3://backups/shop');
+    expect([code, err]).toEqual([
+      5,
+      expect.stringMatching(/^quorate: .*signature.*\n.*AWS_SECRET_ACCESS_KEY/),
+    ]);
+  });
+});

@@ -1,0 +1,221 @@
+/** `quorate backup` against a simulated cluster: cuts, increments, schedules, and targets and clusters that fail meanwhile. */
+import { expect, test } from 'vitest';
+
+import type { Manifest } from '../../../src/cli/commands/backup/format/manifest.js';
+import type { MemoryStore } from '../../support/memory-store.js';
+import { IncrementingWriter } from '../clients/incrementing-writer.js';
+import { BackupWorld } from '../worlds/backup-world.js';
+
+const CREATE = 'backup create backups';
+
+function newestManifest(store: MemoryStore): Manifest {
+  return JSON.parse(Buffer.from(store.files.get(store.find('manifest.json')) ?? []).toString()) as Manifest;
+}
+
+const fileCounts = (store: MemoryStore): number[] =>
+  newestManifest(store).shards.map(({ files }) => files.length);
+
+async function states(world: BackupWorld): Promise<string[]> {
+  const { backups } = JSON.parse((await world.quorate('backup list backups --json')).out) as {
+    backups: { state: string }[];
+  };
+  return backups.map(({ state }) => state);
+}
+
+/** A new cluster of one node with the newest backup. */
+async function restored({ store }: BackupWorld): Promise<BackupWorld> {
+  const copy = new BackupWorld(3, 99, store, { nodes: 1 });
+  await copy.json('restore backups');
+  return copy;
+}
+
+test('H1 a backup under load has every write that was acknowledged before it', async () => {
+  const world = new BackupWorld(2, 1);
+  const writer = new IncrementingWriter(world, world.three[0].settings.resp[0]?.address ?? '', 'counter');
+  const copy = new BackupWorld(1, 2, world.store, { nodes: 1 });
+  for (const flags of ['', ' --incremental']) {
+    let before = 0;
+    world.beforeCall = (method) => {
+      if (method !== 'backupCut' && method !== 'backupChanges') return;
+      before ||= writer.answers.at(-1) ?? 0;
+    };
+    world.run(200);
+    await world.json(CREATE + flags);
+    const after = (writer.answers.at(-1) ?? 0) + 1;
+    copy.ask(['FLUSHALL']);
+    await copy.json('restore backups');
+    const value = copy.number('INCRBY', 'counter', '0');
+    expect(before).toBeGreaterThan(0);
+    expect(value).toBeGreaterThanOrEqual(before);
+    expect(value).toBeLessThanOrEqual(after);
+  }
+  expect(writer.errors).toEqual([]);
+});
+
+test('H1 a replica that has missed writes gives no old state for a new one', async () => {
+  const world = new BackupWorld(1, 3);
+  const keys = world.fill('old:', 5);
+  const leader = world.leaderOf(1);
+  const asked = world.machineOf(
+    world.shard(1).replicas.find(({ node }) => node !== leader.nodeId)?.node ?? 0,
+  );
+  world.beforeCall = (method) => {
+    if (method !== 'backupCut') return;
+    world.beforeCall = () => undefined;
+    world.cluster.crash(asked, 'kill');
+    keys.push(...world.fill('new:', 5));
+    world.cluster.start(asked);
+  };
+  await world.json(CREATE);
+  expect((await restored(world)).contents(keys)).toBe(world.contents(keys));
+});
+
+test('H2 an incremental backup stores only changes, and a checkpoint where the feed does not tell them', async () => {
+  const world = new BackupWorld(2, 4, undefined, { feed: { bytesMax: 1 << 20, eventsMax: 4000 } });
+  const keys = world.fill('key:', 2000, 100);
+  const full = await world.json<{ id: string; writtenBytes: number }>(`${CREATE} --incremental`);
+  expect(full).toMatchObject({ base: null, keys: 2000 });
+  expect(await world.json(`${CREATE} --incremental`)).toMatchObject({ base: full.id, writtenBytes: 0 });
+
+  world.ask(
+    ['DEL', 'key:1', 'key:2'],
+    ['SET', 'key:3', 'a'],
+    ['APPEND', 'key:3', 'b'],
+    ['SET', 'key:2', 'back'],
+  );
+  world.ask(
+    ['EXPIRE', 'key:4', '5000'],
+    ['PEXPIRE', 'key:5', '1'],
+    ['SELECT', '7'],
+    ['SET', 'key:6', 'seven'],
+  );
+  keys.push(...world.fill('{a}', 1300, 1));
+  const changes = await world.json<{ writtenBytes: number }>(`${CREATE} --incremental --keep 1`);
+  expect(changes.writtenBytes).toBeLessThan(full.writtenBytes / 4);
+  expect(fileCounts(world.store)).toEqual([2, 2]);
+  expect(await states(world)).toEqual(['complete']);
+  const copy = await restored(world);
+  expect(copy.contents(keys)).toBe(world.contents(keys));
+  expect(copy.number('TTL', 'key:4')).toBeGreaterThan(4000);
+  expect(copy.ask(['SELECT', '7'], ['GET', 'key:6']).join()).toContain('seven');
+
+  world.fill('{a}', 4001, 1);
+  await world.json(`${CREATE} --incremental`);
+  expect(fileCounts(world.store).sort()).toEqual([1, 2]);
+  world.ask(['FLUSHALL']);
+  expect(await world.json(`${CREATE} --incremental --keep 1`)).toMatchObject({ base: null, keys: 0 });
+  expect(world.store.files.size).toBe(4);
+});
+
+test('a schedule keeps its number of backups, and goes on after a failure', async () => {
+  const world = new BackupWorld(1, 5);
+  world.fill('key:', 10);
+  const listeners = new Set<() => void>();
+  world.tty = { onInterrupt: (listener) => (listeners.add(listener), () => void listeners.delete(listener)) };
+  let begun = 0;
+  world.store.onStep = (operation, name) => {
+    if (operation !== 'write' || !name.endsWith('/meta')) return;
+    if (++begun === 2) throw new Error('the disk is away');
+    if (begun < 5) return;
+    for (const listener of listeners) listener();
+    throw new Error('the process has ended');
+  };
+  const beganMs = world.loop.now();
+  const { code, out, err } = await world.quorate(`${CREATE} --every 5s --keep 2 --json`);
+  expect([code, out.trimEnd().split('\n').length]).toEqual([0, 3]);
+  expect(err).toMatch(/the backup failed: .*the disk is away.*\n.*tried again in 5 s/);
+  expect(Math.round((world.loop.now() - beganMs) / 5000)).toBe(4);
+  expect(await states(world)).toEqual(['complete', 'complete']);
+});
+
+test('the rate is held, and progress is shown', async () => {
+  const world = new BackupWorld(2, 6);
+  world.fill('key:', 300, 1000);
+  const beganMs = world.loop.now();
+  const { err, out } = await world.quorate(`${CREATE} --rate 10kb`);
+  expect((world.loop.now() - beganMs) / 1000).toBeGreaterThan(29);
+  expect(err).toMatch(/copying shard 2 of 2: [\d.]+ KiB at [\d.]+ KiB\/s, \d+ s left/);
+  expect(out).toMatch(/300 keys of 2 shards.* read at (9|10)\.\d KiB\/s/);
+});
+
+test('H3 a full target, and one that loses a file, end the backup with a message and leave nothing', async () => {
+  const world = new BackupWorld(2, 7);
+  const { store } = world;
+  world.fill('key:', 100);
+  store.onStep = (operation, name) => {
+    if (operation === 'chunk' && name.includes('shard-2'))
+      throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
+  };
+  const full = await world.quorate(CREATE);
+  expect(full.err).toMatch(/shard-2.ckpt in backups failed: no space left.*\n.*the target is full/);
+  expect([full.code, store.files.size]).toEqual([1, 0]);
+
+  store.onStep = (_, name) =>
+    void (name.includes('shard-2') && store.files.delete(store.find('shard-1.ckpt')));
+  const lossy = await world.quorate(CREATE);
+  expect(lossy.err).toMatch(/backups has lost a file: .*shard-1.ckpt is missing/);
+  expect([lossy.code, store.files.size]).toEqual([1, 0]);
+  expect(await world.json('status')).toMatchObject({ backup: { last: null } });
+
+  store.onStep = () => undefined;
+  await world.json(CREATE);
+  store.files.delete(store.find('shard-1.ckpt'));
+  await world.json(`${CREATE} --incremental`);
+  expect(await states(world)).toEqual(['damaged', 'complete']);
+  expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 100 });
+});
+
+test('H4 a slow target holds up no client, and the cut stays while newer checkpoints are written', async () => {
+  const world = new BackupWorld(1, 8);
+  const keys = world.fill('key:', 600, 1000);
+  const before = world.contents(keys);
+  world.store.onStep = (operation, name) => {
+    if (operation !== 'chunk' || !name.includes('shard')) return;
+    world.fill('key:', 600, 2000);
+    world.run(20_000);
+  };
+  await world.json(CREATE);
+  world.store.onStep = () => undefined;
+  expect((await restored(world)).contents(keys)).toBe(before);
+});
+
+test('H4 a backup goes on while its node is killed, a node joins and replicas move', async () => {
+  const world = new BackupWorld(3, 9);
+  const keys = world.fill('key:', 1200, 1000);
+  const before = world.contents(keys);
+  const asked = new Set<string>();
+  world.beforeCall = (method, address, request) => {
+    if (method !== 'backupRead' || (request as { offset: number }).offset === 0) return;
+    const machine = world.cluster.machines.find(({ settings }) => settings.grpc === address);
+    if (asked.add(address).size > 1 || machine?.life == null) return;
+    world.cluster.crash(machine, 'kill');
+    const added = world.cluster.add();
+    world.cluster.start(added);
+    world.run(3_000);
+    world.cluster.start(machine);
+    world.until('moved', 60_000, () =>
+      (world.cluster.status(added)?.replicas.length ?? 0) >= 2 ? null : 'not yet',
+    );
+  };
+  await world.json(CREATE);
+  expect(asked.size).toBeGreaterThan(1);
+  expect((await restored(world)).contents(keys)).toBe(before);
+});
+
+test('H3 killed at any step, a backup is whole or unfinished, and no older one is harmed', async () => {
+  const world = new BackupWorld(2, 10);
+  const command = `${CREATE} --incremental --keep 1`;
+  let steps = 0;
+  for (let isKilled = true; isKilled; steps++) {
+    world.fill('key:', 20);
+    await world.json(`${CREATE} --keep 1`);
+    expect([await states(world), world.store.files.size]).toEqual([['complete'], 4]);
+    world.ask(['SET', 'key:1', 'changed']);
+    isKilled = await world.kill(steps % 2 === 0 ? command : `${CREATE} --keep 1`, Math.floor(steps / 2));
+    expect((await states(world)).filter((state) => state !== 'unfinished').join()).toMatch(
+      /^complete(,complete)?$/,
+    );
+    expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 20 });
+  }
+  expect(steps).toBeGreaterThan(30);
+});

@@ -1,0 +1,289 @@
+/** `quorate restore` against simulated clusters: other shapes, prefixes, times to live, bad backups, and interruptions. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+
+import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { decodeManifest, encodeManifest } from '../../../src/cli/commands/backup/format/manifest.js';
+import { createNode } from '../../../src/node/index.js';
+import type { ControlMethods } from '../../../src/ports/index.js';
+import { BackupWorld } from '../worlds/backup-world.js';
+
+const RESTORE = 'restore backups';
+
+/** A backup of a cluster with two shards, and a new cluster. */
+async function backedUp(count: number, valueBytes = 10, shards = 3, nodes = 3) {
+  const source = new BackupWorld(2, 1, undefined, { nodes: 1 });
+  const keys = source.fill('key:', count, valueBytes);
+  await source.json('config set rebalance manual');
+  await source.json('backup create backups');
+  const { store } = source;
+  return {
+    source,
+    store,
+    keys,
+    contents: source.contents(keys),
+    copy: new BackupWorld(shards, 2, store, { nodes }),
+  };
+}
+
+test('H5 a new cluster of another shape gets keys, databases, settings, rules and users', async () => {
+  const source = new BackupWorld(5, 1);
+  const keys = [...source.fill('key:', 500), ...source.fill('{tag}', 5)];
+  source.ask(['SELECT', '15'], ['SET', 'far', 'away']);
+  for (const words of [
+    'config set eviction.policy lfu --yes',
+    'config set memory.max 1gb --yes',
+    'config set rebalance manual',
+  ])
+    await source.json(words);
+  await source.json("rules set 'key:*' --max-memory 1mb --yes");
+  source.ask(
+    ['ACL', 'SETUSER', 'shop', 'on', '>old', '~key:*', '+@all'],
+    ['ACL', 'SETUSER', 'ann', 'on', '>old', '+@all'],
+  );
+  await source.json('backup create backups');
+
+  const copy = new BackupWorld(2, 2, source.store, { nodes: 2 });
+  await copy.json('config set rebalance auto');
+  copy.ask(['ACL', 'SETUSER', 'ann', 'on', '>new', '+@all']);
+  expect(await copy.json(`${RESTORE} --dry-run`)).toMatchObject({ keys: 506, dryRun: true, users: true });
+  expect(copy.number('DBSIZE')).toBe(0);
+  const { out } = await copy.quorate(RESTORE);
+  expect(out).toMatch(/^restored 506 keys.*\nwith the settings and rules: eviction.policy, rule:key:\*\n/);
+  expect(out).toMatch(/left out: memory.max, which was 1gb.*\nleft out: rebalance/);
+  expect(copy.contents(keys)).toBe(source.contents(keys));
+  expect(copy.ask(['SELECT', '15'], ['GET', 'far']).join()).toContain('away');
+  expect(copy.ask(['AUTH', 'shop', 'old'], ['GET', 'key:1'], ['GET', 'far']).join()).toMatch(
+    /OK.*key:1.*NOPERM/,
+  );
+  expect(copy.ask(['AUTH', 'ann', 'new']).join()).toContain('OK');
+  expect((await copy.quorate('config get eviction.policy')).out).toContain('lfu');
+
+  const again = await copy.quorate(RESTORE);
+  expect([again.code, again.err]).toEqual([
+    3,
+    expect.stringMatching(/has 506 keys: nothing was restored.*\n.*--into/),
+  ]);
+});
+
+test('a prefix comes back into a running cluster, with times to live kept or rebased', async () => {
+  const world = new BackupWorld(3, 3);
+  world.fill('cart:', 20);
+  world.fill('user:', 20);
+  world.ask(['SET', 'cart:short', 'a', 'EX', '20'], ['SET', 'cart:long', 'b', 'EX', '1000']);
+  await world.json('backup create backups');
+  world.run(30_000);
+  world.ask(['DEL', 'cart:1', 'cart:long', 'user:1'], ['SET', 'cart:2', 'newer']);
+  let served = '';
+  world.beforeCall = (method) =>
+    void (method === 'restoreShard' && (served ||= world.ask(['GET', 'user:2']).join()));
+
+  const into = `${RESTORE} --prefix cart: --into`;
+  expect(await world.json(`${into} cart:`)).toMatchObject({ keys: 2, existingKeys: 19, expiredKeys: 1 });
+  expect(served).toContain('user:2');
+  expect(world.ask(['MGET', 'cart:1', 'cart:2']).join()).toMatch(/cart:1.*newer/);
+  expect(world.number('EXISTS', 'user:1', 'cart:short')).toBe(0);
+  expect(world.number('TTL', 'cart:long')).toBeLessThan(971);
+
+  expect(await world.json(`${into} old: --ttl rebase`)).toMatchObject({ keys: 22, expiredKeys: 0 });
+  expect(world.number('TTL', 'old:short')).toBeGreaterThan(15);
+  expect(world.number('TTL', 'old:short')).toBeLessThanOrEqual(20);
+  expect(world.number('TTL', 'old:3')).toBe(-1);
+
+  expect((await world.quorate(`${into} cart: --replace`)).err).toContain(
+    'will be overwritten: nothing was done',
+  );
+  expect(await world.json(`${into} cart: --replace --yes`)).toMatchObject({ keys: 21 });
+  expect(world.ask(['GET', 'cart:2']).join()).toContain('cart:2');
+});
+
+test('H6 a flipped bit, a lost file and a manifest of another version are named, and nothing is written', async () => {
+  const { source, store, copy } = await backedUp(40, 10, 1, 1);
+  source.fill('key:', 10, 20);
+  await source.json('backup create backups --incremental --keep 1');
+  const refusal = async (): Promise<string> => {
+    const [verified, restored] = [await copy.quorate('backup verify backups'), await copy.quorate(RESTORE)];
+    expect([verified.code, restored.code]).not.toContain(0);
+    return restored.err;
+  };
+  const changing = new Set<string>();
+  copy.beforeCall = (method, _, request) => {
+    const { action = '' } = request as { action?: string };
+    if (['set', 'put', 'add'].includes(action)) changing.add(method);
+  };
+  expect(store.files.size).toBe(6);
+  for (const [name, bytes] of [...store.files]) {
+    for (const at of [0, bytes.length >> 1, bytes.length - 1]) {
+      store.files.set(name, bytes.with(at, (bytes[at] ?? 0) ^ 4));
+      expect(await refusal()).toContain(`${name} is damaged`);
+    }
+    store.files.delete(name);
+    expect(await refusal()).toMatch(
+      name.endsWith('.json') ? 'is unfinished: it has no manifest' : `${name} is missing`,
+    );
+    store.files.set(name, bytes);
+  }
+  const name = store.find('manifest.json');
+  const manifest = decodeManifest(path.dirname(name), store.files.get(name) ?? new Uint8Array(), crc32);
+  store.files.set(name, encodeManifest({ ...manifest, clusterVersion: 99 }, crc32));
+  expect(await refusal()).toMatch(
+    /is of cluster version 99.*\n.*use the version of quorate that made the backup/,
+  );
+  store.files.set(name, encodeManifest({ ...manifest, format: 2 }, crc32));
+  expect(await refusal()).toContain('has format 2, and this program knows format 1');
+  expect([...changing]).toEqual([]);
+
+  // Nothing is removed while a manifest can't be read.
+  const { code, out } = await source.quorate('backup create backups --keep 1');
+  expect([code, out, store.files.size]).toEqual([
+    1,
+    expect.stringContaining('old backups are still there'),
+    10,
+  ]);
+});
+
+test('H7 killed at any step, a restore leaves a cluster that is empty, closed or whole; it goes on, or is given up', async () => {
+  const { copy, keys, contents } = await backedUp(60);
+  const empty = copy.contents(keys);
+  const seen = new Set<string>();
+  for (let steps = 0, isKilled = true; isKilled; steps++) {
+    isKilled = await copy.kill(RESTORE, steps);
+    copy.run(500);
+    const found = copy.contents(keys);
+    const { troubles } = await copy.json<{ troubles: string[] }>('status');
+    const state = found === empty ? 'empty' : found === contents ? 'whole' : 'closed';
+    seen.add(state);
+    expect(troubles.join().includes('is unfinished')).toBe(state === 'closed');
+    if (state === 'closed') {
+      expect(found).toMatch(/LOADING.*\n.*LOADING/);
+      if (steps % 2 === 0) {
+        await copy.kill('restore --abort --yes', steps % 13);
+        copy.run(500);
+        expect([empty, found]).toContain(copy.contents(keys));
+      }
+      if (steps % 4 === 0 && (await copy.quorate('restore --abort --yes')).code === 0) {
+        expect(copy.contents(keys)).toBe(empty);
+        seen.add('aborted');
+      }
+    }
+    if (state !== 'whole') await copy.json(RESTORE);
+    expect(copy.contents(keys)).toBe(contents);
+    expect((await copy.quorate('config get rebalance')).out).toContain('manual');
+    copy.ask(['FLUSHALL']);
+    await copy.json('config reset rebalance');
+  }
+  expect([...seen].sort()).toEqual(['aborted', 'closed', 'empty', 'whole']);
+});
+
+test('H7 a restore survives the loss of leaders, and a batch that comes after its end is refused', async () => {
+  const { copy, keys, contents } = await backedUp(1500, 500);
+  const batches: ControlMethods['restoreShard']['request'][] = [];
+  copy.beforeCall = (method, address, request) => {
+    const batch = request as (typeof batches)[number];
+    if (
+      method !== 'restoreShard' ||
+      batch.action !== 'put' ||
+      batches.push(batch) % 4 !== 2 ||
+      batches.length > 6
+    )
+      return;
+    const machine = copy.cluster.machines.find(({ settings }) => settings.grpc === address);
+    if (machine?.life == null) return;
+    copy.cluster.crash(machine, 'power');
+    copy.cluster.start(machine);
+  };
+  await copy.json(RESTORE);
+  copy.until('ready', 30_000, () => (copy.cluster.ready ? null : 'not yet'));
+  expect(copy.contents(keys)).toBe(contents);
+
+  copy.ask(['FLUSHALL']);
+  const answers: string[] = [];
+  const { client } = copy.network.control(copy.loop.owner());
+  for (const batch of batches)
+    client.call(copy.leaderOf(batch.shard).settings.grpc, 'restoreShard', batch, 1000, (failure) =>
+      answers.push(failure?.code ?? 'written'),
+    );
+  copy.run(2000);
+  expect([new Set(answers), copy.number('DBSIZE')]).toEqual([new Set(['STALE_MAP']), 0]);
+});
+
+test('H7 a cluster that is too small stays closed, whether it refuses keys or evicts them', async () => {
+  const { copy, keys, contents } = await backedUp(3000, 10, 1, 1);
+  await copy.json('config set memory.maxItems 2500 --yes');
+  copy.run(5_000);
+  for (const policy of ['none', 'lru']) {
+    await copy.json(`config set eviction.policy ${policy} --yes`);
+    const { code, err } = await copy.quorate(`${RESTORE} --timeout 3s`);
+    expect([code, err]).toEqual([
+      1,
+      expect.stringMatching(/is unfinished: .*\n.*give the nodes more memory/),
+    ]);
+    expect(copy.contents(keys)).toContain('LOADING');
+  }
+  expect((await copy.quorate('backup create backups')).err).toContain('the cluster is being restored');
+  expect((await copy.quorate(`${RESTORE} --ttl rebase`)).err).toMatch(/is unfinished.*\n.*--abort/);
+  await copy.json('config reset memory.maxItems');
+  copy.run(5_000);
+  await copy.json(RESTORE);
+  expect(copy.contents(keys)).toBe(contents);
+});
+
+test('keys of the cold tier are in a backup, and a restore needs no more memory than they had', async () => {
+  const source = new BackupWorld(1, 5, undefined, { nodes: 1 });
+  const copy = new BackupWorld(2, 6, source.store, { nodes: 1 });
+  for (const world of [source, copy]) await world.json('config set memory.maxItems 1500 --yes');
+  await source.json("rules set 'key:*' --max-disk 100mb --yes");
+  for (const world of [source, copy]) world.run(5_000);
+  const keys = [...'abcdefgh'].flatMap((letter) => source.fill(`key:${letter}`, 500));
+  await source.json('backup create backups');
+  source.ask(['APPEND', 'key:a1', 'more'], ['DEL', 'key:a2']);
+  await source.json('backup create backups --incremental');
+  expect(await copy.json(RESTORE)).toMatchObject({ keys: 3999 });
+  expect(copy.contents(keys)).toBe(source.contents(keys));
+});
+
+test('a value that is too large for one call is restored in pieces', async () => {
+  const world = new BackupWorld(1, 4, undefined, { nodes: 1 });
+  for (const letter of 'ab') world.ask(['APPEND', 'large', letter.repeat(1 << 20)]);
+  await world.json('backup create backups');
+  await world.json(`${RESTORE} --into copy:`);
+  expect(world.ask(['DIGEST', 'copy:large'])).toEqual(world.ask(['DIGEST', 'large']));
+  expect(world.number('STRLEN', 'copy:large')).toBe(2 << 20);
+});
+
+test('H8 an encrypted backup shows no key, and needs its key for everything but the CRCs', async () => {
+  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const [right, wrong, short] = ['r'.repeat(32), 'w'.repeat(32), 'short'].map((secret) => {
+    writeFileSync(path.join(folder, secret), `${secret}\n`);
+    return `--key-file ${path.join(folder, secret)}`;
+  });
+  const { source, store, copy, keys } = await backedUp(50, 10, 1, 1);
+  expect((await copy.quorate(`${RESTORE} ${right}`)).err).toContain('is not encrypted');
+  expect((await source.quorate(`backup create backups ${short}`)).err).toContain('at least 16 characters');
+  const create = `backup create backups --incremental --keep 1 ${right}`;
+  expect(await source.json(create)).toMatchObject({ base: null, encrypted: true });
+  source.fill('key:', 5, 20);
+  expect(await source.json(create)).toMatchObject({ base: expect.any(String) as string });
+  expect(Buffer.concat([...store.files.values()]).toString()).not.toMatch(/key:\d|rebalance/);
+  expect(await copy.json('backup verify backups')).toMatchObject({ good: true, keysRead: false });
+  expect((await copy.quorate(RESTORE)).err).toMatch(/is encrypted.*\n.*--key-file/);
+  expect((await copy.quorate(`${RESTORE} ${wrong}`)).err).toContain('the key does not fit');
+  await copy.json(`${RESTORE} ${right}`);
+  expect(copy.contents(keys)).toBe(source.contents(keys));
+});
+
+test('backups and restores need their rights, and a restore the cluster version 6', async () => {
+  const { source, store } = await backedUp(5, 10, 1, 1);
+  const versions = { min: 1, max: 5 };
+  const old = new BackupWorld(1, 3, store, {
+    nodes: 1,
+    createNode: (ports, given) => createNode(ports, given, { versions }),
+  });
+  expect((await old.quorate(RESTORE)).err).toContain('needs cluster version 6');
+  source.ask(['ACL', 'SETUSER', 'default', '-quorate|backup', '-quorate|restore']);
+  expect((await source.quorate('backup create backups')).err).toContain('lacks the right +quorate|backup');
+  expect((await source.quorate(`${RESTORE} --into a:`)).err).toContain('lacks the right +quorate|restore');
+});

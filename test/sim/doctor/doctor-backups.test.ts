@@ -1,0 +1,46 @@
+/** What `quorate doctor` and the metrics say of backups that are old, and of restores that are unfinished. */
+import { expect, test } from 'vitest';
+
+import { BackupWorld } from '../worlds/backup-world.js';
+
+test('finding backup_old: every node knows the time of the last backup, and a new one mends it', async () => {
+  const world = new BackupWorld(1, 1);
+  await world.untilGone();
+  await world.json('config set backup.ageMsMax 20s');
+  expect((await world.find('backup_old')).what).toContain('has no backup');
+  const { id, beganMs } = await world.json<{ id: string; beganMs: number }>('backup create backups');
+  await world.untilGone();
+  world.restart(world.three[2]);
+  for (const { settings } of world.three)
+    expect(world.pageAt(settings.http)).toContain(
+      `\nquorate_backup_last_success_timestamp_seconds ${beganMs / 1000}\n`,
+    );
+  const finding = await world.find('backup_old', 5_000);
+  expect(finding.what).toContain(`the last backup, ${id} in backups, is 2`);
+  await world.follow(finding);
+  await world.untilGone('backup_old');
+  await world.json('config reset backup.ageMsMax');
+  expect(await world.json('status')).toMatchObject({ backup: { ageMsMax: 48 * 3_600_000 } });
+});
+
+test('finding restore_unfinished: the cluster stays closed over a restart, and the command goes on', async () => {
+  const source = new BackupWorld(2, 2, undefined, { nodes: 1 });
+  const keys = source.fill('key:', 100, 100);
+  await source.json('backup create backups');
+  const world = new BackupWorld(2, 3, source.store);
+  let reads = 0;
+  world.store.onStep = (operation, name) => {
+    if (operation === 'read' && name.includes('shard-2') && ++reads === 2)
+      throw new Error('the disk is away');
+  };
+  expect((await world.quorate('restore backups --prefix key: --rate 2kb')).code).not.toBe(0);
+  for (const machine of world.three) world.restart(machine);
+  expect(world.ask(['GET', 'key:1'], ['SET', 'a', 'b'], ['INFO', 'persistence']).join()).toMatch(
+    /LOADING.*LOADING.*loading:1/,
+  );
+  const finding = await world.find('restore_unfinished');
+  expect(finding.what).toContain('with 1 of its 2 shards done: the cluster refuses all clients');
+  await world.follow(finding);
+  await world.untilGone('restore_unfinished');
+  expect(world.contents(keys)).toBe(source.contents(keys));
+});

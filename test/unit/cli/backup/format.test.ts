@@ -1,0 +1,130 @@
+/**
+ * The files of backups: a backup of format 1 stays readable, and no flipped bit goes unnoticed. The sample is an encrypted and a plain
+ * incremental backup of one shard, with all their files.
+ */
+import { readFileSync } from 'node:fs';
+import { expect, it } from 'vitest';
+
+import { compressor, crc32 } from '../../../../src/adapters/backup/index.js';
+import { ByteWriter } from '../../../../src/base/index.js';
+import { asChunks, joinChunks } from '../../../../src/cli/commands/backup/format/chunk-reader.js';
+import { BackupKey } from '../../../../src/cli/commands/backup/format/encryption.js';
+import {
+  encodeManifest,
+  filesOf,
+  type Manifest,
+} from '../../../../src/cli/commands/backup/format/manifest.js';
+import { readShard } from '../../../../src/cli/commands/backup/format/shard-content.js';
+import {
+  chooseManifest,
+  keyFor,
+  readMeta,
+} from '../../../../src/cli/commands/backup/format/stored-backup.js';
+import { Target } from '../../../../src/cli/commands/backup/format/target.js';
+import { KeyRecordReader, putKeyRecord } from '../../../../src/codec/index.js';
+import { META_BACKUP } from '../../../../src/ports/index.js';
+import { MemoryStore } from '../../../support/memory-store.js';
+
+const SECRET = 'the key of the sample';
+const GOLDEN = JSON.parse(readFileSync('test/golden/backup-v1.json', 'utf8')) as Record<
+  'plain' | 'encrypted',
+  Record<string, string>
+>;
+const CONTENT = ['0 changed new', '0 kept 1 until 4102444800000', '3 other 2', 'rebalance manual'];
+
+function storeOf(sample: keyof typeof GOLDEN): MemoryStore {
+  const store = new MemoryStore();
+  for (const [name, hex] of Object.entries(GOLDEN[sample])) store.files.set(name, Buffer.from(hex, 'hex'));
+  return store;
+}
+
+async function open(store: MemoryStore): Promise<{ target: Target; manifest: Manifest }> {
+  const adapters = { openStore: () => Promise.resolve(store), crc32, compressor };
+  const target = await Target.open({ loadBackupAdapters: () => Promise.resolve(adapters) }, 'backups');
+  return { target, manifest: chooseManifest(target, await target.catalogue(), undefined, () => undefined) };
+}
+
+async function contentOf(store: MemoryStore, key: BackupKey | null): Promise<string[]> {
+  const { target, manifest } = await open(store);
+  const { settings } = await readMeta(target, manifest, key);
+  const lines = settings.map(({ name, value }) => `${name} ${value}`);
+  const text = (bytes: Uint8Array, start: number, end: number): string =>
+    Buffer.from(bytes.subarray(start, end)).toString();
+  for (const shard of manifest.shards) {
+    await readShard(target, shard, key, {
+      onKey: (database, expiryMs, { keyBytes, keyStart, keyEnd, valueBytes, valueStart, valueEnd }) => {
+        const until = expiryMs === 0 ? '' : ` until ${expiryMs}`;
+        lines.push(
+          `${database} ${text(keyBytes, keyStart, keyEnd)} ${text(valueBytes, valueStart, valueEnd)}${until}`,
+        );
+      },
+      onPause: () => undefined,
+    });
+  }
+  return lines.sort();
+}
+
+it.each(['plain', 'encrypted'] as const)(
+  'H6 the %s sample is read, and not with any one bit flipped',
+  async (sample) => {
+    const store = storeOf(sample);
+    const key = keyFor((await open(store)).manifest, sample === 'plain' ? null : SECRET);
+    expect(await contentOf(store, key)).toEqual(CONTENT);
+    const unnoticed: string[] = [];
+    for (const [name, bytes] of [...store.files]) {
+      for (let at = 0; at < bytes.length; at++) {
+        // All bits of the plain sample; one of each byte of the other.
+        for (let bit = key === null ? 0 : at % 8, left = key === null ? 8 : 1; left > 0; bit++, left--) {
+          store.files.set(name, bytes.with(at, (bytes[at] ?? 0) ^ (1 << bit)));
+          const code = await contentOf(store, key).then(String, (error: { code?: string }) => error.code);
+          if (code !== 'BAD_BACKUP') unnoticed.push(`${name}, byte ${at}: ${code}`);
+        }
+      }
+      store.files.set(name, bytes);
+    }
+    expect(unnoticed).toEqual([]);
+  },
+);
+
+it('this build writes the bytes of the sample', async () => {
+  const store = storeOf('plain');
+  const { target, manifest } = await open(store);
+  const stored = (ending: string): Buffer => Buffer.from(store.files.get(store.find(ending)) ?? []);
+  expect(Buffer.from(encodeManifest(manifest, crc32))).toEqual(stored('manifest.json'));
+  expect(Buffer.from(META_BACKUP.encode(await readMeta(target, manifest, null)))).toEqual(stored('meta'));
+  const w = new ByteWriter();
+  for (const record = new KeyRecordReader(stored('.changes')); record.next();)
+    putKeyRecord(w, record.kind, record.database, record.ms, record, record);
+  expect(Buffer.from(w.view())).toEqual(stored('.changes'));
+});
+
+it('a manifest that names a file outside of its target is refused', async () => {
+  const store = storeOf('plain');
+  const { manifest } = await open(store);
+  const meta = { ...manifest.meta, file: { ...manifest.meta.file, name: '../../etc/passwd' } };
+  store.files.set(store.find('manifest.json'), encodeManifest({ ...manifest, meta }, crc32));
+  await expect(open(store)).rejects.toThrow('is no manifest of a backup');
+});
+
+it('H8 an encrypted backup that was changed is refused, also with CRCs that fit', async () => {
+  const { manifest } = await open(storeOf('encrypted'));
+  const withoutChanges = manifest.shards.map((shard) => ({ ...shard, files: shard.files.slice(0, 1) }));
+  expect(filesOf(manifest)).toHaveLength(3);
+  expect(() => keyFor({ ...manifest, shards: withoutChanges }, SECRET)).toThrow('its manifest was changed');
+
+  const key = new BackupKey(SECRET);
+  const segment = 65_536 + 16;
+  const decrypt = (name: string, ...parts: Uint8Array[]): Promise<Uint8Array> =>
+    joinChunks(key.decrypt(name, asChunks(Buffer.concat(parts))));
+  for (const length of [0, 65_536, 65_537]) {
+    const sealed = await joinChunks(key.encrypt('a', asChunks(new Uint8Array(length))));
+    expect((await decrypt('a', sealed)).length).toBe(length);
+  }
+  const sealed = await joinChunks(key.encrypt('a', asChunks(new Uint8Array(3 * 65_536))));
+  const salt = sealed.subarray(0, 16);
+  const part = (number: number): Uint8Array =>
+    sealed.subarray(16 + number * segment, 16 + (number + 1) * segment);
+  await expect(decrypt('b', sealed)).rejects.toThrow('is not what was encrypted');
+  await expect(decrypt('a', salt, part(0), part(1))).rejects.toThrow('is not what was encrypted');
+  await expect(decrypt('a', salt, part(1), part(0), part(2))).rejects.toThrow('is not what was encrypted');
+});
