@@ -106,7 +106,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   },
   recoverMeta: async (folder, isDry) => (await import('./roots/server.js')).recoverMetaIn(folder, isDry),
   loadCertificateMaker: () => import('./adapters/certificates/index.js'),
-  loadBackupAdapters: () => import('./adapters/backup/index.js'),
+  loadBackupAdapters: () => import('./adapters/disk/backup/index.js'),
   self: [process.execPath, ...process.execArgv, fileURLToPath(import.meta.url)],
 });
 process.exit(exitCode);

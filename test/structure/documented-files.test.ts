@@ -14,7 +14,15 @@ const pages = files.filter((name) => name.endsWith('.md') && name !== '/CHANGELO
 const FILE = /`(?:\.\.\/)*(\w[\w./-]*\.(?:ts|mjs|cjs|md|proto|json|yml|go))`/g;
 const TEST = /`((?:unit|property|conformance|sim|integration|structure)\/[\w./-]+)`/g;
 /** Examples, and what is made while something runs. */
-const ELSEWHERE = ['recipe.mjs', 'out.json', 'settings.json', 'faults.json', 'dist/sbom.cdx.json'];
+const ELSEWHERE = [
+  'recipe.mjs',
+  'out.json',
+  'settings.json',
+  'faults.json',
+  'manifest.json',
+  'ID/manifest.json',
+  'dist/sbom.cdx.json',
+];
 
 function isThere(name: string): boolean {
   if (ELSEWHERE.includes(name)) return true;

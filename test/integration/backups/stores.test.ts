@@ -8,7 +8,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 
 import { freePorts } from '../../../scripts/own-ports.js';
-import { openStore } from '../../../src/adapters/backup/index.js';
+import { openStore } from '../../../src/adapters/disk/backup/index.js';
 import { asChunks, joinChunks } from '../../../src/cli/commands/backup/format/chunk-reader.js';
 import { asTargetError } from '../../../src/cli/commands/backup/format/errors.js';
 import type { BackupStore } from '../../../src/cli/index.js';

@@ -187,7 +187,7 @@ test('H4 a backup goes on while its node is killed, a node joins and replicas mo
   world.beforeCall = (method, address, request) => {
     if (method !== 'backupRead' || (request as { offset: number }).offset === 0) return;
     const machine = world.cluster.machines.find(({ settings }) => settings.grpc === address);
-    if (asked.add(address).size > 1 || machine?.life == null) return;
+    if (asked.add(address).size > 1 || !machine?.life) return;
     world.cluster.crash(machine, 'kill');
     const added = world.cluster.add();
     world.cluster.start(added);

@@ -190,7 +190,7 @@ test('H7 a restore survives the loss of leaders, and a batch that comes after it
     )
       return;
     const machine = copy.cluster.machines.find(({ settings }) => settings.grpc === address);
-    if (machine?.life == null) return;
+    if (!machine?.life) return;
     copy.cluster.crash(machine, 'power');
     copy.cluster.start(machine);
   };

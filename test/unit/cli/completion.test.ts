@@ -1,5 +1,8 @@
 /** `quorate completion`: every command and flag is offered where it is valid. The shells themselves run the scripts. */
 import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
 import { describe, expect, it } from 'vitest';
 
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
@@ -42,17 +45,20 @@ describe('completion', () => {
   });
 
   it.for([
-    ['fish', ['--no-config', '-c'], "complete -C 'quorate shard ver'", 'verify\tcompare'],
-    ['zsh', ['-f', '-c'], 'print -r -- "${functions[_quorate]}"', "'verify:compare"],
+    ['fish', ['--no-config'], "complete -C 'quorate shard ver'", 'verify\tcompare'],
+    ['zsh', ['-f'], 'print -r -- "${functions[_quorate]}"', "'verify:compare"],
   ] as const)('is taken by %s itself', async ([shell, words, ask, expected], context) => {
     if (spawnSync(shell, ['--version']).error !== undefined)
       context.skip(`${shell} is not installed (apt-get install ${shell})`);
     const script = await scriptFor(shell);
     // zsh defines compdef when it begins to complete.
     const before = shell === 'zsh' ? 'compdef() { : }\n' : '';
-    const { status, stdout, stderr } = spawnSync(shell, [...words, `${before}${script}\n${ask}`], {
-      encoding: 'utf8',
-    });
+    // The script is too long for an argument.
+    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-completion-'));
+    context.onTestFinished(() => rmSync(folder, { recursive: true }));
+    const file = path.join(folder, 'script');
+    writeFileSync(file, `${before}${script}\n${ask}`);
+    const { status, stdout, stderr } = spawnSync(shell, [...words, file], { encoding: 'utf8' });
     expect([status, stderr]).toEqual([0, '']);
     expect(stdout).toContain(expected);
   });

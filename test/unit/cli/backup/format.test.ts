@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-import { compressor, crc32 } from '../../../../src/adapters/backup/index.js';
+import { compressor, crc32 } from '../../../../src/adapters/disk/backup/index.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { asChunks, joinChunks } from '../../../../src/cli/commands/backup/format/chunk-reader.js';
 import { BackupKey } from '../../../../src/cli/commands/backup/format/encryption.js';

@@ -2,8 +2,8 @@
 import { FolderStore } from './folder-store.js';
 import type { S3Store } from './s3-store.js';
 
-export { crc32 } from '../disk/crc32.js';
-export { lz4Compressor as compressor } from '../disk/lz4.js';
+export { crc32 } from '../crc32.js';
+export { lz4Compressor as compressor } from '../lz4.js';
 
 /** `target` is `s3://BUCKET/PATH`, or the path of a folder. Nothing is read or written yet. */
 export async function openStore(target: string): Promise<FolderStore | S3Store> {
