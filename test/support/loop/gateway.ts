@@ -151,6 +151,7 @@ export class GatewayNode {
   readonly relays: Relays;
   map: ShardMap;
   refusal: ErrorReason | null = null;
+  isRestoring = false;
 
   constructor(
     readonly world: LoopWorld,
@@ -192,7 +193,7 @@ export class GatewayNode {
       inflightBytesMax,
       writeRefusal: () => this.refusal,
       readOnlyReason: () => null,
-      isRestoring: () => false,
+      isRestoring: () => this.isRestoring,
       sessions: new SessionGrants(id, world.entropy, () => clock.wallMs()),
     });
     this.server = new ForwardServer({
@@ -200,7 +201,7 @@ export class GatewayNode {
       relays,
       timers,
       metrics,
-      isRestoring: () => false,
+      isRestoring: () => this.isRestoring,
       mapVersion: () => this.map.version,
       leaderOf: (group) => this.replicas.get(group)?.leaderNode ?? this.hints.nodeOf(group),
       writeRefusal: () => this.refusal,

@@ -191,6 +191,18 @@ test('a forwarded write is refused where the disk is nearly full, a read is not'
   expect(sink.lines).toEqual(['2: DISK_FULL']);
 });
 
+test('H7 a leader that knows of a restore refuses the commands of a node that does not know of it yet', () => {
+  const w = new GatewayWorld(2);
+  w.lead(1, 2, 1);
+  w.node(2).isRestoring = true;
+  const sink = new RecordingSink();
+  w.node(1).submit(sink, 1, getCommand('a'));
+  w.node(1).submit(sink, 2, set('a', 1));
+  w.run(10);
+  expect(w.node(2).replica(1).texts()).toEqual([]);
+  expect(sink.lines).toEqual(['1: RESTORING', '2: RESTORING']);
+});
+
 test('E101 peers’ commands without an answer are bounded in bytes: past it OVERLOADED', () => {
   const w = new GatewayWorld(2, { inflightBytesMax: 1 << 30 });
   w.lead(1, 2, 1);
