@@ -17,7 +17,7 @@ import type { LoadResult } from './load/meter.js';
 import { keyName } from './load/random.js';
 import type { RespLoadConfig } from './load/resp-load.js';
 import { parseOptions } from './options.js';
-import { Children } from './processes/children.js';
+import { Children, cpuSecondsOf } from './processes/children.js';
 import { median } from './results/statistics.js';
 import { startCluster, type RunningQuorate } from './systems/quorate.js';
 
@@ -69,15 +69,23 @@ function cluster(name: string): Promise<RunningQuorate> {
   return startCluster(context, path.join(scratch, name));
 }
 
-/** Returns the seconds from the start of the command to its end. */
-async function quorate({ grpcPorts }: RunningQuorate, ...words: string[]): Promise<number> {
-  const beganMs = performance.now();
-  const command = [process.execPath, program, ...words, '--endpoint', `127.0.0.1:${grpcPorts[0]}`];
-  await children.run(`quorate ${words[0]}`, command, STEP_MS_MAX, scratch);
-  return (performance.now() - beganMs) / 1000;
+interface Cost {
+  /** From the start of the command to its end. */
+  readonly seconds: number;
+  readonly text: string;
 }
 
-function backUp(nodes: RunningQuorate): Promise<number> {
+async function quorate({ grpcPorts, pids }: RunningQuorate, ...words: string[]): Promise<Cost> {
+  const cpuBefore = cpuSecondsOf(pids);
+  const beganMs = performance.now();
+  const command = [process.execPath, program, ...words, '--endpoint', `127.0.0.1:${grpcPorts[0]}`];
+  const { cpuSeconds } = await children.run(`quorate ${words[0]}`, command, STEP_MS_MAX, scratch);
+  const seconds = (performance.now() - beganMs) / 1000;
+  const cpu = `${cpuSeconds.toFixed(1)} s in the command, ${(cpuSecondsOf(pids) - cpuBefore).toFixed(1)} s in the nodes`;
+  return { seconds, text: `${seconds.toFixed(1)} s (processor: ${cpu})` };
+}
+
+function backUp(nodes: RunningQuorate): Promise<Cost> {
   const rate = values.rate === undefined ? [] : ['--rate', values.rate];
   return quorate(nodes, 'backup', 'create', 'backups', '--keep', '1', ...rate);
 }
@@ -127,14 +135,14 @@ async function measureLatency(nodes: RunningQuorate, seconds: number): Promise<v
   const during: number[] = [];
   for (let round = 1; round <= Number(values.rounds); round++) {
     const without = await load(nodes, perSecond, seconds);
-    const [withBackup, tookSeconds] = await Promise.all([
+    const [withBackup, backup] = await Promise.all([
       load(nodes, perSecond, seconds),
       sleep(START_MS + WARM_SECONDS * 1000).then(() => backUp(nodes)),
     ]);
     quiet.push(without.p99Ms);
     during.push(withBackup.p99Ms);
     console.log(
-      `  round ${round}: p99 ${without.p99Ms.toFixed(1)} ms, and ${withBackup.p99Ms.toFixed(1)} ms during a backup of ${tookSeconds.toFixed(1)} s`,
+      `  round ${round}: p99 ${without.p99Ms.toFixed(1)} ms, and ${withBackup.p99Ms.toFixed(1)} ms during a backup of ${backup.seconds.toFixed(1)} s`,
     );
   }
   const ratio = median(during) / median(quiet);
@@ -147,18 +155,16 @@ async function measureLatency(nodes: RunningQuorate, seconds: number): Promise<v
 try {
   const source = await cluster('source');
   await withRedis(source, fill);
-  const backupSeconds = await backUp(source);
-  console.log(`backup of ${options.keys} keys: ${backupSeconds.toFixed(1)} s`);
+  const backup = await backUp(source);
+  console.log(`backup of ${options.keys} keys: ${backup.text}`);
   await source.stop();
   const copy = await cluster('copy');
-  const seconds = await quorate(copy, 'restore', 'backups');
+  const { seconds, text } = await quorate(copy, 'restore', 'backups');
   const keys = await withRedis(copy, (redis) => redis.dbsize());
   const verdict = seconds < RESTORE_SECONDS_MAX ? 'met' : 'missed';
-  console.log(
-    `restore of ${keys} keys: ${seconds.toFixed(1)} s (target for a million ${RESTORE_SECONDS_MAX} s: ${verdict})`,
-  );
+  console.log(`restore of ${keys} keys: ${text}; target for a million ${RESTORE_SECONDS_MAX} s: ${verdict}`);
   if (keys !== options.keys) process.exitCode = 1;
-  if (Number(values.rounds) > 0) await measureLatency(copy, backupSeconds);
+  if (Number(values.rounds) > 0) await measureLatency(copy, backup.seconds);
 } finally {
   await children.endAll();
   rmSync(scratch, { recursive: true, force: true });
