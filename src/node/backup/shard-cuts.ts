@@ -33,6 +33,7 @@ export interface ShardCutsDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly checkpointStore: CheckpointStore;
+  readonly hasRoomFor: (bytes: number) => boolean;
   /** Grows with every start of the node, so that the id of a cut is not used again. */
   readonly bootNumber: number;
 }
@@ -47,7 +48,7 @@ export class ShardCuts {
 
   /** Returns the id of the new cut. */
   begin(replica: Replica): number {
-    const { clock, timers, checkpointStore } = this.deps;
+    const { clock, timers, checkpointStore, hasRoomFor } = this.deps;
     const [oldest = 0] = this.cuts.keys();
     if (this.cuts.size >= CUTS_MAX) this.release(oldest);
     const id = ++this.lastId;
@@ -61,6 +62,9 @@ export class ShardCuts {
       cut.timeMs = clock.wallMs();
       const { bytes = 0, coldBytes = 0 } = replica.machine.figures?.() ?? {};
       cut.dataBytes = bytes + coldBytes;
+      // A checkpoint that fills the disk would end the node.
+      const isCurrent = replica.checkpoints.pointers[0]?.index === replica.appliedIndex;
+      if (!isCurrent && !hasRoomFor(cut.dataBytes)) return fail('the disk is nearly full');
       replica.checkpoints.request((outcome) => {
         if (outcome.kind !== 'done')
           return fail(outcome.kind === 'empty' ? 'its log is empty' : outcome.reason);

@@ -202,6 +202,22 @@ test('H4 a backup goes on while its node is killed, a node joins and replicas mo
   expect((await restored(world)).contents(keys)).toBe(before);
 });
 
+test('a node that is short of disk space writes no checkpoint for a backup, and another replica is asked', async () => {
+  const world = new BackupWorld(1, 11);
+  const leader = world.leaderOf(1);
+  const followers = world.three.filter((machine) => machine !== leader);
+  const reserve = Number(
+    /quorate_disk_reserve_bytes (\d+)/.exec(world.pageAt(leader.settings.http) ?? '')?.[1],
+  );
+  world.fill('key:', 100, 1000);
+  for (const { disk } of followers) disk.freeBytes = reserve + 50_000;
+  world.run(3_000);
+  const asked: string[] = [];
+  world.beforeCall = (method, address) => void (method === 'backupCut' && asked.push(address));
+  expect(await world.json(CREATE)).toMatchObject({ keys: 100 });
+  expect(asked.slice(2)).toEqual([leader.settings.grpc]);
+});
+
 test('H3 killed at any step, a backup is whole or unfinished, and no older one is harmed', async () => {
   const world = new BackupWorld(2, 10);
   const command = `${CREATE} --incremental --keep 1`;
