@@ -20,6 +20,8 @@ export interface SimulatedCommand {
 export class FollowingWorld {
   readonly source: CacheWorld;
   readonly target: CacheWorld;
+  /** Commands whose modules are being loaded. That takes real time, in which no simulated time may pass. */
+  private readonly loading = new Set<object>();
 
   /** The two have different numbers of shards. The source's feed keeps 200 changes of each. */
   constructor(seed: number) {
@@ -32,12 +34,19 @@ export class FollowingWorld {
     const { source, target } = this;
     const owner = target.loop.owner();
     const kills = [(): void => target.loop.kill(owner)];
-    const control: ControlClient = target.network.control(owner).client;
+    const { client } = target.network.control(owner);
+    const control: ControlClient = {
+      call: (address, method, request, deadlineMs, done) => {
+        this.loading.delete(control);
+        client.call(address, method, request, deadlineMs, done);
+      },
+    };
+    this.loading.add(control);
     const connect: CliDeps['connect'] = async (options, cluster) => {
       const world = cluster === 'other' ? source : target;
-      const client = await world.connect({ deadline: options.deadline ?? '5s' });
-      kills.push(() => world.loop.kill(world.ownerOf(client)));
-      return client;
+      const cache = await world.connect({ deadline: options.deadline ?? '5s' });
+      kills.push(() => world.loop.kill(world.ownerOf(cache)));
+      return cache;
     };
     const tty = {
       monoMs: () => target.loop.now(),
@@ -47,6 +56,7 @@ export class FollowingWorld {
     const endpoints = target.cluster.machines.map(({ settings }) => settings.grpc).join();
     const words = [...line.split(' '), '--endpoint', endpoints];
     const ended = runCommand(words, control, tty, { connect, printError: (note) => void notes.push(note) });
+    void ended.catch(() => undefined).then(() => this.loading.delete(control));
     return {
       ended: ended.then((ran) => ({ ...ran, err: notes.join('\n') })),
       notes,
@@ -83,6 +93,7 @@ export class FollowingWorld {
     while (!isOver) {
       if (nowMs > endMs) throw new Error(`the scenario did not end within ${PLAY_MS_MAX} simulated ms`);
       await new Promise((resolve) => void setImmediate(resolve));
+      if (this.loading.size > 0) continue;
       nowMs += STEP_MS;
       for (const { loop } of worlds) loop.runUntil(nowMs);
     }

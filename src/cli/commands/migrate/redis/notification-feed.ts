@@ -61,7 +61,7 @@ export class NotificationFeed implements ServerFeed {
     const atMs = Date.now();
     const calls = await this.control.info('commandstats');
     const unnotified = UNNOTIFIED.map((name) => calls.get(name)?.split(',')[0]).join();
-    if (unnotified !== this.unnotified) this.isScanDue = true;
+    if (unnotified !== this.unnotified) [this.isScanDue, this.firstChanges] = [true, null];
     this.unnotified = unnotified;
     const changes = this.isProven
       ? 0
