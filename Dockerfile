@@ -8,6 +8,7 @@ COPY scripts/build.mjs scripts/
 COPY scripts/packages scripts/packages
 COPY scripts/dependencies scripts/dependencies
 COPY src src
+COPY console console
 RUN node scripts/build.mjs && npm run sbom && npm prune --omit=dev
 
 FROM node:20-bookworm-slim
@@ -16,6 +17,7 @@ WORKDIR /quorate
 COPY --from=build /quorate/package.json ./
 COPY --from=build /quorate/node_modules node_modules
 COPY --from=build /quorate/dist/bin dist/bin
+COPY --from=build /quorate/dist/console dist/console
 COPY --from=build /quorate/dist/sbom.cdx.json dist/
 COPY proto proto
 RUN install -d -o node -g node /data /token && ln -s /quorate/dist/bin/quorate.js /usr/local/bin/quorate

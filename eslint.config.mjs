@@ -5,9 +5,12 @@ export default tseslint.config(
   { ignores: ['**/dist/**', 'data/**', 'node_modules/**', 'test/structure/breaking/**'] },
   ...tseslint.configs.recommended,
   {
-    files: ['**/*.ts'],
+    files: ['**/*.ts', '**/*.tsx'],
     languageOptions: {
-      parserOptions: { project: ['./tsconfig.json'], tsconfigRootDir: import.meta.dirname },
+      parserOptions: {
+        project: ['./tsconfig.json', './console/tsconfig.json'],
+        tsconfigRootDir: import.meta.dirname,
+      },
     },
     rules: {
       '@typescript-eslint/no-floating-promises': 'error',
@@ -26,7 +29,7 @@ export default tseslint.config(
     },
   },
   {
-    files: ['src/**/*.ts'],
+    files: ['src/**/*.ts', 'console/**/*.{ts,tsx}'],
     rules: { '@typescript-eslint/no-non-null-assertion': 'error', 'no-console': 'error' },
   },
   { files: ['src/cli/**/*.ts', 'src/*.ts'], rules: { 'no-console': 'off' } },

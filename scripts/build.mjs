@@ -1,7 +1,7 @@
 /**
  * Builds dist/ from src/. `dist/src` has a file for each module, for the SDK and for debugging. `dist/bin` is the program, with
  * its modules joined into a few files, since Node.js needs about a millisecond to load each file. `dist/entries` has what users
- * import as `quorate/NAME`. packages/build.mjs adds what only the packed packages need.
+ * import as `quorate/NAME`. `dist/console` is the web console. packages/build.mjs adds what only the packed packages need.
  *
  * The types are not checked here, so that a build is fast: `npm run typecheck` and `npm test` do that. With `--if-needed` it
  * builds only if a source file is newer than the last build.
@@ -12,6 +12,7 @@
 import { spawnSync } from 'node:child_process';
 import {
   chmodSync,
+  copyFileSync,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -30,6 +31,7 @@ import { APART, licencesOf, root } from './packages/joining.mjs';
 const stamp = path.join(root, 'dist', '.built');
 const inputs = [
   'src',
+  'console',
   'scripts/packages/entries.mjs',
   'package.json',
   'tsconfig.json',
@@ -99,6 +101,27 @@ function writeEntries(folder) {
   }
 }
 
+/** The web console: one script and one style sheet, with their libraries inside. */
+function buildConsole(folder) {
+  const { metafile } = buildSync({
+    absWorkingDir: root,
+    entryPoints: ['console/main.tsx', 'console/styles/console.css'],
+    entryNames: 'console',
+    outdir: folder,
+    bundle: true,
+    minify: true,
+    format: 'esm',
+    target: 'es2023',
+    tsconfig: 'console/tsconfig.json',
+    legalComments: 'none',
+    metafile: true,
+    logLevel: 'warning',
+  });
+  for (const name of ['index.html', 'icon.svg'])
+    copyFileSync(path.join(root, 'console', name), path.join(folder, name));
+  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(Object.keys(metafile.inputs)));
+}
+
 function build() {
   const startedMs = performance.now();
   const startedAt = new Date();
@@ -109,9 +132,14 @@ function build() {
   if (result.status === 0) {
     joinModules(path.join(beside, 'src', 'quorate.js'), path.join(beside, 'bin'));
     writeEntries(path.join(beside, 'entries'));
+    buildConsole(path.join(beside, 'console'));
     rmSync(stamp, { force: true });
     rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was made from the last build
-    for (const folder of [modules, programFolder, path.join(root, 'dist', 'entries')]) {
+    for (const folder of [
+      modules,
+      programFolder,
+      ...['entries', 'console'].map((name) => path.join(root, 'dist', name)),
+    ]) {
       rmSync(folder, { recursive: true, force: true });
       renameSync(path.join(beside, path.basename(folder)), folder);
     }

@@ -26,6 +26,7 @@ const build = ['build', [process.execPath, path.join(root, 'scripts', 'build.mjs
 /** One after the other. */
 const checks = [
   ['typecheck', [...bin('typescript-native', 'bin', 'tsc'), '-p', 'tsconfig.json', '--noEmit']],
+  ['typecheck of the console', [...bin('typescript-native', 'bin', 'tsc'), '-p', 'console']],
   ['lint', [...bin('eslint', 'bin', 'eslint.js'), '.']],
   ['format', [...bin('prettier', 'bin', 'prettier.cjs'), '--check', '--log-level', 'warn', '.']],
 ];

@@ -40,6 +40,8 @@ import { isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js
 
 /** Added to `shutdown.timeoutMs`, for closing files and connections. Acknowledged writes are safe without it. */
 const CLOSE_MS_MAX = 5_000;
+/** A low `limits.outputBytesMax` must not have pages of metrics cut each other off. */
+const HTTP_UNSENT_BYTES_MIN = 32 * 1024 * 1024;
 
 /** What depends on the process that the node runs in. */
 export interface NodePortsDeps extends Pick<
@@ -150,7 +152,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     ),
     http: createHttpListeners({
       connectionsMax: openFiles.httpConnectionsMax,
-      unsentBytesMax: 4 * settings.limits.outputBytesMax,
+      unsentBytesMax: Math.max(HTTP_UNSENT_BYTES_MIN, 4 * settings.limits.outputBytesMax),
       input,
       protect: tls.http,
       admit: (socket) => admit('http', socket),

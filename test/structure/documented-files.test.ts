@@ -2,7 +2,18 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-const FOLDERS = ['src', 'test', 'docs', 'examples', 'scripts', 'packages', 'proto', 'deploy', '.ci'];
+const FOLDERS = [
+  'src',
+  'console',
+  'test',
+  'docs',
+  'examples',
+  'scripts',
+  'packages',
+  'proto',
+  'deploy',
+  '.ci',
+];
 const files = FOLDERS.flatMap((folder) =>
   readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => `/${folder}/${name}`),
 )

@@ -24,13 +24,15 @@ const LIMITS = {
   headersTimeout: 5_000,
   /** Enough to upload a large value. */
   requestTimeout: 60_000,
+  /** Longer than load balancers keep an idle connection, so that they send no request on one that is just being closed. */
+  keepAliveTimeout: 65_000,
   /** How often Node.js checks the two time limits above. */
   connectionsCheckingInterval: 1_000,
 };
 
 export interface HttpListenerOptions {
   readonly connectionsMax: number;
-  /** Responses that all clients together may leave unread. */
+  /** Responses that all clients together may leave unread. A single one may be larger. */
   readonly unsentBytesMax: number;
   /** For bodies that have arrived in part. */
   readonly input: InputBudget;

@@ -3,12 +3,18 @@ import { QuorateError } from '../../base/index.js';
 import type { JsonSchema } from '../../base/protobuf/index.js';
 import { fromBase64, fromPercentEncoding, textOf } from './bytes-text.js';
 
+/** Several times what the largest batch has. Parsing millions of empty lists would stop the node for a second. */
+const JSON_PARTS_MAX = 100_000;
+const [QUOTE, BACKSLASH, COMMA, BRACKET, BRACE] = [0x22, 0x5c, 0x2c, 0x5b, 0x7b];
+
 export function invalidArgument(message: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', message);
 }
 
 /** An empty body counts as an empty object. */
 export function readJson(schema: JsonSchema, bytes: Uint8Array): object {
+  if (countParts(bytes) > JSON_PARTS_MAX)
+    throw invalidArgument(`the body has more than ${JSON_PARTS_MAX} values`);
   let value: unknown;
   try {
     value = bytes.length === 0 ? {} : JSON.parse(textOf(bytes) ?? '');
@@ -16,6 +22,19 @@ export function readJson(schema: JsonSchema, bytes: Uint8Array): object {
     throw invalidArgument('the body is not JSON');
   }
   return readValue(schema, value, '') as object;
+}
+
+/** Counts the commas, lists and objects outside of strings. */
+function countParts(json: Uint8Array): number {
+  let parts = 0;
+  let isInString = false;
+  for (let at = 0; at < json.length; at++) {
+    const byte = json[at];
+    if (byte === QUOTE) isInString = !isInString;
+    else if (byte === BACKSLASH) at++;
+    else if (!isInString && (byte === COMMA || byte === BRACKET || byte === BRACE)) parts++;
+  }
+  return parts;
 }
 
 /** A parameter whose schema is a list may come several times. */

@@ -113,8 +113,16 @@ beforeAll(async () => {
   folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-user-'));
   const clone = path.join(folder, 'clone');
   for (const file of [
-    ...manifestOf('.').files.filter((name) => !name.startsWith('dist/')),
-    ...['src', 'scripts', 'package.json', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json'],
+    ...manifestOf('.').files.filter((name) => !/^(dist\/|!)/.test(name)),
+    ...[
+      'src',
+      'console',
+      'scripts',
+      'package.json',
+      'package-lock.json',
+      'tsconfig.json',
+      'tsconfig.build.json',
+    ],
     ...['packages/client/package.json', 'packages/client/README.md'],
   ]) {
     cpSync(file, path.join(clone, file), { recursive: true });

@@ -50,6 +50,7 @@ describe('quorate dev', () => {
     expect(nodes.map((node) => node.id)).toEqual([1, 2, 3]);
     const grpc = nodes.map((node) => node.grpc).join(', ');
     await first.untilPrinted(`quorate: the SDK and gRPC clients: ${grpc}\n`);
+    await first.untilPrinted('quorate: the console: http://127.0.0.1:');
     for (const node of nodes) {
       expect(isAlive(node.pid)).toBe(true);
       const client = await RespClient.connect(node.resp);

@@ -13,7 +13,7 @@ import { DOCTOR_ROUTE, examine } from './doctor-route.js';
 
 const FOLLOWED_MAX = 8;
 /** These are repeated only in one of so many rounds. */
-const COSTLY = ['doctor', 'advice'];
+const COSTLY = /^(doctor|advice|slot-load)/;
 const COSTLY_ROUNDS = 5;
 const HISTORY = {
   history: flag('Begin with the samples of the last five minutes, and not only the newest.'),
@@ -105,13 +105,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
         }));
         const events = new EventStream(call.request, deps.timers);
         for (const { name, read } of readers)
-          repeat(
-            deps,
-            events,
-            name,
-            read,
-            () => load.intervalMs * (COSTLY.includes(name) ? COSTLY_ROUNDS : 1),
-          );
+          repeat(deps, events, name, read, () => load.intervalMs * (COSTLY.test(name) ? COSTLY_ROUNDS : 1));
         return Promise.resolve(null);
       },
     },

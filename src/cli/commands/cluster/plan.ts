@@ -31,23 +31,17 @@ export function define(plan: Command, { cluster }: CommandSetup): void {
       watches: true,
     })
     .argument('<PLAN>', 'number of the plan', idNumber);
-  const steer = (action: 'pause' | 'resume' | 'abort', summary: string, danger?: string): Command =>
+  const steer = (action: 'pause' | 'resume' | 'abort', summary: string): Command =>
     cluster
       .define(
         plan.command(action).description(summary),
-        (run, id: number) => {
-          const request = { action, plan: id };
-          return requestPlan(run, request, {
-            follows: false,
-            ...(danger === undefined ? {} : { danger: `plan ${id} ${danger}` }),
-          });
-        },
-        { examples: [`quorate plan ${action} 7`], asks: danger !== undefined, waits: 'on request' },
+        (run, id: number) => requestPlan(run, { action, plan: id }, { follows: false }),
+        { examples: [`quorate plan ${action} 7`], asks: action === 'abort', waits: 'on request' },
       )
       .argument('<PLAN>', 'number of the plan', idNumber);
   steer('pause', 'start no more moves; those under way continue');
   steer('resume', 'continue a paused plan');
-  steer('abort', 'undo what can be undone, and finish the rest', 'ends half done');
+  steer('abort', 'undo what can be undone, and finish the rest');
 }
 
 async function showPlan(run: CommandRun, id: number): Promise<number | void> {

@@ -62,7 +62,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .option('--base-peer <PORT>', 'port for links between nodes', port, 7650)
     .option('--base-resp <PORT>', "port for Redis' protocol", port, 7379)
     .option('--base-moved <PORT>', "port for Redis Cluster's clients (default: the RESP port + 100)", port)
-    .option('--base-http <PORT>', 'port for health and metrics', port, 7700)
+    .option('--base-http <PORT>', 'port for the console, the HTTP API and metrics', port, 7700)
     .option(
       '--base-process <PORT>',
       'first of the ports that processes have for themselves (default: the gRPC port + 10000)',

@@ -294,6 +294,7 @@ class LocalCluster {
     this.deps.print(`quorate: any Redis client: ${list('resp')}`);
     this.deps.print(`quorate: Redis Cluster clients: ${list('moved')}`);
     this.deps.print(`quorate: the SDK and gRPC clients: ${list('grpc')}`);
+    this.deps.print(`quorate: the console: http://${this.nodes[0]?.addresses.http}/`);
   }
 
   private printExamples(): void {

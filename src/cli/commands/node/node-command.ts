@@ -45,12 +45,12 @@ export function define(node: Command, { cluster }: CommandSetup): void {
         { examples: [`quorate node ${name} 4`] },
       )
       .argument('<NODE>', 'number of the node', idNumber);
-  const empty = (action: 'drain' | 'remove', summary: string, danger: string): Command =>
+  const empty = (action: 'drain' | 'remove', summary: string): Command =>
     cluster
       .define(
         node.command(action).description(summary),
         (run, id: number, { dryRun }: { readonly dryRun?: boolean }) =>
-          requestPlan(run, { action, node: id }, { danger: `node ${id} ${danger}`, follows: true, dryRun }),
+          requestPlan(run, { action, node: id }, { follows: true, dryRun }),
         {
           examples: [`quorate node ${action} 3 --dry-run`, `quorate node ${action} 3`],
           asks: true,
@@ -60,9 +60,9 @@ export function define(node: Command, { cluster }: CommandSetup): void {
       .argument('<NODE>', 'number of the node', idNumber)
       .option('--dry-run', 'only show what would be moved');
   takeIn('add', 'admit a node that waits for it, where `admission` is manual', 'admit');
-  empty('drain', 'move leaders and replicas off a node', 'gives all its replicas to others');
+  empty('drain', 'move leaders and replicas off a node');
   takeIn('undrain', 'take a drained node back', 'undrain');
-  empty('remove', 'drain a node and end its membership, for good', 'leaves the cluster for good');
+  empty('remove', 'drain a node and end its membership, for good');
 }
 
 /** The node is found without the coordinator, so that this works while there is none. */

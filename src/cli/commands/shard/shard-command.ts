@@ -55,14 +55,8 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
       shard
         .command('recover')
         .description('continue from one replica, when most of the others are lost for good'),
-      (run, group: number, { from, dryRun }: { from: number; dryRun?: boolean }) => {
-        const danger = `shard ${group} continues from replica ${from} alone, and what only the others had is lost`;
-        return requestPlan(
-          run,
-          { action: 'recover', group, replica: from },
-          { follows: true, dryRun, danger },
-        );
-      },
+      (run, group: number, { from, dryRun }: { from: number; dryRun?: boolean }) =>
+        requestPlan(run, { action: 'recover', group, replica: from }, { follows: true, dryRun }),
       {
         examples: ['quorate shard recover 5 --from 2 --dry-run', 'quorate shard recover 5 --from 2'],
         asks: true,

@@ -3,14 +3,13 @@
  * end.
  */
 import type { AdminRequest, ManageResponse, PlanInfo } from '../../../ports/index.js';
+import { dangerOf } from '../../output/dangers.js';
 import { describePlan, planData, planName } from '../../output/plan-text.js';
 import type { CommandRun } from '../command-run.js';
 import { EXIT } from '../exit-codes.js';
 import { followPlan } from './follow-plan.js';
 
 export interface PlanRequestOptions {
-  /** What the user has to confirm; undefined: the request is not dangerous. */
-  readonly danger?: string;
   /** Whether the plan is followed to its end, without `--wait` and `--no-wait`. */
   readonly follows: boolean;
   readonly dryRun?: boolean | undefined;
@@ -24,7 +23,8 @@ export async function requestPlan(
   request: AdminRequest,
   options: PlanRequestOptions,
 ): Promise<number> {
-  const { danger, follows, dryRun = false, nothingToMove = 'nothing has to be moved' } = options;
+  const danger = dangerOf(request);
+  const { follows, dryRun = false, nothingToMove = 'nothing has to be moved' } = options;
   const ask = (isDry: boolean): Promise<ManageResponse> =>
     run.call('manage', { ...request, dryRun: isDry, forwarded: false });
   if (danger !== undefined && !dryRun) {

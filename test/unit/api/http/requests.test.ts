@@ -7,6 +7,7 @@ import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../src/api/h
 import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
 import type { ApiExposure, HttpApiDeps } from '../../../../src/api/http/index.js';
 import { refusalOfClient, refusalOfHost, refusalOfOrigin } from '../../../../src/api/http/request-guard.js';
+import { readJson } from '../../../../src/api/http/request-values.js';
 import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.js';
 import { FakeCaller } from '../../../support/access.js';
 import { fakeHttpRequest } from '../../../support/clients/fake-http-request.js';
@@ -68,6 +69,13 @@ it('writes and reads Base64 as Node.js does', () => {
     null,
     null,
   ]);
+});
+
+it('refuses JSON of too many values before it parses it, and counts none inside strings', () => {
+  const read = (value: unknown): object =>
+    readJson({ type: 'array', items: { type: 'string' } }, Buffer.from(JSON.stringify(value)));
+  expect(() => read(Array<string>(100_001).fill(''))).toThrow('more than 100000 values');
+  expect(read(['"[,'.repeat(100_001)])).toHaveLength(1);
 });
 
 it('asks a thousand nodes once for all clients, a few at a time, and names the one that is silent', async () => {

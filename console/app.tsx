@@ -1,0 +1,138 @@
+/** The frame of the console: the login, the list of pages, the state of the stream, and the keyboard. */
+import { Fragment, type VNode } from 'preact';
+import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
+
+import { logOut, may, messageOf, session } from './data/api.js';
+import { useCell } from './data/cell.js';
+import { sentence } from './data/format.js';
+import { streamProblem, useFollowed, type Load } from './data/live.js';
+import { goTo, linkTo, usePlace } from './data/place.js';
+import { toggleTheme } from './data/theme.js';
+import { LoginPage } from './pages/login.js';
+import { PAGES, type Page } from './pages/page-list.js';
+import { Facts, Notice } from './parts/basics.js';
+import { ask, closeDialog, Overlays } from './parts/dialog.js';
+import { Icon } from './parts/icon.js';
+
+export function App(): VNode | null {
+  const now = useCell(session);
+  if (now.state === 'checking') return null;
+  return now.state === 'out' ? (
+    <LoginPage problem={now.problem} />
+  ) : (
+    <Frame user={now.user} node={now.node} />
+  );
+}
+
+function Frame({ user, node }: { user: string; node: number }): VNode {
+  const pages = PAGES.filter(({ right }) => right === undefined || may(right));
+  const place = usePlace();
+  const page = pages.find(({ id }) => id === place.page) ?? (pages[0] as Page);
+  const problem = useCell(streamProblem);
+  // Followed on all pages, so that the charts have no gaps and a lost node is noticed.
+  const load = useFollowed<Load>(may('quorate|metrics') ? 'load' : null);
+  useLayoutEffect(() => listenToKeys(pages), []);
+  useLayoutEffect(() => closeDialog, []);
+  useLayoutEffect(() => {
+    document.title = `${page.title} · Quorate`;
+    scrollTo(0, 0);
+  }, [page]);
+  const silent = load.data?.silent.length ?? 0;
+
+  return (
+    <div class="frame">
+      <aside>
+        <a class="brand" href={linkTo('')}>
+          <img src="icon.svg" alt="" /> Quorate
+        </a>
+        <nav aria-label="Pages">
+          {pages.map(({ id, title, section }, i) => (
+            <Fragment key={id}>
+              {section !== pages[i - 1]?.section && <h2>{section}</h2>}
+              <a href={linkTo(id)} aria-current={id === page.id ? 'page' : undefined}>
+                <Icon name={id} /> {title}
+                {id === 'nodes' && silent > 0 && <b title="Nodes that do not answer">{silent}</b>}
+              </a>
+            </Fragment>
+          ))}
+        </nav>
+      </aside>
+      <main>
+        <header>
+          <h1>{page.title}</h1>
+          {load.data && (
+            <span class={problem ? 'pulse bad' : 'pulse good'}>
+              {problem ? 'Not connected' : `Live from node ${node}`}
+            </span>
+          )}
+          <button
+            class="quiet"
+            title="Keyboard shortcuts"
+            aria-label="Keyboard shortcuts"
+            onClick={() => showKeys(pages)}
+          >
+            <Icon name="keyboard" />
+          </button>
+          <button class="quiet" title="Light or dark" aria-label="Light or dark" onClick={toggleTheme}>
+            <Icon name="theme" />
+          </button>
+          <button class="quiet" title="Log out, or log in as another user" onClick={() => logOut()}>
+            <Icon name="leave" /> {user}
+          </button>
+        </header>
+        {problem && (
+          <Notice tone="bad">
+            {sentence(problem)}. This is the last known state. The console keeps trying; any other node shows
+            the cluster, too.
+          </Notice>
+        )}
+        <Guarded key={page.id} page={page} />
+      </main>
+      <Overlays />
+    </div>
+  );
+}
+
+/** A page that fails leaves the others usable. */
+function Guarded({ page: { View } }: { page: Page }): VNode {
+  const [error] = useErrorBoundary(reportError) as [unknown, unknown];
+  return error ? <Notice tone="bad">This page has failed: {messageOf(error)}</Notice> : <View />;
+}
+
+function listenToKeys(pages: readonly Page[]): () => void {
+  let isAfterG = false;
+  const onKey = (event: KeyboardEvent): void => {
+    const isTyping =
+      event.target instanceof Element && event.target.closest('input, textarea, select, dialog') !== null;
+    if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+    const page = isAfterG ? pages.find(({ letter }) => letter === event.key) : undefined;
+    isAfterG = event.key === 'g';
+    if (page !== undefined) goTo(page.id);
+    else if (event.key === '/') document.querySelector<HTMLElement>('input[type=search]')?.focus();
+    else if (event.key === 't') toggleTheme();
+    else if (event.key === '?') showKeys(pages);
+    else return;
+    event.preventDefault();
+  };
+  addEventListener('keydown', onKey);
+  return () => removeEventListener('keydown', onKey);
+}
+
+function showKeys(pages: readonly Page[]): void {
+  const keys = [
+    ...pages.map(({ title, letter }) => [title, `g ${letter}`]),
+    ['Search or filter', '/'],
+    ['Light or dark', 't'],
+    ['This list', '?'],
+  ];
+  ask({
+    title: 'Keyboard shortcuts',
+    body: (
+      <Facts
+        rows={
+          Object.fromEntries(keys.map(([what, key]) => [what, <kbd>{key}</kbd>])) as Record<string, VNode>
+        }
+      />
+    ),
+  });
+}

@@ -1,0 +1,81 @@
+/** Requests to the HTTP API, and the login. Credentials stay in this module's memory: they are in no cookie and no storage. */
+import type { ControlMethod, ControlMethods } from '../../src/ports/index.js';
+import { Cell } from './cell.js';
+
+/** A message of a control call as the API sends it: bytes are Base64. */
+type Json<T> = T extends Uint8Array ? string : T extends number | string | boolean ? T : { readonly [K in keyof T]: Json<T[K]> };
+export type ResponseOf<M extends ControlMethod> = Json<ControlMethods[M]['response']>;
+
+export interface Failure {
+  readonly code: string;
+  readonly message: string;
+}
+
+export class ApiError extends Error {
+  constructor(
+    readonly code: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export type Session =
+  | { readonly state: 'checking' }
+  | { readonly state: 'out'; readonly problem: string }
+  | { readonly state: 'in'; readonly user: string; readonly rights: readonly string[]; readonly node: number };
+
+export const session = new Cell<Session>({ state: 'checking' });
+let authorization = '';
+
+/** `header` is the value for `Authorization`; empty: try it without. */
+export async function logIn(header: string): Promise<void> {
+  authorization = header;
+  try {
+    session.value = { state: 'in', ...(await get<{ user: string; rights: string[]; node: number }>('whoami')) };
+  } catch (error) {
+    const isExpected = header === '' && error instanceof ApiError && error.code === 'UNAUTHENTICATED';
+    logOut(isExpected ? '' : messageOf(error));
+  }
+}
+
+export function logOut(problem = ''): void {
+  authorization = '';
+  session.value = { state: 'out', problem };
+}
+
+export function may(right: string): boolean {
+  return session.value.state === 'in' && session.value.rights.includes(right);
+}
+
+/** `path` is behind /v1/. Rejects with an `ApiError` unless the request succeeds. */
+export async function send(path: string, init: Omit<RequestInit, 'headers'> & { headers?: Record<string, string> } = {}): Promise<Response> {
+  const headers = { ...init.headers, ...(authorization !== '' && { authorization }) };
+  const response = await fetch(`v1/${path}`, { ...init, headers }).catch(() => {
+    const doubt = init.method === undefined ? '' : '; the request may have taken effect';
+    throw new ApiError('UNAVAILABLE', `the node does not answer${doubt}`);
+  });
+  if (response.ok) return response;
+  const { error = { code: 'UNAVAILABLE', message: `the answer has the status ${response.status}` } } = (await response
+    .json()
+    .catch(() => ({}))) as { error?: Failure };
+  if (response.status === 401 && session.value.state === 'in') logOut(error.message);
+  throw new ApiError(error.code, error.message);
+}
+
+export async function get<T>(path: string): Promise<T> {
+  return (await (await send(path)).json()) as T;
+}
+
+export function sendJson(method: 'POST' | 'PATCH', path: string, body: object): Promise<Response> {
+  return send(path, { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
+}
+
+/** Makes the administrative call that `path` names behind /v1/admin/. */
+export async function administer<M extends ControlMethod>(path: string, body: object): Promise<ResponseOf<M>> {
+  return (await (await sendJson('POST', `admin/${path}`, body)).json()) as ResponseOf<M>;
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

@@ -1,0 +1,193 @@
+/** The nodes: by zone at a glance, and in a table with their load and what can be done with them. */
+import type { VNode } from 'preact';
+
+import type { NodeInfo } from '../../src/ports/index.js';
+import { compact, count, latency, size, whole } from '../data/format.js';
+import { useCluster, useLoad, type NodeLoad } from '../data/live.js';
+import { goTo, linkTo, usePlace } from '../data/place.js';
+import { Badge, Card, Loaded, Meter, NodeChip, type Tone } from '../parts/basics.js';
+import { PlanButton } from '../parts/plans.js';
+import { Table, type Column } from '../parts/table.js';
+
+/** With more nodes, each is only a small square. */
+const TILES_MAX = 24;
+
+interface Row extends NodeInfo {
+  readonly load: NodeLoad | undefined;
+  readonly isCoordinator: boolean;
+  /** `down`: the coordinator doesn't hear it. `silent`: it has not answered the node of this console. */
+  readonly condition: string;
+  readonly tone: Tone;
+}
+
+const COLUMNS: readonly Column<Row>[] = [
+  { title: 'Node', value: ({ id }) => id, show: ({ id }) => <NodeChip id={id} /> },
+  {
+    title: 'State',
+    value: ({ condition }) => condition,
+    show: ({ condition, tone }) => <Badge tone={tone}>{condition}</Badge>,
+  },
+  {
+    title: 'Address',
+    value: ({ addresses, labels }) => [addresses.grpc, ...labels].join(' '),
+    show: ({ addresses, labels, isCoordinator, unheardBy }) => (
+      <>
+        <span class="code">{addresses.grpc}</span>
+        <small class="muted">
+          {[
+            ...labels,
+            ...(isCoordinator ? ['coordinator'] : []),
+            ...(unheardBy.length > 0 ? [`unheard by ${unheardBy.length}`] : []),
+          ].join(' · ')}
+        </small>
+      </>
+    ),
+  },
+  { title: 'Replicas', value: ({ replicas }) => replicas, format: whole },
+  { title: 'Leads', value: ({ leaders }) => leaders, format: whole },
+  { title: 'Requests/s', value: ({ load }) => load?.requestsPerSecond, format: compact },
+  { title: 'p99', value: ({ load }) => load?.p99Ms, format: latency },
+  { title: 'Lag', value: ({ load }) => load?.lagEntries, format: compact },
+  { title: 'Memory', value: ({ load }) => load?.memoryBytes, format: size },
+  { title: 'Free disk', value: ({ load }) => load?.diskFreeBytes, format: size },
+  {
+    title: '',
+    show: ({ id: node, state }) => (
+      <div class="actions">
+        {state === 'joining' && <PlanButton label="Admit" request={{ action: 'admit', node }} />}
+        {state === 'up' && <PlanButton label="Drain" request={{ action: 'drain', node }} />}
+        {state.startsWith('drain') && <PlanButton label="Undrain" request={{ action: 'undrain', node }} />}
+        <PlanButton label="Remove" request={{ action: 'remove', node }} />
+      </div>
+    ),
+  },
+];
+
+export function NodesPage(): VNode {
+  const cluster = useCluster();
+  const { data: load } = useLoad();
+  const chosen = Number(usePlace().parameters.get('node'));
+  const loads = new Map(load?.nodes.map((node) => [node.id, node]));
+  const silent = new Set(load?.silent.map(({ id }) => id));
+  return (
+    <Loaded from={cluster}>
+      {({ nodes, coordinator }) => {
+        const rows = nodes
+          .filter(({ state }) => state !== 'removed')
+          .map((node): Row => {
+            const condition = !node.isAlive ? 'down' : silent.has(node.id) ? 'silent' : node.state;
+            const tone =
+              condition === 'down'
+                ? 'bad'
+                : condition === 'up'
+                  ? 'good'
+                  : condition === 'silent'
+                    ? 'warning'
+                    : 'busy';
+            return {
+              ...node,
+              load: loads.get(node.id),
+              isCoordinator: node.id === coordinator,
+              condition,
+              tone,
+            };
+          });
+        return (
+          <>
+            <Zones rows={rows} />
+            <Card
+              title={chosen ? `Node ${chosen}` : count(rows.length, 'node')}
+              actions={
+                chosen ? (
+                  <button onClick={() => goTo('nodes')}>Show all</button>
+                ) : (
+                  <PlanButton label="Rebalance" request={{ action: 'rebalance' }} />
+                )
+              }
+            >
+              <Table
+                rows={rows.filter(({ id }) => !chosen || id === chosen)}
+                columns={COLUMNS}
+                keyOf={({ id }) => id}
+                empty="There is no such node."
+                filter="Filter by address, label or state"
+              />
+            </Card>
+          </>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+/** A node's first label is its widest failure domain. */
+function Zones({ rows }: { rows: readonly Row[] }): VNode {
+  const zones = new Map<string, Row[]>();
+  for (const row of rows) {
+    const zone = row.labels[0] ?? 'Without a zone';
+    zones
+      .set(zone, zones.get(zone) ?? [])
+      .get(zone)
+      ?.push(row);
+  }
+  // Labels that name hosts would make a card for each node.
+  const shown =
+    zones.size > TILES_MAX
+      ? [['All zones', rows] as const]
+      : [...zones].sort(([a], [b]) => a.localeCompare(b));
+  return (
+    <div class="zones">
+      {shown.map(([zone, members]) => (
+        <Card
+          key={zone}
+          title={zone}
+          actions={
+            <span class="muted">
+              {members.filter(({ isAlive }) => isAlive).length} of {members.length} up
+            </span>
+          }
+        >
+          {rows.length <= TILES_MAX ? (
+            <div class="tiles">
+              {members.map((row) => (
+                <Tile key={row.id} row={row} />
+              ))}
+            </div>
+          ) : (
+            <div class="squares">
+              {members.map(({ id, tone, condition }) => (
+                <a
+                  key={id}
+                  class={tone}
+                  href={linkTo('nodes', { node: String(id) })}
+                  title={`Node ${id}: ${condition}`}
+                  tabIndex={tone === 'good' ? -1 : 0}
+                />
+              ))}
+            </div>
+          )}
+        </Card>
+      ))}
+    </div>
+  );
+}
+
+function Tile({ row: { id, condition, tone, load, leaders, replicas } }: { row: Row }): VNode {
+  return (
+    <a class={`tile ${tone}`} href={linkTo('nodes', { node: String(id) })}>
+      <span>
+        <NodeChip id={id} /> <Badge tone={tone}>{condition}</Badge>
+      </span>
+      <span>
+        <b>{load ? `${compact(load.requestsPerSecond)}/s` : 'No answer'}</b>{' '}
+        <small class="muted">
+          leads {leaders} of {replicas}
+        </small>
+      </span>
+      <Meter
+        share={load?.memoryLimitBytes ? load.memoryBytes / load.memoryLimitBytes : 0}
+        label={`Memory of node ${id}`}
+      />
+    </a>
+  );
+}

@@ -1,0 +1,270 @@
+/** The shards as a map of the slots, with their leaders and sizes, and what can be done with a single one. */
+import type { VNode } from 'preact';
+
+import { isMoveOver } from '../../src/cli/output/plan-text.js';
+import { findWeakShards } from '../../src/cli/output/problems.js';
+import type { ClusterResponse, ShardInfo } from '../../src/ports/index.js';
+import { administer, may } from '../data/api.js';
+import { compact, count, size, whole } from '../data/format.js';
+import { useCluster, useLoad, type Load } from '../data/live.js';
+import { linkTo, usePlace } from '../data/place.js';
+import { colorOfNode } from '../data/theme.js';
+import { Badge, Card, Facts, Loaded, NodeChip, type Tone } from '../parts/basics.js';
+import { ask, type Field, type Question } from '../parts/dialog.js';
+import { requestPlan } from '../parts/plans.js';
+import { Table } from '../parts/table.js';
+
+/** With more shards, each is only a small square. */
+const LABELLED_MAX = 64;
+const REPLICAS_WAIT_MS = 60_000;
+
+interface Row extends ShardInfo {
+  readonly size: Load['shards'][number] | undefined;
+  readonly condition: string;
+  readonly tone: Tone;
+}
+
+const linkOf = ({ id }: Row): string => linkTo('shards', { shard: String(id) });
+
+export function ShardsPage(): VNode {
+  const { data: load } = useLoad();
+  const chosen = usePlace().parameters.get('shard');
+  return (
+    <Loaded from={useCluster()}>
+      {(cluster) => {
+        const rows = rowsOf(cluster, load);
+        const shard = rows.find(({ id }) => String(id) === chosen);
+        const down = new Set(cluster.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
+        const replicasOf = ({ replicas }: Row): VNode[] =>
+          replicas.map(({ node, isLearner }) => (
+            <NodeChip key={node} id={node} isDown={down.has(node)} note={isLearner ? 'learner' : ''} />
+          ));
+        return (
+          <>
+            <Card
+              title="Map of the 16,384 slots"
+              hint="Each block is a shard. Its colour is that of its leader, and it is filled by its size."
+            >
+              <SlotMap rows={rows.filter(({ id }) => id !== 0)} chosen={shard} />
+            </Card>
+            {shard && (
+              <Card
+                title={shard.id === 0 ? 'The meta group' : `Shard ${shard.id}`}
+                actions={<Actions shard={shard} cluster={cluster} />}
+              >
+                <Facts
+                  rows={{
+                    State: <Badge tone={shard.tone}>{shard.condition}</Badge>,
+                    Leader: <NodeChip id={shard.leader} />,
+                    Replicas: replicasOf(shard),
+                    Keys: whole(shard.size?.items),
+                    Size: size(shard.size?.bytes),
+                  }}
+                />
+              </Card>
+            )}
+            <Card title={count(rows.length - 1, 'shard')}>
+              <Table
+                rows={rows}
+                keyOf={({ id }) => id}
+                empty="There are no shards."
+                filter="Filter by shard, leader or state"
+                columns={[
+                  {
+                    title: 'Shard',
+                    value: ({ id }) => id,
+                    show: (row) => (
+                      <a href={linkOf(row)} onClick={() => scrollTo(0, 0)}>
+                        {row.id === 0 ? 'Meta group' : `Shard ${row.id}`}
+                      </a>
+                    ),
+                  },
+                  {
+                    title: 'Slots',
+                    show: ({ id, firstSlot, lastSlot }) => id !== 0 && `${firstSlot} to ${lastSlot}`,
+                  },
+                  {
+                    title: 'State',
+                    value: ({ condition }) => condition,
+                    show: ({ condition, tone }) => <Badge tone={tone}>{condition}</Badge>,
+                  },
+                  {
+                    title: 'Leader',
+                    value: ({ leader }) => leader,
+                    show: ({ leader }) => <NodeChip id={leader} />,
+                  },
+                  { title: 'Replicas', show: replicasOf },
+                  { title: 'Keys', value: (row) => row.size?.items, format: whole },
+                  { title: 'Size', value: (row) => row.size?.bytes, format: size },
+                ]}
+              />
+            </Card>
+          </>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+function rowsOf(cluster: ClusterResponse, load: Load | undefined): Row[] {
+  const { lost, leaderless, short } = findWeakShards(cluster);
+  const sizes = new Map(load?.shards.map((shard) => [shard.shard, shard]));
+  const states = new Map<number, [string, Tone]>();
+  for (const { id } of short) states.set(id, ['replica missing', 'warning']);
+  for (const { group, phase } of cluster.plans.flatMap(({ moves }) => moves))
+    if (phase !== 'planned' && !isMoveOver(phase)) states.set(group, ['moving', 'busy']);
+  for (const { id } of leaderless) states.set(id, ['no leader', 'bad']);
+  for (const { id } of lost) states.set(id, ['no majority', 'bad']);
+  return cluster.shards.map((shard) => {
+    const [condition, tone] = states.get(shard.id) ?? ['well', 'good'];
+    return { ...shard, size: sizes.get(shard.id), condition, tone };
+  });
+}
+
+function SlotMap({ rows, chosen }: { rows: readonly Row[]; chosen: Row | undefined }): VNode {
+  const largest = Math.max(1, ...rows.map((row) => row.size?.bytes ?? 0));
+  const isLabelled = rows.length <= LABELLED_MAX;
+  return (
+    <div class={isLabelled ? 'slots' : 'slots dense'}>
+      {rows.map((row) => (
+        <a
+          key={row.id}
+          class={row.tone}
+          href={linkOf(row)}
+          aria-current={row === chosen}
+          tabIndex={isLabelled ? 0 : -1}
+          title={`Shard ${row.id}, slots ${row.firstSlot} to ${row.lastSlot}: ${row.condition}, ${size(row.size?.bytes)}, leader ${row.leader || 'unknown'}`}
+          style={{
+            '--leader': colorOfNode(row.leader),
+            '--filled': `${Math.round((100 * (row.size?.bytes ?? 0)) / largest)}%`,
+          }}
+        >
+          {isLabelled && (
+            <>
+              <span>
+                <b>{row.id}</b> <small>{row.leader === 0 ? 'no leader' : `node ${row.leader}`}</small>
+              </span>
+              <small>
+                {row.firstSlot}–{row.lastSlot}
+              </small>
+              <span>
+                <small>
+                  {size(row.size?.bytes)} · {compact(row.size?.items)} keys
+                </small>{' '}
+                {row.tone !== 'good' && <i />}
+              </span>
+            </>
+          )}
+        </a>
+      ))}
+    </div>
+  );
+}
+
+function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): VNode | null {
+  if (!may('quorate|manage')) return null;
+  const { id: group, replicas, leader } = shard;
+  const choice = (name: string, label: string, nodes: readonly number[]): Field => ({
+    name,
+    label,
+    options: nodes.map((id) => ({ value: String(id), label: `Node ${id}` })),
+  });
+  const holders = replicas.map(({ node }) => node);
+  const others = cluster.nodes
+    .filter(({ id, state, isAlive }) => state === 'up' && isAlive && !holders.includes(id))
+    .map(({ id }) => id);
+  const report = (
+    title: string,
+    rows: readonly (readonly [node: number, outcome: string, detail: string])[],
+  ): Question => ({
+    title,
+    body: (
+      <Facts
+        rows={Object.fromEntries(
+          rows.map(([node, outcome, detail]) => [`Node ${node}`, detail ? `${outcome}: ${detail}` : outcome]),
+        )}
+      />
+    ),
+  });
+  const questions: Record<string, Question> = {
+    Migrate: {
+      title: `Move a replica of shard ${group}`,
+      body: others.length === 0 && <p>Every node that is up has a replica of it already.</p>,
+      fields: [choice('from', 'From', holders), choice('to', 'To', others)],
+      confirm: 'Show the plan',
+      run: (valueOf) =>
+        requestPlan('Migrate', {
+          action: 'migrate',
+          group,
+          from: Number(valueOf('from')),
+          to: Number(valueOf('to')),
+        }),
+    },
+    'Transfer leader': {
+      title: `Transfer the leadership of shard ${group}`,
+      fields: [
+        choice(
+          'to',
+          'To',
+          replicas.filter(({ node, isLearner }) => node !== leader && !isLearner).map(({ node }) => node),
+        ),
+      ],
+      confirm: 'Transfer',
+      async run(valueOf) {
+        const answer = await administer<'transfer'>('transfer', { group, node: Number(valueOf('to')) });
+        return `node ${answer.leader} leads shard ${group}, after ${answer.tookMs} ms`;
+      },
+    },
+    Verify: {
+      title: `Verify shard ${group}?`,
+      body: <p>Each replica hashes its items again, and their states are compared.</p>,
+      confirm: 'Verify',
+      async run() {
+        const answer = await administer<'verify'>('verify', { group, timeoutMs: REPLICAS_WAIT_MS });
+        return report(
+          `The replicas of shard ${group}`,
+          answer.replicas.map(({ node, verdict, detail }) => [node, verdict, detail]),
+        );
+      },
+    },
+    Checkpoint: {
+      title: `Write a checkpoint of shard ${group}?`,
+      body: <p>Each replica writes its state to its disk.</p>,
+      confirm: 'Write',
+      async run() {
+        const answer = await administer<'checkpoint'>('checkpoint', { group, timeoutMs: REPLICAS_WAIT_MS });
+        return report(
+          `The checkpoints of shard ${group}`,
+          answer.replicas.map(({ node, outcome, detail }) => [node, outcome, detail]),
+        );
+      },
+    },
+  };
+  if (shard.condition === 'no majority' && may('quorate|recover')) {
+    questions['Recover'] = {
+      title: `Continue shard ${group} from one replica`,
+      fields: [
+        {
+          name: 'replica',
+          label: 'From',
+          options: replicas.map(({ replica, node }) => ({
+            value: String(replica),
+            label: `Replica ${replica} on node ${node}`,
+          })),
+        },
+      ],
+      confirm: 'Show what is lost',
+      run: (valueOf) =>
+        requestPlan('Recover', { action: 'recover', group, replica: Number(valueOf('replica')) }),
+    };
+  }
+  return (
+    <>
+      {Object.entries(questions).map(([label, question]) => (
+        <button key={label} onClick={() => ask(question)}>
+          {label}
+        </button>
+      ))}
+    </>
+  );
+}

@@ -1,0 +1,149 @@
+/** Questions to the user, and short messages of what came of an action. One dialog is open at a time. */
+import type { ComponentChildren, VNode } from 'preact';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+
+import { messageOf } from '../data/api.js';
+import { Cell, useCell } from '../data/cell.js';
+import { sentence } from '../data/format.js';
+import { refresh } from '../data/live.js';
+import { Notice, type Tone } from './basics.js';
+
+const TOAST_MS = 6_000;
+
+export interface Field {
+  readonly name: string;
+  readonly label: string;
+  readonly value?: string;
+  readonly hint?: string;
+  readonly type?: 'password' | 'number' | 'lines';
+  readonly options?: readonly { readonly value: string; readonly label: string }[];
+  readonly isOptional?: boolean;
+}
+
+export interface Question {
+  readonly title: string;
+  readonly body?: ComponentChildren;
+  readonly fields?: readonly Field[];
+  /** The label of the button that does it. Without one the dialog only tells something. */
+  readonly confirm?: string;
+  readonly isDangerous?: boolean;
+  /** Resolves to a message of success, or to the next question. If it rejects, the dialog stays open and says why. */
+  readonly run?: (valueOf: (name: string) => string) => Promise<string | Question>;
+}
+
+const open = new Cell<{ readonly question: Question; readonly number: number } | null>(null);
+const toast = new Cell<{ readonly text: string; readonly tone: Tone } | null>(null);
+let asked = 0;
+let toastTimer = 0;
+
+export function ask(question: Question): void {
+  open.value = { question, number: asked++ };
+}
+
+export function closeDialog(): void {
+  open.value = null;
+}
+
+/** Does something that needs no question first. */
+export function act(work: () => Promise<string | Question>): void {
+  work().then(conclude, (error: unknown) => tell(messageOf(error), 'bad'));
+}
+
+function conclude(outcome: string | Question): void {
+  refresh();
+  if (typeof outcome !== 'string') return ask(outcome);
+  closeDialog();
+  tell(outcome, 'good');
+}
+
+function tell(text: string, tone: Tone): void {
+  toast.value = { text: sentence(text), tone };
+  clearTimeout(toastTimer);
+  toastTimer = setTimeout(() => (toast.value = null), TOAST_MS);
+}
+
+export function Overlays(): VNode {
+  const dialog = useCell(open);
+  const message = useCell(toast);
+  return (
+    <>
+      {dialog && <Dialog key={dialog.number} question={dialog.question} />}
+      <div class="toast" aria-live="polite">
+        {message && <Notice tone={message.tone}>{message.text}</Notice>}
+      </div>
+    </>
+  );
+}
+
+function Dialog({
+  question: { title, body, fields = [], confirm, isDangerous, run },
+}: {
+  question: Question;
+}): VNode {
+  const element = useRef<HTMLDialogElement>(null);
+  const [problem, setProblem] = useState('');
+  const [isBusy, setBusy] = useState(false);
+  useLayoutEffect(() => {
+    const dialog = element.current;
+    dialog?.showModal();
+    return () => dialog?.close(); // gives the focus back
+  }, []);
+  const submit = (event: SubmitEvent): void => {
+    event.preventDefault();
+    const values = new FormData(event.target as HTMLFormElement);
+    setBusy(true);
+    run?.((name) => String(values.get(name) ?? '')).then(conclude, (error: unknown) => {
+      setProblem(sentence(messageOf(error)));
+      setBusy(false);
+    });
+  };
+  return (
+    <dialog ref={element} aria-labelledby="question" onCancel={closeDialog}>
+      <form onSubmit={submit}>
+        <h2 id="question">{title}</h2>
+        {body}
+        {fields.map((field) => (
+          <Input key={field.name} {...field} />
+        ))}
+        {problem && <Notice tone="bad">{problem}</Notice>}
+        <footer class="actions">
+          <button type="button" onClick={closeDialog} autofocus={fields.length === 0}>
+            {confirm ? 'Cancel' : 'Close'}
+          </button>
+          {confirm && (
+            <button class={isDangerous ? 'primary danger' : 'primary'} disabled={isBusy}>
+              {isBusy ? 'Working…' : confirm}
+            </button>
+          )}
+        </footer>
+      </form>
+    </dialog>
+  );
+}
+
+function Input({ name, label, value = '', hint, type, options, isOptional = false }: Field): VNode {
+  const common = { name, defaultValue: value, required: !isOptional, spellcheck: false };
+  return (
+    <label class="field">
+      <span>{label}</span>
+      {options ? (
+        <select name={name} required={!isOptional}>
+          {options.map((option) => (
+            <option key={option.value} value={option.value}>
+              {option.label}
+            </option>
+          ))}
+        </select>
+      ) : type === 'lines' ? (
+        <textarea {...common} rows={8} />
+      ) : type === 'password' ? (
+        <input {...common} type="password" autocomplete="new-password" />
+      ) : type === 'number' ? (
+        <input {...common} type="number" min={1} />
+      ) : (
+        <input {...common} autocomplete="off" />
+      )}
+      {hint && <small class="muted">{hint}</small>}
+    </label>
+  );
+}

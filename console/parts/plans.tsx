@@ -1,0 +1,122 @@
+/** The moves of a plan, and the buttons that ask for plans. Their questions are those of the command line. */
+import type { VNode } from 'preact';
+
+import { dangerOf } from '../../src/cli/output/dangers.js';
+import { planName, sentShare } from '../../src/cli/output/plan-text.js';
+import type { AdminRequest, PlanInfo } from '../../src/ports/index.js';
+import { administer, may } from '../data/api.js';
+import { count, duration, NONE, sentence, size, sum, whole } from '../data/format.js';
+import { goTo } from '../data/place.js';
+import { Badge, Meter, NodeChip, Notice, type Tone } from './basics.js';
+import { act, type Question } from './dialog.js';
+import { Table, type Column } from './table.js';
+
+type Move = PlanInfo['moves'][number];
+
+/** These move nothing by themselves, and are done without a question. */
+const AT_ONCE: readonly AdminRequest['action'][] = ['pause', 'resume', 'admit', 'undrain'];
+
+export function toneOfState(state: string): Tone {
+  if (state === 'done' || state === 'planned') return state === 'done' ? 'good' : 'plain';
+  return state === 'paused' || state.startsWith('abort') ? 'warning' : 'busy';
+}
+
+const nodesOf = (placements: Move['add']): VNode[] =>
+  placements.map(({ node }) => <NodeChip key={node} id={node} />);
+
+const PLANNED: readonly Column<Move>[] = [
+  { title: 'Shard', value: ({ group }) => group, show: ({ group }) => (group === 0 ? 'meta' : group) },
+  { title: 'From', show: ({ drop }) => (drop.length === 0 ? NONE : nodesOf(drop)) },
+  { title: 'To', show: ({ add }) => (add.length === 0 ? NONE : nodesOf(add)) },
+  { title: 'Size', value: ({ totalBytes }) => totalBytes || null, format: size },
+];
+
+export function MovesTable({ plan }: { plan: PlanInfo }): VNode {
+  const running: Column<Move>[] = [
+    {
+      title: 'Phase',
+      value: ({ phase }) => phase,
+      show: ({ phase }) => <Badge tone={toneOfState(phase)}>{phase.replace('_', ' ')}</Badge>,
+    },
+    {
+      title: 'Progress',
+      isWide: true,
+      show: (move) => (
+        <>
+          <Meter
+            share={sentShare({ ...plan, moves: [move] })}
+            label={`Shard ${move.group}`}
+            tone={toneOfState(move.phase)}
+          />
+          {move.note && <small class="muted">{move.note}</small>}
+        </>
+      ),
+    },
+    {
+      title: 'Speed',
+      value: (move) => move.bytesPerSecond || null,
+      format: (bytes) => (bytes ? `${size(bytes)}/s` : NONE),
+    },
+    { title: 'Entries behind', value: (move) => move.entriesBehind || null, format: whole },
+    { title: 'Time left', value: (move) => move.leftMs || null, format: duration },
+  ];
+  return (
+    <Table
+      rows={plan.moves}
+      columns={plan.id === 0 ? PLANNED : [...PLANNED, ...running]}
+      keyOf={({ group }) => group}
+      empty="Nothing has to be moved."
+      pageRows={plan.id === 0 ? 6 : 16}
+    />
+  );
+}
+
+/** It is not shown to a user without the right. */
+export function PlanButton({ label, request }: { label: string; request: AdminRequest }): VNode | null {
+  if (!may('quorate|manage')) return null;
+  return <button onClick={() => act(() => requestPlan(label, request))}>{label}</button>;
+}
+
+/** Shows what the cluster would do, and does it once the user agrees. */
+export async function requestPlan(label: string, request: AdminRequest): Promise<string | Question> {
+  const { action, ...fields } = request;
+  const call = (dryRun: boolean) => administer<'manage'>(`manage/${action}`, { ...fields, dryRun });
+  const run = async (): Promise<string> => {
+    const { plan, problems } = await call(false);
+    if (plan !== null) goTo('moves');
+    return [
+      plan === null ? 'done; nothing has to be moved' : `${planName(plan)}: ${plan.state}`,
+      ...problems,
+    ].join('; ');
+  };
+  if (AT_ONCE.includes(action)) return run();
+  const { plan, problems, losses = [] } = await call(true);
+  const danger = dangerOf(request);
+  return {
+    title: `${label}${'node' in request ? ` node ${request.node}` : 'plan' in request ? ` plan ${request.plan}` : 'group' in request ? ` shard ${request.group}` : ''}?`,
+    body: (
+      <>
+        <p>
+          {danger && `${sentence(danger)}. `}
+          {plan === null
+            ? 'Nothing has to be moved.'
+            : `The plan has ${count(plan.moves.length, 'move')}, with ${size(sum(plan.moves, (move) => move.totalBytes))}.`}
+        </p>
+        {plan !== null && plan.moves.length > 0 && <MovesTable plan={{ ...plan, id: 0 }} />}
+        {problems.map((problem) => (
+          <Notice key={problem} tone="warning">
+            Not possible: {problem}
+          </Notice>
+        ))}
+        {losses.map((loss) => (
+          <Notice key={loss} tone="bad">
+            {sentence(loss)}
+          </Notice>
+        ))}
+      </>
+    ),
+    confirm: label,
+    isDangerous: danger !== undefined,
+    run,
+  };
+}

@@ -1,0 +1,131 @@
+/** A table that can be sorted and filtered. It draws one page of rows, so that thousands of them cost no more than fifty. */
+import type { ComponentChildren, VNode } from 'preact';
+import { useState } from 'preact/hooks';
+
+import { whole } from '../data/format.js';
+import { Empty } from './basics.js';
+
+export interface Column<T> {
+  readonly title: string;
+  /** What the column is sorted and filtered by. It is also shown, unless there is `show` or `format`. */
+  readonly value?: (row: T) => string | number | null | undefined;
+  readonly show?: (row: T) => ComponentChildren;
+  /** For a number, which is then aligned to the right. */
+  readonly format?: (value: number | null | undefined) => string;
+  /** The column takes the width that is left, and its text wraps. */
+  readonly isWide?: boolean;
+}
+
+interface Props<T> {
+  readonly rows: readonly T[];
+  readonly columns: readonly Column<T>[];
+  readonly keyOf: (row: T) => string | number;
+  readonly empty: string;
+  /** The label of the field that filters the rows; without it there is none. */
+  readonly filter?: string;
+  readonly pageRows?: number;
+}
+
+export function Table<T>({ rows, columns, keyOf, empty, filter, pageRows = 50 }: Props<T>): VNode {
+  const [words, setWords] = useState('');
+  const [order, setOrder] = useState({ title: '', sign: 1 });
+  const [wantedPage, setPage] = useState(0);
+  const wanted = words.toLowerCase().split(' ');
+  const found = rows.filter((row) => {
+    const text =
+      words === ''
+        ? ''
+        : columns
+            .map(({ value, format }) => (format ? '' : value?.(row)))
+            .join(' ')
+            .toLowerCase();
+    return wanted.every((word) => text.includes(word));
+  });
+  const sortedBy = columns.find(({ title }) => title === order.title)?.value;
+  if (sortedBy) found.sort((a, b) => order.sign * compare(sortedBy(a) ?? -1, sortedBy(b) ?? -1));
+  const pages = Math.ceil(found.length / pageRows);
+  const page = Math.max(0, Math.min(wantedPage, pages - 1));
+  const classOf = ({ format, isWide }: Column<T>): string => (format ? 'number' : isWide ? 'wide' : '');
+  const sortBy = ({ title, format }: Column<T>): void =>
+    setOrder({ title, sign: order.title === title ? -order.sign : format ? -1 : 1 });
+
+  return (
+    <>
+      {filter && rows.length > 0 && (
+        <input
+          class="filter"
+          type="search"
+          placeholder={filter}
+          aria-label={filter}
+          onInput={(event) => setWords(event.currentTarget.value)}
+          value={words}
+        />
+      )}
+      {found.length === 0 ? (
+        <Empty>{rows.length === 0 ? empty : 'Nothing fits the filter.'}</Empty>
+      ) : (
+        <div class="table">
+          <table>
+            <thead>
+              <tr>
+                {columns.map((column) => (
+                  <th
+                    key={column.title}
+                    class={classOf(column)}
+                    aria-sort={
+                      order.title !== column.title || !column.value
+                        ? undefined
+                        : order.sign > 0
+                          ? 'ascending'
+                          : 'descending'
+                    }
+                  >
+                    {column.value ? (
+                      <button onClick={() => sortBy(column)}>{column.title}</button>
+                    ) : (
+                      column.title
+                    )}
+                  </th>
+                ))}
+              </tr>
+            </thead>
+            <tbody>
+              {found.slice(page * pageRows, (page + 1) * pageRows).map((row) => (
+                <tr key={keyOf(row)}>
+                  {columns.map((column) => (
+                    <td key={column.title} class={classOf(column)}>
+                      {cellOf(column, row)}
+                    </td>
+                  ))}
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+      {pages > 1 && (
+        <footer class="pager">
+          <span class="muted">
+            {whole(page * pageRows + 1)} to {whole(Math.min(found.length, (page + 1) * pageRows))} of{' '}
+            {whole(found.length)}
+          </span>
+          <button disabled={page === 0} onClick={() => setPage(page - 1)}>
+            Previous
+          </button>
+          <button disabled={page === pages - 1} onClick={() => setPage(page + 1)}>
+            Next
+          </button>
+        </footer>
+      )}
+    </>
+  );
+}
+
+function cellOf<T>({ show, format, value }: Column<T>, row: T): ComponentChildren {
+  if (show) return show(row);
+  return format ? format(value?.(row) as number | undefined) : value?.(row);
+}
+
+function compare(a: string | number, b: string | number): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}

@@ -1,0 +1,20 @@
+/** Starts the system's Chromium without a window. */
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { chromium, type Browser } from 'playwright-core';
+
+export const NO_BROWSER = 'no chromium on the PATH (Debian: apt-get install chromium)';
+
+/** Undefined if there is none. */
+export const CHROMIUM = (process.env['PATH'] ?? '')
+  .split(path.delimiter)
+  .map((folder) => path.join(folder, 'chromium'))
+  .find(existsSync);
+
+export function openBrowser(): Promise<Browser> {
+  if (CHROMIUM === undefined) throw new Error(NO_BROWSER);
+  return chromium.launch({
+    executablePath: CHROMIUM,
+    args: ['--disable-gpu', '--disable-lcd-text', '--font-render-hinting=none'],
+  });
+}
