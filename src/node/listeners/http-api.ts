@@ -9,8 +9,8 @@ import { OF_NODES } from '../administration/node-only-calls.js';
 import type { NodePorts } from '../api.js';
 import type { ClusterNode } from '../cluster-node.js';
 
-/** A node that takes longer counts as silent. */
-const ASK_NODE_MS = 2_000;
+/** A node that takes longer to tell its load counts as silent. */
+const LOAD_MS_MAX = 2_000;
 
 export interface NodeHttpApiDeps {
   readonly ports: NodePorts;
@@ -25,7 +25,8 @@ export function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps):
     (node: NodeId): ControlHandler =>
     (method, request, reply) => {
       const calls = member()?.calls;
-      if (calls !== undefined) calls.ask(node, method, request, ASK_NODE_MS, reply);
+      const deadlineMs = method === 'nodeLoad' ? LOAD_MS_MAX : settings.limits.requestTimeoutMs;
+      if (calls !== undefined) calls.ask(node, method, request, deadlineMs, reply);
       else reply({ code: 'NOT_INITIALISED', message: 'this node is no member of a cluster yet' }, null);
     };
   return new HttpApi({

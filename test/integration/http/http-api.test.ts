@@ -258,9 +258,10 @@ describe('access', () => {
     });
     const root = api.as(`Basic ${btoa('root:secret')}`);
     const shop = api.as(`Bearer ${String(made['token'])}`);
-    await root.call('usersChangeUser', { body: { name: 'default', rules: ['off'] } });
     const answers = (ask: () => Promise<Answer<unknown>>, status: number): Promise<void> =>
       until(async () => (await ask()).status === status, `the status is ${status}`);
+    await answers(() => root.call('whoami'), 200);
+    await root.call('usersChangeUser', { body: { name: 'default', rules: ['off'] } });
     await answers(() => api.call('getKey', { key: 'n' }), 401);
 
     expect((await shop.call('putKey', { key: 'cart:1', body: 'x' })).status).toBe(200);
@@ -285,7 +286,12 @@ describe('access', () => {
 
     const { body: events } = await shop.call<Events>('watchKeys', { prefix: 'cart:' });
     await root.call('usersChangeUser', { body: { name: 'shop', rules: ['requests=1'] } });
-    await answers(() => shop.call('getKey', { key: 'cart:1' }), 429);
+    await until(async () => {
+      const { body } = await shop.call('batch', {
+        body: { operations: Array<object>(10).fill({ op: 'get', key: 'cart:1' }) },
+      });
+      return JSON.stringify(body).includes('QUOTA_EXCEEDED');
+    }, 'the quota holds');
     await root.call('usersRemoveUser', { body: { name: 'shop' } });
     expect((await readUntil(events, ({ event }) => event === 'failure')).at(-1)?.data).toMatchObject({
       error: { code: 'UNAUTHENTICATED' },
