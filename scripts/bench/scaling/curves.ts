@@ -23,8 +23,8 @@ type Work = typeof USUAL;
 /** With large values there are fewer keys, and fewer commands open. */
 const DATA_BYTES_MAX = 64 * KIB * KIB;
 const OPEN_BYTES_MAX = 6 * KIB * KIB;
-/** A new node compiles its code during its first seconds of load. */
-const WARM_UP_SECONDS = 3;
+/** A new node compiles its code during its first commands. On a quiet machine one run has that many. */
+const WARM_UP = { commands: 150_000, seconds: 2.5, runsMax: 3 };
 const FILL_BYTES = 64 * KIB;
 const FILL_CONNECTIONS = 4;
 
@@ -83,7 +83,7 @@ function measureValues(context: BenchContext, sizes: readonly number[]): Promise
   );
 }
 
-/** Starts the nodes, warms them up with the first keys of every curve, and stops them after `use`. */
+/** Starts the nodes, warms them up, and stops them after `use`. */
 function withNodes<T>(
   context: BenchContext,
   start: (folder: string) => Promise<RunningQuorate>,
@@ -92,12 +92,21 @@ function withNodes<T>(
   return inFolder(context, async (folder) => {
     const nodes = await start(folder);
     try {
-      await drive(context, nodes, 'writes', { ...USUAL, keys: Math.min(...SIZES.keys) }, WARM_UP_SECONDS);
+      await warmUp(context, nodes);
       return await use(nodes);
     } finally {
       await nodes.stop();
     }
   });
+}
+
+/** Uses only keys that every curve has. */
+async function warmUp(context: BenchContext, nodes: RunningQuorate): Promise<void> {
+  const work = { ...USUAL, keys: Math.min(...SIZES.keys) };
+  let commands = 0;
+  for (let run = 0; run < WARM_UP.runsMax && commands < WARM_UP.commands; run++)
+    commands += (await drive(context, nodes, 'writes', work, WARM_UP.seconds)).operations;
+  await drive(context, nodes, 'reads', work, WARM_UP.seconds / 2);
 }
 
 async function measurePoint(
