@@ -56,10 +56,15 @@ export function recoverEach(
   done: () => void,
 ): void {
   let running = AT_ONCE;
+  // A group without a checkpoint calls `next` at once. Those calls become a loop: a thousand would overflow the stack.
+  let calls = 0;
   const next = (): void => {
-    const group = others.shift();
-    if (group !== undefined) recover(group, next);
-    else if (--running === 0) done();
+    if (calls++ > 0) return;
+    for (; calls > 0; calls--) {
+      const group = others.shift();
+      if (group !== undefined) recover(group, next);
+      else if (--running === 0) done();
+    }
   };
   if (first === undefined) return done();
   recover(first, () => {

@@ -1,5 +1,5 @@
 /** A replica whose state can't be rebuilt from its disk says so, applies nothing, and writes nothing that would look complete. */
-import { expect, test } from 'vitest';
+import { describe, expect, it, test } from 'vitest';
 import { UnknownVersionError } from '../../../../src/base/index.js';
 import { freshGroup, recoverEach, recoverGroup } from '../../../../src/node/replicas/recovery.js';
 import { createKv } from '../../../../src/kv/index.js';
@@ -121,4 +121,20 @@ test('the meta group is loaded first, then several others at a time, and the cal
   expect(events.splice(0)).toEqual(['done']);
   begin(0);
   expect(events).toEqual(['done']);
+});
+
+describe('groups without a checkpoint', () => {
+  it('are recovered at once, however many they are', () => {
+    const groups = Array.from({ length: 20_000 }, (_, group) => ({ group }) as RecoveredGroup);
+    const events: string[] = [];
+    recoverEach(
+      groups,
+      (_, next) => {
+        events.push('recovered');
+        next();
+      },
+      () => events.push('done'),
+    );
+    expect([events.length, events.indexOf('done')]).toEqual([20_001, 20_000]);
+  });
 });
