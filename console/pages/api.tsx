@@ -5,7 +5,7 @@ import { useEffect, useState } from 'preact/hooks';
 import type { JsonSchema } from '../../src/base/protobuf/index.js';
 import { get, messageOf } from '../data/api.js';
 import type { Followed } from '../data/live.js';
-import { Badge, Card, Loaded, type Tone } from '../parts/basics.js';
+import { Badge, Card, Loaded, Marked, type Tone } from '../parts/basics.js';
 
 type Content = Readonly<Record<string, { readonly schema: JsonSchema }>>;
 
@@ -186,11 +186,6 @@ function Property({
       <Properties schema={schema} />
     </li>
   );
-}
-
-/** Shows what stands between backticks as code. */
-function Marked({ text }: { text: string }): VNode {
-  return <>{text.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}</>;
 }
 
 /** Optional fields are left out where some are required. A copied example must do no harm, so `dryRun` is true. */

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 
 import type { NodeInfo } from '../../src/ports/index.js';
-import { compact, count, latency, size, whole } from '../data/format.js';
+import { compact, count, latency, NONE, size, whole } from '../data/format.js';
 import { useCluster, useLoad, type NodeLoad } from '../data/live.js';
 import { goTo, linkTo, usePlace } from '../data/place.js';
 import { Badge, Card, Loaded, Meter, NodeChip, type Tone } from '../parts/basics.js';
@@ -179,7 +179,7 @@ function Tile({ row: { id, condition, tone, load, leaders, replicas } }: { row: 
         <NodeChip id={id} /> <Badge tone={tone}>{condition}</Badge>
       </span>
       <span>
-        <b>{load ? `${compact(load.requestsPerSecond)}/s` : 'No answer'}</b>{' '}
+        <b>{load ? `${compact(load.requestsPerSecond)}/s` : NONE}</b>{' '}
         <small class="muted">
           leads {leaders} of {replicas}
         </small>

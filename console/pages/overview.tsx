@@ -10,7 +10,7 @@ import { compact, count, latency, percent, sentence, size, sum } from '../data/f
 import { useCluster, useFollowed, useLoad, type Load } from '../data/live.js';
 import { linkTo } from '../data/place.js';
 import { COLORS } from '../data/theme.js';
-import { Badge, Card, Empty, Loaded, Meter, Notice, type Tone } from '../parts/basics.js';
+import { Badge, Card, Empty, Loaded, Marked, Meter, Notice, type Tone } from '../parts/basics.js';
 import { Chart, type ChartLook } from '../parts/chart.js';
 
 /** The doctor reads all metrics of every node. In a larger cluster it runs only when the user asks for it. */
@@ -240,9 +240,11 @@ function Remedies({ items, empty }: { items: readonly Remedy[]; empty: string })
       {items.map(({ label, tone, what, next, commands }, i) => (
         <li key={i}>
           <p>
-            <Badge tone={tone}>{label}</Badge> {sentence(what)}
+            <Badge tone={tone}>{label}</Badge> <Marked text={sentence(what)} />
           </p>
-          <p class="muted">{sentence(next)}</p>
+          <p class="muted">
+            <Marked text={sentence(next)} />
+          </p>
           {commands.length > 0 && <pre>{commands.join('\n')}</pre>}
         </li>
       ))}

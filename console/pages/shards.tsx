@@ -5,7 +5,7 @@ import { isMoveOver } from '../../src/cli/output/plan-text.js';
 import { findWeakShards } from '../../src/cli/output/problems.js';
 import type { ClusterResponse, ShardInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
-import { compact, count, size, whole } from '../data/format.js';
+import { count, size, whole } from '../data/format.js';
 import { useCluster, useLoad, type Load } from '../data/live.js';
 import { linkTo, usePlace } from '../data/place.js';
 import { colorOfNode } from '../data/theme.js';
@@ -148,10 +148,7 @@ function SlotMap({ rows, chosen }: { rows: readonly Row[]; chosen: Row | undefin
                 {row.firstSlot}–{row.lastSlot}
               </small>
               <span>
-                <small>
-                  {size(row.size?.bytes)} · {compact(row.size?.items)} keys
-                </small>{' '}
-                {row.tone !== 'good' && <i />}
+                <small>{size(row.size?.bytes)}</small> {row.tone !== 'good' && <i />}
               </span>
             </>
           )}

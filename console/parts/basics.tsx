@@ -47,6 +47,11 @@ export function Notice({ tone, children }: Parent & { tone: Tone }): VNode {
   );
 }
 
+/** Shows what stands between backticks as code. */
+export function Marked({ text }: { text: string }): VNode {
+  return <>{text.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}</>;
+}
+
 export function Empty({ children }: Parent): VNode {
   return <p class="empty">{children}</p>;
 }
@@ -119,7 +124,7 @@ export function Choice<T extends string>({
   return (
     <div class="choice" role="group" aria-label={label}>
       {options.map((option) => (
-        <button key={option} aria-pressed={option === value} onClick={() => onChange(option)}>
+        <button type="button" key={option} aria-pressed={option === value} onClick={() => onChange(option)}>
           {option}
         </button>
       ))}

@@ -81,7 +81,9 @@ export function Table<T>({ rows, columns, keyOf, empty, filter, pageRows = 50 }:
                     }
                   >
                     {column.value ? (
-                      <button onClick={() => sortBy(column)}>{column.title}</button>
+                      <button type="button" onClick={() => sortBy(column)}>
+                        {column.title}
+                      </button>
                     ) : (
                       column.title
                     )}
@@ -109,10 +111,10 @@ export function Table<T>({ rows, columns, keyOf, empty, filter, pageRows = 50 }:
             {whole(page * pageRows + 1)} to {whole(Math.min(found.length, (page + 1) * pageRows))} of{' '}
             {whole(found.length)}
           </span>
-          <button disabled={page === 0} onClick={() => setPage(page - 1)}>
+          <button type="button" disabled={page === 0} onClick={() => setPage(page - 1)}>
             Previous
           </button>
-          <button disabled={page === pages - 1} onClick={() => setPage(page + 1)}>
+          <button type="button" disabled={page === pages - 1} onClick={() => setPage(page + 1)}>
             Next
           </button>
         </footer>

@@ -52,7 +52,7 @@ async function drain(): Promise<void> {
 async function shoot(page: Page, name: string): Promise<void> {
   await page.getByText('Loading…').first().waitFor({ state: 'detached' });
   await sleep(400);
-  await page.screenshot({ path: path.join(options.out, `${name}.png`), fullPage: name === 'overview' });
+  await page.screenshot({ path: path.join(options.out, `${name}.png`), fullPage: name === 'overview-dark' });
 }
 
 async function shootAll(page: Page): Promise<void> {
@@ -63,7 +63,7 @@ async function shootAll(page: Page): Promise<void> {
   };
   const queries: Record<string, string> = { shards: '?shard=5', keys: `?prefix=product:1&key=${Buffer.from('product:1').toString('base64url')}` };
   await show('moves');
-  await page.locator('td .badge', { hasText: 'catching up' }).first().waitFor();
+  await page.getByText(/^[1-9]\d* of \d+ moves done/).waitFor({ timeout: 90_000 });
   for (const id of ['moves', 'shards', 'overview', 'events', 'keys', 'hot', 'heat', 'slow', 'clients', 'settings', 'users', 'api', 'nodes']) {
     await show(id, queries[id]);
     if (id === 'api') await page.getByText('Write a key', { exact: true }).click();

@@ -143,6 +143,10 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       .getByRole('button', { name: 'Drain' })
       .click();
     await see(/Node \d gives all its replicas to others/);
+    // The buttons of the plan's table are no answer.
+    await answer('Shard');
+    await page.locator('dialog th[aria-sort]').waitFor();
+    expect(await page.getByRole('dialog').getByRole('button', { name: 'Drain' }).isEnabled()).toBe(true);
     await page.keyboard.press('Escape');
     expect((await api.call('cluster')).body['nodes']).toMatchObject([{ state: 'up' }, { state: 'up' }]);
     await open('Shards');
