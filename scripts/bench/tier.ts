@@ -129,9 +129,17 @@ async function measure(
 
 function describe(figures: Awaited<ReturnType<typeof measure>>): string {
   const { ratio, inMemory, tiered, demotionSeconds, coldShare, promoted, keys, coldKeys } = figures;
-  const row = ({ perSecond, p50Ms, p99Ms, serverCpuSeconds, operations, errors }: LoadResult): string =>
+  const row = ({
+    perSecond,
+    p50Ms,
+    p99Ms,
+    serverCpuSeconds,
+    operations,
+    errors,
+    errorText,
+  }: LoadResult): string =>
     `${Math.round(perSecond)} reads/s, p50 ${p50Ms.toFixed(1)} ms, p99 ${p99Ms.toFixed(1)} ms, ` +
-    `${((1e6 * serverCpuSeconds) / operations).toFixed(2)} µs of the nodes' CPU a read, ${errors} errors`;
+    `${((1e6 * serverCpuSeconds) / operations).toFixed(2)} µs of the nodes' CPU a read, ${errors} errors ${errorText}`;
   return [
     `in memory  ${row(inMemory)}`,
     `with tier  ${row(tiered)}`,

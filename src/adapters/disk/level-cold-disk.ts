@@ -52,14 +52,11 @@ class LevelColdDisk implements ColdDisk {
   }
 
   write(writes: readonly ColdWrite[], done: Done): void {
-    this.run('write failed', done, (level) => {
-      const batch = level.batch();
-      for (const { key, value } of writes) {
-        if (value === null) batch.del(key);
-        else batch.put(key, value);
-      }
-      return batch.write();
-    });
+    // A chained batch would keep its bytes until a full garbage collection.
+    const batch = writes.map(({ key, value }) =>
+      value === null ? ({ type: 'del', key } as const) : ({ type: 'put', key, value } as const),
+    );
+    this.run('write failed', done, (level) => level.batch(batch));
   }
 
   clear(gte: Uint8Array, lt: Uint8Array, done: Done): void {

@@ -2,7 +2,7 @@
  * The disk of the cold tier for a node with `--storage memory`. Such a node refuses to set a rule with `max-disk`, but it must
  * apply the same log as the other replicas if the cluster has one all the same.
  */
-import { toHex } from '../../base/index.js';
+import { copyBytes, toHex } from '../../base/index.js';
 import type { ColdDisk } from '../../ports/index.js';
 
 export function createMemoryColdDisk(): ColdDisk {
@@ -13,7 +13,7 @@ export function createMemoryColdDisk(): ColdDisk {
     write(writes, done) {
       for (const { key, value } of writes) {
         if (value === null) records.delete(toHex(key));
-        else records.set(toHex(key), value);
+        else records.set(toHex(key), copyBytes(value));
       }
       setImmediate(done, null);
     },

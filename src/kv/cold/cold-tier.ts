@@ -2,16 +2,17 @@
  * What the tables of one shard share for their cold items: the store, and which cold keys were used. None of it is part of the
  * state (docs/decisions/0059-cold-tier.md).
  *
- * A cold key is wanted back in memory when it is used for the second time within some thousand uses of cold keys. A key that is
- * read once, as by a job that goes through all keys, stays on disk, and pushes no other key out of memory.
+ * A cold key is wanted back in memory when it is used for the second time within about a thousand uses of cold keys. A key that is
+ * read seldom, as by a job that goes through all keys, stays on disk: to move it, and another one out, costs all replicas
+ * together as much as ten reads.
  */
 import type { Counter } from '../../base/index.js';
 import type { ColdStore } from '../../ports/index.js';
 
 /** A power of two. */
-const SEEN_SLOTS = 8192;
+const SEEN_SLOTS = 1024;
 /** Keys that one `promote` command names at most. */
-export const PROMOTE_COUNT_MAX = 1024;
+export const PROMOTE_COUNT_MAX = 256;
 
 export interface ColdTierDeps {
   readonly store: ColdStore;

@@ -31,6 +31,8 @@ const SCAN_ITEMS_MAX = 1024;
 const REWRITTEN_BYTES_PER_ITEM = 1024;
 /** A search that found fewer items to evict, and not enough, was mostly wasted. */
 const WORTHWHILE_VICTIMS_MIN = 16;
+/** Items of each tier that one command names where there is a disk: some milliseconds of work. */
+const TIER_VICTIMS_MAX = 512;
 
 export function encodeSetRules(w: ByteWriter, list: RuleList): void {
   beginCommand(w, Op.setRules);
@@ -84,7 +86,9 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
   const choose = (from: RuleEvictor | null, source: SweepSource, bytes: number): ItemRef[] =>
     from === null || from.isExhausted || bytes === 0
       ? []
-      : from.choose(source, isCandidate, bytes, lastVersion);
+      : from
+          .choose(source, isCandidate, bytes, lastVersion)
+          .slice(0, databases.tier === null ? Infinity : TIER_VICTIMS_MAX);
   // Cold items go first, and make room on the disk for the others.
   const victims = [
     ...choose(coldEvictor, databases.onDisk, coldExcessBytes),

@@ -3,7 +3,7 @@
  * has it. One batch is written at a time, for all shards together.
  *
  *   key:    u64 space | u64 id
- *   value:  the record | u32 CRC-32 of key and record
+ *   value:  the record | u32 CRC-32 of the record, with a seed from the key
  *
  * LevelDB doesn't verify its own checksums when it reads, so each record has one. Any failure ends the node: a shard that
  * can't read an item can't apply its log. The next start fills the store again from checkpoints and logs.
@@ -29,6 +29,8 @@ const RECORD_OVERHEAD_BYTES = 256;
 const COLLECT_MS = 10;
 const KEY_BYTES = 16;
 const CRC_BYTES = 4;
+/** Keys and short records are cut from buffers of this size: a buffer for each would cost more than its write. */
+const SLAB_BYTES = 64 * 1024;
 
 export interface ColdStoreDeps {
   readonly disk: ColdDisk;
@@ -64,6 +66,8 @@ export class BufferedColdStore implements ColdStore {
   private readonly paused = new Set<() => void>();
   private readonly key = new Uint8Array(KEY_BYTES);
   private readonly keyView = new DataView(this.key.buffer);
+  private slab = new Uint8Array(0);
+  private slabUsed = 0;
   private readonly reads: Counter;
   private readonly writtenBytes: Counter;
   private readonly pauses: Counter;
@@ -117,32 +121,32 @@ export class BufferedColdStore implements ColdStore {
   private get(space: Space, id: number): Uint8Array {
     let stored = space.waiting?.get(id);
     if (stored === undefined) stored = space.writing?.get(id);
-    if (stored === undefined) stored = this.read(this.keyOf(space.number, id));
+    if (stored === undefined) stored = this.read(space, id);
     if (stored === null) return this.failRead(damaged('a record is missing'));
     return stored.subarray(0, stored.length - CRC_BYTES);
   }
 
-  private read(key: Uint8Array): Uint8Array | null {
+  private read(space: Space, id: number): Uint8Array | null {
     const { disk, crc32 } = this.deps;
     let stored: Uint8Array | null;
     try {
-      stored = disk.get(key);
+      stored = disk.get(this.keyOf(space.number, id));
     } catch (error) {
       return this.failRead(toError(error));
     }
     this.reads.inc();
     if (stored === null) return null;
     const length = stored.length - CRC_BYTES;
-    if (length >= 0 && crc32(stored.subarray(0, length), crc32(key)) === readU32(stored, length))
+    if (length >= 0 && crc32(stored.subarray(0, length), seedOf(space, id)) === readU32(stored, length))
       return stored;
     return this.failRead(damaged('a record has a wrong CRC'));
   }
 
   private withCrc(space: Space, id: number, bytes: Uint8Array): Uint8Array {
     const { crc32 } = this.deps;
-    const stored = new Uint8Array(bytes.length + CRC_BYTES);
+    const stored = this.allocate(bytes.length + CRC_BYTES);
     stored.set(bytes);
-    const crc = crc32(bytes, crc32(this.keyOf(space.number, id)));
+    const crc = crc32(bytes, seedOf(space, id));
     for (let i = 0; i < CRC_BYTES; i++) stored[bytes.length + i] = crc >>> (24 - 8 * i);
     return stored;
   }
@@ -181,7 +185,9 @@ export class BufferedColdStore implements ColdStore {
     const writes: ColdWrite[] = [];
     for (const space of spaces) {
       for (const [id, value] of space.waiting ?? []) {
-        writes.push({ key: this.keyOf(space.number, id).slice(), value });
+        const key = this.allocate(KEY_BYTES);
+        key.set(this.keyOf(space.number, id));
+        writes.push({ key, value });
         this.writtenBytes.inc(value?.length ?? 0);
         space.isOnDisk = true;
       }
@@ -218,6 +224,13 @@ export class BufferedColdStore implements ColdStore {
     });
   }
 
+  private allocate(length: number): Uint8Array {
+    if (length > SLAB_BYTES / 8) return new Uint8Array(length);
+    if (this.slabUsed + length > this.slab.length)
+      [this.slab, this.slabUsed] = [new Uint8Array(SLAB_BYTES), 0];
+    return this.slab.subarray(this.slabUsed, (this.slabUsed += length));
+  }
+
   /** Valid until the next call. */
   private keyOf(space: number, id: number): Uint8Array {
     const { keyView } = this;
@@ -239,6 +252,11 @@ export class BufferedColdStore implements ColdStore {
     const message = `${doing} the cold tier failed; no key is lost, and the next start builds the tier again`;
     this.deps.fatal('disk', message, error);
   }
+}
+
+/** A record that is found under another key has a wrong CRC. */
+function seedOf({ number }: Space, id: number): number {
+  return (Math.imul(number, 0x9e3779b1) ^ Math.imul(id / 2 ** 32, 0x85ebca77) ^ id) >>> 0;
 }
 
 function damaged(what: string): StorageError {
