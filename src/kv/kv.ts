@@ -25,6 +25,7 @@ import {
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '../ports/index.js';
 import type { Kv, KvFigures, KvOptions } from './api.js';
 import type { ColdTier } from './cold/cold-tier.js';
+import { mayWriteToDisk } from './cold/disk-fallback.js';
 import type { Budget } from './eviction/budget.js';
 import { databaseOf, isNewOp, isWriteOp } from './encoding/command-encoding.js';
 import { Digest } from './table/digest.js';
@@ -242,6 +243,10 @@ class ShardKv implements Kv {
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void {
     if (this.policy === 'none' && this.rules.hasTier) encodeDemote(out, items);
     else encodeEvict(out, items);
+  }
+
+  mayWriteToDisk(bytes: Uint8Array, start: number, end: number): boolean {
+    return mayWriteToDisk(this.state, bytes, start, end);
   }
 
   get coldTier(): ColdTier | null {

@@ -5,6 +5,7 @@
  *   there is enough        the write is proposed
  *   evictions free enough  the write is proposed, behind one `evict` command in the same entry
  *   there may be soon      the write waits, for `ADMISSION_WAIT_MS` at most
+ *   a cold tier has room   the write is proposed, and its keys go straight to disk
  *   else                   the write is refused with `OUT_OF_MEMORY`, or `TOO_LARGE` if it can never fit
  *
  * A write waits for one of these:
@@ -259,8 +260,10 @@ export class WriteAdmission implements CommandSink {
         ? this.judge(item)
         : 'admitted';
       if (verdict === 'waits') break;
+      const goesToDisk =
+        verdict === 'OUT_OF_MEMORY' && (this.memory as MachineMemory).mayWriteToDisk(batch.data, start, end);
       // A script that frees memory must run while there is none.
-      if (verdict === 'admitted' || growth.isEstimate) {
+      if (verdict === 'admitted' || goesToDisk || growth.isEstimate) {
         reservations.add(reservation, growth.bytes, growth.items);
       } else {
         (refused ??= []).push(item.next);

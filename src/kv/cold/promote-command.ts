@@ -8,7 +8,7 @@ import type { CommandContext } from '../commands/command-context.js';
 import { malformed } from '../commands/operands.js';
 import { beginMany, DATABASE_COUNT, Op } from '../encoding/command-encoding.js';
 import { putInt } from '../encoding/result.js';
-import { chargeLimit, chargeOfItem } from '../eviction/budget.js';
+import { chargeOfItem } from '../eviction/budget.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { Item } from '../table/item.js';
 import { PROMOTE_COUNT_MAX } from './cold-tier.js';
@@ -43,14 +43,15 @@ export function runPromote({ reader, state, out }: CommandContext): void {
 }
 
 /** The budget may be exceeded for a moment only if there is a tier to which other items can go. */
-function fitsInMemory({ budget, charge, databases, rules, timestampMs }: ShardState, item: Item): boolean {
+function fitsInMemory(state: ShardState, item: Item): boolean {
+  const { budget, databases, rules, timestampMs } = state;
   if (item.expiryMs !== 0 && item.expiryMs <= timestampMs) return false;
   const rule = rules.ruleOf(item);
   const bytes = chargeOfItem(item);
-  const makesRoom = rule?.hasTier === true;
-  const bytesMax = makesRoom || budget.bytesMax === 0 ? chargeLimit(budget) : budget.bytesMax;
-  const itemsMax = makesRoom ? chargeLimit({ ...budget, bytesMax: budget.itemsMax }) : budget.itemsMax;
-  if (charge + bytes > bytesMax) return false;
-  if (budget.itemsMax > 0 && databases.itemsInMemory >= itemsMax) return false;
-  return rule?.hasMemoryFor(bytes) ?? true;
+  if (!state.hasRoomInMemory(bytes)) return false;
+  if (rule?.hasTier === true) return rule.hasMemoryFor(bytes);
+  return (
+    state.charge + bytes <= (budget.bytesMax || Infinity) &&
+    databases.itemsInMemory < (budget.itemsMax || Infinity)
+  );
 }

@@ -40,3 +40,8 @@ const EXCESS_SHARE = 1 / 16;
 export function chargeLimit({ bytesMax }: Budget): number {
   return bytesMax === 0 ? SHARD_BYTES_MAX : Math.min(SHARD_BYTES_MAX, bytesMax * (1 + EXCESS_SHARE));
 }
+
+/** The same for the number of items in memory, of a budget that limits it. */
+export function itemsLimit({ itemsMax }: Budget): number {
+  return itemsMax * (1 + EXCESS_SHARE);
+}

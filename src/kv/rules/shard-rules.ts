@@ -15,6 +15,14 @@ import { Rule } from './rule.js';
 /** Thrown before a write changes anything. There is only this one, since a stack trace costs more than a write. */
 export const PREFIX_FULL = new Error('the prefix of the key has reached its memory limit');
 
+/** What the rules need of the shard in which an item is stored: `ShardState`. */
+interface WrittenShard {
+  readonly table: Table;
+  readonly database: number;
+  readonly timestampMs: number;
+  hasRoomInMemory(charge: number): boolean;
+}
+
 export class ShardRules {
   /** 0 until the shard gets its first rules. It never goes back. */
   readonly version: number;
@@ -163,7 +171,8 @@ export class ShardRules {
    * To be called before `item` is stored: shortens its expiry, chooses its tier, and counts it. Throws `PREFIX_FULL`.
    * `moved` is an item that the same command removes afterwards; only its key and the length of its value are read.
    */
-  beforePut(table: Table, database: number, item: Item, nowMs: number, moved: Item | null): void {
+  beforePut(shard: WrittenShard, item: Item, moved: Item | null): void {
+    const { table, database, timestampMs: nowMs } = shard;
     const rule = this.ruleOf(item);
     item.isCold = false;
     if (rule === null) return;
@@ -171,7 +180,7 @@ export class ShardRules {
     grow(rule, database, item.hash, chargeOfItem(item) - replaced, replaced === 0, moved);
     limitExpiry(rule, item, nowMs);
     const coldBefore = replaced > 0 && this.present.isCold ? replaced : 0;
-    if (rule.hasTier || coldBefore > 0) place(rule, database, item, coldBefore);
+    if (rule.hasTier || coldBefore > 0) place(rule, shard, item, coldBefore);
   }
 
   /** To be called before the item's value is edited in place, and becomes longer by `addedBytes`. Throws `PREFIX_FULL`. */
@@ -238,10 +247,11 @@ function limitExpiry(longest: Rule, item: Item, nowMs: number): void {
  * replaces, or 0. A cold key stays cold, so a write needs no more memory than the leader has reserved for it. Another key goes
  * straight to disk when writes come faster than the leader demotes.
  */
-function place(longest: Rule, database: number, item: Item, coldBefore: number): void {
+function place(longest: Rule, shard: WrittenShard, item: Item, coldBefore: number): void {
+  const { database } = shard;
   const charge = chargeOfItem(item);
   if (coldBefore > 0) item.isCold = charge <= coldBefore || longest.hasDiskRoom;
-  else item.isCold = !longest.hasMemoryFor(0) && longest.hasDiskRoom;
+  else item.isCold = !(longest.hasMemoryFor(0) && shard.hasRoomInMemory(charge)) && longest.hasDiskRoom;
   if (coldBefore > 0) addCold(longest, database, item.hash, -coldBefore, -1);
   if (item.isCold) addCold(longest, database, item.hash, charge, 1);
 }

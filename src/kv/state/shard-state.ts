@@ -9,7 +9,14 @@ import { assert, KNOWN_VERSIONS } from '../../base/index.js';
 import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
 import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
-import { COLD_ITEM_CHARGE_BYTES, ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from '../eviction/budget.js';
+import {
+  chargeLimit,
+  COLD_ITEM_CHARGE_BYTES,
+  ITEM_CHARGE_BYTES,
+  itemsLimit,
+  NO_BUDGET,
+  type Budget,
+} from '../eviction/budget.js';
 import type { Evictor } from '../eviction/evictor.js';
 import { EventKind } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
@@ -104,6 +111,16 @@ export class ShardState {
     );
   }
 
+  /**
+   * Whether one more item with this charge may be in the memory of a shard with a cold tier. It may exceed the budget by a
+   * sixteenth, until the leader has moved other items to disk.
+   */
+  hasRoomInMemory(charge: number): boolean {
+    const { budget } = this;
+    if (budget.itemsMax > 0 && this.databases.itemsInMemory >= itemsLimit(budget)) return false;
+    return this.charge + charge <= chargeLimit(budget);
+  }
+
   setRules(rules: ShardRules): void {
     this.rules = rules;
     this.draft.isCold = false; // only rules set it
@@ -162,7 +179,7 @@ export class ShardState {
   putDraft(moved: Item | null = null): void {
     const { draft, evictor, table } = this;
     draft.hash = this.lookupHash;
-    if (!this.rules.isEmpty) this.rules.beforePut(table, this.database, draft, this.timestampMs, moved);
+    if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
     draft.version = ++this.lastVersion;
     this.onChange(EventKind.set, draft);
     const before = table.itemCount;

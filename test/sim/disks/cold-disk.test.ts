@@ -10,8 +10,11 @@ import { PlainWorld } from '../worlds/plain-world.js';
 
 const MIB = 1024 * 1024;
 
-/** One node, all of whose keys are on disk. `prepare` gets the disk of each of its lives. */
-function coldNode(prepare: (disk: SimColdDisk) => void = () => undefined) {
+/** One node with a rule for all keys. `prepare` gets the disk of each of its lives. */
+function coldNode(
+  prepare: (disk: SimColdDisk) => void = () => undefined,
+  rule = 'max-memory=1kb max-disk=1gb',
+) {
   const disks: SimColdDisk[] = [];
   const createNode: CreateSimNode = (ports, ...rest) => {
     const disk = ports.openColdDisk('') as SimColdDisk;
@@ -22,7 +25,7 @@ function coldNode(prepare: (disk: SimColdDisk) => void = () => undefined) {
   const world = new PlainWorld(1, 1, { nodes: 1, createNode });
   const { cluster } = world;
   const [machine] = cluster.machines as [Machine];
-  world.until('the rule', 30_000, startTier(cluster, 'max-memory=1kb max-disk=1gb'));
+  world.until('the rule', 30_000, startTier(cluster, rule));
   const untilBack = (): void => {
     const { lives } = machine;
     world.until('back', 300_000, () => (machine.lives > lives && cluster.ready ? null : 'not ready'));
@@ -43,6 +46,20 @@ test('a slow disk holds up writes, and the loading of a checkpoint, instead of f
   expect(ask('EXISTS', ...keys)).toBe('48');
   expect(machine.life?.metrics.sum('snapshots_loaded_total')).toBeGreaterThan(0);
   for (const { writeBytesMax } of disks) expect(writeBytesMax).toBeLessThan(7 * MIB);
+});
+
+test('a write for which the leader frees no memory in time goes to disk, and is not refused', () => {
+  const { world, machine, ask } = coldNode(undefined, 'max-disk=1gb');
+  const limit = { action: 'set', name: 'memory.maxItems', value: '100' } as const;
+  world.cluster.call(machine, 'config', limit, () => undefined);
+  const kv = must(machine.life?.kvs[0], 'shard');
+  world.until('the budget', 60_000, () => (kv.budget.itemsMax > 0 ? null : 'none'));
+  const pairs = (prefix: string): string[] =>
+    Array.from({ length: 90 }, (_, i) => [`${prefix}${i}`, '']).flat();
+  expect(ask('MSET', ...pairs('a'))).toBe('OK');
+  must(kv.evictor, 'evictor').choose = () => 0;
+  expect([ask('MSET', ...pairs('b')), ask('DBSIZE')]).toEqual(['OK', '180']);
+  expect(kv.itemCount).toBeLessThanOrEqual(107);
 });
 
 test('a node ends when that disk is full, and has all keys after its next start', () => {

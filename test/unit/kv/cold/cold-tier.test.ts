@@ -120,6 +120,21 @@ describe('limits', () => {
     expect(shard.kv.figures()).toMatchObject({ items: 30, coldItems: 10 });
   });
 
+  test('writes go straight to disk once the shard is a sixteenth above its budget, as long as their filter fits', () => {
+    const shard = new TierDriver({ 'k:': { diskBytesMax: 50_000 } });
+    shard.setBudget(1600);
+    const mayGo = (command: Uint8Array): boolean => shard.kv.mayWriteToDisk(command, 0, command.length);
+    const pair = cmd.mset([
+      ['k:a', ''],
+      ['b', ''],
+    ]);
+    expect([cmd.set('k:a', ''), cmd.set('b', ''), pair].map(mayGo)).toEqual([true, false, false]);
+    shard.setRules({ '': { diskBytesMax: 50_000 } });
+    expect(mayGo(pair)).toBe(true);
+    shard.fill(160);
+    expect([shard.kv.itemCount, shard.kv.figures().coldItems, mayGo(pair)]).toEqual([17, 143, false]);
+  });
+
   test('without their rule cold keys stay readable, and come back when they are written or used', () => {
     const shard = new TierDriver({ 'k:': { bytesMax: 1000, diskBytesMax: 5000 } });
     shard.fill(30);
