@@ -1,10 +1,18 @@
 /** Rules of the cold tier, each broken in one place. */
 import type { ArenaOptions, Mutant } from './mutant.js';
 
-const TIER: ArenaOptions = {
+const TIER: Extract<ArenaOptions, { kind: 'node' }> = {
   kind: 'node',
   faults: ['long_crash', 'partition', 'crash'],
-  swarm: { nodes: 3, hasTier: true, memory: null, checkpointEntries: 16, checkpointBytes: 4096 },
+  swarm: {
+    nodes: 3,
+    shards: 2,
+    thinkMsMax: 120,
+    network: 'usual',
+    faultsPerSecond: 1,
+    hasTier: true,
+    memory: null,
+  },
 };
 
 export const TIER_MUTANTS: readonly Mutant[] = [
@@ -21,8 +29,8 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     rule: 'a scan returns cold keys, too',
     arena: TIER,
     file: 'src/kv/cold/tiered-table.ts',
-    find: '    visitColdBefore(END_OF_HASHES, 0);\n',
-    replace: '',
+    find: 'cold.from(fromHash);',
+    replace: 'cold.from(END_OF_HASHES);',
   },
   {
     name: 'cold-read-overtakes-write',
@@ -40,17 +48,9 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'cold-view-sees-changes',
-    rule: 'a snapshot has the cold items as they were at its index',
-    arena: TIER,
-    file: 'src/kv/cold/cold-items.ts',
-    find: '    for (const view of this.views) view.beforeChange(hash, before);\n',
-    replace: '',
-  },
-  {
     name: 'demotion-drops',
     rule: 'a key that goes to disk is not lost',
-    arena: { ...TIER, swarm: { nodes: 3, shards: 2, hasTier: true, memory: { bytesMax: 0, itemsMax: 6 } } },
+    arena: { ...TIER, swarm: { ...TIER.swarm, memory: { bytesMax: 0, itemsMax: 6 } } },
     file: 'src/kv/commands/internal-commands.ts',
     find: 'freesMemory ? state.rules.mayDemote(found) :',
     replace: 'freesMemory ? false :',

@@ -39,6 +39,8 @@ export function judgeNodeRun(failure: string): Catch | null {
       return { checker: 'clients of transactions', what };
     case 'FeedViolation':
       return { checker: 'readers of change feeds', what };
+    case 'RuleViolation':
+      return { checker: 'usage of rules', what };
     default:
       return null;
   }
