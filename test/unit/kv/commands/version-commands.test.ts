@@ -217,6 +217,9 @@ describe('a result wrapped with its key’s version', () => {
       Op.setRules,
       Op.scanForRules,
       Op.evictForRules,
+      Op.demote,
+      Op.promote,
+      Op.setReadOnly,
     ]);
   });
 
