@@ -5,7 +5,7 @@ import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { OF_NODES } from '../../../src/node/administration/node-only-calls.js';
-import { CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
+import { BACKUP_CALLS, CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
 import { OpenApiClient, type Answer, type ServerEvent } from '../../support/clients/openapi-client.js';
 import {
   createNodes,
@@ -181,14 +181,14 @@ describe('keys', () => {
 });
 
 describe('administration', () => {
-  it('G4 has a route for each call of administrators, and for none of nodes', () => {
+  it('G4 has a route for each call of administrators, and for none of nodes or steps of a backup', () => {
     const served = new Set(
       api.operations.map(({ path }) => /^\/v1\/admin\/([^/]+)/.exec(path)?.[1]?.replaceAll('-', '')),
     );
     for (const method of Object.keys(CONTROL_CALLS) as ControlMethod[])
       expect([method, served.has(method.toLowerCase())]).toEqual([
         method,
-        !OF_NODES.has(method) && method !== 'hello',
+        !OF_NODES.has(method) && !(method in BACKUP_CALLS) && method !== 'hello',
       ]);
   });
 
