@@ -20,7 +20,9 @@ export { SocketAuthenticator } from './node-auth/socket-authenticator.js';
 export { openTokenSource } from './node-auth/token-source.js';
 export { nodeFiles } from './disk/node-files.js';
 export { openFilesLimit, openFilesPlan, type OpenFilesPlan } from './process/open-files.js';
-export { createPinoLogger } from './telemetry/pino-logger.js';
+export { profileProcess } from './process/profiler.js';
+export { RequestLog } from './telemetry/request-log.js';
+export { createPinoLogger, type ServerLogger } from './telemetry/pino-logger.js';
 export {
   createFatal,
   describeStartFailure,

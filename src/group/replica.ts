@@ -473,6 +473,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   private onRoleChange(change: RoleChange): void {
     const { host } = this;
+    this.logger.debug('role changed', { replica: this.id, ...change, lastIndex: this.raft.lastIndex });
     const leads = change.role === 'leader';
     if (leads && !this.wasLeader) this.beginLeadership();
     else if (change.role === 'precandidate') host.metrics.elections('timeout').inc();

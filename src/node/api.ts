@@ -7,6 +7,7 @@ import type {
   Compressor,
   ControlClient,
   Crc32,
+  Diagnostics,
   Entropy,
   Files,
   HttpListeners,
@@ -62,7 +63,9 @@ export interface NodePorts {
   readonly readProcess: ReadProcess;
   /** The judgement of `quorate doctor`, for the HTTP API. Only a server has it. */
   readonly examineCluster?: ExamineCluster;
-  /** Absent without `tracing.endpoint`. */
+  /** Only a server has it. */
+  readonly diagnostics?: Diagnostics;
+  /** Absent in an embedded node without `tracing.endpoint`. */
   readonly tracer?: Tracer;
   readonly fatal: Fatal;
   readonly observer: ReplicaObserver | null;

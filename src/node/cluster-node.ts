@@ -28,7 +28,7 @@ import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import type { Replica } from '../group/index.js';
 import { Host } from '../host/index.js';
 import type { GroupMembers, MetaState } from '../meta/index.js';
-import type { ByteStream, EventRecorder } from '../ports/index.js';
+import type { ByteStream, EventRecorder, LogComponent } from '../ports/index.js';
 import { clusterSettingsOf } from '../settings/index.js';
 import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
@@ -58,6 +58,8 @@ import { createCommandPaths } from './listeners/command-paths.js';
 import { memoryLimits, RedisOperations } from './listeners/info.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
+import { DebugService } from './monitor/debug-service.js';
+import { LogStatistics } from './monitor/log-statistics.js';
 import { EventQueue } from './monitor/events/event-queue.js';
 import { Monitor } from './monitor/monitor.js';
 import type { NodeService } from './node-service.js';
@@ -90,6 +92,7 @@ export class ClusterNode {
   readonly readiness: Readiness;
   readonly events: EventRecorder;
   readonly monitor: Monitor;
+  readonly debug: DebugService;
   readonly shutdown: GracefulShutdown;
   /** Serves gRPC clients. The listener belongs to create-node.ts. */
   readonly cache: CacheServer;
@@ -137,7 +140,12 @@ export class ClusterNode {
     const leaderOf = (group: GroupId): NodeId => this.leaderOf(group);
     const events = new EventQueue(nodeId, clock);
     /** The collaborators that most parts need. */
-    const common = { ...ports, ...options, host, view, calls, leaderOf, events };
+    const shared = { ...ports, ...options, host, view, calls, leaderOf, events };
+    const partOf = (component: LogComponent): typeof shared => ({
+      ...shared,
+      logger: logger.child({ component }),
+    });
+    const common = partOf('cluster');
     this.events = events;
     this.view = view;
     this.host = host;
@@ -192,9 +200,12 @@ export class ClusterNode {
     this.loadHistory = new LoadHistory(common);
     this.verifier = new ShardVerifier(common);
     this.replicaChecks = new ReplicaChecks({ ...common, verifier: this.verifier });
-    this.checkpoints = new ShardCheckpoints({ ...common, intervalMs: settings.log.checkpointIntervalMs });
-    this.backups = new BackupService({ ...common, meta: this.meta });
-    this.restores = new RestoreService({ ...common, meta: this.meta });
+    this.checkpoints = new ShardCheckpoints({
+      ...partOf('storage'),
+      intervalMs: settings.log.checkpointIntervalMs,
+    });
+    this.backups = new BackupService({ ...partOf('backup'), meta: this.meta });
+    this.restores = new RestoreService({ ...partOf('backup'), meta: this.meta });
 
     // ---- clients
     const isRestoring = (): boolean => this.restores.closesCluster;
@@ -222,7 +233,14 @@ export class ClusterNode {
     const streams = new KeyChangeStreams({ ...common, bus, interests, changes, replicas });
     directory.onChange(() => streams.update());
     const clusterVersion = (): number => view.state.clusterVersion;
-    const frontEnd = { ...common, gateway, directory, changes, clusterVersion, limits: settings.limits };
+    const frontEnd = {
+      ...partOf('clients'),
+      gateway,
+      directory,
+      changes,
+      clusterVersion,
+      limits: settings.limits,
+    };
     const resp = createRespServer({
       ...frontEnd,
       bus,
@@ -239,10 +257,11 @@ export class ClusterNode {
     }));
     const listeners = new Listeners(ports.streams, respListeners);
     const fronts = { listeners, resp, cache, forwardServer };
-    this.shutdown = new GracefulShutdown({ ...common, ...fronts, timeoutMs: settings.shutdown.timeoutMs });
+    this.shutdown = new GracefulShutdown({ ...shared, ...fronts, timeoutMs: settings.shutdown.timeoutMs });
     this.readiness = new Readiness(this, clock, metrics);
     const isStopping = (node: NodeId): boolean => this.shutdown.isStopping(node);
     this.monitor = new Monitor({ ...common, liveness, resp, isStopping, limits: memoryLimits(settings) });
+    this.debug = new DebugService(shared);
     this.gateway = gateway;
     this.forwardServer = forwardServer;
     this.cache = cache;
@@ -250,7 +269,7 @@ export class ClusterNode {
 
     // ---- administration
     this.coordination = new Coordination({
-      ...common,
+      ...partOf('coordinator'),
       liveness,
       succeed: (replica, successor, done) => this.lifecycle.succeed(replica, successor, done),
       isStopping: (node) => this.shutdown.isStopping(node),
@@ -304,6 +323,7 @@ export class ClusterNode {
       this.hintCache,
       this.verifier,
       this.loadHistory,
+      new LogStatistics({ ...shared, samples: () => this.loadHistory.samples }),
       this.replicaChecks,
       this.monitor,
       this.loader,
@@ -323,6 +343,7 @@ export class ClusterNode {
       ...ports,
       ...options,
       ...settings.raft,
+      logger: ports.logger.child({ component: 'raft' }),
       checkpoints: options.checkpointStore,
       snapshotBytesPerSecond: settings.snapshot.bytesPerSecondMax,
       nodeOf: (group, replica) => view.nodeOf(group, replica),

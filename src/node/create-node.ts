@@ -140,7 +140,7 @@ class QuorateNode implements Node {
         crc32: ports.crc32,
         clock: ports.clock,
         timers: ports.timers,
-        logger: ports.logger,
+        logger: ports.logger.child({ component: 'storage' }),
         metrics: ports.metrics,
         sync: settings.log.sync,
         versions: this.versions,
@@ -163,7 +163,7 @@ class QuorateNode implements Node {
           compressor: ports.compressor,
           clock: ports.clock,
           timers: ports.timers,
-          logger: ports.logger,
+          logger: ports.logger.child({ component: 'storage' }),
           metrics: ports.metrics,
         });
         this.folder.start();

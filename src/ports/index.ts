@@ -19,6 +19,8 @@ export * from './files.js';
 export * from './listeners.js';
 export type * from './calls/load-calls.js';
 export * from './logger.js';
+export * from './calls/debug-calls.js';
+export type * from './diagnostics.js';
 export type * from './calls/membership-calls.js';
 export { MONITOR_CALLS, NODE_MONITOR_CALLS } from './calls/monitor-calls.js';
 export type * from './calls/monitor-calls.js';

@@ -1,6 +1,7 @@
 /**
- * The spans of requests inside a node (docs/tracing.md). A node without `tracing.endpoint` has no tracer, and a request
- * that is not sampled has no span. So every caller checks for that first, and pays nothing else.
+ * The spans of requests inside a node (docs/tracing.md). The log of requests is made of them, too. An embedded node
+ * without `tracing.endpoint` has no tracer, and a request that is neither sampled nor logged has no span.
+ * So every caller checks for that first, and pays nothing else.
  */
 import type { MonoMs } from '../base/index.js';
 
@@ -10,6 +11,8 @@ export type SpanAttributes = Readonly<Record<string, string | number>>;
 export interface Span {
   /** The W3C `traceparent` that names this span. */
   readonly traceParent: string;
+  /** Tells the request's first key, for the log. It is never exported. */
+  setKey(bytes: Uint8Array, start?: number, end?: number): void;
   /** Begins a span below this one; `client` for a call to another node. Returns null if the request has too many. */
   child(name: string, attributes?: SpanAttributes, kind?: 'internal' | 'client'): Span | null;
   /** Adds a span below this one that is over already. That is possible also after this one has ended. */
@@ -23,10 +26,15 @@ export interface Span {
 export interface Tracer {
   /**
    * Begins the span of a client's request; null if it is not sampled. `traceParent` is what the client sent, or empty. If it
-   * is valid, it decides about sampling.
+   * is valid, it decides about sampling. `client` is the client's address.
    */
-  beginRequest(protocol: 'resp' | 'grpc' | 'http', operation: string, traceParent: string): Span | null;
-  /** Begins a span below one of another node; null unless that is sampled. */
+  beginRequest(
+    protocol: 'resp' | 'grpc' | 'http',
+    operation: string,
+    traceParent: string,
+    client?: string,
+  ): Span | null;
+  /** Begins a span below one of another node; null unless that is sampled, or requests are logged. */
   beginForwarded(traceParent: string, attributes: SpanAttributes): Span | null;
   /** Adds to what all spans say about the node that they come from. */
   describeNode(attributes: SpanAttributes): void;

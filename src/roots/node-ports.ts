@@ -28,6 +28,7 @@ import {
   openTokenSource,
   passwordHasher,
   readProcessFigures,
+  type RequestLog,
   SocketAllowLists,
   SocketAuthenticator,
 } from '../adapters/index.js';
@@ -49,6 +50,8 @@ export interface NodePortsDeps extends Pick<
   'clock' | 'timers' | 'logger' | 'fatal' | 'metrics' | 'renderMetrics'
 > {
   readonly tls: NodeTls;
+  /** Absent in an embedded node. */
+  readonly requestLog?: RequestLog;
   /** Where the join token may be. It is removed from there. */
   readonly environment: Record<string, string | undefined>;
   /** Sees each connection that a listener accepts. Returns false if it has closed the connection. */
@@ -135,7 +138,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     scriptEngine: createLuaEngine(),
     peers: createTcpPeers({
       crc32,
-      logger,
+      logger: logger.child({ component: 'links' }),
       metrics,
       timers,
       clock,
@@ -177,13 +180,14 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
             folder: settings.audit.folder || `${settings.data}/audit`,
           }),
     readProcess: readProcessFigures,
-    ...(tracing.endpoint === ''
+    ...(tracing.endpoint === '' && deps.requestLog === undefined
       ? {}
       : {
           tracer: createTracer(tracing, {
             ...deps,
             entropy,
-            exportSpans: createOtlpExporter(tracing, clock),
+            exportSpans: tracing.endpoint === '' ? null : createOtlpExporter(tracing, clock),
+            watcher: deps.requestLog,
           }),
         }),
     fatal,

@@ -24,8 +24,11 @@ import {
   nodeFiles,
   type NodeCertificates,
   onStopRequest,
+  profileProcess,
   readSettings,
   registerProcessMetrics,
+  RequestLog,
+  type ServerLogger,
   storeSettings,
   SupervisorChannel,
   type ProcessOrder,
@@ -37,7 +40,7 @@ import type { ServerRequest } from '../cli/index.js';
 import { createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
 import { examineCluster } from '../cli/index.js';
-import { STORE_BUFFER_BYTES, type CancelTimer } from '../ports/index.js';
+import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
 import { describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
 import type { LoadedSettings, NodeSettings } from '../settings/index.js';
 import {
@@ -108,6 +111,8 @@ function runNode(
   collectWhenIdle(!plan.keepsYoungGenerationSmall);
   const logger = createPinoLogger({
     level: settings.logLevel,
+    format: settings.logFormat,
+    keys: settings.logKeys,
     fields: { pid: process.pid, process: supervised?.order.number },
   });
   const end = createFatal(logger);
@@ -168,7 +173,8 @@ function runNode(
   );
 }
 
-interface StartNodeDeps extends Pick<NodePortsDeps, 'logger' | 'fatal' | 'environment'> {
+interface StartNodeDeps extends Pick<NodePortsDeps, 'fatal' | 'environment'> {
+  readonly logger: ServerLogger;
   readonly certificates: NodeCertificates;
   readonly onClusterLost: () => void;
   readonly supervised: Exclude<Parent, boolean> | null;
@@ -185,7 +191,14 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   const metrics = new MetricsRegistry();
   const tls = createNodeTls(settings, certificates, { metrics, logger, clock: systemClock });
   const stopSampling = registerProcessMetrics(metrics, VERSION);
+  const requestLog = new RequestLog(logger, systemClock);
+  const diagnostics: Diagnostics = {
+    logs: logger,
+    traceClient: (address) => requestLog.traceClient(address),
+    profile: profileProcess,
+  };
   const ports = createNodePorts(settings, {
+    requestLog,
     clock: systemClock,
     timers: systemTimers,
     environment,
@@ -195,7 +208,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     renderMetrics: createPromRenderer(metrics),
     tls,
   });
-  const node = createNode({ ...ports, examineCluster }, settings, {
+  const node = createNode({ ...ports, examineCluster, diagnostics }, settings, {
     onClusterLost,
     isLeaving: supervised?.order.isLeaving ?? false,
   });

@@ -62,7 +62,11 @@ export async function runSupervisor(
   const problems = checkProcesses(settings, Math.max(...processes.numbers));
   for (const problem of problems) process.stderr.write(`quorate: ${problem}\n`);
   if (problems.length > 0) return EXIT_CODES.usage;
-  const logger = createPinoLogger({ level: settings.logLevel, fields: { pid: process.pid } });
+  const logger = createPinoLogger({
+    level: settings.logLevel,
+    format: settings.logFormat,
+    fields: { pid: process.pid },
+  });
   const fatal = createFatal(logger);
   endOnUncaught(fatal);
   for (const warning of loaded.warnings) logger.warn('settings', { warning });

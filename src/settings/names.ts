@@ -112,6 +112,12 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'quorum, or lease, which relies on the speed of clocks; the same on all nodes',
   ),
   logLevel: everyday('text', 'LEVEL', 'debug, info, warn or error'),
+  logFormat: everyday('text', 'FORMAT', 'json, text, or auto, which is text on a terminal'),
+  logKeys: everyday(
+    'text',
+    'MODE',
+    'what the log tells of a key: hide, prefix (up to its first colon) or show',
+  ),
   'tls.cert': everyday('text', 'FILE', 'certificate of this node in PEM; with it, all listeners speak TLS'),
   'tls.key': everyday('text', 'FILE', 'its key'),
   'tls.ca': everyday('text', 'FILE', 'certificate of the CA that issued those of nodes and clients'),

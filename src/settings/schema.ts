@@ -113,6 +113,8 @@ export const nodeSettingsSchema = z.strictObject({
    */
   reads: z.enum(['quorum', 'lease']).default('quorum'),
   logLevel: z.enum(['debug', 'info', 'warn', 'error']).default('info'),
+  logFormat: z.enum(['auto', 'json', 'text']).default('auto'),
+  logKeys: z.enum(['hide', 'prefix', 'show']).default('hide'),
 
   /** Without `cert` no listener speaks TLS. The files are read again when they change. */
   tls: z

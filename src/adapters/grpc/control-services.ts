@@ -14,6 +14,7 @@ import {
   CONTROL_CALLS,
   MANAGE_REQUESTS,
   MANAGE_RESPONSE,
+  DEBUG_CALLS,
   MONITOR_CALLS,
   NODE_MONITOR_CALLS,
   type AdminRequest,
@@ -40,7 +41,7 @@ interface ControlRpc<M extends ControlMethod = ControlMethod> {
 const CONTROL = '/quorate.v1.Control/';
 const ADMIN = '/quorate.v1.Admin/';
 const MONITOR = '/quorate.v1.Monitor/';
-const OF_MONITOR = { ...MONITOR_CALLS, ...NODE_MONITOR_CALLS };
+const OF_MONITOR = { ...MONITOR_CALLS, ...NODE_MONITOR_CALLS, ...DEBUG_CALLS };
 /** Calls of `Control` that `Admin` has, too. */
 const SHARED = ['transfer', 'config', 'upgrade', 'users', 'verify', 'checkpoint'] as const;
 

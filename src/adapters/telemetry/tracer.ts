@@ -1,11 +1,12 @@
 /**
- * Samples requests, gives their spans ids, and collects the spans that have ended for an exporter.
+ * Samples requests, gives their spans ids, and collects the spans that have ended for an exporter. It also follows the
+ * requests that a watcher wants to hear of (request-log.ts); their spans are not exported for that.
  *
  * Invariants: at most `requestsPerSecondMax` requests of clients are traced, whatever the clients ask for. A request has at
  * most `SPANS_OF_REQUEST_MAX` spans on one node. At most `WAITING_SPANS_MAX` spans wait, and one export is under way. Spans
  * beyond these limits are dropped and counted; no request ever waits for the collector.
  */
-import type { Counter, MetricsRegistry, MonoMs } from '../../base/index.js';
+import { copyBytes, type Counter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import type { Clock, Entropy, Logger, Span, SpanAttributes, Timers, Tracer } from '../../ports/index.js';
 
 export const SPANS_OF_REQUEST_MAX = 256;
@@ -19,6 +20,8 @@ const WARN_EVERY_MS = 60_000;
 /** Later versions than 00 may have more fields. */
 const TRACE_PARENT =
   /^(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-|$)/;
+const KEY_BYTES_MAX = 256;
+const STAGES_CHARACTERS_MAX = 500;
 const SPANS_HELP = 'Spans of traces, by whether they reached the collector';
 
 export interface EndedSpan {
@@ -41,6 +44,25 @@ export type ExportSpans = (
   done: (problem: string | null) => void,
 ) => void;
 
+/** A request, or the part of one that was forwarded to this node. */
+export interface EndedRequest {
+  readonly span: EndedSpan;
+  /** Null if it was forwarded. */
+  readonly client: string | null;
+  readonly key: Uint8Array | null;
+  /** The spans below it that have ended, such as `fsync=0.80ms commit=1.20ms`. */
+  readonly stages: string;
+  /** Whether `tracesNextOf` wanted it. */
+  readonly isTraced: boolean;
+}
+
+export interface RequestWatcher {
+  readonly logsRequests: boolean;
+  /** Whether it wants the request that this client begins now, whatever the limit of requests. */
+  tracesNextOf(client: string): boolean;
+  onEnded(request: EndedRequest): void;
+}
+
 export interface TracerOptions {
   /** The share of the requests without a `traceparent` that is traced. */
   readonly sampleRatio: number;
@@ -53,7 +75,9 @@ export interface TracerDeps {
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
-  readonly exportSpans: ExportSpans;
+  /** Null: no request is sampled. */
+  readonly exportSpans: ExportSpans | null;
+  readonly watcher?: RequestWatcher | undefined;
 }
 
 export function createTracer(options: TracerOptions, deps: TracerDeps): Tracer {
@@ -64,8 +88,15 @@ export function createTracer(options: TracerOptions, deps: TracerDeps): Tracer {
 interface Request {
   readonly tracer: SamplingTracer;
   readonly traceId: string;
+  readonly isExported: boolean;
+  readonly client: string | null;
+  readonly isTraced: boolean;
   spanCount: number;
+  key: Uint8Array | null;
+  stages: string;
 }
+
+type NewRequest = Pick<Request, 'traceId' | 'isExported' | 'client' | 'isTraced'>;
 
 class SamplingTracer implements Tracer {
   readonly dropped: Counter;
@@ -98,35 +129,41 @@ class SamplingTracer implements Tracer {
     this.tokensAtMs = clock.monoMs();
   }
 
-  beginRequest(protocol: string, operation: string, traceParent: string): Span | null {
+  beginRequest(protocol: string, operation: string, traceParent: string, client = ''): Span | null {
+    const { exportSpans, watcher } = this.deps;
+    const isLogged = watcher?.logsRequests === true;
+    const isTraced = watcher?.tracesNextOf(client) === true;
+    if (exportSpans === null && !isLogged && !isTraced) return null;
     const parent = traceParent === '' ? null : parseTraceParent(traceParent);
-    if (!(parent?.isSampled ?? this.isNextSampled()) || !this.takeToken()) return null;
+    const isSampled = exportSpans !== null && (parent?.isSampled ?? this.isNextSampled());
+    const isWithinLimit = (isSampled || isLogged) && this.takeToken();
+    if (!isWithinLimit && !isTraced) return null;
     const attributes = {
       'db.system.name': 'quorate',
       'db.operation.name': operation,
       'quorate.protocol': protocol,
     };
-    return this.begin(
-      parent?.traceId ?? this.drawId() + this.drawId(),
-      parent?.spanId ?? '',
-      operation,
-      attributes,
-    );
+    const traceId = parent?.traceId ?? this.drawId() + this.drawId();
+    const request = { traceId, isExported: isSampled && isWithinLimit, client, isTraced };
+    return this.begin(request, parent?.spanId ?? '', operation, attributes);
   }
 
   beginForwarded(traceParent: string, attributes: SpanAttributes): Span | null {
     const parent = parseTraceParent(traceParent);
-    return parent?.isSampled === true
-      ? this.begin(parent.traceId, parent.spanId, 'forwarded', attributes)
-      : null;
+    if (parent === null) return null;
+    const isExported = parent.isSampled && this.deps.exportSpans !== null;
+    if (!isExported && this.deps.watcher?.logsRequests !== true) return null;
+    const request = { traceId: parent.traceId, isExported, client: null, isTraced: false };
+    return this.begin(request, parent.spanId, 'forwarded', attributes);
   }
 
   describeNode(attributes: SpanAttributes): void {
     this.node = { ...this.node, ...attributes };
   }
 
-  private begin(traceId: string, parentId: string, name: string, attributes: SpanAttributes): Span {
-    return new OpenSpan({ tracer: this, traceId, spanCount: 1 }, parentId, name, 'server', attributes);
+  private begin(begun: NewRequest, parentId: string, name: string, attributes: SpanAttributes): Span {
+    const request = { ...begun, tracer: this, spanCount: 1, key: null, stages: '' };
+    return new OpenSpan(request, parentId, name, 'server', attributes);
   }
 
   // Sampling.
@@ -165,7 +202,12 @@ class SamplingTracer implements Tracer {
 
   // Export.
 
-  onEnded(span: EndedSpan): void {
+  onEnded(request: Request, span: EndedSpan): void {
+    const { client, key, stages, isTraced } = request;
+    if (span.kind === 'server')
+      this.deps.watcher?.onEnded({ span, client, key, stages: stages.trimEnd(), isTraced });
+    else if (stages.length < STAGES_CHARACTERS_MAX) request.stages += `${stageOf(span)} `;
+    if (!request.isExported) return;
     if (this.waiting.length >= WAITING_SPANS_MAX) return this.dropped.inc();
     this.waiting.push(span);
     this.exportLater();
@@ -196,7 +238,7 @@ class SamplingTracer implements Tracer {
     if (this.waiting.length === 0) return this.whenFlushed?.();
     const spans = this.waiting.splice(0, EXPORTED_SPANS_MAX);
     this.isExporting = true;
-    this.deps.exportSpans(spans, this.node, (problem) => {
+    this.deps.exportSpans?.(spans, this.node, (problem) => {
       this.isExporting = false;
       (problem === null ? this.exported : this.dropped).inc(spans.length);
       if (problem !== null) this.warn(problem);
@@ -231,7 +273,11 @@ class OpenSpan implements Span {
   }
 
   get traceParent(): string {
-    return `00-${this.request.traceId}-${this.spanId}-01`;
+    return `00-${this.request.traceId}-${this.spanId}-${this.request.isExported ? '01' : '00'}`;
+  }
+
+  setKey(bytes: Uint8Array, start = 0, end = bytes.length): void {
+    if (end > start) this.request.key ??= copyBytes(bytes, start, Math.min(end, start + KEY_BYTES_MAX));
   }
 
   child(
@@ -243,7 +289,7 @@ class OpenSpan implements Span {
     const { request } = this;
     if (request.spanCount++ < SPANS_OF_REQUEST_MAX)
       return new OpenSpan(request, this.spanId, name, kind, attributes, startMs);
-    request.tracer.dropped.inc();
+    if (request.isExported) request.tracer.dropped.inc();
     return null;
   }
 
@@ -255,7 +301,7 @@ class OpenSpan implements Span {
     if (this.isOver) return;
     this.isOver = true;
     const { request, spanId, parentId, name, kind, startMs, attributes } = this;
-    request.tracer.onEnded({
+    request.tracer.onEnded(request, {
       traceId: request.traceId,
       spanId,
       parentId,
@@ -275,6 +321,12 @@ class OpenSpan implements Span {
       this.end(error);
     });
   }
+}
+
+function stageOf({ name, attributes, startMs, endMs, error }: EndedSpan): string {
+  const peer = attributes['quorate.peer.node'];
+  const what = name.replaceAll(' ', '-') + (peer === undefined ? '' : `@${peer}`);
+  return `${what}=${(endMs - startMs).toFixed(2)}ms${error === null ? '' : `!${error}`}`;
 }
 
 /** Returns null if the text is not valid: the standard says to begin a new trace then. */

@@ -41,5 +41,7 @@ export const ACTS = {
   backup: administrative('quorate|backup'),
   /** Writes any key. */
   restore: administrative('quorate|restore'),
+  /** Reads logs and settings of nodes, changes what they log, profiles them, and traces clients. */
+  debug: administrative('quorate|debug'),
   upgrade: administrative('quorate|upgrade'),
 } as const satisfies Record<string, Act>;

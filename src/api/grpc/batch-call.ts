@@ -176,7 +176,9 @@ export class BatchCall implements ResultSink {
   private begin(header: RequestHeader, count: number, callMs: number): boolean {
     const { deps } = this;
     this.traceParent = header.traceParent || this.traceParent;
-    this.span = deps.tracer?.beginRequest('grpc', this.method, this.traceParent) ?? null;
+    this.span =
+      deps.tracer?.beginRequest('grpc', this.method, this.traceParent, this.guard.login.client.address) ??
+      null;
     this.deadline = deadlineOf(deps, header, this.startedMs, callMs);
     this.readFlags = readFlagsOf(header);
     const refusal = refusalOfHeader(header, true);
@@ -256,7 +258,12 @@ export class BatchCall implements ResultSink {
       this.guard.record(item.audited, outcome.failure);
       deps.encoder.writeOutcome(response, item.id, outcome, item.shard);
       if (outcome.failure !== null) {
-        deps.logFailure(this.method, outcome.failure, outcome.message, this.traceParent);
+        deps.logFailure(
+          this.method,
+          outcome.failure,
+          outcome.message,
+          this.span?.traceParent ?? this.traceParent,
+        );
       }
       deps.metrics.answered(item.kind, outcome.failure, outcome.found, durationMs);
     }
@@ -281,7 +288,7 @@ export class BatchCall implements ResultSink {
   }
 
   private fail(reason: ErrorReason, message: string): void {
-    this.deps.logFailure(this.method, reason, message, this.traceParent);
+    this.deps.logFailure(this.method, reason, message, this.span?.traceParent ?? this.traceParent);
     this.end();
     this.reply(this.deps.encoder.callFailure(reason, message), null);
     this.span?.endWithReply(reason);

@@ -258,7 +258,15 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private beginSpan(): Span | null {
     const { tracer } = this.deps;
     if (tracer === null || this.requestSpan !== undefined) return null;
-    return tracer.beginRequest('grpc', OPERATION_NAMES[this.reader.kind], this.reader.header.traceParent);
+    const { kind, header, bytes, keyStart, keyEnd } = this.reader;
+    const span = tracer.beginRequest(
+      'grpc',
+      OPERATION_NAMES[kind],
+      header.traceParent,
+      this.guard.login.client.address,
+    );
+    if (!isShardKind(kind)) span?.setKey(bytes, keyStart, keyEnd);
+    return span;
   }
 
   private encodeOfKey(): Refusal | null {

@@ -242,7 +242,12 @@ class Server implements CacheServer, PipelineDeps {
   }
 
   logFailure(call: string, reason: ErrorReason, message: string, traceParent: string): void {
-    this.deps.logger.debug('call failed', { call, reason, message, traceParent });
+    this.deps.logger.debug('call failed', {
+      call,
+      reason,
+      message,
+      correlationId: traceParent.split('-')[1],
+    });
   }
 
   private shrinkScratch(): void {

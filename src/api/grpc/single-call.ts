@@ -179,7 +179,10 @@ export class SingleCall implements ResultSink {
     this.key = value.length > SMALL_INPUT_BYTES ? copyBytes(key) : key;
     this.flags = resultFlags(fields);
     this.traceParent = header.traceParent || this.traceParent;
-    this.span = deps.tracer?.beginRequest('grpc', this.method, this.traceParent) ?? null;
+    this.span =
+      deps.tracer?.beginRequest('grpc', this.method, this.traceParent, this.guard.login.client.address) ??
+      null;
+    this.span?.setKey(key);
     const headerRefusal = refusalOfHeader(header, false);
     if (headerRefusal !== null) return this.fail(headerRefusal.reason, headerRefusal.message);
     if (callMs <= 0) return this.fail('DEADLINE_EXCEEDED', 'the call came after its deadline');
@@ -253,7 +256,7 @@ export class SingleCall implements ResultSink {
   private fail(reason: ErrorReason, message: string, leader = 0): void {
     const { deps } = this;
     this.count(reason, false);
-    deps.logFailure(this.method, reason, message, this.traceParent);
+    deps.logFailure(this.method, reason, message, this.span?.traceParent ?? this.traceParent);
     this.end();
     this.reply(deps.encoder.callFailure(reason, message, this.shard, leader), null);
     this.span?.endWithReply(reason);

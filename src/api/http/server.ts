@@ -89,7 +89,9 @@ export class HttpApi {
     const isTraced = route.tag === 'Keys' && route.responses[200]?.body !== 'events';
     const name = `${route.method} ${route.path}`;
     const span =
-      (isTraced ? deps.tracer?.beginRequest('http', name, request.header('traceparent')) : null) ?? null;
+      (isTraced
+        ? deps.tracer?.beginRequest('http', name, request.header('traceparent'), session.login.client.address)
+        : null) ?? null;
     try {
       const response = await this.run(route, request, session, span);
       span?.endWithReply(null);

@@ -119,7 +119,7 @@ export class CommandRunner
   ) {
     super();
     this.login = new ClientAccess(server, this, source.remoteAddress, source.subject);
-    this.spans = server.tracer === null ? null : new RequestSpans(server.tracer);
+    this.spans = server.tracer === null ? null : new RequestSpans(server.tracer, source.remoteAddress);
     this.observer = new CommandObserver({
       spans: this.spans,
       server,
@@ -362,7 +362,7 @@ export class CommandRunner
   private addCommand(keys: number, bytes: number): number {
     const sequence = this.replies.addCommand(this.row, this.client.replyForm, keys, bytes, this.nowMs);
     this.observer.onSent(sequence, this.nowMs);
-    this.spans?.begin(sequence, this.lastCommand);
+    this.spans?.begin(sequence, this.server.commands.rows[this.row], this.args);
     return sequence;
   }
 

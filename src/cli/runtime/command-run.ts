@@ -257,7 +257,9 @@ function isReadOnly(method: ControlMethod, request: object): boolean {
   const { action = '' } = request as { action?: string };
   return (
     ['status', 'cluster', 'verify', 'traceKey'].includes(method) ||
-    ['events', 'topKeys', 'slowCommands', 'clients', 'advice'].includes(method) ||
+    ['events', 'topKeys', 'slowCommands', 'clients', 'advice', 'traceClient', 'nodeReport'].includes(
+      method,
+    ) ||
     ['get', 'list', 'status'].includes(action)
   );
 }

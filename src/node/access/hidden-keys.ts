@@ -20,6 +20,12 @@ const HIDERS: { readonly [M in ControlMethod]?: (response: Response<M>, user: Pe
         commands: response.commands.map((slow) => ({ ...slow, args: [], isHidden: true })),
       };
     },
+    traceClient: (response, user) => ({
+      ...response,
+      commands: response.commands.map((traced) =>
+        mayReadAll(traced.key, user) ? traced : { ...traced, key: EMPTY_BYTES, isHidden: true },
+      ),
+    }),
     advice: (response, user) => ({
       ...response,
       advice: response.advice.map((advice) => {

@@ -26,7 +26,7 @@ export interface LoadHistoryDeps extends Pick<NodePorts, 'metrics' | 'renderMetr
 type Totals = Omit<LoadSample, 'durationMs' | 'memoryBytes'> & { readonly atMs: MonoMs };
 
 export class LoadHistory implements NodeService {
-  private readonly samples: LoadSample[] = [];
+  readonly samples: LoadSample[] = [];
   private last: Totals | null = null;
   private dueMs: MonoMs = 0;
 

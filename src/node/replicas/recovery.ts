@@ -177,7 +177,7 @@ function buildReplica(
     usesLeases: usesLeases(deps, recovered.group),
     mayLoseCommitted: !deps.settings.log.sync && recovered.group !== META_GROUP,
     host: deps.host,
-    logger: deps.logger.child({ group: recovered.group }),
+    logger: deps.logger.child({ component: 'raft', group: recovered.group }),
   });
 }
 

@@ -15,6 +15,7 @@ import { CHECKPOINT_CALLS } from './checkpoint-calls.js';
 import type { Caller, CloseListener } from '../listeners.js';
 import { LOAD_CALLS } from './load-calls.js';
 import { MEMBERSHIP_CALLS } from './membership-calls.js';
+import { DEBUG_CALLS } from './debug-calls.js';
 import { MONITOR_CALLS, NODE_MONITOR_CALLS } from './monitor-calls.js';
 import { ORDER_CALLS } from './order-calls.js';
 import { VERIFY_CALLS } from './verify-calls.js';
@@ -25,6 +26,7 @@ export const CONTROL_CALLS = {
   ...ADMIN_CALLS,
   ...MONITOR_CALLS,
   ...NODE_MONITOR_CALLS,
+  ...DEBUG_CALLS,
   ...VERIFY_CALLS,
   ...CHECKPOINT_CALLS,
   ...ORDER_CALLS,

@@ -15,6 +15,8 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   weight: '1',
   reads: 'quorum',
   logLevel: 'info',
+  logFormat: 'auto',
+  logKeys: 'hide',
   'tls.mode': 'required',
   'tls.clientAuth': 'none',
   'audit.fileBytesMax': '16777216',

@@ -1,6 +1,8 @@
 /** The spans of one connection's commands. Redis' protocol has no place for a client's context, so the node samples them. */
 import { decodeUtf8 } from '../../../base/index.js';
 import type { Span, Tracer } from '../../../ports/index.js';
+import type { CommandSpec } from '../dispatch/command-spec.js';
+import type { Arguments } from '../protocol/parser.js';
 
 const ERROR = '-'.charCodeAt(0);
 /** The word with which an error begins is never longer. */
@@ -12,11 +14,17 @@ export class RequestSpans {
   /** By the sequences of the commands. Most connections never have one. */
   private open: Map<number, Span> | null = null;
 
-  constructor(private readonly tracer: Tracer) {}
+  constructor(
+    private readonly tracer: Tracer,
+    private readonly client: string,
+  ) {}
 
-  begin(sequence: number, command: string): void {
-    this.current = this.tracer.beginRequest('resp', command, '');
-    if (this.current !== null) (this.open ??= new Map<number, Span>()).set(sequence, this.current);
+  begin(sequence: number, spec: CommandSpec | undefined, args: Arguments): void {
+    this.current = this.tracer.beginRequest('resp', spec?.name ?? 'NULL', '', this.client);
+    if (this.current === null) return;
+    const keyAt = spec?.keys[0] ?? 0;
+    if (keyAt > 0 && keyAt < args.count) this.current.setKey(args.bytes, args.start(keyAt), args.end(keyAt));
+    (this.open ??= new Map<number, Span>()).set(sequence, this.current);
   }
 
   /** The reply begins at `bytes[start]`. Of an error only the first word is recorded, since the rest may name a key. */

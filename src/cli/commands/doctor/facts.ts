@@ -65,7 +65,7 @@ export async function collectFactsFrom(run: FactSources): Promise<Facts> {
   };
 }
 
-interface Member {
+export interface Member {
   readonly id: NodeId;
   readonly grpc: string;
   readonly http: string;
@@ -77,7 +77,8 @@ function membersOf({ nodes }: ClusterResponse): Member[] {
     .map(({ id, addresses }) => ({ id, grpc: addresses.grpc, http: addresses.http }));
 }
 
-function membersKnownTo(status: StatusResponse): Member[] {
+/** The members that one node knows of; this needs no coordinator. */
+export function membersKnownTo(status: StatusResponse): Member[] {
   const { nodes = [] } = parseStatus(status) as { nodes?: (Member & { state: string })[] };
   return nodes.filter(({ state }) => state !== 'removed');
 }

@@ -103,6 +103,13 @@ const SAMPLES: {
       steps: [{ atMs: 4, reads: [0, 5], writes: [6, 0] }],
     },
   },
+  logLevel: {
+    request: { node: 2, levels: ['raft=debug'], forMs: 3 },
+    response: { levels: [{ component: 'raft', level: 'debug', endsInMs: 3 }] },
+  },
+  traceClient: { request: { node: 2, address: 'a' }, response: { commands: [], skipped: 3 } },
+  profile: { request: { node: 2, isOfHeap: true, durationMs: 3 }, response: { gzip: Uint8Array.of(1) } },
+  nodeReport: { request: { node: 2 }, response: { facts: '{}', metricsPage: 'a 1', logLines: ['{}'] } },
   advice: { request: {}, response: { advice: [], windowMs: 1, silentNodes: [2] } },
   usage: {
     request: {},

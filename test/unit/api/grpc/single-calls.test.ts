@@ -312,7 +312,7 @@ describe('single calls', () => {
     });
     expect(error.retryAfterMs).toBeGreaterThan(0);
     expect(harness.log).toContainEqual(
-      expect.objectContaining({ reason: 'SHARD_LEADER_UNKNOWN', traceParent: '00-trace-01' }),
+      expect.objectContaining({ reason: 'SHARD_LEADER_UNKNOWN', correlationId: 'trace' }),
     );
   });
 

@@ -1,0 +1,117 @@
+/** `quorate log`, `debug` and `support-bundle` on three processes. The last test kills two of them. */
+import { existsSync, readFileSync, statSync } from 'node:fs';
+import { gunzipSync } from 'node:zlib';
+import { parseTar } from 'nanotar';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+
+import { RespClient } from '../../support/clients/resp-client.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  until,
+  type Finished,
+  type ServerNode,
+} from '../../support/processes/process-cluster.js';
+
+let sandbox: Sandbox;
+let nodes: ServerNode[];
+
+beforeAll(async () => {
+  sandbox = new Sandbox();
+  nodes = await createNodes(sandbox, 3);
+  await startCluster(sandbox, nodes, 3);
+});
+afterAll(() => sandbox.close());
+
+const first = (): ServerNode => nodes[0] as ServerNode;
+const quorate = (words: string): Promise<Finished> =>
+  sandbox.run(...words.split(' '), '--endpoint', first().grpc);
+
+async function clientOf(node: ServerNode): Promise<RespClient> {
+  const client = await RespClient.connect(node.resp);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+/** The correlation ids of the lines with this event. */
+const idsIn = (node: ServerNode, event: string): string[] =>
+  node
+    .log()
+    .split('\n')
+    .filter((line) => line.includes(`"event":"${event}"`))
+    .map((line) => /"correlationId":"(\w{32})"/.exec(line)?.[1] ?? 'none');
+
+it('Q3 a forwarded request has lines with one id on both nodes, without its key or value', async () => {
+  const changed = await quorate('log level request=debug --for 1h');
+  expect(changed.out.match(/^node \d: request: debug for .*; the others: info$/gm)).toHaveLength(3);
+  // Two of the three nodes don't lead the key's shard.
+  for (const node of nodes) await (await clientOf(node)).call('SET', 'secret-key', 'secret-value');
+  await until(() => {
+    const forwarded = nodes.flatMap((node) => idsIn(node, 'forwarded request'));
+    return nodes.some((node) => idsIn(node, 'request').some((id) => id !== 'none' && forwarded.includes(id)));
+  }, 'two nodes log the same request');
+  for (const node of nodes) expect(node.log()).not.toMatch(/secret-(key|value)/);
+  expect((await quorate('log level default')).out.match(/^node \d: all: info$/gm)).toHaveLength(3);
+});
+
+it.each([
+  ['log level rafd=debug', 'the components are all, node'],
+  ['log level debug --for 25h', 'at most 24 hours'],
+  ['debug profile 9', 'the cluster has no node 9'],
+])('%s says what is wrong', async (words, problem) => {
+  const { code, err } = await quorate(words);
+  expect(err).toContain(problem);
+  expect(code).not.toBe(0);
+});
+
+it("Q4 a client's commands are traced at another node than the one that is asked", async () => {
+  const client = await clientOf(nodes[1] as ServerNode);
+  const address = /addr=(\S+)/.exec(String(await client.call('CLIENT', 'INFO')))?.[1] ?? '';
+  const other = await clientOf(nodes[1] as ServerNode);
+  let traced: Finished | undefined;
+  void quorate(`debug trace ${address} --limit 2 --json`).then((finished) => (traced = finished));
+  await until(async () => {
+    await Promise.all([client.call('GET', 'traced'), other.call('GET', 'other')]);
+    return traced !== undefined;
+  }, 'the trace ends');
+  const commands = traced?.out
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line) as object);
+  expect(commands).toMatchObject(Array(2).fill({ address, command: 'get', key: 'traced' }) as object[]);
+});
+
+it('profiles are files that V8 has written, and none is overwritten', async () => {
+  const read = (file: string): object => JSON.parse(readFileSync(sandbox.path(file), 'utf8')) as object;
+  await Promise.all([
+    quorate('debug profile 2 --cpu 200ms --out cpu'),
+    quorate('debug profile 3 --heap 200ms --out heap'),
+  ]);
+  expect(read('cpu')).toHaveProperty('nodes.0.callFrame.functionName', '(root)');
+  expect(read('heap')).toHaveProperty('head.callFrame.functionName', '(root)');
+  expect((await quorate('debug profile 2 --out cpu')).err).toContain("cpu can't be written: it exists");
+  expect(existsSync(sandbox.path('cpu'))).toBe(true);
+});
+
+it('a support bundle has all nodes, and without a majority what is left', async () => {
+  const bundle = async (file: string): Promise<Map<string, string>> => {
+    expect((await quorate(`support-bundle --timeout 5s --out ${file}`)).code).toBe(0);
+    expect(statSync(sandbox.path(file)).mode & 0o777).toBe(0o600);
+    const files = parseTar(gunzipSync(readFileSync(sandbox.path(file))));
+    return new Map(files.map(({ name, text }) => [name.slice(name.indexOf('/') + 1), text]));
+  };
+  const whole = await bundle('whole.tgz');
+  expect([...whole.keys()]).toEqual(
+    expect.arrayContaining(['doctor.json', 'events.json', 'node-1/status.json']),
+  );
+  expect(whole.get('node-2/log.jsonl')).toContain('"event":"starting"');
+  expect(whole.get('node-3/metrics.txt')).toContain('quorate_raft_led_groups');
+  expect(whole.get('node-3/node.json')).toContain('"logKeys": "hide"');
+  expect([...whole.values()].join()).not.toMatch(/secret-(key|value)/);
+
+  await Promise.all(nodes.slice(1).map((node) => node.kill()));
+  const rest = await bundle('rest.tgz');
+  expect([...rest.keys()].filter((name) => name.endsWith('log.jsonl'))).toHaveLength(1);
+  expect(rest.get('missing.json')?.match(/"node-\d\/"/g)).toHaveLength(2);
+});

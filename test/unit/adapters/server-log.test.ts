@@ -1,0 +1,143 @@
+/** A server's log: components, levels that end, hidden keys, lines for people, and the lines and traces of requests. */
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
+
+import { createSystemEntropy, createTracer, systemTimers } from '../../../src/adapters/index.js';
+import { textOfLine } from '../../../src/adapters/telemetry/log-text.js';
+import {
+  createPinoLogger,
+  type PinoLoggerOptions,
+  type ServerLogger,
+} from '../../../src/adapters/telemetry/pino-logger.js';
+import { COMMANDS_MAX, LEASE_MS, RequestLog } from '../../../src/adapters/telemetry/request-log.js';
+import { encodeUtf8, MetricsRegistry } from '../../../src/base/index.js';
+import type { Clock, LogFields, Tracer } from '../../../src/ports/index.js';
+
+const TRACE_ID = 'a'.repeat(32);
+
+class Log {
+  nowMs = 0;
+  readonly logger: ServerLogger;
+  readonly requests: RequestLog;
+  readonly tracer: Tracer;
+  private readonly file: string;
+
+  constructor(options: Partial<PinoLoggerOptions> = {}) {
+    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-log-'));
+    this.file = path.join(folder, 'log');
+    const descriptor = openSync(this.file, 'w');
+    onTestFinished(() => {
+      closeSync(descriptor);
+      rmSync(folder, { recursive: true });
+    });
+    const clock: Clock = { monoMs: () => this.nowMs, wallMs: () => this.nowMs };
+    const logger = (this.logger = createPinoLogger({ level: 'info', descriptor, clock, ...options }));
+    const watcher = (this.requests = new RequestLog(logger, clock));
+    const deps = { clock, logger, watcher, timers: systemTimers, entropy: createSystemEntropy() };
+    this.tracer = createTracer(
+      { sampleRatio: 1, requestsPerSecondMax: 10 },
+      { ...deps, metrics: new MetricsRegistry(), exportSpans: null },
+    );
+  }
+
+  text(): string {
+    return readFileSync(this.file, 'utf8');
+  }
+
+  lines(): LogFields[] {
+    return this.text()
+      .split('\n')
+      .slice(0, -1)
+      .map((line) => JSON.parse(line) as LogFields);
+  }
+
+  /** Returns whether the request was followed. */
+  request(client: string, traceParent = ''): boolean {
+    const span = this.tracer.beginRequest('resp', 'set', traceParent, client);
+    span?.setKey(encodeUtf8('user:1'));
+    span?.record('fsync', 1, 3);
+    span?.end();
+    return span !== null;
+  }
+}
+
+describe('the log', () => {
+  it('Q1 has a level for one component, until that ends', () => {
+    const log = new Log({ format: 'auto' });
+    const raft = log.logger.child({ component: 'raft' }).child({ group: 1 });
+    log.logger.setLevel('raft', 'debug', 1000);
+    for (log.nowMs of [999, 1000]) {
+      raft.debug('of raft', { atMs: log.nowMs });
+      log.logger.debug('of the node');
+    }
+    log.logger.info('usual');
+    expect(log.lines()).toMatchObject([
+      { component: 'raft', group: 1, atMs: 999 },
+      { component: 'node', event: 'usual' },
+    ]);
+    expect(log.logger.levels()).toContainEqual({ component: 'raft', level: 'info', endsInMs: 0 });
+  });
+
+  it.each([
+    [{}, '(hidden)'],
+    [{ keys: 'prefix' }, 'user:(hidden)'],
+    [{ keys: 'show' }, 'user:1:cart'],
+  ] as const)('Q2 with %o shows of a key %s, also in the recent lines', (options, key) => {
+    const log = new Log(options);
+    log.logger.info('something', { key: encodeUtf8('user:1:cart') });
+    expect(log.lines()).toMatchObject([{ key }]);
+    expect(log.logger.recentLines()).toEqual([log.text().trimEnd()]);
+  });
+
+  it('keeps only its last lines', () => {
+    const { logger } = new Log();
+    for (let i = 0; i < 1000; i++) logger.info(`line ${i}`, { text: 'x'.repeat(1000) });
+    expect(logger.recentLines().join('').length).toBeLessThanOrEqual(512 * 1024);
+    expect(logger.recentLines().at(-1)).toContain('line 999');
+  });
+
+  it('for people has one line, whatever the fields hold, and colours only on a terminal', () => {
+    const log = new Log({ format: 'text' });
+    log.logger.warn('refused', { user: 'a\n\x1b[2J\x9b', count: 2 });
+    expect(log.text()).toMatch(/^\S+Z WARN {2}node +refused user="a\\n\\u001b\[2J\\u009b" count=2\n$/);
+    expect(textOfLine({ level: 'error' }, true)).toContain('\x1b[31mERROR\x1b[0m');
+  });
+});
+
+describe('a request', () => {
+  it('is not followed while nobody looks', () => {
+    expect(new Log().request('10.0.0.1:5', `00-${TRACE_ID}-${'b'.repeat(16)}-01`)).toBe(false);
+  });
+
+  it("Q3 has a line with its client's id, or with a new one, and the lines of a second are limited", () => {
+    const log = new Log();
+    log.logger.setLevel('request', 'debug', 1000);
+    log.request('10.0.0.1:5', `00-${TRACE_ID}-${'b'.repeat(16)}-00`);
+    for (let i = 0; i < 20; i++) log.request('10.0.0.1:5');
+    const lines = log.lines();
+    expect(lines[0]).toMatchObject({
+      correlationId: TRACE_ID,
+      client: '10.0.0.1:5',
+      key: '(hidden)',
+      stages: 'fsync=2.00ms',
+    });
+    expect(new Set(lines.map((line) => line['correlationId'])).size).toBe(10);
+  });
+
+  it('Q4 of a traced client is kept for the administrator alone, within bounds, until nobody asks any more', () => {
+    const log = new Log();
+    log.requests.traceClient('10.0.0.1');
+    expect(log.request('10.0.0.11:5')).toBe(false);
+    for (let i = 0; i < COMMANDS_MAX + 3; i++) log.request('10.0.0.1:5');
+    const traced = log.requests.traceClient('10.0.0.1');
+    expect([traced?.commands.length, traced?.skipped]).toEqual([COMMANDS_MAX, 3]);
+    expect(traced?.commands[0]).toMatchObject({ command: 'set', key: encodeUtf8('user:1') });
+    expect(log.text()).toBe('');
+    const others = Array.from({ length: 8 }, (_, i) => log.requests.traceClient(`10.0.1.${i}`));
+    expect(others.indexOf(null)).toBe(7);
+    log.nowMs = LEASE_MS;
+    expect(log.request('10.0.0.1:5')).toBe(false);
+  });
+});

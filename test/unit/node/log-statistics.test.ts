@@ -1,0 +1,21 @@
+/** The line of statistics in a node's log. */
+import { expect, it, vi } from 'vitest';
+
+import { LATENCY_BUCKETS_SECONDS, MetricsRegistry } from '../../../src/base/index.js';
+import { LogStatistics } from '../../../src/node/monitor/log-statistics.js';
+import { silentLogger } from '../../support/silent-logger.js';
+
+it('every five minutes, one line sums up the load', () => {
+  const info = vi.fn();
+  const metrics = new MetricsRegistry();
+  metrics.gaugeValue('connections', 'Connections', () => 7);
+  const counts = { requests: 100, errors: 1, reads: 60, hits: 50, writes: 40, evicted: 0 };
+  const sample = { ...counts, durationMs: 150_000, memoryBytes: 9, latencies: [0, 90, 0, 10] };
+  const logger = { ...silentLogger, child: () => ({ ...silentLogger, info }) };
+  const statistics = new LogStatistics({ logger, metrics, samples: () => [sample, sample] });
+  for (const nowMs of [0, 299_999, 300_000, 300_250]) statistics.poll(nowMs);
+  const [, p50Ms, , p99Ms] = LATENCY_BUCKETS_SECONDS.map((seconds) => 1000 * seconds);
+  expect(info.mock.calls).toMatchObject([
+    ['statistics', { seconds: 300, requests: 200, hits: 100, p50Ms, p99Ms, connections: 7 }],
+  ]);
+});
