@@ -4,6 +4,8 @@
  */
 import type { Command } from 'commander';
 
+import type { FactSources } from './commands/doctor/facts.js';
+import type { Finding } from './commands/doctor/finding.js';
 import type { CliDeps } from './runtime/cli-deps.js';
 import { ClusterCommands } from './runtime/cluster-commands.js';
 import type { CommandModule, CommandSetup } from './runtime/command-setup.js';
@@ -72,4 +74,13 @@ export async function addCommands(
     if (words.includes(name)) (await load()).define(command, setup);
   }
   addExamplesToHelp(program);
+}
+
+/** The findings of `quorate doctor` without a command line, for a node's HTTP API. Their code is loaded at the first call. */
+export async function examineCluster(sources: FactSources): Promise<Finding[]> {
+  const [{ collectFactsFrom }, { diagnose }] = await Promise.all([
+    import('./commands/doctor/facts.js'),
+    import('./commands/doctor/doctor-command.js'),
+  ]);
+  return diagnose(await collectFactsFrom(sources));
 }

@@ -75,8 +75,6 @@ const SUBCOMMANDS: readonly Subcommand[] = [
     '    Entries are made of:',
     '    id, timestamp, time in microseconds, arguments array, client IP and port,',
     '    client name',
-    'GET <count> CLUSTER',
-    '    The same for all nodes, newest first. The node is named behind the client name.',
     'LEN',
     '    Return the length of the slowlog.',
     'RESET',
