@@ -4,9 +4,8 @@
  */
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { SMALL_INPUT_BYTES, type InputBudget } from '../../base/index.js';
+import { ByteWriter, SMALL_INPUT_BYTES, type InputBudget } from '../../base/index.js';
 import type { Caller, HttpRequest, HttpResponse, HttpStream } from '../../ports/index.js';
-import { plainBytes } from '../tcp/buffers.js';
 
 /** A browser must not run, frame, keep or pass on what it gets here. The console's page has a policy of its own. */
 const HEADERS: OutgoingHttpHeaders = {
@@ -46,7 +45,8 @@ export class HttpExchange implements HttpRequest {
     const { input } = this.deps;
     if (request.destroyed) return done('OVERLOADED');
     if (Number(this.header('content-length')) > bytesMax) return done('TOO_LARGE');
-    const chunks: Buffer[] = [];
+    // The chunks are not kept: a client may send one for each byte, and each takes hundreds of bytes of memory.
+    const body = new ByteWriter();
     const finish = (outcome: Parameters<typeof done>[0]): void => {
       request.off('data', onData).off('end', onEnd).off('close', sender.refuseInput).resume();
       input.release(sender);
@@ -59,13 +59,13 @@ export class HttpExchange implements HttpRequest {
       refuseInput: (): void => finish('OVERLOADED'),
     };
     const onData = (chunk: Buffer): void => {
-      chunks.push(chunk);
+      body.bytes(chunk);
       sender.receivedBytes += chunk.length;
       const bytes = sender.receivedBytes;
       if (bytes > bytesMax) finish('TOO_LARGE');
       else if (bytes > SMALL_INPUT_BYTES && !input.hold(sender, bytes)) request.pause();
     };
-    const onEnd = (): void => finish(plainBytes(Buffer.concat(chunks)));
+    const onEnd = (): void => finish(body.view());
     request.on('data', onData).on('end', onEnd).on('close', sender.refuseInput);
   }
 

@@ -3,6 +3,9 @@
  *
  * A supervisor that gets no answer from `/healthz` ends the node. So a new connection is always accepted: at
  * the limit, the connection that has been idle for longest is closed.
+ *
+ * The requests of a connection are served one after the other, so pipelined writes keep their order, and the limit for connections
+ * also bounds the work under way.
  */
 import { createServer, type Server } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
@@ -18,6 +21,8 @@ import { HttpExchange, UnsentResponses } from './http-exchange.js';
 type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
 const BACKLOG = 1024;
+/** A connection with more unanswered requests is closed. */
+export const PIPELINED_MAX = 32;
 /** Enough for a request line and a few headers. */
 const LIMITS = {
   maxHeaderSize: 16 * 1024,
@@ -54,14 +59,21 @@ function listen(
   const asked = parseAddress(address);
   const connections = new Connections(connectionsMax);
   const unsent = new UnsentResponses(unsentBytesMax);
-  const callers = new WeakMap<Socket, Caller>();
+  const clients = new WeakMap<Socket, { readonly caller: Caller; openCount: number }>();
   const server = createServer(LIMITS, (request, response) => {
-    connections.beginRequest(request.socket);
-    response.once('close', () => connections.endRequest(request.socket));
-    const caller = callers.get(request.socket) ?? callerOf(request.socket);
-    callers.set(request.socket, caller);
-    const exchange = new HttpExchange(request, response, caller, { input, unsent });
-    handle(exchange, (answer) => exchange.answer(answer));
+    const { socket } = request;
+    const client = clients.get(socket) ?? { caller: callerOf(socket), openCount: 0 };
+    clients.set(socket, client);
+    const exchange = new HttpExchange(request, response, client.caller, { input, unsent });
+    if (++client.openCount > PIPELINED_MAX) return void socket.destroy();
+    connections.beginRequest(socket);
+    response.once('close', () => {
+      if (--client.openCount === 0) connections.endRequest(socket);
+    });
+    const serve = (): void => handle(exchange, (answer) => exchange.answer(answer));
+    // A response gets the socket when the one before it has been sent.
+    if (response.socket !== null) serve();
+    else response.once('socket', () => process.nextTick(serve));
   });
   const listener = protect === null ? server : listenerBefore(server, protect);
   listener.on('connection', (socket: Socket) => {

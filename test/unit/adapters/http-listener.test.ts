@@ -1,17 +1,21 @@
 /** The HTTP listener: answers, the limits of connections and of unread responses, and an address in use. */
 import { once } from 'node:events';
-import { request } from 'node:http';
-import { connect } from 'node:net';
+import { IncomingMessage, request, ServerResponse } from 'node:http';
+import { connect, Socket } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createHttpListeners } from '../../../src/adapters/http/http-listener.js';
+import { HttpExchange, UnsentResponses } from '../../../src/adapters/http/http-exchange.js';
+import { createHttpListeners, PIPELINED_MAX } from '../../../src/adapters/http/http-listener.js';
 import { formatAddress, parseAddress } from '../../../src/adapters/tcp/address.js';
 import { InputBudget, QuorateError } from '../../../src/base/index.js';
 import type { CloseListener } from '../../../src/ports/index.js';
+import { FakeCaller } from '../../support/access.js';
 
 const CONNECTIONS_MAX = 8;
 /** More than the buffers of a connection take. */
 const LARGE = new Uint8Array(32 * 1024 * 1024);
 const closers: CloseListener[] = [];
+/** What the handler has done in this test. */
+const steps: string[] = [];
 
 function listen(
   address = '127.0.0.1:0',
@@ -26,13 +30,16 @@ function listen(
       address,
       ({ path }, answer) => {
         const status = path === '/missing' ? 404 : 200;
-        setImmediate(() =>
+        steps.push(`begin ${path}`);
+        if (path === '/never') return;
+        setImmediate(() => {
+          steps.push(`answer ${path}`);
           answer({
             status,
             contentType: 'text/plain',
             body: path === '/large' ? LARGE : `you asked ${path} ü`,
-          }),
-        );
+          });
+        });
       },
       (error, bound, close) => {
         if (error === null) closers.push(close);
@@ -62,6 +69,7 @@ function ask(
 }
 
 afterEach(async () => {
+  steps.length = 0;
   for (const close of closers.splice(0)) await new Promise<void>((resolve) => close(resolve));
 });
 
@@ -103,6 +111,32 @@ describe('the HTTP page', () => {
     expect((await ask(bound, 'GET', '/healthz')).status).toBe(200);
     await expect.poll(() => closed).toHaveLength(1);
     for (const socket of silent) socket.destroy();
+  });
+
+  it('serves pipelined requests one after the other', async () => {
+    const client = connect(parseAddress((await listen()).bound));
+    client.write('GET /a HTTP/1.1\r\nHost: x\r\n\r\nGET /b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
+    expect((await client.toArray()).join('')).toMatch(/you asked \/a.*you asked \/b/s);
+    expect(steps).toEqual(['begin /a', 'answer /a', 'begin /b', 'answer /b']);
+  });
+
+  it('closes a connection with too many pipelined requests, and begins none that waited', async () => {
+    const client = connect(parseAddress((await listen()).bound)).on('error', () => undefined);
+    client.write('GET /never HTTP/1.1\r\nHost: x\r\n\r\n'.repeat(PIPELINED_MAX + 5));
+    await new Promise((resolve) => client.resume().on('close', resolve));
+    expect(steps).toEqual(['begin /never']);
+  });
+
+  it('keeps no chunk of a body, since a client can send millions of them', () => {
+    const message = new IncomingMessage(new Socket());
+    const deps = { input: new InputBudget(1024, () => undefined), unsent: new UnsentResponses(1024) };
+    const exchange = new HttpExchange(message, new ServerResponse(message), new FakeCaller('a:1'), deps);
+    let body: unknown;
+    exchange.readBody(10, (read) => (body = read));
+    const chunk = Buffer.alloc(1);
+    for (const byte of [1, 2, 3]) message.emit('data', chunk.fill(byte));
+    message.emit('end');
+    expect(body).toEqual(Uint8Array.of(1, 2, 3));
   });
 
   it('says which address is in use', async () => {
