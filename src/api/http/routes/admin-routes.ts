@@ -46,7 +46,11 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
   return allCalls().flatMap((call) => {
     const { method, action, request } = call;
     const right = deps.rightFor(method, { ...request.create(), action } as Request);
-    return right === null ? [] : [routeOf(call, right)];
+    if (right === null) return [];
+    const route = routeOf(call, right);
+    if (method !== 'logLevel') return [route];
+    // One call both reads the levels and changes them, and a GET must not change anything.
+    return [route, { ...routeOf(call, { ...right, isChange: true }), id: 'logLevelSet' }];
   });
 }
 

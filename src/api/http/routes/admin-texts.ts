@@ -27,7 +27,7 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   'slow-commands': 'List the slow commands of all nodes',
   status: "Read a node's own status, and its replicas",
   'top-keys': 'List the keys that are used most, and the largest ones',
-  'log-level': 'Read what a node logs, or change it for some time',
+  'log-level': 'Read what a node logs (GET), or change it for some time (POST)',
   'node-report': "Read a node's version, settings, metrics and last lines of log",
   profile: "Record a profile of a node's processor time or heap",
   'trace-client': "Record a client's commands for ten seconds, and fetch those since the last call",

@@ -8,6 +8,9 @@ import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
 import type { ApiExposure, HttpApiDeps } from '../../../../src/api/http/index.js';
 import { refusalOfClient, refusalOfHost, refusalOfOrigin } from '../../../../src/api/http/request-guard.js';
 import { readJson } from '../../../../src/api/http/request-values.js';
+import { adminRoutes } from '../../../../src/api/http/routes/admin-routes.js';
+import type { Caller } from '../../../../src/api/http/node-calls.js';
+import { rightFor } from '../../../../src/node/access/call-rights.js';
 import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.js';
 import { FakeCaller } from '../../../support/access.js';
 import { fakeHttpRequest } from '../../../support/clients/fake-http-request.js';
@@ -53,6 +56,22 @@ describe('the guard', () => {
       isServed,
     );
   });
+});
+
+it('G3 changes the levels of the log by POST, and not by GET', async () => {
+  const deps = { rightFor, timers: { soon: (run: () => void) => run() } } as unknown as HttpApiDeps;
+  const asked: unknown[] = [];
+  const control = (_method: string, request: object, reply: (...answer: unknown[]) => void): void => {
+    asked.push(request);
+    reply(null, { levels: [] });
+  };
+  const caller = { deps, session: { control: () => control } } as unknown as Caller;
+  const change = { node: 2, levels: ['raft=debug'], forMs: 1000 };
+  const [get, post] = adminRoutes(deps).filter(({ path }) => path === '/v1/admin/log-level');
+  expect([get?.method, post?.method]).toEqual(['GET', 'POST']);
+  await expect(get?.run(caller, change)).rejects.toThrow('a GET must not change anything');
+  await post?.run(caller, change);
+  expect(asked).toEqual([change]);
 });
 
 it('writes and reads Base64 as Node.js does', () => {
