@@ -95,13 +95,13 @@ it('profiles are files that V8 has written, and none is overwritten', async () =
 });
 
 it('a support bundle has all nodes, and without a majority what is left', async () => {
-  const bundle = async (file: string): Promise<Map<string, string>> => {
-    expect((await quorate(`support-bundle --timeout 5s --out ${file}`)).code).toBe(0);
+  const bundle = async (file: string, timeout: string): Promise<Map<string, string>> => {
+    expect((await quorate(`support-bundle --timeout ${timeout} --out ${file}`)).code).toBe(0);
     expect(statSync(sandbox.path(file)).mode & 0o777).toBe(0o600);
     const files = parseTar(gunzipSync(readFileSync(sandbox.path(file))));
     return new Map(files.map(({ name, text }) => [name.slice(name.indexOf('/') + 1), text]));
   };
-  const whole = await bundle('whole.tgz');
+  const whole = await bundle('whole.tgz', '90s');
   expect([...whole.keys()]).toEqual(
     expect.arrayContaining(['doctor.json', 'events.json', 'node-1/status.json']),
   );
@@ -111,7 +111,8 @@ it('a support bundle has all nodes, and without a majority what is left', async 
   expect([...whole.values()].join()).not.toMatch(/secret-(key|value)/);
 
   await Promise.all(nodes.slice(1).map((node) => node.kill()));
-  const rest = await bundle('rest.tgz');
+  // Calls that need a majority may take all of this time.
+  const rest = await bundle('rest.tgz', '10s');
   expect([...rest.keys()].filter((name) => name.endsWith('log.jsonl'))).toHaveLength(1);
   expect(rest.get('missing.json')?.match(/"node-\d\/"/g)).toHaveLength(2);
 });

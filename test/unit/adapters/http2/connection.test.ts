@@ -316,7 +316,8 @@ describe('a hostile client', () => {
       });
       const peer = await new Peer().send(...cut(prng, Buffer.concat(frames), 9000));
       if (peer.trailer(3) === '0') answeredCount++;
-      await new Promise((resolve) => peer.socket.destroy().once('close', resolve));
+      // The server closes a failed connection by itself after a second.
+      if (!peer.socket.closed) await new Promise((resolve) => peer.socket.destroy().once('close', resolve));
       expect([round, peer.closedCount, peer.budget.bytes]).toEqual([round, peer.calls.length, 0]);
     }
     expect(answeredCount).toBeGreaterThan(60);
