@@ -30,6 +30,7 @@ export async function followSource(run: CommandRun, deps: FollowDeps, options: F
   const stateFile = new StateFile(
     options.mode === 'merge' ? null : (options.stateFile ?? byDefault),
     line.note,
+    options.choice,
   );
   const claim = new Claim(run, bulk, {
     ...options,

@@ -1,11 +1,14 @@
 /**
- * The file in which a follower keeps its position. It only saves work: without it, or with one that is damaged or of another writer,
+ * The file in which a follower keeps its position. It only saves work: without it, or with one that is damaged or of another writer or database,
  * the follower copies everything anew.
  *
- *   { "version": 1, "writer": token in the target's setting readOnly, "position": as the source defines it, or null }
+ *   { "version": 1, "writer": token in the target's setting readOnly, "position": as the source defines it, or null,
+ *     "choice": { "from": database, "to": database }, only if one database is copied }
  */
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+
+import type { DatabaseChoice } from '../target.js';
 
 const VERSION = 1;
 
@@ -16,6 +19,7 @@ export class StateFile {
   constructor(
     readonly file: string | null,
     private readonly warn: (line: string) => void,
+    private readonly choice: DatabaseChoice | null = null,
   ) {}
 
   get exists(): boolean {
@@ -26,7 +30,10 @@ export class StateFile {
   positionOf(writer: number): unknown {
     try {
       const state = JSON.parse(readFileSync(this.file ?? '', 'utf8')) as Record<string, unknown>;
-      return state['version'] === VERSION && state['writer'] === writer ? state['position'] : null;
+      const isSameCopy = JSON.stringify(state['choice'] ?? null) === JSON.stringify(this.choice);
+      return state['version'] === VERSION && state['writer'] === writer && isSameCopy
+        ? state['position']
+        : null;
     } catch {
       return null;
     }
@@ -38,7 +45,7 @@ export class StateFile {
       mkdirSync(path.dirname(this.file), { recursive: true });
       writeFileSync(
         `${this.file}.${process.pid}`,
-        `${JSON.stringify({ version: VERSION, writer, position })}\n`,
+        `${JSON.stringify({ version: VERSION, writer, position, choice: this.choice ?? undefined })}\n`,
       );
       renameSync(`${this.file}.${process.pid}`, this.file);
     } catch (error) {

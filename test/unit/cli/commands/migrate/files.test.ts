@@ -166,6 +166,16 @@ it("a follower's position is written as in its golden sample, and counts only fo
   expect(found).toEqual([GOLDEN.position, position, null]);
 });
 
+it('a position is of no use to a follower that copies other databases', () => {
+  const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-state-'));
+  const fileOf = (choice: { from: number; to: number } | null): StateFile =>
+    new StateFile(path.join(folder, 'state'), expect.unreachable, choice);
+  fileOf({ from: 3, to: 0 }).store(7, 'here');
+  const found = [{ from: 3, to: 0 }, { from: 3, to: 3 }, null].map((choice) => fileOf(choice).positionOf(7));
+  rmSync(folder, { recursive: true });
+  expect(found).toEqual(['here', null, null]);
+});
+
 describe('without asking a cluster', () => {
   const run = (line: string) =>
     runCommand(line.split(' '), new FakeCluster(() => expect.unreachable('no cluster is asked')));
