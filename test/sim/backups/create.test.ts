@@ -128,6 +128,26 @@ test('a schedule keeps its number of backups, and goes on after a failure', asyn
   expect(await states(world)).toEqual(['complete', 'complete']);
 });
 
+test('--keep leaves the backup alone that another cluster is still writing', async () => {
+  const world = new BackupWorld(1, 12, undefined, { nodes: 1 });
+  const { store } = world;
+  const other = new BackupWorld(1, 13, store, { nodes: 1 });
+  await other.json(CREATE);
+  other.run(1_000);
+  await other.json(CREATE);
+  const name = store.find('manifest.json');
+  const manifest = store.files.get(name) ?? new Uint8Array();
+  store.files.delete(name);
+  const abandoned = '2020-01-01T00-00-00.000Z/meta';
+  store.files.set(abandoned, new Uint8Array(1));
+  world.run(other.loop.now() + 10_000);
+  await world.json(CREATE);
+  world.run(1_000);
+  await world.json(`${CREATE} --keep 1`);
+  store.files.set(name, manifest);
+  expect([await states(world), store.files.size]).toEqual([['complete', 'complete', 'complete'], 9]);
+});
+
 test('the rate is held, and progress is shown', async () => {
   const world = new BackupWorld(2, 6);
   world.fill('key:', 300, 1000);

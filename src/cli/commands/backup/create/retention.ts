@@ -1,6 +1,9 @@
 /** `--keep`: removes old backups. Manifests go first, so no backup is ever there with only some of its files. */
-import { backupIdOf, filesOf, manifestName, namesIn, type Manifest } from '../format/manifest.js';
+import { backupIdAt, backupIdOf, filesOf, manifestName, namesIn, type Manifest } from '../format/manifest.js';
 import { missingFiles, type Target } from '../format/target.js';
+
+/** Where clusters share a target, a younger backup without a manifest may be one that another cluster is still writing. */
+const WRITING_MS_MAX = 24 * 3_600_000;
 
 export interface Removal {
   /** Ids of the backups that are gone. */
@@ -26,8 +29,12 @@ export async function removeOldBackups(target: Target, newest: Manifest, keep: n
   const needed = namesIn(manifests.filter((each) => !old.includes(each)));
   const oldManifests = new Set(old.map(({ id }) => manifestName(id)));
   for (const name of oldManifests) await target.remove(name);
+  const ofOld = namesIn(old);
+  const firstWriting =
+    own.length < manifests.length ? backupIdAt(newest.beganMs - WRITING_MS_MAX) : firstKept;
   for (const name of sizes.keys()) {
-    const isOld = (backupIdOf(name) ?? '') < firstKept;
+    const id = backupIdOf(name) ?? '';
+    const isOld = id < firstKept && (ofOld.has(name) || id < firstWriting);
     if (isOld && !needed.has(name) && !oldManifests.has(name)) await target.remove(name);
   }
   return { removed: old.map(({ id }) => id), problem: null };
