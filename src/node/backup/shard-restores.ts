@@ -75,9 +75,9 @@ export class ShardRestores {
     const needsRestore = action !== 'count' || request.restore !== '';
     if (needsRestore && restore?.id !== request.restore)
       return reply({ code: 'STALE_MAP', message: `node ${host.nodeId} does not know this restore` }, null);
-    if (action === 'count') {
+    if (action === 'count' || action === 'count_lasting') {
       return catchUp(replica, timers, (failure) =>
-        reply(failure, failure === null ? { keys: replica.machine.figures?.().items ?? 0 } : null),
+        reply(failure, failure === null ? { keys: countKeys(replica, action === 'count') } : null),
       );
     }
     const refusal = writeRefusal();
@@ -118,6 +118,14 @@ export class ShardRestores {
     this.upload = null;
     return upload.records.view();
   }
+}
+
+function countKeys({ machine }: Replica, withExpiring: boolean): number {
+  const databases = machine.databaseFigures?.() ?? [];
+  return databases.reduce(
+    (sum, { items, expiringItems }) => sum + items - (withExpiring ? 0 : expiringItems),
+    0,
+  );
 }
 
 function clear(replica: Replica, reply: Reply): void {

@@ -135,8 +135,11 @@ export const BACKUP_CALLS = {
   /** To the leader of a shard. `keys` of the answer: how many it has (`count`), or how many were written. */
   restoreShard: {
     request: message({
-      /** `add` leaves keys that exist as they are, `put` replaces them, and `clear` removes all. */
-      action: [1, enumOf({ count: 1, add: 2, put: 3, clear: 4 })],
+      /**
+       * `add` leaves keys that exist as they are, `put` replaces them, and `clear` removes all. `count_lasting` is `count` for the
+       * keys without an expiry.
+       */
+      action: [1, enumOf({ count: 1, add: 2, put: 3, clear: 4, count_lasting: 5 })],
       shard: [2, GROUP_ID],
       /** The id of the restore. `count` needs none. */
       restore: [3, STRING],

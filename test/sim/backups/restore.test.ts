@@ -230,6 +230,38 @@ test('H7 a cluster that is too small stays closed, whether it refuses keys or ev
   expect(copy.contents(keys)).toBe(contents);
 });
 
+test('H7 keys with an expiry do not make up for evicted ones, and a rule that gives keys an expiry is no loss', async () => {
+  const source = new BackupWorld(1, 6, undefined, { nodes: 1 });
+  source.ask(...Array.from({ length: 1500 }, (_, i) => ['SET', `short:${i}`, 'v', 'EX', '100000']));
+  source.fill('key:', 1500);
+  await source.json('backup create backups');
+  const copy = new BackupWorld(1, 7, source.store, { nodes: 1 });
+  for (const setting of ['memory.maxItems 2500', 'eviction.policy lru'])
+    await copy.json(`config set ${setting} --yes`);
+  copy.run(5_000);
+  expect((await copy.quorate(RESTORE)).err).toMatch(
+    /has 1500 keys without an expiry, and the cluster has kept only/,
+  );
+  await copy.json('config reset memory.maxItems');
+  await copy.json("rules set 'key:*' --ttl 1h --yes");
+  copy.run(5_000);
+  await copy.json(RESTORE);
+  expect([copy.number('DBSIZE'), copy.number('TTL', 'key:1') > 0]).toEqual([3000, true]);
+});
+
+test('a newer backup of another cluster in the target is not taken unnoticed', async () => {
+  const { source, store, copy } = await backedUp(5, 10, 1, 1);
+  const other = new BackupWorld(1, 8, store, { nodes: 1 });
+  other.run(source.loop.now() + 60_000);
+  other.fill('key:', 3, 20);
+  const { id } = await other.json<{ id: string }>('backup create backups');
+  const into = `${RESTORE} --into old:`;
+  const { code, err } = await source.quorate(into);
+  expect([code, err, source.number('DBSIZE')]).toEqual([3, expect.stringContaining('not of this one'), 5]);
+  expect(await source.json(`${into} --backup ${id}`)).toMatchObject({ keys: 3 });
+  expect((await copy.quorate(RESTORE)).err).toContain('also backups of other clusters');
+});
+
 test('keys of the cold tier are in a backup, and a restore needs no more memory than they had', async () => {
   const source = new BackupWorld(1, 5, undefined, { nodes: 1 });
   const copy = new BackupWorld(2, 6, source.store, { nodes: 1 });

@@ -76,10 +76,14 @@ export async function clusterTimeMs(calls: ClusterCalls): Promise<number> {
 }
 
 /** The keys in all shards. With the id of a restore, each leader counts only once it knows that restore. */
-export async function countKeys(calls: ClusterCalls, restore = ''): Promise<number> {
+export async function countKeys(
+  calls: ClusterCalls,
+  restore = '',
+  action: 'count' | 'count_lasting' = 'count',
+): Promise<number> {
   let sum = 0;
   for (const { id: shard } of calls.shards) {
-    const request = { action: 'count', shard, restore, records: EMPTY_BYTES, piece: null } as const;
+    const request = { action, shard, restore, records: EMPTY_BYTES, piece: null } as const;
     sum += (await calls.askLeader(shard, 'restoreShard', request)).keys;
   }
   return sum;

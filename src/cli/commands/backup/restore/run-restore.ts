@@ -18,7 +18,7 @@ import { Pace } from '../pace.js';
 import { BatchWriter } from './batch-writer.js';
 import { KeySelection, type SelectionOptions } from './key-selection.js';
 import { clearShards, clusterTimeMs, countKeys, RestoreRecord } from './restore-record.js';
-import { planSettings, tierRules, writeSettings, type SettingsPlan } from './restore-settings.js';
+import { hasTtlRule, planSettings, tierRules, writeSettings, type SettingsPlan } from './restore-settings.js';
 
 /** Progress is recorded at most this often, since all nodes are told of it. */
 const RECORD_MS = 1000;
@@ -86,6 +86,7 @@ async function prepare(run: CommandRun, name: string, options: RestoreOptions): 
   if (former !== null && (id !== former.backup || optionWords(options) !== former.options))
     throw new QuorateError('REFUSED', describeRestore(former), { next: waysOn(former) });
   const manifest = chooseManifest(target, catalogue, id, (line) => run.printNote(line));
+  if (id === undefined) requireOneSource(calls, catalogue.manifests, manifest, options);
   const key = keyFor(manifest, secret);
   const [missing] = missingFiles(filesOf(manifest), catalogue.sizes);
   if (missing !== undefined) throw missing;
@@ -106,6 +107,25 @@ async function prepare(run: CommandRun, name: string, options: RestoreOptions): 
     settings,
     users,
   };
+}
+
+/** Several clusters may share a target. Then the newest backup there need not be the one that the user means. */
+function requireOneSource(
+  { cluster, run }: ClusterCalls,
+  manifests: readonly Manifest[],
+  newest: Manifest,
+  { into }: RestoreOptions,
+): void {
+  const others = manifests.filter(({ clusterId }) => clusterId !== newest.clusterId);
+  const own = others.findLast(({ clusterId }) => clusterId === cluster.clusterId);
+  const what = `the newest backup, ${newest.id}, is of cluster ${newest.clusterId}`;
+  if (own !== undefined && into !== undefined) {
+    throw new QuorateError('REFUSED', `${what}, and not of this one: nothing was restored`, {
+      next: `name the backup with --backup ID; the newest of this cluster is ${own.id}`,
+    });
+  }
+  if (others.length > 0)
+    run.printNote(`${what}; there are also backups of other clusters, which --backup ID chooses`);
 }
 
 function requireWritable({ cluster }: ClusterCalls): void {
@@ -248,7 +268,9 @@ async function select(
 /** Keys may have been evicted, or lost with a shard that was recovered. Then the next run writes all of them again. */
 async function checkCount(calls: ClusterCalls, record: RestoreRecord): Promise<void> {
   const { id, lastingKeys } = record.state;
-  const keys = await countKeys(calls, id);
+  // Keys with an expiry must not make up for lost ones. They have to count only where a rule has given keys their expiry.
+  let keys = await countKeys(calls, id, 'count_lasting');
+  if (keys < lastingKeys && (await hasTtlRule(calls))) keys = await countKeys(calls, id);
   if (keys >= lastingKeys) return;
   await record.update({ shardsDone: 0, lastingKeys: 0 });
   const what = `the backup has ${count(lastingKeys, 'key')} without an expiry, and the cluster has kept only ${keys}`;
