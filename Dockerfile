@@ -4,11 +4,14 @@ WORKDIR /quorate
 COPY package.json package-lock.json ./
 RUN npm ci
 COPY tsconfig.json tsconfig.build.json ./
-COPY scripts/build.mjs scripts/
+COPY scripts/build.mjs scripts/own-ports.ts scripts/
+COPY scripts/bench/processes/parse-metrics.ts scripts/bench/processes/
 COPY scripts/packages scripts/packages
 COPY scripts/dependencies scripts/dependencies
 COPY src src
 COPY console console
+COPY test/chaos test/chaos
+COPY test/support test/support
 RUN node scripts/build.mjs && npm run sbom && npm prune --omit=dev
 
 FROM node:20-bookworm-slim
@@ -17,6 +20,7 @@ WORKDIR /quorate
 COPY --from=build /quorate/package.json ./
 COPY --from=build /quorate/node_modules node_modules
 COPY --from=build /quorate/dist/bin dist/bin
+COPY --from=build /quorate/dist/chaos dist/chaos
 COPY --from=build /quorate/dist/console dist/console
 COPY --from=build /quorate/dist/sbom.cdx.json dist/
 COPY proto proto

@@ -1,7 +1,8 @@
 /**
  * Builds dist/ from src/. `dist/src` has a file for each module, for the SDK and for debugging. `dist/bin` is the program, with
  * its modules joined into a few files, since Node.js needs about a millisecond to load each file. `dist/entries` has what users
- * import as `quorate/NAME`. `dist/console` is the web console. packages/build.mjs adds what only the packed packages need.
+ * import as `quorate/NAME`. `dist/console` is the web console. `dist/chaos` is the harness of `quorate chaos`.
+ * packages/build.mjs adds what only the packed packages need.
  *
  * The types are not checked here, so that a build is fast: `npm run typecheck` and `npm test` do that. With `--if-needed` it
  * builds only if a source file is newer than the last build.
@@ -32,6 +33,8 @@ const stamp = path.join(root, 'dist', '.built');
 const inputs = [
   'src',
   'console',
+  'test/chaos',
+  'test/support',
   'scripts/packages/entries.mjs',
   'package.json',
   'tsconfig.json',
@@ -122,6 +125,22 @@ function buildConsole(folder) {
   writeFileSync(path.join(folder, 'LICENSES'), licencesOf(Object.keys(metafile.inputs)));
 }
 
+/** The chaos harness, and the module that it has its nodes load first. Neither is a part of the program. */
+function buildChaos(folder) {
+  buildSync({
+    absWorkingDir: root,
+    entryPoints: { harness: 'test/chaos/command.ts', preload: 'test/chaos/preload/main.ts' },
+    outdir: folder,
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+    target: 'node20',
+    packages: 'external', // all are dependencies of the package
+    logLevel: 'warning',
+  });
+  copyFileSync(path.join(root, 'test/chaos/report/timeline.html'), path.join(folder, 'timeline.html'));
+}
+
 function build() {
   const startedMs = performance.now();
   const startedAt = new Date();
@@ -133,12 +152,13 @@ function build() {
     joinModules(path.join(beside, 'src', 'quorate.js'), path.join(beside, 'bin'));
     writeEntries(path.join(beside, 'entries'));
     buildConsole(path.join(beside, 'console'));
+    buildChaos(path.join(beside, 'chaos'));
     rmSync(stamp, { force: true });
     rmSync(path.join(root, 'dist', 'cjs'), { recursive: true, force: true }); // it was made from the last build
     for (const folder of [
       modules,
       programFolder,
-      ...['entries', 'console'].map((name) => path.join(root, 'dist', name)),
+      ...['entries', 'console', 'chaos'].map((name) => path.join(root, 'dist', name)),
     ]) {
       rmSync(folder, { recursive: true, force: true });
       renameSync(path.join(beside, path.basename(folder)), folder);

@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 import { ttyOfProcess, runCommandLine, defaultEndpoints } from './cli/index.js';
 import type { Certificates } from './adapters/index.js';
+import type { ChaosOutcome, ChaosRequest } from './cli/index.js';
 import type { ClientTlsOptions, ConnectOptions } from './client/index.js';
 import type { ControlClient } from './ports/index.js';
 
@@ -68,6 +69,10 @@ function contextsFile(): string | null {
   return folder ? path.join(folder, 'quorate', 'contexts.json') : null;
 }
 
+interface ChaosHarness {
+  runChaosCommand(request: ChaosRequest, program: string, access: Partial<ConnectOptions>): Promise<ChaosOutcome>;
+}
+
 const exitCode = await runCommandLine(process.argv.slice(2), {
   readVersion: async () => (await import('./base/index.js')).VERSION,
   control,
@@ -107,6 +112,11 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   recoverMeta: async (folder, isDry) => (await import('./roots/server.js')).recoverMetaIn(folder, isDry),
   loadCertificateMaker: () => import('./adapters/certificates/index.js'),
   loadBackupAdapters: () => import('./adapters/disk/backup/index.js'),
+  runChaos: async (request) => {
+    // The harness is built apart, so that none of it is in the program.
+    const harness = (await import(new URL('../chaos/harness.js', import.meta.url).href)) as ChaosHarness;
+    return harness.runChaosCommand(request, fileURLToPath(import.meta.url), sdkOptions);
+  },
   self: [process.execPath, ...process.execArgv, fileURLToPath(import.meta.url)],
 });
 process.exit(exitCode);

@@ -46,6 +46,7 @@ export const COMMANDS: Readonly<Record<string, Row>> = {
   rules: ['limit memory, time to live and eviction by key prefix', () => import('./commands/config/rules-command.js')],
   backup: ['create, list and verify backups, in a folder or in S3', () => import('./commands/backup/backup-command.js')],
   restore: ['write a backup into a new cluster, or one prefix into a running one', () => import('./commands/backup/restore-command.js')],
+  chaos: ['damage a cluster under load, and check that it keeps its promises', () => import('./commands/cluster/chaos.js')],
   upgrade: ['show and raise the cluster version', () => import('./commands/upgrade/upgrade-command.js')],
   context: ['name clusters, so that commands need no addresses', () => import('./commands/context.js')],
   user: ['add, change and remove users, with their rights and quotas', () => import('./commands/security/user.js')],

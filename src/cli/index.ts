@@ -4,3 +4,4 @@ export { defaultEndpoints } from './default-endpoints.js';
 export { runCommandLine } from './program.js';
 export type { BackupStore, CliDeps, RecoveredMeta, ServerRequest, Tty } from './runtime/cli-deps.js';
 export { ttyOfProcess } from './runtime/tty.js';
+export type { ChaosOutcome, ChaosRequest } from './runtime/cli-deps.js';

@@ -223,6 +223,11 @@ export const CLUSTER_SETTINGS = {
     fallback: 'on',
     ...oneOf(['on', OFF]),
   },
+  'chaos.allowed': {
+    help: 'whether quorate chaos may put load on this cluster, and play faults in it',
+    fallback: OFF,
+    ...oneOf(['on', OFF]),
+  },
   'allow.resp': allowList("the listeners for Redis' protocol; NETWORK@PORT counts for one of them"),
   'allow.grpc': allowList('the gRPC listener'),
   'allow.http': allowList('the HTTP listener'),

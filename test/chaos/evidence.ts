@@ -9,8 +9,9 @@ import type { LastReads } from './clients/last-reads.js';
 import type { NearFindings } from './clients/near-clients.js';
 import type { ShardSlots } from './clients/pulse.js';
 import type { WorkloadName } from './clients/workloads.js';
-import type { FaultName, PlayedFault } from './faults.js';
+import type { FaultName } from './faults.js';
 import type { FeedFindings } from './feeds/feed-readers.js';
+import type { ReportedFault } from './report/reported-outages.js';
 import type { DiskContents } from './verdict/check-disks.js';
 
 export interface ChaosOptions {
@@ -40,7 +41,7 @@ export interface Evidence {
   /** What nodes evicted of that, as operations of the history (test/support/history/evictions.ts). */
   readonly evictions: readonly RecordedOperation[];
   readonly shards: readonly ShardSlots[];
-  readonly faults: readonly PlayedFault[];
+  readonly faults: readonly ReportedFault[];
   readonly watch: Pick<Watch, 'looks' | 'usage' | 'places'>;
   /** From the first request until everything was healed. */
   readonly durationMs: number;

@@ -24,7 +24,7 @@ export const HELP = `npm run chaos -- [options]
 Exit code 0 only if every check held.`;
 
 /** A run without faults: what the machine can do, to compare with. */
-const NONE = 'none';
+export const NONE = 'none';
 const USUAL_WORKLOADS = WORKLOADS.filter((name) => name !== 'feed');
 
 /** Wrong options; the message says which, and what there is. */
@@ -97,10 +97,10 @@ function parse(args: readonly string[]) {
   }
 }
 
-export function repeatLine(options: CommandLine['options']): string {
+export function repeatLine(options: CommandLine['options'], command = 'npm run chaos --'): string {
   const { nodes, seconds, seed, faults, workloads, evicts, bug } = options;
   return (
-    `npm run chaos -- --nodes ${nodes} --minutes ${seconds / 60} --seed ${seed} ` +
+    `${command} --nodes ${nodes} --minutes ${seconds / 60} --seed ${seed} ` +
     `--faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}` +
     (evicts ? ' --evict' : '') +
     (options.hasTier === true ? ' --tier' : '') +
@@ -109,7 +109,7 @@ export function repeatLine(options: CommandLine['options']): string {
   );
 }
 
-function listOf<T extends string>(
+export function listOf<T extends string>(
   text: string | undefined,
   known: readonly T[],
   flag: string,
@@ -125,14 +125,14 @@ function nameOf<T extends string>(word: string, known: readonly T[], flag: strin
   throw new UsageError(`--${flag}: there is no "${word}": there are ${known.join(', ')}`);
 }
 
-function numberOf(text: string, min: number, max: number, flag: string): number {
+export function numberOf(text: string, min: number, max: number, flag: string): number {
   const value = Number(text);
   if (text.trim() === '' || !(value >= min && value <= max))
     throw new UsageError(`--${flag}: expected a number from ${min} to ${max}, not "${text}"`);
   return value;
 }
 
-function wholeOf(text: string, min: number, max: number, flag: string): number {
+export function wholeOf(text: string, min: number, max: number, flag: string): number {
   const value = numberOf(text, min, max, flag);
   if (!Number.isInteger(value)) throw new UsageError(`--${flag}: expected a whole number, not "${text}"`);
   return value;

@@ -50,7 +50,7 @@ const NEAR_READERS = 2;
 const ZOMBIE_MS = 10_000;
 /** Between two faults, at most. */
 const FAULT_MS_MAX = 3_000;
-const OPERATIONS_MAX = 5_000_000;
+export const OPERATIONS_MAX = 5_000_000;
 /** A cluster that began no plan for so long has come to rest: what was moved away is gone, too. */
 const REST_MS = 10_000;
 const REST_MS_MAX = 180_000;
@@ -199,7 +199,7 @@ async function connected(options: ConnectOptions): Promise<CacheClient> {
   return sdk as unknown as CacheClient;
 }
 
-function workersOf(floor: Floor, prng: Prng, options: ChaosOptions): readonly Worker[] {
+export function workersOf(floor: Floor, prng: Prng, options: ChaosOptions): readonly Worker[] {
   const workloads = clientWorkloads(options.workloads);
   const duty = usualDuty(workloads);
   const ofSdk = sdkDuty(workloads);

@@ -55,9 +55,31 @@ export interface CliDeps {
   /** What makes certificates. */
   loadCertificateMaker(): Promise<CertificateMaker>;
   loadBackupAdapters(): Promise<BackupAdapters>;
+  /** Loads the chaos harness and runs it, with the certificates and the login of `control`. */
+  runChaos(request: ChaosRequest): Promise<ChaosOutcome>;
   /** Command and leading arguments that run this program again. */
   readonly self: readonly [string, ...string[]];
 }
+
+/** The options of `quorate chaos`, as they were typed. The harness checks them. */
+export type ChaosFlags = Readonly<
+  Partial<Record<'nodes' | 'minutes' | 'seed' | 'faults' | 'workload' | 'report', string> & Record<'tier' | 'secure', boolean>>
+>;
+
+export interface ChaosRequest {
+  readonly flags: ChaosFlags;
+  /** The gRPC addresses of all nodes of a marked cluster; null: the harness starts a cluster. */
+  readonly endpoints: readonly string[] | null;
+  /** How the line begins that repeats the run. */
+  readonly command: string;
+  /** Gets the lines of the summary. */
+  readonly print: (line: string) => void;
+}
+
+export type ChaosOutcome =
+  | { readonly kind: 'judged'; readonly result: { readonly passed: boolean } }
+  | { readonly kind: 'usage' | 'failed'; readonly problem: string }
+  | { readonly kind: 'interrupted' };
 
 /** Files in PEM. */
 export interface TlsFiles {

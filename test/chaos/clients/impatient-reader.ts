@@ -6,9 +6,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../../src/base/index.js';
-import type { RespClient } from '../../support/clients/resp-client.js';
 import { pulseKey, PULSE_MS } from './pulse.js';
-import { record, type Floor } from './workers.js';
+import { record, type Floor, type RespConnection } from './workers.js';
 import type { Answer } from './workloads.js';
 
 /** Each time. */
@@ -16,7 +15,7 @@ const READS = 4;
 const FAILED: Answer = { status: 'fail', output: null };
 
 export class ImpatientReader {
-  private connection: RespClient | null = null;
+  private connection: RespConnection | null = null;
 
   constructor(
     private readonly floor: Floor,
@@ -37,7 +36,7 @@ export class ImpatientReader {
     this.connection?.close();
   }
 
-  private async read(connection: RespClient, key: string): Promise<void> {
+  private async read(connection: RespConnection, key: string): Promise<void> {
     await record(this.floor, this.floor.history.freshClient(), { op: 'get', key }, async () => {
       const reply = await connection.call('GET', key).catch(() => undefined);
       if (reply === undefined && this.connection === connection) this.connection = null;

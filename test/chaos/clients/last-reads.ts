@@ -16,7 +16,7 @@ export interface LastReads {
   readonly found: ReadonlyMap<string, string>;
 }
 
-export async function readLastly(floor: Floor): Promise<LastReads> {
+export async function readLastly(floor: Floor, listMembers = list): Promise<LastReads> {
   const added = new Map<string, HistoryStatus>();
   const others = new Set<string>();
   for (const { asked, status } of floor.history.operations) {
@@ -24,7 +24,7 @@ export async function readLastly(floor: Floor): Promise<LastReads> {
     else others.add(asked.key);
   }
   await read(floor, [...others]);
-  const listed = await list(floor);
+  const listed = await listMembers(floor);
   return { added, found: await read(floor, [...new Set([...added.keys(), ...listed])]) };
 }
 

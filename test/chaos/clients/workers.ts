@@ -19,12 +19,14 @@ const PAUSE_MS_MAX = 50;
 /** Many that try again at once keep nodes that start from getting ready. */
 const AFTER_FAILURE_MS = 300;
 
+export type RespConnection = Pick<RespClient, 'call' | 'close'>;
+
 /** What all clients of a run share. */
 export interface Floor {
   readonly history: History;
   /** RESP addresses of all nodes. */
   readonly addresses: () => readonly string[];
-  readonly connectResp: (address: string) => Promise<RespClient>;
+  readonly connectResp: (address: string) => Promise<RespConnection>;
   readonly sdk: CacheClient;
   /** Since the start of the run. */
   readonly nowNs: () => number;
@@ -152,7 +154,7 @@ const SCRIPT_CHANCE = 0.15;
 
 /** Over Redis' protocol, at one node until that is lost. */
 export class RespWorker extends Worker {
-  private connection: RespClient | null = null;
+  private connection: RespConnection | null = null;
 
   protected async ask(asked: Asked): Promise<Answer> {
     try {
@@ -188,7 +190,7 @@ export class RespWorker extends Worker {
 }
 
 /** Sends the request; the reply to a transaction is an array with those for both keys of the pair. */
-function callFor(connection: RespClient, asked: Asked, isScript: boolean): Promise<Reply> {
+function callFor(connection: RespConnection, asked: Asked, isScript: boolean): Promise<Reply> {
   if (workloadOf(asked.key) !== 'transaction') {
     const words = wordsOf(asked);
     return connection.call(...(isScript ? asScript(asked.op, words) : words));

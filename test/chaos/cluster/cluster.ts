@@ -1,4 +1,6 @@
 /** The cluster that a chaos run hurts: real server processes of the built package, each behind our proxies (links.ts). */
+import { copyFileSync } from 'node:fs';
+import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../../src/base/index.js';
@@ -23,7 +25,6 @@ import { flipBit, oldEnoughLogs } from './bit-flips.js';
 import { ChaosNode } from './chaos-node.js';
 import { cutPower } from './durable-notes.js';
 import { Links, PROXY_HOST } from './links.js';
-import { bundlePreload } from '../preload/bundle.js';
 import { findZombies } from '../verdict/check-zombies.js';
 
 const SHARDS = 16;
@@ -86,7 +87,8 @@ export class ChaosCluster {
     server: ServerKind,
   ): Promise<ChaosCluster> {
     const cluster = new ChaosCluster(sandbox, note, server);
-    bundlePreload(cluster.preload);
+    // A copy, since a build during the run replaces dist/.
+    copyFileSync(path.join(sandbox.program, '../../chaos/preload.js'), cluster.preload);
     // Node ids go by address, hence by port, among nodes that found a cluster together.
     const ports = (await nodePorts(size)).sort((a, b) => a.grpc - b.grpc);
     for (const [i, own] of ports.entries()) {

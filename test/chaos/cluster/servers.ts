@@ -1,5 +1,5 @@
 /** What the servers of a chaos run are: which build, with how much memory, and how they answer linearizable reads. */
-import { PROGRAM, type Sandbox } from '../../support/processes/process-cluster.js';
+import type { Sandbox } from '../../support/processes/process-cluster.js';
 import { makeEditedBuild } from '../../support/processes/edited-build.js';
 import { PLANTED_BUGS } from '../bugs/planted-bugs.js';
 import type { ClusterAccess } from './access.js';
@@ -37,5 +37,5 @@ function programFor(sandbox: Sandbox, { workloads, bug, evicts }: Chosen): strin
   const edits = [...(bug === null ? [] : PLANTED_BUGS[bug].edits), ...(evicts ? [TELL_EVICTIONS] : [])];
   const folder = sandbox.path('edited-build');
   if (workloads.includes('feed')) return makeFeedBuild(folder, ...edits);
-  return edits.length === 0 ? PROGRAM : makeEditedBuild(folder, ...edits);
+  return edits.length === 0 ? sandbox.program : makeEditedBuild(folder, ...edits);
 }

@@ -1,6 +1,7 @@
 /** A build whose server processes have the door of feed-door.ts: what is built, and one line more. */
+import { createRequire } from 'node:module';
 import path from 'node:path';
-import { buildSync } from 'esbuild';
+import type * as Esbuild from 'esbuild';
 
 import { makeEditedBuild, type Edit } from '../../support/processes/edited-build.js';
 
@@ -11,6 +12,8 @@ const DOOR = "void import('../feed-door.js').then((door) => door.openFeedDoor(no
 export function makeFeedBuild(folder: string, ...more: readonly Edit[]): string {
   const door: Edit = { file: 'roots/server.js', from: NODE, to: `${NODE}\n    ${DOOR}` };
   const program = makeEditedBuild(folder, door, ...more);
+  // Loaded here, since an installed package has the harness but not esbuild.
+  const { buildSync } = createRequire(import.meta.url)('esbuild') as typeof Esbuild;
   buildSync({
     entryPoints: [path.resolve('test/chaos/feeds/feed-door.ts')],
     outfile: path.join(path.dirname(program), 'feed-door.js'),

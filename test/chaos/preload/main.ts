@@ -1,7 +1,7 @@
 /**
  * What the harness has each server load before its first line (`node --import`): the process sees its disk and its wall
  * clock through this module from then on, as well or as ailing as the harness says
- * (docs/decisions/0020-hurting-a-shipped-server.md). The package itself knows nothing of it.
+ * (docs/decisions/0020-hurting-a-shipped-server.md). The server itself knows nothing of it.
  */
 import fs from 'node:fs';
 import { createRequire } from 'node:module';

@@ -10,7 +10,7 @@ import { secondsOf, type Second } from './seconds.js';
 import { homesOf, plansOf, reignsOf, type PlanSpan } from './story.js';
 
 /** Faults that leave every node at work: they move replicas, or slow all of them alike. Any other one hurts its node. */
-const HURTS_NO_NODE: readonly string[] = ['migrate', 'membership', 'slow-net'];
+const HURTS_NO_NODE: readonly string[] = ['migrate', 'membership', 'slow-net', 'transfer', 'checkpoint', 'disconnect'];
 
 /** Nodes go by their places, from 1 on: one that was replaced has the place of the one before. */
 export interface Report {
@@ -21,6 +21,8 @@ export interface Report {
   readonly hurtMs: number;
   readonly repeat: string;
   readonly checks: readonly Check[];
+  /** What this run could not check or play, and why. */
+  readonly unchecked?: readonly string[];
   readonly seconds: readonly Second[];
   readonly faults: readonly ReportedFault[];
   readonly shards: readonly ShardReport[];

@@ -32,6 +32,7 @@ export function summaryOf(report: Report): string[] {
         ? [`  ok    ${name}: ${holds}`]
         : problems.map((problem) => `  FAIL  ${name}: ${problem.split('\n')[0]}`),
     ),
+    ...(report.unchecked ?? []).map((line) => `  not   ${line}`),
     '',
     `repeat: ${report.repeat}`,
   ];

@@ -18,8 +18,8 @@ const NEAR_HITS_MIN = 10;
 const WATCH_EVENTS_MIN = 1;
 
 export interface WatchedCounts {
-  /** Those that relied on the watch. */
-  readonly nearHits: number;
+  /** Those that relied on the watch; null: the run has no near caches. */
+  readonly nearHits: number | null;
   /** Without `resync`. */
   readonly events: number;
 }
@@ -57,7 +57,7 @@ export function checkEnough(
   const problems = [...rates]
     .filter(([name, rate]) => rate < (name === 'large' ? LARGE_SHARE_MIN : SHARE_MIN))
     .map(([name, rate]) => `only ${rate.toFixed(1)} operations a second of "${name}" were acknowledged`);
-  if (nearHits < (NEAR_HITS_MIN * durationMs) / 1000)
+  if (nearHits !== null && nearHits < (NEAR_HITS_MIN * durationMs) / 1000)
     problems.push(`only ${nearHits} near hits relied on the watch`);
   if (events < (WATCH_EVENTS_MIN * durationMs) / 1000) problems.push(`the watch told only ${events} changes`);
   if (perSecond < PER_SECOND_MIN)

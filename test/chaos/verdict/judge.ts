@@ -44,6 +44,32 @@ export function judge(run: Evidence): Check[] {
   return checks;
 }
 
+export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
+  "disks, memory, handles: they need the nodes' folders and processes",
+  "near: tags of near caches are kept outside the run's key prefix",
+  'backups, tier, evictions, feeds: they need a cluster that is set up for them',
+];
+
+/** The clocks of other machines may differ, and the user may be changing them. */
+const OUTSIDE_EXPIRY = { ...expiryBounds([]), earlyMs: (): number => 1_000 };
+
+/** The checks that can be made of a cluster that somebody else runs. */
+export function judgeFromOutside(run: Evidence): Check[] {
+  const { history, durationMs, lastReads, zombies, differences, cluster, options } = run;
+  const counts = { ...watchedCounts(run), nearHits: null };
+  const checks = [
+    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, counts),
+    checkKeys(history, OUTSIDE_EXPIRY),
+  ];
+  if (run.keyWatch !== null) checks.push(checkWatch(run.keyWatch));
+  if (lastReads !== null && options.workloads.includes('set')) checks.push(checkSets(lastReads.added, lastReads.found));
+  if (zombies !== null) checks.push(checkZombies(zombies));
+  if (differences !== null) checks.push(checkReplicas(differences));
+  if (cluster !== null) checks.push(checkPlans(cluster.plans));
+  const holds = `all ${run.faults.length} faults ended, and the run's keys are deleted`;
+  return [...checks, { ...checkCourse(run), holds }];
+}
+
 /** An eviction is checked as an acknowledged deletion is. */
 function withEvictions({
   history,

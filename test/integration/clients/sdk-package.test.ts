@@ -117,6 +117,8 @@ beforeAll(async () => {
     ...[
       'src',
       'console',
+      'test/chaos',
+      'test/support',
       'scripts',
       'package.json',
       'package-lock.json',

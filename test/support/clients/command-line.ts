@@ -58,6 +58,7 @@ export async function runCommand(
     runServer: () => Promise.resolve(0),
     recoverMeta: () => Promise.reject(new Error('no test of this asks for it')),
     loadCertificateMaker: () => import('../../../src/adapters/certificates/index.js'),
+    runChaos: () => Promise.reject(new Error('no chaos run is started here')),
     loadBackupAdapters: () => import('../../../src/adapters/disk/backup/index.js'),
     self: ['node'],
     ...deps,

@@ -32,12 +32,13 @@ export class RespClient {
     socket.on('close', () => this.lose(new Error('the connection was closed')));
   }
 
-  /** To `HOST:PORT`; with the certificate of a CA, by TLS. */
-  static connect(address: string, ca?: string): Promise<RespClient> {
+  /** To `HOST:PORT`; with the certificate of a CA or with options, by TLS. */
+  static connect(address: string, secure?: string | tls.ConnectionOptions): Promise<RespClient> {
     const colon = address.lastIndexOf(':');
     return new Promise((resolve, reject) => {
       const to = { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) };
-      const socket = ca === undefined ? net.connect(to) : tls.connect({ ...to, ca });
+      const options = typeof secure === 'string' ? { ca: secure } : secure;
+      const socket = options === undefined ? net.connect(to) : tls.connect({ ...to, ...options });
       socket.once('error', reject);
       socket.once('connect', () => {
         socket.off('error', reject);

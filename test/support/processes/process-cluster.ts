@@ -92,6 +92,9 @@ export class Sandbox {
   private readonly pids: number[] = [];
   private isClosed = false;
 
+  /** `program` is the script that is run unless another is named. */
+  constructor(readonly program = PROGRAM) {}
+
   path(...parts: string[]): string {
     return path.join(this.folder, ...parts);
   }
@@ -102,7 +105,7 @@ export class Sandbox {
     options: { wrap?: readonly string[]; logTo?: string; program?: string } = {},
   ): Running {
     if (this.isClosed) throw new Error('the sandbox is closed');
-    const { wrap = [], program = PROGRAM } = options;
+    const { wrap = [], program = this.program } = options;
     const log = options.logTo === undefined ? null : openSync(options.logTo, 'a');
     const [command = '', ...rest] = [...wrap, process.execPath, program, ...words];
     const child = spawn(command, rest, {
@@ -137,7 +140,7 @@ export class Sandbox {
 export class ServerNode {
   running: Running | null = null;
   /** The build that it is started with. */
-  program = PROGRAM;
+  program: string;
   /** What it is started by: a command that runs the one behind it. */
   wrap: readonly string[] = [];
   readonly folder: string;
@@ -151,6 +154,7 @@ export class ServerNode {
     private readonly extra: readonly string[] = [],
     folder = `n${number}`,
   ) {
+    this.program = sandbox.program;
     this.folder = sandbox.path(folder);
     this.logFile = sandbox.path(`n${number}.log`);
   }

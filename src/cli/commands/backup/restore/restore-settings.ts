@@ -4,7 +4,7 @@ import { RULE_SETTING } from '../../../../settings/rules/index.js';
 import type { ClusterCalls } from '../cluster-calls.js';
 
 /** These fit the machines and the networks of the old cluster, or its role. An `allow` list could lock everybody out of the new one. */
-const OF_THE_OLD_CLUSTER = /^(replicas$|memory\.|allow\.|readOnly)/;
+const OF_THE_OLD_CLUSTER = /^(replicas$|memory\.|allow\.|chaos\.|readOnly)/;
 
 type Settings = MetaBackup['settings'];
 
