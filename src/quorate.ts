@@ -70,7 +70,11 @@ function contextsFile(): string | null {
 }
 
 interface ChaosHarness {
-  runChaosCommand(request: ChaosRequest, program: string, access: Partial<ConnectOptions>): Promise<ChaosOutcome>;
+  runChaosCommand(
+    request: ChaosRequest,
+    program: string,
+    access: Partial<ConnectOptions>,
+  ): Promise<ChaosOutcome>;
 }
 
 const exitCode = await runCommandLine(process.argv.slice(2), {

@@ -63,7 +63,10 @@ export interface CliDeps {
 
 /** The options of `quorate chaos`, as they were typed. The harness checks them. */
 export type ChaosFlags = Readonly<
-  Partial<Record<'nodes' | 'minutes' | 'seed' | 'faults' | 'workload' | 'report', string> & Record<'tier' | 'secure', boolean>>
+  Partial<
+    Record<'nodes' | 'minutes' | 'seed' | 'faults' | 'workload' | 'report', string> &
+      Record<'tier' | 'secure', boolean>
+  >
 >;
 
 export interface ChaosRequest {

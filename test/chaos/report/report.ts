@@ -10,7 +10,14 @@ import { secondsOf, type Second } from './seconds.js';
 import { homesOf, plansOf, reignsOf, type PlanSpan } from './story.js';
 
 /** Faults that leave every node at work: they move replicas, or slow all of them alike. Any other one hurts its node. */
-const HURTS_NO_NODE: readonly string[] = ['migrate', 'membership', 'slow-net', 'transfer', 'checkpoint', 'disconnect'];
+const HURTS_NO_NODE: readonly string[] = [
+  'migrate',
+  'membership',
+  'slow-net',
+  'transfer',
+  'checkpoint',
+  'disconnect',
+];
 
 /** Nodes go by their places, from 1 on: one that was replaced has the place of the one before. */
 export interface Report {

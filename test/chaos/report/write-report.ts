@@ -1,5 +1,14 @@
 /** The folder that a run leaves: what each file is for stands in docs/chaos.md. */
-import { copyFileSync, mkdirSync, openSync, closeSync, readdirSync, rmSync, writeFileSync, writeSync } from 'node:fs';
+import {
+  copyFileSync,
+  mkdirSync,
+  openSync,
+  closeSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
 import path from 'node:path';
 
 import { encodeHistory, toHistoryLine } from '../../support/history/history-record.js';
@@ -14,7 +23,8 @@ export function writeReport(folder: string, run: Evidence, report: Report): void
   const inFolder = (name: string): string => path.join(folder, name);
   mkdirSync(inFolder('logs'), { recursive: true });
   // An earlier run may have had more nodes. Other files there are the user's.
-  for (const name of readdirSync(inFolder('logs'))) if (/^node-\d+\.log$/.test(name)) rmSync(inFolder(`logs/${name}`));
+  for (const name of readdirSync(inFolder('logs')))
+    if (/^node-\d+\.log$/.test(name)) rmSync(inFolder(`logs/${name}`));
   const details = report.checks.flatMap(({ name, problems }) =>
     problems.filter((problem) => problem.includes('\n')).map((problem) => `\n${name}: ${problem}`),
   );

@@ -94,7 +94,8 @@ export class OutsideFaults {
     this.owed.add(undo);
     const answer = await this.manage({ action: 'drain', node });
     const outcome = answer === null ? this.stage.cluster.lastFailure : node;
-    if (answer !== null) await this.until((seen) => this.stage.isOver() || stateIn(seen) === 'drained', MOVE_MS);
+    if (answer !== null)
+      await this.until((seen) => this.stage.isOver() || stateIn(seen) === 'drained', MOVE_MS);
     // A request without an answer may have been carried out, too.
     const isUndone = await this.until(async (seen) => {
       if (!['draining', 'drained'].includes(stateIn(seen))) return true;

@@ -39,7 +39,8 @@ export class OwnKeys {
   confineSdk(sdk: CacheClient): CacheClient {
     const methods = KEY_METHODS.map((name) => [
       name,
-      (key: string, ...rest: unknown[]): unknown => Reflect.apply(sdk[name], sdk, [this.stored(key), ...rest]),
+      (key: string, ...rest: unknown[]): unknown =>
+        Reflect.apply(sdk[name], sdk, [this.stored(key), ...rest]),
     ]);
     const watch = (options: { readonly prefix: string }): unknown =>
       sdk.watch({ ...options, prefix: this.storedStart(options.prefix) });
@@ -52,7 +53,9 @@ export class OwnKeys {
       call: (...words) => {
         const places = KEY_PLACES[String(words[0])];
         if (places === undefined) throw new Error(`${words[0]} is not sent to a running cluster`);
-        return connection.call(...words.map((word, i) => (places.includes(i) ? this.stored(String(word)) : word)));
+        return connection.call(
+          ...words.map((word, i) => (places.includes(i) ? this.stored(String(word)) : word)),
+        );
       },
       close: () => connection.close(),
     };

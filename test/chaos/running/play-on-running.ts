@@ -168,10 +168,13 @@ class RunOnRunning {
       ...workersOf(floor, prng, options)
         .filter((worker) => addresses.length > 0 || worker instanceof SdkWorker)
         .map((worker) => worker.run()),
-      ...addresses.map((_, i) => new ImpatientReader(floor, tagsOf(shards), prng.stream(`reader ${i}`), i).run()),
+      ...addresses.map((_, i) =>
+        new ImpatientReader(floor, tagsOf(shards), prng.stream(`reader ${i}`), i).run(),
+      ),
     ].map((client) => attempts.run('a client', client));
     const playing = attempts.run('playing faults', this.faults.run(kinds, prng.stream('faults')));
-    if (kinds.length === 0) note(`clients are at work for ${seconds} s: do your damage, and mend it before the end`);
+    if (kinds.length === 0)
+      note(`clients are at work for ${seconds} s: do your damage, and mend it before the end`);
 
     await this.untilOver();
     if (this.isInterrupted) floor.isOver = true;
@@ -179,7 +182,8 @@ class RunOnRunning {
     floor.isOver = true;
     watch.end();
     // A node that stands still would keep some clients waiting for ever.
-    if ((await attempts.run('ending the clients', Promise.all(clients), LOOK_MS)) === null) cluster.disconnect();
+    if ((await attempts.run('ending the clients', Promise.all(clients), LOOK_MS)) === null)
+      cluster.disconnect();
     const durationMs = nowMs();
     for (const kind of kinds)
       if (!this.faults.played.some((fault) => fault.kind === kind))
@@ -192,7 +196,15 @@ class RunOnRunning {
     const told = await this.look('catching up with the watch', () => watcher.finish());
     const events = told?.events.map((event) => ({ ...event, key: event.key && keys.plain(event.key) })) ?? [];
     return {
-      ...{ options, history: floor.history, shards, faults: this.faults.played, watch, durationMs, lastReads },
+      ...{
+        options,
+        history: floor.history,
+        shards,
+        faults: this.faults.played,
+        watch,
+        durationMs,
+        lastReads,
+      },
       keyWatch: told && { writes: told.writes, events },
       cluster: last,
       zombies: await this.look('looking for zombies', () => this.zombies()),
@@ -246,13 +258,15 @@ class RunOnRunning {
       members.map(async ({ addresses }) => (await this.cluster.connectResp(addresses.resp)).close()),
     );
     const open = members.filter((_, i) => tried[i]?.status === 'fulfilled');
-    if (open.length === 0) this.unchecked.push("Redis' protocol and transactions: no node lets the harness in by it");
+    if (open.length === 0)
+      this.unchecked.push("Redis' protocol and transactions: no node lets the harness in by it");
     return open.map(({ addresses }) => addresses.resp);
   }
 
   private async members(): Promise<Set<string>> {
     const found = new Set<string>();
-    for await (const key of this.sdk.scan({ prefix: this.keys.storedStart(MEMBERS) })) found.add(this.keys.plain(key));
+    for await (const key of this.sdk.scan({ prefix: this.keys.storedStart(MEMBERS) }))
+      found.add(this.keys.plain(key));
     return found;
   }
 
@@ -274,7 +288,8 @@ class RunOnRunning {
     for (let endMs = this.nowMs() + ZOMBIE_MS; ; await sleep(LOOK_AGAIN_MS)) {
       const found = await this.cluster.zombies();
       if (found.length === 0 || this.isInterrupted || this.nowMs() > endMs) return found;
-      if ((await this.cluster.look())?.plans.some(({ state }) => state === 'running')) endMs = this.nowMs() + ZOMBIE_MS;
+      if ((await this.cluster.look())?.plans.some(({ state }) => state === 'running'))
+        endMs = this.nowMs() + ZOMBIE_MS;
     }
   }
 }

@@ -62,7 +62,8 @@ export function judgeFromOutside(run: Evidence): Check[] {
     checkKeys(history, OUTSIDE_EXPIRY),
   ];
   if (run.keyWatch !== null) checks.push(checkWatch(run.keyWatch));
-  if (lastReads !== null && options.workloads.includes('set')) checks.push(checkSets(lastReads.added, lastReads.found));
+  if (lastReads !== null && options.workloads.includes('set'))
+    checks.push(checkSets(lastReads.added, lastReads.found));
   if (zombies !== null) checks.push(checkZombies(zombies));
   if (differences !== null) checks.push(checkReplicas(differences));
   if (cluster !== null) checks.push(checkPlans(cluster.plans));

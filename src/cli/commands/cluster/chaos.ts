@@ -39,13 +39,17 @@ export function define(chaos: Command, { cluster }: CommandSetup): void {
   // An address in the environment is not a request to damage that cluster.
   const isTyped = (name: string): boolean => chaos.getOptionValueSource(name) === 'cli';
   cluster
-    .define(chaos, (run, flags: ChaosFlags) => play(run, flags, ['running', 'endpoint', 'context'].some(isTyped)), {
-      examples: [
-        'quorate chaos --nodes 3 --minutes 1  # a cluster of its own',
-        'quorate chaos --context staging  # a running cluster that is marked for it',
-        'quorate chaos --running --faults none  # you do the damage, it checks',
-      ],
-    })
+    .define(
+      chaos,
+      (run, flags: ChaosFlags) => play(run, flags, ['running', 'endpoint', 'context'].some(isTyped)),
+      {
+        examples: [
+          'quorate chaos --nodes 3 --minutes 1  # a cluster of its own',
+          'quorate chaos --context staging  # a running cluster that is marked for it',
+          'quorate chaos --running --faults none  # you do the damage, it checks',
+        ],
+      },
+    )
     .addHelpText('after', HELP);
 }
 

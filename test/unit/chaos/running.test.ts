@@ -1,0 +1,65 @@
+/** Against a running cluster the harness stays below its key prefix, and undoes what it began. */
+import { expect, test } from 'vitest';
+
+import { Prng, slotOfKey } from '../../../src/base/index.js';
+import type { ClusterResponse, ManageRequest } from '../../../src/ports/index.js';
+import { twinOf } from '../../chaos/clients/workloads.js';
+import { OutsideFaults, type Stage } from '../../chaos/running/outside-faults.js';
+import { OwnKeys } from '../../chaos/running/own-keys.js';
+import { asScript } from '../../support/clients/scripted-requests.js';
+
+const keys = new OwnKeys('run:');
+
+test.each(['set:1.2', 'pulse:{7}:3', twinOf('transaction:0:1')])(
+  '%s is stored below the prefix, in its slot',
+  (key) => {
+    expect(keys.stored(key)).toMatch(/^run:/);
+    expect(slotOfKey(Buffer.from(keys.stored(key)))).toBe(slotOfKey(Buffer.from(key)));
+  },
+);
+
+test('a script gets the stored key in both places, and an unknown command is not sent', async () => {
+  const sent: unknown[][] = [];
+  const connection = keys.confineResp({
+    call: (...words) => Promise.resolve(sent.push(words)),
+    close: () => undefined,
+  });
+  await connection.call(...asScript('put', ['SET', 'k', 'v']));
+  expect(() => connection.call('FLUSHALL')).toThrow('not sent');
+  expect(sent.map((words) => words.slice(2))).toEqual([['1', 'run:{k}', 'SET', 'run:{k}', 'v']]);
+});
+
+/** Four nodes and one shard. Requests are carried out at once, and their answers are lost. */
+function silentCluster(): { stage: Stage; seen: () => ClusterResponse; actions: string[] } {
+  const nodes = [1, 2, 3, 4].map((id) => ({ id, state: 'up', isAlive: true }));
+  const replicas = [1, 2, 3].map((node) => ({ node }));
+  const actions: string[] = [];
+  const seen = (): ClusterResponse =>
+    structuredClone({ nodes, shards: [{ id: 1, replicas }], plans: [] }) as unknown as ClusterResponse;
+  const ask = (_: string, request: ManageRequest): Promise<null> => {
+    actions.push(request.action);
+    for (const replica of replicas)
+      if (request.action === 'migrate' && replica.node === request.from) replica.node = request.to;
+    for (const node of nodes)
+      if ('node' in request && node.id === request.node)
+        node.state = request.action === 'drain' ? 'draining' : 'up';
+    return Promise.resolve(null);
+  };
+  const cluster = {
+    ask,
+    look: () => Promise.resolve(seen()),
+    lastFailure: 'no answer',
+  } as unknown as Stage['cluster'];
+  return { stage: { cluster, nowMs: () => 0, isOver: () => true, note: () => undefined }, seen, actions };
+}
+
+test.each([
+  ['migrate', ['migrate', 'migrate']],
+  ['membership', ['drain', 'undrain']],
+] as const)('%s is undone although its answer was lost', async (kind, expected) => {
+  const { stage, seen, actions } = silentCluster();
+  const before = seen();
+  const faults = new OutsideFaults(stage);
+  await faults.play(kind, before, new Prng(1));
+  expect([actions, seen(), faults.owed.size]).toEqual([expected, before, 0]);
+});
