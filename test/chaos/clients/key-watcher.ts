@@ -64,6 +64,12 @@ export class KeyWatcher {
     return { writes: this.writes, events: this.events };
   }
 
+  /** Ends the watch without waiting. Call it before the client is closed: else the watch would be opened again without end. */
+  abandon(): void {
+    this.isEnding = true;
+    this.watch.close();
+  }
+
   private async follow(): Promise<void> {
     const prng = this.prng.stream('watch');
     for (;;) {

@@ -112,6 +112,7 @@ class RunOnRunning {
   private readonly nowMs = (): number => performance.now() - this.beganMs;
   private isOver = false;
   private hasKeys = true;
+  private watcher: KeyWatcher | null = null;
 
   constructor(
     private readonly options: RunningOptions,
@@ -161,6 +162,7 @@ class RunOnRunning {
     const prng = new Prng(seed);
     const watch = new Watch({ addresses: () => cluster.endpoints, pids: () => [], nowMs }, cluster.control);
     const watcher = new KeyWatcher(floor, watched, shards, prng.stream('watcher'));
+    this.watcher = watcher;
     const clients = [
       watch.run(),
       watcher.run(),
@@ -216,6 +218,7 @@ class RunOnRunning {
   }
 
   async cleanUp(): Promise<void> {
+    this.watcher?.abandon();
     const deleteKeys = async (): Promise<boolean> => {
       note(`deleted ${await this.sdk.deletePrefix(this.keys.prefix, { deadline: '30s' })} keys`);
       return true;
