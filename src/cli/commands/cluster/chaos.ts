@@ -37,19 +37,23 @@ export function define(chaos: Command, { cluster }: CommandSetup): void {
     .option('--secure', 'a cluster of its own has TLS and users')
     .option('--tier', 'a cluster of its own has most keys in the cold tier');
   // An address in the environment is not a request to damage that cluster.
-  const isTyped = (name: string): boolean => chaos.getOptionValueSource(name) === 'cli';
+  const isRunning = (): boolean =>
+    ['running', 'endpoint', 'context'].some((name) => chaos.getOptionValueSource(name) === 'cli');
+  chaos.hook('preAction', () => {
+    if (isRunning()) return;
+    // A cluster of its own needs no context, and no password is asked for.
+    for (const name of ['context', 'user', 'passwordFile', 'tokenFile'])
+      chaos.setOptionValue(name, undefined);
+    chaos.setOptionValue('endpoint', []);
+  });
   cluster
-    .define(
-      chaos,
-      (run, flags: ChaosFlags) => play(run, flags, ['running', 'endpoint', 'context'].some(isTyped)),
-      {
-        examples: [
-          'quorate chaos --nodes 3 --minutes 1  # a cluster of its own',
-          'quorate chaos --context staging  # a running cluster that is marked for it',
-          'quorate chaos --running --faults none  # you do the damage, it checks',
-        ],
-      },
-    )
+    .define(chaos, (run, flags: ChaosFlags) => play(run, flags, isRunning()), {
+      examples: [
+        'quorate chaos --nodes 3 --minutes 1  # a cluster of its own',
+        'quorate chaos --context staging  # a running cluster that is marked for it',
+        'quorate chaos --running --faults none  # you do the damage, it checks',
+      ],
+    })
     .addHelpText('after', HELP);
 }
 
