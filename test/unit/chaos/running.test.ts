@@ -19,7 +19,7 @@ test.each(['set:1.2', 'pulse:{7}:3', twinOf('transaction:0:1')])(
 );
 
 test('a script gets the stored key in both places, and an unknown command is not sent', async () => {
-  const sent: unknown[][] = [];
+  const sent: (readonly unknown[])[] = [];
   const connection = keys.confineResp({
     call: (...words) => Promise.resolve(sent.push(words)),
     close: () => undefined,
