@@ -10,6 +10,7 @@ import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
 import type { BackupStatus, ControlFailure, ControlMethods, LastBackup } from '../../ports/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import type { MetaClient } from '../cluster/meta-client.js';
 import { leadingMetaReplica } from '../cluster/meta-history.js';
@@ -58,7 +59,7 @@ export class BackupService {
     const replica = leadingMetaReplica(host, view);
     if (replica === null) return reply(noLeaderOf(META_GROUP), null);
     meta.read((failure, result) => {
-      const refusal = result === null ? failure : refusalDuringRestore(result.state);
+      const refusal = result === null ? failure : refusalWhileIncomplete(result.state);
       if (result === null || refusal !== null) return reply(refusal, null);
       const { clusterId, clusterVersion, settings, users } = result.state;
       const content = {
@@ -105,13 +106,19 @@ export class BackupService {
     if (clusterId !== view.state.clusterId)
       return { code: 'WRONG_CLUSTER', message: `this node belongs to cluster ${view.state.clusterId}` };
     const replica = shard === META_GROUP ? null : host.replica(shard);
-    if (replica?.servesAnyReads === true) return refusalDuringRestore(view.state) ?? replica;
+    if (replica?.servesAnyReads === true) return refusalWhileIncomplete(view.state) ?? replica;
     return { code: 'SHARD_NOT_LOCAL', message: `node ${host.nodeId} does not serve shard ${shard}` };
   }
 }
 
 /** A backup of half of the keys would look like a whole one. */
-function refusalDuringRestore(state: MetaState): ControlFailure | null {
-  if (restoreOf(state)?.closesCluster !== true) return null;
-  return { code: 'REFUSED', message: 'the cluster is being restored, and has only some of its keys' };
+function refusalWhileIncomplete(state: MetaState): ControlFailure | null {
+  if (restoreOf(state)?.closesCluster === true)
+    return { code: 'REFUSED', message: 'the cluster is being restored, and has only some of its keys' };
+  const { readOnly, copiedUpToMs } = clusterSettingsOf(state);
+  if (readOnly === null || readOnly.writer === 0 || copiedUpToMs > 0) return null;
+  return {
+    code: 'REFUSED',
+    message: `the cluster is being filled, and has only some of its keys: ${readOnly.reason}`,
+  };
 }

@@ -319,3 +319,16 @@ test('backups and restores need their rights, and a restore the cluster version 
   expect((await source.quorate('backup create backups')).err).toContain('lacks the right +quorate|backup');
   expect((await source.quorate(`${RESTORE} --into a:`)).err).toContain('lacks the right +quorate|restore');
 });
+
+test('a cluster that an import or a follower has not filled yet refuses a backup', async () => {
+  const world = new BackupWorld(1, 5, undefined, { nodes: 1 });
+  const { client } = world.network.control(world.loop.owner());
+  const setting = { action: 'set', name: 'readOnly', value: 'an import runs [writer 7]' } as const;
+  client.call(world.cluster.machines[0]?.settings.grpc ?? '', 'config', setting, 5_000, () => undefined);
+  world.run(1_000);
+  expect((await world.quorate('backup create backups')).err).toContain(
+    'only some of its keys: an import runs',
+  );
+  await world.json('config set readOnly.copiedUpTo 1700000000000');
+  expect((await world.quorate('backup create backups')).code).toBe(0);
+});
