@@ -115,6 +115,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   },
   recoverMeta: async (folder, isDry) => (await import('./roots/server.js')).recoverMetaIn(folder, isDry),
   loadCertificateMaker: () => import('./adapters/certificates/index.js'),
+  packArchive: async (files) => (await import('./adapters/disk/backup/index.js')).packArchive(files),
   loadBackupAdapters: () => import('./adapters/disk/backup/index.js'),
   runChaos: async (request) => {
     // The harness is built apart, so that none of it is in the program.

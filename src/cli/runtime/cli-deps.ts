@@ -55,6 +55,8 @@ export interface CliDeps {
   /** What makes certificates. */
   loadCertificateMaker(): Promise<CertificateMaker>;
   loadBackupAdapters(): Promise<BackupAdapters>;
+  /** Resolves to a .tar.gz with these texts, by their paths. */
+  packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array>;
   /** Loads the chaos harness and runs it, with the certificates and the login of `control`. */
   runChaos(request: ChaosRequest): Promise<ChaosOutcome>;
   /** Command and leading arguments that run this program again. */

@@ -59,6 +59,7 @@ export async function runCommand(
     recoverMeta: () => Promise.reject(new Error('no test of this asks for it')),
     loadCertificateMaker: () => import('../../../src/adapters/certificates/index.js'),
     runChaos: () => Promise.reject(new Error('no chaos run is started here')),
+    packArchive: () => Promise.reject(new Error('no test of this asks for it')),
     loadBackupAdapters: () => import('../../../src/adapters/disk/backup/index.js'),
     self: ['node'],
     ...deps,

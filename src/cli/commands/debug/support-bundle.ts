@@ -1,7 +1,5 @@
 /** `quorate support-bundle`: one archive with what is needed to understand a cluster's trouble from afar. */
-import { gzipSync } from 'node:zlib';
 import type { Command } from 'commander';
-import { createTar } from 'nanotar';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import { parseStatus } from '../../output/node-status.js';
@@ -53,7 +51,7 @@ async function writeBundle(run: CommandRun, { out }: { readonly out?: string }):
     await Promise.all([collectOfNodes(run, members, bundle), collectOfCluster(run, bundle)]);
     await bundle.addJson('missing.json', () => Promise.resolve(bundle.missing));
     const files = [...bundle.files].sort(([a], [b]) => a.localeCompare(b));
-    return gzipSync(createTar(files.map(([name, data]) => ({ name: `${folder}/${name}`, data }))));
+    return run.deps.packArchive(new Map(files.map(([name, text]) => [`${folder}/${name}`, text])));
   });
   run.print({ file, bytes, missing: bundle.missing }, [
     ...bundle.missing.map(({ name, problem }) => `! ${name} is missing: ${problem}`),
