@@ -262,7 +262,9 @@ describe('errors', () => {
     );
     expect(problems({ yaml: 'raft:\n  electionTick: 10\n' })).toContain('did you mean raft.electionTicks?');
     expect(problems({ yaml: 'tickMs: 10\n' })).toContain('did you mean raft.tickMs?');
-    expect(problems({ yaml: 'colour: red\n' })).toMatch(/unknown setting colour; settings are data, storage, grpc/);
+    expect(problems({ yaml: 'colour: red\n' })).toMatch(
+      /unknown setting colour; settings are data, storage, grpc/,
+    );
     expect(problems({ yaml: '- 1\n' })).toMatch(/expected settings as/);
     expect(problems({ yaml: 'a: [' })).toMatch(/not YAML/);
   });
