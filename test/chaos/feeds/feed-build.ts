@@ -5,12 +5,12 @@ import type * as Esbuild from 'esbuild';
 
 import { makeEditedBuild, type Edit } from '../../support/processes/edited-build.js';
 
-const NODE = 'const node = createNode(ports, settings);';
+const START = 'node.start((error) => {';
 const DOOR = "void import('../feed-door.js').then((door) => door.openFeedDoor(node, settings.data));";
 
 /** Makes it in a folder, with more edits if given; returns the script to run. */
 export function makeFeedBuild(folder: string, ...more: readonly Edit[]): string {
-  const door: Edit = { file: 'roots/server.js', from: NODE, to: `${NODE}\n    ${DOOR}` };
+  const door: Edit = { file: 'roots/server.js', from: START, to: `${DOOR}\n    ${START}` };
   const program = makeEditedBuild(folder, door, ...more);
   // Loaded here, since an installed package has the harness but not esbuild.
   const { buildSync } = createRequire(import.meta.url)('esbuild') as typeof Esbuild;

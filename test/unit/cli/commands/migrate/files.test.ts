@@ -177,14 +177,15 @@ it('a position is of no use to a follower that copies other databases', () => {
 });
 
 describe('without asking a cluster', () => {
-  const run = (line: string) =>
-    runCommand(line.split(' '), new FakeCluster(() => expect.unreachable('no cluster is asked')));
+  const cluster = new FakeCluster(() => expect.unreachable('no cluster is asked'));
+  // The clock stands still. It would else jump with each redraw of the progress, for as long as the disk takes.
+  const run = (line: string) => runCommand(line.split(' '), cluster, { monoMs: () => 0 });
 
   it('a dry run tells size, time and what it would skip', async () => {
     const { code, out } = await run('import test/data/rdb/redis-7.0.rdb --dry-run');
     expect(code).toBe(0);
     expect(out).toMatch(
-      /^redis-7.0.rdb has 10 keys \(411 B\) to import.*\nmemory: 571 B.*\ntime: about \d+ s/,
+      /^redis-7.0.rdb has 10 keys \(411 B\) to import.*\nmemory: 571 B.*\ntime: about 1 s/,
     );
     expect(out).toMatch(/\n {2}1 key +type stream +stream\n/);
     expect(
