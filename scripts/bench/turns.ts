@@ -120,10 +120,16 @@ async function measureRows(
   }
 }
 
-/** Runs the rows without counting them, until V8 has compiled the server. A row that fails says so when it counts. */
-async function warmUp(round: Round, rows: readonly Row[], measure: Measure): Promise<void> {
-  const endMs = performance.now() + round.context.options.warmSeconds * 1000;
-  for (let i = 0; rows.length > 0 && performance.now() < endMs && round.hasTime(); i++) {
+/**
+ * Runs rows without counting them, until V8 has compiled the server: at least one of each system, since each takes other paths.
+ * A row that fails says so when it counts.
+ */
+async function warmUp(round: Round, all: readonly Row[], measure: Measure): Promise<void> {
+  const { warmSeconds } = round.context.options;
+  const rows = [...new Map(all.map((row) => [row.system, row])).values()];
+  if (warmSeconds === 0 || rows.length === 0) return;
+  const endMs = performance.now() + warmSeconds * 1000;
+  for (let i = 0; (i < rows.length || performance.now() < endMs) && round.hasTime(); i++) {
     const sample = await measure(rows[i % rows.length] as Row).catch(() => null);
     if (sample === null) return;
   }
