@@ -184,9 +184,7 @@ describe('without asking a cluster', () => {
   it('a dry run tells size, time and what it would skip', async () => {
     const { code, out } = await run('import test/data/rdb/redis-7.0.rdb --dry-run');
     expect(code).toBe(0);
-    expect(out).toMatch(
-      /^redis-7.0.rdb has 10 keys \(411 B\) to import.*\nmemory: 571 B.*\ntime: about 1 s/,
-    );
+    expect(out).toMatch(/^redis-7.0.rdb has 10 keys \(411 B\) to import.*\nmemory: 571 B.*\ntime: about 1 s/);
     expect(out).toMatch(/\n {2}1 key +type stream +stream\n/);
     expect(
       JSON.parse((await run('import test/data/rdb/redis-7.0.rdb --dry-run --database 3 --json')).out),
