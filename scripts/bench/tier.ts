@@ -119,7 +119,7 @@ async function measure(
     inMemory,
     tiered,
     demotionSeconds,
-    /** Of the reads with the tier, warm-up included. */
+    /** The share of the reads with the tier that went to the disk, warm-up included. */
     coldShare: (await sum('cold_hits_total')) / tiered.readsAnswered,
     promoted: Math.round((await sum('cold_promoted_total')) / NODES),
     keys: (await sum('cache_items')) / NODES,

@@ -28,6 +28,22 @@ export const LATENCY_BUCKETS_SECONDS: readonly number[] = [
   0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ];
 
+/**
+ * A quantile, from 0 to 1, of latencies that were counted in these buckets; null if there are none. It interpolates within a
+ * bucket, as Prometheus does, and rounds to microseconds.
+ */
+export function latencyQuantileMs(counts: readonly number[], quantile: number): number | null {
+  let rank = quantile * counts.reduce((sum, count) => sum + count, 0);
+  for (const [i, count] of counts.entries()) {
+    const lower = LATENCY_BUCKETS_SECONDS[i - 1] ?? 0;
+    const upper = LATENCY_BUCKETS_SECONDS[i] ?? lower;
+    if (count > 0 && rank <= count)
+      return Math.round(1e6 * (lower + ((upper - lower) * rank) / count)) / 1000;
+    rank -= count;
+  }
+  return null;
+}
+
 export class Histogram {
   /** Counts for each bucket, not cumulative. The last one is for values above all bounds. */
   readonly counts: Float64Array;

@@ -108,7 +108,7 @@ export class MetaMachine implements StateMachine {
 
   stateHash(): string {
     const bytes = this.encode();
-    // Of the events only the number counts: their wording may differ between builds.
+    // Only the number of events counts, since their wording may differ between builds.
     let a = 0x811c9dc5 ^ this.eventList.lastId;
     let b = 0x9747b28c;
     for (const byte of bytes) {

@@ -68,7 +68,7 @@ await runBenchCommand('bench:large', async (defaults) => {
 interface Figures {
   readonly mib: number;
   readonly perSecond: number;
-  /** Of all three nodes, for one large command. */
+  /** The processor time that all three nodes take for one large command. */
   readonly cpuMs: number;
   readonly smallP50Ms: number;
   readonly smallMaxMs: number;

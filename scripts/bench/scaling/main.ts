@@ -11,7 +11,7 @@ import { AXES, drawScaling, type Axis, type Scaling } from './picture.js';
 const HELP = `npm run bench:scaling -- [options]
 
 Measures the processor time of the servers for one SET and one GET with 10,000 to 10,000,000 keys, 1 to 1,024 shards,
-and values of 16 bytes to 1 MiB. Writes data/scaling.json and draws data/scaling.svg. It takes about four minutes.
+and values of 16 bytes to 1 MiB. Writes data/scaling.json and draws data/scaling.svg.
 
   --only CURVES   keys, shards, values; separated by commas (default all). The others stay as they were measured last
   --seconds N     for each figure (default 2)

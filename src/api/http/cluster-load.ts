@@ -2,7 +2,13 @@
  * The load of the whole cluster, put together from the samples that each node keeps of itself. Nodes are asked only while a client
  * wants to know, and clients that ask at about the same time share one answer.
  */
-import { LATENCY_BUCKETS_SECONDS, QuorateError, type MonoMs, type NodeId } from '../../base/index.js';
+import {
+  LATENCY_BUCKETS_SECONDS,
+  latencyQuantileMs,
+  QuorateError,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
 import type { LoadSample, NodeLoadResponse } from '../../ports/index.js';
 import type { HttpApiDeps } from './deps.js';
 import { askEach, callControl } from './node-calls.js';
@@ -133,24 +139,12 @@ function ratesOf(samples: readonly LoadSample[]): Record<keyof typeof RATES, num
     writesPerSecond: rate('writes'),
     evictedPerSecond: rate('evicted'),
     hitRatio: reads === 0 ? null : rounded(sum(({ hits }) => hits) / reads),
-    p50Ms: quantileMs(counts, 0.5),
-    p90Ms: quantileMs(counts, 0.9),
-    p99Ms: quantileMs(counts, 0.99),
-    p999Ms: quantileMs(counts, 0.999),
+    p50Ms: latencyQuantileMs(counts, 0.5),
+    p90Ms: latencyQuantileMs(counts, 0.9),
+    p99Ms: latencyQuantileMs(counts, 0.99),
+    p999Ms: latencyQuantileMs(counts, 0.999),
     memoryBytes: Math.round(sum(({ memoryBytes }) => memoryBytes)),
   };
-}
-
-/** Interpolates within the bucket, as Prometheus does. */
-function quantileMs(counts: readonly number[], quantile: number): number | null {
-  let rank = quantile * counts.reduce((sum, count) => sum + count, 0);
-  for (const [i, count] of counts.entries()) {
-    const lower = LATENCY_BUCKETS_SECONDS[i - 1] ?? 0;
-    const upper = LATENCY_BUCKETS_SECONDS[i] ?? lower;
-    if (count > 0 && rank <= count) return rounded(1000 * (lower + ((upper - lower) * rank) / count));
-    rank -= count;
-  }
-  return null;
 }
 
 function rounded(value: number): number {

@@ -44,7 +44,7 @@ export function hideKeys<M extends ControlMethod>(
   return HIDERS[method]?.(response, user) ?? response;
 }
 
-/** Of a long key only the beginning is known. */
+/** A long key is cut short, so the user must be allowed to read every key that begins like it. */
 function withoutKey<Row extends HotKey | BigKey>(row: Row, user: Permissions): Row {
   const { key, keyBytes } = row;
   const isWhole = key.length === keyBytes;

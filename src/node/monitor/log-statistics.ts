@@ -1,5 +1,5 @@
 /** Logs one line every five minutes with what the node has served, so that a log tells the load without any metrics server. */
-import { LATENCY_BUCKETS_SECONDS, type MonoMs } from '../../base/index.js';
+import { latencyQuantileMs, type MonoMs } from '../../base/index.js';
 import type { LoadSample, Logger } from '../../ports/index.js';
 import type { NodePorts } from '../api.js';
 import type { NodeService } from '../node-service.js';
@@ -37,8 +37,8 @@ export class LogStatistics implements NodeService {
       hits: sum(({ hits }) => hits),
       writes: sum(({ writes }) => writes),
       evicted: sum(({ evicted }) => evicted),
-      p50Ms: quantileMsOf(latencies, 0.5),
-      p99Ms: quantileMsOf(latencies, 0.99),
+      p50Ms: latencyQuantileMs(latencies, 0.5),
+      p99Ms: latencyQuantileMs(latencies, 0.99),
       items: gauge('cache_items'),
       memoryBytes: samples.at(-1)?.memoryBytes ?? 0,
       diskFreeBytes: gauge('disk_free_bytes'),
@@ -46,12 +46,4 @@ export class LogStatistics implements NodeService {
       ledGroups: gauge('raft_led_groups'),
     });
   }
-}
-
-/** The upper bound of the bucket that the quantile is in, or the highest bound; 0 without requests. */
-function quantileMsOf(counts: readonly number[], quantile: number): number {
-  let left = quantile * counts.reduce((total, count) => total + count, 0);
-  if (left === 0) return 0;
-  const bucket = counts.findIndex((count) => (left -= count) <= 0);
-  return 1000 * (LATENCY_BUCKETS_SECONDS[bucket] ?? LATENCY_BUCKETS_SECONDS.at(-1) ?? 0);
 }

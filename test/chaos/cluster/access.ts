@@ -27,7 +27,7 @@ export interface ClusterAccess {
   readonly commandFlags: readonly string[];
   /** Users to add before the clients begin. */
   readonly users: readonly UsersRequest[];
-  /** Of a request for a node's metrics. */
+  /** The headers with which the harness asks for a node's metrics. */
   readonly httpHeaders: Readonly<Record<string, string>>;
   readonly sdkOptions: Partial<ConnectOptions>;
   readonly createControl: () => ReturnType<typeof createGrpcControlClient>;

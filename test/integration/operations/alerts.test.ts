@@ -58,20 +58,20 @@ const memory = (bytes: number): Series => ({
   quorate_cache_overhead_bytes: flat(100),
   quorate_cache_memory_limit_bytes: flat(1000),
 });
-/** Of a thousand commands in each step so many take less than 250 ms. */
+/** Each step has a thousand commands, and so many of them take less than 250 ms. */
 const answers = (quick: number): Series => ({
   'quorate_request_duration_seconds_bucket{le="0.25"}': `0+${quick}x400`,
   'quorate_request_duration_seconds_bucket{le="0.5"}': '0+1000x400',
   'quorate_request_duration_seconds_bucket{le="+Inf"}': '0+1000x400',
   quorate_requests_total: '0+1000x400',
 });
-/** Of a thousand commands in each step so many fail. Half of all are mistakes of clients. */
+/** Each step has a thousand commands, and so many of them fail. Half of all are mistakes of clients. */
 const failures = (failed: number): Series => ({
   'quorate_requests_total{outcome="ok"}': `0+${500 - failed}x400`,
   'quorate_requests_total{outcome="error"}': '0+500x400',
   'quorate_requests_total{outcome="failed"}': `0+${failed}x400`,
 });
-/** Of a thousand reads in each step 900 hit for 25 minutes, and then so many. */
+/** Each step has a thousand reads. 900 of them hit for 25 minutes, and then so many. */
 const hitsFallTo = (hits: number): Series => ({
   quorate_cache_get_total: '0+1000x400',
   quorate_cache_get_hits_total: `0+900x99 90000+${hits}x300`,

@@ -1,7 +1,7 @@
 /** The line of statistics in a node's log. */
 import { expect, it, vi } from 'vitest';
 
-import { LATENCY_BUCKETS_SECONDS, MetricsRegistry } from '../../../src/base/index.js';
+import { MetricsRegistry } from '../../../src/base/index.js';
 import { LogStatistics } from '../../../src/node/monitor/log-statistics.js';
 import { silentLogger } from '../../support/silent-logger.js';
 
@@ -14,7 +14,8 @@ it('every five minutes, one line sums up the load', () => {
   const logger = { ...silentLogger, child: () => ({ ...silentLogger, info }) };
   const statistics = new LogStatistics({ logger, metrics, samples: () => [sample, sample] });
   for (const nowMs of [0, 299_999, 300_000, 300_250]) statistics.poll(nowMs);
-  const [, p50Ms, , p99Ms] = LATENCY_BUCKETS_SECONDS.map((seconds) => 1000 * seconds);
+  // Nine tenths took 0.05 to 0.1 ms, and one tenth 0.25 to 0.5 ms.
+  const [p50Ms, p99Ms] = [0.078, 0.475];
   expect(info.mock.calls).toMatchObject([
     ['statistics', { seconds: 300, requests: 200, hits: 100, p50Ms, p99Ms, connections: 7 }],
   ]);

@@ -14,7 +14,7 @@ export interface BackupSummary {
   readonly encrypted: boolean;
   readonly shards: number;
   readonly keys: number;
-  /** Of all files that a restore reads, and of those that this backup has added. */
+  /** `bytes` counts all files that a restore reads, and `writtenBytes` only those that this backup has added. */
   readonly bytes: number;
   readonly writtenBytes: number;
 }

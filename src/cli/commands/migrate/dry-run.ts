@@ -2,13 +2,14 @@
 import { QuorateError } from '../../../base/errors/index.js';
 import type { KeyState } from '../../../client/index.js';
 import { ITEM_CHARGE_BYTES, KEY_BYTES_MAX } from '../../../kv/index.js';
+import { FLAG_DEFAULTS } from '../../../settings/flags/index.js';
 import { bytesText, durationText } from '../../output/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { Tally } from './tally.js';
 import { Target, type DatabaseChoice, type KeyStore } from './target.js';
 
-/** The default of `limits.valueBytesMax`. */
-const VALUE_BYTES_MAX = 2 * 1024 * 1024;
+/** A dry run asks no cluster, so it goes by the default limit. */
+const VALUE_BYTES_MAX = Number(FLAG_DEFAULTS['limits.valueBytesMax']);
 /** What a small cluster is assumed to take. A dry run writes nothing, so it can't measure that. */
 const KEYS_PER_SECOND = 50_000;
 const BYTES_PER_SECOND = 20 * 1024 * 1024;

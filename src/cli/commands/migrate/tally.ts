@@ -25,7 +25,7 @@ interface Skipped {
 
 export class Tally {
   keys = 0;
-  /** Of the keys and values that were written. */
+  /** The size of the keys and values that were written. */
   bytes = 0;
   deleted = 0;
   expired = 0;

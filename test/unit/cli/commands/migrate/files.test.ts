@@ -1,5 +1,5 @@
 /** RDB files that real servers wrote (test/data/rdb), exports, and what `quorate import` says of damaged ones. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { Readable } from 'node:stream';
@@ -189,6 +189,17 @@ describe('without asking a cluster', () => {
     expect(
       JSON.parse((await run('import test/data/rdb/redis-7.0.rdb --dry-run --database 3 --json')).out),
     ).toMatchObject({ keys: 1, skipped: [] });
+  });
+
+  it('a dry run takes a value as large as a node does by default, and skips a larger one', async () => {
+    const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-dry-run-'));
+    const file = path.join(folder, 'keys.jsonl');
+    const lineOf = (key: string, bytes: number): string =>
+      `${JSON.stringify({ key, value: 'x'.repeat(bytes) })}\n`;
+    writeFileSync(file, lineOf('fits', 8 * 2 ** 20) + lineOf('too-large', 8 * 2 ** 20 + 1));
+    const { out } = await run(`import ${file} --dry-run`);
+    rmSync(folder, { recursive: true });
+    expect(out).toMatch(/has 1 key .*skipped:.*too-large/s);
   });
 
   it('a password in the address is refused, and not repeated', async () => {
