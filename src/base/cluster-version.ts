@@ -91,6 +91,9 @@ export const MACHINES_SINCE = 6;
 /** From this version on a forwarded command may have the context of its request (docs/decisions/0066-traces.md). */
 export const REQUEST_CONTEXT_SINCE = 6;
 
+/** From this version on a large log entry is stored as several records (docs/decisions/0054-large-values.md). */
+export const ENTRY_PIECES_SINCE = 6;
+
 export function knowsVersion(range: VersionRange, version: number): boolean {
   return range.min <= version && version <= range.max;
 }

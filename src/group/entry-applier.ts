@@ -1,6 +1,7 @@
 /**
  * Applies committed entries to the state machine of a replica, and sends the results to the clients. Between
- * entries it answers reads whose read index is applied.
+ * entries it answers reads whose read index is applied. An entry with large values takes effect at once, and the machine
+ * copies them in pieces, over as many turns as that takes, before the next entry is applied.
  *
  * Invariants: entries are applied in index order without gaps; the reply to a write leaves only after its
  * entry was applied here; a batch is applied only after the reads that were sent earlier on the same
@@ -47,12 +48,13 @@ export class EntryApplier implements EntryResults {
     public appliedIndex: LogIndex,
   ) {}
 
+  /** Whether an entry waits, or the last one is not finished. */
   get hasEntries(): boolean {
-    return this.head < this.queue.length;
+    return this.head < this.queue.length || this.replica.machine.isApplying === true;
   }
 
   get isNextLarge(): boolean {
-    return this.hasEntries && (this.queue[this.head] as Entry).data.length > SMALL_ENTRIES_BYTES_MAX;
+    return (this.queue[this.head]?.data.length ?? 0) > SMALL_ENTRIES_BYTES_MAX;
   }
 
   add(entries: readonly Entry[]): void {
@@ -80,34 +82,36 @@ export class EntryApplier implements EntryResults {
     const { replica } = this;
     const { clock } = this.host;
     const { proposals, reads, membership, checkpoints, feed } = this.deps;
-    let appliedCount = 0;
+    const { machine } = replica;
+    let stepCount = 0;
     /**
      * The next entry changes the configuration, and its record is not durable yet. The replica is woken when it
      * is durable. The same holds while the disk of the shard's cold tier is behind.
      */
-    let waitsForDisk =
-      this.hasEntries && replica.machine.memory?.coldTier?.deps.store.mustWait(this.wake) === true;
+    let waitsForDisk = this.hasEntries && machine.memory?.coldTier?.deps.store.mustWait(this.wake) === true;
     while (this.hasEntries && !replica.isInstalling && !waitsForDisk) {
-      const entry = this.queue[this.head] as Entry;
-      const batch = proposals.peek(entry.index, entry.term);
-      if (batch !== null && !this.answerReadsBefore(entry, batch.readBarrier, untilMonoMs)) break;
-      if (entry.kind === EntryKind.configuration && !membership.isDurable(entry)) {
-        waitsForDisk = true;
-        break;
+      if (machine.isApplying === true) {
+        machine.continueApply?.();
+      } else {
+        const entry = this.queue[this.head] as Entry;
+        const batch = proposals.peek(entry.index, entry.term);
+        if (batch !== null && !this.answerReadsBefore(entry, batch.readBarrier, untilMonoMs)) break;
+        waitsForDisk = entry.kind === EntryKind.configuration && !membership.isDurable(entry);
+        if (waitsForDisk) break;
+        this.head++;
+        this.apply(entry, batch);
+        if (this.stopped) return false;
       }
-      this.head++;
-      this.apply(entry, batch);
-      if (this.stopped) return false;
-      appliedCount++;
+      stepCount++;
       if (clock.monoMs() >= untilMonoMs) break;
     }
-    if (!this.hasEntries && this.head > 0) {
+    if (this.head === this.queue.length && this.head > 0) {
       this.queue = [];
       this.head = 0;
     }
-    if (appliedCount > 0) {
+    if (stepCount > 0) {
       replica.raft.onApplied(this.appliedIndex);
-      checkpoints.maybeStart();
+      if (machine.isApplying !== true) checkpoints.maybeStart();
       feed.afterSlice();
     }
     // At least one batch of reads, also when applying took all of the time: many writes would else keep reads
@@ -116,7 +120,7 @@ export class EntryApplier implements EntryResults {
       /* each call runs one batch */
     }
     const isTimeOver = clock.monoMs() >= untilMonoMs;
-    const canApplyMore = this.hasEntries && !waitsForDisk && (appliedCount > 0 || isTimeOver);
+    const canApplyMore = this.hasEntries && !waitsForDisk && (stepCount > 0 || isTimeOver);
     return canApplyMore || reads.canRun;
   }
 

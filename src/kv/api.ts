@@ -41,6 +41,8 @@ export type KvFigures = Readonly<
 >;
 
 export interface Kv extends StateMachine, ValueLengths {
+  readonly isApplying: boolean;
+  continueApply(): void;
   figures(): KvFigures;
   /** Figures of each database that has items. */
   databaseFigures(): readonly DatabaseFigures[];

@@ -77,6 +77,7 @@ class ShardKv implements Kv {
   private evictionSeed = 0;
   private readonly hashHistory = new StateHashHistory();
   readonly feed: ChangeFeed;
+  isApplying = false;
   /** What a loaded snapshot replaced, while frozen views of it are still being read. */
   private replaced: Databases[] = [];
 
@@ -133,20 +134,35 @@ class ShardKv implements Kv {
 
   /** An entry without bytes (a new leader's first) changes nothing. */
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void {
+    while (this.isApplying) this.continueApply();
     this.context.index = index;
     this.feed.advance(index, term);
     if (data.length > 0) this.applyCommands(data, results);
+    this.isApplying = !this.context.isMarked && this.state.databases.borrowingTable !== null;
+    if (!this.isApplying) this.recordHash();
+  }
+
+  continueApply(): void {
+    const { databases } = this.state;
+    databases.borrowingTable?.copyBorrowedPiece();
+    if (!this.isApplying || databases.borrowingTable !== null) return;
+    this.isApplying = false;
+    this.recordHash();
+  }
+
+  private recordHash(): void {
     // The digest of a large value that was appended to is computed later: it costs a pass over the whole value.
     if (!this.state.databases.isSummed && !this.context.isMarked) return;
     this.context.isMarked = false;
     hashState(this.state, this.digest);
-    this.hashHistory.record(index, this.digest.a, this.digest.b);
+    this.hashHistory.record(this.context.index, this.digest.a, this.digest.b);
   }
 
   private applyCommands(data: Uint8Array, results: EntryResults | null): void {
     const { state } = this;
     const { budget, rules } = state;
     state.hasCaller = results !== null;
+    state.entryData = data;
     const readable = this.readFrame(data);
     // The commands of a malformed entry don't run, but their callers still get results.
     const count = readable ? readU32(data, ENTRY_HEADER_BYTES - 4) : declaredCount(data);
@@ -165,6 +181,7 @@ class ShardKv implements Kv {
       }
       if (results !== null) results.onResult(position, out.buffer, 0, out.length);
     }
+    state.entryData = null;
     if (state.rules !== rules) this.onRules(rules);
     if (state.budget !== budget) this.onBudget();
     if (out.buffer.length > OUT_BYTES_KEPT_MAX) this.applyOut = new ByteWriter(4096);
@@ -320,6 +337,7 @@ class ShardKv implements Kv {
   }
 
   close(): void {
+    this.isApplying = false;
     this.state.found.release();
     this.state.databases.close();
     for (const databases of this.replaced) databases.close();
@@ -329,6 +347,7 @@ class ShardKv implements Kv {
 
   /** Drops the old state; its tables live on until their frozen views are read. */
   private replaceState(state: ShardState): void {
+    this.isApplying = false;
     this.state.found.release();
     this.state.databases.clear();
     this.replaced = this.replaced.filter((databases) => databases.pinnedBytes > 0);
@@ -367,6 +386,7 @@ class ShardKv implements Kv {
   }
 
   discardState(): void {
+    this.isApplying = false;
     this.state.found.release();
     this.state.databases.clear();
   }

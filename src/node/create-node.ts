@@ -118,7 +118,15 @@ class QuorateNode implements Node {
     this.access = new NodeAccess(ports, settings);
     this.nonce = toHex(ports.entropy.bytes(8));
     const onLow = (): void => this.clusterNode?.onDiskLow();
-    this.folder = new DataFolder({ ports, settings, nonce: this.nonce, fatal: this.fatal, onLow });
+    const onFormatRaised = (version: number): void => this.store?.onFormatRaised(version);
+    this.folder = new DataFolder({
+      ports,
+      settings,
+      nonce: this.nonce,
+      fatal: this.fatal,
+      onLow,
+      onFormatRaised,
+    });
     this.secret = new SecretKeeper(ports, settings.data, this.fatal);
     ports.metrics.gaugeValue(
       'ready',

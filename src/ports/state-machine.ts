@@ -68,7 +68,15 @@ export interface StateRehash {
  * and results on every replica, and in every version of the program.
  */
 export interface StateMachine {
+  /** `data` must not change afterwards. The entry has all its effects at once, even if `isApplying` is set then. */
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void;
+  /**
+   * The last entry has large values that are still to be copied and hashed. The state may be read meanwhile. The next `apply`,
+   * `stateHash` or `snapshot` would do the rest of that work at once.
+   */
+  readonly isApplying?: boolean;
+  /** Does a bounded part of that work. */
+  continueApply?(): void;
   /** Timestamp of the last applied entry; never decreases. */
   timestampMs(): number;
   /**

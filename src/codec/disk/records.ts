@@ -48,7 +48,7 @@ export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind];
 
 export const KEY_BYTES = 13;
 /** Length of version and CRC, which come before the fields. */
-const VALUE_HEADER_BYTES = 5;
+export const VALUE_HEADER_BYTES = 5;
 /** Offset of an entry's data, after term and kind. */
 const ENTRY_DATA_OFFSET = VALUE_HEADER_BYTES + 9;
 /** Offset of a node value's name in its key. */
@@ -77,14 +77,9 @@ export interface CheckpointFields {
 export class RecordWriter {
   key: Uint8Array = new Uint8Array(0);
   value: Uint8Array = new Uint8Array(0);
-  private w = new ByteWriter(4096);
+  private readonly w = new ByteWriter(4096);
 
   constructor(private readonly crc32: Crc32) {}
-
-  /** Gives up the buffer, so that the present `key` and `value` stay valid. */
-  releaseBuffer(): void {
-    this.w = new ByteWriter(4096);
-  }
 
   /** Encodes only `key`, for a delete. */
   keyOf(group: GroupId, kind: RecordKind, index: number): void {

@@ -54,6 +54,10 @@ export class TieredTable implements Table {
     return this.hot.isSummed;
   }
 
+  get isBorrowing(): boolean {
+    return this.hot.isBorrowing;
+  }
+
   get memoryBytes(): number {
     return this.hot.memoryBytes + this.cold.memoryBytes;
   }
@@ -105,6 +109,10 @@ export class TieredTable implements Table {
   add(item: Item): void {
     if (item.isCold) this.cold.put(item);
     else this.hot.add(item);
+  }
+
+  copyBorrowedPiece(): void {
+    this.hot.copyBorrowedPiece();
   }
 
   canEdit(item: Item): boolean {

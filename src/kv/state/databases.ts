@@ -176,6 +176,12 @@ export class Databases {
     return true;
   }
 
+  /** A table that has a borrowed value; null if there is none. */
+  get borrowingTable(): Table | null {
+    for (const table of this.existing) if (table.isBorrowing) return table;
+    return null;
+  }
+
   get isCompacting(): boolean {
     return this.existing.some((table) => table.isCompacting);
   }

@@ -76,6 +76,8 @@ export class ShardState {
   readonly found = new Item();
   /** The item that `putDraft` stores; the caller fills in key, value and expiry. */
   readonly draft = new Item();
+  /** The data of the entry that is being applied, which never changes; null between entries. */
+  entryData: Uint8Array | null = null;
   /** Set by `find` and `isLive`; cleared when a read begins. See `find`. */
   needsTime = false;
 
@@ -183,6 +185,7 @@ export class ShardState {
     draft.version = ++this.lastVersion;
     this.onChange(EventKind.set, draft);
     const before = table.itemCount;
+    draft.isValueLasting = draft.valueBytes === this.entryData;
     table.putAtLookup(draft);
     if (evictor !== null) evictor.onWrite(draft.hash, table.itemCount > before);
   }
@@ -209,6 +212,8 @@ export class ShardState {
     if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
     found.version = ++this.lastVersion;
     this.onChange(EventKind.expiry, found);
+    // A large item has a buffer of its own, which nothing writes to once the item is replaced.
+    found.isValueLasting = this.table.canEdit(found);
     this.table.putAtLookup(found);
   }
 

@@ -9,12 +9,14 @@
  * item that is written again is overwritten in place if it fits there and no frozen view needs the old bytes. Otherwise it
  * gets a new position and the old bytes stay, so that views can read them while writes go on.
  */
-import { assert } from '../../base/index.js';
+import { assert, must } from '../../base/index.js';
+import { BorrowedValue, isWorthBorrowing } from './borrowed-value.js';
 import { Compaction } from './compaction.js';
 import { Digest } from './digest.js';
 import { DuePages } from './due-pages.js';
 import { FrozenTable } from './frozen-table.js';
 import { Item } from './item.js';
+import type { LargeItem } from './large-items.js';
 import { SHARED_FRAMES } from './page-frames.js';
 import { PageIndex } from './page-index.js';
 import { SHARED_ARENAS } from './segment-arenas.js';
@@ -51,9 +53,11 @@ export class CompactTable implements Table {
   expiringCount = 0;
   /** Sum of the expiries in whole seconds, which is exact for any number of items. */
   private expirySeconds = 0;
-  /** Sums of the items' digests, without those in `unsummed`. */
+  /** Sums of the items' digests, without those in `unsummed` and `borrowing`. */
   private lanes = { a: 0, b: 0 };
   private readonly unsummed = new DeferredDigests();
+  /** Positions of the items whose values are borrowed. */
+  private readonly borrowing = new Set<number>();
 
   /** The item that the table itself looks at. */
   private readonly scratch = new Item();
@@ -108,7 +112,10 @@ export class CompactTable implements Table {
     const { expiryMs } = item;
     assert(lookupSlot !== NO_LOOKUP, 'put without a lookup before it');
     this.lookupSlot = NO_LOOKUP;
-    if (lookupSlot >= 0) {
+    const isBorrowed = isWorthBorrowing(item);
+    if (isBorrowed) {
+      this.putBorrowed(item, lookupSlot);
+    } else if (lookupSlot >= 0) {
       const old = index.positionAt(lookupSlot);
       store.view(old, scratch);
       const { readCount, version } = scratch;
@@ -126,13 +133,46 @@ export class CompactTable implements Table {
     }
     this.itemCount++;
     this.contentBytes += contentBytesOf(item);
-    this.count(digest);
+    if (!isBorrowed) this.count(digest);
     if (expiryMs !== 0) {
       this.countExpiry(expiryMs, 1);
       this.duePages.lower(index.page, expiryMs);
     }
     if (index.wantsSplit) this.split();
     this.afterWrite();
+  }
+
+  private putBorrowed(item: Item, slot: number): void {
+    const { index, store, scratch } = this;
+    const old = slot < 0 ? -1 : index.positionAt(slot);
+    if (old >= 0) {
+      store.view(old, scratch);
+      this.uncount(old, scratch);
+    }
+    const value = new BorrowedValue(item);
+    const position = LARGE_FROM + store.large.add(item, value.digest, old < 0 ? 0 : scratch.readCount, value);
+    this.borrowing.add(position);
+    if (old < 0) return index.insert(item.hash | 0, position);
+    index.setPosition(slot, position);
+    store.delete(old);
+  }
+
+  get isBorrowing(): boolean {
+    return this.borrowing.size > 0;
+  }
+
+  copyBorrowedPiece(): void {
+    const [position] = this.borrowing;
+    if (position !== undefined) this.copyPiece(position);
+  }
+
+  private copyPiece(position: number): void {
+    const large = this.store.large.at(position - LARGE_FROM);
+    const value = must(large.borrowed, 'a borrowed value');
+    if (!value.copyPiece(large.bytes, large.keyLength)) return;
+    large.borrowed = null;
+    this.borrowing.delete(position);
+    this.countDeferred(large, value.digest);
   }
 
   canEdit(item: Item): boolean {
@@ -145,6 +185,7 @@ export class CompactTable implements Table {
     this.lookupSlot = NO_LOOKUP;
     const position = index.positionAt(lookupSlot);
     assert(position >= LARGE_FROM, 'only a large item can be edited');
+    while (this.borrowing.has(position)) this.copyPiece(position);
     store.view(position, scratch);
     this.uncount(position, scratch);
     store.large.edit(position - LARGE_FROM, version, offset, bytes, start, end);
@@ -173,7 +214,7 @@ export class CompactTable implements Table {
   }
 
   get isSummed(): boolean {
-    return this.unsummed.count === 0;
+    return this.unsummed.count === 0 && !this.isBorrowing;
   }
 
   expect(itemCount: number): void {
@@ -219,6 +260,7 @@ export class CompactTable implements Table {
     this.contentBytes = 0;
     this.expiringCount = this.expirySeconds = 0;
     this.unsummed.clear();
+    this.borrowing.clear();
     this.lanes.a = this.lanes.b = 0;
   }
 
@@ -365,6 +407,7 @@ export class CompactTable implements Table {
       const large = this.store.large.at(position - LARGE_FROM);
       if (!large.isSummed) {
         this.unsummed.delete(position);
+        this.borrowing.delete(position);
         return;
       }
       oldDigest.a = large.digestA;
@@ -387,6 +430,7 @@ export class CompactTable implements Table {
   }
 
   private sumUpAll(): void {
+    while (this.isBorrowing) this.copyBorrowedPiece();
     while (!this.isSummed) this.sumUp(this.unsummed.oldest);
   }
 
@@ -396,11 +440,15 @@ export class CompactTable implements Table {
     const large = store.large.at(position - LARGE_FROM);
     store.view(position, scratch);
     oldDigest.ofItem(scratch);
-    large.digestA = oldDigest.a;
-    large.digestB = oldDigest.b;
-    large.isSummed = true;
     this.unsummed.delete(position);
-    this.count(oldDigest);
+    this.countDeferred(large, oldDigest);
+  }
+
+  private countDeferred(large: LargeItem, digest: Digest): void {
+    large.digestA = digest.a;
+    large.digestB = digest.b;
+    large.isSummed = true;
+    this.count(digest);
   }
 
   private afterWrite(): void {

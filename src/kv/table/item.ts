@@ -24,6 +24,8 @@ export class Item {
   valueBytes: Uint8Array = EMPTY_BYTES;
   valueStart = 0;
   valueEnd = 0;
+  /** The value's bytes never change, so the table may show them until it has copied them. `setValue` resets it. */
+  isValueLasting = false;
 
   /** Whether the item is on disk (kv/cold/). Of an item that is to be stored it says where it goes. */
   get isCold(): boolean {
@@ -55,6 +57,7 @@ export class Item {
     this.valueBytes = bytes;
     this.valueStart = start;
     this.valueEnd = end;
+    this.isValueLasting = false;
   }
 
   /** Drops the references to the item's bytes: they keep an arena of the table alive. */

@@ -7,9 +7,11 @@
  * Bytes in the middle of a value are overwritten in place, too, unless a view may show them: then the value is copied first.
  *
  * The directory is divided into parts. `freeze` takes the list of parts, and a part that a view may use is copied before it
- * is changed (copy on write). A `LargeItem` never changes, except for its read count and a deferred digest.
+ * is changed (copy on write). A `LargeItem` never changes, except for its read count, a deferred digest, and the copy
+ * of a borrowed value.
  */
 import { assert } from '../../base/index.js';
+import type { BorrowedValue } from './borrowed-value.js';
 import type { Digest } from './digest.js';
 import type { Item } from './item.js';
 
@@ -25,6 +27,8 @@ export class LargeItem {
   readCount = 0;
   /** False while the digest is not computed, and not in the table's sum. */
   isSummed = true;
+  /** Set while `bytes` has only the key, and perhaps the beginning of the value. */
+  borrowed: BorrowedValue | null = null;
 
   constructor(
     readonly version: number,
@@ -63,11 +67,12 @@ export class LargeItems {
   private parts: Part[] = [];
   private free: number[] = [];
 
-  add(item: Item, digest: Digest, readCount: number): number {
+  /** Copies the item, or only its key if its value is `borrowed`. */
+  add(item: Item, digest: Digest, readCount: number, borrowed: BorrowedValue | null = null): number {
     const keyLength = item.keyEnd - item.keyStart;
     const bytes = new Uint8Array(keyLength + item.valueEnd - item.valueStart);
     bytes.set(item.keyBytes.subarray(item.keyStart, item.keyEnd));
-    bytes.set(item.valueBytes.subarray(item.valueStart, item.valueEnd), keyLength);
+    if (borrowed === null) bytes.set(item.valueBytes.subarray(item.valueStart, item.valueEnd), keyLength);
     const large = new LargeItem(
       item.version,
       item.expiryMs,
@@ -78,6 +83,8 @@ export class LargeItems {
       this.epoch,
     );
     large.readCount = readCount;
+    large.borrowed = borrowed;
+    large.isSummed = borrowed === null;
     let number = this.free.pop();
     if (number === undefined) {
       number = this.parts.length * PART_ITEMS;
@@ -230,5 +237,6 @@ export function viewLarge(large: LargeItem, into: Item): void {
   into.expiryMs = large.expiryMs;
   into.readCount = large.readCount;
   into.setKey(large.bytes, 0, large.keyLength);
-  into.setValue(large.bytes, large.keyLength, large.bytes.length);
+  if (large.borrowed === null) into.setValue(large.bytes, large.keyLength, large.bytes.length);
+  else into.setValue(large.borrowed.bytes, 0, large.borrowed.bytes.length);
 }

@@ -34,8 +34,10 @@ export interface Table {
   /** The two lanes of the sum of all items' digests. */
   readonly sumA: number;
   readonly sumB: number;
-  /** False when `sumA` and `sumB` would have to hash edited values first. */
+  /** False when `sumA` and `sumB` would have to hash edited or borrowed values first. */
   readonly isSummed: boolean;
+  /** Whether a value is still shown from the bytes that it came in: see `copyBorrowedPiece`. */
+  readonly isBorrowing: boolean;
   /** All memory of the table, in bytes. */
   readonly memoryBytes: number;
   /** The part of `memoryBytes` that is garbage, but still needed by frozen views. */
@@ -45,12 +47,14 @@ export interface Table {
   find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item): boolean;
   /** Finds an item by hash and version, and fills `into`. */
   findVersion(hash: number, version: number, into: Item): boolean;
-  /** Inserts the item, or replaces the one with its key. Copies the bytes. */
+  /** Inserts the item, or replaces the one with its key. Copies the bytes, but may borrow a large value that is lasting. */
   put(item: Item): void;
   /**
    * The same as `put`, without another search: the item's key must be that of the last `find`, with no change since.
    */
   putAtLookup(item: Item): void;
+  /** Copies and hashes the next piece of a borrowed value, if there is one. Changes no item. */
+  copyBorrowedPiece(): void;
   /** Whether `editAtLookup` can be used for the item that `find` has just found: only for large items. */
   canEdit(item: Item): boolean;
   /**

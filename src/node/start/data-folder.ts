@@ -18,6 +18,8 @@ export interface DataFolderDeps {
   readonly fatal: Fatal;
   /** Free disk space is below the reserve. */
   readonly onLow: () => void;
+  /** FORMAT has at least this cluster version, durably. */
+  readonly onFormatRaised: (clusterVersion: number) => void;
 }
 
 export class DataFolder {
@@ -105,6 +107,7 @@ export class DataFolder {
         fatal('disk', 'writing FORMAT failed', error);
         return;
       }
+      this.deps.onFormatRaised(clusterVersion);
       const { formatVersion } = this;
       if (formatVersion === clusterVersion) return;
       this.formatVersion = clusterVersion;

@@ -6,6 +6,7 @@
  *
  * Invariants:
  * - Only one write is in flight, because LevelDB doesn't order two. So a later batch never overtakes an earlier one.
+ * - A write is in flight from `flush` on, also while the pieces of its large entries are added, over several turns.
  * - Every batch has a number, one more than the last (batch-window.ts).
  * - Any error is final: every later flush fails with it, and the caller ends the process.
  */
@@ -17,7 +18,7 @@ import {
   type MetricsRegistry,
   type MonoMs,
 } from '../../base/index.js';
-import { NODE_GROUP, RecordKind } from '../../codec/index.js';
+import { NODE_GROUP, RecordKind, type EntryPieces } from '../../codec/index.js';
 import {
   STORE_BUFFER_BYTES,
   type Clock,
@@ -30,13 +31,15 @@ import { StorageError } from '../errors.js';
 import { BatchWindow } from './batch-window.js';
 import { NOTHING_UNWRITTEN, type GroupLog } from './group-log.js';
 import type { LogMetrics } from './log-metrics.js';
-import { OpenBatch } from './open-batch.js';
+import { OpenBatch, type TakenBatch } from './open-batch.js';
 import { encodeUnsynced, VALUE_UNSYNCED } from './power-loss.js';
 import type { Recovery } from './recovery.js';
 import type { Watermark } from './watermark.js';
 
 /** Deferred deletes in each batch; twice the number of its entries if that is more, so that they keep up. */
 const DEFERRED_DELETES_MIN = 128;
+/** Bytes of large entries that are added to a batch in one turn: one or two milliseconds of work. */
+const PIECES_BYTES_PER_TURN = 1024 * 1024;
 
 export interface BatchWriterDeps {
   readonly store: OrderedStore;
@@ -82,7 +85,7 @@ export class BatchWriter {
     private readonly metrics: LogMetrics,
   ) {
     const { store, crc32, recovery } = deps;
-    this.batch = new OpenBatch(store, crc32);
+    this.batch = new OpenBatch(store, crc32, recovery.pieces);
     this.nextNumber = recovery.next;
     this.oldestNumber = recovery.oldestNumber;
     // Opening the store moved all earlier batches out of its log file, where they could be dropped.
@@ -129,7 +132,21 @@ export class BatchWriter {
       log.openFrom = NOTHING_UNWRITTEN;
     }
     this.inFlightSynced = this.deps.sync || this.batch.mustSync;
-    this.deps.store.write(this.batch.take(), this.inFlightSynced, this.onWritten);
+    this.completeAndWrite(this.batch.take());
+  }
+
+  /** The store gets the batch only with all its pieces, so an entry is written whole or not at all. */
+  private completeAndWrite(taken: TakenBatch): void {
+    const { batch, largeEntries } = taken;
+    for (let bytes = 0; largeEntries.length > 0;) {
+      if (bytes >= PIECES_BYTES_PER_TURN) return this.deps.timers.soon(() => this.completeAndWrite(taken));
+      const large = largeEntries[0] as EntryPieces;
+      const { key, value } = large.next();
+      batch.put(key, value);
+      bytes += value.length;
+      if (!large.hasNext) largeEntries.shift();
+    }
+    this.deps.store.write(batch, this.inFlightSynced, this.onWritten);
   }
 
   /** Adds to the batch its number, the low mark if it was raised, and some deferred deletes. */

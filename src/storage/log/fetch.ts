@@ -4,6 +4,7 @@
  */
 import type { GroupId, LogIndex, Term } from '../../base/index.js';
 import {
+  PieceJoiner,
   readRecordKey,
   recordKey,
   RecordKind,
@@ -14,28 +15,34 @@ import type { OrderedStore, StoreRecord } from '../../ports/index.js';
 import type { Entry } from '../../raft/index.js';
 import { StorageError } from '../errors.js';
 
-/** Reads entries of [lo, hi): at least one, then as many as fit into `bytesMax`. */
+/** Reads the entries of [lo, hi). */
 export function readEntries(
   store: OrderedStore,
   reader: RecordReader,
   group: GroupId,
   lo: LogIndex,
   hi: LogIndex,
-  bytesMax: number,
   done: (error: Error | null, entries: Entry[] | null) => void,
 ): void {
   const range = {
     gte: recordKey(group, RecordKind.entry, lo),
     lt: recordKey(group, RecordKind.entry, hi),
-    bytesMax,
   };
   store.scan(range, (error, records) => {
     if (error) return done(error, null);
     const entries: Entry[] = [];
-    const problem = decodeRun(reader, group, lo, records, entries);
+    const problem = decodeRun(reader, group, lo, joinPieces(records), entries);
     if (problem === null) done(null, entries);
     else done(new StorageError('DAMAGED_ENTRY', `group ${group}: ${problem}`), null);
   });
+}
+
+function joinPieces(records: readonly StoreRecord[]): StoreRecord[] {
+  const joined: StoreRecord[] = [];
+  const joiner = new PieceJoiner((key, value) => joined.push({ key, value }));
+  for (const record of records) joiner.push(record);
+  joiner.end();
+  return joined;
 }
 
 function decodeRun(

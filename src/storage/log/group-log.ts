@@ -36,6 +36,15 @@ export class GroupLog {
     return Math.min(this.openFrom, this.inFlightFrom, this.lastIndex + 1);
   }
 
+  /** The index after the entries from `lo` on that have `bytes` together, or after the last one. At least one entry counts. */
+  endOfBytes(lo: LogIndex, bytes: number): LogIndex {
+    const { sizes, truncatedIndex, lastIndex } = this;
+    const bytesLeft = sizes.bytesBehind(lo - 1 - truncatedIndex) - bytes;
+    let last = lo;
+    while (last < lastIndex && sizes.bytesBehind(last - truncatedIndex) > bytesLeft) last++;
+    return last + 1;
+  }
+
   newestCheckpoint(): CheckpointPointer | null {
     const [a, b] = this.checkpoints;
     if (!a || !b) return a ?? b ?? null;

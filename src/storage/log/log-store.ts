@@ -9,6 +9,7 @@
  */
 import {
   assert,
+  ENTRY_PIECES_SINCE,
   META_GROUP,
   type GroupId,
   type LogIndex,
@@ -238,8 +239,7 @@ export class LevelLogStore implements LogStore {
         );
       }
       term = entry.term;
-      this.records.entry(group, entry);
-      this.batch.putWrite();
+      this.batch.putEntry(group, entry);
       if (entry.kind !== EntryKind.normal) this.batch.mustSync = true;
       log.sizes.push(entry.data.length + ENTRY_RECORD_OVERHEAD_BYTES);
       index++;
@@ -247,7 +247,6 @@ export class LevelLogStore implements LogStore {
     // Entries after the new end are deleted with the same batch.
     for (let dead = index; dead <= log.lastIndex; dead++) this.batch.delEntry(group, dead);
     log.lastIndex = index - 1;
-    this.batch.entries += entries.length;
     // The meta group's entries are always fsynced.
     if (group === META_GROUP) this.batch.mustSync = true;
   }
@@ -355,6 +354,10 @@ export class LevelLogStore implements LogStore {
     this.putNodeValue(VALUE_DISK, this.diskFailures.encode());
   }
 
+  onFormatRaised(clusterVersion: number): void {
+    this.batch.mayWritePieces = clusterVersion >= ENTRY_PIECES_SINCE;
+  }
+
   /** With `log.sync` off the cause may be a loss of power, which says nothing about the disk. */
   private recordDiskFailure(): void {
     if (this.deps.sync && this.diskFailures.record(this.deps.clock.wallMs()))
@@ -407,12 +410,12 @@ export class LevelLogStore implements LogStore {
       this.deps.timers.soon(() => done(null, null));
       return;
     }
-    const end = Math.min(hi, log.writtenEnd);
+    const end = Math.min(hi, log.writtenEnd, log.endOfBytes(lo, bytesMax));
     assert(
       lo < end,
       `group ${group}: fetch of ${lo}, which is not written yet (written to ${log.writtenEnd})`,
     );
-    readEntries(this.deps.store, this.reader, group, lo, end, bytesMax, (error, entries) => {
+    readEntries(this.deps.store, this.reader, group, lo, end, (error, entries) => {
       // The log was truncated or replaced by a snapshot during the scan, or the group has a new replica.
       if (this.logs.get(group) !== log || lo <= log.truncatedIndex) return done(null, null);
       if (error instanceof StorageError) this.metrics.damagedRecords.inc();

@@ -2,20 +2,23 @@
  * The batch that collects changes while another one is being written. Records are encoded into one reused buffer and
  * copied to the store's batch.
  *
- * Large records are added to the store's batch last. That batch is one buffer, which is doubled when it is full: a
- * few bytes after a value of 8 MiB would copy the value once more, and block the event loop.
+ * A large entry is only noted here. Its pieces are added when the batch has been taken, over several turns (batch-writer.ts).
  */
 import { equalBytes, type GroupId, type LogIndex } from '../../base/index.js';
-import { RecordKind, RecordWriter } from '../../codec/index.js';
+import { ENTRY_PIECE_BYTES, EntryPieces, RecordKind, RecordWriter } from '../../codec/index.js';
 import type { Crc32, OrderedStore, StoreBatch } from '../../ports/index.js';
+import type { Entry } from '../../raft/index.js';
+import type { StoredPieces } from './stored-pieces.js';
 
 /** Bytes in the store's write buffer for each operation besides key and value. A lower bound is safe. */
 const OPERATION_BYTES_MIN = 24;
-const LARGE_BYTES_MIN = 1024 * 1024;
+/** An entry of up to this size is one record. A full batch of small commands is such an entry. */
+const WHOLE_ENTRY_BYTES_MAX = 2 * ENTRY_PIECE_BYTES;
 
-interface LargeRecord {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
+export interface TakenBatch {
+  readonly batch: StoreBatch;
+  /** These entries belong to the batch, and are still to be added to it. */
+  readonly largeEntries: EntryPieces[];
 }
 
 export class OpenBatch {
@@ -29,13 +32,15 @@ export class OpenBatch {
    * (docs/decisions/0034-without-fsync.md).
    */
   mustSync = false;
+  /** False while a build that doesn't know pieces could still open the store. */
+  mayWritePieces = false;
   private batch: StoreBatch | null = null;
-  /** Large records, to be added at the end. */
-  private large: LargeRecord[] = [];
+  private largeEntries: EntryPieces[] = [];
 
   constructor(
     private readonly store: OrderedStore,
-    crc32: Crc32,
+    private readonly crc32: Crc32,
+    private readonly pieces: StoredPieces,
   ) {
     this.records = new RecordWriter(crc32);
   }
@@ -63,27 +68,31 @@ export class OpenBatch {
   /** The same for a record that may be lost with the power when `log.sync` is off. */
   putWrite(): void {
     const { key, value } = this.records;
-    const batch = this.begin();
-    if (this.large.length > 0) this.dropLarge(key);
-    if (value.length < LARGE_BYTES_MIN) batch.put(key, value);
-    else {
-      this.large.push({ key, value });
-      this.records.releaseBuffer();
-    }
+    this.begin().put(key, value);
     this.bytes += key.length + value.length;
   }
 
-  del(key: Uint8Array): void {
-    if (this.large.length > 0) this.dropLarge(key);
-    this.begin().del(key);
-    this.bytes += key.length;
+  /** Adds an entry, or replaces the one at its index. The entry's data must not change afterwards. */
+  putEntry(group: GroupId, entry: Entry): void {
+    this.entries++;
+    if (entry.data.length <= WHOLE_ENTRY_BYTES_MAX || !this.mayWritePieces) {
+      this.records.entry(group, entry);
+      this.delPieces(this.records.key);
+      this.putWrite();
+      return;
+    }
+    const large = new EntryPieces(group, entry, this.crc32);
+    this.delPieces(large.key);
+    this.begin();
+    this.pieces.add(large.key, large.pieceKeys);
+    this.largeEntries.push(large);
+    this.bytes += entry.data.length;
   }
 
-  /** A later operation for the same key replaces the record: the entry was overwritten before it was stored. */
-  private dropLarge(key: Uint8Array): void {
-    const at = this.large.findIndex((record) => equalBytes(record.key, key));
-    const [gone] = at < 0 ? [] : this.large.splice(at, 1);
-    if (gone !== undefined) this.bytes -= gone.key.length + gone.value.length;
+  /** Deletes a record, with its pieces. */
+  del(key: Uint8Array): void {
+    this.delPieces(key);
+    this.delKey(key);
   }
 
   /** Bound, so that it can be passed as a callback without a closure. */
@@ -94,18 +103,32 @@ export class OpenBatch {
 
   delRecord(group: GroupId, kind: RecordKind, index: number): void {
     this.records.keyOf(group, kind, index);
-    this.del(this.records.key);
+    this.delKey(this.records.key);
   }
 
   /** Returns the batch, and begins an empty one. */
-  take(): StoreBatch {
-    const batch = this.begin();
-    for (const { key, value } of this.large) batch.put(key, value);
-    this.large = [];
+  take(): TakenBatch {
+    const taken = { batch: this.begin(), largeEntries: this.largeEntries };
+    this.largeEntries = [];
     this.batch = null;
     this.bytes = 0;
     this.entries = 0;
     this.mustSync = false;
-    return batch;
+    return taken;
+  }
+
+  private delPieces(entryKey: Uint8Array): void {
+    const pieceKeys = this.pieces.take(entryKey);
+    if (pieceKeys.length === 0) return;
+    for (const key of pieceKeys) this.delKey(key);
+    // An entry that is only noted must not be added after what replaces it.
+    const at = this.largeEntries.findIndex(({ key }) => equalBytes(key, entryKey));
+    const [noted] = at < 0 ? [] : this.largeEntries.splice(at, 1);
+    this.bytes -= noted?.entry.data.length ?? 0;
+  }
+
+  private delKey(key: Uint8Array): void {
+    this.begin().del(key);
+    this.bytes += key.length;
   }
 }

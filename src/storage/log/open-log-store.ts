@@ -10,6 +10,7 @@
  *   6 the watermark file is created. Not earlier, since that would hide that it was missing
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../base/index.js';
+import { PieceJoiner } from '../../codec/index.js';
 import type {
   Clock,
   Crc32,
@@ -108,13 +109,15 @@ function recover(deps: LogStoreDeps, store: OrderedStore, done: Opened): void {
 }
 
 function scanAll(store: OrderedStore, scan: RecoveryScan, done: Done): void {
+  const joiner = new PieceJoiner((key, value, pieceKeys) => scan.onRecord(key, value, pieceKeys));
   const page = (gte: Uint8Array): void => {
     store.scan({ gte, lt: END_OF_KEYS, countMax: PAGE_RECORDS, bytesMax: PAGE_BYTES }, (error, records) => {
       if (error) return done(error);
-      for (const { key, value } of records) scan.onRecord(key, value);
+      for (const record of records) joiner.push(record);
       const last = records[records.length - 1];
-      if (last) page(keyAfter(last));
-      else done(null);
+      if (last) return page(keyAfter(last));
+      joiner.end();
+      done(null);
     });
   };
   page(new Uint8Array(0));

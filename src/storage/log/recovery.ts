@@ -12,6 +12,7 @@ import { StorageError } from '../errors.js';
 import type { GroupLog } from './group-log.js';
 import { GroupScan } from './group-scan.js';
 import { decodeUnsynced, powerLossReason, VALUE_UNSYNCED } from './power-loss.js';
+import { StoredPieces } from './stored-pieces.js';
 import type { WatermarkFound } from './watermark.js';
 
 export interface Recovery {
@@ -22,6 +23,7 @@ export interface Recovery {
   /** The oldest number record in the store. */
   readonly oldestNumber: BatchNumber;
   readonly deferredDeletes: DeferredDeletes;
+  readonly pieces: StoredPieces;
   /** Keys that the first batch must delete. */
   readonly keysToDelete: readonly Uint8Array[];
   /** Replicas that this recovery found suspect, to be stored in the first batch. */
@@ -42,6 +44,7 @@ export class RecoveryScan {
   private readonly groups: RecoveredGroup[] = [];
   private readonly logs = new Map<GroupId, GroupLog>();
   private readonly deferredDeletes = new DeferredDeletes();
+  private readonly pieces = new StoredPieces();
   private readonly keysToDelete: Uint8Array[] = [];
   private readonly newSuspects: { group: GroupId; reason: string }[] = [];
   private damagedRecords = 0;
@@ -66,9 +69,10 @@ export class RecoveryScan {
     return decodeUnsynced(this.values.get(VALUE_UNSYNCED));
   }
 
-  /** Must be called for every record of the store, in the order of keys. */
-  onRecord(key: Uint8Array, value: Uint8Array): void {
+  /** Must be called for every record of the store, in the order of keys, with the pieces of entries joined. */
+  onRecord(key: Uint8Array, value: Uint8Array, pieceKeys: readonly Uint8Array[]): void {
     this.isEmpty = false;
+    this.pieces.add(key, pieceKeys);
     const { at } = this;
     if (!readRecordKey(key, at)) {
       this.damagedRecords++;
@@ -112,6 +116,7 @@ export class RecoveryScan {
         next: nextBatch(verdict),
         oldestNumber: this.batches.lowest ?? nextBatch(verdict),
         deferredDeletes: this.deferredDeletes,
+        pieces: this.pieces,
         keysToDelete: this.keysToDelete,
         newSuspects: this.newSuspects,
         hasNewLoss: reason !== null,

@@ -326,11 +326,15 @@ export class RespParser implements Arguments, WordSink {
     this.moveTo(fits ? this.buffer : new Uint8Array(this.capacityFor(rest + more)), rest);
   }
 
-  /** Grows by the next power of two, but not beyond the end of the argument that is being read and one more line. */
+  /**
+   * Grows to the next power of two, but not beyond the end of the argument that is being read and one more line. An end just
+   * behind that power is taken at once: a value of 8 MiB would else be copied again for the few bytes before it.
+   */
   private capacityFor(bytes: number): number {
     if (this.bulkLength < 0) return roundUp(bytes);
     const wanted = this.position - this.base + this.bulkLength + LINE_BYTES_MAX;
-    return Math.max(bytes, Math.min(roundUp(bytes), wanted));
+    const capacity = roundUp(bytes);
+    return Math.max(bytes, wanted <= capacity + capacity / 8 ? wanted : capacity);
   }
 
   private moveTo(target: Uint8Array, rest: number): void {
