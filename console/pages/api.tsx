@@ -105,7 +105,9 @@ function Route({ path, method, operation }: { path: string; method: string; oper
   const data = body
     ? ` --json '${JSON.stringify(exampleOf(body))}'`
     : requestBody
-      ? ' --data-binary VALUE'
+      ? path.endsWith('{key}')
+        ? ' --data-binary VALUE'
+        : ' -T FILE'
       : '';
   return (
     <details class="route">

@@ -4,8 +4,10 @@
  */
 import type { Command } from 'commander';
 
+import type { DataJobs } from '../api/index.js';
 import type { FactSources } from './commands/doctor/facts.js';
 import type { Finding } from './commands/doctor/finding.js';
+import type { DataJobsDeps } from './jobs/data-jobs.js';
 import type { CliDeps } from './runtime/cli-deps.js';
 import { ClusterCommands } from './runtime/cluster-commands.js';
 import type { CommandModule, CommandSetup } from './runtime/command-setup.js';
@@ -84,4 +86,9 @@ export async function examineCluster(sources: FactSources): Promise<Finding[]> {
     import('./commands/doctor/doctor-command.js'),
   ]);
   return diagnose(await collectFactsFrom(sources));
+}
+
+/** The commands that move data, without a command line, for a node's HTTP API. */
+export async function loadDataJobs(deps: DataJobsDeps): Promise<DataJobs> {
+  return (await import('./jobs/data-jobs.js')).createDataJobs(deps);
 }

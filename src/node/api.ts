@@ -25,7 +25,7 @@ import type {
   Timers,
   Tracer,
 } from '../ports/index.js';
-import type { ExamineCluster } from '../api/index.js';
+import type { ExamineCluster, HttpApiDeps } from '../api/index.js';
 import type { ChangeSubscriptions, StreamStatus } from '../group/index.js';
 import type { ReceiveStatus } from '../host/index.js';
 import type { createKv, ScriptEngine } from '../kv/index.js';
@@ -63,6 +63,8 @@ export interface NodePorts {
   readonly readProcess: ReadProcess;
   /** The judgement of `quorate doctor`, for the HTTP API. Only a server has it. */
   readonly examineCluster?: ExamineCluster;
+  /** Backups, restores, exports and imports for the HTTP API. Only a server has them. */
+  readonly loadDataJobs?: NonNullable<HttpApiDeps['loadDataJobs']>;
   /** Only a server has it. */
   readonly diagnostics?: Diagnostics;
   /** Absent in an embedded node without `tracing.endpoint`. */

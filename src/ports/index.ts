@@ -4,7 +4,7 @@
  */
 export { MANAGE_REQUESTS, MANAGE_RESPONSE } from './calls/admin-calls.js';
 export type * from './calls/admin-calls.js';
-export { BACKUP_CALLS, META_BACKUP } from './calls/backup-calls.js';
+export { BACKUP_CALLS, BACKUP_STATUS, META_BACKUP } from './calls/backup-calls.js';
 export type * from './calls/backup-calls.js';
 export * from './bytes-tools.js';
 export * from './calls/cache-calls.js';

@@ -67,14 +67,27 @@ export interface HttpRequest {
   header(name: string): string;
   /** Reads the body. `done` gets the reason in its place if the body is too large, comes too slowly, or breaks off. */
   readBody(bytesMax: number, done: (body: Uint8Array | 'TOO_LARGE' | 'OVERLOADED') => void): void;
-  /** Answers with status 200 and a body without an end. The request must get no other answer. */
-  openStream(contentType: string, handler: Omit<StreamHandler, 'onData'>): HttpStream;
+  /**
+   * Reads the next piece of a body of any size: about so many bytes, fewer at the end, and none after it. The client has to wait between
+   * two calls. `done` gets null if the body breaks off, or the piece comes too slowly.
+   */
+  readPiece(bytes: number, done: (piece: Uint8Array | null) => void): void;
+  /** Answers with status 200 and a body of unknown size. Any other answer is ignored from then on. */
+  openStream(
+    contentType: string,
+    handler: Omit<StreamHandler, 'onData'>,
+    headers?: HttpResponse['headers'],
+  ): HttpStream;
+  /** Calls the listener if the connection is closed before the whole response was sent. */
+  onAbandoned(listener: () => void): void;
 }
 
 export interface HttpStream {
   /** Returns false when the queue is full: the caller has to wait for `onDrain`. */
-  write(text: string): boolean;
+  write(data: string | Uint8Array): boolean;
   end(): void;
+  /** Closes the connection so that the client sees that the body is incomplete. */
+  abort(): void;
 }
 
 export interface HttpResponse {

@@ -35,11 +35,12 @@ import {
   systemClock,
   systemTimers,
 } from '../adapters/index.js';
+import type { DataJobs } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
 import type { ServerRequest } from '../cli/index.js';
 import { createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
-import { examineCluster } from '../cli/index.js';
+import { examineCluster, loadDataJobs } from '../cli/index.js';
 import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
 import { describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
 import type { LoadedSettings, NodeSettings } from '../settings/index.js';
@@ -208,7 +209,8 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     renderMetrics: createPromRenderer(metrics),
     tls,
   });
-  const node = createNode({ ...ports, examineCluster, diagnostics }, settings, {
+  const ofServer = { examineCluster, diagnostics, loadDataJobs: () => dataJobsOf(settings) };
+  const node = createNode({ ...ports, ...ofServer }, settings, {
     onClusterLost,
     isLeaving: supervised?.order.isLeaving ?? false,
   });
@@ -249,6 +251,23 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
       });
     },
   };
+}
+
+async function dataJobsOf({ storage, data }: NodeSettings): Promise<DataJobs> {
+  const [{ ScratchFile, packArchive }, { valueFormats }] = await Promise.all([
+    import('../adapters/disk/backup/index.js'),
+    import('../adapters/sdk/index.js'),
+  ]);
+  return loadDataJobs({
+    clock: systemClock,
+    timers: systemTimers,
+    entropy: createSystemEntropy(),
+    formats: valueFormats,
+    crc32,
+    compressor: lz4Compressor,
+    packArchive,
+    openScratchFile: storage === 'disk' ? () => ScratchFile.open(`${data}/upload.tmp`) : null,
+  });
 }
 
 /** `quorate recover-meta`, on the data directory of a node that does not run. */

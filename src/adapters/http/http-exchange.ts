@@ -19,12 +19,17 @@ export class HttpExchange implements HttpRequest {
   readonly method: string;
   readonly path: string;
   readonly query: string;
+  private bodyTimer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
     private readonly request: IncomingMessage,
     private readonly response: ServerResponse,
     readonly caller: Caller,
-    private readonly deps: { readonly input: InputBudget; readonly unsent: UnsentResponses },
+    private readonly deps: {
+      readonly input: InputBudget;
+      readonly unsent: UnsentResponses;
+      readonly bodyMsMax: number;
+    },
   ) {
     const url = request.url ?? '/';
     const mark = url.indexOf('?');
@@ -34,6 +39,20 @@ export class HttpExchange implements HttpRequest {
     // The client may disconnect at any moment.
     request.on('error', () => undefined);
     response.on('error', () => undefined);
+    if (this.header('content-length') === '' && this.header('transfer-encoding') === '') return;
+    request.once('close', () => clearTimeout(this.bodyTimer));
+    this.awaitBody();
+  }
+
+  /** Closes the connection unless the body is complete in time. */
+  private awaitBody(): void {
+    const { request } = this;
+    const { socket } = request;
+    clearTimeout(this.bodyTimer);
+    this.bodyTimer = setTimeout(
+      () => void (request.complete || socket.destroy()),
+      this.deps.bodyMsMax,
+    ).unref();
   }
 
   header(name: string): string {
@@ -69,9 +88,39 @@ export class HttpExchange implements HttpRequest {
     request.on('data', onData).on('end', onEnd).on('close', sender.refuseInput);
   }
 
+  readPiece(bytes: number, done: Parameters<HttpRequest['readPiece']>[1]): void {
+    const { request } = this;
+    const piece = new ByteWriter(bytes);
+    if (request.readableEnded) return done(piece.view());
+    if (request.destroyed) return done(null);
+    const finish = (outcome: Uint8Array | null): void => {
+      request.off('data', onData).off('end', onEnd).off('close', onClose).pause();
+      clearTimeout(this.bodyTimer);
+      this.bodyTimer = undefined;
+      done(outcome);
+    };
+    const onData = (chunk: Buffer): void => {
+      piece.bytes(chunk);
+      if (piece.length >= bytes) finish(piece.view());
+    };
+    const onEnd = (): void => finish(piece.view());
+    const onClose = (): void => finish(null);
+    this.awaitBody();
+    request.on('data', onData).on('end', onEnd).on('close', onClose).resume();
+  }
+
+  onAbandoned(listener: () => void): void {
+    const { request, response } = this;
+    if (request.socket.destroyed) setImmediate(listener);
+    else response.once('close', () => void (response.writableEnded || listener()));
+  }
+
   answer({ status, contentType, body, headers }: HttpResponse): void {
     const { response, request } = this;
     if (response.headersSent || request.socket.destroyed) return;
+    // The rest of a body is dropped, since many clients read nothing before they have sent all.
+    if (this.bodyTimer === undefined && request.isPaused()) this.awaitBody();
+    request.resume();
     const bytes = typeof body === 'string' ? Buffer.from(body, 'utf8') : body;
     const hasBody = status !== 204 && status !== 304;
     const content = hasBody ? { 'content-type': contentType, 'content-length': bytes.length } : {};
@@ -82,7 +131,11 @@ export class HttpExchange implements HttpRequest {
     response.end(bytes, () => this.deps.unsent.add(socket, -bytes.length));
   }
 
-  openStream(contentType: string, handler: Parameters<HttpRequest['openStream']>[1]): HttpStream {
+  openStream(
+    contentType: string,
+    handler: Parameters<HttpRequest['openStream']>[1],
+    headers: HttpResponse['headers'] = {},
+  ): HttpStream {
     const { response, request } = this;
     const { socket } = request;
     // The connection ends with the stream. A response that waits behind another one learns of that only from the socket.
@@ -93,18 +146,20 @@ export class HttpExchange implements HttpRequest {
     // Without the last header nginx holds events back.
     response.writeHead(200, {
       ...HEADERS,
+      ...headers,
       'content-type': contentType,
       connection: 'close',
       'x-accel-buffering': 'no',
     });
     response.flushHeaders();
     return {
-      write: (text) => {
+      write: (data) => {
         if (response.writableEnded || socket.destroyed) return false;
-        this.deps.unsent.add(socket, text.length);
-        return response.write(text, () => this.deps.unsent.add(socket, -text.length));
+        this.deps.unsent.add(socket, data.length);
+        return response.write(data, () => this.deps.unsent.add(socket, -data.length));
       },
       end: () => void response.end(),
+      abort: () => void socket.destroy(),
     };
   }
 }

@@ -20,6 +20,8 @@ import { HttpExchange, UnsentResponses } from './http-exchange.js';
 
 type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
+/** For a whole body, which is enough for a large value; or for each piece of one that is read in pieces. */
+const BODY_MS_MAX = 60_000;
 const BACKLOG = 1024;
 /** A connection with more unanswered requests is closed. */
 export const PIPELINED_MAX = 32;
@@ -27,11 +29,11 @@ export const PIPELINED_MAX = 32;
 const LIMITS = {
   maxHeaderSize: 16 * 1024,
   headersTimeout: 5_000,
-  /** Enough to upload a large value. */
-  requestTimeout: 60_000,
+  /** http-exchange.ts limits the time for a body, since that of a restore may have any size. */
+  requestTimeout: 0,
   /** Longer than load balancers keep an idle connection, so that they send no request on one that is just being closed. */
   keepAliveTimeout: 65_000,
-  /** How often Node.js checks the two time limits above. */
+  /** How often Node.js checks the time limit for headers. */
   connectionsCheckingInterval: 1_000,
 };
 
@@ -44,6 +46,8 @@ export interface HttpListenerOptions {
   /** Null or absent: without TLS. */
   readonly protect?: Protect | null;
   readonly admit?: Admit;
+  /** Absent: `BODY_MS_MAX`. */
+  readonly bodyMsMax?: number;
 }
 
 export function createHttpListeners(options: HttpListenerOptions): HttpListeners {
@@ -51,7 +55,14 @@ export function createHttpListeners(options: HttpListenerOptions): HttpListeners
 }
 
 function listen(
-  { connectionsMax, unsentBytesMax, input, protect = null, admit = () => true }: HttpListenerOptions,
+  {
+    connectionsMax,
+    unsentBytesMax,
+    input,
+    protect = null,
+    admit = () => true,
+    bodyMsMax = BODY_MS_MAX,
+  }: HttpListenerOptions,
   address: string,
   handle: Handle,
   done: (error: Error | null, bound: string, close: CloseListener) => void,
@@ -64,7 +75,7 @@ function listen(
     const { socket } = request;
     const client = clients.get(socket) ?? { caller: callerOf(socket), openCount: 0 };
     clients.set(socket, client);
-    const exchange = new HttpExchange(request, response, client.caller, { input, unsent });
+    const exchange = new HttpExchange(request, response, client.caller, { input, unsent, bodyMsMax });
     if (++client.openCount > PIPELINED_MAX) return void socket.destroy();
     connections.beginRequest(socket);
     response.once('close', () => {

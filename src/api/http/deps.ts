@@ -15,6 +15,7 @@ import type {
   Tracer,
 } from '../../ports/index.js';
 import type { GrpcLimits } from '../grpc/index.js';
+import type { DataJobs } from './jobs/data-jobs.js';
 
 /** A client that is logged in. Its handlers are those of gRPC: they check rights and quotas, and write the audit trail. */
 export interface ApiSession {
@@ -47,6 +48,7 @@ export type ExamineCluster = (sources: {
 
 export interface HttpApiDeps {
   readonly examineCluster?: ExamineCluster;
+  readonly loadDataJobs?: () => Promise<DataJobs>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -65,4 +67,10 @@ export interface HttpApiDeps {
   /** 0, and no members, while the node belongs to no cluster. */
   nodeId(): NodeId;
   members(): readonly NodeId[];
+  /** The address that this node advertises for gRPC. */
+  grpcAddress(): string;
+  /** The member that advertises this address for gRPC; 0 if there is none. */
+  memberAt(address: string): NodeId;
+  /** Whether the node's disk can take so many more bytes, and keep its reserve. */
+  hasRoomFor(bytes: number): boolean;
 }

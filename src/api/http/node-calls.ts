@@ -14,6 +14,7 @@ import type {
   ControlHandler,
   ControlMethod,
   ControlMethods,
+  MessageStream,
   MessageStreamHandler,
   Timers,
 } from '../../ports/index.js';
@@ -78,7 +79,9 @@ export interface StreamListener {
   onEnd(failure: CacheFailure | null): void;
 }
 
-/** A stream of the cache's gRPC service, with this API as its client. It sends one request. */
+export type StreamMethod = 'pipeline' | 'watch' | 'watchShardMap';
+
+/** A stream of the cache's gRPC service, with this API as its client. `message` is its first request. */
 export class CacheStream {
   private handler: MessageStreamHandler | null = null;
   private isClosed = false;
@@ -86,13 +89,13 @@ export class CacheStream {
 
   constructor(
     { deps, session, request, span = null }: Caller,
-    method: 'pipeline' | 'watch',
-    message: Uint8Array,
+    method: StreamMethod,
+    message: Uint8Array | null,
     listener: StreamListener,
   ) {
     this.timers = deps.timers;
     this.timers.soon(() => {
-      this.handler = session.cache[method]({
+      const stream: MessageStream = {
         remoteAddress: request.caller.address,
         span,
         write: (bytes) => !this.isClosed && listener.onMessage(bytes),
@@ -103,9 +106,17 @@ export class CacheStream {
           if (!this.isClosed) listener.onEnd(failure);
           this.close();
         },
-      });
-      this.handler.onMessage(message);
+      };
+      if (method === 'watchShardMap') this.handler = session.cache[method](message ?? EMPTY_BYTES, stream);
+      else {
+        this.handler = session.cache[method](stream);
+        if (message !== null) this.handler.onMessage(message);
+      }
     });
+  }
+
+  send(message: Uint8Array): void {
+    this.timers.soon(() => void (this.isClosed || this.handler?.onMessage(message)));
   }
 
   resume(): void {

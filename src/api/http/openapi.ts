@@ -1,7 +1,7 @@
 /** Writes the OpenAPI document from the descriptions of the routes. */
 import type { JsonSchema } from '../../base/protobuf/index.js';
 import { FAILURE_SCHEMA } from './responses.js';
-import type { ResponseDescription, Route } from './route.js';
+import { FILE_TYPES, type ResponseDescription, type Route } from './route.js';
 
 const DESCRIPTION =
   'Keys and administration of a Quorate cluster. Any node serves the whole cluster. Where the cluster has users, each request ' +
@@ -89,11 +89,11 @@ function responseOf({ description, body, headers = {} }: ResponseDescription): o
   return { description, headers: Object.fromEntries(described) as object, content: body && contentOf(body) };
 }
 
-function contentOf(body: JsonSchema | 'bytes' | 'events'): object {
-  if (body === 'bytes')
-    return { 'application/octet-stream': { schema: { type: 'string', format: 'binary' } } };
-  if (body === 'events') return { 'text/event-stream': { schema: { type: 'string' } } };
-  return { 'application/json': { schema: published(body) } };
+function contentOf(body: JsonSchema | keyof typeof FILE_TYPES): object {
+  if (typeof body !== 'string') return { 'application/json': { schema: published(body) } };
+  return {
+    [FILE_TYPES[body]]: { schema: { type: 'string', ...(body !== 'events' && { format: 'binary' }) } },
+  };
 }
 
 /** OpenAPI 3.0 forbids an empty `required`. And inside a schema, `binary` would make generated clients ask for a file. */

@@ -10,6 +10,7 @@ const OWN_STATUSES = { NOT_FOUND: 404, METHOD_NOT_ALLOWED: 405, CONDITION_FAILED
 /** Other reasons have 503 if the request may be repeated, and else 409. */
 const STATUSES: Partial<Record<ErrorReason, number>> = {
   INVALID_ARGUMENT: 400,
+  BAD_BACKUP: 400,
   UNAUTHENTICATED: 401,
   PERMISSION_DENIED: 403,
   TOO_LARGE: 413,
@@ -25,18 +26,26 @@ const STATUSES: Partial<Record<ErrorReason, number>> = {
 export interface ApiFailure {
   readonly code: ErrorReason | keyof typeof OWN_STATUSES;
   readonly message: string;
+  readonly details?: QuorateError['details'];
 }
 
-export const ERROR_SCHEMA = object({
-  code: text(
-    `A reason as in gRPC and the SDK, such as QUOTA_EXCEEDED, or one of ${Object.keys(OWN_STATUSES).join(', ')}.`,
-  ),
-  message: text('For people. It may change from release to release.'),
-  retry: oneOf(
-    '`backoff`: it had no effect, and may be repeated. `unknown_outcome`: it may have taken effect.',
-    ['never', 'backoff', 'unknown_outcome'],
-  ),
-});
+export const ERROR_SCHEMA = object(
+  {
+    code: text(
+      `A reason as in gRPC and the SDK, such as QUOTA_EXCEEDED, or one of ${Object.keys(OWN_STATUSES).join(', ')}.`,
+    ),
+    message: text('For people. It may change from release to release.'),
+    retry: oneOf(
+      '`backoff`: it had no effect, and may be repeated. `unknown_outcome`: it may have taken effect.',
+      ['never', 'backoff', 'unknown_outcome'],
+    ),
+  },
+  {
+    next: text(
+      'What to do, in the words of the command line: `--to-database` is the parameter `toDatabase`.',
+    ),
+  },
+);
 export const FAILURE_SCHEMA = object({ error: ERROR_SCHEMA });
 
 /** Bytes become Base64. */
@@ -52,9 +61,19 @@ export function jsonResponse(value: unknown, headers: Readonly<Record<string, st
   return { status: 200, contentType: 'application/json', body: `${toJson(value)}\n`, headers };
 }
 
-export function errorOf({ code, message }: ApiFailure): ApiFailure & { readonly retry: string } {
+export function errorOf({
+  code,
+  message,
+  details = {},
+}: ApiFailure): ApiFailure & { readonly retry: string } {
+  const { next } = details;
   const retry = isReason(code) ? ERROR_REASONS[code].retry : 'never';
-  return { code, message, retry: retry === 'redirect' ? 'backoff' : retry };
+  return {
+    code,
+    message,
+    retry: retry === 'redirect' ? 'backoff' : retry,
+    ...(next !== undefined && { next }),
+  };
 }
 
 export function failureResponse(

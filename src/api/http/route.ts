@@ -3,21 +3,31 @@ import type { JsonSchema } from '../../base/protobuf/index.js';
 import type { HttpRequest, HttpResponse, Span } from '../../ports/index.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 
+/** The content types of bodies that are no JSON. */
+export const FILE_TYPES = {
+  bytes: 'application/octet-stream',
+  file: 'application/octet-stream',
+  events: 'text/event-stream',
+  archive: 'application/x-tar',
+  gzip: 'application/gzip',
+  lines: 'application/x-ndjson',
+} as const;
+
 export interface Route {
   readonly method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE';
   /** It may end with `{key}`, which stands for all the rest of the path. */
   readonly path: string;
   /** The name that generated clients give to it. */
   readonly id: string;
-  readonly tag: 'Keys' | 'Cluster' | 'Administration';
+  readonly tag: 'Keys' | 'Cluster' | 'Administration' | 'Data';
   readonly summary: string;
   readonly description?: string;
   /** An object with a property for each parameter. */
   readonly query?: JsonSchema;
   /** The descriptions of the request's headers, by their names. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** `bytes`: a value of a key, whatever its content type. */
-  readonly body?: JsonSchema | 'bytes';
+  /** `bytes`: a value of a key, whatever its content type. `file`: the route reads it, piece by piece. */
+  readonly body?: JsonSchema | 'bytes' | 'file';
   readonly responses: Readonly<Record<number, ResponseDescription>>;
   /** Resolves to null if it has answered with a stream. Rejects with a `QuorateError`. */
   serve(call: RouteCall): Promise<HttpResponse | null>;
@@ -26,7 +36,7 @@ export interface Route {
 export interface ResponseDescription {
   readonly description: string;
   /** Absent: the response has no body. */
-  readonly body?: JsonSchema | 'bytes' | 'events';
+  readonly body?: JsonSchema | Exclude<keyof typeof FILE_TYPES, 'file'>;
   readonly headers?: Readonly<Record<string, string>>;
 }
 

@@ -20,6 +20,7 @@ import { object, type Route } from './route.js';
 import { adminRoutes } from './routes/admin-routes.js';
 import { BATCH_ROUTE } from './routes/batch-route.js';
 import { clusterRoutes } from './routes/cluster-routes.js';
+import { dataRoutes } from './routes/data-routes.js';
 import { EXPLAIN_ROUTE } from './routes/explain-route.js';
 import { KEY_ROUTES } from './routes/key-routes.js';
 import { SCAN_ROUTE } from './routes/scan-route.js';
@@ -47,6 +48,7 @@ export class HttpApi {
       EXPLAIN_ROUTE,
       ...clusterRoutes(deps, admin),
       ...admin,
+      ...dataRoutes(),
     ];
     this.console = new ConsolePages(deps.http);
   }
@@ -78,7 +80,7 @@ export class HttpApi {
     );
     if (atPath.length === 0) return failureResponse({ code: 'NOT_FOUND', message: NO_SUCH_PATH });
     const route = atPath.find((other) => other.method === method);
-    if (route === undefined || (request.method === 'HEAD' && route.responses[200]?.body === 'events')) {
+    if (route === undefined || (request.method === 'HEAD' && isStream(route))) {
       const allow = atPath.map((other) => other.method).join(', ');
       return failureResponse({ code: 'METHOD_NOT_ALLOWED', message: `this path takes ${allow}` }, { allow });
     }
@@ -86,7 +88,7 @@ export class HttpApi {
     const session = await this.logIn(request);
     refuseFor(refusalOfHost(request, session.login, deps.exposure));
     // A stream of events has no end, and so no span.
-    const isTraced = route.tag === 'Keys' && route.responses[200]?.body !== 'events';
+    const isTraced = route.tag === 'Keys' && !isStream(route);
     const name = `${route.method} ${route.path}`;
     const span =
       (isTraced
@@ -126,7 +128,7 @@ export class HttpApi {
 
   private async bodyOf(route: Route, request: HttpRequest): Promise<object> {
     const { limits } = this.deps;
-    if (route.body === undefined) return {};
+    if (route.body === undefined || route.body === 'file') return {};
     if (route.body === 'bytes') return readBody(request, limits.valueBytesMax, 'limits.valueBytesMax');
     // No form can send this type, and a script of another origin has to ask first.
     if (!/^application\/json\s*(;|$)/i.test(request.header('content-type')))
@@ -136,6 +138,11 @@ export class HttpApi {
       : readBody(request, SMALL_BODY_BYTES_MAX, 'the limit of this route'));
     return readJson(route.body, bytes);
   }
+}
+
+function isStream({ responses }: Route): boolean {
+  const body = responses[200]?.body;
+  return typeof body === 'string' && body !== 'bytes';
 }
 
 function refuseFor(reason: string): void {

@@ -74,6 +74,9 @@ export function describeRestore({
   return `the restore of backup ${backup} is unfinished, with ${shardsDone} of its ${count(shardsTotal, 'shard')} done: ${effect}`;
 }
 
+/** The target that the cluster records for a backup that was downloaded. */
+export const DOWNLOADED = 'GET /v1/admin/backup';
+
 /** The command that goes on with a restore. */
 export function continueRestore({ source, backup, options }: RestoreState): string {
   return `quorate restore ${source} --backup ${backup} ${options}`.trimEnd();

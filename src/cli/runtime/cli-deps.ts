@@ -125,8 +125,8 @@ export interface BackupStore {
   list(): Promise<ReadonlyMap<string, number>>;
   /** `bytes` is the size that the file should have. */
   read(name: string, bytes: number): AsyncIterable<Uint8Array>;
-  /** The file appears whole and durable, or not at all. The chunks must not change afterwards. */
-  write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  /** The file appears whole and durable, or not at all. The chunks must not change afterwards. `bytes`: its size, if that is known. */
+  write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void>;
   /** A file that is not there is no error. */
   remove(name: string): Promise<void>;
 }

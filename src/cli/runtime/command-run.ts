@@ -28,7 +28,14 @@ export interface CommonOptions extends TlsOptions, LoginFlags {
   readonly watch?: boolean;
 }
 
-export class CommandRun {
+/** What a command needs that only works on a cluster. Such a command can also be a job inside a node (jobs/job-run.ts). */
+type ClusterDeps = Pick<
+  CliDeps,
+  'control' | 'connect' | 'defaultEndpoints' | 'readVersion' | 'print' | 'printError' | 'tty'
+>;
+export type ClusterRun = CommandRun<ClusterDeps>;
+
+export class CommandRun<Deps extends ClusterDeps = CliDeps> {
   /** The node that answered last. */
   private address: string | null = null;
   private addresses: readonly string[];
@@ -38,7 +45,7 @@ export class CommandRun {
   private isFrame = false;
 
   constructor(
-    readonly deps: CliDeps,
+    readonly deps: Deps,
     readonly options: CommonOptions,
     /** For one call. */
     readonly timeoutMs: number,
@@ -47,7 +54,7 @@ export class CommandRun {
   }
 
   /** The same run against one node of the same cluster. */
-  at(address: string): CommandRun {
+  at(address: string): CommandRun<Deps> {
     const run = new CommandRun(this.deps, { ...this.options, endpoint: [address] }, this.timeoutMs);
     run.clusterId = this.clusterId;
     return run;
@@ -68,8 +75,8 @@ export class CommandRun {
   }
 
   /** The same run, for one refresh under `--watch`. */
-  asFrame(print: (line: string) => void): CommandRun {
-    const frame = new CommandRun({ ...this.deps, print }, this.options, this.timeoutMs);
+  asFrame(print: (line: string) => void): CommandRun<Deps> {
+    const frame = new CommandRun<Deps>({ ...this.deps, print }, this.options, this.timeoutMs);
     frame.isFrame = true;
     frame.clusterId = this.clusterId;
     return frame;

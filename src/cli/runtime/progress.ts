@@ -1,6 +1,6 @@
 /** Progress of a command that waits long for answers, on standard error. */
 import { durationText } from '../output/text.js';
-import type { CommandRun } from './command-run.js';
+import type { ClusterRun } from './command-run.js';
 
 /** A command that is done sooner prints no progress. */
 const QUIET_MS = 1_000;
@@ -11,7 +11,7 @@ const REDRAW_MS = 1_000;
  * Elsewhere it is printed once, but not with `--json`.
  */
 export async function showProgress<T>(
-  run: CommandRun,
+  run: ClusterRun,
   answer: Promise<T>,
   beganMs: number,
   line: () => string,
@@ -39,7 +39,7 @@ export class ShardProgress {
   private readonly beganMs: number;
 
   constructor(
-    private readonly run: CommandRun,
+    private readonly run: ClusterRun,
     private readonly total: number,
   ) {
     this.beganMs = run.deps.tty.monoMs();

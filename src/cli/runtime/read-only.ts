@@ -7,7 +7,7 @@ import { randomInt } from 'node:crypto';
 import { QuorateError } from '../../base/errors/index.js';
 import type { BulkClient } from '../../client/index.js';
 import { parseReadOnly, readOnlyText, type ReadOnlySetting } from '../../settings/index.js';
-import type { CommandRun } from './command-run.js';
+import type { ClusterRun } from './command-run.js';
 
 const NAME = 'readOnly';
 const PROGRESS = 'readOnly.copiedUpTo';
@@ -16,7 +16,7 @@ const POLL_MS = 50;
 const WRITER_MAX = 2 ** 48 - 1;
 
 /** Null: the cluster is writable. */
-export async function readOnlyOf(run: CommandRun): Promise<ReadOnlySetting | null> {
+export async function readOnlyOf(run: ClusterRun): Promise<ReadOnlySetting | null> {
   const { settings } = await run.call('config', { action: 'get', name: NAME, value: '' });
   return parseReadOnly(settings[0]?.value ?? OFF);
 }
@@ -31,7 +31,7 @@ export function drawWriter(): number {
  * earlier writer. `seen` is what `readOnlyOf` returned. Rejects with REFUSED if the setting has changed since.
  */
 export async function becomeWriter(
-  run: CommandRun,
+  run: ClusterRun,
   bulk: BulkClient,
   seen: ReadOnlySetting | null,
   setting: ReadOnlySetting,
@@ -44,25 +44,25 @@ export async function becomeWriter(
 }
 
 /** Resolves when no shard applies a write of the former writer any more. Rejects as `becomeWriter` does. */
-export async function makeWritable(run: CommandRun, bulk: BulkClient, seen: ReadOnlySetting): Promise<void> {
+export async function makeWritable(run: ClusterRun, bulk: BulkClient, seen: ReadOnlySetting): Promise<void> {
   await replace(run, seen, null);
   while (seen.writer !== 0 && (await bulk.shardsOfWriter(seen.writer)).length > 0)
     await run.deps.tty.sleep(POLL_MS);
 }
 
 /** The time up to which the writer has copied its source, in milliseconds since the epoch; 0: it has no complete copy. */
-export async function copiedUpToOf(run: CommandRun): Promise<number> {
+export async function copiedUpToOf(run: ClusterRun): Promise<number> {
   const { settings } = await run.call('config', { action: 'get', name: PROGRESS, value: '' });
   return Number(settings[0]?.value) || 0;
 }
 
-export async function setCopiedUpTo(run: CommandRun, timeMs: number): Promise<void> {
+export async function setCopiedUpTo(run: ClusterRun, timeMs: number): Promise<void> {
   const value = timeMs === 0 ? OFF : String(timeMs);
   await run.call('config', { action: 'set', name: PROGRESS, value });
 }
 
 async function replace(
-  run: CommandRun,
+  run: ClusterRun,
   seen: ReadOnlySetting | null,
   wanted: ReadOnlySetting | null,
 ): Promise<void> {

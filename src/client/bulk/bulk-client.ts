@@ -104,7 +104,12 @@ export class BulkClient {
   /** What the keys hold now, in no particular order. */
   async read(database: number, keys: readonly Uint8Array[]): Promise<KeyState[]> {
     const groups = groupBy(keys, (key) => this.shardOf(key));
-    return (await Promise.all(groups.map((group) => this.readInShard(database, group)))).flat();
+    const states: KeyState[] = [];
+    const readGroup = async (group: readonly Uint8Array[]): Promise<void> => {
+      for await (const some of this.readInShard(database, group)) states.push(...some);
+    };
+    await Promise.all(groups.map(readGroup));
+    return states;
   }
 
   /**
@@ -147,10 +152,10 @@ export class BulkClient {
     return new WatchStream(this.deps, all, positions, owner);
   }
 
-  private async readInShard(database: number, keys: readonly Uint8Array[]): Promise<KeyState[]> {
-    const states: KeyState[] = [];
-    while (states.length < keys.length) {
-      const batch = keys.slice(states.length, states.length + this.readKeysMax);
+  /** What keys of one shard hold now, one answer after the other: so their values need not fit into memory together. */
+  async *readInShard(database: number, keys: readonly Uint8Array[]): AsyncGenerator<KeyState[]> {
+    for (let done = 0; done < keys.length;) {
+      const batch = keys.slice(done, done + this.readKeysMax);
       const read = await this.readBatch(database, batch);
       if (read === null && batch.length === 1)
         throw new QuorateError(
@@ -160,9 +165,10 @@ export class BulkClient {
       const bytes = read?.reduce((sum, { value }) => sum + (value?.length ?? 0), 1) ?? Infinity;
       const fitting = Math.floor((batch.length * BATCH_BYTES_MAX) / bytes);
       this.readKeysMax = Math.max(1, Math.min(fitting, 4 * this.readKeysMax, BATCH_KEYS_MAX));
-      states.push(...(read ?? []));
+      if (read === null) continue;
+      done += read.length;
+      yield read;
     }
-    return states;
   }
 
   /** Null if the values are too large for one answer. */

@@ -78,7 +78,14 @@ export class ShardCuts {
     return id;
   }
 
-  read({ cut: id, offset }: ControlMethods['backupRead']['request'], reply: Answered<'backupRead'>): void {
+  read(
+    { cut: id, offset, release }: ControlMethods['backupRead']['request'],
+    reply: Answered<'backupRead'>,
+  ): void {
+    if (release) {
+      this.release(id);
+      return reply(null, NOT_READY);
+    }
     const cut = this.cuts.get(id);
     if (cut === undefined)
       return reply({ code: 'UNAVAILABLE', message: 'the node has given up the cut' }, null);

@@ -29,6 +29,7 @@ export function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps):
       if (calls !== undefined) calls.ask(node, method, request, deadlineMs, reply);
       else reply({ code: 'NOT_INITIALISED', message: 'this node is no member of a cluster yet' }, null);
     };
+  const members = () => (member()?.view.state.nodes ?? []).filter(({ state }) => state !== 'removed');
   return new HttpApi({
     ...ports,
     limits: settings.limits,
@@ -36,9 +37,12 @@ export function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps):
     logIn: (caller, authorization, done) => logins.sessionFor(caller, authorization, controlAt, done),
     rightFor: (method, request) => (OF_NODES.has(method) ? null : rightFor(method, request)),
     controlAt,
+    hasRoomFor: (bytes) => member()?.options.hasRoomFor(bytes) ?? false,
+    grpcAddress: () => member()?.options.self.addresses.grpc ?? '',
+    // A node that was wiped comes back under a new id, at its old address.
+    memberAt: (address) => members().findLast(({ addresses }) => addresses.grpc === address)?.id ?? 0,
     nodeId: () => member()?.host.nodeId ?? 0,
-    members: () =>
-      (member()?.view.state.nodes ?? []).filter(({ state }) => state !== 'removed').map(({ id }) => id),
+    members: () => members().map(({ id }) => id),
   });
 }
 

@@ -85,9 +85,9 @@ export const BACKUP_CALLS = {
     request: message({ clusterId: [1, STRING], shard: [2, GROUP_ID] }),
     response: message({ cut: [1, ROUNDED64] }),
   },
-  /** Reads a page of that checkpoint. The node forgets the cut after the last one. */
+  /** Reads a page of that checkpoint. The node forgets the cut after the last one, or at once with `release`. */
   backupRead: {
-    request: message({ cut: [1, ROUNDED64], offset: [2, ROUNDED64] }),
+    request: message({ cut: [1, ROUNDED64], offset: [2, ROUNDED64], release: [3, BOOL] }),
     response: message({
       /** False while the checkpoint is being written: no other field is set. */
       isReady: [1, BOOL],

@@ -1,6 +1,7 @@
 /** The HTTP API of a real cluster, called by a client that has only the OpenAPI document. The tests build on each other. */
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, mkdirSync } from 'node:fs';
 import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
@@ -235,6 +236,78 @@ describe('administration', () => {
   });
 });
 
+describe('data', () => {
+  const large = randomBytes(3 * 1024 * 1024);
+  const valueOf = async (key: string): Promise<Buffer> => (await other.call<Buffer>('getKey', { key })).body;
+
+  it('G8 is downloaded as an archive that tar unpacks, and the command line verifies', async () => {
+    await api.call('putKey', { key: 'data:large', body: large });
+    const { body: archive } = await api.call<Buffer>('backup');
+    const folder = sandbox.path('unpacked');
+    mkdirSync(folder);
+    const names = execFileSync('tar', ['xv', '-C', folder], { input: archive }).toString();
+    expect(names).toMatch(/\/manifest\.json\n$/);
+    expect((await sandbox.run('backup', 'verify', folder)).code).toBe(0);
+    expect((await other.call('lastBackup')).body).toMatchObject({ last: { id: readdirSync(folder)[0] } });
+    expect((await fetch(urlOf(0, '/v1/admin/backup'), { method: 'HEAD' })).status).toBe(405);
+
+    expect(await other.call('restore', { body: archive })).toMatchObject(failure(409, 'REFUSED'));
+    const packed = ['gnu', 'posix'].map((format) =>
+      execFileSync('tar', ['c', `--format=${format}`, '-C', sandbox.path(), 'unpacked'], {
+        maxBuffer: Infinity,
+      }),
+    );
+    for (const [i, body] of [archive, ...packed].entries()) {
+      expect((await other.call('restore', { body, prefix: 'data:', into: `copy${i}:` })).body).toMatchObject({
+        keys: 1,
+      });
+      expect(large.equals(await valueOf(`copy${i}:large`))).toBe(true);
+    }
+    expect(readdirSync(nodes[1]?.folder ?? '')).not.toContain('upload.tmp');
+    expect((await api.call('abortRestore')).body).toEqual({ aborted: null });
+  });
+
+  it('G9 has one job at a time, which ends when its client leaves', async () => {
+    const client = new AbortController();
+    await fetch(urlOf(0, '/v1/admin/backup?bytesPerSecond=1024'), { signal: client.signal });
+    expect(await api.call('export')).toMatchObject(failure(409, 'REFUSED'));
+    client.abort();
+    await until(
+      async () => (await api.call('export', { prefix: 'none' })).status === 200,
+      'the node is free',
+    );
+  });
+
+  it('is exported and imported', async () => {
+    const { body } = await api.call<Buffer>('export', { prefix: 'data:' });
+    await api.call('deleteKey', { key: 'data:large' });
+    expect((await other.call('import', { body, dryRun: true })).body).toMatchObject({
+      keys: 1,
+      dryRun: true,
+    });
+    expect((await other.call('import', { body })).body).toMatchObject({
+      error: { code: 'REFUSED', next: expect.stringContaining('--merge') as unknown },
+    });
+    expect((await other.call('import', { body, merge: true })).body).toMatchObject({ keys: 1, skipped: [] });
+    expect(large.equals(await valueOf('data:large'))).toBe(true);
+    expect((await api.call('promote')).body).toEqual({ promoted: false, copiedUpTo: null });
+  });
+
+  it('is deleted by a prefix, but not by an empty one', async () => {
+    for (const given of [{}, { prefix: '' }])
+      expect(await api.call('deletePrefix', given)).toMatchObject(failure(400, 'INVALID_ARGUMENT'));
+    expect((await api.call('deletePrefix', { prefix: 'copy' })).body).toEqual({ deleted: 3 });
+    expect((await api.call('getKey', { key: 'data:large' })).status).toBe(200);
+  });
+
+  it('has a support bundle', async () => {
+    const { body } = await api.call<Buffer>('supportBundle');
+    expect(execFileSync('tar', ['tz'], { input: body }).toString()).toMatch(
+      /doctor\.json.*node-1\/log\.jsonl.*node-2\/log\.jsonl/s,
+    );
+  });
+});
+
 describe('access', () => {
   it('G3 is refused to pages of other origins, and under foreign names', async () => {
     expect(await statusWith({})).toBe(200);
@@ -275,6 +348,15 @@ describe('access', () => {
       doctor: {},
       status: { atNode: 2 },
       manageRebalance: {},
+      backup: {},
+      lastBackup: {},
+      restore: {},
+      abortRestore: {},
+      export: {},
+      import: {},
+      promote: {},
+      deletePrefix: { prefix: 'cart:' },
+      supportBundle: {},
     };
     for (const [id, given] of Object.entries(forbidden))
       expect(await shop.call(id, given), id).toMatchObject(failure(403, 'PERMISSION_DENIED'));

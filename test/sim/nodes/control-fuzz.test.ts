@@ -86,7 +86,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     writeCheckpoint: [{ group: 1, replica: 1, waitMs: 100 }],
     backupMeta: [{}],
     backupCut: [{ clusterId, shard: 1 }],
-    backupRead: [{ cut: 2 ** 32 + 1, offset: 0 }],
+    backupRead: [{ cut: 2 ** 32 + 1, offset: 0, release: false }],
     backupChanges: [{ clusterId, shard: 1, after: { index: 3, term, version: 1 } }],
     backupDone: [{ id: 'a', target: 'b', beganMs: 5, everyMs: 1_000 }],
     restoreState: (['get', 'set'] as const).map((action) => ({

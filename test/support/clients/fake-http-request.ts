@@ -10,7 +10,9 @@ export function fakeHttpRequest(
     query: '',
     header: (name) => headers[name] ?? '',
     readBody: (_bytesMax, done) => done(new Uint8Array(0)),
-    openStream: () => ({ write: () => true, end: () => undefined }),
+    readPiece: (_bytes, done) => done(new Uint8Array(0)),
+    openStream: () => ({ write: () => true, end: () => undefined, abort: () => undefined }),
+    onAbandoned: () => undefined,
     ...given,
   };
 }

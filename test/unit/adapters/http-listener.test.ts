@@ -19,6 +19,7 @@ const steps: string[] = [];
 
 function listen(
   address = '127.0.0.1:0',
+  bodyMsMax = 600_000,
 ): Promise<{ error: (Error & { code?: string }) | null; bound: string }> {
   return new Promise((resolve) => {
     const input = new InputBudget(1024, () => undefined);
@@ -26,12 +27,19 @@ function listen(
       connectionsMax: CONNECTIONS_MAX,
       unsentBytesMax: 1.5 * LARGE.length,
       input,
+      bodyMsMax,
     }).listen(
       address,
-      ({ path }, answer) => {
+      (request, answer) => {
+        const { path } = request;
         const status = path === '/missing' ? 404 : 200;
         steps.push(`begin ${path}`);
         if (path === '/never') return;
+        if (path === '/piece')
+          return request.readPiece(1024, (piece) => {
+            steps.push(piece === null ? 'broken' : 'piece');
+            answer({ status: 409, contentType: 'text/plain', body: 'enough' });
+          });
         setImmediate(() => {
           steps.push(`answer ${path}`);
           answer({
@@ -129,7 +137,11 @@ describe('the HTTP page', () => {
 
   it('keeps no chunk of a body, since a client can send millions of them', () => {
     const message = new IncomingMessage(new Socket());
-    const deps = { input: new InputBudget(1024, () => undefined), unsent: new UnsentResponses(1024) };
+    const deps = {
+      input: new InputBudget(1024, () => undefined),
+      unsent: new UnsentResponses(1024),
+      bodyMsMax: 1,
+    };
     const exchange = new HttpExchange(message, new ServerResponse(message), new FakeCaller('a:1'), deps);
     let body: unknown;
     exchange.readBody(10, (read) => (body = read));
@@ -137,6 +149,21 @@ describe('the HTTP page', () => {
     for (const byte of [1, 2, 3]) message.emit('data', chunk.fill(byte));
     message.emit('end');
     expect(body).toEqual(Uint8Array.of(1, 2, 3));
+  });
+
+  it.each(['/never', '/piece'])('closes a connection whose body does not come, at %s', async (path) => {
+    const client = connect(parseAddress((await listen(undefined, 10)).bound)).on('error', () => undefined);
+    client.write(`PUT ${path} HTTP/1.1\r\nHost: x\r\nContent-Length: 5000\r\n\r\nsome`);
+    await new Promise((resolve) => client.resume().on('close', resolve));
+    expect(steps).not.toContain('piece');
+  });
+
+  it('drops the rest of a body that was answered early, so that its client can finish sending', async () => {
+    const client = connect(parseAddress((await listen()).bound));
+    client.write(`PUT /piece HTTP/1.1\r\nHost: x\r\nContent-Length: ${LARGE.length}\r\n\r\n`);
+    await new Promise((resolve) => client.write(LARGE, resolve));
+    client.write('GET /b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n');
+    expect((await client.toArray()).join('')).toMatch(/409.*enough.*you asked \/b/s);
   });
 
   it('says which address is in use', async () => {

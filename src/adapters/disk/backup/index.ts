@@ -1,8 +1,9 @@
-/** A second entry of `adapters`: where backups are kept, what is needed to read checkpoints, and archives. No node loads it. */
+/** A second entry of `adapters`: where backups are kept, what is needed to read checkpoints, and archives. A node loads it only for a job of its HTTP API. */
 import { FolderStore } from './folder-store.js';
 import type { S3Store } from './s3-store.js';
 
 export { packArchive } from './archive.js';
+export { ScratchFile } from './scratch-file.js';
 export { crc32 } from '../crc32.js';
 export { lz4Compressor as compressor } from '../lz4.js';
 

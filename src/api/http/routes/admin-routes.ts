@@ -56,7 +56,7 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
 
 function allCalls(): AdminCall[] {
   const plain = Object.entries(CONTROL_CALLS).flatMap(([method, messages]) => {
-    // These are steps of `quorate backup` and `quorate restore`, each for a certain node.
+    // These are steps of `quorate backup` and `quorate restore`, each for a certain node. data-routes.ts has the whole.
     if (method in BACKUP_CALLS) return [];
     const actions = messages.request.schema('request').properties?.['action']?.enum ?? [undefined];
     return actions.map((action) => ({ method: method as ControlMethod, action, ...messages }));

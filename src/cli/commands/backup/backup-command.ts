@@ -5,7 +5,7 @@ import { countBetween, durationMs } from '../../runtime/arguments.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { withExamples } from '../../runtime/examples.js';
 import type { CreateOptions } from './create/run-create.js';
-import { backupOption, keyFileOption, PERSISTENT, rateOption, TARGET_HELP } from './options.js';
+import { BACKUP_RATE, backupOption, keyFileOption, PERSISTENT, rateOption, TARGET_HELP } from './options.js';
 import type { VerifyOptions } from './verify-backup.js';
 
 const EVERY_MS_MIN = 1000;
@@ -50,7 +50,7 @@ export function define(backup: Command, { cluster, deps, setExitCode }: CommandS
       'afterwards remove all but the newest N backups of this cluster',
       countBetween(1, 100_000),
     )
-    .addOption(rateOption('32mb'))
+    .addOption(rateOption(BACKUP_RATE))
     .addOption(keyFileOption('encrypt with the key in this file; without it nothing can be restored'))
     .addHelpText('after', CREATE_HELP);
 

@@ -5,7 +5,7 @@
 import { QuorateError, type ErrorReason } from '../../../base/errors/index.js';
 import { META_GROUP, type GroupId } from '../../../base/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../../ports/index.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun } from '../../runtime/command-run.js';
 import { callControl } from '../../runtime/control-call.js';
 import { TargetError } from './format/errors.js';
 
@@ -37,13 +37,13 @@ export class ClusterCalls {
   private refreshing: Promise<void> | null = null;
 
   private constructor(
-    readonly run: CommandRun,
+    readonly run: ClusterRun,
     /** As the coordinator described it last. */
     public cluster: ClusterResponse,
   ) {}
 
   /** Fails at once if no node answers, and waits if the cluster is only electing its coordinator. */
-  static async connect(run: CommandRun): Promise<ClusterCalls> {
+  static async connect(run: ClusterRun): Promise<ClusterCalls> {
     const { clusterId } = await run.call('status', {}, Math.min(run.timeoutMs, CALL_MS_MAX));
     const cluster = await (clusterId === '' ? describe(run) : persist(run, () => describe(run)));
     return new ClusterCalls(run, cluster);
@@ -114,7 +114,7 @@ export class ClusterCalls {
   }
 }
 
-async function describe(run: CommandRun): Promise<ClusterResponse> {
+async function describe(run: ClusterRun): Promise<ClusterResponse> {
   const cluster = await run.call('cluster', { forwarded: false }, Math.min(run.timeoutMs, CALL_MS_MAX));
   run.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
   return cluster;
@@ -122,7 +122,7 @@ async function describe(run: CommandRun): Promise<ClusterResponse> {
 
 /** The time counts from the first failure, since one attempt may rightly take long. */
 async function persist<T>(
-  { deps: { tty }, timeoutMs }: CommandRun,
+  { deps: { tty }, timeoutMs }: ClusterRun,
   work: (attempt: number) => Promise<T>,
 ): Promise<T> {
   let endMs = Infinity;

@@ -11,7 +11,9 @@ export const PERSISTENT = {
   timeoutHelp: 'how long to keep trying while a shard does not answer',
 } as const;
 
-const RATE_MIN = 1024;
+/** In bytes a second. */
+export const RATE_MIN = 1024;
+export const BACKUP_RATE = '32mb';
 
 export function keyFileOption(help: string): Option {
   return new Option('--key-file <FILE>', help).env('QUORATE_BACKUP_KEY_FILE');
@@ -28,7 +30,7 @@ export function rateOption(fallback: string): Option {
     .default(bytesPerSecond(fallback), fallback);
 }
 
-function bytesPerSecond(text: string): number {
+export function bytesPerSecond(text: string): number {
   const bytes = text === 'off' ? Infinity : parseByteSize(text.replace(/\/s$/, ''));
   if (bytes === null || bytes < RATE_MIN)
     throw new InvalidArgumentError('Expected a size of at least 1kb such as 32mb, or off.');

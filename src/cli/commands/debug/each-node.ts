@@ -1,6 +1,6 @@
 /** Makes a call of ports/calls/debug-calls.ts for several nodes. It needs no coordinator, and one node that fails stops no other. */
 import { QuorateError, type NodeId } from '../../../base/index.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun } from '../../runtime/command-run.js';
 import { isAccessError } from '../../runtime/failures.js';
 import { membersKnownTo, type Member } from '../doctor/facts.js';
 
@@ -8,7 +8,7 @@ export type NodeAnswer<T> =
   { readonly node: NodeId; readonly answer: T } | { readonly node: NodeId; readonly problem: string };
 
 /** All members, or the one that the user named. */
-export async function membersFor(run: CommandRun, node?: NodeId): Promise<Member[]> {
+export async function membersFor(run: ClusterRun, node?: NodeId): Promise<Member[]> {
   const members = membersKnownTo(await run.call('status', {}));
   if (members.length === 0) throw new QuorateError('NOT_INITIALISED', 'the node belongs to no cluster yet');
   const named = members.filter(({ id }) => node === undefined || id === node);

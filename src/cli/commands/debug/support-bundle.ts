@@ -4,10 +4,10 @@ import type { Command } from 'commander';
 import { QuorateError } from '../../../base/errors/index.js';
 import { parseStatus } from '../../output/node-status.js';
 import { bytesText, count } from '../../output/text.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun, CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { diagnose } from '../doctor/doctor-command.js';
-import { collectFacts, type Member } from '../doctor/facts.js';
+import { collectFacts, type Facts, type Member } from '../doctor/facts.js';
 import { askEach, membersFor } from './each-node.js';
 import { timeStamp, writeNewFile } from './new-file.js';
 
@@ -19,6 +19,7 @@ nodes log them. It has addresses, names of users, and prefixes of keys. What cou
 
 /** The files of the archive by their names, and why others are missing. */
 class Bundle {
+  readonly folder = `quorate-support-${timeStamp()}`;
   readonly files = new Map<string, string>();
   readonly missing: { readonly name: string; readonly problem: string }[] = [];
 
@@ -43,15 +44,11 @@ export function define(bundle: Command, { cluster }: CommandSetup): void {
 
 async function writeBundle(run: CommandRun, { out }: { readonly out?: string }): Promise<void> {
   const members = await membersFor(run);
-  const folder = `quorate-support-${timeStamp()}`;
-  const file = out ?? `${folder}.tar.gz`;
   const bundle = new Bundle();
+  const file = out ?? `${bundle.folder}.tar.gz`;
   const bytes = await writeNewFile(file, async () => {
     run.printNote(`collecting from ${count(members.length, 'node')}`);
-    await Promise.all([collectOfNodes(run, members, bundle), collectOfCluster(run, bundle)]);
-    await bundle.addJson('missing.json', () => Promise.resolve(bundle.missing));
-    const files = [...bundle.files].sort(([a], [b]) => a.localeCompare(b));
-    return run.deps.packArchive(new Map(files.map(([name, text]) => [`${folder}/${name}`, text])));
+    return run.deps.packArchive(await collectBundle(run, members, () => collectFacts(run), bundle));
   });
   run.print({ file, bytes, missing: bundle.missing }, [
     ...bundle.missing.map(({ name, problem }) => `! ${name} is missing: ${problem}`),
@@ -59,7 +56,24 @@ async function writeBundle(run: CommandRun, { out }: { readonly out?: string }):
   ]);
 }
 
-async function collectOfCluster(run: CommandRun, bundle: Bundle): Promise<void> {
+/** Resolves to the texts by their paths in the archive. `readFacts` collects what the doctor judges. */
+export async function collectBundle(
+  run: ClusterRun,
+  members: readonly Member[],
+  readFacts: () => Promise<Facts>,
+  bundle = new Bundle(),
+): Promise<Map<string, string>> {
+  await Promise.all([collectOfNodes(run, members, bundle), collectOfCluster(run, readFacts, bundle)]);
+  await bundle.addJson('missing.json', () => Promise.resolve(bundle.missing));
+  const files = [...bundle.files].sort(([a], [b]) => a.localeCompare(b));
+  return new Map(files.map(([name, text]) => [`${bundle.folder}/${name}`, text]));
+}
+
+async function collectOfCluster(
+  run: ClusterRun,
+  readFacts: () => Promise<Facts>,
+  bundle: Bundle,
+): Promise<void> {
   const events = { afterId: 0, sinceMs: 0, limit: EVENTS_MAX, kinds: [], forwarded: false };
   await Promise.all([
     bundle.addJson('command-line.json', async () => ({
@@ -69,11 +83,11 @@ async function collectOfCluster(run: CommandRun, bundle: Bundle): Promise<void> 
     bundle.addJson('cluster.json', () => run.call('cluster', { forwarded: false })),
     bundle.addJson('settings.json', () => run.call('config', { action: 'list', name: '', value: '' })),
     bundle.addJson('events.json', () => run.call('events', events)),
-    bundle.addJson('doctor.json', async () => diagnose(await collectFacts(run))),
+    bundle.addJson('doctor.json', async () => diagnose(await readFacts())),
   ]);
 }
 
-async function collectOfNodes(run: CommandRun, members: readonly Member[], bundle: Bundle): Promise<void> {
+async function collectOfNodes(run: ClusterRun, members: readonly Member[], bundle: Bundle): Promise<void> {
   const statuses = members.map(({ id, grpc }) =>
     bundle.addJson(`node-${id}/status.json`, async () => parseStatus(await run.statusOfNode(id, grpc))),
   );

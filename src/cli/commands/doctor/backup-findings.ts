@@ -1,5 +1,5 @@
 /** Backups that are old, and restores that are unfinished. */
-import { continueRestore, describeRestore } from '../../output/problems.js';
+import { continueRestore, describeRestore, DOWNLOADED } from '../../output/problems.js';
 import { durationText, shellWord } from '../../output/text.js';
 import type { Facts } from './facts.js';
 import { wrong, type Finding } from './finding.js';
@@ -18,11 +18,21 @@ export function findInBackups({ cluster }: Facts): Finding[] {
     return [wrong('backup_old', 'the cluster has no backup, although backup.ageMsMax asks for one', next)];
   }
   if (ageMs <= ageMsMax) return [];
+  const isOld = `is ${durationText(ageMs)} old, and should be at most ${durationText(ageMsMax)}`;
+  const findOut = `find out why no backups are made (${NOT_EXPECTED})`;
+  if (last.target === DOWNLOADED)
+    return [
+      wrong(
+        'backup_old',
+        `the last backup, ${last.id}, ${isOld}`,
+        `${findOut}. Make one now, as before by ${DOWNLOADED}`,
+      ),
+    ];
   return [
     wrong(
       'backup_old',
-      `the last backup, ${last.id} in ${last.target}, is ${durationText(ageMs)} old, and should be at most ${durationText(ageMsMax)}`,
-      `find out why no backups are made (${NOT_EXPECTED}). Make one now, with --key-file if the others have a key`,
+      `the last backup, ${last.id} in ${last.target}, ${isOld}`,
+      `${findOut}. Make one now, with --key-file if the others have a key`,
       `quorate backup create ${shellWord(last.target)}`,
     ),
   ];

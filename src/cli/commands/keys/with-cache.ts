@@ -1,7 +1,7 @@
 /** Gives a command a client of the SDK, at the node that any other command would ask. */
 import { QuorateError, type ErrorReason } from '../../../base/errors/index.js';
 import type { CacheClient } from '../../../client/index.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun, CommandRun } from '../../runtime/command-run.js';
 import { unlessInterrupted } from '../../runtime/interrupt.js';
 
 const MAY_BE_DONE = 'a write may have been applied all the same: read the key before you repeat it';
@@ -18,7 +18,7 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   TOO_LARGE: 'nothing was written; docs/settings.md has the limits',
 };
 
-export async function withCache<T>(run: CommandRun, work: (cache: CacheClient) => Promise<T>): Promise<T> {
+export async function withCache<T>(run: ClusterRun, work: (cache: CacheClient) => Promise<T>): Promise<T> {
   let cache: CacheClient | null = null;
   try {
     cache = await run.deps.connect({ endpoints: [await run.chosenAddress()], deadline: run.timeoutMs });

@@ -5,7 +5,7 @@
 import { QuorateError } from '../../../base/errors/index.js';
 import type { BulkClient } from '../../../client/index.js';
 import type { ReadOnlySetting } from '../../../settings/index.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun } from '../../runtime/command-run.js';
 import {
   becomeWriter,
   drawWriter,
@@ -36,7 +36,7 @@ export class Claim {
   private writer = 0;
 
   constructor(
-    private readonly run: CommandRun,
+    private readonly run: ClusterRun,
     private readonly bulk: BulkClient,
     private readonly options: ClaimOptions,
   ) {}

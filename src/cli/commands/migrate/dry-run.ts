@@ -4,7 +4,7 @@ import type { KeyState } from '../../../client/index.js';
 import { ITEM_CHARGE_BYTES, KEY_BYTES_MAX } from '../../../kv/index.js';
 import { FLAG_DEFAULTS } from '../../../settings/flags/index.js';
 import { bytesText, durationText } from '../../output/text.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun } from '../../runtime/command-run.js';
 import type { Tally } from './tally.js';
 import { Target, type DatabaseChoice, type KeyStore } from './target.js';
 
@@ -32,7 +32,7 @@ export function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Targe
   return new Target(store, tally, { writer: 0, choice, isEmpty: true });
 }
 
-export function printDryRun(run: CommandRun, source: string, tally: Tally, readMs: number): void {
+export function printDryRun(run: ClusterRun, source: string, tally: Tally, readMs: number): void {
   const memoryBytes = tally.bytes + tally.keys * ITEM_CHARGE_BYTES;
   const writeMs = 1000 * (tally.keys / KEYS_PER_SECOND + tally.bytes / BYTES_PER_SECOND);
   const estimatedMs = Math.ceil(readMs + writeMs);

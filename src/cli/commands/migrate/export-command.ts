@@ -16,10 +16,6 @@ import { Tally } from './tally.js';
 import { DATABASES } from './target.js';
 import { CALL_TIMEOUT } from './with-bulk.js';
 
-/** Keys whose values are in memory at once. */
-const READ_KEYS_MAX = 1000;
-const READ_BYTES = 8 * 1024 * 1024;
-
 interface ExportFlags {
   readonly prefix?: string;
   readonly database?: number;
@@ -53,7 +49,7 @@ async function exportKeys(run: CommandRun, file: string | undefined, flags: Expo
   }
   const tally = new Tally();
   await withCache(run, async (cache) => {
-    const chunks = chunksOf(new BulkClient(cache), flags, tally);
+    const chunks = exportChunks(new BulkClient(cache), flags, tally);
     // Progress would be drawn between the lines.
     const text = (): string => (isToFile || run.deps.tty.width === 0 ? `exported ${tally.sizeText()}` : '');
     let writing = Promise.resolve();
@@ -69,14 +65,14 @@ async function exportKeys(run: CommandRun, file: string | undefined, flags: Expo
     run.print({ file, keys: tally.keys, bytes: tally.bytes }, [`exported ${tally.sizeText()} to ${file}`]);
 }
 
-async function* chunksOf(
+/** Each chunk has the keys of one answer. The first line waits for the first answer, so a user without the right gets nothing. */
+export async function* exportChunks(
   bulk: BulkClient,
   { prefix = '', database }: ExportFlags,
   tally: Tally,
 ): AsyncGenerator<Buffer> {
   const writer = new ExportWriter();
-  yield writer.head(bulk.clusterId, bulk.wallMs);
-  let readKeys = 16;
+  const head = [writer.head(bulk.clusterId, bulk.wallMs)];
   for (const shard of bulk.shards) {
     for await (const page of pagesOf(
       bulk,
@@ -84,20 +80,14 @@ async function* chunksOf(
       database === undefined ? DATABASES : [database],
       Buffer.from(prefix),
     )) {
-      for (let done = 0; done < page.keys.length;) {
-        const states = await bulk.read(page.database, page.keys.slice(done, done + readKeys));
-        done += states.length;
+      for await (const states of bulk.readInShard(page.database, page.keys)) {
         for (const state of states) tally.add(state);
-        const lines = writer.lines(states);
-        readKeys = Math.min(
-          Math.ceil((states.length * READ_BYTES) / (lines.length + 1)),
-          4 * readKeys,
-          READ_KEYS_MAX,
-        );
-        yield lines;
+        yield* head.splice(0);
+        yield writer.lines(states);
       }
     }
   }
+  yield* head;
   yield writer.end();
 }
 

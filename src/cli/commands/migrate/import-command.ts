@@ -3,43 +3,37 @@ import { closeSync, createReadStream, openSync, statSync, writeSync } from 'node
 import path from 'node:path';
 import { Option, type Command } from 'commander';
 
-import { QuorateError } from '../../../base/errors/index.js';
-import { durationText } from '../../output/text.js';
 import { countBetween } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import { usageError } from '../keys/with-cache.js';
-import { Claim, Promoted, type ClaimOptions } from './claim.js';
-import { dryRunTarget, printDryRun } from './dry-run.js';
 import { entriesOf } from './files/file-entries.js';
 import { followSource } from './mirror/follow-source.js';
 import { copyOnce } from './mirror/following.js';
 import { ProgressLine } from './progress-line.js';
 import { isRedisUrl, readRedisUrl } from './redis/redis-url.js';
 import { RedisSource, type Method } from './redis/redis-source.js';
+import {
+  checkEntries,
+  claimOptionsOf,
+  copyEntries,
+  dryRun,
+  importOnce,
+  type Input,
+  type TargetFlags,
+} from './run-import.js';
 import { withSourceOptions, type SourceOptions } from './source-options.js';
 import { Tally } from './tally.js';
-import { DATABASES, type DatabaseChoice, type Target } from './target.js';
+import { DATABASES } from './target.js';
 import { CALL_TIMEOUT, withBulk } from './with-bulk.js';
 
-interface ImportFlags extends SourceOptions {
+interface ImportFlags extends SourceOptions, TargetFlags {
   readonly follow?: true;
   readonly dryRun?: true;
-  readonly merge?: true;
-  readonly replace?: true;
   readonly database?: number;
-  readonly toDatabase?: number;
   readonly method: Method;
   readonly skippedFile?: string;
-}
-
-/** What is imported once. */
-interface Input {
-  readonly name: string;
-  /** Finds out whether it can be read, before the cluster is touched. */
-  verify(): Promise<void>;
-  copyTo(target: Target, signal: AbortSignal): Promise<void>;
 }
 
 const HELP = `
@@ -109,62 +103,6 @@ async function importKeys(run: CommandRun, given: string, flags: ImportFlags): P
   return tally.hasRejected ? EXIT.failed : EXIT.done;
 }
 
-type Options = Omit<ClaimOptions, 'reason'>;
-
-async function dryRun(
-  run: CommandRun,
-  input: Input,
-  { choice }: Options,
-  tally: Tally,
-  line: ProgressLine,
-): Promise<void> {
-  const beganMs = run.deps.tty.monoMs();
-  const copy = (signal: AbortSignal): Promise<void> => input.copyTo(dryRunTarget(tally, choice), signal);
-  if (!(await line.during(() => `read ${tally.sizeText()}`, copy))) throw interrupted('nothing was changed');
-  printDryRun(run, input.name, tally, run.deps.tty.monoMs() - beganMs);
-}
-
-function importOnce(
-  run: CommandRun,
-  input: Input,
-  options: Options,
-  tally: Tally,
-  line: ProgressLine,
-): Promise<void> {
-  return withBulk(run, async (bulk) => {
-    const { tty } = run.deps;
-    const claim = new Claim(run, bulk, { ...options, reason: `the import of ${input.name} is not complete` });
-    await claim.check();
-    if (
-      !(await line.during(
-        () => `checking ${input.name}`,
-        () => input.verify(),
-      ))
-    )
-      throw interrupted('nothing was changed');
-    const beganMs = tty.monoMs();
-    const text = (): string =>
-      `imported ${tally.sizeText()}, ${Math.round((1000 * tally.keys) / (tty.monoMs() - beganMs))} keys/s`;
-    try {
-      const copy = async (signal: AbortSignal): Promise<void> =>
-        input.copyTo(await claim.renew(tally), signal);
-      if (!(await line.during(text, copy)))
-        throw new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the import is not complete');
-    } catch (error) {
-      if (QuorateError.is(error) && error.code === 'READ_ONLY' && claim.token !== 0) await claim.verify();
-      throw await claim.explain(error);
-    }
-    await claim.release().catch((error: unknown) => {
-      if (!(error instanceof Promoted)) throw error;
-    });
-    const durationMs = Math.round(tty.monoMs() - beganMs);
-    run.print({ source: input.name, durationMs, ...tally.data() }, [
-      `imported ${tally.sizeText()} from ${input.name} in ${durationText(durationMs)}`,
-      ...tally.skippedLines(),
-    ]);
-  });
-}
-
 function serverInput(run: CommandRun, source: RedisSource): Input {
   return {
     name: source.name,
@@ -191,36 +129,10 @@ function fileInput(run: CommandRun, file: string, line: ProgressLine): Input {
     name,
     verify: async () => {
       if (piped !== null || statSync(file, { throwIfNoEntry: false })?.isFIFO() === true) return;
-      for await (const entries of read(() => undefined)) void entries;
+      await checkEntries(read(() => undefined));
     },
-    copyTo: async (target, signal) => {
-      if (target.isExclusive && !target.isEmpty) await target.clear();
-      // The next entries are read while the last ones are written.
-      let writing = Promise.resolve();
-      try {
-        for await (const entries of read(line.note)) {
-          await writing;
-          signal.throwIfAborted();
-          writing = target.write(entries, false);
-          writing.catch(() => undefined);
-        }
-      } finally {
-        await writing;
-      }
-    },
+    copyTo: (target, signal) => copyEntries(read(line.note), target, signal),
   };
-}
-
-function claimOptionsOf({ merge, replace, toDatabase }: ImportFlags, from: number | undefined): Options {
-  if (from === undefined && toDatabase !== undefined) throw usageError('--to-database needs --database');
-  const choice: DatabaseChoice | null = from === undefined ? null : { from, to: toDatabase ?? from };
-  if (choice !== null && choice.to >= DATABASES.length)
-    throw usageError(
-      `Quorate has the databases 0 to ${DATABASES.length - 1}`,
-      'name one of them with --to-database',
-    );
-  const mode = merge === true ? 'merge' : replace === true ? 'replace' : 'refuse';
-  return { choice, mode, advice: '--merge adds to its keys, and --replace deletes them' };
 }
 
 function openSkippedFile(file: string | undefined): number | null {
@@ -229,8 +141,4 @@ function openSkippedFile(file: string | undefined): number | null {
   } catch (error) {
     throw usageError(`${file} cannot be written: ${String(error)}`, 'name another file with --skipped-file');
   }
-}
-
-function interrupted(next: string): QuorateError {
-  return new QuorateError('REFUSED', 'interrupted', { next });
 }

@@ -1,5 +1,5 @@
 /** Shows the progress of a long copy on standard error, and ends the copy at Ctrl-C. */
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun } from '../../runtime/command-run.js';
 import { Interrupt } from '../../runtime/interrupt.js';
 
 const REDRAW_MS = 500;
@@ -7,7 +7,7 @@ const REDRAW_MS = 500;
 const PRINT_MS = 30_000;
 
 export class ProgressLine {
-  constructor(private readonly run: CommandRun) {}
+  constructor(private readonly run: ClusterRun) {}
 
   /** A line that stays. */
   readonly note = (line: string): void => {

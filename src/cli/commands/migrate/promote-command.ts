@@ -2,12 +2,14 @@
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { showProgress } from '../../runtime/progress.js';
 import { copiedUpToOf, makeWritable, readOnlyOf, setCopiedUpTo } from '../../runtime/read-only.js';
 import { withBulk } from './with-bulk.js';
 
+/** How long the follower is waited for, by default. */
+export const PROMOTION_MS = 30_000;
 const POLL_MS = 100;
 /** The first new report may have been under way when the command began; the second was begun after that (mirror/following.ts). */
 const REPORTS_AWAITED = 2;
@@ -21,14 +23,14 @@ export function define(command: Command, { cluster }: CommandSetup): void {
     .define(command, promote, {
       examples: ['quorate promote --context standby', 'quorate promote --force   # the source is lost'],
       asks: true,
-      timeoutMs: 30_000,
+      timeoutMs: PROMOTION_MS,
       timeoutHelp: 'how long to wait for the follower to catch up',
     })
     .option('--force', 'do not wait for the follower; writes that it has not copied are missing')
     .addHelpText('after', HELP);
 }
 
-function promote(run: CommandRun, { force }: { readonly force?: true }): Promise<void> {
+export function promote(run: ClusterRun, { force }: { readonly force?: boolean }): Promise<void> {
   return withBulk(run, async (bulk) => {
     const found = await readOnlyOf(run);
     if (found === null)
@@ -55,7 +57,7 @@ function promote(run: CommandRun, { force }: { readonly force?: true }): Promise
   });
 }
 
-async function untilCaughtUp(run: CommandRun): Promise<void> {
+async function untilCaughtUp(run: ClusterRun): Promise<void> {
   const { tty } = run.deps;
   const endMs = tty.monoMs() + run.timeoutMs;
   let upToMs = await copiedUpToOf(run);
@@ -73,7 +75,7 @@ async function untilCaughtUp(run: CommandRun): Promise<void> {
 }
 
 /** A node that reads a setting gets the newest map with it. One that can't be reached learns of it from the others. */
-async function tellAllNodes(run: CommandRun): Promise<void> {
+async function tellAllNodes(run: ClusterRun): Promise<void> {
   const { nodes } = await run.call('cluster', { forwarded: false });
   const request = { action: 'get', name: 'readOnly', value: '' } as const;
   const alive = nodes.filter(({ isAlive }) => isAlive);

@@ -2,13 +2,13 @@
 import { QuorateError } from '../../../base/errors/index.js';
 import { READ_ONLY_SINCE } from '../../../base/index.js';
 import { BulkClient } from '../../../client/index.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun } from '../../runtime/command-run.js';
 import { withCache } from '../keys/with-cache.js';
 
 /** For one call of these commands. It outlasts the election of a leader, and the restart of a node. */
 export const CALL_TIMEOUT = { timeoutMs: 30_000, timeoutHelp: 'how long to wait for each answer' };
 
-export async function withBulk<T>(run: CommandRun, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
+export async function withBulk<T>(run: ClusterRun, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
   const { clusterVersion, nodes } = await run.call('cluster', { forwarded: false });
   if (clusterVersion < READ_ONLY_SINCE) {
     throw new QuorateError(

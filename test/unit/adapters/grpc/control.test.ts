@@ -127,7 +127,7 @@ const SAMPLES: {
   },
   backupCut: { request: { clusterId: 'c', shard: 3 }, response: { cut: 2 ** 33 } },
   backupRead: {
-    request: { cut: 2 ** 33, offset: 2 ** 32 },
+    request: { cut: 2 ** 33, offset: 2 ** 32, release: true },
     response: {
       ...{ isReady: true, index: 9, term: 2, timeMs: 2 ** 41 },
       ...{ fileBytes: 2 ** 33, crc: 2 ** 31, dataBytes: 2 ** 34, page: Uint8Array.of(1) },

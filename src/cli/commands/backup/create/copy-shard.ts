@@ -77,9 +77,23 @@ async function copyChanges(deps: CopyDeps, address: string, base: ShardBackup): 
 }
 
 async function copyCheckpoint(deps: CopyDeps, address: string, shard: ShardInfo): Promise<ShardBackup> {
+  const { calls } = deps;
+  const { cut } = await calls.ask(address, 'backupCut', {
+    clusterId: calls.cluster.clusterId,
+    shard: shard.id,
+  });
+  try {
+    return await copyCut(deps, address, shard, cut);
+  } catch (error) {
+    // The answer is not waited for: the node may be gone, and else gives up the cut by itself some minutes later.
+    calls.ask(address, 'backupRead', { cut, offset: 0, release: true }).catch(() => undefined);
+    throw error;
+  }
+}
+
+async function copyCut(deps: CopyDeps, address: string, shard: ShardInfo, cut: number): Promise<ShardBackup> {
   const { calls, target, pace, key, backupId } = deps;
   const { id, firstSlot, lastSlot } = shard;
-  const { cut } = await calls.ask(address, 'backupCut', { clusterId: calls.cluster.clusterId, shard: id });
   const first = await firstPage(deps, address, cut);
   const { index, term, fileBytes, dataBytes } = first;
   const rotten = new QuorateError('UNAVAILABLE', `the checkpoint of shard ${id} at ${address} is damaged`, {
@@ -92,7 +106,8 @@ async function copyCheckpoint(deps: CopyDeps, address: string, shard: ShardInfo)
   async function* pages(): AsyncIterable<Uint8Array> {
     let crc = 0;
     for (let offset = 0; offset < fileBytes;) {
-      const { page } = offset === 0 ? first : await calls.ask(address, 'backupRead', { cut, offset });
+      const { page } =
+        offset === 0 ? first : await calls.ask(address, 'backupRead', { cut, offset, release: false });
       offset += page.length;
       crc = target.adapters.crc32(page, crc);
       yield page;
@@ -102,7 +117,7 @@ async function copyCheckpoint(deps: CopyDeps, address: string, shard: ShardInfo)
     }
     if (crc !== first.crc) throw rotten;
   }
-  const file = await target.write(`${backupId}/shard-${id}.ckpt`, pages(), key);
+  const file = await target.write(`${backupId}/shard-${id}.ckpt`, pages(), key, fileBytes);
   const { lastVersion: version, itemCount: keys } = header;
   const timeMs = Math.max(first.timeMs, header.timestampMs);
   return { id, firstSlot, lastSlot, index, term, version, timeMs, keys, files: [file] };
@@ -117,7 +132,7 @@ async function firstPage({ calls, pace }: CopyDeps, address: string, cut: number
     if (waitedMs > CHECKPOINT_MS_MAX)
       throw new QuorateError('DEADLINE_EXCEEDED', `${address} writes no checkpoint`);
     await tty.sleep(Math.min(POLL_MS_MAX, POLL_MS_MIN + waitedMs / 4));
-    const page = await calls.ask(address, 'backupRead', { cut, offset: 0 });
+    const page = await calls.ask(address, 'backupRead', { cut, offset: 0, release: false });
     if (page.isReady) return page;
     pace.add(0);
   }

@@ -2,7 +2,7 @@
 import { QuorateError } from '../../../../base/errors/index.js';
 import { META_GROUP } from '../../../../base/index.js';
 import { bytesText, count, durationText } from '../../../output/text.js';
-import type { CommandRun } from '../../../runtime/command-run.js';
+import type { ClusterRun, CommandRun } from '../../../runtime/command-run.js';
 import { EXIT } from '../../../runtime/exit-codes.js';
 import { isAccessError, nextStepOf } from '../../../runtime/failures.js';
 import { Interrupt, unlessInterrupted } from '../../../runtime/interrupt.js';
@@ -43,8 +43,9 @@ export async function runCreate(run: CommandRun, name: string, options: CreateOp
   });
 }
 
-async function backUp(
-  run: CommandRun,
+/** Makes one backup, records it in the cluster, and prints what it has. Resolves to the exit code. */
+export async function backUp(
+  run: ClusterRun,
   target: Target,
   secret: string | null,
   options: CreateOptions,

@@ -28,9 +28,9 @@ export interface Catalogue {
 }
 
 export class Target {
-  private constructor(
+  constructor(
     private readonly store: BackupStore,
-    readonly adapters: BackupAdapters,
+    readonly adapters: Pick<BackupAdapters, 'crc32' | 'compressor'>,
   ) {}
 
   static async open(deps: Pick<CliDeps, 'loadBackupAdapters'>, name: string): Promise<Target> {
@@ -86,10 +86,19 @@ export class Target {
     );
   }
 
-  async write(name: string, chunks: AsyncIterable<Uint8Array>, key: BackupKey | null): Promise<BackupFile> {
+  /** `plainBytes`: what the chunks will have together, if that is known. */
+  async write(
+    name: string,
+    chunks: AsyncIterable<Uint8Array>,
+    key: BackupKey | null,
+    plainBytes?: number,
+  ): Promise<BackupFile> {
     const file = { name, bytes: 0, crc32: 0 };
     const stored = this.counted(key?.encrypt(name, chunks) ?? chunks, file);
-    await this.attempt(`writing ${name}`, this.store.write(name, stored));
+    await this.attempt(
+      `writing ${name}`,
+      this.store.write(name, stored, key === null ? plainBytes : undefined),
+    );
     return file;
   }
 

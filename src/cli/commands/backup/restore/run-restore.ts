@@ -6,7 +6,7 @@ import { EMPTY_BYTES } from '../../../../base/index.js';
 import type { RestoreState } from '../../../../ports/index.js';
 import { continueRestore, describeRestore } from '../../../output/problems.js';
 import { bytesText, count, durationText, shellWord } from '../../../output/text.js';
-import type { CommandRun } from '../../../runtime/command-run.js';
+import type { ClusterRun, CommandRun } from '../../../runtime/command-run.js';
 import { unlessInterrupted } from '../../../runtime/interrupt.js';
 import { ClusterCalls } from '../cluster-calls.js';
 import type { BackupKey } from '../format/encryption.js';
@@ -43,7 +43,17 @@ export interface RestoreOptions extends SelectionOptions {
   readonly abort?: boolean;
 }
 
+/** Where the backup is. */
+export interface RestoreSource {
+  readonly target: Target;
+  /** Null without a key. */
+  readonly secret: string | null;
+  /** Both as words of a command line, for the command that goes on with the restore. */
+  readonly words: string;
+}
+
 interface Job {
+  readonly sourceWords: string;
   readonly calls: ClusterCalls;
   readonly target: Target;
   readonly manifest: Manifest;
@@ -61,10 +71,29 @@ export async function runRestore(
   name: string | undefined,
   options: RestoreOptions,
 ): Promise<void> {
-  if (options.abort === true) return abort(run, options);
+  if (options.abort === true) return abortRestore(run, options);
   if (name === undefined) throw usage('name the folder or the s3://BUCKET/PATH that has the backup');
-  if (options.replace === true && options.into === undefined) throw usage('--replace needs --into');
-  const job = await prepare(run, name, options);
+  checkOptions(options);
+  const secret = readKeyFile(options.keyFile);
+  const target = await Target.open(run.deps, name);
+  const keyFile =
+    options.keyFile === undefined ? '' : ` --key-file ${shellWord(path.resolve(options.keyFile))}`;
+  await restoreFrom(run, { target, secret, words: shellWord(target.name) + keyFile }, options);
+}
+
+/** Refuses what can be refused without the backup, so that a large one is not uploaded in vain. */
+export async function refuseEarly(run: ClusterRun, options: RestoreOptions): Promise<void> {
+  checkOptions(options);
+  const calls = await ClusterCalls.connect(run);
+  await requireReady(calls, unfinishedRestore(calls, options), options);
+}
+
+export async function restoreFrom(
+  run: ClusterRun,
+  source: RestoreSource,
+  options: RestoreOptions,
+): Promise<void> {
+  const job = await prepare(run, source, options);
   if (options.dryRun === true) return dryRun(job);
   if (options.replace === true)
     await run.confirm(`keys that begin with "${options.into}" will be overwritten`);
@@ -76,27 +105,27 @@ export async function runRestore(
 }
 
 /** Everything that can refuse the restore without reading all files. */
-async function prepare(run: CommandRun, name: string, options: RestoreOptions): Promise<Job> {
-  const secret = readKeyFile(options.keyFile);
-  const target = await Target.open(run.deps, name);
+async function prepare(
+  run: ClusterRun,
+  { target, secret, words }: RestoreSource,
+  options: RestoreOptions,
+): Promise<Job> {
   const catalogue = await target.catalogue();
   const calls = await ClusterCalls.connect(run);
-  const former = calls.cluster.restore ?? null;
+  const former = unfinishedRestore(calls, options);
   const id = options.backup ?? former?.backup;
-  if (former !== null && (id !== former.backup || optionWords(options) !== former.options))
-    throw new QuorateError('REFUSED', describeRestore(former), { next: waysOn(former) });
   const manifest = chooseManifest(target, catalogue, id, (line) => run.printNote(line));
   if (id === undefined) requireOneSource(calls, catalogue.manifests, manifest, options);
   const key = keyFor(manifest, secret);
   const [missing] = missingFiles(filesOf(manifest), catalogue.sizes);
   if (missing !== undefined) throw missing;
-  requireWritable(calls);
+  await requireReady(calls, former, options);
   const isWhole = options.into === undefined;
-  if (isWhole && former === null) requireEmpty(calls, await countKeys(calls));
   const meta = await readMeta(target, manifest, key);
   const settings = await planSettings(calls, isWhole && options.settings ? meta.settings : []);
   const users = isWhole && options.users ? meta.users : EMPTY_BYTES;
   return {
+    sourceWords: words,
     calls,
     target,
     manifest,
@@ -107,6 +136,28 @@ async function prepare(run: CommandRun, name: string, options: RestoreOptions): 
     settings,
     users,
   };
+}
+
+function checkOptions({ replace, into }: RestoreOptions): void {
+  if (replace === true && into === undefined) throw usage('--replace needs --into');
+}
+
+/** The restore that this one continues; null if there is none. Throws if another one is unfinished. */
+function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): RestoreState | null {
+  const former = cluster.restore ?? null;
+  if (former === null) return null;
+  if ((options.backup ?? former.backup) === former.backup && optionWords(options) === former.options)
+    return former;
+  throw new QuorateError('REFUSED', describeRestore(former), { next: waysOn(former) });
+}
+
+async function requireReady(
+  calls: ClusterCalls,
+  former: RestoreState | null,
+  { into }: RestoreOptions,
+): Promise<void> {
+  requireWritable(calls);
+  if (into === undefined && former === null) requireEmpty(calls, await countKeys(calls));
 }
 
 /** Several clusters may share a target. Then the newest backup there need not be the one that the user means. */
@@ -202,9 +253,7 @@ async function restore(job: Job): Promise<void> {
   );
 }
 
-async function begin({ calls, target, manifest, options, former }: Job): Promise<RestoreRecord> {
-  const keyFile =
-    options.keyFile === undefined ? '' : ` --key-file ${shellWord(path.resolve(options.keyFile))}`;
+async function begin({ calls, sourceWords, manifest, options, former }: Job): Promise<RestoreRecord> {
   const record = await RestoreRecord.take(calls, former, {
     backup: manifest.id,
     options: optionWords(options),
@@ -214,7 +263,7 @@ async function begin({ calls, target, manifest, options, former }: Job): Promise
     lastingKeys: 0,
     isFinishing: false,
     ...former,
-    source: shellWord(target.name) + keyFile,
+    source: sourceWords,
   });
   if (former !== null)
     calls.run.printNote(`going on after ${former.shardsDone} of ${former.shardsTotal} shards`);
@@ -314,7 +363,10 @@ function report(job: Job, selection: KeySelection, writtenKeys: number, verb: st
   );
 }
 
-async function abort(run: CommandRun, { dryRun: isDry = false }: RestoreOptions): Promise<void> {
+export async function abortRestore(
+  run: ClusterRun,
+  { dryRun: isDry = false }: Pick<RestoreOptions, 'dryRun'>,
+): Promise<void> {
   const calls = await ClusterCalls.connect(run);
   const former = calls.cluster.restore ?? null;
   if (former === null) return run.print({ aborted: null }, ['no restore is unfinished: nothing was done']);

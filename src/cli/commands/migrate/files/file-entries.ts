@@ -11,19 +11,23 @@ export const STRING_BYTES_MAX = 16 * 1024 * 1024;
 const SLICE_BYTES = 256 * 1024;
 const RDB_FIRST_BYTES = Buffer.from('RV');
 
-/** Rejects with INVALID_ARGUMENT if the input can't be read or is damaged. That may turn out only at its end. */
+/**
+ * Rejects with INVALID_ARGUMENT if the input can't be read or is damaged. That may turn out only at its end. `valueBytesMax` bounds the
+ * memory for one key.
+ */
 export async function* entriesOf(
   name: string,
   input: AsyncIterable<Uint8Array>,
   note: (line: string) => void,
+  valueBytesMax = STRING_BYTES_MAX,
 ): AsyncGenerator<readonly SourceEntry[]> {
   let reader: RdbReader | ExportReader | null = null;
   try {
     for await (const chunk of input) {
       for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
         reader ??= RDB_FIRST_BYTES.includes(chunk[0] as number)
-          ? new RdbReader(STRING_BYTES_MAX)
-          : new ExportReader();
+          ? new RdbReader(Math.min(valueBytesMax, STRING_BYTES_MAX))
+          : new ExportReader(Math.min(valueBytesMax, STRING_BYTES_MAX));
         if (reader instanceof RdbReader && reader.isDone) throw new MalformedRdb(TRAILING);
         yield reader.push(chunk.subarray(at, at + SLICE_BYTES));
       }

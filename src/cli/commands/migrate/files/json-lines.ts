@@ -16,8 +16,10 @@ import { fieldOf, jsonLineOf } from '../../../output/bytes-text.js';
 const FORMAT = 'quorate-export';
 const VERSION = 1;
 const NEWLINE = 0x0a;
-/** JSON may need six bytes for each byte of the largest value. */
-const LINE_BYTES_MAX = 128 * 1024 * 1024;
+/** JSON may need six bytes for one. */
+const ESCAPE_BYTES_MAX = 6;
+/** Enough for all of a line but its value. */
+const LINE_REST_BYTES_MAX = 1024 * 1024;
 const KEY_FIELDS = new Set(['database', 'key', 'keyBase64', 'value', 'valueBase64', 'expiresAtMs']);
 
 export class MalformedExport extends Error {}
@@ -69,6 +71,8 @@ export class ExportReader {
   private hasHead = false;
   private hasEnd = false;
 
+  constructor(private readonly valueBytesMax: number) {}
+
   push(bytes: Uint8Array): KeyState[] {
     const states: KeyState[] = [];
     let start = 0;
@@ -78,7 +82,7 @@ export class ExportReader {
     }
     this.partial.push(bytes.subarray(start));
     this.partialBytes += bytes.length - start;
-    if (this.partialBytes > LINE_BYTES_MAX)
+    if (this.partialBytes > ESCAPE_BYTES_MAX * this.valueBytesMax + LINE_REST_BYTES_MAX)
       throw new MalformedExport(`line ${this.lineNumber + 1} is too long`);
     return states;
   }

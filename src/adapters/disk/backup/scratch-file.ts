@@ -1,0 +1,32 @@
+/** A file for as long as it is open. It has no name, so the system frees it also after a crash. It is never synced. */
+import { open, rm, type FileHandle } from 'node:fs/promises';
+
+export class ScratchFile {
+  private constructor(private readonly handle: FileHandle) {}
+
+  /** The file has this path only for a moment. */
+  static async open(path: string): Promise<ScratchFile> {
+    const handle = await open(path, 'w+', 0o600);
+    try {
+      await rm(path);
+    } catch (error) {
+      await handle.close();
+      throw error;
+    }
+    return new ScratchFile(handle);
+  }
+
+  append(bytes: Uint8Array): Promise<void> {
+    return this.handle.writeFile(bytes);
+  }
+
+  /** Returns fewer bytes only at the end. */
+  async read(offset: number, length: number): Promise<Uint8Array> {
+    const { buffer, bytesRead } = await this.handle.read(Buffer.allocUnsafeSlow(length), 0, length, offset);
+    return buffer.subarray(0, bytesRead);
+  }
+
+  close(): Promise<void> {
+    return this.handle.close();
+  }
+}

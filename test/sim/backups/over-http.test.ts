@@ -1,0 +1,179 @@
+/** Backups, restores, exports and imports as jobs of the HTTP API: with failing nodes, damaged bodies, and clients that stall or leave. */
+import { readdirSync, readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+
+import { STALL_MS_MAX } from '../../../src/api/http/jobs/http-job.js';
+import { BLOCK_BYTES, decodeTarHeader, encodeTarHeader, inWholeBlocks } from '../../../src/cli/jobs/tar.js';
+import type { ControlMethods } from '../../../src/ports/index.js';
+import { HttpWorld, type HttpCall } from '../worlds/http-world.js';
+
+/** Each shard has several pages. */
+async function filled(seed: number, nodes = 1) {
+  const source = new HttpWorld(2, seed, nodes);
+  const keys = source.fill('key:', 1500, 1000);
+  const contents = source.contents(keys);
+  return { source, keys, contents, archive: (await source.request('GET backup')).received.view() };
+}
+
+function namesIn(archive: Uint8Array): string[] {
+  const names: string[] = [];
+  for (let at = 0; ;) {
+    const entry = decodeTarHeader(archive.subarray(at, at + BLOCK_BYTES));
+    if (entry === null || entry === 'end') return names;
+    names.push(entry.name.replace(/.*\//, ''));
+    at += BLOCK_BYTES + inWholeBlocks(entry.bytes);
+  }
+}
+
+const failureOf = ({ status, json }: HttpCall): string => `${status} ${JSON.stringify(json)}`;
+
+/** A download whose client has stopped reading inside the first checkpoint, which another node serves. */
+async function stalled(world: HttpWorld) {
+  const asked = world.leaderOf(1);
+  const call = world.begin('GET backup', {}, asked);
+  call.readBytesMax = 100_000;
+  await world.runUntil(() => call.received.length >= call.readBytesMax);
+  const { address, request } =
+    world.nodesOutside.calls.findLast(({ method }) => method === 'backupRead') ?? {};
+  const serving = world.three.find(({ settings }) => settings.peer === address);
+  if (serving === undefined) throw new Error('no other node serves the backup');
+  return { call, asked, serving, read: request as ControlMethods['backupRead']['request'] };
+}
+
+test('G8 H4 a download goes on when the node that serves a shard is killed, and a cluster of another shape gets all keys', async () => {
+  const { source, keys, contents } = await filled(1, 3);
+  const { call, serving } = await stalled(source);
+  source.cluster.crash(serving, 'kill');
+  call.readOn();
+  await source.runUntil(() => call.outcome !== 'open');
+  const archive = call.received.view();
+  expect(call.outcome).toBe('whole');
+  expect(namesIn(archive)).toEqual(['meta', 'shard-1.ckpt', 'shard-1.ckpt', 'shard-2.ckpt', 'manifest.json']);
+
+  const copy = new HttpWorld(3, 2);
+  expect((await copy.request('PUT restore?dryRun=true', archive)).json).toMatchObject({
+    keys: 1500,
+    dryRun: true,
+  });
+  expect(copy.number('DBSIZE')).toBe(0);
+  expect((await copy.request('PUT restore', archive)).json).toMatchObject({ keys: 1500, dryRun: false });
+  expect(copy.contents(keys)).toBe(contents);
+  const again = await copy.request('PUT restore', archive);
+  expect([failureOf(again), again.sentBytes]).toEqual([expect.stringMatching(/^409.*has 1500 keys/), 0]);
+  expect(copy.nodesOutside.openFiles).toBe(0);
+});
+
+test.each(['leaves', 'stalls'])(
+  'G8 G9 a client that %s frees the node and the cut, and has no manifest',
+  async (how) => {
+    const world = new HttpWorld(2, 3);
+    world.fill('key:', 1500, 1000);
+    const { call, asked, serving, read } = await stalled(world);
+    await world.runFor(1_000);
+    expect(call.received.length).toBeLessThan(200_000);
+    expect(failureOf(await world.request('GET export', {}, asked))).toMatch(/^409.*its backup began 1 s ago/);
+    expect((await world.request('GET export?prefix=none', {}, serving)).outcome).toBe('whole');
+    if (how === 'leaves') call.leave();
+    else world.run(STALL_MS_MAX);
+    await world.runFor(500);
+    expect([call.outcome, namesIn(call.received.view())]).toEqual(['cut off', ['meta', 'shard-1.ckpt']]);
+    expect((await world.request('GET backup/last')).json).toMatchObject({ last: null });
+    let answer = '';
+    const { client } = world.network.control(world.loop.owner());
+    client.call(
+      serving.settings.grpc,
+      'backupRead',
+      read,
+      1_000,
+      (failure) => (answer = failure?.message ?? 'a page'),
+    );
+    world.run(1_000);
+    expect(answer).toContain('has given up the cut');
+    expect((await world.request('GET backup', {}, asked)).outcome).toBe('whole');
+    expect((await world.request('GET backup/last')).json).toMatchObject({
+      last: { target: 'GET /v1/admin/backup' },
+    });
+  },
+);
+
+test('G10 H6 nothing is restored from a body that is cut off, damaged, no archive, or too large for the disk', async () => {
+  const { archive } = await filled(4);
+  const copy = new HttpWorld(1, 5, 1);
+  const manifestAt = Buffer.from(archive).lastIndexOf('{\n  "format"') - BLOCK_BYTES;
+  const flipped = (at: number): Uint8Array => archive.map((byte, i) => (i === at ? byte ^ 1 : byte));
+  const huge = encodeTarHeader('2026-01-01T00-00-00.000Z/meta', 2 ** 40, 0);
+  expect(decodeTarHeader(huge)).toMatchObject({ bytes: 2 ** 40 });
+  const bodies: [Uint8Array, RegExp][] = [
+    [new Uint8Array(0), /there is no backup in the archive/],
+    [Buffer.from('/etc/passwd'), /no tar archive/],
+    [huge, /is cut off/],
+    [archive.subarray(0, 500_000), /is cut off/],
+    [archive.subarray(0, manifestAt), /has no manifest/],
+    [flipped(manifestAt + 5), /damaged or cut off at byte/],
+    [flipped(manifestAt - 2 * BLOCK_BYTES), /shard-2.ckpt is damaged/],
+  ];
+  for (const [body, why] of bodies) {
+    const call = await copy.request('PUT restore', body);
+    expect([call.status, failureOf(call)]).toEqual([400, expect.stringMatching(why)]);
+  }
+  const [machine] = copy.three;
+  const reserve = Number(
+    /quorate_disk_reserve_bytes (\d+)/.exec(copy.pageAt(machine.settings.http) ?? '')?.[1],
+  );
+  machine.disk.freeBytes = reserve + 500_000;
+  copy.run(3_000);
+  expect(failureOf(await copy.request('PUT restore', archive))).toMatch(/^507.*DISK_FULL/);
+  expect([copy.number('DBSIZE'), copy.nodesOutside.openFiles]).toEqual([0, 0]);
+});
+
+test('G9 H7 a restore whose client has left can be given up, or goes on at another node', async () => {
+  const { archive, keys, contents } = await filled(6);
+  const copy = new HttpWorld(2, 7);
+  const interrupt = async (): Promise<void> => {
+    const call = copy.begin('PUT restore?bytesPerSecond=100000', archive);
+    await copy.runFor(3_000);
+    expect(call.outcome).toBe('open');
+    call.leave();
+    await copy.runFor(500);
+    expect([copy.ask(['GET', 'key:1']).join(), copy.nodesOutside.openFiles]).toEqual([
+      expect.stringContaining('LOADING'),
+      0,
+    ]);
+  };
+  await interrupt();
+  expect((await copy.request('POST restore/abort')).json).toEqual({ aborted: expect.any(String) as unknown });
+  expect(copy.number('DBSIZE')).toBe(0);
+  await interrupt();
+  expect((await copy.request('PUT restore', archive, copy.three[1])).status).toBe(200);
+  expect(copy.contents(keys)).toBe(contents);
+});
+
+test('G10 I5 an export is imported whole or not at all, and a cluster that an import has left can be promoted', async () => {
+  const { source, keys, contents } = await filled(8);
+  const lines = (await source.request('GET export')).received.view();
+  const copy = new HttpWorld(3, 9);
+  copy.ask(['SET', 'own', 'key']);
+  const cutOff = lines.subarray(0, lines.lastIndexOf(0x0a, -2) + 1);
+  expect(failureOf(await copy.request('PUT import?replace=true', cutOff))).toMatch(
+    /^400.*cut off after 1500 keys/,
+  );
+  expect(failureOf(await copy.request('PUT import?replace=true&merge=true', lines))).toMatch(/^400/);
+  expect(copy.number('DBSIZE')).toBe(1);
+
+  const call = copy.begin('PUT import?replace=true', lines);
+  await copy.runUntil(() => call.sentBytes === lines.length);
+  while (!copy.ask(['SET', 'own', 'key']).join().includes('READONLY')) await copy.runFor(1);
+  call.leave();
+  await copy.runFor(1_000);
+  expect(copy.nodesOutside.openFiles).toBe(0);
+  expect(failureOf(await copy.request('POST promote', { timeoutMs: 500 }))).toMatch(/^409.*not complete/);
+  expect((await copy.request('POST promote', { force: true })).json).toMatchObject({ promoted: true });
+  expect((await copy.request('PUT import?replace=true', lines)).json).toMatchObject({ keys: 1500 });
+  expect(copy.contents(keys)).toBe(contents);
+
+  const sample = readdirSync('test/data/rdb').find((name) => name.endsWith('.rdb'));
+  const rdb = await copy.request('PUT import?merge=true', readFileSync(`test/data/rdb/${sample}`));
+  expect(rdb.json).toMatchObject({
+    skipped: expect.arrayContaining([expect.objectContaining({ reason: 'type hash' })]) as unknown,
+  });
+});

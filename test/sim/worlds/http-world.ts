@@ -1,0 +1,171 @@
+/** A simulated cluster whose nodes run the jobs of the HTTP API, and a client that uploads, downloads, stalls and leaves. */
+import { packArchive } from '../../../src/adapters/disk/backup/index.js';
+import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { valueFormats } from '../../../src/adapters/sdk/index.js';
+import { ByteWriter, Prng } from '../../../src/base/index.js';
+import { createDataJobs } from '../../../src/cli/jobs/data-jobs.js';
+import type { ScratchFile } from '../../../src/cli/jobs/upload.js';
+import { createNode } from '../../../src/node/index.js';
+import type { HttpListeners, HttpResponse } from '../../../src/ports/index.js';
+import { FakeCaller } from '../../support/access.js';
+import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
+import type { CreateSimNode, Machine } from '../world/cluster.js';
+import { plainCompressor, SeededEntropy } from '../world/ports.js';
+import { BackupWorld } from './backup-world.js';
+
+const REQUEST_MS_MAX = 300_000;
+
+/** One request, as its client sees it. */
+export class HttpCall {
+  /** 0 until the response begins. */
+  status = 0;
+  outcome: 'open' | 'whole' | 'cut off' = 'open';
+  readonly received = new ByteWriter();
+  sentBytes = 0;
+  /** The client reads no more once it has so many bytes. */
+  readBytesMax = Infinity;
+  readonly caller = new FakeCaller('127.0.0.1:1');
+  onAbandoned = (): void => undefined;
+  onDrain = (): void => undefined;
+
+  get json(): unknown {
+    return JSON.parse(Buffer.from(this.received.view()).toString());
+  }
+
+  readOn(): void {
+    this.readBytesMax = Infinity;
+    this.onDrain();
+  }
+
+  leave(): void {
+    this.outcome = 'cut off';
+    this.caller.close();
+    this.onAbandoned();
+  }
+}
+
+/** What the nodes of one world have of their outside. */
+class Outside {
+  readonly handlers = new Map<string, Parameters<HttpListeners['listen']>[1]>();
+  /** Calls between nodes. */
+  readonly calls: { readonly address: string; readonly method: string; readonly request: object }[] = [];
+  openFiles = 0;
+
+  readonly createNode: CreateSimNode = (ports, settings) => {
+    const { clock, timers } = ports;
+    const http: HttpListeners = {
+      listen: (address, handle, done) => {
+        this.handlers.set(address, handle);
+        ports.http.listen(address, handle, done);
+      },
+      readConsoleFile: (name, done) => ports.http.readConsoleFile(name, done),
+    };
+    const deps = {
+      clock,
+      timers,
+      crc32,
+      compressor: plainCompressor,
+      formats: valueFormats,
+      entropy: new SeededEntropy(new Prng(1)),
+    };
+    return createNode(
+      {
+        ...ports,
+        http,
+        controlClient: {
+          call: (address, method, request, deadlineMs, done) => {
+            this.calls.push({ address, method, request });
+            ports.controlClient.call(address, method, request, deadlineMs, done);
+          },
+        },
+        loadDataJobs: () =>
+          Promise.resolve(
+            createDataJobs({ ...deps, packArchive, openScratchFile: () => Promise.resolve(this.openFile()) }),
+          ),
+      },
+      settings,
+    );
+  };
+
+  private openFile(): ScratchFile {
+    const content = new ByteWriter();
+    this.openFiles++;
+    return {
+      append: (bytes) => Promise.resolve(content.bytes(bytes)),
+      read: (offset, length) => Promise.resolve(content.view().slice(offset, offset + length)),
+      close: () => Promise.resolve(void this.openFiles--),
+    };
+  }
+}
+
+export class HttpWorld extends BackupWorld {
+  constructor(
+    shards: number,
+    seed: number,
+    nodes = 3,
+    readonly nodesOutside = new Outside(),
+  ) {
+    super(shards, seed, undefined, { nodes, createNode: nodesOutside.createNode });
+  }
+
+  /** Begins a request such as `PUT restore?dryRun=true`. Its path is behind /v1/admin/. */
+  begin(line: string, body: Uint8Array | object = {}, machine: Machine = this.three[0]): HttpCall {
+    const [method = '', path = '', query = ''] = line.split(/[ ?]/);
+    const bytes = body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
+    const call = new HttpCall();
+    const request = fakeHttpRequest(
+      {
+        ...{ method, path: `/v1/admin/${path}`, query, caller: call.caller },
+        readBody: (_bytesMax, done) => done(bytes),
+        readPiece(length, done) {
+          const piece = bytes.subarray(call.sentBytes, call.sentBytes + length);
+          call.sentBytes += piece.length;
+          done(call.outcome === 'open' ? piece : null);
+        },
+        onAbandoned: (listener) => (call.onAbandoned = listener),
+        openStream(_contentType, handler) {
+          call.status = 200;
+          call.onDrain = () => handler.onDrain();
+          return {
+            write(data) {
+              call.received.bytes(Buffer.from(data));
+              return call.received.length < call.readBytesMax;
+            },
+            end: () => (call.outcome = 'whole'),
+            abort: () => (call.outcome = 'cut off'),
+          };
+        },
+      },
+      { host: 'localhost', 'content-type': 'application/json' },
+    );
+    this.nodesOutside.handlers.get(machine.settings.http)?.(
+      request,
+      ({ status, body: text }: HttpResponse) => {
+        if (call.outcome !== 'open' || call.status !== 0) return;
+        Object.assign(call, { status, outcome: 'whole' });
+        call.received.bytes(Buffer.from(text));
+      },
+    );
+    return call;
+  }
+
+  async request(...given: Parameters<HttpWorld['begin']>): Promise<HttpCall> {
+    const call = this.begin(...given);
+    await this.runUntil(() => call.outcome !== 'open');
+    return call;
+  }
+
+  /** Promises get their turn after each event. */
+  async runUntil(isDone: () => boolean): Promise<void> {
+    const endMs = this.loop.now() + REQUEST_MS_MAX;
+    while (!isDone()) {
+      if (!this.loop.step(endMs)) throw new Error(`not done within ${REQUEST_MS_MAX} ms`);
+      await new Promise((resolve) => void setImmediate(resolve));
+    }
+  }
+
+  runFor(ms: number): Promise<void> {
+    const endMs = this.loop.now() + ms;
+    return this.runUntil(() => this.loop.now() >= endMs);
+  }
+}
