@@ -5,7 +5,7 @@
  * that a client can keep keys together. The first `{` and the first `}` after it decide. With nothing between them
  * the whole key counts.
  */
-import { SLOT_COUNT, type Slot } from './ids.js';
+import { SLOT_COUNT, type Slot } from './ids/cluster-ids.js';
 
 const OPEN_BRACE = 0x7b;
 const CLOSE_BRACE = 0x7d;

@@ -4,7 +4,7 @@
  * nodes can't have reached since it last heard from them. docs/decisions/0035-terms-that-leap.md has the reasons for
  * each limit.
  */
-import type { LogIndex, ReplicaId } from './ids.js';
+import type { LogIndex, ReplicaId } from './ids/cluster-ids.js';
 
 const LEAP_MAX = 2 ** 32;
 const INDEX_LEAP_MAX = 2 ** 45;

@@ -9,13 +9,14 @@
  */
 import {
   assert,
+  CorrelationIds,
   IN_MEMORY_PREFIX,
-  toHex,
+  isError,
   KNOWN_VERSIONS,
   knowsVersion,
   QuorateError,
+  toHex,
   UnknownVersionError,
-  isError,
   type Fatal,
   type GroupId,
   type NodeId,
@@ -37,6 +38,7 @@ import {
 } from '../storage/index.js';
 import { CallLogins } from './access/call-logins.js';
 import { NodeAccess } from './access/node-access.js';
+import { withCallLog } from './administration/logged-calls.js';
 import { atClientsPort } from './administration/node-only-calls.js';
 import { AddressProblems } from './cluster/address-problems.js';
 import { checkAdvertisedAddress, advertisedAddress, advertisedResp } from './cluster/advertised-address.js';
@@ -115,8 +117,8 @@ class QuorateNode implements Node {
     const clients = settings.resp.map(({ address }) => address);
     this.reservation = new PortReservation(ports.streams, clients);
     this.addressProblems = new AddressProblems(ports.clock, ports.logger);
-    this.access = new NodeAccess(ports, settings);
     this.nonce = toHex(ports.entropy.bytes(8));
+    this.access = new NodeAccess(ports, settings, new CorrelationIds(this.nonce));
     const onLow = (): void => this.clusterNode?.onDiskLow();
     const onFormatRaised = (version: number): void => this.store?.onFormatRaised(version);
     this.folder = new DataFolder({
@@ -270,7 +272,7 @@ class QuorateNode implements Node {
       access: this.access.control,
       clock: ports.clock,
       cache: () => this.clusterNode?.cache ?? null,
-      control: atClientsPort(this.control, {
+      control: atClientsPort(withCallLog(this.control, ports), {
         authenticator: ports.authenticator,
         stateNow: () => this.clusterNode?.view.state ?? null,
         selfNow: () => ((this.clusterNode ?? this.uninitialisedNode) === null ? null : this.self),
@@ -367,7 +369,8 @@ class QuorateNode implements Node {
 
   /** Listens where other nodes make their control calls: founders of a cluster, and nodes that this one is to lead. */
   private listenToNodes(then: () => void, failed: (error: Error) => void): void {
-    this.ports.nodeCallServer.listen(this.settings.peer, this.control, (error, _bound, close) => {
+    const control = withCallLog(this.control, this.ports);
+    this.ports.nodeCallServer.listen(this.settings.peer, control, (error, _bound, close) => {
       if (this.stopped) {
         if (error === null) close(() => undefined);
       } else if (error !== null) failed(error);

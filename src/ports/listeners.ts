@@ -65,6 +65,8 @@ export interface HttpRequest {
   readonly caller: Caller;
   /** `name` is in small letters. Empty if the request has no such header. */
   header(name: string): string;
+  /** For whatever response the request gets. */
+  setResponseHeader(name: string, value: string): void;
   /** Reads the body. `done` gets the reason in its place if the body is too large, comes too slowly, or breaks off. */
   readBody(bytesMax: number, done: (body: Uint8Array | 'TOO_LARGE' | 'OVERLOADED') => void): void;
   /**

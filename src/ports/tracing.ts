@@ -26,13 +26,15 @@ export interface Span {
 export interface Tracer {
   /**
    * Begins the span of a client's request; null if it is not sampled. `traceParent` is what the client sent, or empty. If it
-   * is valid, it decides about sampling. `client` is the client's address.
+   * is valid, it decides about sampling. `client` is the client's address. `correlationId` is given if the request has one already,
+   * and is the id of a new trace.
    */
   beginRequest(
     protocol: 'resp' | 'grpc' | 'http',
     operation: string,
     traceParent: string,
     client?: string,
+    correlationId?: string,
   ): Span | null;
   /** Begins a span below one of another node; null unless that is sampled, or requests are logged. */
   beginForwarded(traceParent: string, attributes: SpanAttributes): Span | null;

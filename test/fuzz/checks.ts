@@ -36,6 +36,15 @@ export function checkRunning(nodes: readonly ServerNode[]): void {
     throw new Finding('crash', `node ${ended.number} has ended:\n${ended.log().slice(-2500)}`);
 }
 
+/** The HTTP API turns an exception into the status 500, where other protocols would end the node. */
+export function checkNoException(node: ServerNode): void {
+  const line = node
+    .log()
+    .split('\n')
+    .find((each) => each.includes('of the HTTP API failed'));
+  if (line !== undefined) throw new Finding('crash', `node ${node.number} has logged an exception:\n${line}`);
+}
+
 export async function inTime<T>(work: Promise<T>, what: string, { patienceMs }: Limits): Promise<T> {
   let timer: NodeJS.Timeout | undefined;
   const late = new Promise<never>((_, reject) => {

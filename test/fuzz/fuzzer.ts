@@ -3,6 +3,7 @@ import { Prng } from '../../src/base/index.js';
 import {
   Bystander,
   checkGrowth,
+  checkNoException,
   checkRunning,
   Finding,
   inTime,
@@ -64,6 +65,7 @@ export class Fuzzer {
       throw error;
     }
     checkRunning(this.cluster.nodes);
+    checkNoException(this.cluster.target);
     this.counts.rounds++;
   }
 

@@ -1,6 +1,7 @@
-/** Inputs for the HTTP port, from requests of `fetch`. */
+/** Inputs for the HTTP port, from requests of `fetch` and from the routes of the API. */
 import type { Prng } from '../../src/base/index.js';
 import type { FuzzedCluster } from './cluster.js';
+import { apiInputsOf } from './http-api-inputs.js';
 import type { Input, InputSource } from './input.js';
 import { basicLogin } from './logins.js';
 import { bytesOf, mutateBytes, mutateList, mutateText } from './mutations.js';
@@ -15,7 +16,8 @@ const RARE_LINES = [
   'GET http://[/metrics HTTP/1.0',
 ];
 
-export async function recordHttp({ target, recorder, token }: FuzzedCluster): Promise<InputSource> {
+export async function recordHttp(cluster: FuzzedCluster): Promise<InputSource> {
+  const { target, recorder, token } = cluster;
   const port = target.ports.http;
   const pages = [
     ['/', ''],
@@ -39,12 +41,15 @@ export async function recordHttp({ target, recorder, token }: FuzzedCluster): Pr
     .take(port)
     .filter(({ length }) => length > 0)
     .map((bytes) => bytes.toString('latin1').replace('connection: close\r\n', '').split('\r\n'));
+  const api = await apiInputsOf(cluster);
+  const linesOf = (prng: Prng): string[] => (prng.chance(0.5) ? api.linesOf(prng) : prng.pick(requests));
   const draw = (prng: Prng): Input => {
+    if (prng.chance(0.6)) return api.draw(prng);
     const texts = Array.from({ length: prng.between(1, 4) }, () =>
-      mutateList(prng, prng.pick(requests), [...prng.pick(requests), ...RARE_LINES], mutateText).join('\r\n'),
+      mutateList(prng, linesOf(prng), [...linesOf(prng), ...RARE_LINES], mutateText).join('\r\n'),
     );
     const bytes = bytesOf(texts.join(''));
     return { port, bytes: prng.chance(0.3) ? mutateBytes(prng, bytes) : bytes };
   };
-  return { recorded: `${requests.length} requests`, draw };
+  return { recorded: `${requests.length} requests, and ${api.routes} routes of the API`, draw };
 }

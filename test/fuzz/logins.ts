@@ -9,6 +9,10 @@ const RULES = {
   // The SDK's calls are recorded with it, so that no mutation of them can clear a shard.
   application: '~* &* +@all -flushdb',
   restricted: '~[a-k]* %R~* ~{t}* &c* +@all -@dangerous',
+  // For the HTTP API: it reaches most routes, and can change nothing that another client would notice.
+  operator:
+    '~f* %R~* +@all -@admin -@dangerous +config|get +client|list +acl|list ' +
+    ['status', 'metrics', 'events', 'trace', 'backup', 'restore'].map((act) => `+quorate|${act}`).join(' '),
 };
 export type User = keyof typeof RULES;
 

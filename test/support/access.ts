@@ -1,4 +1,5 @@
 /** The ports of logins and of the audit trail, for tests that run no real node. */
+import { CorrelationIds } from '../../src/base/index.js';
 import { AccessControl, AuditTrail } from '../../src/api/access/index.js';
 import { passwordHasher } from '../../src/adapters/access/password-hasher.js';
 import { encodeUtf8, type MetricsRegistry } from '../../src/base/index.js';
@@ -61,7 +62,10 @@ export function createAccess(
     logger: silentLogger,
     passwords: new FakeHasher(time),
   };
-  return new AccessControl({ ...ports, audit: new AuditTrail(ports) }, { isInsecure, isRecovery: false });
+  return new AccessControl(
+    { ...ports, audit: new AuditTrail(ports), correlationIds: new CorrelationIds('0123456789abcdef') },
+    { isInsecure, isRecovery: false },
+  );
 }
 
 /** Handlers of a gRPC listener that serves everybody. */

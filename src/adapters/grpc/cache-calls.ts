@@ -154,6 +154,10 @@ class StreamCall implements MessageStream, MessageStreamHandler {
     return this.call.origin.caller.address;
   }
 
+  get traceParent(): string {
+    return this.call.header('traceparent');
+  }
+
   write(bytes: Uint8Array): boolean {
     return this.call.write(bytes);
   }

@@ -6,12 +6,12 @@
  */
 import { Client, credentials, Metadata, setLogVerbosity, logVerbosity, status } from '@grpc/grpc-js';
 import type { ChannelCredentials, ServiceError } from '@grpc/grpc-js';
-import { ERROR_REASONS, type ErrorReason } from '../../base/index.js';
+import { correlationIdOf, ERROR_REASONS, traceParentFor, type ErrorReason } from '../../base/index.js';
 import type { ControlClient, ControlFailure, ControlMethod, ControlMethods } from '../../ports/index.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 import { withAuthorization } from './authorization.js';
 import { connectionFailureText } from './connection-failures.js';
-import { CONTROL_MESSAGE_BYTES_MAX, REASON_KEY, rpcFor } from './control-services.js';
+import { CONTROL_MESSAGE_BYTES_MAX, REASON_KEY, rpcFor, TRACE_PARENT_KEY } from './control-services.js';
 
 /** Channels that are kept open; beyond that the least recently used one is closed. */
 const CHANNELS_MAX = 64;
@@ -83,12 +83,15 @@ function callOver<M extends ControlMethod>(
   done: (failure: ControlFailure | null, response: ControlMethods[M]['response'] | null) => void,
 ): void {
   const rpc = rpcFor(method, request);
+  const metadata = new Metadata();
+  const correlationId = correlationIdOf(request);
+  if (correlationId !== undefined) metadata.set(TRACE_PARENT_KEY, traceParentFor(correlationId));
   channel.makeUnaryRequest<Uint8Array, Buffer>(
     rpc.path,
     toBuffer,
     asIs,
     rpc.request.encode(request),
-    new Metadata(),
+    metadata,
     { deadline },
     (error, bytes = Buffer.alloc(0)) => {
       if (error) done(asFailure(error, address, isEncrypted), null);

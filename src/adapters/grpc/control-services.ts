@@ -8,7 +8,7 @@
  */
 import { Metadata, status, type sendUnaryData, type Server, type ServerUnaryCall } from '@grpc/grpc-js';
 import type { ServiceError } from '@grpc/grpc-js';
-import { ERROR_REASONS } from '../../base/index.js';
+import { ERROR_REASONS, parseTraceParent, withCorrelationId } from '../../base/index.js';
 import { MalformedMessage, type MessageType } from '../../base/protobuf/index.js';
 import {
   CONTROL_CALLS,
@@ -26,6 +26,7 @@ import {
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 
 export const REASON_KEY = 'quorate-reason';
+export const TRACE_PARENT_KEY = 'traceparent';
 export const CONTROL_MESSAGE_BYTES_MAX = 16 * 1024 * 1024;
 
 /** One method of a gRPC service. */
@@ -101,8 +102,12 @@ function capitalised(method: string): string {
 export function addControlServices(server: Server, handler: ControlHandler): void {
   for (const rpc of CONTROL_RPCS) {
     const serve = (call: ServerUnaryCall<Buffer, Uint8Array>, answer: sendUnaryData<Uint8Array>): void =>
-      answerControlCall(rpc, handler, plainBytes(call.request), (outcome) =>
-        'code' in outcome ? answer(asServiceError(outcome)) : answer(null, outcome),
+      answerControlCall(
+        rpc,
+        handler,
+        plainBytes(call.request),
+        String(call.metadata.get(TRACE_PARENT_KEY)[0] ?? ''),
+        (outcome) => ('code' in outcome ? answer(asServiceError(outcome)) : answer(null, outcome)),
       );
     server.register(rpc.path, serve, toBuffer, asIs, 'unary');
   }
@@ -113,6 +118,7 @@ export function answerControlCall(
   { method, action, request, response }: ControlRpc,
   handler: ControlHandler,
   bytes: Uint8Array,
+  traceParent: string,
   done: (outcome: Uint8Array | ControlFailure) => void,
 ): void {
   let decoded;
@@ -122,7 +128,10 @@ export function answerControlCall(
     if (!(error instanceof MalformedMessage)) throw error;
     return done({ code: 'INVALID_ARGUMENT', message: `malformed control message: ${error.message}` });
   }
-  const whole = action === undefined ? decoded : { action, ...decoded };
+  const whole = withCorrelationId(
+    action === undefined ? decoded : { action, ...decoded },
+    parseTraceParent(traceParent)?.traceId,
+  );
   handler(method, whole as ControlMethods[typeof method]['request'], (failure, result) =>
     done(
       failure ?? (result ? response.encode(result) : { code: 'INTERNAL', message: `${method}: no answer` }),

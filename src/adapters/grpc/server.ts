@@ -21,7 +21,7 @@ import type { Http2Stream } from '../http2/stream.js';
 import type { Admit, Protect } from '../tcp/streams.js';
 import { cacheMethods, type LogIn } from './cache-calls.js';
 import { acceptGrpcConnections, countCutOff, LOGIN_MS, PREFACE_MS } from './connections.js';
-import { answerControlCall, CONTROL_RPCS, REASON_KEY } from './control-services.js';
+import { answerControlCall, CONTROL_RPCS, REASON_KEY, TRACE_PARENT_KEY } from './control-services.js';
 import { createHealthService } from './health.js';
 import { reflectionMethods } from './reflection.js';
 import { readRequest, ServerCall, type CallOrigin, type Method } from './server-call.js';
@@ -53,8 +53,15 @@ export interface GrpcServerOptions {
 export function createGrpcServer({ limits, metrics, admit, input, protect }: GrpcServerOptions): RpcServer {
   return {
     listen(address, handlers, done) {
-      const logIn: LogIn = (call, then) =>
-        handlers.logIn(call.origin.caller, call.header('authorization'), then);
+      const logIn: LogIn = (call, then) => {
+        const { caller, connection } = call.origin;
+        const authorization = call.header('authorization');
+        if (connection.hasLogin) return handlers.logIn(caller, authorization, then);
+        handlers.logIn(caller, authorization, (given) => {
+          if (given.refusal === null) connection.onLogin();
+          then(given);
+        });
+      };
       const health = createHealthService(handlers);
       const methods = new Map([
         ...cacheMethods(logIn),
@@ -69,6 +76,7 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
         const connection = new Http2Connection(socket, {
           streamsMax: limits.grpcStreamsMax,
           outputBytesMax: limits.outputBytesMax,
+          lacksLogin: handlers.lacksLogin(caller),
           onStream: (stream, headers) => dispatch(methods, origin, stream, headers),
           onCutOff: (reason) => countCutOff(metrics, reason),
         });
@@ -134,7 +142,7 @@ function dispatch(
 function controlMethods(logIn: LogIn): [string, Method][] {
   return CONTROL_RPCS.map((rpc) => {
     const answer = (call: ServerCall, control: ControlHandler, request: Uint8Array): void =>
-      answerControlCall(rpc, control, request, (outcome) => {
+      answerControlCall(rpc, control, request, call.header(TRACE_PARENT_KEY), (outcome) => {
         if ('code' in outcome) failControlCall(call, outcome);
         else call.answer(outcome);
       });

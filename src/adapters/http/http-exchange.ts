@@ -59,6 +59,10 @@ export class HttpExchange implements HttpRequest {
     return String(this.request.headers[name] ?? '');
   }
 
+  setResponseHeader(name: string, value: string): void {
+    this.response.setHeader(name, value);
+  }
+
   readBody(bytesMax: number, done: Parameters<HttpRequest['readBody']>[1]): void {
     const { request } = this;
     const { input } = this.deps;

@@ -6,7 +6,7 @@
  *
  * Invariants: at most `streamsMax` streams are open. At most `outputBytesMax` bytes of responses are queued. At most one
  * write is in the socket; while too many frames wait behind it, nothing is read. A frame costs time in proportion to its
- * bytes, or is taken from an allowance (`spend`).
+ * bytes, or is taken from an allowance (`spend`). Until the login, all streams together hold little input (held-input.ts).
  */
 import type { Duplex } from 'node:stream';
 import { EMPTY_BYTES } from '../../base/index.js';
@@ -25,10 +25,11 @@ import {
   WINDOW_BYTES_FIRST,
   WINDOW_BYTES_MAX,
 } from './frames.js';
+import { HELD_DATA_BYTES_MAX, HeldInput } from './held-input.js';
 import { HEADER_LIST_BYTES_MAX, HeaderDecoder } from './hpack.js';
 import { Http2Stream, type StreamOwner } from './stream.js';
 
-/** The connection's window is always renewed: it is the windows of the streams that hold a client back. */
+/** After the login the connection's window is always renewed: it is the windows of the streams that hold a client back. */
 const RECEIVE_WINDOW_BYTES = 4 * 1024 * 1024;
 /** The bytes of responses in one write. */
 const WRITE_BYTES_MAX = 128 * 1024;
@@ -50,6 +51,8 @@ export interface Http2Options {
   readonly streamsMax: number;
   /** Bytes of responses that the client may leave unread. */
   readonly outputBytesMax: number;
+  /** The connection is kept to small limits until `onLogin`. */
+  readonly lacksLogin?: boolean;
   /** A request begins. The callee sets the stream's listener. */
   readonly onStream: (stream: Http2Stream, headers: ReadonlyMap<string, string>) => void;
   /** The server closes the connection because of what the client did. */
@@ -70,7 +73,10 @@ export class Http2Connection implements StreamOwner {
   private lastServedId = 0;
   private sendWindowBytes = WINDOW_BYTES_FIRST;
   private streamWindowBytes = WINDOW_BYTES_FIRST;
+  /** Data that the client may be given a new window for. */
   private receivedBytes = 0;
+  /** Null once the connection has a login, or if it needs none. */
+  private held: HeldInput | null;
   private queuedBytes = 0;
   private allowance = ALLOWANCE_MAX;
   private allowanceAtMs = performance.now();
@@ -96,8 +102,24 @@ export class Http2Connection implements StreamOwner {
     settings.u32(options.streamsMax);
     settings.u16(Setting.maxHeaderListSize);
     settings.u32(HEADER_LIST_BYTES_MAX);
-    this.output.windowUpdate(0, RECEIVE_WINDOW_BYTES - WINDOW_BYTES_FIRST);
+    this.held = options.lacksLogin === true ? new HeldInput() : null;
+    this.output.windowUpdate(
+      0,
+      (this.hasLogin ? RECEIVE_WINDOW_BYTES : HELD_DATA_BYTES_MAX) - WINDOW_BYTES_FIRST,
+    );
     this.flushSoon();
+  }
+
+  get hasLogin(): boolean {
+    return this.held === null;
+  }
+
+  /** Gives the connection its whole window. */
+  onLogin(): void {
+    if (this.held === null) return;
+    this.receivedBytes += RECEIVE_WINDOW_BYTES - HELD_DATA_BYTES_MAX + this.held.dataBytes;
+    this.held = null;
+    this.renewWindow(0);
   }
 
   /** Tells the client to begin no more streams, and closes the connection once the open ones are done. */
@@ -180,7 +202,11 @@ export class Http2Connection implements StreamOwner {
 
   private openStream(id: number, headers: ReadonlyMap<string, string>): void {
     this.lastStreamId = id;
-    if (this.phase === 'draining' || this.streams.size >= this.options.streamsMax) {
+    if (
+      this.phase === 'draining' ||
+      this.streams.size >= this.options.streamsMax ||
+      this.held?.open(id, headers) === false
+    ) {
       this.output.reset(id, ErrorCode.refusedStream);
       this.flushSoon();
       return this.spend();
@@ -192,13 +218,18 @@ export class Http2Connection implements StreamOwner {
   }
 
   private onData({ streamId, flags, length, bytes, start, end }: Readonly<Frame>): void {
-    this.receivedBytes += length;
-    if (this.receivedBytes > RECEIVE_WINDOW_BYTES / 2) {
-      this.output.windowUpdate(0, this.receivedBytes);
-      this.receivedBytes = 0;
-      this.flushSoon();
-    }
+    if (this.held?.add(streamId, length) !== true) this.renewWindow(length);
     this.streamOf(streamId)?.receive(bytes, start, end, length, (flags & Flag.endStream) !== 0);
+  }
+
+  /** The connection holds so many bytes less. */
+  private renewWindow(bytes: number): void {
+    this.receivedBytes += bytes;
+    const isDue = this.receivedBytes > (this.hasLogin ? RECEIVE_WINDOW_BYTES / 2 : PAYLOAD_BYTES_MAX);
+    if (!isDue || this.phase === 'ended') return;
+    this.output.windowUpdate(0, this.receivedBytes);
+    this.receivedBytes = 0;
+    this.flushSoon();
   }
 
   private onReset(frame: Readonly<Frame>): void {
@@ -321,6 +352,7 @@ export class Http2Connection implements StreamOwner {
     this.streams.delete(stream.id);
     this.senders.delete(stream);
     this.queuedBytes -= stream.queuedBytes;
+    if (this.held !== null) this.renewWindow(this.held.close(stream.id));
     stream.close();
   }
 

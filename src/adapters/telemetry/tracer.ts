@@ -6,7 +6,13 @@
  * most `SPANS_OF_REQUEST_MAX` spans on one node. At most `WAITING_SPANS_MAX` spans wait, and one export is under way. Spans
  * beyond these limits are dropped and counted; no request ever waits for the collector.
  */
-import { copyBytes, type Counter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
+import {
+  copyBytes,
+  parseTraceParent,
+  type Counter,
+  type MetricsRegistry,
+  type MonoMs,
+} from '../../base/index.js';
 import type { Clock, Entropy, Logger, Span, SpanAttributes, Timers, Tracer } from '../../ports/index.js';
 
 export const SPANS_OF_REQUEST_MAX = 256;
@@ -17,9 +23,6 @@ const EXPORTED_SPANS_MAX = 256;
 const EXPORT_DELAY_MS = 1_000;
 const FLUSH_MS_MAX = 1_000;
 const WARN_EVERY_MS = 60_000;
-/** Later versions than 00 may have more fields. */
-const TRACE_PARENT =
-  /^(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-|$)/;
 const KEY_BYTES_MAX = 256;
 const STAGES_CHARACTERS_MAX = 500;
 const SPANS_HELP = 'Spans of traces, by whether they reached the collector';
@@ -129,12 +132,18 @@ class SamplingTracer implements Tracer {
     this.tokensAtMs = clock.monoMs();
   }
 
-  beginRequest(protocol: string, operation: string, traceParent: string, client = ''): Span | null {
+  beginRequest(
+    protocol: string,
+    operation: string,
+    traceParent: string,
+    client = '',
+    correlationId?: string,
+  ): Span | null {
     const { exportSpans, watcher } = this.deps;
     const isLogged = watcher?.logsRequests === true;
     const isTraced = watcher?.tracesNextOf(client) === true;
     if (exportSpans === null && !isLogged && !isTraced) return null;
-    const parent = traceParent === '' ? null : parseTraceParent(traceParent);
+    const parent = parseTraceParent(traceParent);
     const isSampled = exportSpans !== null && (parent?.isSampled ?? this.isNextSampled());
     const isWithinLimit = (isSampled || isLogged) && this.takeToken();
     if (!isWithinLimit && !isTraced) return null;
@@ -143,7 +152,7 @@ class SamplingTracer implements Tracer {
       'db.operation.name': operation,
       'quorate.protocol': protocol,
     };
-    const traceId = parent?.traceId ?? this.drawId() + this.drawId();
+    const traceId = parent?.traceId ?? correlationId ?? this.drawId() + this.drawId();
     const request = { traceId, isExported: isSampled && isWithinLimit, client, isTraced };
     return this.begin(request, parent?.spanId ?? '', operation, attributes);
   }
@@ -327,11 +336,4 @@ function stageOf({ name, attributes, startMs, endMs, error }: EndedSpan): string
   const peer = attributes['quorate.peer.node'];
   const what = name.replaceAll(' ', '-') + (peer === undefined ? '' : `@${peer}`);
   return `${what}=${(endMs - startMs).toFixed(2)}ms${error === null ? '' : `!${error}`}`;
-}
-
-/** Returns null if the text is not valid: the standard says to begin a new trace then. */
-function parseTraceParent(text: string): { traceId: string; spanId: string; isSampled: boolean } | null {
-  const [, version, traceId = '', spanId = '', flags = '', rest] = TRACE_PARENT.exec(text) ?? [];
-  if (version === undefined || (version === '00' && rest !== '')) return null;
-  return { traceId, spanId, isSampled: (parseInt(flags, 16) & 1) === 1 };
 }

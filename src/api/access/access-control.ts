@@ -4,7 +4,14 @@
  * Invariant: the user of every open login exists, is enabled, and accepts the login's proof. Only a token may have expired since
  * the last `poll`.
  */
-import { decodeUtf8, encodeUtf8, type Counter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
+import {
+  decodeUtf8,
+  encodeUtf8,
+  type CorrelationIds,
+  type Counter,
+  type MetricsRegistry,
+  type MonoMs,
+} from '../../base/index.js';
 import type { Clock, PasswordHasher, Timers } from '../../ports/index.js';
 import { isLoopback, splitAddress } from '../../settings/index.js';
 import type { AuditTrail } from './audit-trail.js';
@@ -58,6 +65,7 @@ export interface AccessDeps {
   readonly metrics: MetricsRegistry;
   readonly passwords: PasswordHasher;
   readonly audit: AuditTrail;
+  readonly correlationIds: CorrelationIds;
 }
 
 export interface AccessOptions {
@@ -77,6 +85,7 @@ interface WaitingLogin {
 export class AccessControl {
   table: UserTable = NO_USERS;
   readonly audit: AuditTrail;
+  readonly correlationIds: CorrelationIds;
   readonly deletions = new RecentDeletions();
   readonly passwords: PasswordHasher;
   readonly refusals: Readonly<Record<'login' | 'permission' | 'quota', Counter>>;
@@ -98,6 +107,7 @@ export class AccessControl {
     private readonly deps: AccessDeps,
     private readonly options: AccessOptions,
   ) {
+    this.correlationIds = deps.correlationIds;
     this.audit = deps.audit;
     this.passwords = deps.passwords;
     this.queue = new LoginQueue(deps);

@@ -32,6 +32,8 @@ export interface AuditEvent {
   readonly act: string;
   /** Keys, or the arguments of an administrative act. */
   readonly details: readonly string[];
+  /** Absent for logins and logouts, which belong to a connection. */
+  readonly correlationId?: string;
 }
 
 export interface AuditDeps {
@@ -87,10 +89,22 @@ export class AuditTrail {
   }
 
   /** `result`: `ok`, or the code of the error. */
-  record(file: AuditFileName, { user, client, act, details }: AuditEvent, result: string): void {
+  record(
+    file: AuditFileName,
+    { user, client, act, details, correlationId }: AuditEvent,
+    result: string,
+  ): void {
     if (file === 'access' && this.countRefusal(client.address) > REFUSALS_OF_HOST_MAX) return;
     const shown = shorten(details, DETAILS_LENGTH_MAX[file]);
-    const fields = { user, from: client.address, protocol: client.protocol, act, details: shown, result };
+    const fields = {
+      user,
+      from: client.address,
+      protocol: client.protocol,
+      act,
+      details: shown,
+      result,
+      ...(correlationId !== undefined && { correlationId }),
+    };
     this.writers[file].add({ wallMs: this.deps.clock.wallMs(), fields });
   }
 

@@ -83,6 +83,7 @@ export class BatchCall implements ResultSink {
   /** That of the call's metadata, unless the request's header has one. */
   traceParent = '';
   private span: Span | null = null;
+  private knownId = '';
   private isOver = false;
 
   constructor(
@@ -93,6 +94,10 @@ export class BatchCall implements ResultSink {
     /** Called once, when the call is over. */
     private readonly onOver: (call: BatchCall) => void,
   ) {}
+
+  get correlationId(): string {
+    return (this.knownId ||= this.guard.correlationIdOf(this.span?.traceParent ?? this.traceParent));
+  }
 
   get pendingCount(): number {
     return this.commands.size;
@@ -117,11 +122,11 @@ export class BatchCall implements ResultSink {
         place,
         OperationKind.get,
         flags,
-        key.length > KEY_BYTES_MAX ? KEY_TOO_LARGE : this.guard.admit(get, key, this.startedMs),
+        key.length > KEY_BYTES_MAX ? KEY_TOO_LARGE : this.guard.admit(this, get, key, this.startedMs),
       );
       this.items.push(item);
       if (item.refusal !== null) continue;
-      item.audited = this.guard.sample(get, key);
+      item.audited = this.guard.sample(this, get, key);
       item.shard = this.deps.gateway.shardOf(slotOfKey(key));
       if (withMeta) {
         this.submitGet([key], [item], true);
@@ -161,12 +166,12 @@ export class BatchCall implements ResultSink {
         reader.kind === OperationKind.get
           ? GET_IN_WRITE
           : (encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
-            this.guard.admit(reader, bytes, this.startedMs));
+            this.guard.admit(this, reader, bytes, this.startedMs));
       const item = newItem(reader.id, reader.kind, resultFlags(reader), refusal);
       this.items.push(item);
       if (refusal !== null) continue;
       const slot = slotOfKey(bytes, reader.keyStart, reader.keyEnd);
-      item.audited = this.guard.sample(reader, bytes);
+      item.audited = this.guard.sample(this, reader, bytes);
       item.shard = gateway.shardOf(slot);
       this.submit(slot, [item]);
     }
@@ -258,12 +263,7 @@ export class BatchCall implements ResultSink {
       this.guard.record(item.audited, outcome.failure);
       deps.encoder.writeOutcome(response, item.id, outcome, item.shard);
       if (outcome.failure !== null) {
-        deps.logFailure(
-          this.method,
-          outcome.failure,
-          outcome.message,
-          this.span?.traceParent ?? this.traceParent,
-        );
+        deps.logFailure(this.method, outcome.failure, outcome.message, this.correlationId);
       }
       deps.metrics.answered(item.kind, outcome.failure, outcome.found, durationMs);
     }
@@ -288,7 +288,7 @@ export class BatchCall implements ResultSink {
   }
 
   private fail(reason: ErrorReason, message: string): void {
-    this.deps.logFailure(this.method, reason, message, this.span?.traceParent ?? this.traceParent);
+    this.deps.logFailure(this.method, reason, message, this.correlationId);
     this.end();
     this.reply(this.deps.encoder.callFailure(reason, message), null);
     this.span?.endWithReply(reason);

@@ -46,8 +46,8 @@ export interface CallDeps {
   /** The outcome read last; valid until the next one. */
   readonly outcome: OperationOutcome;
   clusterVersion(): number;
-  /** Writes one line to the debug log. `traceParent` is what the client sent to trace the call by. */
-  logFailure(call: string, reason: ErrorReason, message: string, traceParent: string): void;
+  /** Writes one line to the debug log. */
+  logFailure(call: string, reason: ErrorReason, message: string, correlationId: string): void;
 }
 
 /** When a request has to be answered. `callMs` is the time that is left by gRPC's own deadline, Infinity without one. */

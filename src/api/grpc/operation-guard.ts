@@ -1,6 +1,6 @@
 /** Checks the operations of one login of a gRPC client: rights, then quotas. It also records them in the audit trail. */
 import { ACTS, KeyUse, type AccessControl, type Act, type AuditEvent, type Login } from '../access/index.js';
-import { decodeUtf8, EMPTY_BYTES, type ErrorReason, type MonoMs } from '../../base/index.js';
+import { decodeUtf8, EMPTY_BYTES, type Correlated, type ErrorReason, type MonoMs } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
 import type { KeyOperation, Refusal } from './operation.js';
 
@@ -35,6 +35,11 @@ export class OperationGuard {
     readonly login: Login,
   ) {}
 
+  /** The trace id of a valid `traceparent`, and else a new id. */
+  correlationIdOf(traceParent: string): string {
+    return this.access.correlationIds.of(traceParent);
+  }
+
   /** The login is over. */
   end(why: string): void {
     this.ended = { reason: 'UNAUTHENTICATED', message: why };
@@ -42,45 +47,54 @@ export class OperationGuard {
   }
 
   /** Null: the operation may run, and was counted. Its key is in `bytes`. */
-  admit(op: KeyOperation, bytes: Uint8Array, nowMs: MonoMs): Refusal | null {
+  admit(request: Correlated, op: KeyOperation, bytes: Uint8Array, nowMs: MonoMs): Refusal | null {
     const { kind, keyStart, keyEnd } = op;
     const refusal =
       this.ended !== null || !this.login.principal.isChecked
         ? this.ended
-        : (this.check(op, bytes) ?? this.charge(keyEnd - keyStart + op.valueEnd - op.valueStart, nowMs));
+        : (this.check(request, op, bytes) ??
+          this.charge(keyEnd - keyStart + op.valueEnd - op.valueStart, nowMs));
     if (refusal === null && (kind === OperationKind.delete || kind === OperationKind.compareAndDelete))
       this.access.deletions.addKey(this.login, ACTS.delete.name, bytes, keyStart, keyEnd, nowMs);
     return refusal;
   }
 
   /** The same for an act on all keys with this prefix. */
-  admitPrefix(act: Act, uses: number, prefix: Uint8Array, nowMs: MonoMs): Refusal | null {
-    const refusal = this.ended ?? this.checkPrefix(act, uses, prefix) ?? this.charge(prefix.length, nowMs);
+  admitPrefix(
+    request: Correlated,
+    act: Act,
+    uses: number,
+    prefix: Uint8Array,
+    nowMs: MonoMs,
+  ): Refusal | null {
+    const refusal =
+      this.ended ?? this.checkPrefix(request, act, uses, prefix) ?? this.charge(prefix.length, nowMs);
     if (refusal === null && act === ACTS.clear) this.access.deletions.addAllKeys(this.login, act.name, nowMs);
     return refusal;
   }
 
   /** Null: the user has the right. */
-  check({ kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Refusal | null {
+  check(request: Correlated, { kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     const { act, uses } = NEEDS[kind];
     if (!isChecked || permissions.allowsOnKey(act, uses, bytes, keyStart, keyEnd)) return null;
-    return this.deny(act, bytes.subarray(keyStart, keyEnd), 'this key');
+    return this.deny(request, act, bytes.subarray(keyStart, keyEnd), 'this key');
   }
 
   /** For an act without keys. */
-  checkAct(act: Act): Refusal | null {
+  checkAct(request: Correlated, act: Act): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked || permissions.grantsFor(act).length > 0) return null;
-    return this.deny(act, EMPTY_BYTES, 'this cluster');
+    return this.deny(request, act, EMPTY_BYTES, 'this cluster');
   }
 
-  checkPrefix(act: Act, uses: number, prefix: Uint8Array): Refusal | null {
+  checkPrefix(request: Correlated, act: Act, uses: number, prefix: Uint8Array): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked) return null;
     const grants = permissions.grantsFor(act);
     if (grants.some((grant) => grant.allowsKeysLike(uses, prefix, 0, prefix.length))) return null;
     return this.deny(
+      request,
       act,
       prefix,
       prefix.length === 0 ? 'all keys' : `all keys that begin with "${shown(prefix)}"`,
@@ -101,18 +115,28 @@ export class OperationGuard {
   }
 
   /** The event to `record` once the operation has its result; null if the audit trail doesn't want it. */
-  sample({ kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): AuditEvent | null {
+  sample(
+    request: Correlated,
+    { kind, keyStart, keyEnd }: KeyOperation,
+    bytes: Uint8Array,
+  ): AuditEvent | null {
     if (!this.isSampled(bytes, keyStart, keyEnd)) return null;
-    return this.eventOf(NEEDS[kind].act, bytes.subarray(keyStart, keyEnd));
+    return this.eventOf(request, NEEDS[kind].act, bytes.subarray(keyStart, keyEnd));
   }
 
-  samplePrefix(act: Act, prefix: Uint8Array): AuditEvent | null {
-    return this.isSampled(prefix, 0, prefix.length) ? this.eventOf(act, prefix) : null;
+  samplePrefix(request: Correlated, act: Act, prefix: Uint8Array): AuditEvent | null {
+    return this.isSampled(prefix, 0, prefix.length) ? this.eventOf(request, act, prefix) : null;
   }
 
-  eventOf(act: Act, key: Uint8Array): AuditEvent {
+  eventOf(request: Correlated, act: Act, key: Uint8Array): AuditEvent {
     const { principal, client } = this.login;
-    return { user: principal.name, client, act: act.name, details: [shown(key)] };
+    return {
+      user: principal.name,
+      client,
+      act: act.name,
+      details: [shown(key)],
+      correlationId: request.correlationId,
+    };
   }
 
   record(event: AuditEvent | null, failure: ErrorReason | null): void {
@@ -124,9 +148,9 @@ export class OperationGuard {
     return isChecked && this.access.audit.samples(name, bytes, keyStart, keyEnd);
   }
 
-  private deny(act: Act, key: Uint8Array, what: string): Refusal {
+  private deny(request: Correlated, act: Act, key: Uint8Array, what: string): Refusal {
     this.access.refusals.permission.inc();
-    this.access.audit.record('access', this.eventOf(act, key), 'PERMISSION_DENIED');
+    this.access.audit.record('access', this.eventOf(request, act, key), 'PERMISSION_DENIED');
     const message = `user ${this.login.principal.name} may not run '${act.name}' on ${what}`;
     return { reason: 'PERMISSION_DENIED', message };
   }

@@ -59,6 +59,9 @@ export interface PipelineDeps extends CallDeps {
   onClosed(pipeline: Pipeline): void;
 }
 
+/** In the place of the token of an operation that was not submitted. */
+const NO_TOKEN = -1;
+
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
 export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
@@ -86,6 +89,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private readonly slowKeys = new Map<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
   private readonly spans = new Map<number, Span>();
+  /** The same for operations without a span whose message has a `traceparent`. */
+  private readonly traceParents = new Map<number, string>();
   /** See `MessageStream.span`. */
   private readonly requestSpan: Span | null | undefined;
   private readonly onLoginEnded = (): void => this.closeWhenIdle();
@@ -94,6 +99,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private deadline: MonoMs = 0;
   private refusal: Refusal | null = null;
   private readFlags = 0;
+
+  // The span of the operation that the reader holds, and its correlation id once a line has needed that.
+  private span: Span | null = null;
+  private knownId = '';
 
   // For the next response.
   private wantsSession = false;
@@ -118,6 +127,21 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   /** Operations without a result. */
   get pendingCount(): number {
     return this.operations.count;
+  }
+
+  /** That of the operation that the reader holds. */
+  get correlationId(): string {
+    return (this.knownId ||= this.idFor(this.span?.traceParent ?? this.reader.header.traceParent));
+  }
+
+  private idFor(traceParent = ''): string {
+    return this.stream.correlationId ?? this.guard.correlationIdOf(traceParent);
+  }
+
+  /** The correlation id of an operation that was submitted. */
+  private idOfToken(token: number): string {
+    const traceParent = this.spans.get(token)?.traceParent ?? this.traceParents.get(token);
+    return this.audited.get(token)?.[0]?.correlationId ?? this.idFor(traceParent);
   }
 
   // Events of the stream.
@@ -218,13 +242,14 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { reader, deps } = this;
     const { scratch, gateway, outcome } = deps;
     scratch.reset();
-    const ofShard = isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard) : null;
+    const span = (this.span = this.beginSpan());
+    this.knownId = '';
+    const ofShard = isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard, this) : null;
     const refusal = this.refusal ?? (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
-    const span = this.beginSpan();
     if (refusal !== null) {
       span?.endWithReply(refusal.reason);
       outcome.refuse(refusal);
-      return this.answer(reader.id, reader.kind, NO_SHARD, this.nowMs);
+      return this.answer(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs);
     }
     const slot = slotOfKey(reader.bytes, reader.keyStart, reader.keyEnd);
     const shard = gateway.shardOf(slot);
@@ -232,7 +257,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const flags = resultFlags(reader);
     const token = this.operations.add(reader.id, reader.kind, flags, shard, scratch.length, this.nowMs);
     if (ofShard === null) {
-      const event = this.guard.sample(reader, reader.bytes);
+      const event = this.guard.sample(this, reader, reader.bytes);
       if (event !== null) this.audited.set(token, [event]);
     } else {
       this.shardOperations.set(token, ofShard);
@@ -241,6 +266,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (deps.slowLog.remembersKeys(this.nowMs))
       this.slowKeys.set(token, copyBytes(reader.bytes, reader.keyStart, reader.keyEnd));
     if (span !== null) this.spans.set(token, span);
+    else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
     const parent = span ?? this.requestSpan;
     gateway.submit(
       slot,
@@ -274,7 +300,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { scratch, limits, sessionFields } = this.deps;
     return (
       encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
-      this.guard.admit(reader, reader.bytes, this.nowMs)
+      this.guard.admit(this, reader, reader.bytes, this.nowMs)
     );
   }
 
@@ -302,13 +328,21 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     } else deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
     operations.remove(token);
     this.guard.chargeReply(end - start);
-    if (this.audited.size > 0) {
+    const isAudited = this.audited.size > 0;
+    if (isAudited)
       for (const event of this.audited.get(token) ?? []) this.guard.record(event, deps.outcome.failure);
-      this.audited.delete(token);
-    }
     const key = this.slowKeys.size === 0 ? null : (this.slowKeys.get(token) ?? null);
     if (key !== null) this.slowKeys.delete(token);
-    this.answer(operations.idOf(token), kind, operations.shardOf(token), operations.startedMsOf(token), key);
+    this.answer(
+      operations.idOf(token),
+      token,
+      kind,
+      operations.shardOf(token),
+      operations.startedMsOf(token),
+      key,
+    );
+    if (isAudited) this.audited.delete(token);
+    if (this.traceParents.size > 0) this.traceParents.delete(token);
     if (this.spans.size === 0) return;
     this.spans.get(token)?.endWithReply(deps.outcome.failure);
     this.spans.delete(token);
@@ -317,6 +351,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   /** Adds the outcome at hand (`deps.outcome`) to the response. */
   private answer(
     id: number,
+    token: number,
     kind: OperationKind,
     shard: number,
     startedMs: MonoMs,
@@ -335,7 +370,12 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes);
     else deps.encoder.writeOutcome(responses, id, outcome, shard);
     if (outcome.failure !== null) {
-      deps.logFailure(CALL, outcome.failure, outcome.message, this.reader.header.traceParent);
+      deps.logFailure(
+        CALL,
+        outcome.failure,
+        outcome.message,
+        token === NO_TOKEN ? this.correlationId : this.idOfToken(token),
+      );
     }
     const durationMs = deps.clock.monoMs() - startedMs;
     deps.metrics.answered(kind, outcome.failure, outcome.found, durationMs);
@@ -383,7 +423,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private fail(reason: ErrorReason, message: string): void {
     assert(this.phase === 'open' || this.phase === 'stopping', 'a stream ends once');
     this.phase = 'ended';
-    this.deps.logFailure(CALL, reason, message, this.reader.header.traceParent);
+    this.deps.logFailure(CALL, reason, message, this.idFor(this.stream.traceParent));
     this.stream.end(this.deps.encoder.callFailure(reason, message));
     this.drop();
   }
@@ -396,6 +436,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.deps.gateway.forget(this);
     for (const span of this.spans.values()) span.end('CANCELLED');
     this.spans.clear();
+    this.traceParents.clear();
     this.operations = new PendingOperations();
     this.inbox = [];
     this.isInMessage = false;

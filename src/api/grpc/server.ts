@@ -159,7 +159,7 @@ class Server implements CacheServer, PipelineDeps {
     } catch (error) {
       this.calls.delete(call);
       if (!(error instanceof MalformedMessage)) throw error;
-      this.logFailure(method, 'INVALID_ARGUMENT', error.message, '');
+      this.logFailure(method, 'INVALID_ARGUMENT', error.message, call.correlationId);
       answer(this.encoder.callFailure('INVALID_ARGUMENT', `malformed request: ${error.message}`), null);
       return ignore;
     }
@@ -241,12 +241,12 @@ class Server implements CacheServer, PipelineDeps {
     }
   }
 
-  logFailure(call: string, reason: ErrorReason, message: string, traceParent: string): void {
+  logFailure(call: string, reason: ErrorReason, message: string, correlationId: string): void {
     this.deps.logger.debug('call failed', {
       call,
       reason,
       message,
-      correlationId: traceParent.split('-')[1],
+      correlationId,
     });
   }
 

@@ -3,7 +3,14 @@
  * file checks them, encodes their commands, and turns the results into the messages that clients get.
  */
 import { ACTS, KeyUse, type AuditEvent } from '../access/index.js';
-import { ByteReader, ByteWriter, slotOfKey, TRANSACTIONS_SINCE, type MonoMs } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  slotOfKey,
+  TRANSACTIONS_SINCE,
+  type Correlated,
+  type MonoMs,
+} from '../../base/index.js';
 import {
   MalformedMessage,
   OperationKind,
@@ -92,6 +99,7 @@ export class ShardOperation {
     private readonly kind: OperationKind,
     private readonly deps: CallDeps,
     private readonly guard: OperationGuard,
+    private readonly request: Correlated,
   ) {}
 
   /** Appends the command of the operation that the reader holds. Returns null if it may be submitted. */
@@ -144,15 +152,15 @@ export class ShardOperation {
     const start = w.length;
     encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern);
     putDatabase(w.buffer, start, database);
-    this.audit(this.guard.samplePrefix(ACTS.scan, prefix));
-    return this.guard.admitPrefix(ACTS.scan, KeyUse.read, prefix, nowMs);
+    this.audit(this.guard.samplePrefix(this.request, ACTS.scan, prefix));
+    return this.guard.admitPrefix(this.request, ACTS.scan, KeyUse.read, prefix, nowMs);
   }
 
   private encodeClear(w: ByteWriter, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const allKeys = new Uint8Array(0);
     beginCommand(w, Op.flush, headerFlags);
-    this.audit(this.guard.eventOf(ACTS.clear, allKeys));
-    return this.guard.admitPrefix(ACTS.clear, KeyUse.write, allKeys, nowMs);
+    this.audit(this.guard.eventOf(this.request, ACTS.clear, allKeys));
+    return this.guard.admitPrefix(this.request, ACTS.clear, KeyUse.write, allKeys, nowMs);
   }
 
   private encodeTransaction(
@@ -176,7 +184,7 @@ export class ShardOperation {
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
     const denial =
       this.checkDatabase(database) ??
-      (writer === 0 ? null : (guard.ended ?? guard.checkAct(ACTS.changeSettings)));
+      (writer === 0 ? null : (guard.ended ?? guard.checkAct(this.request, ACTS.changeSettings)));
     if (denial !== null) return denial;
 
     const start = w.length;
@@ -186,7 +194,7 @@ export class ShardOperation {
     for (const { key, version } of comparisons) {
       if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
       if (this.shardOf(key, 0, key.length) !== shard) return OTHER_SHARD;
-      const refusal = guard.admit(readOf(key), key, nowMs);
+      const refusal = guard.admit(this.request, readOf(key), key, nowMs);
       if (refusal !== null) return refusal;
       putWatchedKey(w, database, version, key);
     }
@@ -197,7 +205,7 @@ export class ShardOperation {
       command.reset();
       const refusal =
         encodeOperation(command, step, body, body, deps.limits.valueBytesMax, 'nested') ??
-        guard.admit(step, body, nowMs);
+        guard.admit(this.request, step, body, nowMs);
       if (refusal !== null) return refusal;
       putDatabase(command.buffer, 0, database);
       appendCommand(w, command.buffer, 0, command.length);
@@ -208,7 +216,7 @@ export class ShardOperation {
         appendCommand(w, command.buffer, 0, command.length);
       }
       this.steps.push({ id: step.id, kind: step.kind, flags: resultFlags(step) | ResultFlag.nested });
-      this.audit(guard.sample(step, body));
+      this.audit(guard.sample(this.request, step, body));
     }
     if (isRead && (writer !== 0 || this.steps.some(({ kind }) => kind !== OperationKind.get))) return NO_READ;
     finishTransaction(w, start, commandsAt, this.commandCount, isRead);
@@ -221,7 +229,7 @@ export class ShardOperation {
 
   private checkDatabase(database: number): Refusal | null {
     if (database === 0) return null;
-    return database < DATABASE_COUNT ? this.guard.checkAct(ACTS.select) : NO_SUCH_DATABASE;
+    return database < DATABASE_COUNT ? this.guard.checkAct(this.request, ACTS.select) : NO_SUCH_DATABASE;
   }
 
   /** The reader is behind the tag of the transaction's array. Returns a `TransactionResult`. */

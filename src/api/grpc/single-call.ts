@@ -153,6 +153,7 @@ export class SingleCall implements ResultSink {
   /** That of the call's metadata, unless the request's header has one. */
   traceParent = '';
   private span: Span | null = null;
+  private knownId = '';
   private isOver = false;
   private audited: AuditEvent | null = null;
 
@@ -164,6 +165,10 @@ export class SingleCall implements ResultSink {
     /** Called once, when the call is over. */
     private readonly onOver: (call: SingleCall) => void,
   ) {}
+
+  get correlationId(): string {
+    return (this.knownId ||= this.guard.correlationIdOf(this.span?.traceParent ?? this.traceParent));
+  }
 
   get pendingCount(): number {
     return this.isOver ? 0 : 1;
@@ -201,14 +206,14 @@ export class SingleCall implements ResultSink {
         value,
         deps.limits.valueBytesMax,
         inSession ? 'inSession' : 'plain',
-      ) ?? this.guard.admit(fields, key, this.startedMs);
+      ) ?? this.guard.admit(this, fields, key, this.startedMs);
     if (refusal !== null) return this.fail(refusal.reason, refusal.message);
     if (inSession) {
       const { session, sequence, lowestUnanswered } = header;
       const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];
       putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestUnanswered });
     }
-    this.audited = this.guard.sample(fields, key);
+    this.audited = this.guard.sample(this, fields, key);
     const slot = slotOfKey(key);
     this.shard = deps.gateway.shardOf(slot);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
@@ -256,7 +261,7 @@ export class SingleCall implements ResultSink {
   private fail(reason: ErrorReason, message: string, leader = 0): void {
     const { deps } = this;
     this.count(reason, false);
-    deps.logFailure(this.method, reason, message, this.span?.traceParent ?? this.traceParent);
+    deps.logFailure(this.method, reason, message, this.correlationId);
     this.end();
     this.reply(deps.encoder.callFailure(reason, message, this.shard, leader), null);
     this.span?.endWithReply(reason);

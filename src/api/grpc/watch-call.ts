@@ -93,6 +93,7 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
   private responseBytes = 0;
   private isFull = false;
   private isOver = false;
+  readonly correlationId: string;
   private isTurnScheduled = false;
   private cancelRetry: CancelTimer | null = null;
   private readonly retries = new Set<WatchedShard>();
@@ -105,6 +106,7 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     private readonly owner: WatchCallOwner,
   ) {
     guard.streams.add(this.end);
+    this.correlationId = stream.correlationId ?? guard.correlationIdOf(stream.traceParent ?? '');
   }
 
   /** The shard may have changes behind the position. */
@@ -188,7 +190,7 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     const filter = { prefixes: copies(prefixes), keys: copies(keys), withValues, allDatabases };
     const refusal = this.refusalOf(filter);
     if (refusal !== null) return refusal;
-    for (const bytes of all) this.guard.record(this.guard.samplePrefix(WATCH, bytes), null);
+    for (const bytes of all) this.guard.record(this.guard.samplePrefix(this, WATCH, bytes), null);
 
     const positions = new Map(from.map(({ shard, position }) => [shard, position]));
     const ofKeys = new Set(keys.map((key) => gateway.shardOf(slotOfKey(key))));
@@ -204,9 +206,9 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
   }
 
   private refusalOf({ prefixes, keys, allDatabases }: ChangesFilter): Refusal | null {
-    let refusal = this.guard.ended ?? (allDatabases === true ? this.guard.checkAct(ACTS.select) : null);
-    for (const prefix of prefixes) refusal ??= this.guard.checkPrefix(ACTS.get, KeyUse.read, prefix);
-    for (const key of keys) refusal ??= this.guard.check(readOf(key), key);
+    let refusal = this.guard.ended ?? (allDatabases === true ? this.guard.checkAct(this, ACTS.select) : null);
+    for (const prefix of prefixes) refusal ??= this.guard.checkPrefix(this, ACTS.get, KeyUse.read, prefix);
+    for (const key of keys) refusal ??= this.guard.check(this, readOf(key), key);
     return refusal;
   }
 

@@ -20,6 +20,8 @@ import type { DataJobs } from './jobs/data-jobs.js';
 /** A client that is logged in. Its handlers are those of gRPC: they check rights and quotas, and write the audit trail. */
 export interface ApiSession {
   readonly login: Login;
+  /** A session serves one request, and all its lines have this id. */
+  readonly correlationId: string;
   readonly cache: CacheHandler;
   /** Makes control calls at this node (0), or at another one. */
   control(node: NodeId): ControlHandler;
@@ -56,7 +58,14 @@ export interface HttpApiDeps {
   readonly http: Pick<HttpListeners, 'readConsoleFile'>;
   readonly limits: GrpcLimits;
   readonly exposure: ApiExposure;
-  logIn(caller: Caller, authorization: string, done: (session: ApiSession | ControlFailure) => void): void;
+  /** The trace id of a valid `traceparent`, and else a new id. */
+  correlationIdOf(traceParent: string): string;
+  logIn(
+    caller: Caller,
+    authorization: string,
+    correlationId: string,
+    done: (session: ApiSession | ControlFailure) => void,
+  ): void;
   /** The right that a control call needs; null for calls that are not for administrators. */
   rightFor<M extends ControlMethod>(
     method: M,

@@ -98,6 +98,7 @@ export class CacheStream {
       const stream: MessageStream = {
         remoteAddress: request.caller.address,
         span,
+        correlationId: session.correlationId,
         write: (bytes) => !this.isClosed && listener.onMessage(bytes),
         bufferedBytes: () => 0,
         pause: () => undefined,

@@ -6,7 +6,7 @@ import { FILE_TYPES, type ResponseDescription, type Route } from './route.js';
 const DESCRIPTION =
   'Keys and administration of a Quorate cluster. Any node serves the whole cluster. Where the cluster has users, each request ' +
   'needs the header Authorization, and the rights that the same act needs by gRPC. Unknown fields and parameters are refused; ' +
-  'responses may get further fields in later releases.';
+  'responses may get further fields in later releases. Each has the header Quorate-Correlation-Id, by which the logs of all nodes know its request.';
 
 const KEY_PARAMETER = {
   name: 'key',

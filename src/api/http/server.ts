@@ -8,7 +8,7 @@
  *   5. The route calls the same handlers as gRPC does, which check rights and quotas.
  */
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
-import type { HttpRequest, HttpResponse, Span } from '../../ports/index.js';
+import type { HttpRequest, HttpResponse, Logger, Span } from '../../ports/index.js';
 import { fromBase64, fromPercentEncoding } from './bytes-text.js';
 import { ConsolePages } from './console-pages.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
@@ -36,6 +36,7 @@ const NO_SUCH_PATH =
 export class HttpApi {
   private readonly routes: readonly Route[];
   private readonly console: ConsolePages;
+  private readonly requestLog: Logger;
   private document: HttpResponse | undefined;
 
   constructor(private readonly deps: HttpApiDeps) {
@@ -50,21 +51,29 @@ export class HttpApi {
       ...admin,
       ...dataRoutes(),
     ];
+    this.requestLog = deps.logger.child({ component: 'request' });
     this.console = new ConsolePages(deps.http);
   }
 
   serve(request: HttpRequest, answer: (response: HttpResponse) => void): void {
-    this.respond(request).then(
+    const correlationId = this.deps.correlationIdOf(request.header('traceparent'));
+    request.setResponseHeader('quorate-correlation-id', correlationId);
+    this.respond(request, correlationId).then(
       (response) => void (response !== null && answer(response)),
       (error: unknown) => {
         if (QuorateError.is(error)) return answer(failureResponse(error));
-        this.deps.logger.error('a request of the HTTP API failed', { error: String(error) });
-        answer(failureResponse({ code: 'INTERNAL', message: "the request failed; the node's log says why" }));
+        this.deps.logger.error('a request of the HTTP API failed', { correlationId, error: String(error) });
+        answer(
+          failureResponse({
+            code: 'INTERNAL',
+            message: `the request failed; the node's log says why, under ${correlationId}`,
+          }),
+        );
       },
     );
   }
 
-  private async respond(request: HttpRequest): Promise<HttpResponse | null> {
+  private async respond(request: HttpRequest, correlationId: string): Promise<HttpResponse | null> {
     const { deps } = this;
     const { path } = request;
     refuseFor(refusalOfClient(request, deps.exposure));
@@ -85,23 +94,46 @@ export class HttpApi {
       return failureResponse({ code: 'METHOD_NOT_ALLOWED', message: `this path takes ${allow}` }, { allow });
     }
 
-    const session = await this.logIn(request);
+    const session = await this.logIn(request, correlationId);
     refuseFor(refusalOfHost(request, session.login, deps.exposure));
-    // A stream of events has no end, and so no span.
-    const isTraced = route.tag === 'Keys' && !isStream(route);
-    const name = `${route.method} ${route.path}`;
-    const span =
-      (isTraced
-        ? deps.tracer?.beginRequest('http', name, request.header('traceparent'), session.login.client.address)
-        : null) ?? null;
+    const begun = this.begin(route, request, correlationId);
     try {
-      const response = await this.run(route, request, session, span);
-      span?.endWithReply(null);
+      const response = await this.run(route, request, session, begun.span);
+      begun.end(null);
       return response;
     } catch (error) {
-      span?.endWithReply(QuorateError.is(error) ? error.code : 'INTERNAL');
+      begun.end(QuorateError.is(error) ? error.code : 'INTERNAL');
       throw error;
     }
+  }
+
+  /** A request for keys is traced, and the tracer logs it. Streams have no end, and so no span. */
+  private begin(
+    route: Route,
+    request: HttpRequest,
+    correlationId: string,
+  ): { readonly span: Span | null; end(error: string | null): void } {
+    const { tracer, clock } = this.deps;
+    const command = `${route.method} ${route.path}`;
+    const client = request.caller.address;
+    if (route.tag === 'Keys' && !isStream(route)) {
+      const span =
+        tracer?.beginRequest('http', command, request.header('traceparent'), client, correlationId) ?? null;
+      return { span, end: (error) => span?.endWithReply(error) };
+    }
+    const beganMs = clock.monoMs();
+    const end = (error: string | null): void => {
+      const durationMicros = Math.round(1000 * (clock.monoMs() - beganMs));
+      this.requestLog.debug('request', {
+        correlationId,
+        protocol: 'http',
+        client,
+        command,
+        durationMicros,
+        error: error ?? undefined,
+      });
+    };
+    return { span: null, end };
   }
 
   private async run(
@@ -116,10 +148,10 @@ export class HttpApi {
     return route.serve({ deps, request, session, span, key, query, body: await this.bodyOf(route, request) });
   }
 
-  private logIn(request: HttpRequest): Promise<ApiSession> {
+  private logIn(request: HttpRequest, correlationId: string): Promise<ApiSession> {
     return new Promise((resolve, reject) =>
       this.deps.timers.soon(() =>
-        this.deps.logIn(request.caller, request.header('authorization'), (outcome) =>
+        this.deps.logIn(request.caller, request.header('authorization'), correlationId, (outcome) =>
           'code' in outcome ? reject(new QuorateError(outcome.code, outcome.message)) : resolve(outcome),
         ),
       ),

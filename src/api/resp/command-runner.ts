@@ -361,8 +361,8 @@ export class CommandRunner
 
   private addCommand(keys: number, bytes: number): number {
     const sequence = this.replies.addCommand(this.row, this.client.replyForm, keys, bytes, this.nowMs);
-    this.observer.onSent(sequence, this.nowMs);
     this.spans?.begin(sequence, this.server.commands.rows[this.row], this.args);
+    this.observer.onSent(sequence, this.nowMs);
     return sequence;
   }
 

@@ -3,7 +3,7 @@ import type { JobContext } from '../../api/index.js';
 import { QuorateError } from '../../base/errors/index.js';
 import { bytesText } from '../output/text.js';
 
-const READ_BYTES = 64 * 1024;
+const READ_BYTES = 256 * 1024;
 /** The free space is measured only now and then, and the keys of an upload need room, too. */
 const ROOM_RATIO = 2;
 

@@ -19,7 +19,7 @@ import {
   type ApiSession,
   type CacheServer,
 } from '../../api/index.js';
-import type { NodeId } from '../../base/index.js';
+import { correlationIdOf, withCorrelationId, type NodeId } from '../../base/index.js';
 import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
 import { describeCall, rightFor } from './call-rights.js';
 import { hideKeys } from './hidden-keys.js';
@@ -88,12 +88,21 @@ export class CallLogins {
   checkPage(
     caller: Caller,
     authorization: string,
+    correlationId: string,
     act: Act,
     done: (failure: ControlFailure | null) => void,
   ): void {
     this.logIn('http', caller, authorization, (outcome) => {
       const client = { protocol: 'http', address: caller.address } as const;
-      done(this.check(outcome, act, { user: userOf(outcome), client, act: act.name, details: [] }));
+      done(
+        this.check(outcome, act, {
+          user: userOf(outcome),
+          client,
+          act: act.name,
+          details: [],
+          correlationId,
+        }),
+      );
     });
   }
 
@@ -101,44 +110,67 @@ export class CallLogins {
   sessionFor(
     caller: Caller,
     authorization: string,
+    correlationId: string,
     controlAt: (node: NodeId) => ControlHandler,
     done: (session: ApiSession | ControlFailure) => void,
   ): void {
     this.logIn('http', caller, authorization, (outcome) => {
       const client = { protocol: 'http', address: caller.address } as const;
-      const eventOf = (act: string): AuditEvent => ({ user: userOf(outcome), client, act, details: [] });
+      const eventOf = (act: string): AuditEvent => ({
+        user: userOf(outcome),
+        client,
+        act,
+        details: [],
+        correlationId,
+      });
       if (!(outcome instanceof OperationGuard)) {
         this.deps.access.audit.record('access', eventOf('request'), outcome.code);
         return done(outcome);
       }
       done({
         login: outcome.login,
+        correlationId,
         cache: this.deps.cache()?.handlerFor(outcome) ?? this.uninitialised,
         control: (node) =>
-          this.controlFor('http', caller, outcome, node === 0 ? this.deps.control : controlAt(node)),
+          this.controlFor(
+            'http',
+            caller,
+            outcome,
+            node === 0 ? this.deps.control : controlAt(node),
+            correlationId,
+          ),
         check: (act) => this.check(outcome, act, eventOf(act.name)),
       });
     });
   }
 
+  /** For an HTTP request, with its header `traceparent`. */
+  correlationIdOf(traceParent: string): string {
+    return this.deps.access.correlationIds.of(traceParent);
+  }
+
+  /** `ofRequest` is given if all calls belong to one request of HTTP. */
   private controlFor(
     protocol: Client['protocol'],
     { address }: Caller,
     outcome: Outcome,
     control: ControlHandler,
+    ofRequest?: string,
   ): ControlHandler {
     const { access } = this.deps;
     return (method, request, reply) => {
       const right = rightFor(method, request);
       if (right === null) return control(method, request, reply);
+      const correlationId = ofRequest ?? correlationIdOf(request) ?? access.correlationIds.of();
       const event: AuditEvent = {
+        correlationId,
         user: userOf(outcome),
         client: { protocol, address },
         ...describeCall(method, request),
       };
       const refusal = this.check(outcome, right.act, event);
       if (refusal !== null) return reply(refusal, null);
-      control(method, request, (failure, response) => {
+      control(method, withCorrelationId(request, correlationId), (failure, response) => {
         if (right.isChange) access.audit.record('admin', event, failure?.code ?? 'ok');
         const { permissions } = (outcome as OperationGuard).login.principal;
         reply(failure, response && hideKeys(method, response, permissions));

@@ -4,7 +4,7 @@
  */
 import { AccessControl, AuditTrail, firstTable, USER_TABLE } from '../../api/access/index.js';
 import { isRedisName } from '../../api/index.js';
-import { decodeUtf8, QuorateError } from '../../base/index.js';
+import { decodeUtf8, QuorateError, type CorrelationIds } from '../../base/index.js';
 import type { MetaState } from '../../meta/index.js';
 import type { Network } from '../../ports/index.js';
 import {
@@ -41,9 +41,10 @@ export class NodeAccess {
   constructor(
     private readonly ports: NodePorts,
     private readonly settings: NodeSettings,
+    correlationIds: CorrelationIds,
   ) {
     const options = { isInsecure: settings.insecure, isRecovery: settings.auth.recovery };
-    this.control = new AccessControl({ ...ports, audit: new AuditTrail(ports) }, options);
+    this.control = new AccessControl({ ...ports, audit: new AuditTrail(ports), correlationIds }, options);
   }
 
   /** To be called before the node listens. `state`: null if the node belongs to no cluster. */

@@ -2,7 +2,7 @@
  * Answers administrators' calls about the cluster: `cluster` describes it, `manage` changes which nodes and replicas it has. The node
  * that coordinates the cluster answers; every other node passes the call on to it.
  */
-import { META_GROUP, type GroupId, type NodeId } from '../../base/index.js';
+import { correlationIdOf, META_GROUP, type GroupId, type NodeId } from '../../base/index.js';
 import {
   commandToAbort,
   hasRunningDrain,
@@ -33,7 +33,7 @@ export interface AdministrationDeps {
   readonly nodeId: NodeId;
   readonly host: Pick<Host, 'snapshotTraffic'>;
   readonly view: ClusterView;
-  readonly ports: Pick<NodePorts, 'clock' | 'controlClient'>;
+  readonly ports: Pick<NodePorts, 'clock' | 'controlClient' | 'logger'>;
   readonly calls: NodeCalls;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
   readonly coordination: Coordination;
@@ -99,17 +99,17 @@ export class Administration {
         const isGranted = 'plan' in decision && !dryRun;
         if (isGranted && request.action === 'remove' && hasRunningDrain(state, request.node))
           this.removeAfterDrain(request.node, request, reply);
-        else this.begin(decision, dryRun, reply);
+        else this.begin(decision, request, reply);
         return;
       }
       case 'migrate':
-        this.begin(planToMigrate(state, facts, request.group, request.from, request.to), dryRun, reply);
+        this.begin(planToMigrate(state, facts, request.group, request.from, request.to), request, reply);
         return;
       case 'recover':
         this.recover(state, request, reply);
         return;
       case 'rebalance':
-        this.begin(planToRebalance(state, facts), dryRun, reply);
+        this.begin(planToRebalance(state, facts), request, reply);
     }
   }
 
@@ -130,10 +130,11 @@ export class Administration {
   /** Asks all replicas of the group anew, also those on nodes that seem to be down. */
   private recover(
     state: MetaState,
-    { group, replica, dryRun }: Extract<ManageRequest, { action: 'recover' }>,
+    request: Extract<ManageRequest, { action: 'recover' }>,
     reply: ManageReply,
   ): void {
     const { view, ports, coordination } = this.deps;
+    const { group, replica } = request;
     const running = recoveryFrom(state, group, replica);
     if (running !== null) {
       this.answer(null, running.id, reply);
@@ -145,24 +146,33 @@ export class Administration {
     surveyReplicas(ports.controlClient, group, nodes, (reportOf) => {
       const stateNow = coordination.state();
       if (stateNow === null) reply(NOT_COORDINATOR, null);
-      else this.begin(planToRecover(stateNow, group, replica, reportOf), dryRun, reply);
+      else this.begin(planToRecover(stateNow, group, replica, reportOf), request, reply);
     });
   }
 
-  private begin(decision: PlanDecision, dryRun: boolean, reply: ManageReply): void {
+  private begin(decision: PlanDecision, request: ManageRequest, reply: ManageReply): void {
     if ('refusal' in decision) {
       reply(decision.refusal, null);
       return;
     }
-    const { host, coordination } = this.deps;
+    const { host, ports, coordination } = this.deps;
     const { plan, problems = [], losses = [] } = decision;
-    if (plan === null || dryRun) {
+    if (plan === null || request.dryRun) {
       const { bytesPerSecond } = host.snapshotTraffic;
       const draft = plan === null ? null : describeDraft(plan, { ...this.deps, bytesPerSecond });
       reply(null, { plan: draft, problems, ...(losses.length > 0 ? { losses } : {}) });
       return;
     }
-    coordination.coordinator.begin(plan, (refusal, planId) => this.answer(refusal, planId, reply, problems));
+    coordination.coordinator.begin(plan, (refusal, planId) => {
+      const fields = {
+        correlationId: correlationIdOf(request),
+        plan: planId,
+        kind: plan.kind,
+        moves: plan.moves.length,
+      };
+      if (refusal === null) ports.logger.child({ component: 'coordinator' }).info('plan begun', fields);
+      this.answer(refusal, planId, reply, problems);
+    });
   }
 
   /** `command`: null when the plan needs none. */

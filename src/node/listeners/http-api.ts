@@ -34,7 +34,9 @@ export function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps):
     ...ports,
     limits: settings.limits,
     exposure: exposureOf(settings),
-    logIn: (caller, authorization, done) => logins.sessionFor(caller, authorization, controlAt, done),
+    correlationIdOf: (traceParent) => logins.correlationIdOf(traceParent),
+    logIn: (caller, authorization, correlationId, done) =>
+      logins.sessionFor(caller, authorization, correlationId, controlAt, done),
     rightFor: (method, request) => (OF_NODES.has(method) ? null : rightFor(method, request)),
     controlAt,
     hasRoomFor: (bytes) => member()?.options.hasRoomFor(bytes) ?? false,

@@ -55,16 +55,22 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, answer: Answer): v
       return;
     }
     default:
-      logins.checkPage(request.caller, request.header('authorization'), ACTS.metrics, (failure) => {
-        if (failure === null)
-          ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));
-        else
-          answer({
-            status: STATUSES[failure.code] ?? 403,
-            contentType: 'text/plain',
-            body: `${failure.message}\n`,
-            headers: failure.code === 'UNAUTHENTICATED' ? ASK_FOR_PASSWORD : {},
-          });
-      });
+      logins.checkPage(
+        request.caller,
+        request.header('authorization'),
+        logins.correlationIdOf(request.header('traceparent')),
+        ACTS.metrics,
+        (failure) => {
+          if (failure === null)
+            ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));
+          else
+            answer({
+              status: STATUSES[failure.code] ?? 403,
+              contentType: 'text/plain',
+              body: `${failure.message}\n`,
+              headers: failure.code === 'UNAUTHENTICATED' ? ASK_FOR_PASSWORD : {},
+            });
+        },
+      );
   }
 }

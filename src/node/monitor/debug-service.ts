@@ -1,5 +1,5 @@
 /** Answers the calls of ports/calls/debug-calls.ts, or passes them on to the node that they name. */
-import { VERSION, type NodeId } from '../../base/index.js';
+import { correlationIdOf, VERSION, type NodeId } from '../../base/index.js';
 import {
   LOG_COMPONENTS,
   LOG_LEVEL_MS_MAX,
@@ -50,7 +50,12 @@ export class DebugService {
     if (levels.length > 0 && (forMs === 0 || forMs > LOG_LEVEL_MS_MAX))
       return reply(invalid('a level needs an end, at most 24 hours from now'), null);
     this.atNode('logLevel', request, CALL_MS, reply, ({ logs }) => {
-      if (levels.length > 0) this.deps.logger.warn('log levels are changed', { levels, forMs });
+      if (levels.length > 0)
+        this.deps.logger.warn('log levels are changed', {
+          correlationId: correlationIdOf(request),
+          levels,
+          forMs,
+        });
       for (const { components, level = null } of changes)
         for (const component of components) logs.setLevel(component, level, forMs);
       reply(null, { levels: logs.levels() });

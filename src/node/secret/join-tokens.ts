@@ -1,5 +1,5 @@
 /** Answers `joinToken` calls. Any member can, also without a quorum, since tokens are derived from the cluster secret. */
-import { CLUSTER_SECRET_SINCE } from '../../base/index.js';
+import { CLUSTER_SECRET_SINCE, correlationIdOf } from '../../base/index.js';
 import { TOKEN_VALID_MS_MAX } from '../../codec/index.js';
 import type { ControlMethods } from '../../ports/index.js';
 import type { ClusterNode } from '../cluster-node.js';
@@ -7,9 +7,10 @@ import type { Answered } from '../cluster/node-calls.js';
 
 export function answerJoinToken(
   { view, options: { ports } }: Pick<ClusterNode, 'view' | 'options'>,
-  { validMs }: ControlMethods['joinToken']['request'],
+  request: ControlMethods['joinToken']['request'],
   reply: Answered<'joinToken'>,
 ): void {
+  const { validMs } = request;
   const { clusterVersion } = view.state;
   if (!(validMs >= 1 && validMs <= TOKEN_VALID_MS_MAX)) {
     reply({ code: 'INVALID_ARGUMENT', message: 'a join token is valid for 1 ms to 365 days' }, null);
@@ -28,6 +29,6 @@ export function answerJoinToken(
     reply({ code: 'UNAVAILABLE', message }, null);
     return;
   }
-  ports.logger.info('a join token was made', { expiresMs });
+  ports.logger.info('a join token was made', { correlationId: correlationIdOf(request), expiresMs });
   reply(null, { token, expiresMs });
 }

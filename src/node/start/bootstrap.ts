@@ -11,6 +11,7 @@
  */
 import {
   CLUSTER_SECRET_SINCE,
+  correlationIdOf,
   countMachines,
   describeVersions,
   IN_MEMORY_PREFIX,
@@ -448,6 +449,7 @@ export class UninitialisedNode {
     this.over = true;
     this.founding = null;
     this.deps.logger.info('cluster founded', {
+      correlationId: correlationIdOf(founding.request),
       clusterId,
       nodes: state.nodes.length,
       shards: state.shards.length,

@@ -32,6 +32,10 @@ export interface MessageStream {
   readonly remoteAddress: string;
   /** Present if all operations of the stream belong to one request, as with the HTTP API: its span, or null without one. */
   readonly span?: Span | null;
+  /** The id of that request. */
+  readonly correlationId?: string;
+  /** The metadata of that name of a gRPC call. */
+  readonly traceParent?: string;
   /**
    * Queues one message; the bytes must not be changed afterwards. Returns false when the queue is full: the
    * caller has to wait for `onDrain`.

@@ -49,7 +49,15 @@ it('a seed gives the same inputs again, and another seed gives others', () => {
 
 it('inputs for RESP and HTTP do no harm, and leave nothing behind', async () => {
   await fuzzer.playRound(sources.resp, 1);
-  await fuzzer.playRound(sources.http, 1);
+  let answers = '';
+  const isAnswered = (received: Buffer): boolean => (answers += received.toString('latin1')) === '';
+  await fuzzer.playRound(
+    { ...sources.http, draw: (prng) => ({ ...sources.http.draw(prng), isAnswered }) },
+    1,
+  );
+  // Some get past the login and the schemas of the API, and some don't.
+  expect(answers).toMatch(/200 OK\r\nquorate-correlation-id(.+\r\n)*content-type: application\/json/);
+  expect(answers).toContain('"code":"INVALID_ARGUMENT"');
   await fuzzer.checkGrowth();
 });
 

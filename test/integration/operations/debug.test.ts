@@ -55,6 +55,35 @@ it('Q3 a forwarded request has lines with one id on both nodes, without its key 
   expect((await quorate('log level default')).out.match(/^node \d: all: info$/gm)).toHaveLength(3);
 });
 
+it("Q3 an administrator's call has its client's id in the response, in the logs of both nodes, and in the audit trail", async () => {
+  const id = 'c0'.repeat(16);
+  const ask = async (body: object, traceparent: string): Promise<string | null> => {
+    const response = await fetch(`http://127.0.0.1:${first().ports.http}/v1/admin/log-level`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json', traceparent },
+      body: JSON.stringify({ forMs: 3_600_000, ...body }),
+    });
+    expect(response.status, await response.text()).toBe(200);
+    return response.headers.get('quorate-correlation-id');
+  };
+  const made = await ask({ levels: ['request=debug'] }, 'malformed');
+  const other = nodes[1] as ServerNode;
+  const { nodeId } = (await (await fetch(`http://127.0.0.1:${other.ports.http}/v1/admin/status`)).json()) as {
+    nodeId: number;
+  };
+  expect(await ask({ node: nodeId, levels: ['request=debug'] }, `00-${id}-${'1'.repeat(16)}-00`)).toBe(id);
+  await until(
+    () =>
+      idsIn(first(), 'log levels are changed').includes(made ?? '') &&
+      ['request', 'control call'].every((event) => idsIn(first(), event).includes(id)) &&
+      ['log levels are changed', 'control call'].every((event) => idsIn(other, event).includes(id)) &&
+      readFileSync(`${first().folder}/audit/admin.jsonl`, 'utf8').includes(`"correlationId":"${id}"`),
+    'all lines have the id',
+  );
+  expect(nodes.flatMap((node) => idsIn(node, 'log levels are changed'))).not.toContain('none');
+  await quorate('log level default');
+});
+
 it.each([
   ['log level rafd=debug', 'the components are all, node'],
   ['log level debug --for 25h', 'at most 24 hours'],

@@ -9,6 +9,7 @@ export function fakeHttpRequest(
     method: 'GET',
     query: '',
     header: (name) => headers[name] ?? '',
+    setResponseHeader: () => undefined,
     readBody: (_bytesMax, done) => done(new Uint8Array(0)),
     readPiece: (_bytes, done) => done(new Uint8Array(0)),
     openStream: () => ({ write: () => true, end: () => undefined, abort: () => undefined }),

@@ -2,7 +2,7 @@
  * An HTTP client that knows nothing but an OpenAPI document. It finds an operation by its id, and puts each argument where the
  * document says. It throws if a response has a status, a type or a field that the document doesn't promise, or lacks one that it does.
  */
-interface Schema {
+export interface Schema {
   readonly $ref?: string;
   readonly type?: string;
   readonly nullable?: boolean;
@@ -21,7 +21,13 @@ export interface Operation {
   readonly operationId: string;
   readonly method: string;
   readonly path: string;
-  readonly parameters: readonly { readonly name: string; readonly in: string }[];
+  readonly parameters: readonly {
+    readonly name: string;
+    readonly in: string;
+    readonly required?: boolean;
+    readonly schema: Schema;
+  }[];
+  readonly tags: readonly string[];
   readonly requestBody?: Described;
   readonly responses: Readonly<Record<string, Described>>;
 }

@@ -34,7 +34,11 @@ export class JobRunner {
     const sinceMs = deps.clock.monoMs();
     if (movesData) this.occupy(name, sinceMs);
     const { principal, client } = session.login;
-    const logger = deps.logger.child({ component: 'backup', job: name });
+    const logger = deps.logger.child({
+      component: 'backup',
+      correlationId: session.correlationId,
+      job: name,
+    });
     logger.info('a job begins', { user: principal.name, client: client.address });
     const job = new HttpJob(caller, logger, kind.file);
     const tookMs = (): number => Math.round(deps.clock.monoMs() - sinceMs);

@@ -9,7 +9,7 @@ import { invalidArgument, readQuery } from '../request-values.js';
 import { errorOf, jsonResponse, orFailure, toJson } from '../responses.js';
 import { flag, integer, list, object, text, type Route, type RouteCall } from '../route.js';
 import { ADMIN_PATH, type AdminRoute } from './admin-routes.js';
-import { DOCTOR_ROUTE, examine } from './doctor-route.js';
+import { doctorRoute, RecentFindings } from './doctor-route.js';
 
 const FOLLOWED_MAX = 8;
 /** These are repeated only in one of so many rounds. */
@@ -46,6 +46,7 @@ const WHOAMI_ROUTE: Route = {
 
 export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): Route[] {
   const load = new ClusterLoad(deps);
+  const findings = new RecentFindings();
   const readLoad = async ({ session }: RouteCall, withHistory: boolean): Promise<object> => {
     demand(session, ACTS.metrics);
     return load.read(withHistory);
@@ -53,7 +54,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
   const wantsHistory = ({ query }: RouteCall): boolean => 'history' in query && query.history === true;
   return [
     WHOAMI_ROUTE,
-    DOCTOR_ROUTE,
+    doctorRoute(findings),
     {
       method: 'GET',
       path: '/v1/load',
@@ -97,7 +98,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
         const { follow } = call.query as { follow: string[] };
         const own = new Map([
           ['load', nextLoad],
-          ['doctor', () => examine(call)],
+          ['doctor', () => findings.read(call)],
         ]);
         const readers = follow.map((name) => ({
           name,
@@ -105,7 +106,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
         }));
         const events = new EventStream(call.request, deps.timers);
         for (const { name, read } of readers)
-          repeat(deps, events, name, read, () => load.intervalMs * (COSTLY.test(name) ? COSTLY_ROUNDS : 1));
+          repeat(call, events, name, read, () => load.intervalMs * (COSTLY.test(name) ? COSTLY_ROUNDS : 1));
         return Promise.resolve(null);
       },
     },
@@ -123,7 +124,7 @@ function adminReader(call: RouteCall, admin: readonly AdminRoute[], name: string
 
 /** Each request has its own rounds, so that a slow one holds up no other. A client that doesn't read misses rounds. */
 function repeat(
-  { timers, logger }: HttpApiDeps,
+  { deps: { timers, logger }, session: { correlationId } }: RouteCall,
   events: EventStream,
   name: string,
   read: () => Promise<object>,
@@ -144,7 +145,7 @@ function repeat(
     if (events.isClosed) return;
     if (events.isFull) return void timers.after(intervalMs(), round);
     send().catch((error: unknown) => {
-      logger.error('a stream of the HTTP API failed', { error: String(error) });
+      logger.error('a stream of the HTTP API failed', { correlationId, error: String(error) });
       events.end();
     });
   };

@@ -61,7 +61,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     readonly address: string,
     readonly subject: string,
   ) {
-    this.audit = new CommandAudit(deps.access.audit);
+    this.audit = new CommandAudit(deps.access.audit, deps.access.correlationIds);
     this.reset();
   }
 
@@ -108,8 +108,13 @@ export class ClientAccess implements Client, ConnectionLogin {
     if (verdict === Verdict.allowed) return '';
     const reason = rights.reasonOf(verdict);
     const details = verdict > 0 ? [detailOf(args, verdict)] : [];
-    this.deps.access.refusals.permission.inc();
-    this.deps.access.audit.record('access', { user, client: this, act: rights.name, details }, 'NOPERM');
+    const { refusals, audit, correlationIds } = this.deps.access;
+    refusals.permission.inc();
+    audit.record(
+      'access',
+      { user, client: this, act: rights.name, details, correlationId: correlationIds.of() },
+      'NOPERM',
+    );
     this.logDenial(reason, verdict > 0 ? textOf(args, verdict) : rights.name, user);
     if (verdict === Verdict.otherKeysDenied) return OTHER_KEYS;
     return reason === 'command'

@@ -6,8 +6,8 @@ import {
   type AuditTrail,
   type Login,
 } from '../../access/index.js';
-import { decodeUtf8 } from '../../../base/index.js';
-import type { AuditFileName } from '../../../ports/index.js';
+import { decodeUtf8, type CorrelationIds } from '../../../base/index.js';
+import type { AuditFileName, Span } from '../../../ports/index.js';
 import { isWord } from '../dispatch/arguments.js';
 import type { Arguments } from '../protocol/parser.js';
 import { secretsOf } from '../statistics/shown-arguments.js';
@@ -33,7 +33,10 @@ export class CommandAudit {
   /** A queued command was recorded in this file, so the end of its transaction will be, too. */
   private queuedIn: AuditFileName | null = null;
 
-  constructor(private readonly trail: AuditTrail) {}
+  constructor(
+    private readonly trail: AuditTrail,
+    private readonly ids: CorrelationIds,
+  ) {}
 
   get awaitsTransaction(): boolean {
     return this.queuedIn !== null;
@@ -53,13 +56,15 @@ export class CommandAudit {
         client,
         act,
         details: argumentsOf(act, args),
+        correlationId: this.ids.of(),
       };
     } else if (this.queuedIn !== null && (act === 'exec' || act === 'discard' || act === 'reset')) {
-      this.atHand = { file: this.queuedIn, user, client, act, details: [] };
+      this.atHand = { file: this.queuedIn, user, client, act, details: [], correlationId: this.ids.of() };
       this.queuedIn = null;
     } else if (this.trail.hasRules) {
       const details = this.sampledKeys(user, rights, args);
-      if (details !== null) this.atHand = { file: 'data', user, client, act, details };
+      if (details !== null)
+        this.atHand = { file: 'data', user, client, act, details, correlationId: this.ids.of() };
     }
   }
 
@@ -71,10 +76,12 @@ export class CommandAudit {
     this.atHand = null;
   }
 
-  /** The command at hand will be answered later. */
-  onSent(sequence: number): void {
+  /** The command at hand will be answered later. If it has a span, its line gets the id of that trace. */
+  onSent(sequence: number, span: Span | null): void {
     if (this.atHand === null) return;
-    (this.sent ??= new Map()).set(sequence, this.atHand);
+    const event =
+      span === null ? this.atHand : { ...this.atHand, correlationId: this.ids.of(span.traceParent) };
+    (this.sent ??= new Map()).set(sequence, event);
     this.atHand = null;
   }
 

@@ -34,7 +34,7 @@ export class CommandObserver implements ReplyListener {
   /** The command at hand was sent, and will be answered later. */
   onSent(sequence: number, nowMs: MonoMs): void {
     this.lastSequence = sequence;
-    this.deps.audit.onSent(sequence);
+    this.deps.audit.onSent(sequence, this.deps.spans?.current ?? null);
     if (this.deps.server.statistics.slowLog.remembers(nowMs)) this.remember(sequence);
   }
 

@@ -389,3 +389,31 @@ it.each([
   await closing(socket);
   expect(thrown).toEqual([]);
 });
+
+it('L12 a client that sends much while its password is checked waits for a window, and loses no call', async () => {
+  const { logIn: give, ...handlers } = onlyCache(cacheThat(() => new Uint8Array(0)));
+  const CALLS = 20;
+  let waiting: (() => void)[] | null = [];
+  const logIn: typeof give = (...given) => {
+    if (waiting === null) return give(...given);
+    if (waiting.push(() => give(...given)) < CALLS) return;
+    for (const answer of waiting) setImmediate(answer);
+    waiting = null;
+  };
+  const address = await new Promise<string>((resolve) =>
+    grpcServer().listen(
+      '127.0.0.1:0',
+      { ...handlers, logIn, lacksLogin: () => true },
+      (_error, bound, close) => {
+        closers.push(() => new Promise((closed) => close(closed)));
+        resolve(bound);
+      },
+    ),
+  );
+  const client = new GrpcClient(address);
+  closers.push(() => client.close());
+  const calls = Array.from({ length: CALLS }, () =>
+    client.call('Set', { key: Buffer.from('k'), value: Buffer.alloc(MIB) }),
+  );
+  expect((await Promise.all(calls)).map(({ message }) => message)).toEqual(calls.map(() => ''));
+});

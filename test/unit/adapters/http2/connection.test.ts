@@ -5,9 +5,10 @@ import { gzipSync } from 'node:zlib';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { ServerCall } from '../../../../src/adapters/grpc/server-call.js';
-import { Http2Connection } from '../../../../src/adapters/http2/connection.js';
+import { Http2Connection, type Http2Options } from '../../../../src/adapters/http2/connection.js';
 import { FrameReader } from '../../../../src/adapters/http2/frame-reader.js';
 import { ErrorCode, Flag, FrameType, Setting } from '../../../../src/adapters/http2/frames.js';
+import { HELD_DATA_BYTES_MAX, HELD_HEADER_BYTES_MAX } from '../../../../src/adapters/http2/held-input.js';
 import { HeaderDecoder } from '../../../../src/adapters/http2/hpack.js';
 import { InputBudget, Prng } from '../../../../src/base/index.js';
 import { mutateBytes } from '../../../fuzz/mutations.js';
@@ -51,11 +52,12 @@ class Peer {
     },
   });
 
-  constructor() {
+  constructor(options: Partial<Http2Options> = {}) {
     const caller = { address: 'test', subject: '', onClose: () => undefined };
     this.connection = new Http2Connection(this.socket, {
       streamsMax: 4,
       outputBytesMax: 1024 * KIB,
+      ...options,
       onCutOff: () => undefined,
       onStream: (stream, headers) => {
         const origin = {
@@ -321,5 +323,40 @@ describe('a hostile client', () => {
       expect([round, peer.closedCount, peer.budget.bytes]).toEqual([round, peer.calls.length, 0]);
     }
     expect(answeredCount).toBeGreaterThan(60);
+  });
+});
+
+describe('L12 a connection without a login', () => {
+  const WITHOUT_LOGIN = { lacksLogin: true, streamsMax: 256 };
+  const PART = framed(new Uint8Array(100 * KIB)).subarray(0, 16 * KIB);
+  const FILLING = times(HELD_DATA_BYTES_MAX / PART.length, (id) =>
+    Buffer.concat([begin(id), data(id, PART)]),
+  );
+  const grantedTo = (peer: Peer): number =>
+    peer.payloads(FrameType.windowUpdate, 0).reduce((sum, bytes) => sum + bytes.readUInt32BE(0), 65_535);
+
+  it('has a small window, which grows only by what ended calls have held, and must not exceed it', async () => {
+    const peer = await new Peer(WITHOUT_LOGIN).send(...FILLING);
+    expect([grantedTo(peer), peer.goawayCode]).toEqual([HELD_DATA_BYTES_MAX, undefined]);
+    await peer.send(reset(1), reset(3));
+    expect(grantedTo(peer)).toBe(HELD_DATA_BYTES_MAX + 2 * PART.length);
+    expect((await peer.send(data(5, PART), data(7, PART))).goawayCode).toBeUndefined();
+    expect((await peer.send(data(9, new Uint8Array(1)))).goawayCode).toBe(ErrorCode.flowControl);
+  });
+
+  it('gets the whole window with its login', async () => {
+    const peer = await new Peer(WITHOUT_LOGIN).send(...FILLING);
+    peer.connection.onLogin();
+    await peer.send(data(1, PART));
+    expect(grantedTo(peer) - HELD_DATA_BYTES_MAX).toBe(grantedTo(await new Peer().send()));
+    expect(peer.goawayCode).toBeUndefined();
+  });
+
+  it('is refused calls beyond a limit for all their headers', async () => {
+    const calls = times(100, (id) => begin(id, { filler: 'x'.repeat(15 * KIB) }));
+    const peer = await new Peer(WITHOUT_LOGIN).send(...calls);
+    expect(peer.calls).toHaveLength(Math.floor(HELD_HEADER_BYTES_MAX / (15.3 * KIB)));
+    expect(peer.payloads(FrameType.reset, 199)).toEqual([u32(ErrorCode.refusedStream)]);
+    expect((await new Peer({ streamsMax: 256 }).send(...calls)).calls).toHaveLength(100);
   });
 });

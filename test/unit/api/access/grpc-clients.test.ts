@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 
 import { OPEN_DEFAULT_USER, type User } from '../../../../src/api/access/user-table.js';
+import { traceParentFor } from '../../../../src/base/index.js';
 import { CacheExpiryKind, UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
 import { batch, GrpcHarness, readResponses, utf8 } from '../grpc/grpc-harness.js';
 
@@ -14,6 +15,9 @@ const failuresIn = (responses: Uint8Array[]) =>
   readResponses(responses)
     .results.toSorted((a, b) => a.id - b.id)
     .map(({ error }) => error ?? 'ok');
+
+const loggedIds = ({ log }: GrpcHarness) =>
+  log.map((line) => (line as { correlationId: string }).correlationId);
 
 const WAYS = {
   'single calls': (harness: GrpcHarness) =>
@@ -43,4 +47,32 @@ it.each(Object.entries(WAYS))('%s: each operation is checked, counted and record
   ).toEqual(['PERMISSION_DENIED', 'ok', 'ok']);
   set({ isEnabled: false });
   expect(run(harness)).toEqual(KEYS.map(() => 'UNAUTHENTICATED'));
+});
+
+it.each(Object.entries(WAYS))(
+  'Q3 %s: the audit trail and the log have one id for a refused operation',
+  (_name, run) => {
+    const harness = new GrpcHarness();
+    harness.access.setTable({
+      users: [{ ...OPEN_DEFAULT_USER, rules: ['+get', '+set', '~own'] }],
+      roles: [],
+    });
+    run(harness);
+    run(harness);
+    const audited = harness.auditFiles.lines.access.map(({ correlationId }) => correlationId);
+    expect(loggedIds(harness)).toEqual(audited);
+    expect(audited.join()).toMatch(/^([0-9a-f]{32}),(?!\1)[0-9a-f]{32}$/);
+  },
+);
+
+it('Q3 an operation of a stream that fails later has the id of its own message', () => {
+  const harness = new GrpcHarness();
+  for (let shard = 1; shard <= 4; shard++)
+    harness.gateway.failing.set(shard, { reason: 'SHARD_LEADER_UNKNOWN', message: 'no leader in time' });
+  const ids = ['a', 'b'].map((digit) => digit.repeat(32));
+  const stream = harness.open();
+  for (const id of ids)
+    stream.handler?.onMessage(batch((w) => w.get(1, utf8('k'), false), { traceParent: traceParentFor(id) }));
+  harness.settle();
+  expect(loggedIds(harness)).toEqual(ids);
 });

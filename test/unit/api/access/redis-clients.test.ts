@@ -290,6 +290,7 @@ it('the audit trail has acts, refusals and chosen commands with their results; n
   const access = [...data, ...refused];
   expect(admin.map(({ act }) => act)).toEqual(['config|set', 'monitor', 'acl|setuser']);
   expect(access[0]).toEqual({
+    correlationId: expect.stringMatching(/^[0-9a-f]{32}$/) as unknown,
     user: 'app',
     from: '127.0.0.1:50000',
     protocol: 'resp',

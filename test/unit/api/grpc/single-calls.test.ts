@@ -296,7 +296,7 @@ describe('single calls', () => {
     const harness = new GrpcHarness();
     for (let shard = 1; shard <= 4; shard++)
       harness.gateway.failing.set(shard, { reason: 'SHARD_LEADER_UNKNOWN', message: 'no leader in time' });
-    const header = { traceParent: '00-trace-01' } as RequestHeader;
+    const header = { traceParent: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01` } as RequestHeader;
     const { failure } = harness.call('Get', UNARY_REQUESTS.Get.encode({ header, key: utf8('k') }));
     const error = errorOf(failure);
     const shard = harness.gateway.shardOf(slotOfKey(utf8('k')));
@@ -312,7 +312,7 @@ describe('single calls', () => {
     });
     expect(error.retryAfterMs).toBeGreaterThan(0);
     expect(harness.log).toContainEqual(
-      expect.objectContaining({ reason: 'SHARD_LEADER_UNKNOWN', correlationId: 'trace' }),
+      expect.objectContaining({ reason: 'SHARD_LEADER_UNKNOWN', correlationId: 'a'.repeat(32) }),
     );
   });
 

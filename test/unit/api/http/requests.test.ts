@@ -5,10 +5,11 @@ import { describe, expect, it } from 'vitest';
 import type { Login } from '../../../../src/api/access/index.js';
 import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../src/api/http/bytes-text.js';
 import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
-import type { ApiExposure, HttpApiDeps } from '../../../../src/api/http/index.js';
+import type { ApiExposure, ExamineCluster, HttpApiDeps } from '../../../../src/api/http/index.js';
 import { refusalOfClient, refusalOfHost, refusalOfOrigin } from '../../../../src/api/http/request-guard.js';
 import { readJson } from '../../../../src/api/http/request-values.js';
 import { adminRoutes } from '../../../../src/api/http/routes/admin-routes.js';
+import { FINDINGS_KEPT_MS, RecentFindings } from '../../../../src/api/http/routes/doctor-route.js';
 import type { Caller } from '../../../../src/api/http/node-calls.js';
 import { rightFor } from '../../../../src/node/access/call-rights.js';
 import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.js';
@@ -138,4 +139,30 @@ it('asks a thousand nodes once for all clients, a few at a time, and names the o
     p50Ms: 0.75,
     memoryBytes: 4995,
   });
+});
+
+it('examines the cluster once for callers with the same rights, unless that is old, or its caller has left', async () => {
+  let [nowMs, count] = [0, 0];
+  const examineCluster: ExamineCluster = async (sources) => {
+    const number = ++count;
+    await sources.call('status', {}).catch(() => undefined);
+    return [{ number }];
+  };
+  const deps = { examineCluster, clock: { monoMs: () => nowMs }, timers: { soon: setImmediate } };
+  const callerWith = (permissions: object, failure: object | null = null): Caller => {
+    const control = (_method: string, _request: object, reply: (...answer: unknown[]) => void): void =>
+      reply(failure, {});
+    return {
+      deps,
+      session: { check: () => null, control: () => control, login: { principal: { permissions } } },
+    } as unknown as Caller;
+  };
+  const recent = new RecentFindings();
+  const numbersFor = async (...callers: Caller[]): Promise<string> =>
+    JSON.stringify(await Promise.all(callers.map((caller) => recent.read(caller)))).replace(/[^\d,]/g, '');
+  const rights = {};
+  expect(await numbersFor(callerWith(rights), callerWith(rights), callerWith({}))).toBe('1,1,2');
+  expect(await numbersFor(callerWith(rights))).toBe('1');
+  nowMs += FINDINGS_KEPT_MS;
+  expect(await numbersFor(callerWith(rights, { code: 'UNAUTHENTICATED' }), callerWith(rights))).toBe('3,4');
 });
