@@ -268,18 +268,20 @@ class QuorateNode implements Node {
   /** Listens for control calls and HTTP first: the system may choose their ports, and the node advertises them. */
   private listen(then: () => void, done: (error: Error) => void): void {
     const { ports, settings } = this;
+    const control = atClientsPort(withCallLog(this.control, ports), {
+      authenticator: ports.authenticator,
+      stateNow: () => this.clusterNode?.view.state ?? null,
+      selfNow: () => ((this.clusterNode ?? this.uninitialisedNode) === null ? null : this.self),
+    });
     const logins = new CallLogins({
       access: this.access.control,
       clock: ports.clock,
       cache: () => this.clusterNode?.cache ?? null,
-      control: atClientsPort(withCallLog(this.control, ports), {
-        authenticator: ports.authenticator,
-        stateNow: () => this.clusterNode?.view.state ?? null,
-        selfNow: () => ((this.clusterNode ?? this.uninitialisedNode) === null ? null : this.self),
-      }),
+      control,
     });
     const handlers: RpcHandlers = {
       logIn: (caller, authorization, give) => logins.handlersFor(caller, authorization, give),
+      answerHello: control,
       lacksLogin: (caller) => logins.lacksLogin(caller),
       ready: () => this.isReady(),
       alive: () => (this.clusterNode?.readiness.whyDead() ?? '') === '',

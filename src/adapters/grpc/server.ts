@@ -65,7 +65,7 @@ export function createGrpcServer({ limits, metrics, admit, input, protect }: Grp
       const health = createHealthService(handlers);
       const methods = new Map([
         ...cacheMethods(logIn),
-        ...controlMethods(logIn),
+        ...controlMethods(logIn, handlers.answerHello),
         ...health.methods,
         ...reflectionMethods(),
       ]);
@@ -139,7 +139,7 @@ function dispatch(
 }
 
 /** Their requests are read before the login, since some need none. So they have to be small, except for the keys and users of a restore. */
-function controlMethods(logIn: LogIn): [string, Method][] {
+function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
   return CONTROL_RPCS.map((rpc) => {
     const answer = (call: ServerCall, control: ControlHandler, request: Uint8Array): void =>
       answerControlCall(rpc, control, request, call.header(TRACE_PARENT_KEY), (outcome) => {
@@ -148,7 +148,9 @@ function controlMethods(logIn: LogIn): [string, Method][] {
       });
     const small: Method = (call) =>
       readRequest(call, SMALL_INPUT_BYTES, (request) =>
-        logIn(call, ({ control }) => answer(call, control, request)),
+        rpc.method === 'hello' && answerHello !== undefined
+          ? answer(call, answerHello, request)
+          : logIn(call, ({ control }) => answer(call, control, request)),
       );
     const large: Method = (call) =>
       logIn(call, ({ refusal, control }) => {

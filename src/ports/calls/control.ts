@@ -87,6 +87,8 @@ export interface CallHandlers {
 export interface RpcHandlers {
   /** Called for each call, with its header `authorization` or ''. `done` may be called before this returns. */
   logIn(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void;
+  /** Answers `hello` without a login, so that the nodes that greet each other are not counted among the clients. */
+  readonly answerHello?: ControlHandler;
   /** Whether the connection has no login, and would get none without credentials. Such a connection is closed after a while. */
   readonly lacksLogin: (caller: Caller) => boolean;
   /** The answer of the standard health service. Called for every check, and a few times a second for watchers. */

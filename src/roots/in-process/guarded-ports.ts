@@ -155,6 +155,7 @@ function guardRpc(handlers: RpcHandlers, life: Lifetime): RpcHandlers {
     ready: () => life.run(handlers.ready, false),
     alive: () => life.run(handlers.alive, false),
     lacksLogin: (caller) => life.run(() => handlers.lacksLogin(caller), true),
+    ...(handlers.answerHello && { answerHello: life.guard(handlers.answerHello) }),
     logIn: life.guard((caller, authorization, done) =>
       handlers.logIn(caller, authorization, ({ refusal, control, cache }) =>
         done({ refusal, control: life.guard(control), cache: guardCache(cache, life) }),

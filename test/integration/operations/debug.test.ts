@@ -42,6 +42,13 @@ const idsIn = (node: ServerNode, event: string): string[] =>
     .filter((line) => line.includes(`"event":"${event}"`))
     .map((line) => /"correlationId":"(\w{32})"/.exec(line)?.[1] ?? 'none');
 
+it('the nodes that greet each other are not among the clients', async () => {
+  await until(
+    async () => /\b1 client$/m.test((await quorate('clients')).out),
+    'the command is the only client',
+  );
+});
+
 it('Q3 a forwarded request has lines with one id on both nodes, without its key or value', async () => {
   const changed = await quorate('log level request=debug --for 1h');
   expect(changed.out.match(/^node \d: request: debug for .*; the others: info$/gm)).toHaveLength(3);
