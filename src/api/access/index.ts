@@ -11,3 +11,4 @@ export { changeTable, firstTable, type UserChange } from './table-changes.js';
 export { auditedRule, describeUser } from './user-rules.js';
 export { DEFAULT_USER, NO_USERS, otherGrantsOf, TOKEN_PREFIX, USER_TABLE, usersOf } from './user-table.js';
 export type { User, UserTable } from './user-table.js';
+export { TokenBucket } from './token-bucket.js';

@@ -40,38 +40,36 @@ export class CommandObserver implements ReplyListener {
 
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void {
     this.deps.audit.onReply(sequence, bytes, start);
-    if (sequence !== null) this.deps.spans?.end(sequence, bytes, start);
+    if (sequence === null) return;
+    this.deps.spans?.end(sequence, bytes, start);
+    if (this.remembered?.delete(sequence) === true && this.remembered.size === 0) this.remembered = null;
   }
 
   private remember(sequence: number): void {
     const remembered = (this.remembered ??= new Map<number, readonly string[]>());
-    remembered.set(sequence, shortArguments(this.deps.args));
-    if (remembered.size <= REMEMBERED_MAX) return;
-    for (const oldest of remembered.keys()) {
-      remembered.delete(oldest);
-      return;
-    }
+    if (remembered.size < REMEMBERED_MAX) remembered.set(sequence, shortArguments(this.deps.args));
   }
 
   onLongCommand(row: number, sequence: number, durationMs: number): void {
-    this.report(row, durationMs, () => {
-      const args = this.remembered?.get(sequence);
-      if (args !== undefined) return args;
-      const last = sequence === this.lastSequence ? this.deps.args.lastCommand : null;
-      return last === null ? null : shortArguments(last);
-    });
+    const { server, args } = this.deps;
+    const spec = server.commands.rows[row] as CommandSpec;
+    if (!server.statistics.onLongCommand(spec, durationMs)) return;
+    const last = sequence === this.lastSequence ? args.lastCommand : null;
+    this.list(spec, durationMs, this.remembered?.get(sequence) ?? (last && shortArguments(last)));
   }
 
   /** The command at hand was answered at once, and took long all the same. `row`: -1 when it is not in the table. */
   onLongCommandAtHand(row: number, durationMs: number): void {
-    if (row >= 0) this.report(row, durationMs, () => shortArguments(this.deps.args));
+    const { server, args } = this.deps;
+    const spec = server.commands.rows[row];
+    if (spec !== undefined && server.statistics.onLongCommand(spec, durationMs))
+      this.list(spec, durationMs, shortArguments(args));
   }
 
-  private report(row: number, durationMs: number, argsOf: () => readonly string[] | null): void {
+  private list({ name }: CommandSpec, durationMs: number, args: readonly string[] | null): void {
     const { server, client, source } = this.deps;
-    const spec = server.commands.rows[row] as CommandSpec;
-    const from = { address: source.remoteAddress, name: client.name, user: client.userName };
-    server.statistics.onLongCommand(spec, durationMs, from, argsOf);
+    const from = { address: source.remoteAddress, clientName: client.name, user: client.userName };
+    server.statistics.listSlowCommand(name, args, durationMs, { protocol: 'resp', ...from });
   }
 
   /** Administrators' commands are not told, as in Redis. Scripts are: there, `skip_monitor` only means that EVAL tells of itself. */

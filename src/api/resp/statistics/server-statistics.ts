@@ -6,7 +6,7 @@ import type { RuntimeSettings } from '../dispatch/runtime-settings.js';
 import { CommandStatistics, type CommandCounters, type CountedCommand } from './command-statistics.js';
 import { ErrorCounts } from './error-counts.js';
 import { LatencyEvents } from './latency-events.js';
-import { shortArgument, SlowLog } from './slow-log.js';
+import { shortArgument, SlowLog, type SlowCommandSender } from './slow-log.js';
 import { TrafficRates, type TrafficTotals } from './traffic-rates.js';
 
 /** Counters that go up while the server runs. */
@@ -38,24 +38,26 @@ export class ServerStatistics {
     this.slowLog = new SlowLog(() => settings.slowLogEntriesMax);
   }
 
-  /** A command took `settings.longMs` or more. `argsOf` gives the command's arguments, or null when they were not kept. */
-  onLongCommand(
-    command: CountedCommand,
-    durationMs: number,
-    client: { readonly address: string; readonly name: string; readonly user: string },
-    argsOf: () => readonly string[] | null,
-  ): void {
-    const atMs = this.clock.wallMs();
-    if (this.settings.isLatencySample(durationMs)) {
+  /** A command took `settings.longMs` or more. Returns whether it is to be passed to `listSlowCommand`. */
+  onLongCommand(command: CountedCommand, durationMs: number): boolean {
+    const { settings, clock } = this;
+    if (settings.isLatencySample(durationMs)) {
       const event = command.flags.includes('fast') ? 'fast-command' : 'command';
-      this.latency.add(event, Math.floor(atMs / 1000), Math.floor(durationMs));
+      this.latency.add(event, Math.floor(clock.wallMs() / 1000), Math.floor(durationMs));
     }
-    if (!this.settings.isSlow(durationMs)) return;
-    const args = argsOf();
-    if (!this.slowLog.admits(args !== null, this.clock.monoMs())) return;
-    const { address, name: clientName, user } = client;
-    const micros = Math.floor(durationMs * 1000);
-    this.slowLog.add({ atMs, micros, protocol: 'resp', user, address, clientName }, command.name, args);
+    return settings.isSlow(durationMs) && this.slowLog.onSlow(durationMs, clock.monoMs());
+  }
+
+  /** `args` is null when the command's arguments were not kept. */
+  listSlowCommand(
+    name: string,
+    args: readonly string[] | null,
+    durationMs: number,
+    from: SlowCommandSender,
+  ): void {
+    const { slowLog, clock } = this;
+    const slow = { atMs: clock.wallMs(), micros: Math.floor(durationMs * 1000), ...from };
+    slowLog.add(slow, name, args, clock.monoMs());
   }
 
   // For the other front ends (`SlowOperationLog` of api/grpc).
@@ -69,12 +71,10 @@ export class ServerStatistics {
   }
 
   onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void {
-    const { slowLog, clock } = this;
-    if (!slowLog.admits(key !== null, clock.monoMs())) return;
+    if (!this.slowLog.onSlow(durationMs, this.clock.monoMs())) return;
     const { protocol, address } = login.client;
     const from = { protocol, user: login.principal.name, address, clientName: `(${protocol})` };
-    const slow = { atMs: clock.wallMs(), micros: Math.floor(durationMs * 1000), ...from };
-    slowLog.add(slow, name, key === null ? null : [name, shortArgument(key)]);
+    this.listSlowCommand(name, key === null ? null : [name, shortArgument(key)], durationMs, from);
   }
 
   /** To be called about once a second. */
