@@ -16,6 +16,7 @@ export const STAGES = [
   'apply',
   'reply',
   'checkpoint',
+  'observe',
   'timers',
   'collector',
   'other',
@@ -25,6 +26,11 @@ export type Stage = (typeof STAGES)[number];
 /** The first pattern that matches a function's file decides. */
 const STAGE_OF_FILE: readonly (readonly [RegExp, Stage])[] = [
   [/\/src\/(storage\/checkpoints|group\/snapshots\/snapshot-|kv\/state\/snapshot)/, 'checkpoint'],
+  [/\/src\/(kv\/usage|node\/monitor|meta\/events|api\/http|adapters\/(http|telemetry))\//, 'observe'],
+  [
+    /\/(slow-log|server-statistics|shown-arguments|command-observer|\w+-spans|command-stages)\.[jt]s$/,
+    'observe',
+  ],
   [/^node:(net|internal\/stream)|\/src\/adapters\/tcp\/(direct-io|streams|buffers)/, 'socket'],
   [/^node:internal\/timers|\/src\/(adapters\/timers|host\/quiescence|raft\/tick)/, 'timers'],
   [
