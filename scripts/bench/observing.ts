@@ -101,16 +101,22 @@ async function compare(
       drive(context, second, load, seconds),
     ]);
     const cpuOf = ({ serverCpuSeconds, operations }: LoadResult): number => serverCpuSeconds / operations;
-    return { rate: a.perSecond / b.perSecond, cpu: cpuOf(a) / cpuOf(b) };
+    return { rate: a.perSecond / b.perSecond, cpu: cpuOf(a) / cpuOf(b), error: a.errorText || b.errorText };
   };
   await firstToSecond(first, WARM_SECONDS / 2);
   await firstToSecond(second, WARM_SECONDS / 2);
   const ratios = { rate: [] as number[], cpu: [] as number[] };
   for (let pair = 0; pair < pairs; pair++) {
     const [one, other] = [await firstToSecond(first), await firstToSecond(second)];
+    const error = one.error || other.error;
+    if (error !== '') {
+      say(`pair ${pair + 1} is left out, since commands failed: ${error}`);
+      continue;
+    }
     ratios.rate.push(Math.sqrt(one.rate / other.rate));
     ratios.cpu.push(Math.sqrt(one.cpu / other.cpu));
   }
+  if (ratios.rate.length < 2) throw new Error('too few pairs were measured');
   return { rate: estimate(ratios.rate), cpu: estimate(ratios.cpu) };
 }
 
@@ -160,9 +166,7 @@ async function drive(
     seconds,
     warmSeconds: 1,
   };
-  const result: LoadResult = await runGenerator(context, 'resp-load.ts', config, 1000 * seconds + 120_000);
-  if (result.errors > 0) throw new Error(`${result.errors} commands failed: ${result.errorText}`);
-  return result;
+  return runGenerator(context, 'resp-load.ts', config, 1000 * seconds + 120_000);
 }
 
 function targetOf({ movedPorts, pids }: RunningQuorate) {

@@ -34,7 +34,8 @@ export class FrontEndMetrics {
   readonly bytesOut: Counter;
   readonly hits: Counter;
   readonly misses: Counter;
-  private readonly requests: (Counter | undefined)[] = [];
+  /** By row and outcome. One flat array would be so sparse that V8 makes a hash table of it. */
+  private readonly requests: (Counter | undefined)[][] = [];
   private readonly durations: (Histogram | undefined)[] = [];
   private readonly gets: Counter;
   private readonly puts: Counter;
@@ -103,7 +104,7 @@ export class FrontEndMetrics {
     if (durations === undefined) return null;
     let failures = 0;
     for (let outcome = Outcome.ok + 1; outcome < OUTCOME_NAMES.length; outcome++) {
-      failures += this.requests[row * OUTCOME_NAMES.length + outcome]?.value ?? 0;
+      failures += this.requests[row]?.[outcome]?.value ?? 0;
     }
     return { durations, failures };
   }
@@ -122,8 +123,8 @@ export class FrontEndMetrics {
   }
 
   private requestCell(row: number, outcome: Outcome): Counter {
-    const at = row * OUTCOME_NAMES.length + outcome;
-    return (this.requests[at] ??= this.registry.counter('requests_total', 'Commands answered', {
+    const ofRow = (this.requests[row] ??= []);
+    return (ofRow[outcome] ??= this.registry.counter('requests_total', 'Commands answered', {
       operation: this.nameOf(row),
       protocol: this.protocol,
       outcome: OUTCOME_NAMES[outcome] as string,

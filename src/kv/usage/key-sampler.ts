@@ -17,7 +17,7 @@ import { KeyFates } from './key-fates.js';
 import { MEMORY_FACTORS, PrefixUsage } from './prefix-usage.js';
 import { SlotLoad } from './slot-load.js';
 
-const SAMPLES_PER_ROUND = 64;
+const SAMPLES_PER_ROUND = 24;
 /** At most one key in so many is followed, and about so many of those that exist. */
 const FOLLOWED_ONE_IN_MIN = 16;
 const FOLLOWED_KEYS = 1024;

@@ -16,7 +16,7 @@ import { TokenBucket } from '../../access/index.js';
 const REMEMBERING_MS = 10_000;
 /** Commands that are listed, or remembered, at once and after that. */
 const BURST = 1_000;
-const PER_SECOND = 100;
+const PER_SECOND = 20;
 const OUTLIER_RATIO = 2;
 const SECOND_MS = 1_000;
 export const ARGUMENT_BYTES_SHOWN_MAX = 128;

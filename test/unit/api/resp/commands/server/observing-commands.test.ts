@@ -54,7 +54,7 @@ describe('SLOWLOG', () => {
     for (const key of ['k0', 'k1', 'k2', 'k3', 'k4']) expect(second).toContain(`$2\r\n${key}\r\n`);
   });
 
-  it('lists a hundred commands a second after a thousand, and those that stand out', () => {
+  it('lists twenty commands a second after a thousand, and those that stand out', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.ask(client, 'CONFIG SET slowlog-max-len 5000 slowlog-log-slower-than 0\r\n');
@@ -64,7 +64,7 @@ describe('SLOWLOG', () => {
     };
     expect(lengthAfter(1500)).toBe(':1000\r\n');
     harness.time.mono += 1000;
-    expect(lengthAfter(500)).toBe(':1100\r\n');
+    expect(lengthAfter(500)).toBe(':1020\r\n');
     askSlowly(harness, client, multibulk('GET', 'outlier'), 5);
     expect(harness.ask(client, 'SLOWLOG GET 1\r\n')).toContain('outlier');
   });
