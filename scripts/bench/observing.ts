@@ -1,36 +1,41 @@
 /** `npm run bench:observing`: what it costs that a cluster observes itself while nobody looks. */
+import { once } from 'node:events';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
-import { inFolder, loopbackAddresses, numberOption, runBenchCommand, say } from './bench-command.js';
+import { inFolder, numberOption, runBenchCommand, say } from './bench-command.js';
 import type { BenchContext } from './bench-context.js';
-import type { LoadResult } from './load/meter.js';
-import type { RespLoadConfig } from './load/resp-load.js';
-import { fillResp, runGenerator } from './processes/drivers.js';
+import { openSocket } from './load/open-socket.js';
+import { cpuSecondsOf } from './processes/children.js';
 import { startCluster, type RunningQuorate } from './systems/quorate.js';
 
 const HELP = `npm run bench:observing -- [options]
 
-Two clusters of three nodes get the same load at the same time, so that whatever disturbs the machine disturbs both. One has
-the default settings, and the other has the sampling of keys and the slow log switched off. Then they change places, so that
-it doesn't matter which cluster is the faster one. Each such pair of runs gives one ratio.
+Two clusters of three nodes get the same load from redis-benchmark at the same time, so that whatever disturbs the machine disturbs both. One has
+the default settings, and the other has the sampling of keys and the slow log switched off. Every two seconds they change places, so that
+it doesn't matter which cluster is the faster one. Each such pair of stretches gives one ratio.
 
 What has no switch (events, the history of the load, traces that are off) is part of the stage "observe" of npm run bench:profile.
 
-  --pairs N     for each load (default 10)
-  --seconds N   of each run (default 4)
+  --pairs N     for each load (default 40); a pair takes four seconds
   --json        one line of JSON for each load
 
 Exit codes: 0 no load is shown to lose more than 2 % of its throughput; 1 otherwise; 2 usage.`;
 
 const LOADS = [
-  { mode: 'writes', clients: 64, pipeline: 16 },
-  { mode: 'reads', clients: 64, pipeline: 16 },
-  { mode: 'writes', clients: 64, pipeline: 1 },
+  { name: 'writes.64x16', command: 'set', pipeline: 16 },
+  { name: 'reads.64x16', command: 'get', pipeline: 16 },
+  { name: 'writes.64x1', command: 'set', pipeline: 1 },
 ] as const;
 type Load = (typeof LOADS)[number];
 
 const RATE_RATIO_MIN = 0.98;
-const WARM_SECONDS = 20;
+const WARM_PAIRS = 5;
+/** A stretch is measured once all nodes have the new settings. */
+const SETTLE_MS = 600;
+const STRETCH_MS = 1200;
+const COMMANDS_MIN = 100;
 /** The default of `slowlog-log-slower-than`, and the value that switches the log off. */
 const SLOW_MICROS = { on: 10_000, off: -1 };
 
@@ -41,11 +46,10 @@ interface Estimate {
   readonly high: number;
 }
 
-await runBenchCommand('bench:observing', async (defaults) => {
+await runBenchCommand('bench:observing', async (context) => {
   const { values } = parseArgs({
     options: {
-      pairs: { type: 'string', default: '10' },
-      seconds: { type: 'string', default: '4' },
+      pairs: { type: 'string', default: '40' },
       json: { type: 'boolean', default: false },
       help: { type: 'boolean', short: 'h', default: false },
     },
@@ -55,13 +59,11 @@ await runBenchCommand('bench:observing', async (defaults) => {
     return 0;
   }
   const pairs = numberOption('pairs', values.pairs, 2, 1000);
-  const seconds = numberOption('seconds', values.seconds, 1, 600);
-  const context = { ...defaults, options: { ...defaults.options, seconds } };
   return withCluster(context, (first) =>
     withCluster(context, async (second) => {
       let hasPassed = true;
       for (const load of LOADS) {
-        const name = `${load.mode}.${load.clients}x${load.pipeline}`;
+        const { name } = load;
         const { rate, cpu } = await compare(context, [first, second], load, pairs);
         const line = `${name}: throughput ${describe(rate)}, processor time of a command ${describe(cpu)}`;
         say(values.json ? JSON.stringify({ name, rate, cpu }) : line);
@@ -76,7 +78,6 @@ function withCluster<T>(context: BenchContext, use: (cluster: RunningQuorate) =>
   return inFolder(context, async (folder) => {
     const cluster = await startCluster(context, folder);
     try {
-      await fillResp(context, targetOf(cluster));
       return await use(cluster);
     } finally {
       await cluster.stop();
@@ -87,90 +88,95 @@ function withCluster<T>(context: BenchContext, use: (cluster: RunningQuorate) =>
 /** The ratios are those of the cluster that observes to the one that doesn't. */
 async function compare(
   context: BenchContext,
-  [first, second]: readonly [RunningQuorate, RunningQuorate],
+  clusters: readonly [RunningQuorate, RunningQuorate],
   load: Load,
   pairs: number,
 ): Promise<{ rate: Estimate; cpu: Estimate }> {
-  // The first cluster's load always starts first, so that the effect of that order is the same in both runs of a pair.
-  const firstToSecond = async (observing: RunningQuorate, seconds = context.options.seconds) => {
-    await Promise.all(
-      [first, second].map((each) => setObserving(context, each, each === observing ? 'on' : 'off')),
-    );
-    const [a, b] = await Promise.all([
-      drive(context, first, load, seconds),
-      drive(context, second, load, seconds),
-    ]);
-    const cpuOf = ({ serverCpuSeconds, operations }: LoadResult): number => serverCpuSeconds / operations;
-    return { rate: a.perSecond / b.perSecond, cpu: cpuOf(a) / cpuOf(b), error: a.errorText || b.errorText };
+  const [first, second] = clusters;
+  const firstToSecond = async (observing: RunningQuorate) => {
+    await Promise.all(clusters.map((cluster) => setObserving(cluster, cluster === observing ? 'on' : 'off')));
+    await sleep(SETTLE_MS);
+    const [a, b] = await Promise.all([measureStretch(first), measureStretch(second)]);
+    return { rate: a.perSecond / b.perSecond, cpu: a.cpuSecondsEach / b.cpuSecondsEach };
   };
-  await firstToSecond(first, WARM_SECONDS / 2);
-  await firstToSecond(second, WARM_SECONDS / 2);
+  const generators = clusters.map((cluster) => startLoad(context, cluster, load));
   const ratios = { rate: [] as number[], cpu: [] as number[] };
-  for (let pair = 0; pair < pairs; pair++) {
-    const [one, other] = [await firstToSecond(first), await firstToSecond(second)];
-    const error = one.error || other.error;
-    if (error !== '') {
-      say(`pair ${pair + 1} is left out, since commands failed: ${error}`);
-      continue;
+  try {
+    for (let pair = 0; pair < WARM_PAIRS + pairs; pair++) {
+      const [one, other] = [await firstToSecond(first), await firstToSecond(second)];
+      if (pair < WARM_PAIRS) continue;
+      ratios.rate.push(Math.sqrt(one.rate / other.rate));
+      ratios.cpu.push(Math.sqrt(one.cpu / other.cpu));
     }
-    ratios.rate.push(Math.sqrt(one.rate / other.rate));
-    ratios.cpu.push(Math.sqrt(one.cpu / other.cpu));
+  } finally {
+    for (const generator of generators) await generator.stop();
   }
-  if (ratios.rate.length < 2) throw new Error('too few pairs were measured');
   return { rate: estimate(ratios.rate), cpu: estimate(ratios.cpu) };
 }
 
-async function setObserving(
+/** The load runs until it is stopped. */
+function startLoad(
   context: BenchContext,
-  cluster: RunningQuorate,
-  state: 'on' | 'off',
-): Promise<void> {
-  const run = (...words: string[]) => context.children.run(words.join(' '), words, 60_000, context.scratch);
-  const endpoint = `127.0.0.1:${cluster.grpcPorts[0]}`;
-  await run(
-    process.execPath,
-    context.program,
-    'config',
-    'set',
-    'keys.sampling',
-    state,
-    '--endpoint',
-    endpoint,
-  );
-  for (const port of cluster.forwardPorts)
-    await run(
-      'redis-cli',
-      '-e',
-      '-p',
-      `${port}`,
-      'config',
-      'set',
-      'slowlog-log-slower-than',
-      `${SLOW_MICROS[state]}`,
-    );
-}
-
-async function drive(
-  context: BenchContext,
-  cluster: RunningQuorate,
-  load: Load,
-  seconds: number,
-): Promise<LoadResult> {
+  { movedPorts: [port] }: RunningQuorate,
+  { command, pipeline }: Load,
+) {
   const { keys, valueBytes } = context.options;
-  const config: RespLoadConfig = {
-    ...targetOf(cluster),
-    ...load,
-    perSecond: 0,
-    keys,
-    valueBytes,
-    seconds,
-    warmSeconds: 1,
-  };
-  return runGenerator(context, 'resp-load.ts', config, 1000 * seconds + 120_000);
+  const words = `--cluster -q -p ${port} -t ${command} -c 64 -P ${pipeline} -r ${keys} -d ${valueBytes} -n 2000000000`;
+  const log = path.join(context.scratch, `load-${port}.log`);
+  return context.children.start(
+    'redis-benchmark',
+    ['redis-benchmark', ...words.split(' ')],
+    log,
+    context.scratch,
+  );
 }
 
-function targetOf({ movedPorts, pids }: RunningQuorate) {
-  return { addresses: loopbackAddresses(movedPorts), slotMap: true, pids };
+async function setObserving(cluster: RunningQuorate, state: 'on' | 'off'): Promise<void> {
+  await askAll(cluster, `CONFIG SET slowlog-log-slower-than ${SLOW_MICROS[state]}`);
+  const response = await fetch(`http://127.0.0.1:${cluster.httpPorts[0]}/v1/admin/config/set`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ name: 'keys.sampling', value: state }),
+  });
+  const text = await response.text();
+  if (!response.ok) throw new Error(`keys.sampling was not set: ${text}`);
+}
+
+async function measureStretch(
+  cluster: RunningQuorate,
+): Promise<{ perSecond: number; cpuSecondsEach: number }> {
+  const read = async () => {
+    const pages = await askAll(cluster, 'INFO stats');
+    const counts = pages.map((page) => Number(/total_commands_processed:(\d+)/.exec(page)?.[1]));
+    return {
+      commands: counts.reduce((a, b) => a + b),
+      cpuSeconds: cpuSecondsOf(cluster.pids),
+      atMs: performance.now(),
+    };
+  };
+  const from = await read();
+  await sleep(STRETCH_MS);
+  const to = await read();
+  const commands = to.commands - from.commands;
+  if (!(commands > COMMANDS_MIN)) throw new Error('the load has ended, or a cluster stands still');
+  return {
+    perSecond: (1000 * commands) / (to.atMs - from.atMs),
+    cpuSecondsEach: (to.cpuSeconds - from.cpuSeconds) / commands,
+  };
+}
+
+/** Sends each node a command with a short reply, and returns the replies. */
+function askAll({ forwardPorts }: RunningQuorate, command: string): Promise<string[]> {
+  return Promise.all(
+    forwardPorts.map(async (port) => {
+      const socket = openSocket(`127.0.0.1:${port}`, '');
+      socket.write(`${command}\r\n`);
+      const reply = String((await once(socket, 'data'))[0]);
+      socket.destroy();
+      if (reply.startsWith('-')) throw new Error(`${command}: ${reply}`);
+      return reply;
+    }),
+  );
 }
 
 function estimate(ratios: readonly number[]): Estimate {
