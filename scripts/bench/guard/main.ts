@@ -26,7 +26,7 @@ const OPTIONS = {
 const HELP = `npm run bench:guard -- [options]
 
 Builds another commit, and measures it and this checkout in turns, each on a new cluster of three nodes that was warmed
-up. For each row the median of the ratios within rounds has to be within both bounds. It takes about eight minutes.
+up. For each row the median of the ratios within rounds has to be within both bounds. It takes a quarter of an hour or more.
 
   --base COMMIT         what to compare with (default ${OPTIONS.base.default})
   --base-program FILE   a quorate.js that is built already, instead of a commit
