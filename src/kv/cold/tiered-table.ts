@@ -76,10 +76,10 @@ export class TieredTable implements Table {
 
   find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item): boolean {
     if (this.hot.find(hash, bytes, start, end, into)) return true;
-    const item = this.cold.find(hash, bytes, start, end);
+    const item = this.cold.find(hash >>> 0, bytes, start, end);
     if (item === null) return false;
     into.show(item);
-    this.tier.onFound(hash);
+    this.tier.onFound(hash >>> 0);
     return true;
   }
 

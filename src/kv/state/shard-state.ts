@@ -147,8 +147,10 @@ export class ShardState {
    */
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
     const { found, evictor, rules } = this;
-    const hash = (this.lookupHash = this.hash(bytes, start, end));
-    const isThere = this.table.find(hash, bytes, start, end, found) && this.isLive(nowMs);
+    // Signed, because V8 allocates for an argument or a result above 2^31 wherever it doesn't inline the call.
+    const signedHash = this.hasher.hash32(bytes, start, end);
+    const hash = (this.lookupHash = signedHash >>> 0);
+    const isThere = this.table.find(signedHash, bytes, start, end, found) && this.isLive(nowMs);
     if (this.isReading && (evictor !== null || rules.hasEvictors)) {
       evictor?.onRead(hash, isThere);
       if (rules.hasEvictors) rules.onRead(hash, bytes, start, end, isThere);

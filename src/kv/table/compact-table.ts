@@ -83,7 +83,7 @@ export class CompactTable implements Table {
     const slot = (this.lookupSlot = this.locate(hash | 0, bytes, start, end));
     if (slot < 0) return false;
     this.store.view(this.index.positionAt(slot), into);
-    into.hash = hash;
+    into.hash = hash >>> 0;
     return true;
   }
 

@@ -43,7 +43,7 @@ export interface Table {
   /** The part of `memoryBytes` that is garbage, but still needed by frozen views. */
   readonly pinnedBytes: number;
 
-  /** Finds the item with this key (and its `hash`), and fills `into`. */
+  /** Finds the item with this key (and its `hash`, signed or unsigned), and fills `into`. */
   find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item): boolean;
   /** Finds an item by hash and version, and fills `into`. */
   findVersion(hash: number, version: number, into: Item): boolean;
