@@ -1,0 +1,76 @@
+/** What library functions have in common: checking their arguments, and the read-only tables that hold them. */
+import { WorkBudget } from '../../../work/work-budget.js';
+import { numberToString, stringToNumber } from '../numbers.js';
+import { LuaTable } from '../table.js';
+import {
+  LuaFunction,
+  NativeFunction,
+  typeName,
+  type LuaError,
+  type LuaValue,
+  type NativeBody,
+  type Runtime,
+} from '../values.js';
+
+/** The most values that a function may return, as in `unpack` or `string.byte`. Redis has the same limit. */
+export const RESULTS_MAX = 8000;
+
+/** A read-only table that all scripts share. JavaScript functions among the members become Lua functions. */
+export function defineLibrary(members: Readonly<Record<string, NativeBody | LuaValue>>): LuaTable {
+  const library = new LuaTable();
+  const budget = new WorkBudget();
+  for (const [name, member] of Object.entries(members))
+    library.put(name, typeof member === 'function' ? new NativeFunction(name, member) : member, budget);
+  library.isReadOnly = true;
+  return library;
+}
+
+// In the functions below, `index` starts at 0, and a wrong argument throws a `LuaError`.
+
+export function typeError(runtime: Runtime, args: LuaValue[], index: number, expected: string): LuaError {
+  const actual = index < args.length ? typeName(args[index]) : 'no value';
+  return runtime.argumentError(index, `${expected} expected, got ${actual}`);
+}
+
+/** Any value, even nil, as long as it was passed. */
+export function checkAny(runtime: Runtime, args: LuaValue[], index: number): LuaValue {
+  if (index >= args.length) throw runtime.argumentError(index, 'value expected');
+  return args[index];
+}
+
+/** A number, or a string that converts to one. */
+export function checkNumber(runtime: Runtime, args: LuaValue[], index: number): number {
+  const value = args[index];
+  if (typeof value === 'number') return value;
+  const number = typeof value === 'string' ? stringToNumber(value, runtime.budget) : undefined;
+  if (number === undefined) throw typeError(runtime, args, index, 'number');
+  return number;
+}
+
+/** A number, truncated to a safe integer. NaN becomes 0. With a `fallback` the argument is optional. */
+export function checkInteger(runtime: Runtime, args: LuaValue[], index: number, fallback?: number): number {
+  if (fallback !== undefined && args[index] === undefined) return fallback;
+  const number = Math.trunc(checkNumber(runtime, args, index)) || 0;
+  return Math.min(Math.max(number, Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
+}
+
+/** A string, or a number converted to one. With a `fallback` the argument is optional. */
+export function checkString(runtime: Runtime, args: LuaValue[], index: number, fallback?: string): string {
+  const value = args[index];
+  if (typeof value === 'string') return value;
+  if (typeof value === 'number') return numberToString(value, runtime.budget);
+  if (value === undefined && fallback !== undefined) return fallback;
+  throw typeError(runtime, args, index, 'string');
+}
+
+export function checkTable(runtime: Runtime, args: LuaValue[], index: number): LuaTable {
+  const value = args[index];
+  if (!(value instanceof LuaTable)) throw typeError(runtime, args, index, 'table');
+  return value;
+}
+
+export function checkFunction(runtime: Runtime, args: LuaValue[], index: number): LuaFunction {
+  const value = args[index];
+  if (!(value instanceof LuaFunction)) throw typeError(runtime, args, index, 'function');
+  return value;
+}

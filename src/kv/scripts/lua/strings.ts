@@ -1,0 +1,70 @@
+/** Builds Lua strings within the budget, and converts between them and bytes. */
+import type { ByteWriter } from '../../../base/index.js';
+import type { WorkBudget } from '../../work/work-budget.js';
+
+/** What V8 needs for a string besides its bytes. */
+export const STRING_OVERHEAD_BYTES = 32;
+/** The longest string. It bounds the work of the operations that can't pause, such as a concatenation. */
+export const STRING_BYTES_MAX = 32 * 1024 * 1024;
+
+/**
+ * Charges for a new string. Call it before building the string.
+ * @throws BudgetExceededError
+ */
+export function allocateString(budget: WorkBudget, length: number): void {
+  budget.allocate(length > STRING_BYTES_MAX ? Infinity : length + STRING_OVERHEAD_BYTES);
+}
+
+/** Arguments for one call of `String.fromCharCode`, which are passed on V8's stack. */
+const CHUNK_BYTES = 4096;
+
+/** The bytes `[start, end)` as a Lua string. Charges nothing. */
+export function stringFromBytes(bytes: Uint8Array, start = 0, end = bytes.length): string {
+  let text = '';
+  if (end - start <= 12) {
+    for (let at = start; at < end; at++) text += String.fromCharCode(bytes[at] as number);
+    return text;
+  }
+  for (let at = start; at < end; at += CHUNK_BYTES) {
+    const chunk = bytes.subarray(at, Math.min(end, at + CHUNK_BYTES));
+    text += String.fromCharCode.apply(null, chunk as unknown as number[]);
+  }
+  return text;
+}
+
+/** Appends the bytes `[start, end)` of a Lua string. Charges nothing. */
+export function writeString(out: ByteWriter, text: string, start = 0, end = text.length): void {
+  out.reserve(end - start);
+  const { buffer } = out;
+  let at = out.length;
+  for (let i = start; i < end; i++) buffer[at++] = text.charCodeAt(i);
+  out.length = at;
+}
+
+/** Parts that are joined into one string at a time, so that many tiny parts don't keep much memory. */
+const PARTS_MAX = 1024;
+
+/** Collects the parts of a string, and charges for each before it is added. */
+export class StringBuilder {
+  length = 0;
+  private joined = '';
+  private parts: string[] = [];
+
+  constructor(private readonly budget: WorkBudget) {}
+
+  /** @throws BudgetExceededError */
+  add(part: string): void {
+    this.length += part.length;
+    this.budget.allocate(this.length > STRING_BYTES_MAX ? Infinity : part.length);
+    this.budget.charge(2);
+    if (this.parts.push(part) < PARTS_MAX) return;
+    this.joined += this.parts.join('');
+    this.parts = [];
+  }
+
+  /** @throws BudgetExceededError */
+  finish(): string {
+    this.budget.allocate(STRING_OVERHEAD_BYTES);
+    return this.joined + this.parts.join('');
+  }
+}

@@ -1,0 +1,217 @@
+/**
+ * Lua's table. Traversal visits the array part in order, and then the other keys in the order of their insertion.
+ *
+ * It has its own hash index instead of a `Map`, because collisions have to be charged to the budget: a script can choose
+ * keys that all collide, and V8 neither reports that nor bounds it.
+ */
+import type { WorkBudget } from '../../work/work-budget.js';
+import { LuaObject, SHARED_ID, type LuaValue, type Runtime } from './values.js';
+
+/** Upper estimates of V8's memory, including spare capacity. */
+const TABLE_BYTES = 128;
+const PART_BYTES = 160;
+const ELEMENT_BYTES = 24;
+const ENTRY_BYTES = 48;
+/** Up to this many entries are searched without an index. */
+const UNINDEXED_ENTRIES_MAX = 8;
+/** Comparing or hashing a shorter string is covered by the instruction's own step. */
+const SHORT_STRING_BYTES = 32;
+
+/** Stands for both parts while they are empty. Never written. */
+const EMPTY: LuaValue[] = [];
+
+export class LuaTable extends LuaObject {
+  metatable: LuaTable | null = null;
+  /** Set for the tables that all scripts share. `set` rejects changes. */
+  isReadOnly = false;
+  /** Lua's `#`: the last position of the array part that isn't nil. */
+  length = 0;
+  /** The values of the keys from 1 on, which may be nil. It never shrinks, so a traversal may clear them. */
+  array = EMPTY;
+  /** Key, value, key, value … A removed key stays, with a nil value, until the next rebuild. */
+  private entries = EMPTY;
+  /** Open addressing: 1 + the position of a key in `entries`, or 0. At most half full. */
+  private slots: Int32Array | null = null;
+
+  /** Use `newTable`, which charges for it. */
+  constructor(id = SHARED_ID) {
+    super(id);
+  }
+
+  get type(): 'table' {
+    return 'table';
+  }
+
+  /** Lua's `rawget`. */
+  get(key: LuaValue, budget: WorkBudget): LuaValue {
+    if (typeof key === 'number' && this.isInArray(key)) return this.array[key - 1];
+    const at = this.find(key, budget);
+    return at < 0 ? undefined : this.entries[at + 1];
+  }
+
+  /**
+   * Lua's `rawset`.
+   * @throws LuaError if the table is read-only, or the key is nil or NaN.
+   */
+  set(key: LuaValue, value: LuaValue, runtime: Runtime): void {
+    if (this.isReadOnly) throw runtime.error('Attempt to modify a readonly table');
+    if (key === undefined) throw runtime.error('table index is nil');
+    if (key !== key) throw runtime.error('table index is NaN');
+    this.put(key, value, runtime.budget);
+  }
+
+  /** `set` without its checks, for a table that the caller has created. */
+  put(key: LuaValue, value: LuaValue, budget: WorkBudget): void {
+    if (typeof key === 'number') {
+      if (this.isInArray(key)) return this.replaceElement(key, value, budget);
+      if (key === this.array.length + 1 && value !== undefined) return this.push(value, budget);
+    }
+    const at = this.find(key, budget);
+    if (at >= 0) this.entries[at + 1] = value;
+    else if (value !== undefined) this.addEntry(key, value, budget);
+  }
+
+  /** Extends the array part by one value, which may be nil. */
+  push(value: LuaValue, budget: WorkBudget): void {
+    this.addElement(value, budget);
+    // Keys that were set out of order may now continue the array.
+    while (this.entries !== EMPTY) {
+      const at = this.find(this.array.length + 1, budget);
+      if (at < 0 || this.entries[at + 1] === undefined) return;
+      this.addElement(this.entries[at + 1], budget);
+      this.entries[at + 1] = undefined;
+    }
+  }
+
+  /** The first position from `position` on that has a value; -1 if there is none. A traversal starts at 0. */
+  nextPosition(position: number, budget: WorkBudget): number {
+    const end = this.array.length + this.entries.length / 2;
+    let at = position;
+    while (at < end && this.valueAt(at) === undefined) at++;
+    budget.charge((at - position) >> 1);
+    return at < end ? at : -1;
+  }
+
+  /** The position of a key, even if its value was just cleared; -1 if the table doesn't have it. */
+  positionOf(key: LuaValue, budget: WorkBudget): number {
+    if (typeof key === 'number' && this.isInArray(key)) return key - 1;
+    const at = this.find(key, budget);
+    return at < 0 ? -1 : this.array.length + at / 2;
+  }
+
+  keyAt(position: number): LuaValue {
+    const { length } = this.array;
+    return position < length ? position + 1 : this.entries[2 * (position - length)];
+  }
+
+  valueAt(position: number): LuaValue {
+    const { length } = this.array;
+    return position < length ? this.array[position] : this.entries[2 * (position - length) + 1];
+  }
+
+  private isInArray(key: number): boolean {
+    return (key | 0) === key && key > 0 && key <= this.array.length;
+  }
+
+  private replaceElement(key: number, value: LuaValue, budget: WorkBudget): void {
+    const { array } = this;
+    array[key - 1] = value;
+    if (value !== undefined) {
+      if (key > this.length) this.length = key;
+    } else if (key === this.length) {
+      while (this.length > 0 && array[this.length - 1] === undefined) this.length--;
+      budget.charge((key - this.length) >> 1);
+    }
+  }
+
+  private addElement(value: LuaValue, budget: WorkBudget): void {
+    if (this.array === EMPTY) {
+      budget.allocate(PART_BYTES);
+      this.array = [];
+    }
+    budget.allocate(ELEMENT_BYTES);
+    this.array.push(value);
+    if (value !== undefined) this.length = this.array.length;
+  }
+
+  /** The position of the key in `entries`, or -1. */
+  private find(key: LuaValue, budget: WorkBudget): number {
+    const { entries, slots } = this;
+    const isLong = typeof key === 'string' && key.length > SHORT_STRING_BYTES;
+    if (slots === null) {
+      if (isLong) budget.chargeBytes((key.length * entries.length) / 2);
+      for (let at = 0; at < entries.length; at += 2) if (entries[at] === key) return at;
+      return -1;
+    }
+    const mask = slots.length - 1;
+    for (let slot = hashOf(key, budget) & mask; ; slot = (slot + 1) & mask) {
+      const at = (slots[slot] as number) - 1;
+      if (at < 0 || entries[at] === key) return at;
+      budget.charge(2);
+      if (isLong) budget.chargeBytes(key.length);
+    }
+  }
+
+  private addEntry(key: LuaValue, value: LuaValue, budget: WorkBudget): void {
+    if (this.entries === EMPTY) {
+      budget.allocate(PART_BYTES);
+      this.entries = [];
+    }
+    budget.allocate(ENTRY_BYTES);
+    const capacity = this.slots === null ? UNINDEXED_ENTRIES_MAX : this.slots.length / 2;
+    if (this.entries.length / 2 === capacity) this.rebuild(budget);
+    // The keys 0 and -0 are the same.
+    this.entries.push(key === 0 ? 0 : key, value);
+    if (this.slots !== null) this.addToIndex(this.slots, this.entries.length - 2, budget);
+  }
+
+  /** Drops removed keys, and builds an index with room for at least half as many keys again. */
+  private rebuild(budget: WorkBudget): void {
+    const { entries } = this;
+    budget.charge(entries.length);
+    let kept = 0;
+    for (let at = 0; at < entries.length; at += 2) {
+      if (entries[at + 1] === undefined) continue;
+      entries[kept++] = entries[at];
+      entries[kept++] = entries[at + 1];
+    }
+    entries.length = kept;
+    let slotCount = 4 * UNINDEXED_ENTRIES_MAX;
+    while (slotCount < 1.5 * kept) slotCount *= 2;
+    budget.allocate(PART_BYTES + 4 * slotCount);
+    const slots = (this.slots = new Int32Array(slotCount));
+    for (let at = 0; at < kept; at += 2) this.addToIndex(slots, at, budget);
+  }
+
+  private addToIndex(slots: Int32Array, at: number, budget: WorkBudget): void {
+    const mask = slots.length - 1;
+    let slot = hashOf(this.entries[at], budget) & mask;
+    for (; slots[slot] !== 0; slot = (slot + 1) & mask) budget.charge(1);
+    slots[slot] = at + 1;
+  }
+}
+
+/** An empty table, charged to the script's budget. */
+export function newTable(runtime: Runtime): LuaTable {
+  runtime.budget.allocate(TABLE_BYTES);
+  return new LuaTable(runtime.newId());
+}
+
+const numberBits = new DataView(new ArrayBuffer(8));
+
+function hashOf(key: LuaValue, budget: WorkBudget): number {
+  let hash = 0;
+  if (typeof key === 'string') {
+    budget.charge(key.length >> 2);
+    for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193) + 1;
+  } else if (typeof key === 'object') {
+    hash = key.id;
+  } else if (typeof key === 'number' && key === key) {
+    // The bits of NaN differ between CPUs, and those of 0 and -0 from each other.
+    numberBits.setFloat64(0, key + 0);
+    hash = numberBits.getInt32(0) ^ Math.imul(numberBits.getInt32(4), 0x9e3779b1);
+  }
+  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
+  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
+  return hash ^ (hash >>> 16);
+}

@@ -1,0 +1,123 @@
+/**
+ * Lua's values, and the interface between the interpreter and its libraries.
+ *
+ * nil is `undefined`. A string is a JavaScript string whose code units are bytes (0 to 255).
+ */
+import type { WorkBudget } from '../../work/work-budget.js';
+
+export type LuaValue = undefined | boolean | number | string | LuaObject;
+
+/** A value with an identity: a table, a function, a coroutine, or the userdata `cjson.null`. */
+export abstract class LuaObject {
+  /**
+   * @param id Stands in for the address, in `tostring` and in hash tables. It comes from `Runtime.newId`, or is
+   * `SHARED_ID` for the library objects that all scripts share.
+   */
+  constructor(readonly id: number) {}
+
+  abstract get type(): 'table' | 'function' | 'thread' | 'userdata';
+}
+
+export const SHARED_ID = 0;
+
+export abstract class LuaFunction extends LuaObject {
+  get type(): 'function' {
+    return 'function';
+  }
+}
+
+class LightUserdata extends LuaObject {
+  get type(): 'userdata' {
+    return 'userdata';
+  }
+}
+
+/** `cjson.null`, the only userdata. */
+export const NULL_USERDATA: LuaObject = new LightUserdata(SHARED_ID);
+
+/** What a function returns: exactly one value, or an array of any number of values. */
+export type Results = LuaValue | readonly LuaValue[];
+export const NO_RESULTS: readonly LuaValue[] = [];
+
+/** Yielded by a `Task` to call a Lua value. */
+export class Call {
+  constructor(
+    readonly callee: LuaValue,
+    readonly args: readonly LuaValue[],
+  ) {}
+}
+
+/**
+ * Library code that calls back into Lua or may take long. The interpreter drives it, so V8's stack doesn't grow.
+ *
+ * - `yield new Call(f, args)` evaluates to the results of the call, or throws its `LuaError`.
+ * - `if (budget.shouldPause) yield;` lets the node do other work.
+ */
+export type Task<T = Results> = Generator<Call | undefined, T, LuaValue[]>;
+
+/** A library function. It owns `args`. One that returns a `Task` (a generator) is finished by that task. */
+export type NativeBody = (runtime: Runtime, args: LuaValue[]) => Results | Task;
+
+export class NativeFunction extends LuaFunction {
+  constructor(
+    /** For error messages. */
+    readonly name: string,
+    readonly body: NativeBody,
+    id = SHARED_ID,
+  ) {
+    super(id);
+  }
+}
+
+/** A Lua error, which `pcall` catches. Not an `Error`, since capturing V8's stack trace is slow. */
+export class LuaError {
+  constructor(readonly value: LuaValue) {}
+}
+
+/** The limit of the one counter that covers every kind of recursion. */
+export const DEPTH_MAX = 20_000;
+/** What one level of recursion adds to the counter. */
+export const DepthCost = {
+  /** A call of a Lua function. Its frame is on the heap. */
+  call: 1,
+  /** A level of nested data, on an explicit stack. */
+  data: 10,
+  /** Anything that recurses on V8's stack, a call from library code back into Lua, and a resumed coroutine. */
+  native: 100,
+} as const;
+
+/** The running script, as library functions see it. */
+export interface Runtime {
+  readonly budget: WorkBudget;
+  /** For `math.random`; below 2^32. */
+  readonly seed: number;
+  /** A number that no other object of this run has. */
+  newId(): number;
+  /** An error with this message, prefixed with the position of the Lua code that called the running library function. */
+  error(message: string): LuaError;
+  /** The error `bad argument #N to 'NAME' (problem)` for the running library function. `index` starts at 0. */
+  argumentError(index: number, problem: string): LuaError;
+  /**
+   * Adds a `DepthCost` to the depth counter. When the library function fails, the interpreter restores the counter, so
+   * `leave` needs no `finally`.
+   * @throws LuaError "stack overflow" above `DEPTH_MAX`.
+   */
+  enter(cost: number): void;
+  leave(cost: number): void;
+  /** `value[key]`, with metamethods. */
+  index(value: LuaValue, key: LuaValue): Task<LuaValue>;
+  /** `a < b`, with metamethods. */
+  lessThan(a: LuaValue, b: LuaValue): Task<boolean>;
+  /** A library's state for this run, such as the settings of `cjson`: the one instance of that class, created on first use. */
+  state<T>(kind: new (runtime: Runtime) => T): T;
+}
+
+/** The result of Lua's `type`. */
+export function typeName(value: LuaValue): string {
+  if (value === undefined) return 'nil';
+  return typeof value === 'object' ? value.type : typeof value;
+}
+
+export function isTruthy(value: LuaValue): boolean {
+  return value !== undefined && value !== false;
+}
