@@ -68,3 +68,14 @@ export class StringBuilder {
     return this.joined + this.parts.join('');
   }
 }
+
+/**
+ * The bytes `[start, end)`. V8 copies only a short part; a longer one shares the memory of `text`, which is already charged.
+ * @throws BudgetExceededError
+ */
+export function substring(text: string, start: number, end: number, budget: WorkBudget): string {
+  // V8 has all strings of one byte in a table.
+  if (end - start > 1) budget.allocate(STRING_OVERHEAD_BYTES);
+  budget.charge(1);
+  return text.slice(start, end);
+}
