@@ -18,6 +18,7 @@ export {
 } from './encoding/transaction-encoding.js';
 export { beginScript } from './encoding/script-encoding.js';
 export type * from './scripts/script-engine.js';
+export { sha1Hex } from './scripts/sha1.js';
 export { ScriptLimitError, type ScriptCall, type ScriptRunner } from './scripts/script-runner.js';
 export {
   appendWithoutSession,

@@ -28,4 +28,6 @@ export interface ScriptHost {
    * @throws BudgetExceededError
    */
   call(args: ScriptArguments, version: 2 | 3, reply: ByteWriter): Pausable<void> | null;
+  /** Whether the script's user may run the command. Undefined if there is no such command. */
+  isAllowed(args: ScriptArguments): boolean | undefined;
 }

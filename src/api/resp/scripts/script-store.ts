@@ -7,10 +7,9 @@
  * asked.
  */
 import { copyBytes, EMPTY_BYTES, encodeUtf8, hashBytes, type NodeId } from '../../../base/index.js';
-import type { ScriptEngine } from '../../../kv/index.js';
+import { sha1Hex, type ScriptEngine } from '../../../kv/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
-import { sha1Hex } from './sha1.js';
 import { readScriptOptions } from './shebang.js';
 
 /** Scripts beyond these limits are forgotten, the one that was used longest ago first. */

@@ -1,0 +1,46 @@
+/** Conversions are written as jobs: small inputs finish without the cost of a generator, and large ones can pause. */
+import type { Pausable, WorkBudget } from '../../../work/work-budget.js';
+import type { Results, Task } from '../values.js';
+
+/** The most bytes of a string that one `advance` converts or scans. */
+export const PIECE_BYTES = 4096;
+/** A job that needs more steps continues in a generator. This must not depend on where slices end. */
+const BATCH_STEPS = 4000;
+
+export interface Job {
+  /** Does a small, bounded part of the work and charges for it. Returns true when all of it is done. */
+  advance(): boolean;
+}
+
+/** Advances a job for a short time. Returns whether it is done. */
+export function runBatch(job: Job, budget: WorkBudget): boolean {
+  const batchEnd = budget.stepsLeft - BATCH_STEPS;
+  while (!job.advance()) if (budget.stepsLeft < batchEnd) return false;
+  return true;
+}
+
+export function* finishJob(job: Job, budget: WorkBudget): Pausable<void> {
+  do {
+    if (budget.shouldPause) yield;
+  } while (!runBatch(job, budget));
+}
+
+/** A job that is the body of a library function. */
+export interface FunctionJob extends Job {
+  /** Called once, when the job is done. */
+  results(): Results;
+}
+
+export function runJob(job: FunctionJob, budget: WorkBudget): Results | Task {
+  return runBatch(job, budget) ? job.results() : continueJob(job, budget);
+}
+
+function* continueJob(job: FunctionJob, budget: WorkBudget): Task {
+  yield* finishJob(job, budget);
+  return job.results();
+}
+
+/** Charges for a JavaScript loop over the bytes of a string, which is much slower than a native copy. */
+export function chargeScan(budget: WorkBudget, bytes: number): void {
+  budget.charge(1 + (bytes >> 2));
+}

@@ -1,0 +1,265 @@
+/** Converts what a script returns or raises to a reply in RESP3, by Redis' rules. */
+import type { ByteWriter } from '../../../../base/index.js';
+import type { WorkBudget } from '../../../work/work-budget.js';
+import { formatFloat, numberToString } from '../numbers.js';
+import { writeString } from '../strings.js';
+import { LuaTable } from '../table.js';
+import { LuaError, typeName, type LuaValue, type Runtime } from '../values.js';
+import { chargeScan, PIECE_BYTES, type Job } from './job.js';
+import { CR, FORMAT_BYTES, LF, RespType } from './resp-types.js';
+import { TableWalk } from './table-walk.js';
+
+export const REPLY_BYTES_MAX = 32 * 1024 * 1024;
+/** As in Redis, an error takes the place of a table that is nested too deeply. The rest of the reply is kept. */
+export const REPLY_DEPTH_MAX = 1000;
+/** Longer error messages are truncated. */
+export const ERROR_BYTES_MAX = 64 * 1024;
+
+const ELEMENT_STEPS = 6;
+/** For looking up the fields that give a table a special meaning. */
+const TABLE_STEPS = 8;
+/** For formatting an integer that has more than 32 bits. */
+const LARGE_INTEGER_STEPS = 25;
+const INT64_LIMIT = 9223372036854775808;
+const SPACE = 32;
+const DIGIT_0 = 48;
+
+/** A number as Redis passes it to commands and clients: `%.17g`. */
+export function doubleToString(number: number, budget: WorkBudget): string {
+  if (!Number.isSafeInteger(number) || Object.is(number, -0)) return formatFloat(number, 'g', 17, budget);
+  budget.charge((number | 0) === number ? 4 : LARGE_INTEGER_STEPS);
+  return String(number);
+}
+
+/** The part of an error message that is kept. Like Redis, it ends at a zero byte. */
+export function truncateError(message: string): string {
+  return beforeZeroByte(message.slice(0, ERROR_BYTES_MAX));
+}
+
+export function trimLineBreaksAtEnd(text: string): string {
+  let end = text.length;
+  while (end > 0 && isLineBreak(text.charCodeAt(end - 1))) end--;
+  return text.slice(0, end);
+}
+
+export function isLineBreak(byte: number): boolean {
+  return byte === CR || byte === LF;
+}
+
+/** Appends the reply of a script that failed with `error` in that line. */
+export function writeErrorReply(
+  runtime: Runtime,
+  error: LuaValue,
+  digest: string,
+  line: number,
+  out: ByteWriter,
+): void {
+  const message = truncateError(describeError(error, runtime.budget));
+  const text = `${message} script: ${digest}, on @user_script:${line}.`;
+  out.u8(RespType.error);
+  writeInLine(out, text, 0, text.length);
+  endLine(out);
+}
+
+function describeError(error: LuaValue, budget: WorkBudget): string {
+  const isTable = error instanceof LuaTable;
+  const value = isTable ? error.get('err', budget) : error;
+  const prefix = isTable ? '' : 'ERR ';
+  if (typeof value === 'string') return prefix + value.slice(0, ERROR_BYTES_MAX);
+  if (typeof value === 'number') return prefix + numberToString(value, budget);
+  if (isTable) return 'ERR unknown error';
+  return prefix + (typeof value === 'boolean' ? String(value) : typeName(value));
+}
+
+/** Appends one value. If the reply gets too large, it removes what it wrote and throws a `LuaError`. */
+export class RespWriter implements Job {
+  private readonly start: number;
+  private isStarted = false;
+  private walk: TableWalk | null = null;
+  /** The header that `walk` gets once it is measured. */
+  private walkType: number = RespType.map;
+  /** A string that is written up to `textAt`, or null. */
+  private text: string | null = null;
+  private textAt = 0;
+  private isInLine = false;
+
+  /** @param version Set by `redis.setresp`. It only affects booleans. */
+  constructor(
+    private readonly root: LuaValue,
+    private readonly version: 2 | 3,
+    private readonly out: ByteWriter,
+    private readonly budget: WorkBudget,
+  ) {
+    this.start = out.length;
+  }
+
+  advance(): boolean {
+    const { walk, out } = this;
+    const before = out.length;
+    if (this.text !== null) {
+      this.continueText(this.text);
+    } else if (!this.isStarted) {
+      this.isStarted = true;
+      this.writeValue(this.root);
+    } else if (walk === null) {
+      return true;
+    } else if (walk.order === null) {
+      if (!walk.measure()) return false;
+      walk.begin(this.walkType === RespType.map ? 'pairs' : 'keys', walk.keyCount);
+      writeHeader(out, this.walkType, walk.keyCount);
+    } else if (walk.isDone) {
+      this.walk = walk.parent;
+    } else {
+      this.writeValue(walk.next());
+    }
+    this.checkSize(0);
+    this.budget.allocate(out.length - before);
+    return false;
+  }
+
+  private checkSize(extraBytes: number): void {
+    if (this.out.length - this.start + extraBytes <= REPLY_BYTES_MAX) return;
+    this.out.length = this.start;
+    throw new LuaError(`the script's reply is larger than the limit of ${REPLY_BYTES_MAX} bytes`);
+  }
+
+  private writeValue(value: LuaValue): void {
+    const { out } = this;
+    this.budget.charge(ELEMENT_STEPS);
+    if (typeof value === 'string') {
+      writeHeader(out, RespType.bulk, value.length);
+      this.beginText(value, false);
+    } else if (typeof value === 'number') {
+      this.writeInteger(Math.trunc(value));
+    } else if (value instanceof LuaTable) {
+      this.writeTable(value);
+    } else if (typeof value === 'boolean' && this.version === 3) {
+      this.writeLine(RespType.boolean, value ? 't' : 'f');
+    } else if (value === true) {
+      writeHeader(out, RespType.integer, 1);
+    } else {
+      out.u8(RespType.null);
+      endLine(out);
+    }
+  }
+
+  private writeInteger(integer: number): void {
+    if (integer >= 0 && integer === (integer | 0))
+      return writeHeader(this.out, RespType.integer, integer | 0);
+    this.budget.charge(LARGE_INTEGER_STEPS);
+    // What doesn't fit, including NaN, becomes the lowest integer, as it does in Redis on x86-64.
+    const fitting = Math.abs(integer) < INT64_LIMIT ? integer : -INT64_LIMIT;
+    this.writeLine(RespType.integer, String(Number.isSafeInteger(fitting) ? fitting : BigInt(fitting)));
+  }
+
+  private writeTable(table: LuaTable): void {
+    const { budget } = this;
+    budget.charge(TABLE_STEPS);
+    if (this.walk?.depth === REPLY_DEPTH_MAX)
+      return this.writeLine(RespType.error, 'ERR reached lua stack limit');
+    if (this.writeSpecialTable(table)) return;
+    const { array } = table;
+    let length = 0;
+    while (length < array.length && array[length] !== undefined) length++;
+    chargeScan(budget, length);
+    writeHeader(this.out, RespType.array, length);
+    this.walk = new TableWalk(table, this.walk, budget);
+    this.walk.begin('list', length);
+  }
+
+  /** Handles tables such as `{ok = …}` and `{map = …}`. Returns false for any other. */
+  private writeSpecialTable(table: LuaTable): boolean {
+    const { budget } = this;
+    let field: LuaValue;
+    if (typeof (field = table.get('err', budget)) === 'string') {
+      const message = truncateError(field);
+      chargeScan(budget, message.length);
+      this.writeLine(RespType.error, trimLineBreaksAtEnd(message));
+    } else if (typeof (field = table.get('ok', budget)) === 'string') {
+      budget.chargeBytes(field.length);
+      this.writeLine(RespType.status, beforeZeroByte(field));
+    } else if (typeof (field = table.get('double', budget)) === 'number') {
+      this.writeLine(RespType.double, doubleToString(field, budget));
+    } else if (typeof (field = table.get('big_number', budget)) === 'string') {
+      this.writeLine(RespType.bigNumber, field);
+    } else if (this.writeVerbatim(table.get('verbatim_string', budget))) {
+      return true;
+    } else if ((field = table.get('map', budget)) instanceof LuaTable) {
+      this.walk = new TableWalk(field, this.walk, budget);
+      this.walkType = RespType.map;
+    } else if ((field = table.get('set', budget)) instanceof LuaTable) {
+      this.walk = new TableWalk(field, this.walk, budget);
+      this.walkType = RespType.set;
+    } else {
+      return false;
+    }
+    return true;
+  }
+
+  private writeVerbatim(fields: LuaValue): boolean {
+    if (!(fields instanceof LuaTable)) return false;
+    const format = fields.get('format', this.budget);
+    const text = fields.get('string', this.budget);
+    if (typeof format !== 'string' || typeof text !== 'string') return false;
+    this.budget.charge(TABLE_STEPS);
+    const prefix = `${beforeZeroByte(format.slice(0, FORMAT_BYTES)).padEnd(FORMAT_BYTES)}:`;
+    writeHeader(this.out, RespType.verbatim, prefix.length + text.length);
+    writeInLine(this.out, prefix, 0, prefix.length);
+    this.beginText(text, false);
+    return true;
+  }
+
+  private writeLine(type: number, text: string): void {
+    this.out.u8(type);
+    this.beginText(text, true);
+  }
+
+  private beginText(text: string, isInLine: boolean): void {
+    this.checkSize(text.length);
+    this.out.reserve(text.length + 2);
+    this.textAt = 0;
+    this.isInLine = isInLine;
+    this.continueText(text);
+  }
+
+  private continueText(text: string): void {
+    const start = this.textAt;
+    const end = (this.textAt = Math.min(text.length, start + PIECE_BYTES));
+    chargeScan(this.budget, end - start);
+    if (this.isInLine) writeInLine(this.out, text, start, end);
+    else writeString(this.out, text, start, end);
+    this.text = end < text.length ? text : null;
+    if (this.text === null) endLine(this.out);
+  }
+}
+
+function beforeZeroByte(text: string): string {
+  const end = text.indexOf('\0');
+  return end < 0 ? text : text.slice(0, end);
+}
+
+/** Writes spaces for CR and LF, with which a script could otherwise forge replies. */
+function writeInLine(out: ByteWriter, text: string, start: number, end: number): void {
+  out.reserve(end - start);
+  for (let i = start; i < end; i++) {
+    const byte = text.charCodeAt(i);
+    out.buffer[out.length++] = isLineBreak(byte) ? SPACE : byte;
+  }
+}
+
+/** A line with a number from 0 to 2^31 - 1. */
+function writeHeader(out: ByteWriter, type: number, number: number): void {
+  let digits = 1;
+  for (let rest = number; rest >= 10; rest = (rest / 10) | 0) digits++;
+  out.reserve(digits + 3);
+  const { buffer, length } = out;
+  buffer[length] = type;
+  for (let at = length + digits, rest = number; at > length; at--, rest = (rest / 10) | 0)
+    buffer[at] = DIGIT_0 + (rest % 10);
+  out.length += digits + 1;
+  endLine(out);
+}
+
+function endLine(out: ByteWriter): void {
+  out.u16((CR << 8) | LF);
+}
