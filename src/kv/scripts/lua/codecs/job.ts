@@ -4,6 +4,8 @@ import type { Results, Task } from '../values.js';
 
 /** The most bytes of a string that one `advance` converts or scans. */
 export const PIECE_BYTES = 4096;
+/** For creating a job and its result. */
+export const SETUP_STEPS = 10;
 /** A job that needs more steps continues in a generator. This must not depend on where slices end. */
 const BATCH_STEPS = 4000;
 

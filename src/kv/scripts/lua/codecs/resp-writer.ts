@@ -5,6 +5,7 @@ import { formatFloat, numberToString } from '../numbers.js';
 import { writeString } from '../strings.js';
 import { LuaTable } from '../table.js';
 import { LuaError, typeName, type LuaValue, type Runtime } from '../values.js';
+import { INT64_LIMIT } from './binary-numbers.js';
 import { chargeScan, PIECE_BYTES, type Job } from './job.js';
 import { CR, FORMAT_BYTES, LF, RespType } from './resp-types.js';
 import { TableWalk } from './table-walk.js';
@@ -20,7 +21,6 @@ const ELEMENT_STEPS = 6;
 const TABLE_STEPS = 8;
 /** For formatting an integer that has more than 32 bits. */
 const LARGE_INTEGER_STEPS = 25;
-const INT64_LIMIT = 9223372036854775808;
 const SPACE = 32;
 const DIGIT_0 = 48;
 
