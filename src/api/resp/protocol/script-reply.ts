@@ -6,14 +6,17 @@
 import type { ByteWriter } from '../../../base/index.js';
 import { writeArray, writeBulk, writeInt, writeNull, type RespVersion } from './reply-writer.js';
 
+const ARRAY = 42; // *
 const BIG_NUMBER = 40; // (
 const BULK = 36; // $
 const CR = 13;
 const DOUBLE = 44; // ,
 const ERROR = 45; // -
+const INTEGER = 58; // :
 const MAP = 37; // %
 const NULL = 95; // _
 const SET = 126; // ~
+const STATUS = 43; // +
 const TRUE = 116; // t
 const TRUTH = 35; // #
 const VERBATIM = 61; // =
@@ -30,13 +33,34 @@ export function writeScriptReply(
   version: RespVersion,
 ): boolean {
   if (version === 3) w.bytes(bytes, start, end);
-  else for (let at = start; at < end;) at = writeNext(w, bytes, at);
+  else writeAsResp2(w, bytes, start, end);
   return bytes[start] === ERROR;
 }
 
-/** Appends the line or the string at `at`, and returns the position behind it. The elements of an array follow it. */
-function writeNext(w: ByteWriter, bytes: Uint8Array, at: number): number {
-  const lineEnd = bytes.indexOf(CR, at);
+/**
+ * The elements of an aggregate simply follow its header, so nesting needs no stack. Elements that are the same in both
+ * versions are copied together, since a reply may have millions of them.
+ */
+function writeAsResp2(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
+  let copiedTo = start;
+  for (let at = start; at < end;) {
+    const type = bytes[at];
+    let lineEnd = at + 1;
+    while (lineEnd < end && bytes[lineEnd] !== CR) lineEnd++;
+    if (type === BULK) {
+      at = lineEnd + 2 + lengthAt(bytes, at + 1, lineEnd) + 2;
+    } else if (type === INTEGER || type === ARRAY || type === STATUS || type === ERROR) {
+      at = lineEnd + 2;
+    } else {
+      w.bytes(bytes, copiedTo, at);
+      at = copiedTo = writeConverted(w, bytes, at, lineEnd);
+    }
+  }
+  w.bytes(bytes, copiedTo, end);
+}
+
+/** Appends the element at `at`, whose type RESP2 doesn't have, and returns the position after it. */
+function writeConverted(w: ByteWriter, bytes: Uint8Array, at: number, lineEnd: number): number {
   const next = lineEnd + 2;
   switch (bytes[at]) {
     case NULL:
@@ -59,11 +83,6 @@ function writeNext(w: ByteWriter, bytes: Uint8Array, at: number): number {
       const stringEnd = next + lengthAt(bytes, at + 1, lineEnd);
       writeBulk(w, bytes, next + FORMAT_BYTES, stringEnd);
       return stringEnd + 2;
-    }
-    case BULK: {
-      const stringEnd = next + lengthAt(bytes, at + 1, lineEnd) + 2;
-      w.bytes(bytes, at, stringEnd);
-      return stringEnd;
     }
     default:
       w.bytes(bytes, at, next);

@@ -17,14 +17,17 @@ export function allocateString(budget: WorkBudget, length: number): void {
 
 /** Arguments for one call of `String.fromCharCode`, which are passed on V8's stack. */
 const CHUNK_BYTES = 4096;
+/** Scratch arrays for short strings, one of each length. Filling one is faster than creating a view. */
+const SHORT_CODES = Array.from({ length: 65 }, (_, length) => Array.from({ length }, () => 0));
 
 /** The bytes `[start, end)` as a Lua string. Charges nothing. */
 export function stringFromBytes(bytes: Uint8Array, start = 0, end = bytes.length): string {
-  let text = '';
-  if (end - start <= 12) {
-    for (let at = start; at < end; at++) text += String.fromCharCode(bytes[at] as number);
-    return text;
+  const codes = SHORT_CODES[end - start];
+  if (codes !== undefined) {
+    for (let i = 0; i < codes.length; i++) codes[i] = bytes[start + i] as number;
+    return String.fromCharCode.apply(null, codes);
   }
+  let text = '';
   for (let at = start; at < end; at += CHUNK_BYTES) {
     const chunk = bytes.subarray(at, Math.min(end, at + CHUNK_BYTES));
     text += String.fromCharCode.apply(null, chunk as unknown as number[]);

@@ -1,7 +1,7 @@
 /** `cjson.decode`. Strings are bytes: UTF-8 isn't validated, and `\u` escapes are converted to it. */
 import type { WorkBudget } from '../../../work/work-budget.js';
 import { stringToNumber } from '../numbers.js';
-import { allocateString, StringBuilder } from '../strings.js';
+import { StringBuilder, substring } from '../strings.js';
 import { newTable, type LuaTable } from '../table.js';
 import { DepthCost, NULL_USERDATA, type LuaError, type LuaValue, type Runtime } from '../values.js';
 import { chargeScan, PIECE_BYTES, SETUP_STEPS, type FunctionJob } from './job.js';
@@ -224,10 +224,7 @@ export class JsonDecoder implements FunctionJob {
     chargeScan(budget, at - start);
     const next = this.byteAt((this.at = at));
     if (next === 0) throw this.unexpected('unexpected end of string', at);
-    if (next === QUOTE && this.partial === null) {
-      allocateString(budget, at - start);
-      return this.endString(text.slice(start, at));
-    }
+    if (next === QUOTE && this.partial === null) return this.endString(substring(text, start, at, budget));
     const partial = (this.partial ??= new StringBuilder(budget));
     if (at > start) partial.add(text.slice(start, at));
     if (next === BACKSLASH) partial.add(this.readEscape());

@@ -3,7 +3,7 @@ import type { WorkBudget } from '../../../work/work-budget.js';
 import { INT64_LIMIT, packFloat, packInteger, unpackFloat, unpackInteger } from '../codecs/binary-numbers.js';
 import { runJob, SETUP_STEPS, type FunctionJob } from '../codecs/job.js';
 import { TableWalk } from '../codecs/table-walk.js';
-import { allocateString, StringBuilder } from '../strings.js';
+import { StringBuilder, substring } from '../strings.js';
 import { LuaTable, newTable } from '../table.js';
 import { DepthCost, type LuaValue, type Results, type Runtime, type Task } from '../values.js';
 import { checkInteger, checkString, defineLibrary, RESULTS_MAX } from './library.js';
@@ -209,8 +209,7 @@ class Unpacker implements FunctionJob {
 
   private readString(length: number): void {
     const start = this.skip(length);
-    allocateString(this.runtime.budget, length);
-    this.add(this.text.slice(start, this.at));
+    this.add(substring(this.text, start, this.at, this.runtime.budget));
   }
 
   private openContainer(isMap: boolean, count: number): void {

@@ -8,7 +8,7 @@ import {
 } from '../codecs/binary-numbers.js';
 import { runJob, SETUP_STEPS, type FunctionJob } from '../codecs/job.js';
 import { stringToNumber } from '../numbers.js';
-import { allocateString, StringBuilder } from '../strings.js';
+import { StringBuilder, substring } from '../strings.js';
 import type { LuaError, LuaValue, Results, Runtime } from '../values.js';
 import { checkInteger, checkNumber, checkString, defineLibrary, RESULTS_MAX } from './library.js';
 
@@ -194,7 +194,8 @@ class UnpackJob extends FormatJob {
     if (values.length + 1 === RESULTS_MAX) throw runtime.error('stack overflow (too many results)');
     if (type === 'float') values.push(unpackFloat(text, at, size === 4 ? 4 : 8, order));
     else if (type === 'terminated') values.push(this.readTerminated());
-    else if (type === 'chars' || type === 'counted') values.push(this.slice(at, at + size));
+    else if (type === 'chars' || type === 'counted')
+      values.push(substring(text, at, at + size, runtime.budget));
     else values.push(unpackInteger(text, at, size, order, type === 'signed'));
   }
 
@@ -212,12 +213,7 @@ class UnpackJob extends FormatJob {
     runtime.budget.chargeBytes((end < 0 ? text.length : end) - start);
     if (end < 0) throw runtime.error('unfinished string in data');
     this.position = end + 1;
-    return this.slice(start, end);
-  }
-
-  private slice(start: number, end: number): string {
-    allocateString(this.runtime.budget, end - start);
-    return this.text.slice(start, end);
+    return substring(text, start, end, runtime.budget);
   }
 
   private tooShort(): LuaError {
