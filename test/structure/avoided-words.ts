@@ -52,7 +52,6 @@ export const AVOIDED_WORDS: Readonly<Record<string, AvoidedWord>> = {
   departure: { instead: 'graceful shutdown', forbiddenIn: NAMES },
   door: { instead: 'listener', forbiddenIn: NAMES },
   hearing: { instead: 'reachability', forbiddenIn: NAMES },
-  statement: { instead: 'reachability report', forbiddenIn: NAMES },
   gentle: { instead: 'throttled', forbiddenIn: NAMES },
   deadly: { instead: 'crash loop', forbiddenIn: NAMES },
 

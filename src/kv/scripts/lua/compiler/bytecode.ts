@@ -1,0 +1,127 @@
+/**
+ * The compiled form of Lua code.
+ *
+ * An instruction is four 32-bit words: `op | line << 8`, A, B and C. R[x] is a register of the running function. V(x) is
+ * an operand: the constant `~x` if x is negative, or else the register in its low 8 bits. The other bits of a register
+ * operand name the variable that the value came from, for error messages.
+ */
+import type { LuaValue } from '../values.js';
+
+export const INSTRUCTION_WORDS = 4;
+export const OP_MASK = 0xff;
+export const LINE_SHIFT = 8;
+export const REGISTER_MASK = 0xff;
+/** In place of a count: all values up to the top of the stack. */
+export const ALL = -1;
+
+export const Op = {
+  /** R[A] = V(B) */
+  move: 0,
+  /** R[A] = upvalue B */
+  getUpvalue: 1,
+  /** Upvalue A = V(B) */
+  setUpvalue: 2,
+  /** R[A] = the global variable named by constant B */
+  getGlobal: 3,
+  /** Fails, since globals are read-only. */
+  setGlobal: 4,
+  /** R[A] = V(B)[V(C)] */
+  getIndex: 5,
+  /** V(A)[V(B)] = V(C) */
+  setIndex: 6,
+  /** R[A + 1] = V(B); R[A] = V(B)[V(C)] */
+  getMethod: 7,
+  /** R[A] = {} */
+  newTable: 8,
+  /** Stores the B values after R[A] in that table, from index C on. */
+  setList: 9,
+  // R[A] = V(B) op V(C)
+  add: 10,
+  subtract: 11,
+  multiply: 12,
+  divide: 13,
+  modulo: 14,
+  power: 15,
+  concat: 16,
+  /** `concat`, whose result is only used as the right operand of another one. */
+  concatTail: 17,
+  equal: 18,
+  notEqual: 19,
+  less: 20,
+  lessOrEqual: 21,
+  // R[A] = op V(B)
+  negate: 22,
+  not: 23,
+  length: 24,
+  // Continue at A: always, or depending on V(B).
+  jump: 25,
+  jumpIfFalse: 26,
+  jumpIfTrue: 27,
+  /** Checks the counter, limit and step from R[B] on, and continues at A. */
+  forPrepare: 28,
+  /** Advances the counter R[B]. Within the limit, copies it to R[B + 3] and continues at A. */
+  forLoop: 29,
+  /** C values from R[B + 3] on = R[B](R[B + 1], R[B + 2]) */
+  iteratorCall: 30,
+  /** Unless R[B + 3] is nil, copies it to R[B + 2] and continues at A. */
+  iteratorLoop: 31,
+  /** Calls V(B) with the C values after it, and stores A results in its place. */
+  call: 32,
+  /** `call`, which replaces the running function if V(B) is a Lua function. */
+  tailCall: 33,
+  /** Returns the C values from R[B] on. */
+  return: 34,
+  /** C values from R[A] on = ... */
+  vararg: 35,
+  /** R[A] = a closure of prototype B */
+  closure: 36,
+  /** Detaches the upvalues of the registers from A on, whose scope has ended. */
+  close: 37,
+} as const;
+export type Ops = typeof Op;
+export type Op = Ops[keyof Ops];
+
+/** The source of a value. 0 means that it has no name. */
+export const Origin = { local: 1, global: 2, upvalue: 3, field: 4, method: 5 } as const;
+const ORIGIN_NAMES = ['', 'local', 'global', 'upvalue', 'field', 'method'];
+
+/** The bits that name a register operand. `constant` is below 2^20, because the size of the source is limited. */
+export function originBits(origin: number, constant: number): number {
+  return (origin << 8) | (constant << 11);
+}
+
+export interface VariableName {
+  readonly origin: string;
+  readonly name: string;
+}
+
+export function operandName(chunk: Chunk, operand: number): VariableName | undefined {
+  if (operand <= REGISTER_MASK) return undefined;
+  return {
+    origin: ORIGIN_NAMES[(operand >> 8) & 7] as string,
+    name: chunk.constants[operand >> 11] as string,
+  };
+}
+
+/** A function, without its upvalues. */
+export interface Prototype {
+  /** The position of its first instruction. */
+  readonly start: number;
+  readonly parameterCount: number;
+  readonly isVararg: boolean;
+  /** Whether it reads its extra arguments from the table `arg`, as in Lua 5.0. */
+  readonly usesArgTable: boolean;
+  readonly registerCount: number;
+  /** For each upvalue, a register of the enclosing function, or `~index` of one of that function's upvalues. */
+  readonly captures: readonly number[];
+}
+
+/** A compiled source text. Immutable. */
+export interface Chunk {
+  /** For error messages. */
+  readonly name: string;
+  readonly code: Int32Array;
+  readonly constants: readonly LuaValue[];
+  /** The last one is the main function. */
+  readonly prototypes: readonly Prototype[];
+}

@@ -1,0 +1,79 @@
+/** Compiles and runs Redis scripts. This is the only file of the Lua engine that the rest of the state machine uses. */
+import type { ByteWriter } from '../../../base/index.js';
+import type { Pausable } from '../../work/work-budget.js';
+import type { ScriptHost, ScriptInput } from '../script-engine.js';
+import type { Chunk } from './compiler/bytecode.js';
+import { compile, SCRIPT_BYTES_MAX } from './compiler/compile.js';
+import { getGlobal, RunGlobals } from './globals.js';
+import { readArguments, RedisSession, writeErrorReply, writeReply } from './libraries/redis.js';
+import { stringFromBytes } from './strings.js';
+import { LuaError } from './values.js';
+import { Interpreter } from './vm/interpreter.js';
+import { Machine } from './vm/machine.js';
+
+export { SCRIPT_BYTES_MAX };
+
+const CHUNK_NAME = 'user_script';
+/** For setting up a run. */
+const RUN_STEPS = 50;
+
+/** Immutable, so any number of runs can share it. A run is charged the same whether or not the script was cached. */
+export class CompiledScript {
+  /**
+   * @param memoryBytes An upper estimate of the memory that it retains.
+   * @param compileSteps The work that compiling it took. `runScript` doesn't charge for that.
+   */
+  constructor(
+    readonly digest: string,
+    readonly chunk: Chunk,
+    readonly memoryBytes: number,
+    readonly compileSteps: number,
+  ) {}
+}
+
+/** Returns the script, or else the text of the error reply as a byte string. */
+export function compileScript(text: Uint8Array, digest: string): CompiledScript | string {
+  // One byte beyond the limit is enough for the compiler to reject the text.
+  let source = stringFromBytes(text, 0, Math.min(text.length, SCRIPT_BYTES_MAX + 1));
+  if (source.startsWith('#!') && text.length <= SCRIPT_BYTES_MAX) {
+    const lineEnd = source.indexOf('\n');
+    source = lineEnd < 0 ? '' : source.slice(lineEnd);
+  }
+  const { result, steps, memoryBytes } = compile(source, CHUNK_NAME, 0);
+  if (typeof result !== 'string')
+    return new CompiledScript(digest, result, memoryBytes + text.length - source.length, steps);
+  return `ERR Error compiling script (new function): ${CHUNK_NAME}${result.replace(/[\r\n]/g, ' ')}`;
+}
+
+/**
+ * Runs a script and appends its reply in RESP3. If the script fails, it appends an error reply and returns false. Call
+ * `budget.beginSlice()` before resuming it.
+ * @throws BudgetExceededError, and anything that the host throws. Scripts can catch neither.
+ */
+export function* runScript(
+  script: CompiledScript,
+  input: ScriptInput,
+  host: ScriptHost,
+  reply: ByteWriter,
+): Pausable<boolean> {
+  input.budget.charge(RUN_STEPS);
+  const machine = new Machine(script.chunk, getGlobal, input.budget, input.seed);
+  const interpreter = new Interpreter(machine);
+  const globals = machine.state(RunGlobals);
+  machine.state(RedisSession).host = host;
+  const replyStart = reply.length;
+  let error: LuaError | null;
+  try {
+    [globals.keys, globals.argv] = yield* readArguments(machine, input);
+    while (!interpreter.run()) yield;
+    error = interpreter.error;
+    if (error === null) yield* writeReply(machine, interpreter.result, reply);
+  } catch (thrown) {
+    if (!(thrown instanceof LuaError)) throw thrown;
+    error = thrown;
+  }
+  if (error === null) return true;
+  reply.length = replyStart;
+  writeErrorReply(machine, error.value, script.digest, interpreter.errorLine, reply);
+  return false;
+}

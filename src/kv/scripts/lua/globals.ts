@@ -1,0 +1,76 @@
+/**
+ * The global variables. They are read-only, so all scripts share them, except for `KEYS`, `ARGV` and `_G`. The table `_G`
+ * is only built for the scripts that use it.
+ */
+import { BASE_GLOBALS } from './libraries/base.js';
+import { BIT_LIBRARY } from './libraries/bit.js';
+import { CJSON_LIBRARY } from './libraries/cjson.js';
+import { CMSGPACK_LIBRARY } from './libraries/cmsgpack.js';
+import { COROUTINE_LIBRARY } from './libraries/coroutine.js';
+import { checkString, defineLibrary } from './libraries/library.js';
+import { MATH_LIBRARY } from './libraries/math.js';
+import { REDIS_LIBRARY } from './libraries/redis.js';
+import { STRING_LIBRARY } from './libraries/string.js';
+import { STRUCT_LIBRARY } from './libraries/struct.js';
+import { TABLE_LIBRARY } from './libraries/table.js';
+import { newTable, type LuaTable } from './table.js';
+import type { LuaError, LuaValue, Runtime } from './values.js';
+
+const SHARED_GLOBALS = new Map<string, LuaValue>([
+  ...BASE_GLOBALS,
+  ['bit', BIT_LIBRARY],
+  ['cjson', CJSON_LIBRARY],
+  ['cmsgpack', CMSGPACK_LIBRARY],
+  ['coroutine', COROUTINE_LIBRARY],
+  ['math', MATH_LIBRARY],
+  ['redis', REDIS_LIBRARY],
+  ['server', REDIS_LIBRARY],
+  ['string', STRING_LIBRARY],
+  ['struct', STRUCT_LIBRARY],
+  ['table', TABLE_LIBRARY],
+]);
+
+function missingGlobal(runtime: Runtime, name: string): LuaError {
+  return runtime.error(`Script attempted to access nonexistent global variable '${name}'`);
+}
+
+const GLOBALS_METATABLE = defineLibrary({
+  __index(runtime, args) {
+    throw missingGlobal(runtime, checkString(runtime, args, 1));
+  },
+});
+
+/** The globals that differ between runs. */
+export class RunGlobals {
+  keys: LuaValue = undefined;
+  argv: LuaValue = undefined;
+  private table: LuaTable | null = null;
+
+  constructor(private readonly runtime: Runtime) {}
+
+  /** The value of `_G`. */
+  asTable(): LuaTable {
+    if (this.table !== null) return this.table;
+    const { budget } = this.runtime;
+    const table = newTable(this.runtime);
+    for (const [name, value] of SHARED_GLOBALS) table.put(name, value, budget);
+    table.put('KEYS', this.keys, budget);
+    table.put('ARGV', this.argv, budget);
+    table.put('_G', table, budget);
+    table.metatable = GLOBALS_METATABLE;
+    table.isReadOnly = true;
+    return (this.table = table);
+  }
+}
+
+/** @throws LuaError if there is no such variable. */
+export function getGlobal(runtime: Runtime, name: string): LuaValue {
+  runtime.budget.charge(1);
+  const value = SHARED_GLOBALS.get(name);
+  if (value !== undefined) return value;
+  const globals = runtime.state(RunGlobals);
+  if (name === 'KEYS') return globals.keys;
+  if (name === 'ARGV') return globals.argv;
+  if (name === '_G') return globals.asTable();
+  throw missingGlobal(runtime, name);
+}

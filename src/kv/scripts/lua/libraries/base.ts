@@ -1,0 +1,306 @@
+/** Lua's basic functions, as far as Redis offers them. */
+import { REQUEST_MEMORY_BYTES_MAX } from '../../../work/work-budget.js';
+import { compile, SCRIPT_BYTES_MAX } from '../compiler/compile.js';
+import { numberToString } from '../numbers.js';
+import { allocateString, StringBuilder } from '../strings.js';
+import { LuaTable } from '../table.js';
+import {
+  Call,
+  DEPTH_MAX,
+  DepthCost,
+  isTruthy,
+  LuaError,
+  LuaFunction,
+  NativeFunction,
+  NO_RESULTS,
+  NULL_USERDATA,
+  typeName,
+  type LuaValue,
+  type NativeBody,
+  type Results,
+  type Runtime,
+  type Task,
+} from '../values.js';
+import { machineOf } from '../vm/machine.js';
+import { metamethod, metatableOf, rawEqual, toNumber } from '../vm/operators.js';
+import { checkAny, checkFunction, checkInteger, checkString, checkTable, RESULTS_MAX } from './library.js';
+
+/** How much of a chunk's name is shown in runtime errors and in syntax errors, as in Lua 5.1. */
+const RUNTIME_NAME_BYTES = 59;
+const SYNTAX_NAME_BYTES = 79;
+/** The longest text that `tonumber` converts in a base other than 10. */
+const BASE_NUMERAL_BYTES_MAX = 64 * 1024;
+const ADDRESS_STEPS = 10;
+const TWO_TO_THE_64 = 18446744073709551616;
+
+// Errors.
+
+function assert(runtime: Runtime, args: LuaValue[]): Results {
+  if (isTruthy(checkAny(runtime, args, 0))) return args;
+  throw runtime.error(checkString(runtime, args, 1, 'assertion failed!'));
+}
+
+function raise(runtime: Runtime, args: LuaValue[]): never {
+  const level = checkInteger(runtime, args, 1, 1);
+  throw level > 0 ? machineOf(runtime).raise(level, args[0]) : new LuaError(args[0]);
+}
+
+/** The value of a Lua error. Scripts can't catch anything else. */
+function caught(error: unknown): LuaValue {
+  if (!(error instanceof LuaError)) throw error;
+  return error.value;
+}
+
+function* pcall(runtime: Runtime, args: LuaValue[]): Task {
+  checkAny(runtime, args, 0);
+  try {
+    return [true, ...(yield new Call(args.shift(), args))];
+  } catch (error) {
+    // Redis replaces an error reply, such as that of `redis.call`, with its text.
+    const value = caught(error);
+    const text = value instanceof LuaTable ? yield* runtime.index(value, 'err') : undefined;
+    return [false, typeof text === 'string' || typeof text === 'number' ? text : value];
+  }
+}
+
+/** The handler runs after the stack is unwound. Without the `debug` library, scripts can hardly tell. */
+function* xpcall(runtime: Runtime, args: LuaValue[]): Task {
+  const handler = checkAny(runtime, args, 1);
+  let value: LuaValue;
+  try {
+    return [true, ...(yield new Call(args[0], NO_RESULTS))];
+  } catch (error) {
+    value = caught(error);
+  }
+  // An error in the handler goes to the handler again, which counts as recursion.
+  let { depth } = machineOf(runtime);
+  for (; handler instanceof LuaFunction && depth <= DEPTH_MAX; depth += DepthCost.native) {
+    try {
+      return [false, (yield new Call(handler, [value]))[0]];
+    } catch (error) {
+      value = caught(error);
+    }
+  }
+  return [false, 'error in error handling'];
+}
+
+// Tables.
+
+const NEXT = new NativeFunction('next', (runtime, args) => {
+  const table = checkTable(runtime, args, 0);
+  const previous = args[1] === undefined ? -1 : table.positionOf(args[1], runtime.budget);
+  if (previous < 0 && args[1] !== undefined) throw new LuaError("invalid key to 'next'");
+  const position = table.nextPosition(previous + 1, runtime.budget);
+  return position < 0 ? undefined : [table.keyAt(position), table.valueAt(position)];
+});
+
+const NEXT_ELEMENT = new NativeFunction('ipairs', (runtime, args) => {
+  const index = checkInteger(runtime, args, 1) + 1;
+  const value = checkTable(runtime, args, 0).get(index, runtime.budget);
+  return value === undefined ? NO_RESULTS : [index, value];
+});
+
+function unpack(runtime: Runtime, args: LuaValue[]): Results {
+  const table = checkTable(runtime, args, 0);
+  const first = checkInteger(runtime, args, 1, 1);
+  const count = checkInteger(runtime, args, 2, table.length) - first + 1;
+  if (count + args.length > RESULTS_MAX) throw runtime.error('too many results to unpack');
+  const values: LuaValue[] = [];
+  runtime.budget.charge(2 * Math.max(count, 0));
+  for (let i = 0; i < count; i++) values.push(table.get(first + i, runtime.budget));
+  return values;
+}
+
+function select(runtime: Runtime, args: LuaValue[]): Results {
+  if (typeof args[0] === 'string' && args[0].startsWith('#')) return args.length - 1;
+  const index = checkInteger(runtime, args, 0);
+  const start = index < 0 ? args.length + index : index;
+  if (start < 1) throw runtime.argumentError(0, 'index out of range');
+  return args.slice(start);
+}
+
+function checkWritable(table: LuaTable): void {
+  if (table.isReadOnly) throw new LuaError('Attempt to modify a readonly table');
+}
+
+function rawset(runtime: Runtime, args: LuaValue[]): LuaTable {
+  const table = checkTable(runtime, args, 0);
+  const key = checkAny(runtime, args, 1);
+  const value = checkAny(runtime, args, 2);
+  checkWritable(table);
+  if (key === undefined || key !== key)
+    throw new LuaError(`table index is ${key === undefined ? 'nil' : 'NaN'}`);
+  table.put(key, value, runtime.budget);
+  return table;
+}
+
+function getmetatable(runtime: Runtime, args: LuaValue[]): LuaValue {
+  const value = checkAny(runtime, args, 0);
+  return metamethod(value, '__metatable', runtime.budget) ?? metatableOf(value) ?? undefined;
+}
+
+function setmetatable(runtime: Runtime, args: LuaValue[]): LuaTable {
+  const table = checkTable(runtime, args, 0);
+  const metatable = args[1];
+  if (args.length < 2 || (metatable !== undefined && !(metatable instanceof LuaTable)))
+    throw runtime.argumentError(1, 'nil or table expected');
+  if (metamethod(table, '__metatable', runtime.budget) !== undefined)
+    throw runtime.error('cannot change a protected metatable');
+  checkWritable(table);
+  table.metatable = metatable ?? null;
+  return table;
+}
+
+// Conversions.
+
+function* firstResult(call: Call): Task {
+  return (yield call)[0];
+}
+
+function tostring(runtime: Runtime, args: LuaValue[]): Results | Task {
+  const value = checkAny(runtime, args, 0);
+  if (typeof value === 'string') return value;
+  if (typeof value === 'number') return numberToString(value, runtime.budget);
+  if (typeof value !== 'object') return value === undefined ? 'nil' : String(value);
+  if (value === NULL_USERDATA) return 'userdata: (nil)';
+  const handler = metamethod(value, '__tostring', runtime.budget);
+  if (handler !== undefined) return firstResult(new Call(handler, [value]));
+  runtime.budget.charge(ADDRESS_STEPS);
+  const text = `${value.type}: 0x${value.id.toString(16).padStart(8, '0')}`;
+  allocateString(runtime.budget, text.length);
+  return text;
+}
+
+function tonumber(runtime: Runtime, args: LuaValue[]): LuaValue {
+  const base = checkInteger(runtime, args, 1, 10);
+  if (base === 10) return toNumber(checkAny(runtime, args, 0), runtime.budget);
+  const text = checkString(runtime, args, 0);
+  if (base < 2 || base > 36) throw runtime.argumentError(1, 'base out of range');
+  if (text.length > BASE_NUMERAL_BYTES_MAX) return undefined;
+  runtime.budget.charge(8 + 4 * text.length);
+  return parseUnsigned(text.toLowerCase(), base);
+}
+
+/** Like C's `strtoul` with 64 bits: too large a number saturates, and a negative one wraps around. */
+function parseUnsigned(text: string, base: number): number | undefined {
+  const isSpace = (at: number): boolean => ' \t\n\v\f\r'.includes(text.charAt(at));
+  let at = 0;
+  let end = text.length;
+  while (at < end && isSpace(at)) at++;
+  while (at < end && isSpace(end - 1)) end--;
+  const isNegative = text[at] === '-';
+  if (isNegative || text[at] === '+') at++;
+  if (base === 16 && text.startsWith('0x', at)) at += 2;
+  if (at >= end) return undefined;
+  // Two halves keep the value exact until it is rounded once, at the end.
+  const half = 0x1_0000_0000;
+  let high = 0;
+  let low = 0;
+  for (; at < end; at++) {
+    const digit = '0123456789abcdefghijklmnopqrstuvwxyz'.indexOf(text.charAt(at));
+    if (digit < 0 || digit >= base) return undefined;
+    low = low * base + digit;
+    high = Math.min(high * base + Math.floor(low / half), half);
+    low >>>= 0;
+  }
+  if (high === half) return TWO_TO_THE_64;
+  return isNegative && high + low > 0 ? (half - high) * half - low : high * half + low;
+}
+
+// Loading code.
+
+/** How a chunk's name appears in error messages, in at most `limit` bytes. */
+function displayName(name: string, limit: number): string {
+  if (name.startsWith('=')) return name.slice(1, 1 + limit);
+  if (name.startsWith('@'))
+    return name.length - 1 > limit - 7 ? `...${name.slice(7 - limit)}` : name.slice(1);
+  const firstLine = name.slice(0, limit - 16).split(/[\n\r]/, 1)[0] as string;
+  return `[string "${firstLine}${firstLine.length < name.length ? '...' : ''}"]`;
+}
+
+function loadSource(runtime: Runtime, source: string, name: string): Results {
+  const machine = machineOf(runtime);
+  const { result, steps, memoryBytes } = compile(
+    source,
+    displayName(name, RUNTIME_NAME_BYTES),
+    machine.depth,
+  );
+  // The compiler's own budget bounds what it uses before it is charged here.
+  runtime.budget.charge(steps);
+  runtime.budget.allocate(memoryBytes);
+  return typeof result === 'string'
+    ? [undefined, displayName(name, SYNTAX_NAME_BYTES) + result]
+    : machine.load(result);
+}
+
+function loadstring(runtime: Runtime, args: LuaValue[]): Results {
+  const source = checkString(runtime, args, 0);
+  return loadSource(runtime, source, checkString(runtime, args, 1, source));
+}
+
+function* load(runtime: Runtime, args: LuaValue[]): Task {
+  const name = checkString(runtime, args, 1, '=(load)');
+  const reader = checkFunction(runtime, args, 0);
+  const source = new StringBuilder(runtime.budget);
+  try {
+    while (source.length <= SCRIPT_BYTES_MAX) {
+      const [piece] = yield new Call(reader, NO_RESULTS);
+      if (piece === undefined || piece === '') break;
+      if (typeof piece === 'string') source.add(piece);
+      else if (typeof piece === 'number') source.add(numberToString(piece, runtime.budget));
+      else throw runtime.error('reader function must return a string');
+    }
+  } catch (error) {
+    return [undefined, caught(error)];
+  }
+  return loadSource(runtime, source.finish(), name);
+}
+
+// Memory. Scripts can't see or control V8's collector, which differs between replicas.
+
+/** What the request's scripts have allocated so far, including garbage. */
+function allocatedKib(runtime: Runtime): number {
+  return Math.max(REQUEST_MEMORY_BYTES_MAX - runtime.budget.memoryBytesLeft, 0) / 1024;
+}
+
+function collectgarbage(runtime: Runtime, args: LuaValue[]): LuaValue {
+  const option = checkString(runtime, args, 0, 'collect');
+  checkInteger(runtime, args, 1, 0);
+  if (option === 'count') return allocatedKib(runtime);
+  // Every step finishes a cycle, so that a loop that waits for one ends.
+  if (option === 'step') return true;
+  if (option === 'collect' || option === 'stop' || option === 'restart') return 0;
+  // Lua's default for both settings.
+  if (option === 'setpause' || option === 'setstepmul') return 200;
+  throw runtime.argumentError(0, `invalid option '${option}'`);
+}
+
+const FUNCTIONS: Readonly<Record<string, NativeBody>> = {
+  assert,
+  collectgarbage,
+  error: raise,
+  gcinfo: (runtime) => Math.floor(allocatedKib(runtime)),
+  getmetatable,
+  ipairs: (runtime, args) => [NEXT_ELEMENT, checkTable(runtime, args, 0), 0],
+  load,
+  loadstring,
+  pairs: (runtime, args) => [NEXT, checkTable(runtime, args, 0), undefined],
+  pcall,
+  rawequal: (runtime, args) =>
+    rawEqual(checkAny(runtime, args, 0), checkAny(runtime, args, 1), runtime.budget),
+  rawget: (runtime, args) => checkTable(runtime, args, 0).get(checkAny(runtime, args, 1), runtime.budget),
+  rawset,
+  select,
+  setmetatable,
+  tonumber,
+  tostring,
+  type: (runtime, args) => typeName(checkAny(runtime, args, 0)),
+  unpack,
+  xpcall,
+};
+
+export const BASE_GLOBALS = new Map<string, LuaValue>([
+  ...Object.entries(FUNCTIONS).map(([name, body]) => [name, new NativeFunction(name, body)] as const),
+  ['next', NEXT],
+  ['_VERSION', 'Lua 5.1'],
+]);

@@ -1,0 +1,407 @@
+/**
+ * One run of a script: its threads, and how functions are called and return.
+ *
+ * No method here runs Lua code. A call only pushes a frame, which the loop in interpreter.ts picks up, so V8's stack stays
+ * flat whatever the script does.
+ */
+import type { WorkBudget } from '../../../work/work-budget.js';
+import {
+  ALL,
+  Op,
+  OP_MASK,
+  operandName,
+  type Chunk,
+  type Prototype,
+  type VariableName,
+} from '../compiler/bytecode.js';
+import { numberToString } from '../numbers.js';
+import { allocateString } from '../strings.js';
+import { newTable, type LuaTable } from '../table.js';
+import {
+  Call,
+  DEPTH_MAX,
+  DepthCost,
+  LuaError,
+  LuaFunction,
+  LuaObject,
+  NativeFunction,
+  SHARED_ID,
+  type LuaValue,
+  type Results,
+  type Runtime,
+  type Task,
+} from '../values.js';
+import { getIndex, less, metamethod, operandError, UNNAMED, type OperatorRuntime } from './operators.js';
+import { Closure, Frame, Thread, Upvalue } from './thread.js';
+
+/** The most arguments or results of one call. It bounds the work of library functions that loop over their arguments. */
+const VALUES_MAX = 32_000;
+const STACK_SLOTS_MAX = 1_000_000;
+
+/** Upper estimates of V8's memory. A slot includes spare capacity and a boxed number. */
+const SLOT_BYTES = 32;
+const FRAME_BYTES = 128;
+const CLOSURE_BYTES = 112;
+const UPVALUE_BYTES = 72;
+const POINTER_BYTES = 8;
+/** Includes the task of a pending `coroutine.yield`. */
+const THREAD_BYTES = 768;
+
+const CALL_STEPS = 3;
+const NATIVE_CALL_STEPS = 4;
+
+/** Looks up a global variable. @throws LuaError if it doesn't exist. */
+export type GlobalLookup = (runtime: Runtime, name: string) => LuaValue;
+
+const NO_UPVALUES: readonly Upvalue[] = [];
+
+export class Machine implements OperatorRuntime {
+  /** The running thread. */
+  thread: Thread;
+  private lastId = SHARED_ID;
+  private readonly stateKinds: unknown[] = [];
+  private readonly states: unknown[] = [];
+
+  constructor(
+    main: Chunk,
+    readonly getGlobal: GlobalLookup,
+    readonly budget: WorkBudget,
+    readonly seed: number,
+  ) {
+    this.thread = this.newThread(this.load(main));
+    this.thread.status = 'running';
+  }
+
+  // What library functions use.
+
+  newId(): number {
+    return ++this.lastId;
+  }
+
+  state<T>(kind: new (runtime: Runtime) => T): T {
+    const index = this.stateKinds.indexOf(kind);
+    if (index >= 0) return this.states[index] as T;
+    const state = new kind(this);
+    this.stateKinds.push(kind);
+    this.states.push(state);
+    return state;
+  }
+
+  /** The depth counter. */
+  get depth(): number {
+    return this.thread.outerDepth + this.thread.depth;
+  }
+
+  enter(cost: number): void {
+    if (this.depth + cost > DEPTH_MAX) throw this.error('stack overflow');
+    this.thread.depth += cost;
+  }
+
+  leave(cost: number): void {
+    this.thread.depth -= cost;
+  }
+
+  *index(value: LuaValue, key: LuaValue): Task<LuaValue> {
+    const result = getIndex(this, value, key, UNNAMED);
+    return result instanceof Call ? (yield result)[0] : result;
+  }
+
+  *lessThan(a: LuaValue, b: LuaValue): Task<boolean> {
+    const result = less(this, a, b, false);
+    return result instanceof Call ? (yield result)[0] === true : result;
+  }
+
+  // Errors.
+
+  error(message: string): LuaError {
+    return this.raise(this.thread.frame?.native ? 1 : 0, message);
+  }
+
+  /** An error. A message gets the position of the function `level` calls up from the running one, if that is Lua code. */
+  raise(level: number, value: LuaValue): LuaError {
+    const message = typeof value === 'number' ? numberToString(value, this.budget) : value;
+    if (typeof message !== 'string') return new LuaError(value);
+    let { frame } = this.thread;
+    for (; frame !== null && level > 0; frame = frame.caller) {
+      this.budget.charge(1);
+      level -= 1 + frame.tailCalls;
+    }
+    const position = level === 0 && frame?.closure ? `${frame.closure.chunk.name}:${frame.line}: ` : '';
+    allocateString(this.budget, position.length + message.length);
+    return new LuaError(position + message);
+  }
+
+  argumentError(index: number, problem: string): LuaError {
+    const caller = this.thread.frame?.caller;
+    const op = (caller?.instructionWord(0) ?? 0) & OP_MASK;
+    const isDirectCall = op === Op.call || op === Op.tailCall;
+    const callee =
+      isDirectCall && caller?.closure
+        ? operandName(caller.closure.chunk, caller.instructionWord(2))
+        : undefined;
+    const name = callee?.name ?? (op === Op.iteratorCall ? '(for generator)' : '?');
+    const position = callee?.origin === 'method' ? index : index + 1;
+    if (position === 0) return this.error(`calling '${name}' on bad self (${problem})`);
+    return this.error(`bad argument #${position} to '${name}' (${problem})`);
+  }
+
+  variableName(operand: number): VariableName | undefined {
+    const closure = this.thread.frame?.closure;
+    return closure ? operandName(closure.chunk, operand) : undefined;
+  }
+
+  // Closures.
+
+  /** The main function of a chunk. */
+  load(chunk: Chunk): Closure {
+    this.budget.allocate(CLOSURE_BYTES);
+    return new Closure(this.newId(), chunk, chunk.prototypes.at(-1) as Prototype, NO_UPVALUES);
+  }
+
+  newClosure(frame: Frame, prototypeIndex: number): Closure {
+    const { chunk, upvalues: outer } = frame.closure as Closure;
+    const prototype = chunk.prototypes[prototypeIndex] as Prototype;
+    this.budget.allocate(CLOSURE_BYTES + POINTER_BYTES * prototype.captures.length);
+    const upvalues = prototype.captures.map((source) =>
+      source < 0 ? (outer[~source] as Upvalue) : this.openUpvalue(frame, frame.base + source),
+    );
+    return new Closure(this.newId(), chunk, prototype, upvalues);
+  }
+
+  private openUpvalue(frame: Frame, slot: number): Upvalue {
+    let visited = 0;
+    let upvalue = frame.openUpvalues;
+    for (; upvalue !== null && upvalue.slot !== slot; upvalue = upvalue.next) visited++;
+    this.budget.charge(1 + (visited >> 2));
+    if (upvalue !== null) return upvalue;
+    this.budget.allocate(UPVALUE_BYTES);
+    return (frame.openUpvalues = new Upvalue(this.thread.stack, slot, frame.openUpvalues));
+  }
+
+  /** Moves the captured locals from `firstSlot` on out of their registers. */
+  closeUpvalues(frame: Frame, firstSlot: number): void {
+    let visited = 0;
+    let kept: Upvalue | null = null;
+    for (let upvalue = frame.openUpvalues; upvalue !== null; visited++) {
+      const { next } = upvalue;
+      if (upvalue.slot < firstSlot) {
+        upvalue.next = kept;
+        kept = upvalue;
+      } else {
+        upvalue.value = this.thread.stack[upvalue.slot];
+        upvalue.stack = upvalue.next = null;
+      }
+      upvalue = next;
+    }
+    frame.openUpvalues = kept;
+    this.budget.charge(visited >> 1);
+  }
+
+  // The stack.
+
+  /** Makes sure that the slots below `end` exist. */
+  reserve(end: number): void {
+    const { stack } = this.thread;
+    if (end <= stack.length) return;
+    if (end > STACK_SLOTS_MAX) throw this.error('stack overflow');
+    this.budget.allocate(SLOT_BYTES * (end - stack.length));
+    while (stack.length < end) stack.push(undefined);
+  }
+
+  /**
+   * Copies the `count` values from `source[start]` on to `slot`, adjusted to `wanted` values, and sets the top after them.
+   * Within the stack, the target must be below the source or apart from it.
+   */
+  copyValues(source: readonly LuaValue[], start: number, count: number, slot: number, wanted: number): void {
+    const { thread } = this;
+    const { stack } = thread;
+    if (wanted === ALL) {
+      if (count > VALUES_MAX) throw this.error('stack overflow');
+      this.reserve(slot + count);
+      wanted = count;
+    }
+    this.budget.charge(wanted >> 1);
+    for (let i = 0; i < wanted; i++) stack[slot + i] = i < count ? source[start + i] : undefined;
+    thread.top = slot + wanted;
+  }
+
+  /** The values from `slot` up to `end`. */
+  readValues(slot: number, end: number): LuaValue[] {
+    const { stack } = this.thread;
+    // Literals are much faster than `slice`.
+    if (end === slot + 1) return [stack[slot]];
+    if (end === slot + 2) return [stack[slot], stack[slot + 1]];
+    this.budget.charge(1 + ((end - slot) >> 2));
+    return stack.slice(slot, end);
+  }
+
+  // Calls.
+
+  /**
+   * Calls the value in `slot` with the `count` values after it. Afterwards either there is a new frame, or the results are
+   * already in place.
+   * @param isNested True unless this is a call in the source text, or the body of a thread.
+   */
+  call(
+    slot: number,
+    count: number,
+    resultSlot: number,
+    resultCount: number,
+    isNested: boolean,
+    operand: number,
+  ): void {
+    const { thread } = this;
+    const callee = thread.stack[slot];
+    if (callee instanceof Closure) {
+      const base = this.placeArguments(callee.prototype, slot + 1, count);
+      this.start(this.pushFrame(base, resultSlot, resultCount, isNested), callee, count);
+    } else if (callee instanceof NativeFunction) {
+      this.budget.charge(NATIVE_CALL_STEPS);
+      const frame = this.pushFrame(slot, resultSlot, resultCount, isNested);
+      frame.native = callee;
+      const result = callee.body(this, this.readValues(slot + 1, slot + 1 + count));
+      if (typeof result !== 'object' || result instanceof LuaObject || Array.isArray(result)) {
+        this.finishNative(frame, result as Results);
+      } else {
+        frame.task = result as Task;
+        thread.top = slot;
+      }
+    } else {
+      this.insertCallHandler(slot, count, operand);
+      this.call(slot, count + 1, resultSlot, resultCount, isNested, operand);
+    }
+  }
+
+  /** Calls a metamethod, or a function for a task, in the free slots from `slot` on. */
+  callNested({ callee, args }: Call, slot: number, resultSlot: number, resultCount: number): void {
+    this.copyValues(args, 0, args.length, slot + 1, ALL);
+    this.thread.stack[slot] = callee;
+    this.call(slot, args.length, resultSlot, resultCount, true, UNNAMED);
+  }
+
+  /** Like `call`, but a Lua function takes over the frame. */
+  tailCall(frame: Frame, slot: number, count: number, operand: number): void {
+    const { stack } = this.thread;
+    if (!(stack[slot] instanceof LuaFunction)) this.insertCallHandler(slot, count++, operand);
+    const callee = stack[slot];
+    if (!(callee instanceof Closure)) return this.call(slot, count, slot, ALL, false, operand);
+    if (frame.openUpvalues !== null) this.closeUpvalues(frame, 0);
+    const { isVararg, parameterCount } = (frame.closure as Closure).prototype;
+    const first = isVararg ? frame.base - frame.varargCount - parameterCount : frame.base;
+    this.copyValues(stack, slot + 1, count, first, count);
+    frame.base = this.placeArguments(callee.prototype, first, count);
+    frame.tailCalls++;
+    this.start(frame, callee, count);
+  }
+
+  /** Makes the value in `slot` the first argument of its `__call` metamethod. */
+  private insertCallHandler(slot: number, count: number, operand: number): void {
+    const { stack } = this.thread;
+    const handler = metamethod(stack[slot], '__call', this.budget);
+    if (!(handler instanceof LuaFunction)) throw operandError(this, 'call', stack[slot], operand);
+    this.reserve(slot + count + 2);
+    this.budget.charge(count >> 1);
+    for (let at = slot + count; at >= slot; at--) stack[at + 1] = stack[at];
+    stack[slot] = handler;
+  }
+
+  /** Sets up the registers of a function whose `count` arguments begin at `first`. Returns its base. */
+  private placeArguments(prototype: Prototype, first: number, count: number): number {
+    const { stack } = this.thread;
+    const { parameterCount, isVararg, registerCount } = prototype;
+    const base = isVararg ? first + Math.max(count, parameterCount) : first;
+    this.budget.charge(CALL_STEPS + (parameterCount >> 1));
+    this.reserve(base + registerCount + 1);
+    for (let i = count; i < parameterCount; i++) stack[first + i] = undefined;
+    if (isVararg) {
+      for (let i = 0; i < parameterCount; i++) stack[base + i] = stack[first + i];
+      stack[base + parameterCount] = prototype.usesArgTable
+        ? this.argTable(first + parameterCount, base)
+        : undefined;
+    }
+    return base;
+  }
+
+  private argTable(slot: number, end: number): LuaTable {
+    const table = newTable(this);
+    for (let at = slot; at < end; at++) table.push(this.thread.stack[at], this.budget);
+    table.put('n', end - slot, this.budget);
+    return table;
+  }
+
+  private start(frame: Frame, closure: Closure, count: number): void {
+    const { start, isVararg, parameterCount } = closure.prototype;
+    frame.closure = closure;
+    frame.pc = start;
+    frame.varargCount = isVararg ? Math.max(count - parameterCount, 0) : 0;
+  }
+
+  private pushFrame(base: number, resultSlot: number, resultCount: number, isNested: boolean): Frame {
+    const { thread } = this;
+    const { frame: caller, depth } = thread;
+    this.enter(isNested ? DepthCost.native : DepthCost.call);
+    if (++thread.frameCount > thread.chargedFrameCount) {
+      this.budget.allocate(FRAME_BYTES);
+      thread.chargedFrameCount++;
+    }
+    const canYield = caller === null ? thread.resumer !== null : caller.canYield && !isNested;
+    return (thread.frame = new Frame(caller, base, resultSlot, resultCount, depth, canYield));
+  }
+
+  popFrame(frame: Frame): void {
+    const { thread } = this;
+    if (frame.openUpvalues !== null) this.closeUpvalues(frame, 0);
+    thread.frame = frame.caller;
+    thread.depth = frame.callerDepth;
+    thread.frameCount--;
+  }
+
+  finishNative(frame: Frame, results: Results): void {
+    const { resultSlot, resultCount } = frame;
+    this.popFrame(frame);
+    if (Array.isArray(results)) this.copyValues(results, 0, results.length, resultSlot, resultCount);
+    else if (resultCount === 1) this.thread.stack[resultSlot] = results as LuaValue;
+    else this.copyValues([results as LuaValue], 0, 1, resultSlot, resultCount);
+  }
+
+  // Coroutines.
+
+  newThread(body: Closure): Thread {
+    this.budget.allocate(THREAD_BYTES);
+    return new Thread(this.newId(), body);
+  }
+
+  /** Switches to a suspended coroutine. */
+  resume(coroutine: Thread, args: readonly LuaValue[]): void {
+    const { thread } = this;
+    const outerDepth = this.depth + DepthCost.native;
+    if (outerDepth + coroutine.depth >= DEPTH_MAX) throw this.error('stack overflow');
+    thread.status = 'normal';
+    coroutine.status = 'running';
+    coroutine.resumer = thread;
+    coroutine.outerDepth = outerDepth;
+    this.thread = coroutine;
+    if (coroutine.frame !== null) return this.sendToTask(args);
+    this.copyValues(args, 0, args.length, 1, ALL);
+    this.call(0, args.length, 0, ALL, false, UNNAMED);
+  }
+
+  /** Switches from a coroutine back to the thread that resumed it. */
+  leaveCoroutine(status: 'suspended' | 'dead'): void {
+    const coroutine = this.thread;
+    this.thread = coroutine.resumer as Thread;
+    this.thread.status = 'running';
+    coroutine.status = status;
+    coroutine.resumer = null;
+  }
+
+  /** Provides the values that the running task waits for. */
+  sendToTask(values: readonly LuaValue[]): void {
+    this.copyValues(values, 0, values.length, (this.thread.frame as Frame).base, ALL);
+  }
+}
+
+/** For the library functions that are part of the language, and need more than `Runtime` offers. */
+export function machineOf(runtime: Runtime): Machine {
+  return runtime as Machine;
+}

@@ -1,0 +1,125 @@
+/** Runs a Lua script for a test. All strings are byte strings, with one code unit per byte. */
+import { ByteWriter } from '../../../../src/base/index.js';
+import { compileScript, runScript, type CompiledScript } from '../../../../src/kv/scripts/lua/engine.js';
+import type { ScriptHost } from '../../../../src/kv/scripts/script-engine.js';
+import {
+  BudgetExceededError,
+  REQUEST_MEMORY_BYTES_MAX,
+  REQUEST_STEPS_MAX,
+  SLICE_STEPS,
+  WorkBudget,
+} from '../../../../src/kv/work/work-budget.js';
+
+export interface LuaOptions {
+  readonly keys?: readonly string[];
+  readonly argv?: readonly string[];
+  readonly seed?: number;
+  readonly steps?: number;
+  readonly memoryBytes?: number;
+  readonly sliceSteps?: number;
+  /** Returns the reply to a command, in RESP. By default, every command replies OK. */
+  readonly call?: (args: string[], version: 2 | 3) => string;
+  /** Replaces `call`. */
+  readonly host?: ScriptHost;
+}
+
+export interface LuaOutcome {
+  /** In RESP3. Empty if the budget was exceeded. */
+  readonly reply: string;
+  readonly isOk: boolean;
+  readonly exceeded: 'steps' | 'memory' | null;
+  readonly steps: number;
+  readonly memoryBytes: number;
+  readonly pauses: number;
+}
+
+export const DIGEST = '0'.repeat(40);
+
+const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
+
+function encodeArguments(keys: readonly string[], argv: readonly string[]): Uint8Array {
+  const out = new ByteWriter();
+  out.u32(keys.length);
+  out.u32(argv.length);
+  for (const argument of [...keys, ...argv]) {
+    out.u32(argument.length);
+    out.bytes(Buffer.from(argument, 'latin1'));
+  }
+  return out.buffer.subarray(0, out.length);
+}
+
+function hostOf(call: NonNullable<LuaOptions['call']>): ScriptHost {
+  return {
+    call(args, version, reply) {
+      const words = Array.from({ length: args.count }, (_, i) =>
+        textOf(args.bytes.subarray(args.start(i), args.end(i))),
+      );
+      reply.bytes(Buffer.from(call(words, version), 'latin1'));
+      return null;
+    },
+  };
+}
+
+/** Starts a script. The generator yields at each of its pauses, so that a test can interleave runs. */
+export function* startLua(
+  source: string | CompiledScript,
+  options: LuaOptions = {},
+): Generator<void, LuaOutcome> {
+  const {
+    steps = REQUEST_STEPS_MAX,
+    memoryBytes = REQUEST_MEMORY_BYTES_MAX,
+    sliceSteps = SLICE_STEPS,
+  } = options;
+  const script = typeof source === 'string' ? compileScript(Buffer.from(source, 'latin1'), DIGEST) : source;
+  if (typeof script === 'string')
+    return { reply: `-${script}\r\n`, isOk: false, exceeded: null, steps: 0, memoryBytes: 0, pauses: 0 };
+  const budget = new WorkBudget(steps, memoryBytes);
+  const bytes = encodeArguments(options.keys ?? [], options.argv ?? []);
+  const host = options.host ?? hostOf(options.call ?? (() => '+OK\r\n'));
+  const out = new ByteWriter();
+  const run = runScript(script, { bytes, argumentsStart: 0, seed: options.seed ?? 1, budget }, host, out);
+  let pauses = 0;
+  const outcome = (isOk: boolean, exceeded: LuaOutcome['exceeded']): LuaOutcome => ({
+    reply: exceeded === null ? textOf(out.buffer.subarray(0, out.length)) : '',
+    isOk,
+    exceeded,
+    steps: steps - budget.stepsLeft,
+    memoryBytes: memoryBytes - budget.memoryBytesLeft,
+    pauses,
+  });
+  try {
+    for (; ; pauses++) {
+      budget.beginSlice(sliceSteps);
+      const step = run.next();
+      if (step.done === true) return outcome(step.value, null);
+      yield;
+    }
+  } catch (error) {
+    if (!(error instanceof BudgetExceededError)) throw error;
+    return outcome(false, error.resource);
+  }
+}
+
+export function runLua(source: string | CompiledScript, options: LuaOptions = {}): LuaOutcome {
+  const run = startLua(source, options);
+  for (;;) {
+    const step = run.next();
+    if (step.done === true) return step.value;
+  }
+}
+
+/**
+ * All results of a script, converted by `tostring` and separated by ", ". If it fails, "error: " and the message without
+ * the prefix `user_script:1: `. If it exceeds its budget, "exceeded: steps" or "exceeded: memory".
+ */
+export function evalLua(source: string, options: LuaOptions = {}): string {
+  const { reply, isOk, exceeded } = runLua(
+    `return (function(...) local all = {...} for i = 1, select('#', ...) do all[i] = tostring(all[i]) end ` +
+      `return table.concat(all, ', ') end)((function(...) ${source}\nend)())`,
+    options,
+  );
+  if (exceeded !== null) return `exceeded: ${exceeded}`;
+  if (isOk) return reply.slice(reply.indexOf('\n') + 1, -2);
+  const message = reply.slice(1, -2).replace(/ script: 0{40}.*$/, '');
+  return `error: ${message.replace(/^ERR (user_script:1: )?/, '')}`;
+}
