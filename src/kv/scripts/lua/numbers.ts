@@ -11,7 +11,7 @@ import { allocateString } from './strings.js';
 /** Lua writes numbers with "%.14g". */
 const LUA_PRECISION = 14;
 /** Longer strings are not numbers. This bounds a conversion, which can't pause. */
-const NUMERAL_BYTES_MAX = 256 * 1024;
+const NUMERAL_BYTES_MAX = 16 * 1024;
 /** Integers with this many digits are exact. */
 const EXACT_DIGITS_MAX = 15;
 
@@ -121,7 +121,7 @@ function roundTieToEven(digits: string, x: number, decimals: number): string {
  */
 export function stringToNumber(text: string, budget: WorkBudget): number | undefined {
   if (text.length > NUMERAL_BYTES_MAX) return undefined;
-  budget.charge(2 + (text.length >> 1));
+  budget.charge(3 + text.length);
   let start = 0;
   let end = 0;
   while (end < text.length && text.charCodeAt(end) !== 0) end++;

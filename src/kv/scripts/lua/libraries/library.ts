@@ -9,7 +9,9 @@ import {
   type LuaError,
   type LuaValue,
   type NativeBody,
+  type Results,
   type Runtime,
+  type Task,
 } from '../values.js';
 
 /** The most values that a function may return, as in `unpack` or `string.byte`. Redis has the same limit. */
@@ -73,4 +75,27 @@ export function checkFunction(runtime: Runtime, args: LuaValue[], index: number)
   const value = args[index];
   if (!(value instanceof LuaFunction)) throw typeError(runtime, args, index, 'function');
   return value;
+}
+
+/** Arguments that may be converted to numbers without a pause. */
+const CONVERSIONS_MAX = 16;
+
+/** For a function that takes any number of numbers: if there are many, those that are strings are converted with pauses. */
+export function withManyNumbers(body: (runtime: Runtime, args: LuaValue[]) => Results): NativeBody {
+  function* convertFirst(runtime: Runtime, args: LuaValue[]): Task {
+    const { budget } = runtime;
+    for (let i = 0; i < args.length; i++) {
+      const value = args[i];
+      budget.charge(1);
+      if (typeof value !== 'string') continue;
+      const number = stringToNumber(value, budget);
+      // The function reports the error.
+      if (number === undefined) break;
+      args[i] = number;
+      if (budget.shouldPause) yield;
+    }
+    return body(runtime, args);
+  }
+  return (runtime, args) =>
+    args.length > CONVERSIONS_MAX ? convertFirst(runtime, args) : body(runtime, args);
 }

@@ -5,7 +5,7 @@ import { cosh, exp, log, log10, sinh, tanh } from '../math/exponential.js';
 import { acos, asin, atan, atan2, cos, HUGE_ANGLE, sin, tan } from '../math/trigonometric.js';
 import { power } from '../numbers.js';
 import { NO_RESULTS, type LuaValue, type NativeBody, type Results, type Runtime } from '../values.js';
-import { checkInteger, checkNumber, defineLibrary } from './library.js';
+import { checkInteger, checkNumber, defineLibrary, withManyNumbers } from './library.js';
 
 const SERIES_STEPS = 30;
 const HUGE_ANGLE_STEPS = 300;
@@ -27,7 +27,7 @@ function periodic(compute: (x: number) => number, steps: number): NativeBody {
 }
 
 /** `min` and `max`. As in Lua, NaN is the result only if it's the first argument. */
-function extreme(sign: 1 | -1): NativeBody {
+function extreme(sign: 1 | -1): (runtime: Runtime, args: LuaValue[]) => number {
   return (runtime, args) => {
     runtime.budget.charge(args.length >> 1);
     let best = checkNumber(runtime, args, 0);
@@ -50,6 +50,7 @@ function fmod(runtime: Runtime, args: LuaValue[]): number {
 function modf(runtime: Runtime, args: LuaValue[]): Results {
   const x = checkNumber(runtime, args, 0);
   const whole = Math.trunc(x);
+  runtime.budget.charge(4);
   if (whole !== x) return [whole, x - whole];
   return [whole, x < 0 || Object.is(x, -0) ? -0 : 0];
 }
@@ -57,7 +58,7 @@ function modf(runtime: Runtime, args: LuaValue[]): Results {
 function frexp(runtime: Runtime, args: LuaValue[]): Results {
   const x = checkNumber(runtime, args, 0);
   const exponent = binaryExponent(x);
-  runtime.budget.charge(4);
+  runtime.budget.charge(10);
   return [scale(x, -exponent), exponent];
 }
 
@@ -123,8 +124,8 @@ export const MATH_LIBRARY = defineLibrary({
   ldexp: (runtime, args) => scale(checkNumber(runtime, args, 0), checkInteger(runtime, args, 1)),
   log: unary(log, SERIES_STEPS),
   log10: unary(log10, SERIES_STEPS),
-  max: extreme(1),
-  min: extreme(-1),
+  max: withManyNumbers(extreme(1)),
+  min: withManyNumbers(extreme(-1)),
   mod: fmod,
   modf,
   pi: Math.PI,
@@ -137,7 +138,7 @@ export const MATH_LIBRARY = defineLibrary({
   },
   sin: periodic(sin, SERIES_STEPS),
   sinh: unary(sinh, SERIES_STEPS),
-  sqrt: unary(Math.sqrt),
+  sqrt: unary(Math.sqrt, 2),
   tan: periodic(tan, 2 * SERIES_STEPS),
   tanh: unary(tanh, SERIES_STEPS),
 });

@@ -4,7 +4,7 @@ import { allocateString, stringFromBytes, StringBuilder, substring } from '../st
 import { format } from '../text/format.js';
 import { find, gmatch, gsub, match } from '../text/search.js';
 import type { LuaValue, NativeBody, Results, Runtime, Task } from '../values.js';
-import { checkInteger, checkString, defineLibrary, RESULTS_MAX } from './library.js';
+import { checkInteger, checkString, defineLibrary, RESULTS_MAX, withManyNumbers } from './library.js';
 
 const ROPE_NODE_BYTES = 32;
 /** Bytes that `lower`, `upper` and `reverse` convert without a pause. */
@@ -100,7 +100,7 @@ function changeCase(firstLetter: string): NativeBody {
 
 export const STRING_LIBRARY = defineLibrary({
   byte,
-  char,
+  char: withManyNumbers(char),
   dump: (runtime) => {
     throw runtime.error('unable to dump given function');
   },

@@ -21,6 +21,8 @@ const MOVE_ELEMENTS_MAX = 16_384;
 const SORT_ELEMENT_BYTES = 32;
 /** Starting and finishing a task. */
 const TASK_STEPS = 10;
+/** Suspending a task to call a function, besides the call itself. */
+const CALLBACK_STEPS = 10;
 /** `sort` leaves the comparison of longer strings to the interpreter. */
 const SORT_STRING_BYTES_MAX = 1024;
 
@@ -41,6 +43,7 @@ function* concat(runtime: Runtime, args: LuaValue[]): Task {
     if (typeof value === 'string') out.add(value);
     else if (typeof value === 'number') out.add(numberToString(value, budget));
     else throw runtime.error(`invalid value (${typeName(value)}) at index ${i} in table for 'concat'`);
+    budget.charge(1);
     if (i < last && separator !== '') out.add(separator);
     if (budget.shouldPause) yield;
   }
@@ -169,7 +172,7 @@ function* sort(runtime: Runtime, args: LuaValue[]): Task {
           }
         }
         target[at] = source[takesRight ? right++ : left++];
-        budget.charge(2);
+        budget.charge(comparator ? CALLBACK_STEPS : 2);
         if (budget.shouldPause) yield;
       }
     }
@@ -213,7 +216,7 @@ function* foreach(runtime: Runtime, args: LuaValue[]): Task {
     // The function may have added keys, which changes positions.
     at = table.positionOf(key, budget);
     if (at < 0) throw runtime.error("invalid key to 'next'");
-    budget.charge(2);
+    budget.charge(CALLBACK_STEPS);
     if (budget.shouldPause) yield;
   }
   return NO_RESULTS;
@@ -227,7 +230,7 @@ function* foreachi(runtime: Runtime, args: LuaValue[]): Task {
   for (let key = 1, { length } = table; key <= length; key++) {
     const result = (yield new Call(visit, [key, table.get(key, budget)]))[0];
     if (result !== undefined) return result;
-    budget.charge(2);
+    budget.charge(CALLBACK_STEPS);
     if (budget.shouldPause) yield;
   }
   return NO_RESULTS;

@@ -15,7 +15,7 @@ export const PATTERN_BYTES_MAX = 256 * 1024;
 const CAPTURES_MAX = 32;
 /** Steps after which `advance` returns. It's fixed, so that nothing depends on where the slices of a request end. */
 const ADVANCE_STEPS = 4096;
-const SETUP_STEPS = 6;
+const SETUP_STEPS = 10;
 /** Bytes of plain text that are compared one by one, before the rest is compared at once. */
 const PREFIX_BYTES = 32;
 /** The end of a position capture, `()`. */
@@ -346,7 +346,7 @@ export class Matcher {
         this.runtime.enter(DepthCost.data);
         this.depth = depth;
       }
-      this.budget.charge(1);
+      this.budget.charge(2);
       this.choice = { previous, depth, item, suffix, position, shortest, captureCount, openCaptures };
     }
     this.position = position;
@@ -364,7 +364,7 @@ export class Matcher {
           : choice.position === choice.shortest
       )
         continue;
-      this.budget.charge(1);
+      this.budget.charge(3);
       this.choice = choice;
       this.position = choice.position += isLazy ? 1 : -1;
       this.item = choice.suffix + 1;
@@ -379,5 +379,5 @@ export class Matcher {
 
 /** The cost of testing one byte against the item `[start, end)`. */
 function stepsPerByte(start: number, end: number): number {
-  return 1 + ((end - start) >> 2);
+  return (end - start + 1) >> 1;
 }
