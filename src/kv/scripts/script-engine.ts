@@ -25,6 +25,7 @@ export interface ScriptHost {
   /**
    * Runs a command and appends its reply in that version of RESP. Returns null when the reply is complete, or else the
    * rest of the work. Charges the budget for the command, but not for converting arguments and reply.
+   * Returning the rest costs steps, so whether it does must not depend on `shouldPause`.
    * @throws BudgetExceededError
    */
   call(args: ScriptArguments, version: 2 | 3, reply: ByteWriter): Pausable<void> | null;

@@ -4,7 +4,7 @@ import { stringToNumber } from '../numbers.js';
 import { StringBuilder, substring } from '../strings.js';
 import { newTable, type LuaTable } from '../table.js';
 import { DepthCost, NULL_USERDATA, type LuaError, type LuaValue, type Runtime } from '../values.js';
-import { chargeScan, PIECE_BYTES, SETUP_STEPS, type FunctionJob } from './job.js';
+import { chargeScan, PIECE_BYTES, SETUP_STEPS, TABLE_STEPS, type FunctionJob } from './job.js';
 import type { JsonSettings } from './json-settings.js';
 
 const TOKEN_STEPS = 2;
@@ -141,6 +141,7 @@ export class JsonDecoder implements FunctionJob {
     if (depth > this.settings.decodeMaxDepth)
       throw runtime.error(`Found too many nested data structures (${depth}) at character ${this.at}`);
     runtime.enter(DepthCost.data);
+    this.budget.charge(TABLE_STEPS);
     this.open = { table: newTable(runtime), isArray, parent, depth, isEmpty: true, key: '' };
     this.expected = isArray ? Expected.value : Expected.key;
   }

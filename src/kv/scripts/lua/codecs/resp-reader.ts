@@ -6,7 +6,7 @@ import { stringToNumber } from '../numbers.js';
 import { allocateString, stringFromBytes } from '../strings.js';
 import { newTable, type LuaTable } from '../table.js';
 import { DepthCost, type LuaValue, type Runtime } from '../values.js';
-import { PIECE_BYTES } from './job.js';
+import { PIECE_BYTES, TABLE_STEPS } from './job.js';
 import { CR, FORMAT_BYTES, RespType } from './resp-types.js';
 
 const ELEMENT_STEPS = 3;
@@ -45,6 +45,7 @@ export function* readArguments(
 
 /** A table with one field, such as `{ok = 'OK'}`. */
 export function tableWith(runtime: Runtime, field: string, value: LuaValue): LuaTable {
+  runtime.budget.charge(TABLE_STEPS);
   const table = newTable(runtime);
   table.put(field, value, runtime.budget);
   return table;
@@ -150,6 +151,7 @@ export class RespReader {
 
   private beginAggregate(runtime: Runtime, type: number, count: number): boolean {
     if (count < 0) return this.add(runtime, false);
+    runtime.budget.charge(TABLE_STEPS);
     const table = newTable(runtime);
     if (count === 0) return this.add(runtime, wrapAggregate(runtime, type, table));
     runtime.enter(DepthCost.data);

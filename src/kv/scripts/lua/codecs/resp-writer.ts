@@ -18,7 +18,7 @@ export const ERROR_BYTES_MAX = 64 * 1024;
 
 const ELEMENT_STEPS = 6;
 /** For looking up the fields that give a table a special meaning. */
-const TABLE_STEPS = 8;
+const LOOKUP_STEPS = 8;
 /** For formatting an integer that has more than 32 bits. */
 const LARGE_INTEGER_STEPS = 25;
 const SPACE = 32;
@@ -154,7 +154,7 @@ export class RespWriter implements Job {
 
   private writeTable(table: LuaTable): void {
     const { budget } = this;
-    budget.charge(TABLE_STEPS);
+    budget.charge(LOOKUP_STEPS);
     if (this.walk?.depth === REPLY_DEPTH_MAX)
       return this.writeLine(RespType.error, 'ERR reached lua stack limit');
     if (this.writeSpecialTable(table)) return;
@@ -201,7 +201,7 @@ export class RespWriter implements Job {
     const format = fields.get('format', this.budget);
     const text = fields.get('string', this.budget);
     if (typeof format !== 'string' || typeof text !== 'string') return false;
-    this.budget.charge(TABLE_STEPS);
+    this.budget.charge(LOOKUP_STEPS);
     const prefix = `${beforeZeroByte(format.slice(0, FORMAT_BYTES)).padEnd(FORMAT_BYTES)}:`;
     writeHeader(this.out, RespType.verbatim, prefix.length + text.length);
     writeInLine(this.out, prefix, 0, prefix.length);

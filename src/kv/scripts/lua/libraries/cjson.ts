@@ -18,7 +18,7 @@ const INT32_MAX = 0x7fffffff;
 const PRECISION_MAX = 14;
 /** Memory and steps for the functions of `cjson.new()`. */
 const INSTANCE_BYTES = 4096;
-const INSTANCE_STEPS = 100;
+const INSTANCE_STEPS = 200;
 const SWITCH: readonly Switch[] = ['off', 'on'];
 
 /** A setting that is an argument of a configuration function. It changes unless that is nil, and returns its value. */

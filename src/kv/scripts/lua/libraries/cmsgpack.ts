@@ -1,7 +1,7 @@
 /** The `cmsgpack` library: MessagePack without the binary and extension types, as in Redis. */
 import type { WorkBudget } from '../../../work/work-budget.js';
 import { INT64_LIMIT, packFloat, packInteger, unpackFloat, unpackInteger } from '../codecs/binary-numbers.js';
-import { runJob, SETUP_STEPS, type FunctionJob } from '../codecs/job.js';
+import { runJob, SETUP_STEPS, TABLE_STEPS, type FunctionJob } from '../codecs/job.js';
 import { TableWalk } from '../codecs/table-walk.js';
 import { StringBuilder, substring } from '../strings.js';
 import { LuaTable, newTable } from '../table.js';
@@ -198,12 +198,12 @@ class Unpacker implements FunctionJob {
 
   /** Redis reads even an unsigned integer of 64 bits as signed. */
   private readInteger(size: number, isSigned = size === 8): number {
-    this.runtime.budget.charge(VALUE_STEPS);
+    this.runtime.budget.charge(VALUE_STEPS + size);
     return unpackInteger(this.text, this.skip(size), size, 'big', isSigned);
   }
 
   private readFloat(size: 4 | 8): void {
-    this.runtime.budget.charge(VALUE_STEPS);
+    this.runtime.budget.charge(VALUE_STEPS + size);
     this.add(unpackFloat(this.text, this.skip(size), size, 'big'));
   }
 
@@ -213,6 +213,7 @@ class Unpacker implements FunctionJob {
   }
 
   private openContainer(isMap: boolean, count: number): void {
+    this.runtime.budget.charge(TABLE_STEPS);
     const table = newTable(this.runtime);
     if (count === 0) return this.add(table);
     this.runtime.enter(DepthCost.data);
@@ -236,7 +237,7 @@ class Unpacker implements FunctionJob {
 }
 
 function pack(runtime: Runtime, args: LuaValue[]): Results | Task {
-  if (args.length === 0) throw runtime.argumentError(-1, 'MessagePack pack needs input.');
+  if (args.length === 0) throw runtime.error("bad argument #0 to 'pack' (MessagePack pack needs input.)");
   return runJob(new Packer(runtime, args), runtime.budget);
 }
 

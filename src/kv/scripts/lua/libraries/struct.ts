@@ -52,6 +52,11 @@ abstract class FormatJob implements FunctionJob {
   /** Handles the field at `position`, and moves past it. The size of a variable field is 0. */
   protected abstract field(type: FieldType, size: number): void;
 
+  /** Whether an unknown option is skipped instead of rejected. */
+  protected ignores(_option: string): boolean {
+    return false;
+  }
+
   private readOption(option: string): void {
     switch (option) {
       case 'b':
@@ -95,7 +100,7 @@ abstract class FormatJob implements FunctionJob {
       const alignment = (this.alignment = this.readCount(NATIVE_ALIGNMENT));
       if (alignment === 0 || (alignment & (alignment - 1)) !== 0)
         throw this.runtime.error(`alignment ${alignment} is not a power of 2`);
-    } else if (option !== ' ') {
+    } else if (option !== ' ' && !this.ignores(option)) {
       throw this.runtime.argumentError(0, `invalid format option '${option}'`);
     }
   }
@@ -135,6 +140,11 @@ class SizeJob extends FormatJob {
     if (type === 'terminated' || type === 'counted')
       throw this.runtime.argumentError(0, `option '${type === 'counted' ? 'c0' : 's'}' has no fixed size`);
     this.position += size;
+  }
+
+  /** As in Redis, only `size` skips unknown letters and digits. */
+  protected override ignores(option: string): boolean {
+    return /[a-z0-9]/i.test(option);
   }
 }
 
