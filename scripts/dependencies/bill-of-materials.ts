@@ -1,28 +1,8 @@
 /**
- * Lists the software that a release contains, in the format CycloneDX 1.5. `npm sbom` would not know the Lua engine,
- * which is no package. The list has no date, so the same sources give the same bytes.
+ * Lists the software that a release contains, in the format CycloneDX 1.5. Unlike that of `npm sbom`, the list has no
+ * date, so the same sources give the same bytes.
  */
 import { packagesOf, type LockedPackage, type LockFile } from './locked-packages.js';
-
-const MIT = [{ license: { id: 'MIT' } }];
-
-/** What `scripts/lua/build.sh` compiles. Advisories about this code are published for Redis. */
-const LUA_ENGINE = [
-  {
-    type: 'library',
-    name: 'lua',
-    version: '5.1.5',
-    description: "Lua and its libraries from Redis, with Debian's security fixes, compiled to WebAssembly",
-    purl: 'pkg:github/redis/redis@7.0.15#deps/lua',
-    licenses: MIT,
-  },
-  {
-    type: 'library',
-    name: 'musl',
-    description: 'The C library of the Lua engine, as part of wasi-libc',
-    licenses: MIT,
-  },
-];
 
 export function billOfMaterials(lock: LockFile) {
   const shipped = packagesOf(lock)
@@ -36,7 +16,7 @@ export function billOfMaterials(lock: LockFile) {
     specVersion: '1.5',
     version: 1,
     metadata: { component: { ...own, type: 'application' } },
-    components: [...distinct.values(), ...LUA_ENGINE],
+    components: [...distinct.values()],
   };
 }
 

@@ -13,7 +13,6 @@ export { collectWhenIdle } from './process/idle-collection.js';
 export { limitDeadBuffers } from './process/buffer-garbage.js';
 export { levelColdDisks } from './disk/level-cold-disk.js';
 export { levelStores, openLevelStore } from './disk/level-store.js';
-export { createLuaEngine } from './lua/lua-engine.js';
 export { lz4Compressor } from './disk/lz4.js';
 export { createNodeControlClient } from './node-auth/node-client.js';
 export { SocketAuthenticator } from './node-auth/socket-authenticator.js';

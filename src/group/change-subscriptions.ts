@@ -13,7 +13,7 @@ import type { Machine } from './machine.js';
 export type FeedReply =
   | FeedAnswer
   /**
-   * A snapshot is being installed, or the replica has stopped. The reader may try again later, or at another
+   * A snapshot is being installed, an entry is partly applied, or the replica has stopped. The reader may try again later, or at another
    * replica.
    */
   | { readonly kind: 'unavailable' };
@@ -103,6 +103,8 @@ export class ChangeSubscriptions {
   /** The lowest version and index that any reader waits for: in most turns no reader has to be looked at. */
   private leastVersion = Infinity;
   private leastIndex: LogIndex = Infinity;
+  /** A reader found the feed unavailable because an entry was partly applied. */
+  private hasRefusedForPause = false;
 
   constructor(
     private readonly replica: FeedReplica,
@@ -147,12 +149,14 @@ export class ChangeSubscriptions {
   /** Some entries were applied in this turn. */
   afterSlice(): void {
     const { feed } = this;
+    if (this.hasRefusedForPause) return this.onAvailability();
     if (feed === undefined || (feed.version <= this.leastVersion && feed.index < this.leastIndex)) return;
     this.call((reader) => feed.version > reader.pastVersion || feed.index >= reader.fromIndex);
   }
 
   /** The feed has become available, or unavailable. */
   onAvailability(): void {
+    this.hasRefusedForPause = false;
     this.call(() => true);
   }
 
@@ -219,6 +223,8 @@ export class ChangeSubscriptions {
   }
 
   private get readable(): ChangeFeed | null {
-    return this.replica.servesAnyReads ? (this.feed ?? null) : null;
+    const isPaused = this.replica.machine.isPaused === true;
+    this.hasRefusedForPause ||= isPaused;
+    return this.replica.servesAnyReads && !isPaused ? (this.feed ?? null) : null;
   }
 }

@@ -3,15 +3,17 @@
  * entries it answers reads whose read index is applied. An entry with large values takes effect at once, and the machine
  * copies them in pieces, over as many turns as that takes, before the next entry is applied.
  *
- * Invariants: entries are applied in index order without gaps; the reply to a write leaves only after its
- * entry was applied here; a batch is applied only after the reads that were sent earlier on the same
+ * An entry with long requests pauses, so that heartbeats and other shards continue. It counts as applied only at its end,
+ * and nothing reads the state until then. A long read pauses too, and no entry is applied meanwhile.
+ *
+ * Invariants: entries are applied in index order without gaps; the reply to a write leaves only after the
+ * write was applied here; a batch is applied only after the reads that were sent earlier on the same
  * connections were answered.
  */
 import { assert, type LogIndex, type MonoMs } from '../base/index.js';
 import type { EntryResults } from '../ports/index.js';
 import { EntryKind, SMALL_ENTRIES_BYTES_MAX, type Entry } from '../raft/index.js';
 import type { ChangeSubscriptions } from './change-subscriptions.js';
-import type { CommandSink } from './command-sink.js';
 import type { HostServices } from './host-services.js';
 import type { Membership } from './membership.js';
 import type { ReadExecutor } from './reads/read-executor.js';
@@ -30,12 +32,21 @@ export interface EntryApplierDeps {
   readonly feed: ChangeSubscriptions;
 }
 
+/** Slices of long requests in one turn, whatever the clock says. */
+const SLICES_PER_TURN_MAX = 8;
+
 export class EntryApplier implements EntryResults {
   private queue: Entry[] = [];
   /** The next entry of `queue` to be applied. */
   private head = 0;
-  /** The batch of the entry that is being applied; null when another replica proposed it. */
+  /** The entry that is being applied, or is paused. */
+  private entry: Entry | null = null;
+  /** Its batch; null when another replica proposed it. */
   private batch: WriteBatch | null = null;
+  /** The time that it has taken, without its pauses. */
+  private entryMs = 0;
+  /** To be called when the paused entry is finished. */
+  private waiting: (() => void)[] = [];
   private stopped = false;
   private readonly wake = (): void => {
     if (!this.stopped) this.replica.markDirty();
@@ -67,10 +78,24 @@ export class EntryApplier implements EntryResults {
     this.queue = [];
     this.head = 0;
     this.appliedIndex = index;
+    this.entry = this.batch = null;
+    this.callWaiting();
   }
 
   stop(): void {
     this.stopped = true;
+    this.host.largeRequestSlot.release(this.replica.machine);
+    this.callWaiting();
+  }
+
+  /** See `ReplicaContext.betweenEntries`. */
+  betweenEntries(run: () => void): void {
+    if (this.replica.machine.isPaused === true && !this.stopped) this.waiting.push(run);
+    else run();
+  }
+
+  private callWaiting(): void {
+    if (this.waiting.length > 0) for (const run of this.waiting.splice(0)) run();
   }
 
   /**
@@ -83,14 +108,20 @@ export class EntryApplier implements EntryResults {
     const { clock } = this.host;
     const { proposals, reads, membership, checkpoints, feed } = this.deps;
     const { machine } = replica;
+    const appliedBefore = this.appliedIndex;
     let stepCount = 0;
     /**
      * The next entry changes the configuration, and its record is not durable yet. The replica is woken when it
      * is durable. The same holds while the disk of the shard's cold tier is behind.
      */
-    let waitsForDisk = this.hasEntries && machine.memory?.coldTier?.deps.store.mustWait(this.wake) === true;
-    while (this.hasEntries && !replica.isInstalling && !waitsForDisk) {
-      if (machine.isApplying === true) {
+    let waitsForDisk =
+      this.hasEntries && this.entry === null && machine.memory?.coldTier?.deps.store.mustWait(this.wake) === true;
+    for (let slices = 0; this.hasEntries && !replica.isInstalling && !waitsForDisk && !reads.isPaused; ) {
+      const wasPaused = this.entry !== null;
+      if (wasPaused) {
+        if (++slices > SLICES_PER_TURN_MAX || !this.host.largeRequestSlot.mayContinue(machine)) break;
+        this.continueEntry();
+      } else if (machine.isApplying === true) {
         machine.continueApply?.();
       } else {
         const entry = this.queue[this.head] as Entry;
@@ -100,27 +131,30 @@ export class EntryApplier implements EntryResults {
         if (waitsForDisk) break;
         this.head++;
         this.apply(entry, batch);
-        if (this.stopped) return false;
       }
+      if (this.stopped) return false;
       stepCount++;
-      if (clock.monoMs() >= untilMonoMs) break;
+      // Reads get their turn after a long entry, since the next one may keep them waiting again.
+      if (clock.monoMs() >= untilMonoMs || (wasPaused && this.entry === null)) break;
     }
     if (this.head === this.queue.length && this.head > 0) {
       this.queue = [];
       this.head = 0;
     }
+    if (stepCount > 0 && this.appliedIndex > appliedBefore) replica.raft.onApplied(this.appliedIndex);
+    if (this.entry !== null) return !replica.isInstalling;
     if (stepCount > 0) {
-      replica.raft.onApplied(this.appliedIndex);
       if (machine.isApplying !== true) checkpoints.maybeStart();
       feed.afterSlice();
     }
     // At least one batch of reads, also when applying took all of the time: many writes would else keep reads
-    // waiting for ever.
-    while (reads.run(untilMonoMs) && clock.monoMs() < untilMonoMs) {
+    // waiting for ever. After a long read it is the entries' turn.
+    const wasReadPaused = reads.isPaused;
+    while (reads.run(untilMonoMs) && !wasReadPaused && clock.monoMs() < untilMonoMs) {
       /* each call runs one batch */
     }
     const isTimeOver = clock.monoMs() >= untilMonoMs;
-    const canApplyMore = this.hasEntries && !waitsForDisk && (stepCount > 0 || isTimeOver);
+    const canApplyMore = this.hasEntries && !waitsForDisk && (stepCount > 0 || isTimeOver || wasReadPaused);
     return canApplyMore || reads.canRun;
   }
 
@@ -132,45 +166,60 @@ export class EntryApplier implements EntryResults {
     const { reads } = this.deps;
     while (reads.hasUnanswered(readBarrier)) {
       if (reads.run(untilMonoMs)) continue;
-      if (this.host.clock.monoMs() >= untilMonoMs || !reads.runBefore(entry, readBarrier)) return false;
+      if (reads.canRun || this.host.clock.monoMs() >= untilMonoMs || !reads.runBefore(entry, readBarrier)) return false;
     }
     return true;
   }
 
   private apply(entry: Entry, batch: WriteBatch | null): void {
     const { replica, host } = this;
-    const { proposals, admission, membership, checkpoints, feed } = this.deps;
     const { index, term, data } = entry;
     if (index !== this.appliedIndex + 1)
       assert(false, `group ${replica.group}: entry ${index} after ${this.appliedIndex}`);
+    this.entry = entry;
+    this.batch = batch;
+    this.entryMs = 0;
     const beganMs = host.clock.monoMs();
     if (entry.kind === EntryKind.normal) {
-      this.batch = batch;
       if (batch !== null) host.stages?.onRunning();
       replica.machine.apply(index, term, data, batch === null ? null : this);
-      this.batch = null;
     } else {
-      feed.pass(index, term);
+      this.deps.feed.pass(index, term);
     }
+    this.afterSlice(entry, beganMs);
+  }
+
+  private continueEntry(): void {
+    const beganMs = this.host.clock.monoMs();
+    this.replica.machine.continueApply?.();
+    this.afterSlice(this.entry as Entry, beganMs);
+  }
+
+  private afterSlice(entry: Entry, beganMs: MonoMs): void {
+    const { replica, host, batch } = this;
+    const { proposals, admission, membership, checkpoints } = this.deps;
+    const { index } = entry;
+    const nowMs = host.clock.monoMs();
+    this.entryMs += nowMs - beganMs;
+    if (replica.machine.isPaused === true) return;
+    this.entry = this.batch = null;
     if (batch === null) {
       proposals.answerUpTo(index);
     } else {
-      const proposedAtMs = proposals.take(index);
-      host.metrics.proposeLatency.observe((host.clock.monoMs() - proposedAtMs) / 1000);
+      host.metrics.proposeLatency.observe((nowMs - proposals.take(index)) / 1000);
       host.metrics.readsInLog.inc(batch.reads);
       admission.release(batch);
     }
     if (entry.kind === EntryKind.configuration) membership.apply(entry);
     this.appliedIndex = index;
     admission.onApplied(index);
-    checkpoints.onApplied(data.length, host.clock.monoMs() - beganMs);
+    checkpoints.onApplied(entry.data.length, this.entryMs);
     host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, () => replica.machine.stateHash());
+    this.callWaiting();
   }
 
   /** The result of the n-th command of the entry that is being applied. */
   onResult(position: number, bytes: Uint8Array, start: number, end: number): void {
-    const { batch } = this;
-    if (batch === null || position >= batch.count) return;
-    (batch.sinks[position] as CommandSink).onResult(batch.tokens[position] as number, bytes, start, end);
+    this.deps.proposals.answer(position, bytes, start, end);
   }
 }

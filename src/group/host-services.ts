@@ -4,6 +4,7 @@ import type { Clock, ReplicaObserver } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
 import type { GroupMetrics } from './group-metrics.js';
+import type { LargeRequestSlot } from './large-request-slot.js';
 import type { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
 import type { CommandStages } from './writes/command-stages.js';
 
@@ -15,6 +16,7 @@ export interface HostServices {
   readonly metrics: GroupMetrics;
   /** The limits that all snapshot streams of the node share. */
   readonly snapshotTraffic: SnapshotTraffic;
+  readonly largeRequestSlot: LargeRequestSlot;
   readonly observer: ReplicaObserver | null;
   /** Null on a node without tracing. */
   readonly stages: CommandStages | null;

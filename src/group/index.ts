@@ -17,3 +17,4 @@ export { SnapshotReceiver, snapshotMessage, type SnapshotOffer } from './snapsho
 export type { StreamStatus } from './snapshots/snapshot-streams.js';
 export { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
 export { CommandStages, type FollowedCommand } from './writes/command-stages.js';
+export { LargeRequestSlot } from './large-request-slot.js';

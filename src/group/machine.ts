@@ -17,6 +17,7 @@ import type {
   ShardRules,
   ValueLengths,
   ReadOnlyMode,
+  ReadStatus,
 } from '../kv/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 
@@ -35,14 +36,19 @@ export interface MachineFigures {
 export interface Machine extends StateMachine {
   /**
    * Runs one read. 'needs_time': the answer depends on time that the log has not reached, and nothing was
-   * written to `out`.
+   * written to `out`. 'paused': the read is long, and `continueRead` does its next part.
    */
-  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): 'done' | 'needs_time';
+  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
   /**
-   * Runs one read as of `stampMs`, the stamp of the entry that is about to be applied. It always has an
-   * answer.
+   * Runs one read as of `stampMs`, the stamp of the entry that is about to be applied. It never
+   * needs time.
    */
-  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): void;
+  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
+  continueRead?(): ReadStatus;
+  /** Drops the paused read, if there is one. */
+  cancelRead?(): void;
+  /** What a paused request or read has allocated, in bytes; 0 if there is none. */
+  readonly requestMemoryBytes?: number;
   /** When the next item expires, in milliseconds of log time; Infinity when none does. */
   nextDueMs(): number;
   /** For metrics. Absent if the machine keeps no items. */

@@ -25,6 +25,11 @@ export interface ReplicaContext {
   readonly isInstalling: boolean;
   /** The leader's log clock: entries are stamped with it, and items expire by it. */
   logTimeMs(): WallMs;
+  /**
+   * Calls `run` as soon as no entry is partly applied, which usually is now. It is also called when the replica stops, or a
+   * snapshot has replaced the state, so `run` must check for those.
+   */
+  betweenEntries(run: () => void): void;
   /** Has the host visit the replica in its next turn. */
   markDirty(): void;
 }

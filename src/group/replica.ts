@@ -196,6 +196,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.applier.appliedIndex;
   }
 
+  /** The hash of the state at `appliedIndex`; '' if the next entry is partly applied and the hash was not recorded. */
+  get stateHash(): string {
+    const { machine } = this;
+    return machine.isPaused === true ? (machine.hashAt?.(this.appliedIndex) ?? '') : machine.stateHash();
+  }
+
   get configuration(): Configuration {
     return this.raft.configuration;
   }
@@ -254,6 +260,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   markDirty(): void {
     this.host.markDirty(this);
+  }
+
+  betweenEntries(run: () => void): void {
+    this.applier.betweenEntries(run);
   }
 
   logTimeMs(): WallMs {
@@ -532,6 +542,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     // The old state goes now and the new one comes in pieces, so no read can be answered.
     this.reads.refuseUnconfirmed('NOT_LEADER', this.leaderNode);
     this.reads.refuseConfirmed('NOT_LEADER', this.leaderNode);
+    this.machine.cancelRead?.();
+    host.largeRequestSlot.release(this.machine);
     this.checkpoints.loadReceived(snapshot, (pointer) => {
       if (this.stopped) return;
       const { index, term } = snapshot;
@@ -587,8 +599,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.reads.refuseConfirmed('UNAVAILABLE', 0);
     this.proposals.answerAll('the node is stopping');
     this.checkpoints.stop();
-    this.applier.stop();
     this.stopped = true;
+    this.applier.stop();
     this.feed.onAvailability();
   }
 }

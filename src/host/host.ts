@@ -16,7 +16,7 @@ import {
 import { MalformedFrame, type RaftFrameHeader } from '../codec/index.js';
 import {
   createGroupMetrics,
-  SnapshotTraffic,
+  SnapshotTraffic, LargeRequestSlot,
   type GroupMetrics,
   type Replica,
   type ReplicaHost,
@@ -107,6 +107,7 @@ export class Host implements ReplicaHost {
   readonly fatal: Fatal;
   readonly clockOffsets: ClockOffsets;
   readonly snapshotTraffic: SnapshotTraffic;
+  readonly largeRequestSlot = new LargeRequestSlot();
   readonly leaderTransfers: LeaderTransfers;
   private readonly replicas = new Map<GroupId, Replica>();
   private readonly turns: TurnLoop;

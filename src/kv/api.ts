@@ -33,7 +33,12 @@ export interface KvOptions {
   readonly scripts?: ScriptRunner;
   /** Where cold items are kept; not part of the state. Default: in memory. */
   readonly cold?: ColdTierDeps;
+  /** Steps after which `apply` and `read` pause, and the caller must continue them. Default: they never pause. */
+  readonly sliceSteps?: number;
 }
+
+/** `needs_time`: see `Kv.read`. `paused`: call `continueRead`, with the command and `out` unchanged. */
+export type ReadStatus = 'done' | 'needs_time' | 'paused';
 
 /** Counts for metrics. `items` are those of both tiers; `bytes` and `coldBytes` are those of keys and values in each. */
 export type KvFigures = Readonly<
@@ -42,7 +47,10 @@ export type KvFigures = Readonly<
 
 export interface Kv extends StateMachine, ValueLengths {
   readonly isApplying: boolean;
+  readonly isPaused: boolean;
   continueApply(): void;
+  /** What a paused request or read has allocated, in bytes; 0 if there is none. */
+  readonly requestMemoryBytes: number;
   figures(): KvFigures;
   /** Figures of each database that has items. */
   databaseFigures(): readonly DatabaseFigures[];
@@ -65,12 +73,16 @@ export interface Kv extends StateMachine, ValueLengths {
    * `nowMs` (the leader's log clock). The caller then has an entry applied whose timestamp is at least `nowMs`, and
    * repeats the read.
    */
-  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): 'done' | 'needs_time';
+  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
   /**
-   * Runs the read at the time `stampMs`: for a read that comes right before an entry with that timestamp. Always
-   * writes a result.
+   * Runs the read at the time `stampMs`: for a read that comes right before an entry with that timestamp. Never
+   * returns 'needs_time'.
    */
-  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): void;
+  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
+  /** Continues the paused read. Another read, or `apply`, cancels it. */
+  continueRead(): ReadStatus;
+  /** Drops the paused read, if there is one. */
+  cancelRead(): void;
   /** At most `countMax` items that are expired at `nowMs`, for a `reap` command. Returns the same ones until they are reaped. */
   dueForReap(nowMs: number, countMax: number): readonly ItemRef[];
   /**
@@ -117,7 +129,7 @@ export interface Kv extends StateMachine, ValueLengths {
   rehash(): StateRehash;
   /**
    * How far the shard's time is ahead of the wall clock, in milliseconds; 0 while they agree. Not part of the state:
-   * `expireTime` subtracts it, to answer by the wall clock.
+   * reads subtract it, to answer by the wall clock. Writes can't see it.
    */
   aheadOfWallMs: number;
   /** Replaces absolute expiries in an entry that is about to be proposed by relative ones (relative-expiry.ts). */

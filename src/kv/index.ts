@@ -1,5 +1,5 @@
 /** Level 1: one shard's state machine; commands and results as bytes. */
-export type { Kv, KvOptions } from './api.js';
+export type { Kv, KvOptions, ReadStatus } from './api.js';
 export { createKv, DEFAULT_FEED } from './kv.js';
 export type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 export { encodePromote } from './cold/promote-command.js';
@@ -16,9 +16,11 @@ export {
   putWriter,
   TRANSACTION_COMMANDS_MAX,
 } from './encoding/transaction-encoding.js';
-export { beginScript } from './encoding/script-encoding.js';
+export { beginScript, encodeStoreScript, type Script } from './encoding/script-encoding.js';
 export type * from './scripts/script-engine.js';
-export { ScriptLimitError, type ScriptCall, type ScriptRunner } from './scripts/script-runner.js';
+export type { ScriptCall, ScriptRunner } from './scripts/script-runner.js';
+export { SCRIPT_KEPT_MS } from './scripts/script-table.js';
+export { SCRIPT_MESSAGES_BYTES_MAX } from './commands/script-commands.js';
 export {
   appendWithoutSession,
   appendWithSession,
@@ -38,7 +40,7 @@ export {
   encodeRecovered,
   encodeSetBudget,
 } from './commands/internal-commands.js';
-export { RESULT_BYTES_MAX } from './commands/read-commands.js';
+export { RESULT_BYTES_MAX } from './commands/key-lists.js';
 export { chargeOf, ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from './eviction/budget.js';
 export type { EvictionPolicy, Evictor } from './eviction/evictor.js';
 export { CHANGES_FILTERS_MAX } from './feed/changes-command.js';
@@ -69,3 +71,6 @@ export { KEY_BYTES_SHOWN_MAX, textOfBytes, usesOf } from './usage/hot-keys.js';
 export { KeySampler } from './usage/key-sampler.js';
 export { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from './usage/prefix-usage.js';
 export { LOAD_STEP_MS, SLOTS_PER_RANGE } from './usage/slot-load.js';
+export { stepsForBytes } from './work/command-costs.js';
+export { SLICE_STEPS, type Pausable, type RestOfWork } from './work/work-budget.js';
+export { compileScript, runScript, SCRIPT_BYTES_MAX, type CompiledScript } from './scripts/lua/engine.js';

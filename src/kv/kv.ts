@@ -16,18 +16,16 @@ import {
   ENTRY_VERSION,
   KNOWN_VERSIONS,
   readU32,
-  SESSIONS_SINCE,
   ShortBytesError,
-  TRANSACTIONS_SINCE,
   type LogIndex,
   type Term,
 } from '../base/index.js';
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '../ports/index.js';
-import type { Kv, KvFigures, KvOptions } from './api.js';
+import type { Kv, KvFigures, KvOptions, ReadStatus } from './api.js';
 import type { ColdTier } from './cold/cold-tier.js';
 import { mayWriteToDisk } from './cold/disk-fallback.js';
 import type { Budget } from './eviction/budget.js';
-import { databaseOf, isNewOp, isWriteOp } from './encoding/command-encoding.js';
+import { isWriteOp } from './encoding/command-encoding.js';
 import { Digest } from './table/digest.js';
 import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evictor.js';
 import type { FeedLimits } from './feed/feed-window.js';
@@ -35,25 +33,23 @@ import { ChangeFeed } from './feed/feed.js';
 import type { Item } from './table/item.js';
 import { hashState } from './state/state-hash.js';
 import { hashText, StateHashHistory } from './state/state-hash-history.js';
-import { readOp } from './commands/operands.js';
 import { encodeDemote, encodeEvict, encodeReap } from './commands/internal-commands.js';
 import { KvRehash } from './state/rehash.js';
-import { KvError, putError, putFailed } from './encoding/result.js';
-import { CommandContext, WORK_BYTES_MAX, WrongShardError } from './commands/command-context.js';
-import { COMMAND_HEADER_BYTES, hasSession } from './encoding/session-fields.js';
+import { KvError, Tag } from './encoding/result.js';
+import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseFigures, Databases } from './state/databases.js';
 import type { ReadOnlyMode } from './state/read-only.js';
-import { isClientWrite } from './encoding/transaction-encoding.js';
 import { ShardState } from './state/shard-state.js';
 import type { ItemRef } from './table/table.js';
-import { beginVersioned, finishVersioned, wantsVersion } from './commands/with-version.js';
 import { makeExpiriesRelative } from './encoding/relative-expiry.js';
-import { runCommand } from './commands/run-command.js';
+import { RequestRunner } from './commands/request-runner.js';
 import { encodeRuleCommand } from './rules/rule-commands.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './usage/key-sampler.js';
+import { SLICE_STEPS } from './work/work-budget.js';
+import { WorkDebt } from './work/work-debt.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 
@@ -66,9 +62,33 @@ const OUT_BYTES_KEPT_MAX = 1024 * 1024;
 /** Each command in an entry follows its u32 length. */
 const LENGTH_BYTES = 4;
 
-class ShardKv implements Kv {
-  private state: ShardState;
-  private readonly context: CommandContext;
+/** An entry whose requests have not all run. */
+interface RunningEntry {
+  readonly data: Uint8Array;
+  readonly results: EntryResults | null;
+  readonly count: number;
+  /** The number of the request that runs, or runs next, and where its length is in `data`. */
+  position: number;
+  at: number;
+  /** The shard's budget and rules before the entry. */
+  readonly budget: Budget;
+  readonly rules: ShardRules;
+}
+
+class ShardKv implements Kv, LocalState {
+  state: ShardState;
+  aheadOfWallMs = 0;
+  private readonly writes: RequestRunner;
+  private readonly reads: RequestRunner;
+  private readonly sliceSteps: number;
+  private readonly mayPause: boolean;
+  private entry: RunningEntry | null = null;
+  /** Reads in the log run on one replica only, so their debt is not part of the state. */
+  private readonly readDebt = new WorkDebt();
+  // The read that runs: where its result begins, and the time of `readAt`, or 0.
+  private readOut = new ByteWriter(1);
+  private readMark = 0;
+  private readAtMs = 0;
   /** Results of `apply`; `read` writes to its caller's buffer. */
   private applyOut = new ByteWriter(4096);
   private readonly frame = new ByteReader(new Uint8Array(0));
@@ -89,7 +109,12 @@ class ShardKv implements Kv {
     this.state = new ShardState({ hashSeed, firstSlot, lastSlot }, options.cold);
     this.state.clusterVersion = initialClusterVersion;
     this.state.feed = this.feed;
-    this.context = new CommandContext(this.state, valueBytesMax, versions, options.scripts ?? null);
+    const createRunner = (local: LocalState | null): RequestRunner =>
+      new RequestRunner(new CommandContext(this.state, local, valueBytesMax, versions, options.scripts ?? null), this.state);
+    this.writes = createRunner(null);
+    this.reads = createRunner(this);
+    this.mayPause = options.sliceSteps !== undefined;
+    this.sliceSteps = options.sliceSteps ?? SLICE_STEPS;
   }
 
   get itemCount(): number {
@@ -120,93 +145,147 @@ class ShardKv implements Kv {
     return this.state.clusterVersion;
   }
 
-  get aheadOfWallMs(): number {
-    return this.context.aheadOfWallMs;
-  }
-
-  set aheadOfWallMs(aheadMs: number) {
-    this.context.aheadOfWallMs = aheadMs;
-  }
-
   makeExpiriesRelative(entry: Uint8Array, wallMs: number): void {
     makeExpiriesRelative(entry, wallMs);
+  }
+
+  get isPaused(): boolean {
+    return this.entry !== null;
+  }
+
+  get requestMemoryBytes(): number {
+    return this.writes.memoryBytes + this.reads.memoryBytes;
   }
 
   /** An entry without bytes (a new leader's first) changes nothing. */
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void {
     while (this.isApplying) this.continueApply();
-    this.context.index = index;
+    const { state, writes } = this;
+    this.cancelRead();
+    writes.context.index = index;
     this.feed.advance(index, term);
-    if (data.length > 0) this.applyCommands(data, results);
-    this.isApplying = !this.context.isMarked && this.state.databases.borrowingTable !== null;
-    if (!this.isApplying) this.recordHash();
+    const isReadable = data.length > 0 && this.readFrame(data);
+    const count = isReadable ? readU32(data, ENTRY_HEADER_BYTES - 4) : 0;
+    // The commands of a malformed entry don't run, but their callers still get results.
+    if (!isReadable && results !== null) answerMalformed(data, results);
+    this.entry = { data, results, count, position: 0, at: ENTRY_HEADER_BYTES, budget: state.budget, rules: state.rules };
+    state.entryData = data;
+    this.isApplying = true;
+    this.continueApply();
   }
 
   continueApply(): void {
+    const { entry } = this;
     const { databases } = this.state;
-    databases.borrowingTable?.copyBorrowedPiece();
-    if (!this.isApplying || databases.borrowingTable !== null) return;
+    if (entry === null) databases.borrowingTable?.copyBorrowedPiece();
+    else {
+      let isDone = this.runRequests(entry);
+      while (!isDone && !this.mayPause) isDone = this.runRequests(entry);
+      if (!isDone) return;
+      this.endEntry(entry);
+    }
+    if (!this.isApplying || (databases.borrowingTable !== null && !this.writes.context.isMarked)) return;
     this.isApplying = false;
     this.recordHash();
   }
 
-  private recordHash(): void {
-    // The digest of a large value that was appended to is computed later: it costs a pass over the whole value.
-    if (!this.state.databases.isSummed && !this.context.isMarked) return;
-    this.context.isMarked = false;
-    hashState(this.state, this.digest);
-    this.hashHistory.record(this.context.index, this.digest.a, this.digest.b);
+  /** Runs the requests of the entry for one slice. Returns true when all of them are done. */
+  private runRequests(entry: RunningEntry): boolean {
+    const { state, writes, reads, applyOut: out } = this;
+    const { data, results } = entry;
+    let sliceSteps = this.sliceSteps;
+    for (; entry.position < entry.count; entry.position++) {
+      if (sliceSteps <= 0) return false;
+      const start = entry.at + LENGTH_BYTES;
+      const end = start + readU32(data, entry.at);
+      // A read is in the log to keep its client's order. Where no caller waits for the result it needn't run.
+      const isRead = start < end && !isWriteOp(data[start] as number);
+      if (!isRead || results !== null) {
+        const runner = isRead ? reads : writes;
+        runner.sliceSteps = sliceSteps;
+        if (runner.isPaused) {
+          if (!runner.resume()) return false;
+        } else {
+          out.reset();
+          state.hasCaller = results !== null;
+          const debt = isRead ? this.readDebt : state.debt;
+          if (!runner.start(data, start, end, state.timestampMs, debt, out)) return false;
+        }
+        sliceSteps = runner.sliceSteps;
+        results?.onResult(entry.position, out.buffer, 0, out.length);
+      }
+      entry.at = end;
+    }
+    return true;
   }
 
-  private applyCommands(data: Uint8Array, results: EntryResults | null): void {
+  private endEntry({ rules, budget }: RunningEntry): void {
     const { state } = this;
-    const { budget, rules } = state;
-    state.hasCaller = results !== null;
-    state.entryData = data;
-    const readable = this.readFrame(data);
-    // The commands of a malformed entry don't run, but their callers still get results.
-    const count = readable ? readU32(data, ENTRY_HEADER_BYTES - 4) : declaredCount(data);
-    const out = this.applyOut;
-    let at = ENTRY_HEADER_BYTES;
-    for (let position = 0; position < count; position++) {
-      out.reset();
-      if (readable) {
-        const start = at + LENGTH_BYTES;
-        at = start + readU32(data, at);
-        // A read is in the log to keep its client's order. Where no caller waits for the result it needn't run.
-        const isNeeded = results !== null || start === at || isWriteOp(data[start] as number);
-        if (isNeeded) this.execute(data, start, at, state.timestampMs, true, out);
-      } else {
-        putError(out, KvError.malformed);
-      }
-      if (results !== null) results.onResult(position, out.buffer, 0, out.length);
-    }
-    state.entryData = null;
+    this.entry = state.entryData = null;
     if (state.rules !== rules) this.onRules(rules);
     if (state.budget !== budget) this.onBudget();
-    if (out.buffer.length > OUT_BYTES_KEPT_MAX) this.applyOut = new ByteWriter(4096);
+    if (this.applyOut.buffer.length > OUT_BYTES_KEPT_MAX) this.applyOut = new ByteWriter(4096);
   }
 
-  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): 'done' | 'needs_time' {
-    const { state } = this;
-    const mark = out.length;
+  private recordHash(): void {
+    const { context } = this.writes;
+    // The digest of a large value that was appended to is computed later: it costs a pass over the whole value.
+    if (!this.state.databases.isSummed && !context.isMarked) return;
+    context.isMarked = false;
+    hashState(this.state, this.digest);
+    this.hashHistory.record(context.index, this.digest.a, this.digest.b);
+  }
+
+  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus {
+    return this.startRead(bytes, start, end, nowMs, 0, out);
+  }
+
+  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus {
+    const readAtMs = Math.max(this.state.timestampMs, stampMs);
+    return this.startRead(bytes, start, end, readAtMs, readAtMs, out);
+  }
+
+  private startRead(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    nowMs: number,
+    readAtMs: number,
+    out: ByteWriter,
+  ): ReadStatus {
+    const { state, reads } = this;
+    this.assertBetweenEntries();
+    const appliedMs = state.timestampMs;
+    this.readOut = out;
+    this.readMark = out.length;
+    this.readAtMs = readAtMs;
+    if (readAtMs !== 0) state.timestampMs = readAtMs;
     state.needsTime = false;
     state.isReading = state.hasCaller = true;
-    this.execute(bytes, start, end, nowMs, false, out);
-    state.isReading = false;
+    reads.sliceSteps = this.sliceSteps;
+    return this.endReadSlice(reads.start(bytes, start, end, nowMs, null, out), appliedMs);
+  }
+
+  continueRead(): ReadStatus {
+    const { state, reads } = this;
+    const appliedMs = state.timestampMs;
+    if (this.readAtMs !== 0) state.timestampMs = this.readAtMs;
+    reads.sliceSteps = this.sliceSteps;
+    return this.endReadSlice(reads.resume(), appliedMs);
+  }
+
+  private endReadSlice(isDone: boolean, appliedMs: number): ReadStatus {
+    const { state, reads } = this;
+    while (!isDone && !this.mayPause) isDone = reads.resume();
+    state.timestampMs = appliedMs;
+    if (!isDone) return 'paused';
     if (!state.needsTime) return 'done';
-    out.length = mark;
+    this.readOut.length = this.readMark;
     return 'needs_time';
   }
 
-  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): void {
-    const { state } = this;
-    const appliedMs = state.timestampMs;
-    state.timestampMs = Math.max(appliedMs, stampMs);
-    state.isReading = state.hasCaller = true;
-    this.execute(bytes, start, end, state.timestampMs, false, out);
-    state.isReading = false;
-    state.timestampMs = appliedMs;
+  cancelRead(): void {
+    if (this.entry === null) this.reads.reset(this.state);
   }
 
   dueForReap(nowMs: number, countMax: number): readonly ItemRef[] {
@@ -224,8 +303,8 @@ class ShardKv implements Kv {
   }
 
   get memoryBytes(): number {
-    const { databases, evictor, rules } = this.state;
-    return databases.memoryBytes + (evictor?.memoryBytes ?? 0) + rules.memoryBytes;
+    const { databases, evictor, rules, scripts } = this.state;
+    return databases.memoryBytes + (evictor?.memoryBytes ?? 0) + rules.memoryBytes + scripts.bytes;
   }
 
   get pinnedBytes(): number {
@@ -336,9 +415,17 @@ class ShardKv implements Kv {
     return this.state.valueLengthOf(database, bytes, start, end);
   }
 
-  close(): void {
+  /** Drops a paused entry or read. A partly applied entry leaves the state unusable. */
+  private dropWork(nextState: ShardState): void {
     this.isApplying = false;
+    this.entry = null;
+    this.writes.reset(nextState);
+    this.reads.reset(nextState);
     this.state.found.release();
+  }
+
+  close(): void {
+    this.dropWork(this.state);
     this.state.databases.close();
     for (const databases of this.replaced) databases.close();
     this.replaced = [];
@@ -347,8 +434,7 @@ class ShardKv implements Kv {
 
   /** Drops the old state; its tables live on until their frozen views are read. */
   private replaceState(state: ShardState): void {
-    this.isApplying = false;
-    this.state.found.release();
+    this.dropWork(state);
     this.state.databases.clear();
     this.replaced = this.replaced.filter((databases) => databases.pinnedBytes > 0);
     this.replaced.push(this.state.databases);
@@ -365,6 +451,7 @@ class ShardKv implements Kv {
   }
 
   stateHash(): string {
+    this.assertBetweenEntries();
     hashState(this.state, this.digest);
     return hashText(this.digest.a, this.digest.b);
   }
@@ -378,16 +465,21 @@ class ShardKv implements Kv {
   }
 
   rehash(): StateRehash {
+    this.assertBetweenEntries();
     return new KvRehash(this.state);
   }
 
   snapshot(): SnapshotSource {
+    this.assertBetweenEntries();
     return new KvSnapshotSource(this.state);
   }
 
+  private assertBetweenEntries(): void {
+    assert(this.entry === null, 'the shard is read while an entry is partly applied');
+  }
+
   discardState(): void {
-    this.isApplying = false;
-    this.state.found.release();
+    this.dropWork(this.state);
     this.state.databases.clear();
   }
 
@@ -396,11 +488,10 @@ class ShardKv implements Kv {
       this.replaceState(state);
       state.feed = this.feed;
       this.feed.restartAt(0, 0, state.lastVersion);
-      this.context.state = state;
       this.setEviction(this.policy, this.evictionSeed);
       this.hashHistory.clear();
     };
-    return new KvSnapshotLoader(this.context.versions, install, this.state.cold);
+    return new KvSnapshotLoader(this.writes.context.versions, install, this.state.cold);
   }
 
   /** Checks the whole entry, then advances the shard's time. Returns false, and changes nothing, when it is malformed. */
@@ -412,10 +503,8 @@ class ShardKv implements Kv {
       const timestampMs = frame.u64();
       for (let left = frame.u32(); left > 0; left--) frame.skip(frame.u32());
       if (frame.remaining !== 0) return false;
-      if (timestampMs > state.timestampMs) {
-        state.sessions.onTime(state.timestampMs, timestampMs);
-        state.timestampMs = timestampMs;
-      }
+      this.readDebt.onTime(Math.max(0, timestampMs - state.timestampMs));
+      state.beginEntry(timestampMs);
       return true;
     } catch (error) {
       if (error instanceof ShortBytesError) return false;
@@ -423,63 +512,13 @@ class ShardKv implements Kv {
     }
   }
 
-  /** Returns false when the write is a repetition, or is refused by its session; the result is then written. */
-  private admit(commandStart: number, out: ByteWriter): boolean {
-    if (this.state.clusterVersion < SESSIONS_SINCE) {
-      putError(out, KvError.sessionsFull);
-      return false;
-    }
-    const { reader } = this.context;
-    const operandsAt = reader.position;
-    reader.position = commandStart + COMMAND_HEADER_BYTES;
-    const isAdmitted = this.state.sessions.admit(reader, this.state.timestampMs, out);
-    reader.position = operandsAt;
-    return isAdmitted;
-  }
-
-  /** Runs one command; one that can't be read gets the result `malformed`. */
-  private execute(
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    nowMs: number,
-    writesAllowed: boolean,
-    out: ByteWriter,
-  ): void {
-    const { context } = this;
-    const mark = out.length;
-    context.out = out;
-    context.nowMs = nowMs;
-    context.workLeft = WORK_BYTES_MAX;
-    try {
-      const op = readOp(context.reader.reset(bytes, start, end));
-      const database = databaseOf(bytes, start);
-      if ((isNewOp(op) || database !== 0) && this.state.clusterVersion < TRANSACTIONS_SINCE) {
-        return putError(out, KvError.notServedYet);
-      }
-      context.isWrite = isWriteOp(op);
-      this.state.select(database, !context.isWrite);
-      const inSession = writesAllowed && isWriteOp(op) && hasSession(bytes, start);
-      if (inSession && !this.admit(start, out)) return;
-      const isRefused = this.state.readOnly.isOn && isClientWrite(bytes, start, end);
-      const versioned = !isRefused && wantsVersion(bytes, start);
-      if (versioned) beginVersioned(context, op);
-      if (isRefused) putError(out, KvError.readOnly);
-      else runCommand(context, op, writesAllowed);
-      if (versioned) finishVersioned(context, mark);
-      if (inSession) this.state.sessions.keep(out.buffer, mark, out.length);
-    } catch (error) {
-      out.length = mark;
-      if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
-      else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
-      else throw error;
-    }
-  }
 }
 
-/** The number of commands that a malformed entry claims to have, limited by what its bytes could hold. */
-function declaredCount(data: Uint8Array): number {
-  if (data.length < ENTRY_HEADER_BYTES) return 0;
+/** Answers as many commands as the entry claims to have, limited by what its bytes could hold. */
+function answerMalformed(data: Uint8Array, results: EntryResults): void {
+  if (data.length < ENTRY_HEADER_BYTES) return;
   const countMax = Math.floor((data.length - ENTRY_HEADER_BYTES) / LENGTH_BYTES);
-  return Math.min(readU32(data, ENTRY_HEADER_BYTES - 4), countMax);
+  const count = Math.min(readU32(data, ENTRY_HEADER_BYTES - 4), countMax);
+  const result = Uint8Array.of(Tag.error, KvError.malformed);
+  for (let position = 0; position < count; position++) results.onResult(position, result, 0, result.length);
 }

@@ -28,7 +28,7 @@ import type {
 import type { ExamineCluster, HttpApiDeps } from '../api/index.js';
 import type { ChangeSubscriptions, StreamStatus } from '../group/index.js';
 import type { ReceiveStatus } from '../host/index.js';
-import type { createKv, ScriptEngine } from '../kv/index.js';
+import type { createKv } from '../kv/index.js';
 import type { Configuration, createRaft } from '../raft/index.js';
 import type { NodeSettings } from '../settings/index.js';
 
@@ -45,7 +45,6 @@ export interface NodePorts {
   readonly files: Files;
   readonly crc32: Crc32;
   readonly compressor: Compressor;
-  readonly scriptEngine: ScriptEngine;
   readonly peers: PeerNetwork;
   /** Null on a network that only nodes can reach, as the simulated one. */
   readonly authenticator: NodeAuthenticator | null;

@@ -22,6 +22,8 @@ export interface ClusterNodeOptions {
   readonly createKv: typeof createKv;
   /** Runs the scripts of all replicas of this node. */
   readonly scripts: ScriptRunner;
+  /** The runner's cache, which the front end fills when it checks a script. */
+  readonly compiledScripts: CompiledScripts;
   /** Cluster versions that this build knows. */
   readonly versions: VersionRange;
   readonly clusterId: string;

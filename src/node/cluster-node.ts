@@ -245,7 +245,7 @@ export class ClusterNode {
       ...frontEnd,
       bus,
       interests,
-      scripts: new ScriptStore({ ...common, engine: ports.scriptEngine, bus }),
+      scripts: new ScriptStore({ ...common, compiled: options.compiledScripts, bus }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       access: options.access.control,
       node: redisOperations,

@@ -22,7 +22,7 @@ import {
   type NodeId,
   type VersionRange,
 } from '../base/index.js';
-import { createScriptRunner } from '../api/index.js';
+import { CompiledScripts, createScriptRunner } from '../api/index.js';
 import type { ChangeSubscriptions } from '../group/index.js';
 import { createKv } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
@@ -502,7 +502,8 @@ class QuorateNode implements Node {
       cold: (this.cold = openColdTier(ports, settings.data, this.fatal)),
       createRaft: this.options.createRaft ?? createRaft,
       createKv: this.options.createKv ?? createKv,
-      scripts: createScriptRunner(ports.scriptEngine),
+      scripts: createScriptRunner(this.compiledScripts),
+      compiledScripts: this.compiledScripts,
       versions: this.versions,
       clusterId: membership.clusterId,
       nodeId: membership.nodeId,

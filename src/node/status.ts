@@ -48,7 +48,7 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
       applied: replica.appliedIndex,
       lastIndex: replica.raft.lastIndex,
       firstIndex: replica.raft.status().firstIndex,
-      hash: replica.machine.stateHash(),
+      hash: replica.stateHash,
       suspect: replica.suspect,
       resumedAfter: clusterNode.powerLoss.resumedAfter(replica.group),
       snapshotsOut: replica.checkpoints.streams.status(),

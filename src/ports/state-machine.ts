@@ -68,14 +68,16 @@ export interface StateRehash {
  * and results on every replica, and in every version of the program.
  */
 export interface StateMachine {
-  /** `data` must not change afterwards. The entry has all its effects at once, even if `isApplying` is set then. */
+  /** `data` must not change afterwards. `results` may be called until `isPaused` is false. */
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void;
   /**
-   * The last entry has large values that are still to be copied and hashed. The state may be read meanwhile. The next `apply`,
-   * `stateHash` or `snapshot` would do the rest of that work at once.
+   * Work on the last entry is left: it is paused, or it has large values that are still to be copied and hashed. The next
+   * `apply` would do the rest at once.
    */
   readonly isApplying?: boolean;
-  /** Does a bounded part of that work. */
+  /** The last entry is only partly applied. The state must not be read, hashed or checkpointed. */
+  readonly isPaused?: boolean;
+  /** Does a bounded part of the work that is left. */
   continueApply?(): void;
   /** Timestamp of the last applied entry; never decreases. */
   timestampMs(): number;

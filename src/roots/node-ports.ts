@@ -9,7 +9,6 @@ import {
   createGrpcServer,
   createHttpListeners,
   createLoggedAuditFiles,
-  createLuaEngine,
   createMemoryStorage,
   createNodeControlClient,
   createOtlpExporter,
@@ -135,7 +134,6 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
         }),
     crc32,
     compressor: lz4Compressor,
-    scriptEngine: createLuaEngine(),
     peers: createTcpPeers({
       crc32,
       logger: logger.child({ component: 'links' }),

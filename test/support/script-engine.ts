@@ -1,6 +1,25 @@
-import { createScriptRunner } from '../../src/api/index.js';
-import { createLuaEngine } from '../../src/adapters/lua/lua-engine.js';
+import { CompiledScripts, createScriptRunner } from '../../src/api/index.js';
+import { ByteWriter, fromHex } from '../../src/base/index.js';
+import { beginScript, putValue, sha1Hex, type Script } from '../../src/kv/index.js';
 
 /** One for the whole process: no script sees what others left. */
-export const scriptEngine = createLuaEngine();
-export const scriptRunner = createScriptRunner(scriptEngine);
+export const compiledScripts = new CompiledScripts();
+export const scriptRunner = createScriptRunner(compiledScripts);
+
+export function scriptOf(source: string): Script {
+  const text = Buffer.from(source);
+  return { digest: String.fromCharCode(...fromHex(sha1Hex(text))), text };
+}
+
+/** The state machine's command for a script. */
+export function evalCommand(
+  source: string,
+  keys: readonly string[] = [],
+  args: readonly string[] = [],
+  { isRead = false, withText = true } = {},
+): Uint8Array {
+  const w = new ByteWriter();
+  beginScript(w, isRead, keys.length, args.length, scriptOf(source), withText);
+  for (const word of [...keys, ...args]) putValue(w, Buffer.from(word));
+  return w.take();
+}

@@ -38,7 +38,11 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     message: 'the prefix of the key has reached its memory limit (see quorate rules list)',
   },
   [KvError.readOnly]: { reason: 'READ_ONLY', message: 'the cluster is read-only; quorate status says why' },
-  [KvError.tooMuchWork]: { reason: 'TOO_LARGE', message: 'the values are too long for this command' },
+  [KvError.tooMuchWork]: { reason: 'TOO_LARGE', message: 'the request exceeded its work budget' },
+  [KvError.tooMuchMemory]: { reason: 'TOO_LARGE', message: 'the request exceeded its memory budget' },
+  [KvError.shardBusy]: { reason: 'OVERLOADED', message: 'the shard is busy with long scripts or transactions' },
+  [KvError.valueTooLong]: { reason: 'TOO_LARGE', message: 'the values are too long for this command' },
+  [KvError.scriptMissing]: { reason: 'UNAVAILABLE', message: 'the shard no longer has the script' },
   [KvError.transactionTooLarge]: {
     reason: 'TOO_LARGE',
     message: 'the results of the transaction are longer than this server allows; its writes were applied',

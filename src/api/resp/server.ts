@@ -28,6 +28,7 @@ import { RespMetrics } from './metrics.js';
 import { KeySplitter } from './multi-shard/key-splitter.js';
 import { ResultEncoder } from './protocol/result-encoder.js';
 import type { ScriptStore } from './scripts/script-store.js';
+import { ShardScripts } from './scripts/shard-scripts.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
 import { RuntimeSettings } from './dispatch/runtime-settings.js';
 import { MonitorFeed } from './statistics/monitor-feed.js';
@@ -131,6 +132,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly pause: ClientPause;
   readonly turns: StreamTurns;
   readonly commands = new CommandTable();
+  readonly shardScripts: ShardScripts;
   readonly encoder = new ResultEncoder();
   readonly splitter = new KeySplitter();
   readonly transactions = new TransactionBuilder(this);
@@ -172,6 +174,8 @@ class Server implements RespServer, ConnectionDeps {
     const createNotifications = (subscriptions: Subscriptions): KeyspaceNotifications =>
       new KeyspaceNotifications(changes, subscriptions, keyspaceEvents);
     this.messages = new ClusterMessages(bus, interests, timers, createNotifications, deps.metrics);
+    this.shardScripts = new ShardScripts({ gateway, directory, clock });
+    this.encoder.onScriptMissing = () => this.shardScripts.forgetAll();
     this.encoder.publish = (toShardChannel, channel, message) => {
       const kind = toShardChannel ? 'shardChannel' : 'channel';
       timers.soon(() => void this.messages.publish(kind, channel, message, null));

@@ -6,11 +6,14 @@
  * read (a "time read") waits at the leader until that entry is applied, and a replica that does not lead
  * refuses it, which sends it to the leader.
  *
+ * A long read pauses, and continues in later turns. The state doesn't change meanwhile (entry-applier.ts).
+ *
  * Invariants: reads of a connection are answered in their order, so later ones wait behind a time read and
  * behind reads that still ask a quorum; under a lease the clock is checked again after each read, before its
  * answer leaves.
  */
 import { ByteWriter, entryStampMs, type MonoMs } from '../../base/index.js';
+import type { ReadStatus } from '../../kv/index.js';
 import type { Entry } from '../../raft/index.js';
 import type { CommandSink } from '../command-sink.js';
 import type { HostServices } from '../host-services.js';
@@ -19,6 +22,11 @@ import type { ReplicaContext } from '../replica-context.js';
 import type { WriteQueue } from '../writes/write-queue.js';
 import { isLearned, type ReadIndex } from './read-index.js';
 import { ReadBatch, ReadIndexSource, type ReadQueue } from './read-queue.js';
+
+/** Slices of a long read in one turn, whatever the clock says. */
+const SLICES_PER_TURN_MAX = 8;
+/** A long read is not started once its batch has waited this long, so that a pile of them can't block the shard. */
+const LONG_READ_WAIT_MS_MAX = 3000;
 
 export class ReadExecutor {
   /** Results are written here, one after the other. */
@@ -37,12 +45,17 @@ export class ReadExecutor {
     return this.reads.isRunnable(this.replica.appliedIndex);
   }
 
-  /** Runs the next batch. Returns false when no batch can run, or the time was over before the batch ended. */
+  get isPaused(): boolean {
+    return this.reads.isPaused;
+  }
+
+  /** Runs the next batch. Returns false when no batch can run, or it has to continue in the next turn. */
   run(untilMonoMs: MonoMs): boolean {
     const { replica, host, out, readIndex } = this;
     const batch = this.reads.takeRunnable(replica.appliedIndex);
     if (batch === null) return false;
-    if (batch.source === ReadIndexSource.lease && this.reads.isAheadOfRequested(batch)) {
+    const usesLease = batch.source === ReadIndexSource.lease && batch.stampMs === 0;
+    if (usesLease && !batch.isPaused && this.reads.isAheadOfRequested(batch)) {
       readIndex.requestFromQuorum(batch);
       replica.markDirty();
       return true;
@@ -61,20 +74,30 @@ export class ReadExecutor {
       const end = batch.ends[i] as number;
       const sink = batch.sinks[i] as CommandSink;
       const token = batch.tokens[i] as number;
-      out.reset();
-      const mustWait = !batch.isTimeRead && (timeReads?.hasSink(sink) === true || this.hasTimeReadOf(sink));
-      const isDone = !mustWait && this.read(batch, start, end, nowMs);
+      const wasPaused = batch.isPaused;
+      const mustWait =
+        !wasPaused && !batch.isTimeRead && batch.stampMs === 0 && (timeReads?.hasSink(sink) === true || this.hasTimeReadOf(sink));
+      const status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
       // After each read: a single one may take milliseconds (a large value, a page of a scan).
       const clockMs = host.clock.monoMs();
-      isTimeOver = clockMs >= untilMonoMs;
-      if (batch.source === ReadIndexSource.lease && !readIndex.isLeaseValid(batch, clockMs)) {
+      // After a long read, entries get their turn.
+      isTimeOver = clockMs >= untilMonoMs || wasPaused || status === 'paused';
+      batch.isPaused = status === 'paused';
+      if (batch.isPaused && !wasPaused && clockMs - batch.requestedAtMs > LONG_READ_WAIT_MS_MAX) {
+        batch.isPaused = false;
+        machine.cancelRead?.();
+        sink.onRefused(token, 'OVERLOADED', 0, batch.commands.buffer, start, end);
+      } else if (batch.isPaused) {
+        batch.answered = i;
+      } else if (usesLease && !readIndex.isLeaseValid(batch, clockMs)) {
         isLeaseLost = true;
         batch.answered = i;
-      } else if (isDone) {
+      } else if (status === 'done') {
         sink.onResult(token, out.buffer, 0, out.length);
       } else if (leads) {
         timeReads ??= new ReadBatch(batch.id);
         timeReads.isTimeRead = true;
+        timeReads.requestedAtMs = clockMs;
         timeReads.add(batch.commands.buffer, start, end, sink, token);
       } else {
         sink.onRefused(token, 'NOT_LEADER', replica.leaderNode, batch.commands.buffer, start, end);
@@ -95,13 +118,25 @@ export class ReadExecutor {
     return false;
   }
 
-  /** Returns false for a time read. A read of any age can't wait for a leader, and goes by this node's clock. */
-  private read({ source, commands }: ReadBatch, start: number, end: number, nowMs: number): boolean {
+  /** Starts or continues a read. A read of any age can't wait for a leader, and goes by this node's clock. */
+  private read(batch: ReadBatch, start: number, end: number, nowMs: number, untilMonoMs: MonoMs): ReadStatus {
     const { machine } = this.replica;
-    if (source !== ReadIndexSource.applied)
-      return machine.read(commands.buffer, start, end, nowMs, this.out) === 'done';
-    machine.readAt(commands.buffer, start, end, nowMs, this.out);
-    return true;
+    const { clock, largeRequestSlot } = this.host;
+    const { out } = this;
+    let status: ReadStatus = 'paused';
+    if (!batch.isPaused) {
+      out.reset();
+      const { buffer } = batch.commands;
+      const readAtMs = batch.stampMs || (batch.source === ReadIndexSource.applied ? nowMs : 0);
+      status =
+        readAtMs === 0 ? machine.read(buffer, start, end, nowMs, out) : machine.readAt(buffer, start, end, readAtMs, out);
+    }
+    for (let slices = 0; status === 'paused' && slices < SLICES_PER_TURN_MAX; slices++) {
+      if (!largeRequestSlot.mayContinue(machine)) break;
+      status = machine.continueRead?.() ?? 'done';
+      if (clock.monoMs() >= untilMonoMs) break;
+    }
+    return status;
   }
 
   private hasTimeReadOf(sink: CommandSink): boolean {
@@ -115,15 +150,16 @@ export class ReadExecutor {
   }
 
   /**
-   * Answers a batch of time reads that `entry` must not overtake, as of the entry's stamp. The time entry for
+   * Makes a batch of time reads that `entry` must not overtake run next, as of the entry's stamp. The time entry for
    * which they wait comes later in the log, so `entry` would wait for them for ever. Returns false when there is
    * no such batch.
    */
   runBefore(entry: Entry, barrier: number): boolean {
     const batch = this.writes.takeTimeReadUpTo(barrier) ?? this.reads.takeTimeReadUpTo(barrier, entry.index);
     if (batch === null) return false;
-    this.host.stages?.onRunning();
-    batch.runAt(entryStampMs(entry.data), this.replica.machine, this.out);
+    batch.stampMs = entryStampMs(entry.data);
+    batch.index = this.replica.appliedIndex;
+    this.reads.putBack(batch);
     return true;
   }
 }

@@ -17,7 +17,6 @@ import {
   type NodeId,
   type Term,
 } from '../../base/index.js';
-import type { Machine } from '../machine.js';
 import type { CommandSink } from '../command-sink.js';
 
 /** Where a batch gets its read index from (reads/read-index.ts). */
@@ -77,6 +76,10 @@ export class ReadBatch {
   isTimeRead = false;
   /** How many of its reads are answered. A batch with large results runs over several turns. */
   answered = 0;
+  /** Its next read is long, and has paused. The batch stays the first to run. */
+  isPaused = false;
+  /** If not 0, the reads run as of this stamp, right before the entry that has it (`ReadExecutor.runBefore`). */
+  stampMs = 0;
 
   constructor(
     readonly id: number,
@@ -101,15 +104,6 @@ export class ReadBatch {
 
   startOf(position: number): number {
     return position === 0 ? 0 : (this.ends[position - 1] as number);
-  }
-
-  /** Answers all reads that are left, as of `stampMs`: the stamp of the entry that is about to be applied. */
-  runAt(stampMs: number, machine: Machine, out: ByteWriter): void {
-    for (let i = this.answered; i < this.count; i++) {
-      out.reset();
-      machine.readAt(this.commands.buffer, this.startOf(i), this.ends[i] as number, stampMs, out);
-      (this.sinks[i] as CommandSink).onResult(this.tokens[i] as number, out.buffer, 0, out.length);
-    }
   }
 
   refuse(reason: ErrorReason, leaderNode: NodeId): void {
@@ -220,6 +214,11 @@ export class ReadQueue {
     return this.confirmed.some((batch) => batch.isTimeRead && batch.hasSink(sink));
   }
 
+  /** Whether a read has paused. */
+  get isPaused(): boolean {
+    return this.confirmed[0]?.isPaused === true;
+  }
+
   /** Whether there is a batch whose index is applied. */
   isRunnable(applied: LogIndex): boolean {
     const first = this.confirmed[0];
@@ -287,5 +286,6 @@ export class ReadQueue {
 }
 
 function isBefore(a: ReadBatch, b: ReadBatch): boolean {
+  if (b.isPaused || b.stampMs !== 0) return false;
   return a.index < b.index || (a.index === b.index && a.id < b.id);
 }

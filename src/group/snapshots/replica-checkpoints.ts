@@ -129,10 +129,11 @@ export class ReplicaCheckpoints implements CheckpointSource {
     if (this.writing || this.stopped || this.replica.suspect !== null) return;
     this.writing = true;
     this.host.queueCheckpoint((done) => {
-      this.write(() => {
+      const finished = (): void => {
         this.writing = false;
         done();
-      });
+      };
+      this.replica.betweenEntries(() => this.write(finished));
     });
   }
 

@@ -16,6 +16,8 @@ interface Proposal {
   readonly term: Term;
   readonly batch: WriteBatch;
   readonly proposedAtMs: number;
+  /** How many of its commands have their results. A paused entry has answered some. */
+  answered: number;
 }
 
 export class Proposals {
@@ -35,9 +37,9 @@ export class Proposals {
       const last = this.queue[this.queue.length - 1] as Proposal;
       if (last.index < index) break;
       this.queue.pop();
-      this.answerUnknown(last.batch, 'the entry was rolled back');
+      this.answerUnknown(last, 'the entry was rolled back');
     }
-    this.queue.push({ index, term, batch, proposedAtMs });
+    this.queue.push({ index, term, batch, proposedAtMs, answered: 0 });
   }
 
   /** The batch of the entry that is about to be applied; null when another replica proposed it. */
@@ -45,6 +47,20 @@ export class Proposals {
     this.answerUpTo(index - 1);
     const first = this.queue[this.head];
     return first !== undefined && first.index === index && first.term === term ? first.batch : null;
+  }
+
+  /** When the oldest batch was proposed; Infinity if there is none. */
+  get oldestProposedAtMs(): number {
+    return this.queue[this.head]?.proposedAtMs ?? Infinity;
+  }
+
+  /** Sends the result of the next command of the batch that `peek` returned. */
+  answer(position: number, bytes: Uint8Array, start: number, end: number): void {
+    const first = this.queue[this.head];
+    if (first === undefined || position >= first.batch.count) return;
+    const { sinks, tokens } = first.batch;
+    first.answered = position + 1;
+    (sinks[position] as CommandSink).onResult(tokens[position] as number, bytes, start, end);
   }
 
   /** Removes the batch that `peek` returned, and returns when it was proposed. */
@@ -64,14 +80,14 @@ export class Proposals {
       const first = this.queue[this.head];
       if (first === undefined || first.index > index) return;
       this.drop();
-      this.answerUnknown(first.batch, 'another entry took its place in the log');
+      this.answerUnknown(first, 'another entry took its place in the log');
     }
   }
 
   /** The replica stops, and will not learn the outcomes. */
   answerAll(message: string): void {
     for (let i = this.head; i < this.queue.length; i++) {
-      this.answerUnknown((this.queue[i] as Proposal).batch, message);
+      this.answerUnknown(this.queue[i] as Proposal, message);
     }
     this.queue = [];
     this.head = 0;
@@ -85,11 +101,11 @@ export class Proposals {
     }
   }
 
-  private answerUnknown(batch: WriteBatch, message: string): void {
+  private answerUnknown({ batch, answered }: Proposal, message: string): void {
     const scratch = this.scratch;
     scratch.reset();
     putFailed(scratch, 'OUTCOME_UNKNOWN', message, 0);
-    for (let i = 0; i < batch.count; i++) {
+    for (let i = answered; i < batch.count; i++) {
       (batch.sinks[i] as CommandSink).onResult(batch.tokens[i] as number, scratch.buffer, 0, scratch.length);
     }
   }

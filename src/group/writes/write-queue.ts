@@ -20,6 +20,8 @@ import { refuseBatch, WriteBatchBuilder, type WriteBatch } from './write-batch.j
 
 /** Commit may run this many entries ahead of apply before new writes are refused (as in etcd). */
 const APPLY_BACKLOG_MAX = 5000;
+/** They are also refused when long requests have delayed apply by this much. */
+const APPLY_LAG_MS_MAX = 3000;
 /**
  * Batches that a leader may hold back: 4 MiB or 4,096 commands, and more bytes only when single commands are
  * larger than a batch.
@@ -170,12 +172,17 @@ export class WriteQueue {
     this.sealed.push(batch);
   }
 
+  private get isApplyBehind(): boolean {
+    const { raft, appliedIndex, machine } = this.replica;
+    if (raft.commit - appliedIndex > APPLY_BACKLOG_MAX) return true;
+    return machine.isPaused === true && this.host.clock.monoMs() - this.proposals.oldestProposedAtMs > APPLY_LAG_MS_MAX;
+  }
+
   /** Returns the index of the appended entry; 0 when the batch was refused. */
   private proposeBatch(batch: WriteBatch): LogIndex {
     const { host, replica } = this;
-    const backlog = replica.raft.commit - replica.appliedIndex;
     const result =
-      backlog > APPLY_BACKLOG_MAX
+      this.isApplyBehind
         ? ({ kind: 'dropped', reason: 'overloaded', leader: replica.id } as const)
         : replica.raft.propose(batch.data);
     if (result.kind === 'appended') {

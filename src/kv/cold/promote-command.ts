@@ -9,8 +9,8 @@ import { malformed } from '../commands/operands.js';
 import { beginMany, DATABASE_COUNT, Op } from '../encoding/command-encoding.js';
 import { putInt } from '../encoding/result.js';
 import { chargeOfItem } from '../eviction/budget.js';
-import type { ShardState } from '../state/shard-state.js';
-import type { Item } from '../table/item.js';
+import type { ReplicatedState } from '../state/replicated-state.js';
+import type { StoredItem } from '../table/item.js';
 import { PROMOTE_COUNT_MAX } from './cold-tier.js';
 
 /** One command ends after it has moved this many bytes. It decides the state, so it belongs to the cluster version. */
@@ -43,7 +43,7 @@ export function runPromote({ reader, state, out }: CommandContext): void {
 }
 
 /** The budget may be exceeded for a moment only if there is a tier to which other items can go. */
-function fitsInMemory(state: ShardState, item: Item): boolean {
+function fitsInMemory(state: ReplicatedState, item: StoredItem): boolean {
   const { budget, databases, rules, timestampMs } = state;
   if (item.expiryMs !== 0 && item.expiryMs <= timestampMs) return false;
   const rule = rules.ruleOf(item);

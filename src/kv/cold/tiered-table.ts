@@ -119,8 +119,8 @@ export class TieredTable implements Table {
     return !item.isCold && this.hot.canEdit(item);
   }
 
-  editAtLookup(version: number, offset: number, bytes: Uint8Array, start: number, end: number): void {
-    this.hot.editAtLookup(version, offset, bytes, start, end);
+  editAtLookup(...edit: Parameters<Table['editAtLookup']>): void {
+    this.hot.editAtLookup(...edit);
   }
 
   expect(itemCount: number): void {

@@ -1,6 +1,8 @@
 /**
- * What a command needs to run: the shard's state, its operands, and a buffer for its result. One object is reused for
- * all commands of a shard.
+ * What a command needs to run: the shard's state, its operands, and a buffer for its result.
+ *
+ * A shard has two contexts, which are reused for all commands. The one for writes has no `local`, and `state` shows only
+ * what is replicated. So nothing that can change the shard, or is kept in a session, can depend on the replica.
  */
 import {
   ByteReader,
@@ -16,8 +18,10 @@ import { chargeLimit } from '../eviction/budget.js';
 import { INT64_TEXT_BYTES_MAX } from './numbers/int64.js';
 import { Tag } from '../encoding/result.js';
 import type { ScriptRunner } from '../scripts/script-runner.js';
+import type { Script } from '../encoding/script-encoding.js';
+import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';
-import type { UndoJournal } from '../state/undo-journal.js';
+import { stepsForBytes, stepsForKey, stepsForLookup } from '../work/command-costs.js';
 
 /** A larger scratch buffer isn't kept between commands, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
@@ -31,11 +35,12 @@ export class WrongShardError extends Error {
   }
 }
 
-/**
- * Bytes that the commands on bits, comparisons and copies may go through: about a quarter of a second of work. The limit
- * decides results, so it must stay the same for ever.
- */
-export const WORK_BYTES_MAX = 256 * 1024 * 1024;
+/** What differs between replicas. Only reads may use it: their results go to one client and nowhere else. */
+export interface LocalState {
+  readonly state: ShardState;
+  /** See `Kv.aheadOfWallMs`. */
+  readonly aheadOfWallMs: number;
+}
 
 export class CommandContext {
   readonly reader = new ByteReader(new Uint8Array(0));
@@ -45,7 +50,10 @@ export class CommandContext {
    * are equal.
    */
   nowMs = 0;
-  /** See `Kv.aheadOfWallMs`. */
+  /**
+   * How far the shard's time is ahead of the wall clock, in milliseconds. A write has it from the leader's clock in its
+   * command (`useWallClock`), and a read from `local`.
+   */
   aheadOfWallMs = 0;
   /** Index of the entry that is being applied. */
   index: LogIndex = 0;
@@ -61,15 +69,17 @@ export class CommandContext {
   keyStart = 0;
   keyEnd = 0;
 
-  /** Made for the first script that may write. */
-  journal: UndoJournal | null = null;
-  /** See `mayGoThrough`. Set for each command that is not part of another one. */
-  workLeft = WORK_BYTES_MAX;
+  /** What a command on a list of keys has counted so far (key-lists.ts). */
+  tally = 0;
+  /** The scripts whose text came with the running transaction, by digest; null if none. */
+  sentScripts: Map<string, Script> | null = null;
 
   private keptScratch = EMPTY_BYTES;
 
   constructor(
-    public state: ShardState,
+    public state: ReplicatedState,
+    /** Null in the context for writes. */
+    readonly local: LocalState | null,
     readonly valueBytesMax: number,
     /** Cluster versions that this build knows. */
     readonly versions: VersionRange,
@@ -87,7 +97,8 @@ export class CommandContext {
     this.keyEnd = end;
     const { state } = this;
     const isThere = state.find(this.reader.buffer, start, end, this.nowMs);
-    if (state.hasCaller) state.sampler?.onLookup(this, isThere);
+    state.work.spend(stepsForLookup(end - start, isThere ? state.found : null));
+    state.onLookup(this, isThere);
     return isThere;
   }
 
@@ -97,6 +108,7 @@ export class CommandContext {
    */
   checkSlot(start: number, end: number): void {
     const { firstSlot, lastSlot } = this.state.seed;
+    this.state.work.spend(stepsForKey(end - start));
     if (lastSlot - firstSlot === SLOT_COUNT - 1 || this.state.clusterVersion < SLOTS_CHECKED_SINCE) return;
     const slot = slotOfKey(this.reader.buffer, start, end);
     if (slot < firstSlot || slot > lastSlot) throw new WrongShardError();
@@ -116,13 +128,23 @@ export class CommandContext {
   }
 
   /**
-   * To be called before a command goes through `bytes` of values. Returns false, and the command must be refused, when that
-   * would take too long. The commands of a transaction or a script count together.
+   * Charges for computing over this many bytes of values. Call it before the command changes anything.
+   * @throws BudgetExceededError
    */
-  mayGoThrough(bytes: number): boolean {
-    if (bytes > this.workLeft) return false;
-    this.workLeft -= bytes;
-    return true;
+  chargeBytes(bytes: number): void {
+    this.state.work.charge(stepsForBytes(bytes));
+  }
+
+  /** `wallMs` is the leader's wall clock from the command; 0 if it agreed with the shard's time. */
+  useWallClock(wallMs: number): void {
+    if (wallMs !== 0) this.aheadOfWallMs = Math.max(this.nowMs, this.state.timestampMs) - wallMs;
+  }
+
+  /** Makes `value`, which came from `scratch`, the value of the draft. */
+  setDraftValue(value: Uint8Array, length: number): void {
+    const { draft } = this.state;
+    draft.setValue(value, 0, length);
+    draft.isValueLasting = value !== this.keptScratch;
   }
 
   /** A buffer of at least `count` bytes to build a new value in. Not zeroed; valid until the next call. */

@@ -11,6 +11,7 @@ import { databaseOf, GROWN_VALUE_BYTES_MAX, HeaderFlag, Op } from '../encoding/c
 import { ITEM_CHARGE_BYTES } from '../eviction/budget.js';
 import { SUM_TEXT_BYTES_MAX } from './numbers/decimal.js';
 import { BIT_FIELD_ACTION_BYTES, BitFieldAction, CopyFlag } from '../encoding/string-encoding.js';
+import { keyCountOfScriptAt } from '../encoding/script-encoding.js';
 import { SESSION_FIELDS_BYTES } from '../encoding/session-fields.js';
 import { NESTED_LENGTH_BYTES, nestedCommandsOf } from '../encoding/transaction-encoding.js';
 
@@ -20,8 +21,6 @@ const SET_FIXED_BYTES = 10;
 const CAS_FIXED_BYTES = 18;
 const SET_IF_FIXED_BYTES = 11;
 const LENGTHS_BYTES = 6;
-/** Bytes of `eval` before the script: u64 wallMs | u32 length. */
-const SCRIPT_FIXED_BYTES = 12;
 
 /**
  * The result of `growthOf`; one object, so that none is created for each command. `isEstimate`: the command may need less,
@@ -171,9 +170,9 @@ function many(bytes: Uint8Array, at: number, end: number): boolean {
   return true;
 }
 
-/** A script is taken to write as much as it is given, in one item for each key. */
+/** Assume that a script writes as many bytes as its arguments, in one item for each key. */
 function script(bytes: Uint8Array, at: number, end: number): boolean {
-  const keysAt = at + SCRIPT_FIXED_BYTES + (at + SCRIPT_FIXED_BYTES <= end ? readU32(bytes, at + 8) : end);
+  const keysAt = keyCountOfScriptAt(bytes, at, end);
   if (keysAt + 8 > end) return false;
   const keys = Math.min(readU32(bytes, keysAt), end - keysAt);
   if (keys === 0) return false;

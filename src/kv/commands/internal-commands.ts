@@ -133,8 +133,7 @@ export function runRaiseVersion(context: CommandContext): void {
 export function runRecovered(context: CommandContext): void {
   const { reader, state } = context;
   expectEnd(reader);
-  state.sessions.refuseUpTo(state.timestampMs + CLOCK_SKEW_MS);
-  state.feed.restartAt(state.feed.index, state.feed.term);
+  state.beginNewHistory(state.timestampMs + CLOCK_SKEW_MS);
   putInt(context.out, context.index);
 }
 

@@ -84,6 +84,7 @@ const KEY_PLACES: Readonly<Record<Exclude<keyof typeof Op, InternalOp>, KeyPlace
   transaction: NO_KEY,
   readTransaction: NO_KEY,
   changes: NO_KEY,
+  storeScript: NO_KEY,
 };
 
 const PLACES_BY_OP: (KeyPlace | undefined)[] = [];

@@ -1,8 +1,9 @@
 /** Commands that change nothing. Each writes exactly one result, the same as Redis 7. */
 import { EMPTY_BYTES } from '../../base/index.js';
-import { malformed, expectEnd, readKey, readKeyCount } from './operands.js';
+import { malformed, expectEnd } from './operands.js';
 import { Op } from '../encoding/command-encoding.js';
-import { KvError, putArray, putBytes, putError, putInt, putText } from '../encoding/result.js';
+import { putArray, putBytes, putInt, putText } from '../encoding/result.js';
+import type { RestOfWork } from '../work/work-budget.js';
 import { runBitCount, runBitPos, runGetBit } from './bits/bit-commands.js';
 import { runBitFieldRead } from './bits/bit-field.js';
 import type { CommandContext } from './command-context.js';
@@ -10,15 +11,13 @@ import { runDigest } from './compare/compare-commands.js';
 import { runLcs } from './compare/lcs-command.js';
 import { runItemProperty } from './items/item-property.js';
 import { findOnlyKey, foundValueLength, putFoundValue } from './items/found-value.js';
+import { runExists, runMget } from './key-lists.js';
 import { runRandomKey, runScan } from './scan-commands.js';
-
-/** An MGET with a longer result is refused: otherwise the result could be a thousand times as large as the request. */
-export const RESULT_BYTES_MAX = 64 * 1024 * 1024;
 
 const TTL_ABSENT = -2;
 const TTL_NONE = -1;
 
-export function runRead(context: CommandContext, op: number): void {
+export function runRead(context: CommandContext, op: number): RestOfWork {
   switch (op) {
     case Op.get:
       return runGet(context);
@@ -66,30 +65,6 @@ export function runRead(context: CommandContext, op: number): void {
 function runGet(context: CommandContext): void {
   if (findOnlyKey(context)) putFoundValue(context);
   else context.putNil();
-}
-
-/** A key named twice counts twice. */
-function runExists(context: CommandContext): void {
-  let found = 0;
-  for (let left = readKeyCount(context); left > 0; left--) {
-    if (context.find(readKey(context.reader), context.reader.position)) found++;
-  }
-  putInt(context.out, found);
-}
-
-function runMget(context: CommandContext): void {
-  const count = readKeyCount(context);
-  const mark = context.out.length;
-  putArray(context.out, count);
-  for (let left = count; left > 0; left--) {
-    if (context.find(readKey(context.reader), context.reader.position)) putFoundValue(context);
-    else context.putNil();
-    if (context.out.length - mark > RESULT_BYTES_MAX) {
-      context.out.length = mark;
-      putError(context.out, KvError.tooLarge);
-      return;
-    }
-  }
 }
 
 /** -2 absent, -1 without an expiry, else milliseconds left. */

@@ -3,44 +3,73 @@
  * commands, or none.
  *
  * All keys are checked first. So a transaction with a key of another shard, or with bytes that can't be read, changes
- * nothing. A command that fails has its error in the result, and the others run all the same, as in Redis.
+ * nothing. A command that fails has its error in the result, and the others run all the same, as in Redis. A transaction
+ * that exceeds its work budget is rolled back as a whole.
  */
 import { readU32, type ByteReader } from '../../base/index.js';
 import { DATABASE_COUNT, isWriteOp } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError } from '../encoding/result.js';
+import { isScript } from '../encoding/script-encoding.js';
 import { NESTED_LENGTH_BYTES, WRITER_DATABASE } from '../encoding/transaction-encoding.js';
-import { commandsFit } from '../rules/planned-writes.js';
+import { WritePlan } from '../rules/planned-writes.js';
+import type { Pausable } from '../work/work-budget.js';
 import type { CommandContext } from './command-context.js';
+import { RESULT_BYTES_MAX } from './key-lists.js';
 import { checkKeySlots } from './key-places.js';
 import { runNested } from './nested-command.js';
 import { expectEnd, malformed, readKey, readOp } from './operands.js';
-import { RESULT_BYTES_MAX } from './read-commands.js';
-import { runReadOrScript, runWriteOrScript } from './script-commands.js';
+import { noteSentScript, runReadOrScript, runWriteOrScript } from './script-commands.js';
 
 const ABSENT = 0;
+/** Reading the head of a nested command. */
+const CHECK_STEPS = 10;
 
-export function runTransaction(context: CommandContext, isRead: boolean): void {
-  const { reader, state } = context;
+export function* runTransaction(context: CommandContext, isRead: boolean): Pausable<void> {
+  const { reader, state, out } = context;
+  const { work } = state;
+  const { buffer, end } = reader;
+  context.useWallClock(reader.u64());
   let watched = reader.u32();
   const writer = watched > 0 ? readWriter(reader) : 0;
   if (writer !== 0) watched--;
-  const watchedAt = reader.position;
+  let isUnchanged = writer === 0 || writer === state.readOnly.writer;
   for (let left = watched; left > 0; left--) {
-    if (reader.u8() >= DATABASE_COUNT) throw malformed('database of a watched key');
-    reader.skip(8);
-    context.checkSlot(readKey(reader), reader.position);
+    if (!hasWatchedVersion(context)) isUnchanged = false;
+    work.check();
+    if (work.shouldPause) yield;
   }
   const count = reader.u32();
   const commandsAt = reader.position;
-  for (let left = count; left > 0; left--) checkNested(context);
+  for (let left = count; left > 0; left--) {
+    checkNested(context);
+    if (work.shouldPause) yield;
+  }
   expectEnd(reader);
+  if (!isUnchanged) return context.putNil();
+  if (!isRead && state.rules.hasLimits && !(yield* commandsFit(context, commandsAt)))
+    return putError(out, KvError.prefixFull);
 
-  if (writer !== 0 && writer !== state.readOnly.writer) return context.putNil();
-  reader.position = watchedAt;
-  if (!areUnchanged(context, watched)) return context.putNil();
-  if (!isRead && state.rules.hasLimits && !commandsFit(state, reader.buffer, commandsAt, reader.end))
-    return putError(context.out, KvError.prefixFull);
-  runAll(context, count, commandsAt, isRead);
+  if (!isRead) state.savepoint();
+  const mark = out.length;
+  const run = isRead ? runReadOrScript : runWriteOrScript;
+  putArray(out, count);
+  let isFull = false;
+  for (let at = commandsAt; at < end;) {
+    const start = at + NESTED_LENGTH_BYTES;
+    at = start + readU32(buffer, at);
+    const resultAt = out.length;
+    // A read whose result has no room needn't run.
+    if (!isFull || isWriteOp(buffer[start] as number)) {
+      const rest = runNested(context, buffer, start, at, out, run);
+      if (rest !== undefined) yield* rest;
+    }
+    isFull ||= out.length - mark > RESULT_BYTES_MAX;
+    if (isFull) {
+      out.length = resultAt;
+      putError(out, KvError.transactionTooLarge);
+    }
+    if (work.shouldPause) yield;
+  }
 }
 
 /** Reads the watched key that stands for a writer, and returns its token; 0 if the next one is an ordinary key. */
@@ -60,39 +89,34 @@ function checkNested(context: CommandContext): void {
   const start = reader.position;
   reader.skip(length);
   reader.reset(reader.buffer, start, start + length);
-  checkKeySlots(context, readOp(reader));
+  const op = readOp(reader);
+  if (isScript(op)) noteSentScript(context);
+  else checkKeySlots(context, op);
+  context.state.work.charge(CHECK_STEPS);
   reader.reset(reader.buffer, start + length, end);
 }
 
-function areUnchanged(context: CommandContext, watched: number): boolean {
+/** Reads a watched key, and compares its version. */
+function hasWatchedVersion(context: CommandContext): boolean {
   const { reader, state } = context;
-  let areSame = true;
-  for (let left = watched; left > 0; left--) {
-    state.select(reader.u8(), true);
-    const expected = reader.u64();
-    const exists = context.find(readKey(reader), reader.position);
-    if ((exists ? state.found.version : ABSENT) !== expected) areSame = false;
-  }
-  return areSame;
+  const database = reader.u8();
+  if (database >= DATABASE_COUNT) throw malformed('database of a watched key');
+  state.select(database, true);
+  const expected = reader.u64();
+  const exists = context.find(readKey(reader), reader.position);
+  return (exists ? state.found.version : ABSENT) === expected;
 }
 
-function runAll(context: CommandContext, count: number, commandsAt: number, isRead: boolean): void {
-  const { out } = context;
-  const { buffer } = context.reader;
-  const mark = out.length;
-  const run = isRead ? runReadOrScript : runWriteOrScript;
-  putArray(out, count);
-  let at = commandsAt;
-  let isFull = false;
-  for (let left = count; left > 0; left--) {
+/** Whether the commands from `commandsAt` on fit into the limits of their keys' prefixes. */
+function* commandsFit({ reader, state }: CommandContext, commandsAt: number): Pausable<boolean> {
+  const { buffer, end } = reader;
+  const plan = new WritePlan(state, reader);
+  for (let at = commandsAt; at < end;) {
     const start = at + NESTED_LENGTH_BYTES;
     at = start + readU32(buffer, at);
-    const resultAt = out.length;
-    // A read whose result has no room needn't run.
-    if (!isFull || isWriteOp(buffer[start] as number)) runNested(context, buffer, start, at, out, run);
-    isFull ||= out.length - mark > RESULT_BYTES_MAX;
-    if (!isFull) continue;
-    out.length = resultAt;
-    putError(out, KvError.transactionTooLarge);
+    yield* plan.addCommand(buffer, start, at);
+    state.work.charge(CHECK_STEPS);
+    if (state.work.shouldPause) yield;
   }
+  return plan.fits();
 }

@@ -71,10 +71,8 @@ export function finishVersioned(context: CommandContext, mark: number): void {
   } else {
     // This second lookup is no use of the key.
     const { state } = context;
-    const { isReading } = state;
-    state.isReading = false;
+    state.countReads(false);
     putInt(out, context.findLastKey() ? state.found.version : 0);
-    state.isReading = isReading;
   }
 }
 

@@ -4,11 +4,9 @@
  */
 import { runPromote } from '../cold/promote-command.js';
 import { DATABASE_COUNT, Op } from '../encoding/command-encoding.js';
-import { KvError, putError, putInt } from '../encoding/result.js';
 import { EventKind } from '../feed/feed-events.js';
-import { pairsFit } from '../rules/planned-writes.js';
 import { runScanForRules, runSetRules } from '../rules/rule-commands.js';
-import { PREFIX_FULL } from '../rules/shard-rules.js';
+import type { RestOfWork } from '../work/work-budget.js';
 import { runAppend, runSetRange } from './append-commands.js';
 import { runBitField } from './bits/bit-field.js';
 import { runBitOp } from './bits/bit-op.js';
@@ -26,25 +24,13 @@ import {
 } from './internal-commands.js';
 import { runDelIf, runSetIf } from './compare/compare-commands.js';
 import { runCopy } from './items/copy-command.js';
-import { expectEnd, malformed, readKey, readKeyCount, readValue } from './operands.js';
+import { runDel, runMset } from './key-lists.js';
+import { expectEnd, malformed } from './operands.js';
 import { findOnlyKey, putFoundValue } from './items/found-value.js';
 import { runCad, runCas, runSet } from './set-commands.js';
 
-export function runWrite(context: CommandContext, op: number): void {
-  const { state, out } = context;
-  if (!state.rules.hasLimits) return runByOp(context, op);
-  const mark = out.length;
-  try {
-    runByOp(context, op);
-  } catch (error) {
-    if (error !== PREFIX_FULL) throw error;
-    state.draft.release();
-    out.length = mark;
-    putError(out, KvError.prefixFull);
-  }
-}
-
-function runByOp(context: CommandContext, op: number): void {
+/** Throws `PREFIX_FULL` before it changes anything. */
+export function runWrite(context: CommandContext, op: number): RestOfWork {
   switch (op) {
     case Op.set:
       return runSet(context);
@@ -121,60 +107,10 @@ function runByOp(context: CommandContext, op: number): void {
   }
 }
 
-function runDel(context: CommandContext): void {
-  let removed = 0;
-  for (let left = readKeyCount(context); left > 0; left--) {
-    if (!context.find(readKey(context.reader), context.reader.position)) continue;
-    context.state.removeFound(EventKind.deleted);
-    removed++;
-  }
-  putInt(context.out, removed);
-}
-
 function runGetDel(context: CommandContext): void {
   if (!findOnlyKey(context)) return context.putNil();
   putFoundValue(context);
   context.state.removeFound(EventKind.deleted);
-}
-
-/** With `ifNone` (MSETNX) nothing is set if one of the keys exists. */
-function runMset(context: CommandContext, ifNone: boolean): void {
-  const { reader, state } = context;
-  const countAt = reader.position;
-  const count = reader.u32();
-  const start = reader.position;
-  let longest = 0;
-  for (let i = 0; i < count; i++) {
-    context.checkSlot(readKey(reader), reader.position);
-    const valueStart = readValue(reader);
-    longest = Math.max(longest, reader.position - valueStart);
-  }
-  expectEnd(reader);
-  if (longest > context.valueBytesMax) return putError(context.out, KvError.tooLarge);
-
-  reader.position = start;
-  if (ifNone && hasOneOf(context, count)) return putInt(context.out, 0);
-  if (state.rules.hasLimits && !pairsFit(state, reader.buffer, countAt, reader.end))
-    return putError(context.out, KvError.prefixFull);
-  reader.position = start;
-  for (let i = 0; i < count; i++) {
-    context.find(readKey(reader), reader.position);
-    state.draft.setKey(reader.buffer, context.keyStart, context.keyEnd);
-    state.draft.setValue(reader.buffer, readValue(reader), reader.position);
-    state.draft.expiryMs = 0;
-    state.putDraft();
-  }
-  if (ifNone) putInt(context.out, 1);
-  else context.putOk();
-}
-
-function hasOneOf(context: CommandContext, pairs: number): boolean {
-  const { reader } = context;
-  for (let left = pairs; left > 0; left--) {
-    if (context.find(readKey(reader), reader.position)) return true;
-    readValue(reader);
-  }
-  return false;
 }
 
 function runFlush(context: CommandContext): void {

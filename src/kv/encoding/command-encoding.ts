@@ -25,7 +25,8 @@
  *   randomKey: u32 atHash
  *   incrByFloat: key | u16 length + decimal text
  *   transaction, readTransaction: transaction-encoding.ts
- *   eval, evalRead: script-encoding.ts           changes: feed/changes-encoding.ts
+ *   eval, evalRead, storeScript: script-encoding.ts
+ *   changes: feed/changes-encoding.ts
  *
  * Internal commands, which only a leader proposes (commands/internal-commands.ts):
  *
@@ -143,6 +144,8 @@ export const Op = {
   flushAll: 90,
   /** Exchanges two databases. */
   swapDatabases: 91,
+  /** int: 1 if the shard has the script now, 0 if it has no room or no text for it. */
+  storeScript: 92,
   reap: 192,
   /** int: items dropped. */
   evict: 194,

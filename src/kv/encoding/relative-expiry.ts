@@ -7,9 +7,9 @@
  */
 import { ENTRY_HEADER_BYTES, readU32, writeU32 } from '../../base/index.js';
 import { ExpiryKind, Op } from './command-encoding.js';
-import { isScript, setScriptClock } from './script-encoding.js';
+import { isScript } from './script-encoding.js';
 import { isTransaction, nestedCommandsOf } from './transaction-encoding.js';
-import { COMMAND_HEADER_BYTES, hasSession, SESSION_FIELDS_BYTES } from './session-fields.js';
+import { operandsAt } from './session-fields.js';
 
 const TWO_TO_32 = 4294967296;
 /** u8 kind | u64 milliseconds. */
@@ -30,13 +30,22 @@ function changeCommands(bytes: Uint8Array, from: number, to: number, wallMs: num
     at = start + readU32(bytes, at);
     if (at > to) return;
     if (at > start && isTransaction(bytes[start] as number)) {
+      setWallClock(bytes, start, at, wallMs);
       changeCommands(bytes, nestedCommandsOf(bytes, start, at), at, wallMs);
     } else if (at > start && isScript(bytes[start] as number)) {
-      setScriptClock(bytes, start, at, wallMs);
+      setWallClock(bytes, start, at, wallMs);
     } else {
       makeExpiryRelative(bytes, start, at, wallMs);
     }
   }
+}
+
+/** Transactions and scripts begin with the wall clock, because their commands may read it, or compute an absolute expiry. */
+function setWallClock(bytes: Uint8Array, start: number, end: number, wallMs: number): void {
+  const at = operandsAt(bytes, start);
+  if (at + 8 > end) return;
+  writeU32(bytes, at, Math.floor(wallMs / TWO_TO_32));
+  writeU32(bytes, at + 4, wallMs % TWO_TO_32);
 }
 
 /** Changes one command, as `makeExpiriesRelative` does. */
@@ -53,7 +62,7 @@ export function makeExpiryRelative(bytes: Uint8Array, start: number, end: number
 
 /** Position of the expiry kind in a command, with the u64 expiry behind it; null for commands without an expiry. */
 function placeOfExpiry(bytes: Uint8Array, start: number): number | null {
-  const operands = start + COMMAND_HEADER_BYTES + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0);
+  const operands = operandsAt(bytes, start);
   switch (bytes[start]) {
     case Op.set:
     case Op.expire:

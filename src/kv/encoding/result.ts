@@ -62,12 +62,20 @@ export const KvError = {
   noSuchKey: 21,
   /** The value would not fit into the shard's budget. Not applied. */
   outOfMemory: 22,
-  /** The command would go through too many bytes, alone or with others of its transaction or script. Not applied. */
+  /** The request exceeded its budget of steps. Not applied. */
   tooMuchWork: 23,
   /** The eviction policy doesn't count how often keys are used. */
   frequencyNotCounted: 24,
   /** Nobody knows when a key was used last. */
   idleTimeNotMeasured: 25,
+  /** The request exceeded its budget of memory. Not applied. */
+  tooMuchMemory: 26,
+  /** The request exceeded a budget that was reduced because of the requests before it (work/work-debt.ts). Not applied. */
+  shardBusy: 27,
+  /** A value is too long for LCS or DIGEST. Not applied. */
+  valueTooLong: 28,
+  /** The request has the digest of a script that the shard doesn't store. Not applied. */
+  scriptMissing: 29,
   /** The write would take its key's prefix above the memory limit of a rule. Not applied. */
   prefixFull: 30,
   /** The shard is read-only. Not applied. */

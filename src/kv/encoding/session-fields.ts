@@ -15,6 +15,11 @@ export const SESSION_FIELDS_BYTES = 36;
 /** Length of a command's header, without the session's fields. */
 export const COMMAND_HEADER_BYTES = 4;
 
+/** The position of the operands of the command that begins at `start`. */
+export function operandsAt(bytes: Uint8Array, start: number): number {
+  return start + COMMAND_HEADER_BYTES + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0);
+}
+
 /** Identifies a session by all three fields. It ends `lifetimeMs` after `grantedMs`, by the time of a shard's log. */
 export interface SessionGrant {
   /** A safe integer; never 0. */

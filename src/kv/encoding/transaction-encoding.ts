@@ -2,8 +2,9 @@
  * Encoding of transactions: several commands of one shard that run one after the other, with nothing between them, if
  * the watched keys still have the versions that a client saw.
  *
- *   u32 watchCount | (u8 database | u64 version | key)… | u32 commandCount | (u32 length | command)…
+ *   u64 wallMs | u32 watchCount | (u8 database | u64 version | key)… | u32 commandCount | (u32 length | command)…
  *
+ * `wallMs` is 0, or the leader's wall clock when the shard's time is ahead of it (relative-expiry.ts).
  * The commands have no flags: only the transaction itself has a session. With `readTransaction` all of them are reads.
  *
  * The first watched key may have the database 255 and no bytes. Then its version is the token of a writer, and it is compared with the
@@ -11,8 +12,9 @@
  */
 import { EMPTY_BYTES, readU32, type ByteWriter } from '../../base/index.js';
 import { beginCommand, isWriteOp, Op, putKey } from './command-encoding.js';
-import { COMMAND_HEADER_BYTES, hasSession, SESSION_FIELDS_BYTES } from './session-fields.js';
+import { operandsAt } from './session-fields.js';
 
+const WALL_CLOCK_BYTES = 8;
 /** u8 database | u64 version. */
 const WATCHED_FIXED_BYTES = 9;
 /** Each command follows its u32 length. */
@@ -27,6 +29,7 @@ export const TRANSACTION_COMMANDS_MAX = 10_000;
 /** Begins a transaction; `putWatchedKey` follows for each watched key, and then `beginNestedCommands`. */
 export function beginTransaction(w: ByteWriter, watchCount: number): void {
   beginCommand(w, Op.transaction);
+  w.u64(0);
   w.u32(watchCount);
 }
 
@@ -53,7 +56,7 @@ export function putWriter(w: ByteWriter, writer: number): void {
 export function isClientWrite(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start] as number;
   if (op !== Op.transaction) return isWriteOp(op) && op < Op.reap;
-  const at = start + COMMAND_HEADER_BYTES + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0);
+  const at = operandsAt(bytes, start) + WALL_CLOCK_BYTES;
   return at + 4 >= end || readU32(bytes, at) === 0 || bytes[at + 4] !== WRITER_DATABASE;
 }
 
@@ -83,7 +86,7 @@ export function finishTransaction(
  * it is `end`.
  */
 export function nestedCommandsOf(bytes: Uint8Array, start: number, end: number): number {
-  let at = start + COMMAND_HEADER_BYTES + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0);
+  let at = operandsAt(bytes, start) + WALL_CLOCK_BYTES;
   if (at + 4 > end) return end;
   let watched = readU32(bytes, at);
   at += 4;

@@ -2,7 +2,7 @@
  * A shard's memory budget, and what each item is charged against it. Both are functions of replicated state alone, so
  * that every replica computes the same sum.
  */
-import type { Item } from '../table/item.js';
+import type { StoredItem } from '../table/item.js';
 
 export interface Budget {
   /** Version of the share in the meta group's state from which the budget was taken; 0 before the first. */
@@ -25,7 +25,7 @@ export function chargeOf(keyBytes: number, valueBytes: number): number {
   return keyBytes + valueBytes + ITEM_CHARGE_BYTES;
 }
 
-export function chargeOfItem(item: Item): number {
+export function chargeOfItem(item: StoredItem): number {
   return chargeOf(item.keyEnd - item.keyStart, item.valueEnd - item.valueStart);
 }
 

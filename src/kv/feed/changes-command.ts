@@ -9,7 +9,7 @@ import { ChangesFlag, ChangesStart, ChangesStatus, putPosition, readPosition } f
 import { EventKind, FeedEvents } from './feed-events.js';
 import type { ChangeFeed, FeedPosition } from './feed.js';
 import type { ShardState } from '../state/shard-state.js';
-import type { CommandContext } from '../commands/command-context.js';
+import type { CommandContext, LocalState } from '../commands/command-context.js';
 import { expectEnd, malformed, readFlag, readKey } from '../commands/operands.js';
 
 /** Bytes of the feed that one command goes through: some thousand events. */
@@ -26,8 +26,7 @@ interface KeyFilter {
   readonly bytes: Uint8Array;
 }
 
-export function runChanges(context: CommandContext): void {
-  const { reader, state, out } = context;
+export function runChanges({ reader, out }: CommandContext, { state }: LocalState): void {
   const from = readStart(reader, state.feed);
   const flags = reader.u8();
   if (flags > (ChangesFlag.withValues | ChangesFlag.allDatabases))

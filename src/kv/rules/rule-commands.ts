@@ -14,6 +14,7 @@ import { beginCommand, DATABASE_COUNT, Op } from '../encoding/command-encoding.j
 import { putInt } from '../encoding/result.js';
 import type { SweepSource } from '../eviction/access-stats.js';
 import { chargeOfItem } from '../eviction/budget.js';
+import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { Item } from '../table/item.js';
 import type { ItemRef } from '../table/table.js';
@@ -21,7 +22,7 @@ import { putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
 import type { RuleEvictor } from './rule-evictor.js';
 import { END_OF_HASHES } from './rule-usage.js';
 import type { Rule } from './rule.js';
-import { hasPrefixOf, outlives, ShardRules } from './shard-rules.js';
+import { hasPrefixOf, outlives } from './shard-rules.js';
 
 /**
  * One step of a scan visits this many items. An item that gets another expiry is written again, and counts as one more for each
@@ -45,7 +46,7 @@ export function runSetRules(context: CommandContext): void {
   const list = readRuleList(reader);
   expectEnd(reader);
   if (list.version > state.rules.version) {
-    state.setRules(new ShardRules(list, state.rules));
+    state.replaceRules(list);
     scanStep(state);
   }
   putInt(context.out, state.rules.version);
@@ -99,7 +100,7 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
   return victims.length >= WORTHWHILE_VICTIMS_MIN || visited <= SCAN_ITEMS_MAX;
 }
 
-function scanStep(state: ShardState): void {
+function scanStep(state: ReplicatedState): void {
   let itemsLeft = SCAN_ITEMS_MAX;
   for (let database = 0; database < DATABASE_COUNT && itemsLeft > 0; database++) {
     const fromHash = Math.min(...state.rules.list.map(({ usage }) => usage.scannedTo(database)));
@@ -108,7 +109,7 @@ function scanStep(state: ShardState): void {
 }
 
 /** Scans `itemsMax` items, and the rest of those with the same hash as the last. Returns the work done, in items. */
-function scanDatabase(state: ShardState, database: number, fromHash: number, itemsMax: number): number {
+function scanDatabase(state: ReplicatedState, database: number, fromHash: number, itemsMax: number): number {
   const { rules, found, timestampMs } = state;
   const outliving: ItemRef[] = [];
   let nextHash = END_OF_HASHES;
@@ -134,7 +135,7 @@ function scanDatabase(state: ShardState, database: number, fromHash: number, ite
     }
     return true;
   };
-  state.databases.toRead(database).scan(fromHash, found, visit, false);
+  state.scan(database, fromHash, visit);
   for (const { usage } of rules.list) usage.advance(database, nextHash);
   for (const { hash, version } of outliving) {
     state.findVersion(hash, version);

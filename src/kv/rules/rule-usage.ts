@@ -86,6 +86,17 @@ export class RuleUsage {
     this.advance(database, END_OF_HASHES);
   }
 
+  /** Returns the function that undoes a `clear` that follows. */
+  saveForUndo(database: number): () => void {
+    const saved = { ...this.of(database) };
+    return () => {
+      this.add(database, saved.bytes, saved.items);
+      this.addCold(database, saved.coldBytes, saved.coldItems);
+      Object.assign(this.of(database), saved);
+      this.advance(database, 0);
+    };
+  }
+
   swap(a: number, b: number): void {
     [this.databases[a], this.databases[b]] = [this.of(b), this.of(a)];
   }

@@ -84,6 +84,10 @@ export class Rule {
     return this.parent?.hasMemoryFor(bytes) ?? true;
   }
 
+  onWriteRefused(): void {
+    this.refusedWrites++;
+  }
+
   /** There may be new items for the evictors of this rule and its parents. */
   searchAgain(): void {
     this.evictor?.searchAgain();

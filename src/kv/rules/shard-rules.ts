@@ -7,7 +7,7 @@ import { ByteWriter, type ByteReader } from '../../base/index.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import type { EvictionPolicy } from '../eviction/evictor.js';
 import { Digest } from '../table/digest.js';
-import { Item } from '../table/item.js';
+import { Item, type StoredItem } from '../table/item.js';
 import type { Table } from '../table/table.js';
 import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
 import { Rule } from './rule.js';
@@ -107,7 +107,7 @@ export class ShardRules {
     return rule;
   }
 
-  ruleOf(item: Item): Rule | null {
+  ruleOf(item: StoredItem): Rule | null {
     return this.match(item.keyBytes, item.keyStart, item.keyEnd);
   }
 
@@ -117,12 +117,12 @@ export class ShardRules {
   }
 
   /** Whether the item may be evicted; `byDefault` if no rule says so. */
-  mayEvict(item: Item, byDefault: boolean): boolean {
+  mayEvict(item: StoredItem, byDefault: boolean): boolean {
     return this.ruleOf(item)?.mayEvict(item.expiryMs, byDefault) ?? byDefault;
   }
 
   /** Whether the item may be evicted, and one of its rules has to evict in the item's tier. */
-  isExcess(item: Item): boolean {
+  isExcess(item: StoredItem): boolean {
     let rule = this.ruleOf(item);
     if (rule?.mayEvict(item.expiryMs, false) !== true) return false;
     while (rule !== null && (item.isCold ? rule.coldExcessBytes : rule.excessBytes) === 0) rule = rule.parent;
@@ -130,19 +130,19 @@ export class ShardRules {
   }
 
   /** Whether the item is in memory, and may go to disk. */
-  mayDemote(item: Item): boolean {
+  mayDemote(item: StoredItem): boolean {
     return this.hasTier && !item.isCold && this.ruleOf(item)?.hasDiskRoom === true;
   }
 
   /** Whether the item may go to disk, and one of its rules has too much in memory and a disk for that. */
-  isToDemote(item: Item): boolean {
+  isToDemote(item: StoredItem): boolean {
     let rule = this.mayDemote(item) ? this.ruleOf(item) : null;
     while (rule !== null && (rule.diskBytesMax === 0 || rule.excessBytes === 0)) rule = rule.parent;
     return rule !== null;
   }
 
   /** Whether the item may be without an expiry. */
-  mayPersist(item: Item): boolean {
+  mayPersist(item: StoredItem): boolean {
     return (this.ruleOf(item)?.ttlMs ?? Infinity) === Infinity;
   }
 
@@ -161,7 +161,7 @@ export class ShardRules {
   }
 
   /** The charge of the item with this key, expired or not; 0 if there is none. */
-  chargeIn(table: Table, hash: number, bytes: Uint8Array, start: number, end: number): number {
+  private chargeIn(table: Table, hash: number, bytes: Uint8Array, start: number, end: number): number {
     const charge = table.find(hash, bytes, start, end, this.present) ? chargeOfItem(this.present) : 0;
     this.present.release();
     return charge;
@@ -171,7 +171,7 @@ export class ShardRules {
    * To be called before `item` is stored: shortens its expiry, chooses its tier, and counts it. Throws `PREFIX_FULL`.
    * `moved` is an item that the same command removes afterwards; only its key and the length of its value are read.
    */
-  beforePut(shard: WrittenShard, item: Item, moved: Item | null): void {
+  beforePut(shard: WrittenShard, item: StoredItem, moved: StoredItem | null): void {
     const { table, database, timestampMs: nowMs } = shard;
     const rule = this.ruleOf(item);
     item.isCold = false;
@@ -184,18 +184,18 @@ export class ShardRules {
   }
 
   /** To be called before the item's value is edited in place, and becomes longer by `addedBytes`. Throws `PREFIX_FULL`. */
-  beforeEdit(database: number, item: Item, addedBytes: number): void {
+  beforeEdit(database: number, item: StoredItem, addedBytes: number): void {
     grow(this.ruleOf(item), database, item.hash, addedBytes, false, null);
   }
 
   /** To be called before the item is stored with another expiry: shortens that. */
-  beforeExpiry(item: Item, nowMs: number): void {
+  beforeExpiry(item: StoredItem, nowMs: number): void {
     const rule = this.ruleOf(item);
     if (rule !== null) limitExpiry(rule, item, nowMs);
   }
 
   /** Counts an item that is removed (-1), or put back (1), whatever the limits are. */
-  count(database: number, item: Item, change: 1 | -1): void {
+  count(database: number, item: StoredItem, change: 1 | -1): void {
     for (let rule = this.ruleOf(item); rule !== null; rule = rule.parent) {
       if (rule.usage.isCounted(database, item.hash))
         rule.usage.add(database, change * chargeOfItem(item), change);
@@ -204,7 +204,7 @@ export class ShardRules {
   }
 
   /** Counts an item as one that is on disk (1), or is there no more (-1). */
-  countCold(database: number, item: Item, change: 1 | -1): void {
+  countCold(database: number, item: StoredItem, change: 1 | -1): void {
     const rule = this.ruleOf(item);
     if (rule !== null) addCold(rule, database, item.hash, change * chargeOfItem(item), change);
   }
@@ -228,16 +228,16 @@ export class ShardRules {
 
 export const NO_RULES = new ShardRules({ version: 0, rules: [] });
 
-export function hasPrefixOf(rule: Rule, item: Item): boolean {
+export function hasPrefixOf(rule: Rule, item: StoredItem): boolean {
   return comparePrefix(rule.options.prefix, item.keyBytes, item.keyStart, item.keyEnd) === 0;
 }
 
 /** Whether the item would live longer than its rule allows. */
-export function outlives(rule: Rule, item: Item, nowMs: number): boolean {
+export function outlives(rule: Pick<Rule, 'ttlMs'>, item: StoredItem, nowMs: number): boolean {
   return (item.expiryMs || Infinity) > nowMs + rule.ttlMs;
 }
 
-function limitExpiry(longest: Rule, item: Item, nowMs: number): void {
+function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
   if (outlives(longest, item, nowMs)) item.expiryMs = nowMs + longest.ttlMs;
   if (longest.hasTier || longest.mayEvict(item.expiryMs, false)) longest.searchAgain();
 }
@@ -247,7 +247,7 @@ function limitExpiry(longest: Rule, item: Item, nowMs: number): void {
  * replaces, or 0. A cold key stays cold, so a write needs no more memory than the leader has reserved for it. Another key goes
  * straight to disk when writes come faster than the leader demotes.
  */
-function place(longest: Rule, shard: WrittenShard, item: Item, coldBefore: number): void {
+function place(longest: Rule, shard: WrittenShard, item: StoredItem, coldBefore: number): void {
   const { database } = shard;
   const charge = chargeOfItem(item);
   if (coldBefore > 0) item.isCold = charge <= coldBefore || longest.hasDiskRoom;
@@ -270,12 +270,12 @@ function grow(
   hash: number,
   bytes: number,
   isNew: boolean,
-  moved: Item | null,
+  moved: StoredItem | null,
 ): void {
   for (let rule = longest; rule !== null; rule = rule.parent) {
     const added = moved !== null && hasPrefixOf(rule, moved) ? bytes - chargeOfItem(moved) : bytes;
     if (added <= 0 || rule.usage.bytes + added <= rule.ceilingBytes) continue;
-    rule.refusedWrites++;
+    rule.onWriteRefused();
     throw PREFIX_FULL;
   }
   for (let rule = longest; rule !== null; rule = rule.parent) {

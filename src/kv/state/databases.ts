@@ -42,6 +42,10 @@ export class Databases {
   private readonly tables: (Table | null)[] = new Array<Table | null>(DATABASE_COUNT).fill(null);
   /** The tables that exist, database 0 first. Most shards have only that one. */
   private existing: Table[];
+  /** Tables that the running transaction has replaced by empty ones, oldest first. */
+  private readonly detached: Table[] = [];
+  /** Such tables after the commit, while frozen views still read them. */
+  private retired: Table[] = [];
   private readonly digest = new Digest();
   /** Null until a rule gives the shard a cold tier. From then on all tables are tiered. */
   tier: ColdTier | null = null;
@@ -60,7 +64,10 @@ export class Databases {
   /** The table of a database; creates it if there is none. */
   toWrite(database: number): Table {
     const table = this.tables[database] ?? null;
-    if (table !== null) return table;
+    return table ?? this.createTable(database);
+  }
+
+  private createTable(database: number): Table {
     const hot = new CompactTable(this.hasher);
     const created = this.tier === null ? hot : new TieredTable(hot, this.tier);
     this.replace(database, created);
@@ -125,6 +132,27 @@ export class Databases {
   /** Removes all items of all databases. Frozen views still show them. */
   clear(): void {
     for (const table of this.existing) table.clear();
+    this.releaseDetached();
+  }
+
+  /**
+   * Empties a database, but keeps its items until `releaseDetached`. Returns the function that brings them back; later
+   * changes must be undone first.
+   */
+  detach(database: number): () => void {
+    const table = this.toWrite(database);
+    this.detached.push(table);
+    this.createTable(database);
+    return () => {
+      this.toWrite(database).clear();
+      this.replace(database, this.detached.pop() as Table);
+    };
+  }
+
+  releaseDetached(): void {
+    if (this.detached.length === 0) return;
+    for (const table of this.detached) table.clear();
+    this.retired = [...this.retired, ...this.detached.splice(0)].filter(({ pinnedBytes }) => pinnedBytes > 0);
   }
 
   /** Exchanges the items of two databases. */
@@ -149,12 +177,14 @@ export class Databases {
   get memoryBytes(): number {
     let sum = 0;
     for (const table of this.existing) sum += table.memoryBytes;
+    for (const table of this.retired) sum += table.pinnedBytes;
     return sum + (this.tier?.memoryBytes ?? 0);
   }
 
   get pinnedBytes(): number {
     let sum = 0;
     for (const table of this.existing) sum += table.pinnedBytes;
+    for (const table of this.retired) sum += table.pinnedBytes;
     return sum;
   }
 
@@ -278,7 +308,7 @@ export class Databases {
 
   /** Frees all memory, and ends all frozen views. */
   close(): void {
-    for (const table of this.existing) table.close();
+    for (const table of [...this.existing, ...this.detached, ...this.retired]) table.close();
   }
 
   private dropIfEmpty(database: number): void {

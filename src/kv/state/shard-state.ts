@@ -5,7 +5,7 @@
  * Invariants: `timestampMs` and `lastVersion` never go back; every item's version is at most `lastVersion`, and no
  * version is ever used twice.
  */
-import { assert, KNOWN_VERSIONS } from '../../base/index.js';
+import { KNOWN_VERSIONS } from '../../base/index.js';
 import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
 import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
@@ -20,13 +20,26 @@ import {
 import type { Evictor } from '../eviction/evictor.js';
 import { EventKind } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
-import { NO_RULES, type ShardRules } from '../rules/shard-rules.js';
-import { Item } from '../table/item.js';
+import type { RuleList } from '../rules/rule-encoding.js';
+import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
+import { ScriptTable } from '../scripts/script-table.js';
+import { Item, type StoredItem } from '../table/item.js';
 import { KeyHasher } from '../table/key-hash.js';
 import { Sessions } from '../sessions/sessions.js';
 import type { Table } from '../table/table.js';
-import type { KeySampler } from '../usage/key-sampler.js';
-import type { UndoJournal } from './undo-journal.js';
+import type { KeyLookup, KeySampler } from '../usage/key-sampler.js';
+import {
+  CLEAR_STEPS,
+  EditCosts,
+  RULE_STEPS,
+  SCAN_START_STEPS,
+  stepsForRemoval,
+  stepsForScannedItem,
+  stepsForWrite,
+} from '../work/command-costs.js';
+import { WorkBudget, type Pausable } from '../work/work-budget.js';
+import { WorkDebt } from '../work/work-debt.js';
+import { UndoJournal } from './undo-journal.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
 
@@ -40,6 +53,15 @@ export interface StateSeed {
 }
 
 const NO_ITEM = new Item();
+const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
+/** Undoing a flush needs an empty table and the usage of each rule: about this many bytes for each step that it costs. */
+const UNDO_BYTES_PER_STEP = 8;
+
+/** The state of a request that `rollBack` returns to. */
+export interface Savepoint {
+  readonly changeCount: number;
+  readonly lastVersion: number;
+}
 
 export class ShardState {
   readonly databases: Databases;
@@ -57,14 +79,16 @@ export class ShardState {
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;
+  readonly scripts = new ScriptTable();
+  readonly debt = new WorkDebt();
+  /** The budget of the running request. Scans and changes are charged to it here. */
+  readonly work = new WorkBudget();
   /** Learns of reads and writes, to choose items to evict; null while nothing is to be evicted. Not part of the state. */
   evictor: Evictor | null = null;
   /** Whether the eviction policy is about how often keys are used, also while there is no evictor. Not part of the state. */
   countsUses = false;
   /** Records every change, before it is made. Not part of the state; while a snapshot is loaded nothing is recorded. */
   feed = new ChangeFeed(NO_FEED);
-  /** Set while a script runs that may write: remembers what it changes. */
-  journal: UndoJournal | null = null;
   /** Measures how keys are used; null while that is off. Not part of the state. */
   sampler: KeySampler | null = null;
   /** Whether a client waits at this replica for the command that runs. Only there does the sampler count it. */
@@ -85,6 +109,10 @@ export class ShardState {
   lookupHash = 0;
 
   private readonly hasher: KeyHasher;
+  private readonly editCosts = new EditCosts();
+  /** Set from the first `savepoint` of a request until its `commit`. */
+  private journal: UndoJournal | null = null;
+  private keptJournal: UndoJournal | null = null;
 
   constructor(
     readonly seed: StateSeed,
@@ -129,11 +157,31 @@ export class ShardState {
     if (rules.hasTier) this.useTier();
   }
 
+  /** The new rules take over the usage of present rules with the same prefixes. */
+  replaceRules(list: RuleList): void {
+    this.setRules(new ShardRules(list, this.rules));
+  }
+
   /** From now on the shard may have cold items. */
   useTier(): void {
     if (this.databases.tier !== null) return;
     this.databases.useTier(new ColdTier(this.cold, this));
     this.table = this.databases.toWrite(this.database);
+  }
+
+  /** An entry begins, whose time stamp is `timestampMs`. */
+  beginEntry(timestampMs: number): void {
+    this.editCosts.beginEntry(this.lastVersion);
+    if (timestampMs <= this.timestampMs) return;
+    this.sessions.onTime(this.timestampMs, timestampMs);
+    this.debt.onTime(timestampMs - this.timestampMs);
+    this.timestampMs = timestampMs;
+  }
+
+  /** Ends all sessions that were granted up to this time, and all positions in the change feed. */
+  beginNewHistory(grantedMs: number): void {
+    this.sessions.refuseUpTo(grantedMs);
+    this.feed.restartAt(this.feed.index, this.feed.term);
   }
 
   hash(bytes: Uint8Array, start: number, end: number): number {
@@ -159,6 +207,32 @@ export class ShardState {
     return isThere;
   }
 
+  /** A command has called `find`. */
+  onLookup(lookup: KeyLookup, isThere: boolean): void {
+    if (this.hasCaller) this.sampler?.onLookup(lookup, isThere);
+  }
+
+  /** Sets whether the next lookups count as reads for eviction. */
+  countReads(isReading: boolean): void {
+    this.isReading = isReading;
+  }
+
+  /** Visits the items of a database as `Table.scan` does, in `found`. A cold value has only its length. */
+  scan(database: number, fromHash: number, visit: () => boolean): void {
+    const { found, work } = this;
+    work.spend(SCAN_START_STEPS);
+    const chargedVisit = (): boolean => {
+      work.spend(stepsForScannedItem(found));
+      return visit();
+    };
+    this.databases.toRead(database).scan(fromHash, found, chargedVisit, false);
+  }
+
+  /** Finds the item with this key and hash in a database, expired or not. */
+  findStored(database: number, hash: number, bytes: Uint8Array, start: number, end: number): boolean {
+    return this.databases.toRead(database).find(hash, bytes, start, end, this.found);
+  }
+
   /** See `ValueLengths`. Selects the database. */
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
     const { found } = this;
@@ -180,29 +254,34 @@ export class ShardState {
    * Stores `draft`, whose key is that of the last `find`, under a new version. Throws `PREFIX_FULL` before it changes
    * anything; `ShardRules.beforePut` explains `moved`.
    */
-  putDraft(moved: Item | null = null): void {
+  putDraft(moved: StoredItem | null = null): void {
     const { draft, evictor, table } = this;
     draft.hash = this.lookupHash;
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
     draft.version = ++this.lastVersion;
     this.onChange(EventKind.set, draft);
     const before = table.itemCount;
-    draft.isValueLasting = draft.valueBytes === this.entryData;
+    if (draft.valueBytes === this.entryData) draft.isValueLasting = true;
+    this.chargeWrite(draft);
     table.putAtLookup(draft);
     if (evictor !== null) evictor.onWrite(draft.hash, table.itemCount > before);
   }
 
   /**
    * Writes bytes over the value that was found, from `offset` on, under a new version. Returns false, and does nothing, where
-   * `putDraft` is as cheap. Throws `PREFIX_FULL`.
+   * `putDraft` is as cheap. Throws `PREFIX_FULL` or `BudgetExceededError` before it changes anything.
    */
   editFound(offset: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { found, evictor, table } = this;
-    if (this.journal !== null || !table.canEdit(found)) return false;
-    const addedBytes = Math.max(0, offset + end - start - (found.valueEnd - found.valueStart));
+    if (!table.canEdit(found)) return false;
+    const oldLength = found.valueEnd - found.valueStart;
+    const addedBytes = Math.max(0, offset + end - start - oldLength);
+    this.editCosts.charge(this.work, found, end - start, addedBytes);
     if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, addedBytes);
-    this.feed.record(EventKind.set, ++this.lastVersion, this.database, found);
-    table.editAtLookup(this.lastVersion, offset, bytes, start, end);
+    this.lastVersion++;
+    if (this.journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found);
+    else this.journal.saveEdit(EventKind.set, found, offset, end - start);
+    table.editAtLookup(this.lastVersion, offset, bytes, start, end, oldLength + addedBytes);
     if (evictor !== null) evictor.onWrite(found.hash, false);
     return true;
   }
@@ -216,7 +295,13 @@ export class ShardState {
     this.onChange(EventKind.expiry, found);
     // A large item has a buffer of its own, which nothing writes to once the item is replaced.
     found.isValueLasting = this.table.canEdit(found);
+    this.chargeWrite(found);
     this.table.putAtLookup(found);
+  }
+
+  private chargeWrite(item: Item): void {
+    this.work.spend(stepsForWrite(item));
+    if (this.table.canEdit(item)) this.editCosts.onLargeValueWritten(item);
   }
 
   /** Removes the item that was found; `kind` says why. A removal uses up a version, as every change does. */
@@ -224,6 +309,7 @@ export class ShardState {
     this.lastVersion++;
     this.onChange(kind, this.found);
     if (!this.rules.isEmpty) this.rules.count(this.database, this.found, -1);
+    this.work.spend(stepsForRemoval(this.found));
     this.table.remove(this.found);
   }
 
@@ -234,6 +320,7 @@ export class ShardState {
     found.isCold = !found.isCold;
     rules.count(database, found, 1);
     this.cold.counters?.[found.isCold ? 'demoted' : 'promoted'].inc();
+    this.work.shortenSlice(stepsForWrite(found));
     this.table.put(found);
   }
 
@@ -241,7 +328,7 @@ export class ShardState {
   private onChange(kind: EventKind, item: Item): void {
     this.sampler?.onChange(kind, item, this.timestampMs, this.hasCaller);
     if (this.journal === null) this.feed.record(kind, this.lastVersion, this.database, item);
-    else this.journal.save(this.table, this.database, kind, this.lastVersion, item);
+    else this.journal.saveItem(kind, item);
   }
 
   /**
@@ -257,27 +344,87 @@ export class ShardState {
 
   /** Removes all items of the selected database. */
   clear(): void {
-    assert(this.journal === null, 'a script can not remove all items');
-    this.feed.record(EventKind.flushed, ++this.lastVersion, this.database, NO_ITEM);
-    this.table.clear();
-    this.rules.onCleared(this.database);
+    this.clearDatabases(EventKind.flushed, [this.database]);
   }
 
   /** Removes all items of all databases. */
   clearAll(): void {
-    this.feed.record(EventKind.allFlushed, ++this.lastVersion, 0, NO_ITEM);
-    this.databases.clear();
-    for (let database = 0; database < DATABASE_COUNT; database++) this.rules.onCleared(database);
+    this.clearDatabases(EventKind.allFlushed, ALL_DATABASES);
+  }
+
+  private clearDatabases(kind: EventKind, cleared: readonly number[]): void {
+    const { databases, journal, rules } = this;
+    const undoSteps: (() => void)[] = [];
+    for (const database of cleared) {
+      const table = databases.toRead(database);
+      const steps = CLEAR_STEPS * Math.min(table.itemCount, 1) + RULE_STEPS * rules.list.length;
+      this.work.spend(steps, journal === null ? 0 : UNDO_BYTES_PER_STEP * steps);
+      if (journal !== null) for (const { usage } of rules.list) undoSteps.push(usage.saveForUndo(database));
+      rules.onCleared(database);
+      if (table.itemCount === 0) continue;
+      if (journal === null) table.clear();
+      else undoSteps.push(databases.detach(database));
+    }
+    this.onDatabaseChange(kind, cleared[0] as number, NO_ITEM, () => undoSteps.reverse().forEach((undo) => undo()));
   }
 
   /** Exchanges the items of two databases. They keep their versions. */
   swap(a: number, b: number): void {
     if (a === b) return;
+    const exchange = (): void => {
+      this.databases.swap(a, b);
+      this.rules.onSwapped(a, b);
+    };
+    exchange();
     const other = new Item();
     other.setKey(Uint8Array.of(b), 0, 1);
-    this.feed.record(EventKind.swapped, ++this.lastVersion, a, other);
-    this.databases.swap(a, b);
-    this.rules.onSwapped(a, b);
-    this.table = this.databases.toWrite(this.database);
+    this.work.spend(CLEAR_STEPS + RULE_STEPS * this.rules.list.length);
+    this.onDatabaseChange(EventKind.swapped, a, other, exchange);
+  }
+
+  /** To be called after tables were replaced. `event` has the key of the event. */
+  private onDatabaseChange(kind: EventKind, database: number, event: Item, undo: () => void): void {
+    const selectAgain = (): void => void (this.table = this.databases.toWrite(this.database));
+    selectAgain();
+    this.lastVersion++;
+    if (this.journal === null) return this.feed.record(kind, this.lastVersion, database, event);
+    this.journal.saveCallback(kind, database, event, () => {
+      undo();
+      selectAgain();
+    });
+  }
+
+  /** Whether the changes of the running request can be rolled back. */
+  get canRollBack(): boolean {
+    return this.journal !== null;
+  }
+
+  /** From now on changes can be rolled back, until the request calls `commit`. Savepoints may be nested. */
+  savepoint(): Savepoint {
+    this.journal = this.keptJournal ??= new UndoJournal(this);
+    return { changeCount: this.journal.length, lastVersion: this.lastVersion };
+  }
+
+  /** Undoes the changes since the savepoint. Afterwards a database must be selected again. */
+  *rollBack({ changeCount, lastVersion }: Savepoint): Pausable<void> {
+    const journal = this.journal as UndoJournal;
+    while (journal.length > changeCount) {
+      journal.undoLast();
+      if (this.work.shouldPause) yield;
+    }
+    this.lastVersion = lastVersion;
+  }
+
+  /**
+   * Publishes the changes that were not rolled back in the change feed. Returns false if it paused, and must be called
+   * again.
+   */
+  commit(): boolean {
+    const { journal, work } = this;
+    if (journal === null) return true;
+    while (journal.commitNext()) if (work.shouldPause) return false;
+    this.journal = null;
+    this.databases.releaseDetached();
+    return true;
   }
 }

@@ -7,6 +7,8 @@
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
+ *   if it has work debt:  u8 10 | u64 steps (work-debt.ts)
+ *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
  *   if any:       u8 3 (sessions), see session-chunks.ts; before the items
  *   each other:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
@@ -21,6 +23,7 @@ import {
   ByteReader,
   ByteWriter,
   COLD_TIER_SINCE,
+  concatBytes,
   knowsVersion,
   READ_ONLY_SINCE,
   RULES_SINCE,
@@ -44,6 +47,8 @@ const CHUNK_HEADER = 1;
 const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_READ_ONLY = 9;
+const CHUNK_WORK_DEBT = 10;
+const CHUNK_SCRIPT = 11;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
@@ -62,6 +67,8 @@ export class KvSnapshotSource implements SnapshotSource {
     this.head = [
       ...encodeSessions(state.sessions).reverse(),
       ...encodeColdCount(state),
+      ...encodeScripts(state).reverse(),
+      ...encodeWorkDebt(state),
       ...encodeReadOnly(state),
       encodeHeader(state),
     ];
@@ -167,6 +174,11 @@ export class KvSnapshotLoader implements SnapshotLoader {
     } else if (kind === CHUNK_READ_ONLY && this.state.clusterVersion >= READ_ONLY_SINCE) {
       this.state.readOnly = readReadOnlyMode(reader);
       refuseIf(reader.remaining !== 0, 'read-only mode of another length');
+    } else if (kind === CHUNK_WORK_DEBT) {
+      this.state.debt.steps = reader.u64();
+      refuseIf(reader.remaining !== 0, 'work debt of another length');
+    } else if (kind === CHUNK_SCRIPT) {
+      refuseIf(!this.state.scripts.load(reader) || reader.remaining !== 0, 'invalid script');
     } else if (kind === CHUNK_SESSIONS) {
       refuseIf(this.state.databases.itemCount > 0, 'sessions behind items');
       while (reader.remaining > 0)
@@ -332,6 +344,18 @@ function encodeReadOnly({ readOnly }: ShardState): Uint8Array[] {
   w.u8(CHUNK_READ_ONLY);
   putReadOnlyMode(w, readOnly);
   return [w.take()];
+}
+
+function encodeWorkDebt({ debt }: ShardState): Uint8Array[] {
+  if (debt.steps === 0) return [];
+  const w = new ByteWriter(16);
+  w.u8(CHUNK_WORK_DEBT);
+  w.u64(debt.steps);
+  return [w.take()];
+}
+
+function encodeScripts({ scripts }: ShardState): Uint8Array[] {
+  return scripts.encode().map((script) => concatBytes([Uint8Array.of(CHUNK_SCRIPT), script]));
 }
 
 /** The sums of the digests of all items, which depend on their databases, too. */

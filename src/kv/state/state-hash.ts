@@ -20,8 +20,9 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.integer(state.readOnly.version);
     digest.integer(state.readOnly.isOn ? state.readOnly.writer + 1 : 0);
   }
+  if (state.debt.steps !== 0) digest.integer(state.debt.steps);
   digest.end();
-  digest.a = (digest.a + state.sessions.sumA) | 0;
-  digest.b = (digest.b + state.sessions.sumB) | 0;
+  digest.a = (digest.a + state.sessions.sumA + state.scripts.sumA) | 0;
+  digest.b = (digest.b + state.sessions.sumB + state.scripts.sumB) | 0;
   state.databases.addDigests(digest);
 }

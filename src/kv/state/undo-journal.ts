@@ -1,112 +1,192 @@
 /**
- * Remembers the items that a script replaces or removes, so that a script that fails has changed nothing.
+ * Remembers what a transaction or a script changes, so that one that fails has changed nothing.
  *
- * Before each change the present item of the key is copied; `undo` puts the items back in the opposite order, with their
- * versions. The events of the change feed are recorded by `commit`, since readers must not see changes that are undone.
+ * Each change is saved before it is made, and undone in the opposite order. Events reach the change feed only on commit,
+ * since readers must not see changes that are undone. Undo and commit go one change at a time, so the caller can pause.
  *
- *   u8 event kind | u8 database | u64 version | u32 hash | key | u8 `Before` | unless absent: u64 version | u64 expiryMs | value
+ *   u8 event kind | u8 database | u64 version | u32 hash | key | u8 `Undo` | what that kind of undo needs
+ *
+ * The journal is not replicated state, but its memory is charged to the request's budget, so its size is deterministic.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
+import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../base/index.js';
 import type { EventKind } from '../feed/feed-events.js';
 import type { ChangeFeed } from '../feed/feed.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import { Item } from '../table/item.js';
+import { SMALL_BYTES_MAX } from '../table/segment-store.js';
 import type { Table } from '../table/table.js';
+import { stepsForBytes, stepsForWrite } from '../work/command-costs.js';
+import type { WorkBudget } from '../work/work-budget.js';
 
-/** A larger buffer isn't kept between scripts. */
+/** Records are kept in pages, since doubling one large buffer would stall the node. A record begins below this offset. */
+const PAGE_BYTES = 512 * 1024;
+/** A larger page isn't kept between requests. */
 const KEPT_BYTES_MAX = 64 * 1024;
 const INITIAL_BYTES = 256;
+/** Saving a change, and committing or undoing it. */
+const CHANGE_STEPS = 50;
+/** A record without its key and value, with its place in `starts`. */
+const RECORD_BYTES = 64;
 
-/** Where the key's item was before a change. */
-const Before = { absent: 0, hot: 1, cold: 2 } as const;
+const Undo = {
+  /** The key was absent. */
+  remove: 0,
+  /** u64 version | u64 expiryMs | value */
+  putHot: 1,
+  putCold: 2,
+  /** u64 version | u32 length of the value | u32 offset | the bytes that were there */
+  edit: 3,
+  /** Calls the newest of `callbacks`. */
+  call: 4,
+} as const;
 
-/** The table of the selected database. */
-interface SelectedTable {
+/** The part of `ShardState` that the journal uses. */
+interface JournaledState {
   readonly table: Table;
+  readonly database: number;
   readonly rules: ShardRules;
+  readonly feed: ChangeFeed;
+  readonly work: WorkBudget;
+  readonly lastVersion: number;
   select(database: number): void;
 }
 
 export class UndoJournal {
-  /** Bytes of all items that were replaced, removed or written. */
-  touchedBytes = 0;
-  private out = new ByteWriter(INITIAL_BYTES);
-  /** Of the change that was read last. */
-  private database = 0;
-  /** Where each change begins in `out`. */
+  private page = new ByteWriter(INITIAL_BYTES);
+  private readonly pages = [this.page];
+  /** Where each change begins: number of the page * `PAGE_BYTES` + offset. */
   private readonly starts: number[] = [];
+  /** Saved values that are too large for a page, in the order of their records. */
+  private readonly largeValues: Uint8Array[] = [];
+  private readonly callbacks: (() => void)[] = [];
+  private committedCount = 0;
+  /** Items up to this version existed before the request. */
+  private versionBefore = 0;
+  /** The database of the record that was read last. */
+  private database = 0;
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private readonly item = new Item();
   private readonly present = new Item();
 
-  get isEmpty(): boolean {
-    return this.starts.length === 0;
+  constructor(private readonly state: JournaledState) {}
+
+  /** The number of saved changes. */
+  get length(): number {
+    return this.starts.length;
   }
 
-  /**
-   * Must be called before each change. `changed` has the key and its hash, and the value that will be there; `version` is
-   * that of the change.
-   */
-  save(table: Table, database: number, kind: EventKind, version: number, changed: Item): void {
-    const { out, item } = this;
-    const { keyBytes, keyStart, keyEnd, hash } = changed;
-    this.starts.push(out.length);
-    out.u8(kind);
-    out.u8(database);
-    out.u64(version);
-    out.u32(hash);
-    putBytes(out, keyBytes, keyStart, keyEnd);
-    const exists = table.find(hash, keyBytes, keyStart, keyEnd, item);
-    out.u8(!exists ? Before.absent : item.isCold ? Before.cold : Before.hot);
-    this.touchedBytes += changed.valueEnd - changed.valueStart;
-    if (!exists) return;
-    out.u64(item.version);
-    out.u64(item.expiryMs);
-    putBytes(out, item.valueBytes, item.valueStart, item.valueEnd);
-    this.touchedBytes += item.valueEnd - item.valueStart;
+  /** Call before the item with the key and hash of `changed` is stored or removed, as `lastVersion`. */
+  saveItem(kind: EventKind, changed: Item): void {
+    const { item, state } = this;
+    const page = this.beginRecord(kind, state.database, changed);
+    if (!state.table.find(changed.hash, changed.keyBytes, changed.keyStart, changed.keyEnd, item))
+      return page.u8(Undo.remove);
+    page.u8(item.isCold ? Undo.putCold : Undo.putHot);
+    page.u64(item.version);
+    page.u64(item.expiryMs);
+    const length = item.valueEnd - item.valueStart;
+    if (length > SMALL_BYTES_MAX && !item.isCold) {
+      // A large item has a buffer of its own, which nothing writes to once the item is replaced.
+      page.u32(length);
+      this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
+      if (item.version > this.versionBefore) state.work.spend(0, length);
+    } else this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
     item.release();
   }
 
-  /** Puts all items back as they were. Leaves another database selected. */
-  undo(state: SelectedTable): void {
-    const { item, reader, starts } = this;
-    for (let i = starts.length - 1; i >= 0; i--) {
-      this.readChange(starts[i] as number);
-      state.select(this.database);
-      const { table, rules } = state;
-      const { hash, keyBytes, keyStart, keyEnd } = item;
-      const exists = table.find(hash, keyBytes, keyStart, keyEnd, this.present);
-      if (exists) {
-        rules.count(this.database, this.present, -1);
-        table.remove(this.present);
-      }
-      const before = reader.u8();
-      if (before !== Before.absent) {
-        item.isCold = before === Before.cold;
-        item.version = reader.u64();
-        item.expiryMs = reader.u64();
-        const length = reader.u32();
-        item.setValue(reader.buffer, reader.position, reader.position + length);
-        rules.count(this.database, item, 1);
-        table.put(item);
-      }
-    }
-    this.clear();
+  /** Call before `count` bytes are written over the value of `found` at `offset`, as `lastVersion`. */
+  saveEdit(kind: EventKind, found: Item, offset: number, count: number): void {
+    const page = this.beginRecord(kind, this.state.database, found);
+    const length = found.valueEnd - found.valueStart;
+    const from = Math.min(offset, length);
+    page.u8(Undo.edit);
+    page.u64(found.version);
+    page.u32(length);
+    page.u32(from);
+    this.saveBytes(found.valueBytes, found.valueStart + from, found.valueStart + Math.min(offset + count, length));
   }
 
-  /** The changes stay: records them in the feed. */
-  commit(feed: ChangeFeed): void {
-    for (const start of this.starts) {
-      const kind = this.readChange(start);
-      feed.record(kind, this.item.version, this.database, this.item);
-    }
-    this.clear();
+  /** Saves a change of whole databases, which `undo` reverts. `event` has the key of its event. */
+  saveCallback(kind: EventKind, database: number, event: Item, undo: () => void): void {
+    this.beginRecord(kind, database, event).u8(Undo.call);
+    this.callbacks.push(undo);
   }
 
-  /** Fills `item` with the key of a change and its version, and leaves the reader behind them. */
-  private readChange(start: number): EventKind {
-    const { item, out } = this;
-    const reader = this.reader.reset(out.buffer, start, out.length);
+  /** Undoes the newest change. Leaves its database selected. */
+  undoLast(): void {
+    const { item, present, reader, state } = this;
+    this.readRecord(this.starts.pop() as number);
+    const { database } = this;
+    state.select(database);
+    const undo = reader.u8();
+    if (undo === Undo.call) return this.callbacks.pop()?.();
+    const { table, rules } = state;
+    const { hash, keyBytes, keyStart, keyEnd } = item;
+    const exists = table.find(hash, keyBytes, keyStart, keyEnd, present);
+    if (exists) rules.count(database, present, -1);
+    if (undo === Undo.edit) {
+      const [version, length, offset] = [reader.u64(), reader.u32(), reader.u32()];
+      this.readValue();
+      table.editAtLookup(version, offset, item.valueBytes, item.valueStart, item.valueEnd, length);
+      table.find(hash, keyBytes, keyStart, keyEnd, present);
+      rules.count(database, present, 1);
+      return state.work.shortenSlice(CHANGE_STEPS + (stepsForBytes(length) >>> 4));
+    }
+    if (exists) table.remove(present);
+    state.work.shortenSlice(4 * CHANGE_STEPS);
+    if (undo === Undo.remove) return;
+    item.isCold = undo === Undo.putCold;
+    item.version = reader.u64();
+    item.expiryMs = reader.u64();
+    this.readValue();
+    rules.count(database, item, 1);
+    table.put(item);
+    state.work.shortenSlice(stepsForWrite(item));
+  }
+
+  /** Records the oldest uncommitted change in the feed. Returns false when none was left; the journal is empty then. */
+  commitNext(): boolean {
+    const start = this.starts[this.committedCount++];
+    if (start === undefined) {
+      this.clear();
+      return false;
+    }
+    const kind = this.readRecord(start);
+    this.state.feed.record(kind, this.item.version, this.database, this.item);
+    this.state.work.shortenSlice(CHANGE_STEPS / 2);
+    return true;
+  }
+
+  private beginRecord(kind: EventKind, database: number, changed: Item): ByteWriter {
+    const { pages, starts, state } = this;
+    if (starts.length === 0) this.versionBefore = state.lastVersion - 1;
+    if (this.page.length >= PAGE_BYTES) pages.push((this.page = new ByteWriter(2 * PAGE_BYTES)));
+    const { page } = this;
+    const keyLength = changed.keyEnd - changed.keyStart;
+    starts.push((pages.length - 1) * PAGE_BYTES + page.length);
+    page.u8(kind);
+    page.u8(database);
+    page.u64(state.lastVersion);
+    page.u32(changed.hash);
+    page.u32(keyLength);
+    page.bytes(changed.keyBytes, changed.keyStart, changed.keyEnd);
+    state.work.spend(CHANGE_STEPS + stepsForBytes(keyLength), RECORD_BYTES + keyLength);
+    return page;
+  }
+
+  private saveBytes(bytes: Uint8Array, start: number, end: number): void {
+    const length = end - start;
+    this.page.u32(length);
+    if (length > SMALL_BYTES_MAX) this.largeValues.push(copyBytes(bytes, start, end));
+    else this.page.bytes(bytes, start, end);
+    this.state.work.spend(stepsForBytes(length), length);
+  }
+
+  /** Fills `item` with the key and the version of a change, and leaves the reader behind them. */
+  private readRecord(start: number): EventKind {
+    const { item } = this;
+    const page = this.pages[Math.floor(start / PAGE_BYTES)] as ByteWriter;
+    const reader = this.reader.reset(page.buffer, start % PAGE_BYTES, page.length);
     const kind = reader.u8() as EventKind;
     this.database = reader.u8();
     item.version = reader.u64();
@@ -117,18 +197,24 @@ export class UndoJournal {
     return kind;
   }
 
+  /** Fills `item` with the value at the end of the newest record. */
+  private readValue(): void {
+    const { item, reader } = this;
+    const length = reader.u32();
+    if (length <= SMALL_BYTES_MAX) return item.setValue(reader.buffer, reader.position, reader.position + length);
+    item.setValue(this.largeValues.pop() as Uint8Array, 0, length);
+    item.isValueLasting = true;
+  }
+
   private clear(): void {
     this.item.release();
     this.present.release();
     this.reader.reset(EMPTY_BYTES);
-    this.starts.length = 0;
-    this.touchedBytes = 0;
-    this.out.reset();
-    if (this.out.buffer.length > KEPT_BYTES_MAX) this.out = new ByteWriter(INITIAL_BYTES);
+    this.starts.length = this.committedCount = 0;
+    if (this.largeValues.length + this.callbacks.length > 0) this.largeValues.length = this.callbacks.length = 0;
+    this.page.reset();
+    if (this.page.buffer.length <= KEPT_BYTES_MAX) return;
+    this.pages.length = 0;
+    this.pages.push((this.page = new ByteWriter(INITIAL_BYTES)));
   }
-}
-
-function putBytes(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
-  w.u32(end - start);
-  w.bytes(bytes, start, end);
 }

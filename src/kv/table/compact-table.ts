@@ -20,7 +20,7 @@ import type { LargeItem } from './large-items.js';
 import { SHARED_FRAMES } from './page-frames.js';
 import { PageIndex } from './page-index.js';
 import { SHARED_ARENAS } from './segment-arenas.js';
-import { LARGE_FROM, SegmentStore } from './segment-store.js';
+import { LARGE_FROM, SegmentStore, SMALL_BYTES_MAX } from './segment-store.js';
 import type { FrozenItems, ItemRef, Table } from './table.js';
 import { DeferredDigests } from './deferred-digests.js';
 
@@ -176,10 +176,18 @@ export class CompactTable implements Table {
   }
 
   canEdit(item: Item): boolean {
-    return item.position >= LARGE_FROM;
+    // Not by its position: a small item is stored as a large one when this replica has no free segment.
+    return contentBytesOf(item) > SMALL_BYTES_MAX;
   }
 
-  editAtLookup(version: number, offset: number, bytes: Uint8Array, start: number, end: number): void {
+  editAtLookup(
+    version: number,
+    offset: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    valueLength: number,
+  ): void {
     const { index, store, scratch, lookupSlot, unsummed } = this;
     assert(lookupSlot >= 0, 'edited without a lookup that found the item');
     this.lookupSlot = NO_LOOKUP;
@@ -188,11 +196,10 @@ export class CompactTable implements Table {
     while (this.borrowing.has(position)) this.copyPiece(position);
     store.view(position, scratch);
     this.uncount(position, scratch);
-    store.large.edit(position - LARGE_FROM, version, offset, bytes, start, end);
+    store.large.edit(position - LARGE_FROM, version, offset, bytes, start, end, valueLength);
     this.itemCount++;
     if (scratch.expiryMs !== 0) this.countExpiry(scratch.expiryMs, 1);
-    const valueLength = scratch.valueEnd - scratch.valueStart;
-    const length = contentBytesOf(scratch) + Math.max(0, offset + end - start - valueLength);
+    const length = scratch.keyEnd - scratch.keyStart + valueLength;
     this.contentBytes += length;
     unsummed.add(position, length);
     while (unsummed.isFull) this.sumUp(unsummed.oldest);

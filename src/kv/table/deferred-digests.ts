@@ -5,7 +5,7 @@
  */
 
 /** About 10 ms of hashing. A larger value is then the only one. */
-const BYTES_MAX = 16 * 1024 * 1024;
+export const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
 
 export class DeferredDigests {
   private bytes = 0;
@@ -17,7 +17,7 @@ export class DeferredDigests {
   }
 
   get isFull(): boolean {
-    return this.bytes > BYTES_MAX && this.count > 1;
+    return this.bytes > DEFERRED_DIGEST_BYTES_MAX && this.count > 1;
   }
 
   /** Position of the oldest item; there must be one. */

@@ -7,6 +7,9 @@ import { EMPTY_BYTES } from '../../base/index.js';
 /** No item in memory has this position. */
 const COLD_POSITION = -1;
 
+/** An item without the fields that differ between replicas. */
+export type StoredItem = Omit<Item, 'readCount' | 'position' | 'show'>;
+
 export class Item {
   /** The table's hash of the key. */
   hash = 0;

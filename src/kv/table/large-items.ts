@@ -119,16 +119,17 @@ export class LargeItems {
     source: Uint8Array,
     start: number,
     end: number,
+    valueLength: number,
   ): void {
     const old = this.at(number);
     const oldLength = old.bytes.length;
     const at = old.keyLength + offset;
-    const length = Math.max(oldLength, at + end - start);
+    const length = old.keyLength + valueLength;
     let { buffer, epoch } = old;
     const isShown = at < oldLength && this.views.length > 0 && epoch !== this.epoch;
     if (length > buffer.length || isShown) {
       buffer = new Uint8Array(length > oldLength ? length + Math.ceil(length * SPARE_RATIO) : length);
-      buffer.set(old.bytes);
+      buffer.set(old.bytes.subarray(0, length));
       epoch = this.epoch;
       this.pin(number, old);
     }

@@ -23,7 +23,7 @@ export const SMALL_ITEMS_BYTES_MAX = SEGMENTS_MAX * SEGMENT_BYTES;
 /** Segments that only compaction may use: without a free segment it couldn't free others. */
 const SEGMENTS_RESERVED = 64;
 /** An item with more bytes of key and value is large. An eighth of a segment, which bounds the unused space at its end. */
-const SMALL_BYTES_MAX = SEGMENT_BYTES / 8;
+export const SMALL_BYTES_MAX = SEGMENT_BYTES / 8;
 /** Parked segments that are checked again for each victim. */
 const UNPARK_COUNT = 8;
 const OFFSET_MASK = SEGMENT_BYTES - 1;

@@ -58,10 +58,18 @@ export interface Table {
   /** Whether `editAtLookup` can be used for the item that `find` has just found: only for large items. */
   canEdit(item: Item): boolean;
   /**
-   * Writes bytes over the value that `find` has just found, from `offset` on, as a new version. The value becomes longer if
-   * needed, with zeros before the offset. Costs only the bytes that are written, as a rule.
+   * Writes bytes over the value that `find` has just found, from `offset` on, as a new version. A gap before the offset is
+   * filled with zeros. `valueLength` is the new length: it is less than the old one only to undo an edit of the same entry.
+   * Costs only the bytes that are written, as a rule.
    */
-  editAtLookup(version: number, offset: number, bytes: Uint8Array, start: number, end: number): void;
+  editAtLookup(
+    version: number,
+    offset: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    valueLength: number,
+  ): void;
   /** Prepares an empty table for this many items. */
   expect(itemCount: number): void;
   /** The same as `put`, for a key that is known to be absent. */

@@ -11,7 +11,7 @@
 import type { WallMs } from '../../base/index.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import { EventKind } from '../feed/feed-events.js';
-import type { Item } from '../table/item.js';
+import type { Item, StoredItem } from '../table/item.js';
 import { HotKeys, type SampledUse } from './hot-keys.js';
 import { KeyFates } from './key-fates.js';
 import { MEMORY_FACTORS, PrefixUsage } from './prefix-usage.js';
@@ -29,7 +29,7 @@ export interface KeyLookup {
   readonly keyEnd: number;
   readonly nowMs: number;
   readonly isWrite: boolean;
-  readonly state: { readonly database: number; readonly lookupHash: number; readonly found: Item };
+  readonly state: { readonly database: number; readonly lookupHash: number; readonly found: StoredItem };
 }
 
 export class KeySampler {

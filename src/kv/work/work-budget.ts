@@ -9,7 +9,10 @@
 
 /** Steps that one request may use. */
 export const REQUEST_STEPS_MAX = 100_000_000;
-/** Bytes that the scripts of one request may allocate in total. Garbage counts too, since collection isn't deterministic. */
+/**
+ * Bytes that one request may allocate in total, for its scripts and its undo journal. Garbage counts too, since garbage
+ * collection isn't deterministic.
+ */
 export const REQUEST_MEMORY_BYTES_MAX = 256 * 1024 * 1024;
 /** Steps after which a request pauses, so that the node can send heartbeats. Has no effect on results. */
 export const SLICE_STEPS = 200_000;
@@ -18,6 +21,9 @@ export const BYTES_PER_STEP = 32;
 
 /** Work that may take long. Each `yield` is a point at which it can be paused; it has no effect on the result. */
 export type Pausable<T> = Generator<undefined, T, unknown>;
+
+/** What a command returns: nothing when it is complete, or else the rest of its work. */
+export type RestOfWork = Pausable<void> | void;
 
 /** The request has used up its budget. Scripts cannot catch this. */
 export class BudgetExceededError extends Error {
@@ -31,9 +37,11 @@ export class BudgetExceededError extends Error {
 export class WorkBudget {
   /** Negative once the budget is exceeded. */
   stepsLeft = 0;
-  /** The current slice ends when `stepsLeft` drops below this. Never negative. */
+  /** The current slice ends when `stepsLeft` drops below this. Negative only if `stepsLeft` was when the slice began. */
   sliceEnd = 0;
   memoryBytesLeft = 0;
+  /** The part of the slice that reaches beyond the end of the budget. */
+  private spareSliceSteps = 0;
 
   constructor(steps = REQUEST_STEPS_MAX, memoryBytes = REQUEST_MEMORY_BYTES_MAX) {
     this.reset(steps, memoryBytes);
@@ -46,7 +54,19 @@ export class WorkBudget {
   }
 
   beginSlice(steps = SLICE_STEPS): void {
-    this.sliceEnd = Math.max(0, this.stepsLeft - steps);
+    const end = this.stepsLeft - steps;
+    this.sliceEnd = this.stepsLeft < 0 ? end : Math.max(0, end);
+    this.spareSliceSteps = this.sliceEnd - end;
+  }
+
+  /** What is left of the slice, for the next request. */
+  get sliceStepsLeft(): number {
+    return this.stepsLeft - this.sliceEnd + this.spareSliceSteps;
+  }
+
+  /** Brings the next pause closer, for work that is not charged because it differs between replicas. */
+  shortenSlice(steps: number): void {
+    this.sliceEnd += steps;
   }
 
   /** Whether the running `Pausable` should yield. Results must not depend on it. */
@@ -60,6 +80,18 @@ export class WorkBudget {
    */
   charge(steps: number): void {
     if ((this.stepsLeft -= steps) < 0) throw new BudgetExceededError('steps');
+  }
+
+  /** Charges for work that cannot stop halfway. The next `check` reports an overdraft. */
+  spend(steps: number, memoryBytes = 0): void {
+    this.stepsLeft -= steps;
+    this.memoryBytesLeft -= memoryBytes;
+  }
+
+  /** @throws BudgetExceededError */
+  check(): void {
+    if (this.stepsLeft < 0) throw new BudgetExceededError('steps');
+    if (this.memoryBytesLeft < 0) throw new BudgetExceededError('memory');
   }
 
   /**

@@ -82,7 +82,7 @@ export class BackupService {
     if ('code' in replica) return reply(replica, null);
     catchUp(replica, timers, (failure) => {
       if (failure !== null) reply(failure, null);
-      else reply(null, readChanges(replica, request.after, clock.wallMs()));
+      else replica.betweenEntries(() => reply(null, readChanges(replica, request.after, clock.wallMs())));
     });
   }
 

@@ -183,6 +183,7 @@ function failureOf(error: number): ControlFailure {
   if (error === KvError.prefixFull)
     return { code: 'PREFIX_FULL', message: 'a prefix has reached the memory limit of its rule' };
   if (error === KvError.readOnly) return { code: 'READ_ONLY', message: 'the cluster is read-only' };
+  if (error === KvError.shardBusy) return { code: 'OVERLOADED', message: 'the shard is busy with long requests' };
   if (error === KvError.notServedYet)
     return { code: 'UNAVAILABLE', message: 'the shard has not reached the cluster version yet' };
   return { code: 'INVALID_ARGUMENT', message: `the shard refused a key with error ${error}` };

@@ -71,7 +71,9 @@ export class StateAudits {
   private awaitMark(request: AuditRequest, untilMs: number, done: Done): void {
     const replica = this.find(request);
     if (typeof replica === 'string') done({ code: 'UNAVAILABLE', message: replica }, null);
-    else if (replica.appliedIndex >= request.index && !replica.isInstalling)
+    else if (replica.machine.isPaused === true && replica.servesAnyReads)
+      replica.betweenEntries(() => this.awaitMark(request, untilMs, done));
+    else if (replica.appliedIndex >= request.index && replica.servesAnyReads)
       this.audit(replica, request, untilMs, done);
     else if (this.deps.clock.monoMs() >= untilMs) {
       const message = `it had applied ${replica.appliedIndex} of ${request.index} when time was over`;

@@ -1,7 +1,7 @@
 /** Creates the state machine of a replica: that of the meta group, or that of a shard. */
 import { META_GROUP, SECRET_SEEDS_SINCE, type GroupId, type ByteWriter } from '../../base/index.js';
 import type { Machine } from '../../group/index.js';
-import { APPLY_VALUE_BYTES_MAX, putFailed } from '../../kv/index.js';
+import { APPLY_VALUE_BYTES_MAX, putFailed, SLICE_STEPS } from '../../kv/index.js';
 import { type MetaState, MetaMachine } from '../../meta/index.js';
 import { feedBytesMax, memoryPlan } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
@@ -28,6 +28,7 @@ export function createStateMachine(
     versions,
     scripts,
     cold,
+    sliceSteps: SLICE_STEPS,
     feed: {
       bytesMax: feedBytesMax(memoryPlan(settings.memory.max), shards.length, settings.feed.bytesMax),
       eventsMax: settings.feed.eventsMax,
@@ -68,8 +69,8 @@ export class MetaReplicaMachine extends MetaMachine implements Machine {
     return 'done';
   }
 
-  readAt(_bytes: Uint8Array, _start: number, _end: number, _stampMs: number, out: ByteWriter): void {
-    this.read(_bytes, _start, _end, _stampMs, out);
+  readAt(_bytes: Uint8Array, _start: number, _end: number, _stampMs: number, out: ByteWriter): 'done' {
+    return this.read(_bytes, _start, _end, _stampMs, out);
   }
 
   nextDueMs(): number {

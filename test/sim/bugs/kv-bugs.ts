@@ -43,7 +43,14 @@ export function brokenKv(bug: KvBug, options: KvOptions): Kv {
 
 function keepingHalfScripts({ scripts }: KvOptions): Pick<KvOptions, 'scripts'> {
   if (scripts === undefined) return {};
-  return { scripts: { run: (call, reply) => scripts.run(call, reply) || true } };
+  return {
+    scripts: {
+      *run(call, reply) {
+        yield* scripts.run(call, reply);
+        return true;
+      },
+    },
+  };
 }
 
 /** Appends the command `bytes[start, end)`, changed. */

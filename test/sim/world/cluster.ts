@@ -30,7 +30,6 @@ import type {
 } from '../../../src/ports/index.js';
 import type { Raft } from '../../../src/raft/index.js';
 import { nodeSettingsSchema, type NodeSettings } from '../../../src/settings/index.js';
-import { scriptEngine } from '../../support/script-engine.js';
 import { SimColdDisk } from './cold-disk.js';
 import { SimDisk } from './disk.js';
 import { WORLD, type Owner, type SimLoop } from './loop.js';
@@ -224,7 +223,6 @@ export class SimCluster {
         files: machine.disk.files(owner),
         crc32,
         compressor: plainCompressor,
-        scriptEngine,
         peers: network.peers(owner),
         streams: network.streams(owner),
         http: network.http(owner),

@@ -6,6 +6,7 @@ import { MetricsRegistry } from '../../../src/base/index.js';
 import { decodeBulkFrame, type BulkFrame } from '../../../src/codec/index.js';
 import {
   createGroupMetrics,
+  LargeRequestSlot,
   Replica,
   SnapshotTraffic,
   type GroupMetrics,
@@ -32,6 +33,7 @@ export class ManualHost implements ReplicaHost {
   readonly checkpoints: MemoryCheckpointStore;
   readonly metrics: GroupMetrics = createGroupMetrics(new MetricsRegistry());
   readonly snapshotTraffic = new SnapshotTraffic(1 << 30);
+  readonly largeRequestSlot = new LargeRequestSlot();
   readonly observer = null;
   readonly stages = null;
   readonly fatal = throwingFatal;

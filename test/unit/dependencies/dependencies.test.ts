@@ -32,17 +32,14 @@ it.each([
   expect(judgeAudit(output)).toEqual({ outcome, text: expect.stringMatching(text) });
 });
 
-it('the bill of materials has shipped packages once each, and the sources of the Lua engine', () => {
+it('the bill of materials has shipped packages once each', () => {
   const shipped = { version: '2.0.0', license: 'MIT', integrity: 'sha512-q80=' };
   const packages = {
     'node_modules/@a/b': shipped,
     'node_modules/c/node_modules/@a/b': shipped,
     'node_modules/c': { ...shipped, dev: true },
   };
-  const redis = /redis_([\d.]+)\.orig/.exec(readFileSync('scripts/lua/build.sh', 'utf8'))?.[1];
   expect(billOfMaterials({ name: 'quorate', version: '1.0.0', packages }).components).toMatchObject([
     { purl: 'pkg:npm/%40a/b@2.0.0', hashes: [{ alg: 'SHA-512', content: 'abcd' }] },
-    { purl: `pkg:github/redis/redis@${redis}#deps/lua` },
-    { name: 'musl' },
   ]);
 });

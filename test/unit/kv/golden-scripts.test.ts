@@ -4,18 +4,15 @@
  * scripts are in test/data/resp/scripts.txt.
  */
 import { ByteWriter } from '../../../src/base/index.js';
-import { beginScript, putValue } from '../../../src/kv/index.js';
-import { scriptRunner } from '../../support/script-engine.js';
+import { putValue } from '../../../src/kv/index.js';
+import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { holdEntries } from './golden-entries.js';
 import { cmd, encodeEntry } from './kv-driver.js';
 
 const NOW_MS = 1_700_000_000_000;
 
 function script(text: string, keys: string[] = [], args: string[] = [], isRead = false): Uint8Array {
-  const w = new ByteWriter();
-  beginScript(w, isRead, keys.length, args.length, Buffer.from(text));
-  for (const word of [...keys, ...args]) putValue(w, Buffer.from(word));
-  return w.take();
+  return evalCommand(text, keys, args, { isRead });
 }
 
 /** The script of a user with these rules. */

@@ -9,13 +9,13 @@ import { isWord, NOT_AN_INTEGER, textOf } from '../dispatch/arguments.js';
 import type { CommandContext, CommandServer } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { runSubcommand, type Subcommand } from '../dispatch/subcommands.js';
+import { NO_SCRIPT } from '../protocol/error-table.js';
 import { parseInteger } from '../protocol/integers.js';
 import type { Arguments } from '../protocol/parser.js';
 import { writeArray, writeBulkText, writeInt, writeSimple } from '../protocol/reply-writer.js';
 import { Shape } from '../protocol/result-encoder.js';
 import type { StoredScript } from '../scripts/script-store.js';
 
-const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
 const DIGEST_LENGTH = 40;
 const OTHER_SHARDS =
   "CROSSSLOT Keys in request don't hash to the same slot: a script runs in one shard. " +
@@ -66,7 +66,8 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   if (slot < 0) return;
   const { scratch } = server;
   const argumentCount = args.count - firstArgument;
-  beginScript(scratch, isReadOnly || script.writesNothing, keyCount, argumentCount, script.text);
+  const isKnown = server.shardScripts.use(script, slot, c.nowMs) || c.sharesScript?.(slot, script) === true;
+  beginScript(scratch, isReadOnly || script.writesNothing, keyCount, argumentCount, script, !isKnown);
   for (let i = FIRST_KEY; i < args.count; i++) putValue(scratch, args.bytes, args.start(i), args.end(i));
   const { tracking, user } = c.client;
   assert(user !== null, 'a script of a client that is not logged in');
@@ -96,7 +97,7 @@ function runLoad(c: CommandContext): void {
   const { args, server } = c;
   const script = server.scripts.learn(args.bytes, args.start(2), args.end(2));
   if (script === undefined) return c.replyErrorBytes(server.scripts.error);
-  writeBulkText(c.beginReply(), script.digest);
+  writeBulkText(c.beginReply(), script.name);
   c.endReply(Outcome.ok);
 }
 

@@ -7,6 +7,7 @@
  */
 import type { AccessControl, Credentials } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../../base/index.js';
+import type { Script } from '../../../kv/index.js';
 import type { Clock, Entropy } from '../../../ports/index.js';
 import type { Outcome } from '../../front-end-metrics.js';
 import type { ClusterDirectory, CommandGateway } from '../../gateway-port.js';
@@ -16,6 +17,7 @@ import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
 import type { Join } from '../multi-shard/scatter-gather.js';
 import type { Arguments } from '../protocol/parser.js';
 import type { ScriptStore } from '../scripts/script-store.js';
+import type { ShardScripts } from '../scripts/shard-scripts.js';
 import type { ClientPause } from './client-pause.js';
 import type { RuntimeSettings } from './runtime-settings.js';
 import type { MonitorFeed } from '../statistics/monitor-feed.js';
@@ -74,6 +76,7 @@ export interface CommandServer {
   readonly scratch: ByteWriter;
   readonly valueBytesMax: number;
   readonly scripts: ScriptStore;
+  readonly shardScripts: ShardScripts;
   /** The cluster version that is in force, as far as this node knows. */
   clusterVersion(): number;
   readonly limits: { readonly connectionsMax: number };
@@ -119,6 +122,11 @@ export interface CommandContext {
   submitPart(slot: Slot): void;
   /** Runs a command that sends one query after another until its reply is complete. */
   startScan(scan: MultiShardScan): void;
+  /**
+   * Only in a transaction: notes that its part for the shard of `slot` needs the script. Returns whether an earlier command
+   * of that part has the text.
+   */
+  sharesScript?(slot: Slot, script: Script): boolean;
   /** Runs the commands that were queued since MULTI, and replies for them. */
   runTransaction(): void;
   /** From now on the client is told of every command of all clients. */

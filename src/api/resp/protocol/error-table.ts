@@ -68,7 +68,12 @@ const KV_ERROR_TEXTS: Readonly<Record<Exclude<KvError, typeof KvError.invalidExp
     'TRYAGAIN the cluster is being upgraded, and does not serve this command yet; nothing was applied',
   [KvError.noSuchKey]: 'ERR no such key',
   [KvError.tooMuchWork]:
-    'ERR the values are too long for this command, alone or with the others of its transaction or script',
+    'ERR the request exceeded its work budget; nothing was applied. Split it into smaller scripts or transactions',
+  [KvError.tooMuchMemory]:
+    'ERR the request exceeded its memory budget; nothing was applied. Split it into smaller scripts or transactions',
+  [KvError.shardBusy]: 'TRYAGAIN the shard is busy with long scripts or transactions; nothing was applied',
+  [KvError.valueTooLong]: 'ERR the values are too long for this command',
+  [KvError.scriptMissing]: 'TRYAGAIN the shard no longer has the script; nothing was applied',
   [KvError.transactionTooLarge]:
     'ERR the replies of the transaction are larger than this server allows; its writes were applied',
   [KvError.keyOfOtherShard]:
@@ -84,12 +89,16 @@ const KV_ERROR_TEXTS: Readonly<Record<Exclude<KvError, typeof KvError.invalidExp
   [KvError.tooLarge]: 'ERR the value or the reply is larger than this server allows',
 };
 
+export const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
+
 /** Redis' text for a value that would grow beyond the limit. */
 export const STRING_TOO_LONG = 'ERR string exceeds maximum allowed size (proto-max-bulk-len)';
 
 /** The text for an error of the state machine (`KvError`) after the command `name`. */
 export function kvErrorText(error: number, name: string): string {
   if (error === KvError.tooLarge && (name === 'append' || name === 'setrange')) return STRING_TOO_LONG;
+  // Clients answer this error by sending the script's text.
+  if (error === KvError.scriptMissing && name.startsWith('evalsha')) return NO_SCRIPT;
   if (error === KvError.invalidExpire) return invalidExpireText(name);
   return KV_ERROR_TEXTS[error as keyof typeof KV_ERROR_TEXTS] ?? `ERR refused with unknown error ${error}`;
 }

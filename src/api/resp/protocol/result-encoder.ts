@@ -3,7 +3,7 @@
  * server; its fields describe the result that was encoded last.
  */
 import { assert, ByteReader, ByteWriter, reasonFromNumber, type ErrorReason } from '../../../base/index.js';
-import { readMessages, Tag } from '../../../kv/index.js';
+import { KvError, readMessages, Tag } from '../../../kv/index.js';
 import { Outcome, outcomeOf } from '../../front-end-metrics.js';
 import { IDLE_BUFFER_BYTES_MAX } from '../limits.js';
 import { putDumpPayload } from './dump-payload.js';
@@ -50,6 +50,8 @@ export class ResultEncoder {
   reason: ErrorReason = 'INTERNAL';
   /** Gets what a script published. It is called while a reply is being written, so it must not write itself. */
   publish: Publish = () => undefined;
+  /** A shard lacked a script that was sent without its text. */
+  onScriptMissing = (): void => undefined;
   /** Values and nulls of the result: the hits and misses of a read. */
   values = 0;
   nulls = 0;
@@ -123,12 +125,18 @@ export class ResultEncoder {
         readMessages(reader, this.publish);
         return this.encodeOne(w, reader, shape, version, name);
       case Tag.error:
-        writeError(w, kvErrorText(reader.u8(), name));
-        return Outcome.error;
+        return this.encodeError(w, reader.u8(), name);
       default:
         assert(tag === Tag.failed, `unknown result tag ${tag} for ${name}`);
         return this.encodeFailure(w, reader);
     }
+  }
+
+  /** Appends the reply for a `KvError`. */
+  encodeError(w: ByteWriter, error: number, name: string): Outcome {
+    if (error === KvError.scriptMissing) this.onScriptMissing();
+    writeError(w, kvErrorText(error, name));
+    return Outcome.error;
   }
 
   private writeDump(w: ByteWriter, value: Uint8Array, start: number, end: number): void {

@@ -10,6 +10,9 @@ import { assert, ByteReader, ByteWriter, EMPTY_BYTES, Prng, type Slot } from '..
 import {
   GROWN_VALUE_BYTES_MAX,
   putDatabase,
+  SCRIPT_MESSAGES_BYTES_MAX,
+  type Pausable,
+  type RestOfWork,
   type ScriptCall,
   type ScriptArguments,
 } from '../../../kv/index.js';
@@ -22,9 +25,11 @@ import { ListenerRouting } from '../dispatch/listener-routing.js';
 import { KEYS_BYTES_MAX } from '../limits.js';
 import { KeySplitter } from '../multi-shard/key-splitter.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
-import { writeInt, type RespVersion } from '../protocol/reply-writer.js';
-import { ResultEncoder } from '../protocol/result-encoder.js';
+import { writeError, writeInt, type RespVersion } from '../protocol/reply-writer.js';
+import { ResultEncoder, Shape } from '../protocol/result-encoder.js';
 
+/** DUMP and RESTORE compute a checksum of their payload. */
+const CHECKSUM_STEPS_PER_BYTE = 1;
 const NO_ARGUMENTS: ScriptArguments = { bytes: EMPTY_BYTES, count: 0, start: () => 0, end: () => 0 };
 
 function unreachable(): never {
@@ -61,6 +66,8 @@ export class ScriptContext extends DirectReplies implements CommandContext {
   private result = new ByteWriter(256);
   private reply = new ByteWriter(0);
   private spec: CommandSpec | null = null;
+  /** What is left of the command whose function has just run. */
+  private rest: Pausable<void> | null = null;
 
   constructor() {
     super();
@@ -111,39 +118,60 @@ export class ScriptContext extends DirectReplies implements CommandContext {
     this.shard.lastSlot = call.lastSlot;
   }
 
-  /** Runs the command, and appends its reply. */
-  run(spec: CommandSpec, args: ScriptArguments, version: RespVersion, reply: ByteWriter): void {
+  /** Runs the command, and appends its reply. Returns null when that is done, or else the rest of the work. */
+  run(spec: CommandSpec, args: ScriptArguments, version: RespVersion, reply: ByteWriter): Pausable<void> | null {
     this.spec = spec;
     this.args = args;
     this.reply = reply;
     this.client.version = version;
     this.server.scratch.reset();
+    if (spec.shape === Shape.restored) this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * (args.end(3) - args.start(3)));
     spec.run(this);
+    const { rest } = this;
+    this.rest = null;
+    return rest;
   }
 
   /** Nobody knows yet how many clients will get the message. */
   publish(toShardChannel: boolean, args: ScriptArguments, reply: ByteWriter): void {
-    this.call.publish(toShardChannel, args);
-    writeInt(reply, 0);
+    if (this.call.publish(toShardChannel, args)) writeInt(reply, 0);
+    else writeError(reply, `ERR a script may publish at most ${SCRIPT_MESSAGES_BYTES_MAX} bytes`);
   }
 
   submit(_slot: Slot, _keys: number): void {
+    const rest = this.runScratch();
+    if (rest === undefined) this.encodeResult();
+    else this.rest = this.finishCommand(rest);
+  }
+
+  private *finishCommand(rest: Pausable<void>): Pausable<void> {
+    yield* rest;
+    this.encodeResult();
+  }
+
+  private encodeResult(): void {
     const { result } = this;
     const { shape, name } = this.spec as CommandSpec;
-    this.runScratch();
+    if (shape === Shape.dump) this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * result.length);
     this.encoder.encode(this.reply, result.buffer, 0, result.length, shape, this.client.version, name);
   }
 
   startScan(scan: MultiShardScan): void {
+    this.rest = this.runScan(scan);
+  }
+
+  private *runScan(scan: MultiShardScan): Pausable<void> {
     const { scratch } = this.server;
     for (let cursor = 0; cursor < scan.cursorCount; cursor++) {
-      let goesOn = true;
-      while (goesOn) {
+      let hasMore = true;
+      while (hasMore) {
         scratch.reset();
         scan.encodeQuery(cursor, scratch);
-        this.runScratch();
+        const rest = this.runScratch();
+        if (rest !== undefined) yield* rest;
         const { buffer, length } = this.result;
-        goesOn = scan.takeResult(cursor, this.reader.reset(buffer, 0, length), KEYS_BYTES_MAX);
+        hasMore = scan.takeResult(cursor, this.reader.reset(buffer, 0, length), KEYS_BYTES_MAX);
+        if (this.call.budget.shouldPause) yield;
       }
     }
     scan.encode(this.reply, this.client.version, (this.spec as CommandSpec).name, this.encoder);
@@ -205,17 +233,19 @@ export class ScriptContext extends DirectReplies implements CommandContext {
   }
 
   /** Runs the command in `scratch`; its result is in `result`. */
-  private runScratch(): void {
+  private runScratch(): RestOfWork {
     const { scratch } = this.server;
     putDatabase(scratch.buffer, 0, this.client.database);
     this.result.reset();
-    this.call.run(scratch.buffer, 0, scratch.length, this.result);
+    return this.call.run(scratch.buffer, 0, scratch.length, this.result);
   }
 
   /** Drops what belonged to the script. */
   private release(): void {
     this.args = NO_ARGUMENTS;
     if (this.result.buffer.length > RESULT_KEPT_BYTES_MAX) this.result = new ByteWriter(256);
+    const { scratch } = this.server;
+    if (scratch.buffer.length > RESULT_KEPT_BYTES_MAX) scratch.buffer = new Uint8Array(256);
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Runs scripts for the state machine: the Lua engine runs the script, and Redis' commands run what it calls.
+ * Runs scripts for the state machine: the Lua interpreter runs the script, and Redis' commands run what it calls.
  *
  * Which commands a script may call, and the texts of errors, are part of what replicas must agree on: see
  * docs/decisions/0041-scripts.md before you change them.
@@ -7,19 +7,22 @@
 import { Permissions } from '../../access/index.js';
 import { decodeUtf8, equalBytes, type ByteWriter } from '../../../base/index.js';
 import {
-  ScriptLimitError,
-  type ScriptCall,
-  type ScriptRunner,
+  KEY_BYTES_MAX,
+  runScript,
+  stepsForBytes,
+  type Pausable,
   type ScriptArguments,
-  type ScriptEngine,
+  type ScriptCall,
   type ScriptHost,
+  type ScriptRunner,
 } from '../../../kv/index.js';
 import { Verdict } from '../access/command-rights.js';
 import { CommandTable } from '../commands/command-table.js';
 import { fitsArity, textOf } from '../dispatch/arguments.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { isRedisCommand, notServedText } from '../dispatch/redis-command-names.js';
-import { writeError, type RespVersion } from '../protocol/reply-writer.js';
+import { writeError, writeErrorBytes, type RespVersion } from '../protocol/reply-writer.js';
+import { CompiledScripts } from './compiled-scripts.js';
 import { ScriptContext } from './script-context.js';
 import { needsOtherShards, otherShardsText } from './script-keyspace.js';
 
@@ -29,11 +32,6 @@ const ALLOWED: ReadonlySet<string> = new Set(['ping', 'echo', 'time', 'select'])
  * They empty or exchange whole tables, which a script that fails could not undo; or they tell of this replica alone.
  */
 const REFUSED: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'swapdb', 'object', 'memory']);
-
-const TOO_LONG = 'ERR the script took too many steps, and was ended; nothing of it was applied';
-const TOO_LARGE = 'ERR the script needed too much memory, and was ended; nothing of it was applied';
-const TRAPPED = 'ERR the script hit a fault of the Lua engine, and was ended; nothing of it was applied';
-const TOO_MUCH_DATA = 'ERR the script read and wrote too much data, and was ended; nothing of it was applied';
 
 const DENIED = {
   command: "ERR The user executing the script can't run this command or subcommand",
@@ -46,73 +44,111 @@ const COMPILED_RULES_MAX = 32;
 const Use = { refused: 0, read: 1, write: 2, publish: 3 } as const;
 type Use = (typeof Use)[keyof typeof Use];
 
-export function createScriptRunner(engine: ScriptEngine): ScriptRunner {
-  return new RedisScriptRunner(engine);
+/** The front end's part of a call: finding the command, and encoding it and its reply. */
+const CALL_STEPS = 100;
+const ARGUMENT_STEPS = 10;
+/** Not charged, since only a replica with a cold cache compiles. */
+const COMPILE_STEPS_PER_BYTE = 10;
+
+export function createScriptRunner(compiled = new CompiledScripts()): ScriptRunner {
+  return new RedisScriptRunner(compiled);
 }
 
-class RedisScriptRunner implements ScriptRunner, ScriptHost {
+class RedisScriptRunner implements ScriptRunner {
   private readonly commands = new CommandTable();
   private readonly uses: readonly Use[] = this.commands.rows.map(useOf);
-  private readonly context = new ScriptContext();
-  private isReadOnly = false;
-  /** Null: the script may do everything. */
-  private permissions: Permissions | null = null;
+  /** A paused script keeps its host, and the next script gets a new one. */
+  private idleHost: RedisScriptHost | null = null;
   /** The rules of recent scripts, the newest first. */
-  private readonly compiled: Permissions[] = [];
+  private readonly permissions: Permissions[] = [];
 
-  constructor(private readonly engine: ScriptEngine) {}
+  constructor(private readonly compiled: CompiledScripts) {}
 
-  run(call: ScriptCall, reply: ByteWriter): boolean {
-    const mark = reply.length;
-    this.context.begin(call);
-    this.isReadOnly = call.isReadOnly;
-    this.permissions = call.rulesStart === call.rulesEnd ? null : this.permissionsOf(call);
-    try {
-      const end = this.engine.run(call, this, reply);
-      if (end === 'tooLong') writeError(reply, TOO_LONG);
-      if (end === 'tooLarge') writeError(reply, TOO_LARGE);
-      if (end === 'trapped') writeError(reply, TRAPPED);
-      return end === 'done';
-    } catch (error) {
-      if (!(error instanceof ScriptLimitError)) throw error;
-      reply.length = mark;
-      writeError(reply, TOO_MUCH_DATA);
+  *run(call: ScriptCall, reply: ByteWriter): Pausable<boolean> {
+    const { missCount } = this.compiled;
+    const compiled = this.compiled.get(call.script);
+    if (this.compiled.missCount !== missCount) call.budget.shortenSlice(COMPILE_STEPS_PER_BYTE * call.script.text.length);
+    if (typeof compiled === 'string') {
+      writeErrorBytes(reply, compiled);
       return false;
-    } finally {
-      this.context.begin(null);
     }
+    call.budget.charge(call.rulesEnd - call.rulesStart);
+    const host = this.idleHost ?? new RedisScriptHost(this.commands, this.uses);
+    this.idleHost = null;
+    host.begin(call, call.rulesStart === call.rulesEnd ? null : this.permissionsOf(call));
+    const succeeded = yield* runScript(compiled, call, host, reply);
+    host.context.begin(null);
+    this.idleHost = host;
+    return succeeded;
   }
 
   private permissionsOf({ bytes, rulesStart, rulesEnd }: ScriptCall): Permissions {
-    for (const known of this.compiled)
+    for (const known of this.permissions)
       if (equalBytes(bytes, known.encodedText, rulesStart, rulesEnd)) return known;
     const permissions = Permissions.parse(decodeUtf8(bytes, rulesStart, rulesEnd));
-    if (this.compiled.unshift(permissions) > COMPILED_RULES_MAX) this.compiled.pop();
+    if (this.permissions.unshift(permissions) > COMPILED_RULES_MAX) this.permissions.pop();
     return permissions;
   }
+}
 
-  call(args: ScriptArguments, version: RespVersion, reply: ByteWriter): void {
+class RedisScriptHost implements ScriptHost {
+  readonly context = new ScriptContext();
+  /** Null: the script may do everything. */
+  private permissions: Permissions | null = null;
+
+  constructor(
+    private readonly commands: CommandTable,
+    private readonly uses: readonly Use[],
+  ) {}
+
+  begin(call: ScriptCall, permissions: Permissions | null): void {
+    this.context.begin(call);
+    this.permissions = permissions;
+  }
+
+  call(args: ScriptArguments, version: RespVersion, reply: ByteWriter): Pausable<void> | null {
+    const { context } = this;
+    context.call.budget.charge(CALL_STEPS + ARGUMENT_STEPS * args.count);
+    const row = this.commands.find(args.bytes, args.start(0), args.end(0));
+    const error = this.errorOf(row, args);
+    const spec = this.commands.rows[row] as CommandSpec;
+    if (error !== '') writeError(reply, error);
+    else if (this.uses[row] === Use.publish) context.publish(spec.name === 'spublish', args, reply);
+    else return context.run(spec, args, version, reply);
+    return null;
+  }
+
+  isAllowed(args: ScriptArguments): boolean | undefined {
     const row = this.commands.find(args.bytes, args.start(0), args.end(0));
     const spec = this.commands.rows[row];
-    if (spec === undefined) return writeError(reply, unknownText(args));
-    if (!fitsArity(spec.arity, args.count)) {
-      return writeError(reply, 'ERR Wrong number of args calling Redis command from script');
-    }
+    if (spec === undefined) return undefined;
+    return !fitsArity(spec.arity, args.count) || this.denialOf(row, args) === '';
+  }
+
+  /** Why the script may not run the command; '' if it may. */
+  private errorOf(row: number, args: ScriptArguments): string {
+    const { call } = this.context;
+    const spec = this.commands.rows[row];
+    if (spec === undefined) return unknownText(args);
+    if (!fitsArity(spec.arity, args.count)) return 'ERR Wrong number of args calling Redis command from script';
     const use = this.uses[row];
-    if (use === Use.refused) return writeError(reply, 'ERR This Redis command is not allowed from script');
-    if (this.permissions !== null) {
-      const rights = this.commands.rightsOf(row).resolve(args);
-      const verdict = rights.check(this.permissions, args);
-      if (verdict !== Verdict.allowed) return writeError(reply, DENIED[rights.reasonOf(verdict)]);
-    }
-    if (use !== Use.read && this.isReadOnly) {
-      return writeError(reply, 'ERR Write commands are not allowed from read-only scripts.');
-    }
-    if (needsOtherShards(spec.name, args, this.context.call)) {
-      return writeError(reply, otherShardsText(spec.name));
-    }
-    if (use === Use.publish) this.context.publish(spec.name === 'spublish', args, reply);
-    else this.context.run(spec, args, version, reply);
+    if (use === Use.refused) return 'ERR This Redis command is not allowed from script';
+    const denial = this.denialOf(row, args);
+    if (denial !== '') return denial;
+    if (use !== Use.read && call.isReadOnly) return 'ERR Write commands are not allowed from read-only scripts.';
+    return needsOtherShards(spec.name, args, call) ? otherShardsText(spec.name) : '';
+  }
+
+  private denialOf(row: number, args: ScriptArguments): string {
+    const { permissions } = this;
+    if (permissions === null) return '';
+    // Any argument may be a key, and be matched against all of the user's patterns.
+    let keyBytes = 0;
+    for (let i = 1; i < args.count; i++) keyBytes += 1 + Math.min(args.end(i) - args.start(i), KEY_BYTES_MAX);
+    this.context.call.budget.charge(stepsForBytes(keyBytes) * stepsForBytes(permissions.encodedText.length));
+    const rights = this.commands.rightsOf(row).resolve(args);
+    const verdict = rights.check(permissions, args);
+    return verdict === Verdict.allowed ? '' : DENIED[rights.reasonOf(verdict)];
   }
 }
 

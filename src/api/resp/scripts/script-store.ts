@@ -1,16 +1,16 @@
 /**
- * The scripts that clients may name by their SHA-1 digest (EVALSHA), at this node. Commands to shards always have the whole
- * script, so no shard depends on this.
+ * The scripts that clients may name by their SHA-1 digest (EVALSHA), at this node. Shards have their own copies
+ * (shard-scripts.ts), so no shard depends on this.
  *
  * A script that was loaded or run at one node is known to the others soon: it is sent over the cluster bus. Messages there
  * may be lost, or come later than a client does. So before a client is told that a script is unknown, the other nodes are
  * asked.
  */
-import { copyBytes, EMPTY_BYTES, encodeUtf8, hashBytes, type NodeId } from '../../../base/index.js';
-import type { ScriptEngine } from '../../../kv/index.js';
+import { copyBytes, EMPTY_BYTES, encodeUtf8, fromHex, hashBytes, type NodeId } from '../../../base/index.js';
+import { SCRIPT_BYTES_MAX, sha1Hex, type Script } from '../../../kv/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
-import { sha1Hex } from './sha1.js';
+import type { CompiledScripts } from './compiled-scripts.js';
 import { readScriptOptions } from './shebang.js';
 
 /** Scripts beyond these limits are forgotten, the one that was used longest ago first. */
@@ -20,9 +20,9 @@ const SCRIPTS_BYTES_MAX = 16 * 1024 * 1024;
 const ANSWER_MS = 300;
 const DIGEST_LENGTH = 40;
 
-export interface StoredScript {
-  readonly digest: string;
-  readonly text: Uint8Array;
+export interface StoredScript extends Script {
+  /** The digest as clients write it: 40 hexadecimal digits. */
+  readonly name: string;
   /** It has declared that it writes nothing, so it may run as a read. */
   readonly writesNothing: boolean;
   /** It has declared that it may write. */
@@ -30,7 +30,7 @@ export interface StoredScript {
 }
 
 export interface ScriptStoreDeps {
-  readonly engine: ScriptEngine;
+  readonly compiled: CompiledScripts;
   readonly bus: MessageBus;
   readonly timers: Timers;
 }
@@ -74,12 +74,16 @@ export class ScriptStore implements BusListener {
 
   /** The script `bytes[start, end)`, which is stored if it is new. Undefined if it can't be compiled; see `error`. */
   learn(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
+    if (end - start > SCRIPT_BYTES_MAX) {
+      this.error = `ERR the script is longer than ${SCRIPT_BYTES_MAX} bytes`;
+      return undefined;
+    }
     const hash = hashBytes(bytes, start, end);
     const known = this.byHash.get(hash);
     if (known !== undefined && isEqual(known.text, bytes, start, end)) return this.markUsed(known);
     const script = this.compile(bytes, start, end);
     if (script === undefined) return undefined;
-    if (!this.scripts.has(script.digest)) this.sendToAll(BusTopic.script, script.text);
+    if (!this.scripts.has(script.name)) this.sendToAll(BusTopic.script, script.text);
     this.add(script, hash);
     return script;
   }
@@ -113,7 +117,7 @@ export class ScriptStore implements BusListener {
       const script = this.compile(bytes, start, end);
       if (script === undefined) return;
       this.add(script, hashBytes(bytes, start, end));
-      return this.endSearch(script.digest);
+      return this.endSearch(script.name);
     }
     const digest = String.fromCharCode(...bytes.subarray(start, Math.min(end, start + DIGEST_LENGTH)));
     if (topic === BusTopic.scriptWanted) {
@@ -142,30 +146,32 @@ export class ScriptStore implements BusListener {
 
   private compile(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
     const text = copyBytes(bytes, start, end);
-    const options = readScriptOptions(firstLineOf(text));
-    this.error = options.error === '' ? this.deps.engine.check(text) : options.error;
-    if (this.error !== '') return undefined;
-    const { writesNothing, isDeclared } = options;
-    return { digest: sha1Hex(text), text, writesNothing, mayWrite: isDeclared && !writesNothing };
+    const { error, writesNothing, isDeclared } = readScriptOptions(firstLineOf(text));
+    const name = sha1Hex(text);
+    const digest = String.fromCharCode(...fromHex(name));
+    const script = { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing };
+    const compiled = error === '' ? this.deps.compiled.get(script) : error;
+    this.error = typeof compiled === 'string' ? compiled : '';
+    return this.error === '' ? script : undefined;
   }
 
   private markUsed(script: StoredScript): StoredScript {
     if (script === this.newest) return script;
-    this.scripts.delete(script.digest);
-    this.scripts.set(script.digest, script);
+    this.scripts.delete(script.name);
+    this.scripts.set(script.name, script);
     return (this.newest = script);
   }
 
   private add(script: StoredScript, hash: number): void {
     const { scripts } = this;
-    if (scripts.has(script.digest)) return;
-    scripts.set(script.digest, script);
+    if (scripts.has(script.name)) return;
+    scripts.set(script.name, script);
     this.newest = script;
     this.byHash.set(hash, script);
     this.bytes += script.text.length;
     for (const oldest of scripts.values()) {
       if (scripts.size <= SCRIPTS_MAX && this.bytes <= SCRIPTS_BYTES_MAX) return;
-      scripts.delete(oldest.digest);
+      scripts.delete(oldest.name);
       this.byHash.delete(hashBytes(oldest.text));
       this.bytes -= oldest.text.length;
     }

@@ -8,7 +8,7 @@
  * what the later commands mean.
  */
 import type { Slot } from '../../../base/index.js';
-import { putDatabase } from '../../../kv/index.js';
+import { putDatabase, type Script } from '../../../kv/index.js';
 import { ShardAccess } from '../commands/command-table.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
@@ -133,6 +133,13 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   submit(slot: Slot, keys: number): void {
     this.reply.addResult(this.addToPart(slot, keys), this.row);
+  }
+
+  sharesScript(slot: Slot, script: Script): boolean {
+    const { scripts } = this.parts[this.partAt(slot)] as TransactionPart;
+    const isShared = scripts.has(script);
+    scripts.add(script);
+    return isShared;
   }
 
   beginScatterGather(join: Join, parts: number, _keys: number, partOfKey: Int32Array | null): void {

@@ -1,6 +1,6 @@
 /** The commands of a transaction for one shard, as the transaction that this shard gets. */
 import { appendCommand, ByteWriter, type Slot } from '../../../base/index.js';
-import { beginNestedCommands, beginTransaction, finishTransaction, isWriteOp } from '../../../kv/index.js';
+import { beginNestedCommands, beginTransaction, finishTransaction, isWriteOp, type Script } from '../../../kv/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../limits.js';
 import type { WatchedKeys } from './watched-keys.js';
 
@@ -13,6 +13,8 @@ export class TransactionPart {
   /** Whether a command of it may change something. */
   isWrite = false;
   encoded = new ByteWriter(BUFFER_INITIAL);
+  /** The scripts whose text is in it. */
+  readonly scripts = new Set<Script>();
   private commandsAt = 0;
   private count = 0;
 
@@ -34,6 +36,7 @@ export class TransactionPart {
   }
 
   finish(): void {
+    if (this.scripts.size > 0) this.scripts.clear();
     finishTransaction(this.encoded, 0, this.commandsAt, this.count, !this.isWrite);
   }
 

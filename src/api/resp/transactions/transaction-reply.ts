@@ -163,8 +163,7 @@ export class TransactionReply implements MultiShardCommand {
   private encodeRefusal(w: ByteWriter, encoder: ResultEncoder, refusal: number): Outcome {
     const text = kvErrorText(refusal, 'exec');
     if (this.hasWritten && refusal !== KvError.transactionTooLarge) return encodePartly(w, encoder, text);
-    writeError(w, text);
-    return Outcome.error;
+    return encoder.encodeError(w, refusal, 'exec');
   }
 
   private encodeElements(w: ByteWriter, firstVersion: RespVersion, encoder: ResultEncoder): void {

@@ -57,7 +57,7 @@ export function runBitCount(context: CommandContext): void {
   if (!findOnlyKey(context) || (first < 0 && last < 0 && first > last)) return putInt(out, 0);
   const { valueBytes, valueStart } = state.found;
   readRange(context, first, last, inBits !== 0);
-  if (!context.mayGoThrough(rangeBytes())) return putError(out, KvError.tooMuchWork);
+  context.chargeBytes(rangeBytes());
   putInt(out, range.from > range.to ? 0 : countBits(valueBytes, valueStart, range.from, range.to));
 }
 
@@ -76,7 +76,7 @@ export function runBitPos(context: CommandContext): void {
   const hasLast = (flags & RangeFlag.hasLast) !== 0;
   readRange(context, first, hasLast ? last : -1, (flags & RangeFlag.inBits) !== 0);
   if (range.from > range.to) return putInt(out, NOT_FOUND);
-  if (!context.mayGoThrough(rangeBytes())) return putError(out, KvError.tooMuchWork);
+  context.chargeBytes(rangeBytes());
   const position = findBit(valueBytes, valueStart, range.from, range.to, isSet);
   if (position !== NOT_FOUND || isSet || hasLast) return putInt(out, position);
   putInt(out, 8 * foundValueLength(context));

@@ -15,6 +15,11 @@ import { INT64_MAX } from '../numbers/int64.js';
 import { malformed, readKey } from '../operands.js';
 import { foundValueLength } from '../items/found-value.js';
 
+/** An action computes with 64-bit integers. */
+const ACTION_STEPS = 150;
+/** The command can't pause, so more actions are rejected. */
+const ACTIONS_MAX = 16_384;
+
 /** One action of the command. One object is reused for all. */
 const action = { kind: 0, overflow: 0, isSigned: false, bits: 0, offset: 0, amount: 0n };
 
@@ -29,7 +34,7 @@ export function runBitFieldRead(context: CommandContext): void {
   const keyStart = readKey(reader);
   const keyEnd = reader.position;
   const actionsAt = reader.position;
-  checkActions(context);
+  if (!checkActions(context)) return putError(context.out, KvError.tooLarge);
   if (span.writtenTo > 0) throw malformed('a write in a read of bits');
   const exists = context.find(keyStart, keyEnd);
   const { valueBytes, valueStart, valueEnd } = state.found;
@@ -44,7 +49,7 @@ export function runBitField(context: CommandContext): void {
   const keyStart = readKey(reader);
   const keyEnd = reader.position;
   const actionsAt = reader.position;
-  checkActions(context);
+  if (!checkActions(context)) return putError(context.out, KvError.tooLarge);
   const { from, to, writtenFrom, writtenTo } = span;
   if (writtenTo === 0) throw malformed('reads alone in a write of bits');
   if (isGrownTooLong(context, writtenTo)) return putError(out, KvError.tooLarge);
@@ -52,7 +57,7 @@ export function runBitField(context: CommandContext): void {
   const exists = context.find(keyStart, keyEnd);
   const oldLength = exists ? foundValueLength(context) : 0;
   const length = Math.min(to, Math.max(oldLength, writtenTo)) - from;
-  if (!context.mayGoThrough(length)) return putError(out, KvError.tooMuchWork);
+  context.chargeBytes(length);
   const part = length > keptPart.length ? new Uint8Array(length) : keptPart;
   const { valueBytes, valueStart } = state.found;
   const present = Math.max(0, Math.min(length, oldLength - from));
@@ -64,12 +69,14 @@ export function runBitField(context: CommandContext): void {
   storePart(context, exists, writtenFrom, part, writtenFrom - from, writtenTo - from);
 }
 
-/** Checks all actions up to the command's end, and fills `span`. */
-function checkActions({ reader }: CommandContext): void {
+/** Checks all actions up to the command's end, and fills `span`. Returns false if there are too many. */
+function checkActions({ reader, state }: CommandContext): boolean {
   span.from = span.writtenFrom = Infinity;
   span.to = span.writtenTo = 0;
   const count = reader.u32();
   if (reader.remaining !== count * BIT_FIELD_ACTION_BYTES) throw malformed(`${count} actions on bits`);
+  if (count > ACTIONS_MAX) return false;
+  state.work.charge(count * ACTION_STEPS);
   for (let left = count; left > 0; left--) {
     readAction(reader);
     const { kind, overflow, isSigned, bits, offset } = action;
@@ -83,6 +90,7 @@ function checkActions({ reader }: CommandContext): void {
     span.writtenFrom = Math.min(span.writtenFrom, from);
     span.writtenTo = Math.max(span.writtenTo, to);
   }
+  return true;
 }
 
 function readAction(reader: CommandContext['reader']): void {

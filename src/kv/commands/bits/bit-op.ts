@@ -13,6 +13,9 @@ import { foundValueLength } from '../items/found-value.js';
 /** The sources may have so many bytes together: about 0.1 s of work. */
 const SOURCE_BYTES_MAX = GROWN_VALUE_BYTES_MAX;
 
+/** The command can't pause, and each source may have to be read from disk. */
+const SOURCES_MAX = 1024;
+
 export function runBitOp(context: CommandContext): void {
   const { reader, state, out } = context;
   const { draft } = state;
@@ -20,19 +23,22 @@ export function runBitOp(context: CommandContext): void {
   if (operation > BitOperation.not) throw malformed(`operation ${operation} on bits`);
   const count = readKeyCount(context) - 1;
   if (count < 1 || (operation === BitOperation.not && count > 1)) throw malformed(`BITOP of ${count} values`);
+  if (count > SOURCES_MAX) return putError(out, KvError.tooLarge);
   const targetStart = readKey(reader);
   const targetEnd = reader.position;
 
   const sourcesAt = reader.position;
   let length = 0;
+  let shortest = Infinity;
   let sourceBytes = 0;
   for (let left = count; left > 0; left--) {
-    if (!context.find(readKey(reader), reader.position)) continue;
-    length = Math.max(length, foundValueLength(context));
-    sourceBytes += foundValueLength(context);
+    const sourceLength = context.find(readKey(reader), reader.position) ? foundValueLength(context) : 0;
+    length = Math.max(length, sourceLength);
+    shortest = Math.min(shortest, sourceLength);
+    sourceBytes += sourceLength;
+    if (sourceBytes > SOURCE_BYTES_MAX) return putError(out, KvError.tooLarge);
   }
-  if (sourceBytes > SOURCE_BYTES_MAX) return putError(out, KvError.tooLarge);
-  if (!context.mayGoThrough(sourceBytes)) return putError(out, KvError.tooMuchWork);
+  context.chargeBytes(2 * sourceBytes);
   if (!context.hasMemoryFor(length)) return putError(out, KvError.outOfMemory);
 
   reader.position = sourcesAt;
@@ -40,12 +46,13 @@ export function runBitOp(context: CommandContext): void {
   for (let i = 0; i < count; i++) {
     const exists = context.find(readKey(reader), reader.position);
     if (i === 0) copyFirst(context, exists, value, length, operation);
-    else combine(context, exists, value, length, operation);
+    else combine(context, exists, value, operation);
   }
+  if (operation === BitOperation.and) value.fill(0, shortest, length);
   const exists = context.find(targetStart, targetEnd);
   if (length > 0) {
     draft.setKey(reader.buffer, targetStart, targetEnd);
-    draft.setValue(value, 0, length);
+    context.setDraftValue(value, length);
     draft.expiryMs = 0;
     state.putDraft();
   } else if (exists) {
@@ -72,7 +79,6 @@ function combine(
   context: CommandContext,
   exists: boolean,
   value: Uint8Array,
-  length: number,
   operation: number,
 ): void {
   const { valueBytes, valueStart } = context.state.found;
@@ -80,7 +86,6 @@ function combine(
   const source = valueBytes.subarray(valueStart, valueStart + sourceLength);
   if (operation === BitOperation.and) {
     for (let i = 0; i < sourceLength; i++) value[i] = (value[i] as number) & (source[i] as number);
-    value.fill(0, sourceLength, length);
   } else if (operation === BitOperation.or) {
     for (let i = 0; i < sourceLength; i++) value[i] = (value[i] as number) | (source[i] as number);
   } else {

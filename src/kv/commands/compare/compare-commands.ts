@@ -38,7 +38,7 @@ export function runSetIf(context: CommandContext): void {
   if (expiryMs === INVALID_EXPIRY) return putError(out, KvError.invalidExpire);
 
   const exists = context.find(keyStart, keyEnd);
-  if (exists && !mayCompare(context, condition)) return putError(out, KvError.tooMuchWork);
+  if (exists && !mayCompare(context, condition)) return putError(out, KvError.valueTooLong);
   const holds = exists
     ? conditionHolds(context, condition, comparedStart, comparedEnd)
     : condition === ValueCondition.unequal || condition === ValueCondition.digestUnequal;
@@ -59,7 +59,7 @@ export function runDelIf(context: CommandContext): void {
   const comparedEnd = reader.position;
   expectEnd(reader);
   if (!context.find(keyStart, keyEnd)) return putInt(out, 0);
-  if (!mayCompare(context, condition)) return putError(out, KvError.tooMuchWork);
+  if (!mayCompare(context, condition)) return putError(out, KvError.valueTooLong);
   if (!conditionHolds(context, condition, comparedStart, comparedEnd)) return putInt(out, 0);
   state.removeFound(EventKind.deleted);
   putInt(out, 1);
@@ -67,7 +67,7 @@ export function runDelIf(context: CommandContext): void {
 
 export function runDigest(context: CommandContext): void {
   if (!findOnlyKey(context)) return context.putNil();
-  if (!mayDigest(context)) return putError(context.out, KvError.tooMuchWork);
+  if (!mayDigest(context)) return putError(context.out, KvError.valueTooLong);
   const text = digestOfFound(context).toString(16).padStart(HEX_DIGITS, '0');
   putBytes(
     context.out,
@@ -94,12 +94,16 @@ function readCompared(reader: ByteReader, condition: number): number {
 }
 
 function mayCompare(context: CommandContext, condition: number): boolean {
-  return !comparesDigests(condition) || mayDigest(context);
+  if (comparesDigests(condition)) return mayDigest(context);
+  context.chargeBytes(Math.min(foundValueLength(context), context.reader.end - context.keyStart));
+  return true;
 }
 
 function mayDigest(context: CommandContext): boolean {
   const length = foundValueLength(context);
-  return length <= DIGESTED_BYTES_MAX && context.mayGoThrough(length * DIGEST_COST);
+  if (length > DIGESTED_BYTES_MAX) return false;
+  context.chargeBytes(length * DIGEST_COST);
+  return true;
 }
 
 function digestOfFound({ state }: CommandContext): bigint {

@@ -29,8 +29,8 @@ export function runLcs(context: CommandContext): void {
   const a = valueOf(context, firstStart, firstEnd);
   const b = valueOf(context, secondStart, secondEnd);
   const product = a.length * b.length;
-  if (product > LCS_PRODUCT_MAX || !context.mayGoThrough(a.length + b.length + product / PAIRS_AS_BYTE))
-    return putError(out, KvError.tooMuchWork);
+  if (product > LCS_PRODUCT_MAX) return putError(out, KvError.valueTooLong);
+  context.chargeBytes(a.length + b.length + product / PAIRS_AS_BYTE);
   const isLength = flags === LcsFlag.length;
   const common = new CommonSubsequence(a, b, !isLength);
   if (isLength) putInt(out, common.length);

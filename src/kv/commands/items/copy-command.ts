@@ -49,11 +49,11 @@ export function runCopy(context: CommandContext): void {
     return putInt(out, isSame && (flags & CopyFlag.replace) !== 0 ? 1 : 0);
   }
   const length = draft.valueEnd - draft.valueStart;
-  const hasMemory = !needsMemory || context.hasMemoryFor(length);
-  if (!hasMemory || !context.mayGoThrough(length)) {
+  if (needsMemory && !context.hasMemoryFor(length)) {
     draft.release();
-    return putError(out, hasMemory ? KvError.tooMuchWork : KvError.outOfMemory);
+    return putError(out, KvError.outOfMemory);
   }
+  context.chargeBytes(length);
   draft.setKey(reader.buffer, targetStart, targetEnd);
   moved.setKey(reader.buffer, sourceStart, sourceEnd);
   moved.setValue(EMPTY_BYTES, 0, length);

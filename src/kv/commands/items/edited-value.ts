@@ -27,12 +27,13 @@ export function storePart(
   if (exists && state.editFound(offset, part, start, end)) return;
   const oldLength = exists ? foundValueLength(context) : 0;
   const length = Math.max(oldLength, offset + end - start);
+  context.chargeBytes(length);
   const value = context.scratch(length);
   if (exists) value.set(found.valueBytes.subarray(found.valueStart, found.valueEnd));
   if (offset > oldLength) value.fill(0, oldLength, offset);
   value.set(part.subarray(start, end), offset);
   draft.setKey(reader.buffer, context.keyStart, context.keyEnd);
-  draft.setValue(value, 0, length);
+  context.setDraftValue(value, length);
   draft.expiryMs = exists ? found.expiryMs : 0;
   state.putDraft();
 }

@@ -1,8 +1,8 @@
 /**
  * What OBJECT and MEMORY USAGE tell of an item. Asking for it doesn't count as a use of the key.
  *
- * How often a key was used is known to each replica by itself, and is no part of the state. So the log must not see it: a
- * script could write it.
+ * How often a key was used is known to each replica by itself, and is no part of the state. So only a read gets it, and
+ * never a transaction or a script that may write.
  */
 import { encodeUtf8 } from '../../../base/index.js';
 import { KvError, putBytes, putError, putInt } from '../../encoding/result.js';
@@ -22,11 +22,8 @@ const RAW = encodeUtf8('raw');
 export function runItemProperty(context: CommandContext): void {
   const { state, reader, out } = context;
   const property = reader.u8();
-  const { isReading } = state;
-  state.isReading = false;
-  const exists = findOnlyKey(context);
-  state.isReading = isReading;
-  if (!exists) return context.putNil();
+  state.countReads(false);
+  if (!findOnlyKey(context)) return context.putNil();
   const { found } = state;
   switch (property) {
     case ItemProperty.encoding:
@@ -38,16 +35,16 @@ export function runItemProperty(context: CommandContext): void {
     case ItemProperty.idleTime:
       return putError(out, KvError.idleTimeNotMeasured);
     case ItemProperty.frequency:
-      return putFrequency(context, isReading);
+      return putFrequency(context);
     default:
       throw malformed(`property ${property} of an item`);
   }
 }
 
 /** Uses are counted from the shard's first eviction on; until then the number is 0. */
-function putFrequency({ state, out }: CommandContext, isReading: boolean): void {
-  if (!isReading || !state.countsUses) putError(out, KvError.frequencyNotCounted);
-  else putInt(out, state.evictor?.frequencyOf(state.found.hash) ?? 0);
+function putFrequency({ state, local, out }: CommandContext): void {
+  if (local?.state.countsUses !== true) putError(out, KvError.frequencyNotCounted);
+  else putInt(out, local.state.evictor?.frequencyOf(state.found.hash) ?? 0);
 }
 
 /** Redis' names for a value that was just set: it keeps numbers as such, and short texts beside their headers. */

@@ -13,7 +13,7 @@ const LOWER_E = 0x65;
 const CASE_BIT = 0x20;
 
 /** Longer text is not accepted, to bound the work. The longest sum has about 310 characters. */
-const TEXT_BYTES_MAX = 512;
+export const TEXT_BYTES_MAX = 512;
 const SIGNIFICANT_DIGITS = 17;
 const FRACTION_DIGITS_MAX = 17;
 /** Digits before the point: about the range of a double. */

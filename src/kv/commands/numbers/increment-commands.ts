@@ -2,11 +2,15 @@
 import { encodeUtf8 } from '../../../base/index.js';
 import { KvError, putBigInt, putBytes, putError, putInt } from '../../encoding/result.js';
 import type { CommandContext } from '../command-context.js';
-import { addDecimals, parseDecimal, type Decimal } from './decimal.js';
+import { addDecimals, parseDecimal, TEXT_BYTES_MAX, type Decimal } from './decimal.js';
 import { INT64_MAX, INT64_MIN, parseInt64, printBigInt, printInteger } from './int64.js';
 import { expectEnd, readKey } from '../operands.js';
 
 const ZERO: Decimal = { coefficient: 0n, exponent: 0 };
+
+/** Exact arithmetic with several hundred digits. */
+const DECIMAL_STEPS = 200;
+const STEPS_PER_DIGIT = 8;
 
 export function runIncrByFloat(context: CommandContext): void {
   const { reader, state, out } = context;
@@ -18,11 +22,15 @@ export function runIncrByFloat(context: CommandContext): void {
 
   const exists = context.find(keyStart, keyEnd);
   const { found, draft } = state;
+  const textBytes = amountEnd - amountStart + (exists ? Math.min(found.valueEnd - found.valueStart, TEXT_BYTES_MAX) : 0);
+  state.work.spend(STEPS_PER_DIGIT * textBytes);
   const present = exists ? parseDecimal(found.valueBytes, found.valueStart, found.valueEnd) : ZERO;
   if (present === null) return putError(out, KvError.notFloat);
   const amount = parseDecimal(reader.buffer, amountStart, amountEnd);
   if (amount === null) return putError(out, KvError.notFloat);
   if (present === 'infinite' || amount === 'infinite') return putError(out, KvError.infinite);
+  const digits = Math.abs(present.exponent) + Math.abs(amount.exponent);
+  state.work.spend(DECIMAL_STEPS + STEPS_PER_DIGIT * digits);
   const sum = addDecimals(present, amount);
   if (sum === null) return putError(out, KvError.infinite);
 

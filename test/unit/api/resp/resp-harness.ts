@@ -29,7 +29,7 @@ import {
 } from '../../../../src/api/resp/index.js';
 import { Interests, KeyChanges, KeyChangeStreams, type MessageBus } from '../../../../src/api/index.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
-import { scriptEngine } from '../../../support/script-engine.js';
+import { compiledScripts } from '../../../support/script-engine.js';
 import { FakeBuses } from './fake-bus.js';
 import { FakeDirectory } from './fake-directory.js';
 import { KvGateway } from './kv-gateway.js';
@@ -320,7 +320,7 @@ export class RespHarness {
       changes: this.changes,
       keyspaceEvents: () => this.keyspaceEvents,
       limits: { ...LIMITS, ...limits },
-      scripts: new ScriptStore({ engine: scriptEngine, bus, timers: this.time }),
+      scripts: new ScriptStore({ compiled: compiledScripts, bus, timers: this.time }),
       clusterVersion: () => this.clusterVersion,
       node: this.node,
     });

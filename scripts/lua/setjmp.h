@@ -1,1 +1,0 @@
-/* Lua includes this file, and uses nothing of it (engine.h). */

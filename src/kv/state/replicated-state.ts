@@ -1,0 +1,48 @@
+/**
+ * The view of a shard that commands get. It has only what is equal on all replicas, so a command that reads anything else,
+ * such as access statistics, the change feed or the table's layout, does not compile.
+ *
+ * Add a member only if it returns the same on every replica, also after a restart and after a snapshot was loaded.
+ */
+import type { Rule } from '../rules/rule.js';
+import type { ShardRules } from '../rules/shard-rules.js';
+import type { StoredItem } from '../table/item.js';
+import type { Table } from '../table/table.js';
+import type { ShardState } from './shard-state.js';
+
+export interface ReplicatedRule
+  extends Pick<
+    Rule,
+    'options' | 'usage' | 'ttlMs' | 'ceilingBytes' | 'hasTier' | 'hasMemoryFor' | 'onWriteRefused'
+  > {
+  readonly parent: ReplicatedRule | null;
+}
+
+export interface ReplicatedRules
+  extends Pick<
+    ShardRules,
+    'version' | 'hasLimits' | 'mayEvict' | 'isExcess' | 'mayDemote' | 'isToDemote' | 'mayPersist'
+  > {
+  readonly list: readonly ReplicatedRule[];
+  match(bytes: Uint8Array, start: number, end: number): ReplicatedRule | null;
+  ruleOf(item: StoredItem): ReplicatedRule | null;
+}
+
+type Fields = 'seed' | 'clusterVersion' | 'timestampMs' | 'lastVersion' | 'budget' | 'readOnly' | 'scripts';
+type Reads = 'database' | 'select' | 'hash' | 'lookupHash' | 'find' | 'findStored' | 'findVersion' | 'isLive' | 'scan';
+type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory';
+type ItemWrites = 'putDraft' | 'editFound' | 'putFoundWithExpiry' | 'removeFound' | 'moveFound';
+type ShardWrites = 'clear' | 'clearAll' | 'swap' | 'replaceRules' | 'beginNewHistory';
+type Request = 'work' | 'canRollBack' | 'savepoint' | 'rollBack' | 'countReads' | 'onLookup';
+
+export interface ReplicatedState
+  extends Pick<ShardState, Fields | Reads | Sizes | ItemWrites | ShardWrites | Request> {
+  readonly found: StoredItem;
+  readonly draft: StoredItem;
+  readonly rules: ReplicatedRules;
+  readonly table: Pick<Table, 'itemCount'>;
+  readonly databases: {
+    readonly itemsInMemory: number;
+    coldItemsOf(database: number): { withHash(hash: number): readonly StoredItem[] } | null;
+  };
+}
