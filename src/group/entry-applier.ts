@@ -115,8 +115,10 @@ export class EntryApplier implements EntryResults {
      * is durable. The same holds while the disk of the shard's cold tier is behind.
      */
     let waitsForDisk =
-      this.hasEntries && this.entry === null && machine.memory?.coldTier?.deps.store.mustWait(this.wake) === true;
-    for (let slices = 0; this.hasEntries && !replica.isInstalling && !waitsForDisk && !reads.isPaused; ) {
+      this.hasEntries &&
+      this.entry === null &&
+      machine.memory?.coldTier?.deps.store.mustWait(this.wake) === true;
+    for (let slices = 0; this.hasEntries && !replica.isInstalling && !waitsForDisk && !reads.isPaused;) {
       const wasPaused = this.entry !== null;
       if (wasPaused) {
         if (++slices > SLICES_PER_TURN_MAX || !this.host.largeRequestSlot.mayContinue(machine)) break;
@@ -166,7 +168,8 @@ export class EntryApplier implements EntryResults {
     const { reads } = this.deps;
     while (reads.hasUnanswered(readBarrier)) {
       if (reads.run(untilMonoMs)) continue;
-      if (reads.canRun || this.host.clock.monoMs() >= untilMonoMs || !reads.runBefore(entry, readBarrier)) return false;
+      if (reads.canRun || this.host.clock.monoMs() >= untilMonoMs || !reads.runBefore(entry, readBarrier))
+        return false;
     }
     return true;
   }

@@ -16,7 +16,8 @@ import {
 import { MalformedFrame, type RaftFrameHeader } from '../codec/index.js';
 import {
   createGroupMetrics,
-  SnapshotTraffic, LargeRequestSlot,
+  SnapshotTraffic,
+  LargeRequestSlot,
   type GroupMetrics,
   type Replica,
   type ReplicaHost,

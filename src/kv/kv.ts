@@ -110,7 +110,10 @@ class ShardKv implements Kv, LocalState {
     this.state.clusterVersion = initialClusterVersion;
     this.state.feed = this.feed;
     const createRunner = (local: LocalState | null): RequestRunner =>
-      new RequestRunner(new CommandContext(this.state, local, valueBytesMax, versions, options.scripts ?? null), this.state);
+      new RequestRunner(
+        new CommandContext(this.state, local, valueBytesMax, versions, options.scripts ?? null),
+        this.state,
+      );
     this.writes = createRunner(null);
     this.reads = createRunner(this);
     this.mayPause = options.sliceSteps !== undefined;
@@ -168,7 +171,15 @@ class ShardKv implements Kv, LocalState {
     const count = isReadable ? readU32(data, ENTRY_HEADER_BYTES - 4) : 0;
     // The commands of a malformed entry don't run, but their callers still get results.
     if (!isReadable && results !== null) answerMalformed(data, results);
-    this.entry = { data, results, count, position: 0, at: ENTRY_HEADER_BYTES, budget: state.budget, rules: state.rules };
+    this.entry = {
+      data,
+      results,
+      count,
+      position: 0,
+      at: ENTRY_HEADER_BYTES,
+      budget: state.budget,
+      rules: state.rules,
+    };
     state.entryData = data;
     this.isApplying = true;
     this.continueApply();
@@ -511,7 +522,6 @@ class ShardKv implements Kv, LocalState {
       throw error;
     }
   }
-
 }
 
 /** Answers as many commands as the entry claims to have, limited by what its bytes could hold. */

@@ -1,4 +1,5 @@
 /** What a node is built from once it belongs to a cluster. */
+import type { CompiledScripts } from '../api/index.js';
 import type { ErrorReason, NodeId, QuorateError, VersionRange } from '../base/index.js';
 import type { ColdTierDeps, createKv, ScriptRunner } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';

@@ -105,6 +105,7 @@ class QuorateNode implements Node {
   /** The callbacks of all callers of `stop`; null once the node has stopped. */
   private stopWaiters: (() => void)[] | null = [];
   private readonly versions: VersionRange;
+  private readonly compiledScripts = new CompiledScripts();
   /** The addresses where the node listens. The system has replaced port 0 by a free port. */
   private bound = { grpc: '', http: '' };
 

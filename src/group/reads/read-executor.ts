@@ -76,7 +76,10 @@ export class ReadExecutor {
       const token = batch.tokens[i] as number;
       const wasPaused = batch.isPaused;
       const mustWait =
-        !wasPaused && !batch.isTimeRead && batch.stampMs === 0 && (timeReads?.hasSink(sink) === true || this.hasTimeReadOf(sink));
+        !wasPaused &&
+        !batch.isTimeRead &&
+        batch.stampMs === 0 &&
+        (timeReads?.hasSink(sink) === true || this.hasTimeReadOf(sink));
       const status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
       // After each read: a single one may take milliseconds (a large value, a page of a scan).
       const clockMs = host.clock.monoMs();
@@ -129,7 +132,9 @@ export class ReadExecutor {
       const { buffer } = batch.commands;
       const readAtMs = batch.stampMs || (batch.source === ReadIndexSource.applied ? nowMs : 0);
       status =
-        readAtMs === 0 ? machine.read(buffer, start, end, nowMs, out) : machine.readAt(buffer, start, end, readAtMs, out);
+        readAtMs === 0
+          ? machine.read(buffer, start, end, nowMs, out)
+          : machine.readAt(buffer, start, end, readAtMs, out);
     }
     for (let slices = 0; status === 'paused' && slices < SLICES_PER_TURN_MAX; slices++) {
       if (!largeRequestSlot.mayContinue(machine)) break;

@@ -175,16 +175,18 @@ export class WriteQueue {
   private get isApplyBehind(): boolean {
     const { raft, appliedIndex, machine } = this.replica;
     if (raft.commit - appliedIndex > APPLY_BACKLOG_MAX) return true;
-    return machine.isPaused === true && this.host.clock.monoMs() - this.proposals.oldestProposedAtMs > APPLY_LAG_MS_MAX;
+    return (
+      machine.isPaused === true &&
+      this.host.clock.monoMs() - this.proposals.oldestProposedAtMs > APPLY_LAG_MS_MAX
+    );
   }
 
   /** Returns the index of the appended entry; 0 when the batch was refused. */
   private proposeBatch(batch: WriteBatch): LogIndex {
     const { host, replica } = this;
-    const result =
-      this.isApplyBehind
-        ? ({ kind: 'dropped', reason: 'overloaded', leader: replica.id } as const)
-        : replica.raft.propose(batch.data);
+    const result = this.isApplyBehind
+      ? ({ kind: 'dropped', reason: 'overloaded', leader: replica.id } as const)
+      : replica.raft.propose(batch.data);
     if (result.kind === 'appended') {
       host.metrics.proposals.inc();
       this.proposals.add(result.index, result.term, batch, host.clock.monoMs());

@@ -76,7 +76,14 @@ export class RequestRunner {
    *
    * @param debt Limits the budget, and is charged for the request. Null for a read outside the log.
    */
-  start(bytes: Uint8Array, start: number, end: number, nowMs: number, debt: WorkDebt | null, out: ByteWriter): boolean {
+  start(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    nowMs: number,
+    debt: WorkDebt | null,
+    out: ByteWriter,
+  ): boolean {
     const { context, state } = this;
     this.rest = context.sentScripts = null;
     this.out = context.out = out;

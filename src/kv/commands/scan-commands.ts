@@ -114,7 +114,6 @@ export function runRandomKey(context: CommandContext): void {
     return false;
   };
   state.scan(database, atHash, visit);
-  if (out.length === mark && canGoOn())
-    state.scan(database, 0, () => found.hash < atHash && visit());
+  if (out.length === mark && canGoOn()) state.scan(database, 0, () => found.hash < atHash && visit());
   if (out.length === mark) context.putNil();
 }

@@ -64,7 +64,8 @@ function readScript(context: CommandContext): Script {
   const text = readText(reader);
   // Compiling is not charged, since replicas have different caches. This bounds how much new text a request can bring.
   if (text !== null) state.work.charge(text.length);
-  const script = text === null ? (context.sentScripts?.get(digest) ?? state.scripts.get(digest)) : { digest, text };
+  const script =
+    text === null ? (context.sentScripts?.get(digest) ?? state.scripts.get(digest)) : { digest, text };
   if (script === undefined) throw new MissingScriptError();
   return script;
 }

@@ -10,33 +10,34 @@ import type { StoredItem } from '../table/item.js';
 import type { Table } from '../table/table.js';
 import type { ShardState } from './shard-state.js';
 
-export interface ReplicatedRule
-  extends Pick<
-    Rule,
-    'options' | 'usage' | 'ttlMs' | 'ceilingBytes' | 'hasTier' | 'hasMemoryFor' | 'onWriteRefused'
-  > {
+export interface ReplicatedRule extends Pick<
+  Rule,
+  'options' | 'usage' | 'ttlMs' | 'ceilingBytes' | 'hasTier' | 'hasMemoryFor' | 'onWriteRefused'
+> {
   readonly parent: ReplicatedRule | null;
 }
 
-export interface ReplicatedRules
-  extends Pick<
-    ShardRules,
-    'version' | 'hasLimits' | 'mayEvict' | 'isExcess' | 'mayDemote' | 'isToDemote' | 'mayPersist'
-  > {
+export interface ReplicatedRules extends Pick<
+  ShardRules,
+  'version' | 'hasLimits' | 'mayEvict' | 'isExcess' | 'mayDemote' | 'isToDemote' | 'mayPersist'
+> {
   readonly list: readonly ReplicatedRule[];
   match(bytes: Uint8Array, start: number, end: number): ReplicatedRule | null;
   ruleOf(item: StoredItem): ReplicatedRule | null;
 }
 
 type Fields = 'seed' | 'clusterVersion' | 'timestampMs' | 'lastVersion' | 'budget' | 'readOnly' | 'scripts';
-type Reads = 'database' | 'select' | 'hash' | 'lookupHash' | 'find' | 'findStored' | 'findVersion' | 'isLive' | 'scan';
+type Reads =
+  'database' | 'select' | 'hash' | 'lookupHash' | 'find' | 'findStored' | 'findVersion' | 'isLive' | 'scan';
 type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory';
 type ItemWrites = 'putDraft' | 'editFound' | 'putFoundWithExpiry' | 'removeFound' | 'moveFound';
 type ShardWrites = 'clear' | 'clearAll' | 'swap' | 'replaceRules' | 'beginNewHistory';
 type Request = 'work' | 'canRollBack' | 'savepoint' | 'rollBack' | 'countReads' | 'onLookup';
 
-export interface ReplicatedState
-  extends Pick<ShardState, Fields | Reads | Sizes | ItemWrites | ShardWrites | Request> {
+export interface ReplicatedState extends Pick<
+  ShardState,
+  Fields | Reads | Sizes | ItemWrites | ShardWrites | Request
+> {
   readonly found: StoredItem;
   readonly draft: StoredItem;
   readonly rules: ReplicatedRules;

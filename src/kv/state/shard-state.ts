@@ -365,7 +365,9 @@ export class ShardState {
       if (journal === null) table.clear();
       else undoSteps.push(databases.detach(database));
     }
-    this.onDatabaseChange(kind, cleared[0] as number, NO_ITEM, () => undoSteps.reverse().forEach((undo) => undo()));
+    this.onDatabaseChange(kind, cleared[0] as number, NO_ITEM, () =>
+      undoSteps.reverse().forEach((undo) => undo()),
+    );
   }
 
   /** Exchanges the items of two databases. They keep their versions. */

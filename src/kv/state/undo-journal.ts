@@ -103,7 +103,11 @@ export class UndoJournal {
     page.u64(found.version);
     page.u32(length);
     page.u32(from);
-    this.saveBytes(found.valueBytes, found.valueStart + from, found.valueStart + Math.min(offset + count, length));
+    this.saveBytes(
+      found.valueBytes,
+      found.valueStart + from,
+      found.valueStart + Math.min(offset + count, length),
+    );
   }
 
   /** Saves a change of whole databases, which `undo` reverts. `event` has the key of its event. */
@@ -201,7 +205,8 @@ export class UndoJournal {
   private readValue(): void {
     const { item, reader } = this;
     const length = reader.u32();
-    if (length <= SMALL_BYTES_MAX) return item.setValue(reader.buffer, reader.position, reader.position + length);
+    if (length <= SMALL_BYTES_MAX)
+      return item.setValue(reader.buffer, reader.position, reader.position + length);
     item.setValue(this.largeValues.pop() as Uint8Array, 0, length);
     item.isValueLasting = true;
   }
@@ -211,7 +216,8 @@ export class UndoJournal {
     this.present.release();
     this.reader.reset(EMPTY_BYTES);
     this.starts.length = this.committedCount = 0;
-    if (this.largeValues.length + this.callbacks.length > 0) this.largeValues.length = this.callbacks.length = 0;
+    if (this.largeValues.length + this.callbacks.length > 0)
+      this.largeValues.length = this.callbacks.length = 0;
     this.page.reset();
     if (this.page.buffer.length <= KEPT_BYTES_MAX) return;
     this.pages.length = 0;

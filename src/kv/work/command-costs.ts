@@ -79,7 +79,9 @@ export class EditCosts {
     const isHashedAgain =
       !isFirstEdit && item.hash !== this.lastEditedHash && this.changedBytes > DEFERRED_DIGEST_BYTES_MAX;
     // Growing costs more, since the value is moved whenever its spare space is used up.
-    work.charge(WRITE_STEPS + stepsForBytes(writtenBytes + 4 * addedBytes) + (isHashedAgain ? wholeSteps : 0));
+    work.charge(
+      WRITE_STEPS + stepsForBytes(writtenBytes + 4 * addedBytes) + (isHashedAgain ? wholeSteps : 0),
+    );
     // Even a cheap edit may have to copy the value: once for each checkpoint, or when it outgrows its buffer.
     work.shortenSlice(wholeSteps >>> 4);
     this.changedBytes += addedBytes + (isFirstEdit ? contentBytes(item) : 0);

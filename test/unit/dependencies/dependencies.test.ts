@@ -1,5 +1,4 @@
 /** The checks of licences and vulnerabilities, and the bill of materials. */
-import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 import { judgeAudit } from '../../../scripts/dependencies/audit.js';

@@ -119,13 +119,19 @@ export class ScriptContext extends DirectReplies implements CommandContext {
   }
 
   /** Runs the command, and appends its reply. Returns null when that is done, or else the rest of the work. */
-  run(spec: CommandSpec, args: ScriptArguments, version: RespVersion, reply: ByteWriter): Pausable<void> | null {
+  run(
+    spec: CommandSpec,
+    args: ScriptArguments,
+    version: RespVersion,
+    reply: ByteWriter,
+  ): Pausable<void> | null {
     this.spec = spec;
     this.args = args;
     this.reply = reply;
     this.client.version = version;
     this.server.scratch.reset();
-    if (spec.shape === Shape.restored) this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * (args.end(3) - args.start(3)));
+    if (spec.shape === Shape.restored)
+      this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * (args.end(3) - args.start(3)));
     spec.run(this);
     const { rest } = this;
     this.rest = null;

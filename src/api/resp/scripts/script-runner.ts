@@ -67,7 +67,8 @@ class RedisScriptRunner implements ScriptRunner {
   *run(call: ScriptCall, reply: ByteWriter): Pausable<boolean> {
     const { missCount } = this.compiled;
     const compiled = this.compiled.get(call.script);
-    if (this.compiled.missCount !== missCount) call.budget.shortenSlice(COMPILE_STEPS_PER_BYTE * call.script.text.length);
+    if (this.compiled.missCount !== missCount)
+      call.budget.shortenSlice(COMPILE_STEPS_PER_BYTE * call.script.text.length);
     if (typeof compiled === 'string') {
       writeErrorBytes(reply, compiled);
       return false;
@@ -130,12 +131,14 @@ class RedisScriptHost implements ScriptHost {
     const { call } = this.context;
     const spec = this.commands.rows[row];
     if (spec === undefined) return unknownText(args);
-    if (!fitsArity(spec.arity, args.count)) return 'ERR Wrong number of args calling Redis command from script';
+    if (!fitsArity(spec.arity, args.count))
+      return 'ERR Wrong number of args calling Redis command from script';
     const use = this.uses[row];
     if (use === Use.refused) return 'ERR This Redis command is not allowed from script';
     const denial = this.denialOf(row, args);
     if (denial !== '') return denial;
-    if (use !== Use.read && call.isReadOnly) return 'ERR Write commands are not allowed from read-only scripts.';
+    if (use !== Use.read && call.isReadOnly)
+      return 'ERR Write commands are not allowed from read-only scripts.';
     return needsOtherShards(spec.name, args, call) ? otherShardsText(spec.name) : '';
   }
 

@@ -6,7 +6,14 @@
  * the node leaves the text out, for a fraction of the time that the shard keeps it, and renews the script while it is in use.
  * No client waits for any of this: until the confirmation, and whenever in doubt, commands carry the text.
  */
-import { ByteReader, ByteWriter, type GroupId, type MonoMs, type Slot, type Term } from '../../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  type GroupId,
+  type MonoMs,
+  type Slot,
+  type Term,
+} from '../../../base/index.js';
 import { encodeStoreScript, SCRIPT_KEPT_MS, Tag, type Script } from '../../../kv/index.js';
 import type { Clock } from '../../../ports/index.js';
 import type { ClusterDirectory, CommandGateway } from '../../gateway-port.js';

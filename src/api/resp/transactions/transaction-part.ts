@@ -1,6 +1,12 @@
 /** The commands of a transaction for one shard, as the transaction that this shard gets. */
 import { appendCommand, ByteWriter, type Slot } from '../../../base/index.js';
-import { beginNestedCommands, beginTransaction, finishTransaction, isWriteOp, type Script } from '../../../kv/index.js';
+import {
+  beginNestedCommands,
+  beginTransaction,
+  finishTransaction,
+  isWriteOp,
+  type Script,
+} from '../../../kv/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../limits.js';
 import type { WatchedKeys } from './watched-keys.js';
 

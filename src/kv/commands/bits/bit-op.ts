@@ -75,12 +75,7 @@ function copyFirst(
   for (let i = 0; i < length; i++) value[i] = ~(value[i] as number);
 }
 
-function combine(
-  context: CommandContext,
-  exists: boolean,
-  value: Uint8Array,
-  operation: number,
-): void {
+function combine(context: CommandContext, exists: boolean, value: Uint8Array, operation: number): void {
   const { valueBytes, valueStart } = context.state.found;
   const sourceLength = exists ? foundValueLength(context) : 0;
   const source = valueBytes.subarray(valueStart, valueStart + sourceLength);

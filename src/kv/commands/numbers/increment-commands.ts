@@ -22,7 +22,8 @@ export function runIncrByFloat(context: CommandContext): void {
 
   const exists = context.find(keyStart, keyEnd);
   const { found, draft } = state;
-  const textBytes = amountEnd - amountStart + (exists ? Math.min(found.valueEnd - found.valueStart, TEXT_BYTES_MAX) : 0);
+  const textBytes =
+    amountEnd - amountStart + (exists ? Math.min(found.valueEnd - found.valueStart, TEXT_BYTES_MAX) : 0);
   state.work.spend(STEPS_PER_DIGIT * textBytes);
   const present = exists ? parseDecimal(found.valueBytes, found.valueStart, found.valueEnd) : ZERO;
   if (present === null) return putError(out, KvError.notFloat);

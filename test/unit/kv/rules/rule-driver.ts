@@ -2,7 +2,6 @@
 import { ByteWriter, encodeUtf8, must } from '../../../../src/base/index.js';
 import {
   beginCommand,
-  beginScript,
   encodeSetRules,
   needsCommand,
   Op,
@@ -10,7 +9,7 @@ import {
   type KvOptions,
   type RuleOptions,
 } from '../../../../src/kv/index.js';
-import { scriptRunner } from '../../../support/script-engine.js';
+import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { encodeEntry, KvDriver, latin1 } from '../kv-driver.js';
 
 export type Rules = Readonly<Record<string, Partial<Omit<RuleOptions, 'prefix'>>>>;
@@ -50,12 +49,7 @@ export class RuleDriver extends KvDriver {
 
   /** Runs a script; returns its result as raw text. */
   script(text: string): string {
-    const entry = encodeEntry(this.nowMs, [
-      encoded((w) => {
-        beginScript(w, false, 1, 0, encodeUtf8(text));
-        putValue(w, encodeUtf8('key'));
-      }),
-    ]);
+    const entry = encodeEntry(this.nowMs, [evalCommand(text, ['key'])]);
     let result = '';
     this.kv.apply(this.log.push(entry), 1, entry, {
       onResult: (_position, bytes, start, end) => void (result = latin1(bytes.subarray(start, end))),
