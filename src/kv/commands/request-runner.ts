@@ -198,11 +198,11 @@ export class RequestRunner {
     this.state.draft.release();
     if (error === PREFIX_FULL) return putError(out, KvError.prefixFull);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
-    // The client corrects these and sends the request again, so its session must not remember them.
+    if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
+    // These depend on the request's bytes alone, so its session needn't remember them.
     this.isInSession = false;
     if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
     else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
-    else if (error instanceof MissingScriptError) putError(out, KvError.scriptMissing);
     else throw error;
   }
 

@@ -107,9 +107,12 @@ export function runRandomKey(context: CommandContext): void {
   const stepsBefore = state.work.stepsLeft;
   let passed = 0;
   const canGoOn = (): boolean =>
-    ++passed <= EXPIRED_PASSED_MAX && stepsBefore - state.work.stepsLeft <= RANDOM_KEY_STEPS_MAX;
+    passed <= EXPIRED_PASSED_MAX && stepsBefore - state.work.stepsLeft <= RANDOM_KEY_STEPS_MAX;
   const visit = (): boolean => {
-    if (!state.isLive(context.nowMs)) return canGoOn();
+    if (!state.isLive(context.nowMs)) {
+      passed++;
+      return canGoOn();
+    }
     putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
     return false;
   };

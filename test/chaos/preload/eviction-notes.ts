@@ -9,11 +9,13 @@ import { appendFileSync } from 'node:fs';
 
 import { ByteReader } from '../../../src/base/index.js';
 import { Item } from '../../../src/kv/index.js';
-import type { CommandContext } from '../../../src/kv/commands/command-context.js';
+import type { ShardState } from '../../../src/kv/state/shard-state.js';
 import { toldValue } from '../clients/values.js';
 import { evictionsPath, type NotedEviction } from '../cluster/evictions.js';
 
-export function evictionNotes(data: string): (run: CommandContext, count: number) => void {
+export function evictionNotes(
+  data: string,
+): (run: { reader: ByteReader; state: ShardState }, count: number) => void {
   const item = new Item();
   return ({ reader, state }, count) => {
     const names = new ByteReader(reader.buffer, reader.position, reader.end);

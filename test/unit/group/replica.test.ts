@@ -332,7 +332,7 @@ test('apply ends its slice when its time is over, and says that work is left', (
       loader: () => ({ push: () => undefined, finish: () => undefined, drop: () => undefined }),
       read: (_bytes: Uint8Array, _start: number, _end: number, _nowMs: number, _out: ByteWriter) =>
         'done' as const,
-      readAt: () => undefined,
+      readAt: () => 'done' as const,
       nextDueMs: () => Infinity,
       encodeReap: () => 0,
     },
@@ -367,7 +367,7 @@ test('a batch of reads with large answers runs over several turns, in its order,
         t.world.run(5); // each read takes 5 ms
         return 'done' as const;
       },
-      readAt: () => undefined,
+      readAt: () => 'done' as const,
       nextDueMs: () => Infinity,
       encodeReap: () => 0,
     },

@@ -30,18 +30,12 @@ describe('entries', () => {
     expect(silent.stateHash()).toBe(d.kv.stateHash());
   });
 
-  test('a read inside a result callback does not disturb the entry', () => {
+  test('a read inside a result callback is a bug, since the entry is only partly applied', () => {
     const kv = createKv(DEFAULTS);
     const get = cmd.get('a');
-    const out = new ByteWriter();
-    const lengths: number[] = [];
-    kv.apply(1, 1, encodeEntry(1, [cmd.set('a', '1'), cmd.get('a'), cmd.get('a')]), {
-      onResult(_position, _bytes, start, end) {
-        lengths.push(end - start);
-        kv.read(get, 0, get.length, 1, out);
-      },
-    });
-    expect(lengths).toEqual([1, 6, 6]);
+    const onResult = (): void => void kv.read(get, 0, get.length, 1, new ByteWriter());
+    const entry = encodeEntry(1, [cmd.set('a', '1'), cmd.set('a', '2')]);
+    expect(() => kv.apply(1, 1, entry, { onResult })).toThrow('partly applied');
   });
 });
 

@@ -57,8 +57,9 @@ test('with the policy lfu the number is 0 while the shard has no budget, and evi
   expect(d.read(stringCmd.itemProperty('k', ItemProperty.frequency))).toBe(0n);
 });
 
-test('the log never sees how often a key is used, since replicas know different numbers', () => {
+test('a transaction that writes never sees how often a key is used, since replicas know different numbers', () => {
   const d = withBudget();
   d.kv.setEviction('lfu', 1);
-  expect(d.run(stringCmd.itemProperty('k', ItemProperty.frequency))).toBe('-frequencyNotCounted');
+  const frequency = stringCmd.itemProperty('k', ItemProperty.frequency);
+  expect(d.run(cmd.transaction([frequency, cmd.set('other', '1')]))).toEqual(['-frequencyNotCounted', 'OK']);
 });

@@ -57,5 +57,5 @@ test('an absent value is an empty one; values that are too long together are ref
   d.apply(cmd.set('long', new Uint8Array(2 ** 14)), cmd.set('longer', new Uint8Array(2 ** 12 + 1)));
   expect(d.read(stringCmd.lcs('long', 'absent'))).toBe('$');
   expect(d.read(stringCmd.lcs('absent', 'long', LcsFlag.places))).toEqual([[], 0n]);
-  expect(d.read(stringCmd.lcs('long', 'longer', LcsFlag.length))).toBe('-tooMuchWork');
+  expect(d.read(stringCmd.lcs('long', 'longer', LcsFlag.length))).toBe('-valueTooLong');
 });

@@ -156,14 +156,15 @@ describe('before it is proposed', () => {
     expect(growthOf(removal, 0, removal.length)).toBe(false);
   });
 
-  it('E127 absolute expiries of its commands become relative ones', () => {
+  it('E127 absolute expiries of its commands become relative ones, and it gets the wall clock', () => {
     const wallMs = 1_700_000_000_000;
-    const entryWith = (expiry: { px: number } | { pxAt: number }): Uint8Array => {
+    const entryWith = (expiry: { px: number } | { pxAt: number }, clockMs = 0): Uint8Array => {
       const nested = cmd.transaction([cmd.get('a'), cmd.set('a', '1', expiry)], [['watched', 7]]);
+      new DataView(nested.buffer).setBigUint64(4, BigInt(clockMs));
       return encodeEntry(wallMs + 1e9, [cmd.inSession(nested, { sequence: 1 }), cmd.expire('b', expiry)]);
     };
     const entry = entryWith({ pxAt: wallMs + 5000 });
     makeExpiriesRelative(entry, wallMs);
-    expect(entry).toEqual(entryWith({ px: 5000 }));
+    expect(entry).toEqual(entryWith({ px: 5000 }, wallMs));
   });
 });

@@ -208,6 +208,7 @@ describe('a result wrapped with its key’s version', () => {
       Op.bitOp,
       Op.flushAll,
       Op.swapDatabases,
+      Op.storeScript,
       Op.reap,
       Op.evict,
       Op.setBudget,

@@ -37,11 +37,11 @@ describe('a script that fails', () => {
 
   it('changes nothing when a limit ends it, and can not catch that', () => {
     const endless = `redis.call('SET', KEYS[1], 1) while true do pcall(function() while true do end end) end`;
-    expect(evaluate(endless, 'a')).toContain('-ERR the script took too many steps');
+    expect(evaluate(endless, 'a')).toContain('-ERR the request exceeded its work budget');
     const large = `redis.call('SET', KEYS[1], 1) local s = 'x' while true do s = s .. s end`;
-    expect(evaluate(large, 'a')).toMatch(/^-ERR the script (needed too much memory|took too many steps)/);
-    const greedy = `for i = 1, 20 do pcall(redis.call, 'SETRANGE', '{a}' .. i, 7000000, 'x') end`;
-    expect(evaluate(greedy, 'a')).toContain('-ERR the script read and wrote too much data');
+    expect(evaluate(large, 'a')).toContain('-ERR the request exceeded its memory budget');
+    const greedy = `while true do pcall(redis.call, 'SETRANGE', '{a}b', 7000000, 'x') redis.call('DEL', '{a}b') end`;
+    expect(evaluate(greedy, 'a')).toContain('-ERR the request exceeded its');
     expect(ask('EXISTS', 'a')).toBe(':0\r\n');
     expect(evaluate('return 1')).toBe(':1\r\n');
   });
@@ -49,9 +49,9 @@ describe('a script that fails', () => {
   it.each([
     ['local function f() return f() + 1 end return f()', 'stack overflow'],
     ['local function f() return pcall(f) end return {f()}', '*'],
-    ["return ('x'):rep(300000):find(('.-'):rep(150) .. 'y')", 'too many steps'],
-    ["return ('a'):rep(1000):find(('a?'):rep(1000))", 'pattern too complex'],
-    ["return cmsgpack.unpack(('\\145'):rep(100000))", 'too many nested'],
+    ["return ('x'):rep(300000):find(('.-'):rep(150) .. 'y')", 'work budget'],
+    ["return ('a'):rep(100000):find(('a?'):rep(100000))", 'stack overflow'],
+    ["return cmsgpack.unpack(('\\145'):rep(100000))", 'stack overflow'],
     ["return cjson.decode(('['):rep(100000))", 'too many nested'],
     ['local t = {} t[1] = t return t', 'reached lua stack limit'],
     ["redis.call('LPUSH', KEYS[1], 1)", 'not served by Quorate'],

@@ -188,7 +188,7 @@ describe('in a script', () => {
       'Write commands are not allowed from read-only scripts',
     );
     const long = "for i = 1, 3 do redis.call('PUBLISH', 'c', string.rep('x', 500000)) end";
-    expect(harness.ask(client, evalText(long))).toContain('too much data');
+    expect(harness.ask(client, evalText(long))).toContain('may publish at most');
     expect(news()).toBe('');
   });
 });
