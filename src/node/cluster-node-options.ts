@@ -1,4 +1,5 @@
 /** What a node is built from once it belongs to a cluster. */
+import type { CompiledScripts } from '../api/index.js';
 import type { ErrorReason, NodeId, QuorateError, VersionRange } from '../base/index.js';
 import type { ColdTierDeps, createKv, ScriptRunner } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
@@ -22,6 +23,8 @@ export interface ClusterNodeOptions {
   readonly createKv: typeof createKv;
   /** Runs the scripts of all replicas of this node. */
   readonly scripts: ScriptRunner;
+  /** The runner's cache, which the front end fills when it checks a script. */
+  readonly compiledScripts: CompiledScripts;
   /** Cluster versions that this build knows. */
   readonly versions: VersionRange;
   readonly clusterId: string;
