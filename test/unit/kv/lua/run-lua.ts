@@ -57,6 +57,7 @@ function hostOf(call: NonNullable<LuaOptions['call']>): ScriptHost {
       reply.bytes(Buffer.from(call(words, version), 'latin1'));
       return null;
     },
+    isAllowed: () => true,
   };
 }
 
