@@ -40,6 +40,10 @@ it('E125 the node ends at the raise, and no entry behind it is applied', () => {
   );
   write(cmd.set('a', 'after'));
   under.settle();
-  expect([under.replica.appliedIndex, kv.stateHash()]).toEqual([appliedIndex, hash]);
+  expect([under.replica.appliedIndex, under.replica.stateHash, kv.lastVersion]).toEqual([
+    appliedIndex,
+    hash,
+    1,
+  ]);
   expect(under.replica.suspect).toBeNull();
 });

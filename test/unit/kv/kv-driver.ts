@@ -50,7 +50,7 @@ import type { SnapshotSource } from '../../../src/ports/index.js';
 
 export type Bytes = string | Uint8Array;
 
-/** ok: 'OK'; nil: null; int: bigint; bytes: `$text`; text: `+text`; error: `-name`; arrays as arrays. */
+/** ok: 'OK'; nil: null; int: bigint; bytes: `$text`; text: `+text`; a script's reply: `=RESP`; error: `-name`; arrays as arrays. */
 export type Shown = string | null | bigint | Shown[];
 
 const ERROR_NAMES = Object.fromEntries(Object.entries(KvError).map(([name, number]) => [number, name]));
@@ -70,6 +70,8 @@ export function showResult(reader: ByteReader): Shown {
       return Array.from({ length: reader.u32() }, () => showResult(reader));
     case Tag.text:
       return '+' + reader.utf8(reader.u8());
+    case Tag.reply:
+      return '=' + latin1(reader.bytes(reader.u32()));
     case Tag.error:
       return '-' + (ERROR_NAMES[reader.u8()] ?? '?');
     case Tag.failed: {

@@ -154,6 +154,19 @@ export class KvGateway implements CommandGateway {
     this.machines[shard - 1] = next;
   }
 
+  /** All shards start again from nothing. */
+  loseState(): void {
+    this.ranges.forEach(({ firstSlot, lastSlot }, i) => {
+      this.machines[i] = createKv({
+        hashSeed: 7,
+        valueBytesMax: 1024,
+        firstSlot,
+        lastSlot,
+        scripts: scriptRunner,
+      });
+    });
+  }
+
   private shardAt(slot: Slot): number {
     return this.ranges.findIndex((range) => slot <= range.lastSlot) + 1;
   }
