@@ -9,6 +9,7 @@ import { openSocket } from '../load/open-socket.js';
 import { Dice, keyName } from '../load/random.js';
 import { ReplyScanner } from '../load/reply-scanner.js';
 import { cpuSecondsOf } from '../processes/children.js';
+import { electionsOf, valuesOf } from '../processes/parse-metrics.js';
 import { quantile } from '../results/statistics.js';
 import { startCluster } from '../systems/quorate.js';
 
@@ -146,18 +147,6 @@ function runClient(address: string, seed: number, value: Buffer, endMs: number, 
     socket.on('close', () => reject(new Error(`${address} closed the connection`)));
     next();
   });
-}
-
-function electionsOf(pages: readonly string[]): number {
-  return valuesOf(pages, 'raft_elections_total{reason="won"}').reduce((sum, count) => sum + count, 0);
-}
-
-/** The values of all lines that begin with the metric's name. */
-function valuesOf(pages: readonly string[], name: string): number[] {
-  const lines = pages.flatMap((page) => page.split('\n'));
-  return lines
-    .filter((line) => line.startsWith(`quorate_${name}`))
-    .map((line) => Number(line.split(' ').at(-1)));
 }
 
 function describe(figures: Figures): string {

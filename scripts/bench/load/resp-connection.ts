@@ -11,7 +11,7 @@ import { ReplyScanner } from './reply-scanner.js';
 const KEY_BYTES = keyName(0).length;
 
 /** A limiter with a fixed window: 0 while a client is within its limit, else how long it has to wait. */
-const LIMITER = `local hits = redis.call('INCR', KEYS[1])
+export const LIMITER = `local hits = redis.call('INCR', KEYS[1])
 if hits == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
 if hits > 100 then return redis.call('PTTL', KEYS[1]) end
 return 0`;

@@ -12,3 +12,15 @@ export function sumOfMetric(page: string, name: string): number | null {
   }
   return sum;
 }
+
+export function electionsOf(pages: readonly string[]): number {
+  return valuesOf(pages, 'raft_elections_total{reason="won"}').reduce((sum, count) => sum + count, 0);
+}
+
+/** The values of all lines that begin with the metric's name. */
+export function valuesOf(pages: readonly string[], name: string): number[] {
+  const lines = pages.flatMap((page) => page.split('\n'));
+  return lines
+    .filter((line) => line.startsWith(`quorate_${name}`))
+    .map((line) => Number(line.split(' ').at(-1)));
+}

@@ -147,12 +147,12 @@ export class CommandContext {
     draft.isValueLasting = value !== this.keptScratch;
   }
 
-  /** A buffer of at least `count` bytes to build a new value in. Not zeroed; valid until the next call. */
+  /** A buffer of at least `count` bytes to build a new value in. Its first `count` bytes are zeros. Valid until the next call. */
   scratch(count: number): Uint8Array {
     if (count > SCRATCH_KEPT_MAX) return new Uint8Array(count);
     if (this.keptScratch.length < count)
       this.keptScratch = new Uint8Array(Math.min(2 * count, SCRATCH_KEPT_MAX));
-    return this.keptScratch;
+    return this.keptScratch.fill(0, 0, count);
   }
 
   putOk(): void {

@@ -17,8 +17,6 @@ import { foundValueLength } from '../items/found-value.js';
 
 /** An action computes with 64-bit integers. */
 const ACTION_STEPS = 150;
-/** The command can't pause, so more actions are rejected. */
-const ACTIONS_MAX = 16_384;
 
 /** One action of the command. One object is reused for all. */
 const action = { kind: 0, overflow: 0, isSigned: false, bits: 0, offset: 0, amount: 0n };
@@ -34,7 +32,7 @@ export function runBitFieldRead(context: CommandContext): void {
   const keyStart = readKey(reader);
   const keyEnd = reader.position;
   const actionsAt = reader.position;
-  if (!checkActions(context)) return putError(context.out, KvError.tooLarge);
+  checkActions(context);
   if (span.writtenTo > 0) throw malformed('a write in a read of bits');
   const exists = context.find(keyStart, keyEnd);
   const { valueBytes, valueStart, valueEnd } = state.found;
@@ -49,7 +47,7 @@ export function runBitField(context: CommandContext): void {
   const keyStart = readKey(reader);
   const keyEnd = reader.position;
   const actionsAt = reader.position;
-  if (!checkActions(context)) return putError(context.out, KvError.tooLarge);
+  checkActions(context);
   const { from, to, writtenFrom, writtenTo } = span;
   if (writtenTo === 0) throw malformed('reads alone in a write of bits');
   if (isGrownTooLong(context, writtenTo)) return putError(out, KvError.tooLarge);
@@ -69,13 +67,12 @@ export function runBitField(context: CommandContext): void {
   storePart(context, exists, writtenFrom, part, writtenFrom - from, writtenTo - from);
 }
 
-/** Checks all actions up to the command's end, and fills `span`. Returns false if there are too many. */
-function checkActions({ reader, state }: CommandContext): boolean {
+/** Checks all actions up to the command's end, and fills `span`. */
+function checkActions({ reader, state }: CommandContext): void {
   span.from = span.writtenFrom = Infinity;
   span.to = span.writtenTo = 0;
   const count = reader.u32();
   if (reader.remaining !== count * BIT_FIELD_ACTION_BYTES) throw malformed(`${count} actions on bits`);
-  if (count > ACTIONS_MAX) return false;
   state.work.charge(count * ACTION_STEPS);
   for (let left = count; left > 0; left--) {
     readAction(reader);
@@ -90,7 +87,6 @@ function checkActions({ reader, state }: CommandContext): boolean {
     span.writtenFrom = Math.min(span.writtenFrom, from);
     span.writtenTo = Math.max(span.writtenTo, to);
   }
-  return true;
 }
 
 function readAction(reader: CommandContext['reader']): void {

@@ -2,28 +2,28 @@
  * BITOP, which combines several values bit by bit and stores the result under another key, without an expiry. Shorter
  * values are followed by zeros; absent ones are empty.
  */
+import { EMPTY_BYTES } from '../../../base/index.js';
 import { BitOperation } from '../../encoding/string-encoding.js';
 import { GROWN_VALUE_BYTES_MAX } from '../../encoding/command-encoding.js';
 import { KvError, putError, putInt } from '../../encoding/result.js';
 import { EventKind } from '../../feed/feed-events.js';
+import type { Pausable } from '../../work/work-budget.js';
 import type { CommandContext } from '../command-context.js';
 import { malformed, readKey, readKeyCount } from '../operands.js';
 import { foundValueLength } from '../items/found-value.js';
 
-/** The sources may have so many bytes together: about 0.1 s of work. */
+/** The sources may have so many bytes together. */
 const SOURCE_BYTES_MAX = GROWN_VALUE_BYTES_MAX;
+/** A value is combined in pieces of this size, and the command can pause between them. */
+const PIECE_BYTES = 512 * 1024;
 
-/** The command can't pause, and each source may have to be read from disk. */
-const SOURCES_MAX = 1024;
-
-export function runBitOp(context: CommandContext): void {
+export function* runBitOp(context: CommandContext): Pausable<void> {
   const { reader, state, out } = context;
-  const { draft } = state;
+  const { draft, found, work } = state;
   const operation = reader.u8();
   if (operation > BitOperation.not) throw malformed(`operation ${operation} on bits`);
   const count = readKeyCount(context) - 1;
   if (count < 1 || (operation === BitOperation.not && count > 1)) throw malformed(`BITOP of ${count} values`);
-  if (count > SOURCES_MAX) return putError(out, KvError.tooLarge);
   const targetStart = readKey(reader);
   const targetEnd = reader.position;
 
@@ -37,16 +37,26 @@ export function runBitOp(context: CommandContext): void {
     shortest = Math.min(shortest, sourceLength);
     sourceBytes += sourceLength;
     if (sourceBytes > SOURCE_BYTES_MAX) return putError(out, KvError.tooLarge);
+    work.check();
+    if (work.shouldPause) yield;
   }
-  context.chargeBytes(2 * sourceBytes);
   if (!context.hasMemoryFor(length)) return putError(out, KvError.outOfMemory);
 
   reader.position = sourcesAt;
   const value = context.scratch(length);
+  work.spend(0, length);
   for (let i = 0; i < count; i++) {
     const exists = context.find(readKey(reader), reader.position);
-    if (i === 0) copyFirst(context, exists, value, length, operation);
-    else combine(context, exists, value, operation);
+    // Only a large value has several pieces, and it has a buffer of its own, which stays valid during a pause.
+    const source = exists ? found.valueBytes.subarray(found.valueStart, found.valueEnd) : EMPTY_BYTES;
+    const step = i === 0 && operation !== BitOperation.not ? BitOperation.or : operation;
+    let at = 0;
+    do {
+      const end = Math.min(source.length, at + PIECE_BYTES);
+      context.chargeBytes(2 * (end - at));
+      combine(value, source, at, end, step);
+      if (work.shouldPause) yield;
+    } while ((at += PIECE_BYTES) < source.length);
   }
   if (operation === BitOperation.and) value.fill(0, shortest, length);
   const exists = context.find(targetStart, targetEnd);
@@ -61,29 +71,14 @@ export function runBitOp(context: CommandContext): void {
   putInt(out, length);
 }
 
-function copyFirst(
-  context: CommandContext,
-  exists: boolean,
-  value: Uint8Array,
-  length: number,
-  operation: number,
-): void {
-  const { found } = context.state;
-  value.fill(0, exists ? foundValueLength(context) : 0, length);
-  if (exists) value.set(found.valueBytes.subarray(found.valueStart, found.valueEnd));
-  if (operation !== BitOperation.not) return;
-  for (let i = 0; i < length; i++) value[i] = ~(value[i] as number);
-}
-
-function combine(context: CommandContext, exists: boolean, value: Uint8Array, operation: number): void {
-  const { valueBytes, valueStart } = context.state.found;
-  const sourceLength = exists ? foundValueLength(context) : 0;
-  const source = valueBytes.subarray(valueStart, valueStart + sourceLength);
+function combine(value: Uint8Array, source: Uint8Array, start: number, end: number, operation: number): void {
   if (operation === BitOperation.and) {
-    for (let i = 0; i < sourceLength; i++) value[i] = (value[i] as number) & (source[i] as number);
+    for (let i = start; i < end; i++) value[i] = (value[i] as number) & (source[i] as number);
   } else if (operation === BitOperation.or) {
-    for (let i = 0; i < sourceLength; i++) value[i] = (value[i] as number) | (source[i] as number);
+    for (let i = start; i < end; i++) value[i] = (value[i] as number) | (source[i] as number);
+  } else if (operation === BitOperation.xor) {
+    for (let i = start; i < end; i++) value[i] = (value[i] as number) ^ (source[i] as number);
   } else {
-    for (let i = 0; i < sourceLength; i++) value[i] = (value[i] as number) ^ (source[i] as number);
+    for (let i = start; i < end; i++) value[i] = ~(source[i] as number);
   }
 }

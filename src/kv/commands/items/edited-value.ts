@@ -30,7 +30,6 @@ export function storePart(
   context.chargeBytes(length);
   const value = context.scratch(length);
   if (exists) value.set(found.valueBytes.subarray(found.valueStart, found.valueEnd));
-  if (offset > oldLength) value.fill(0, oldLength, offset);
   value.set(part.subarray(start, end), offset);
   draft.setKey(reader.buffer, context.keyStart, context.keyEnd);
   context.setDraftValue(value, length);

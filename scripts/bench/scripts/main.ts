@@ -1,0 +1,188 @@
+/** `npm run bench:scripts`: what a script call costs, and how long the longest requests hold the event loop. */
+import { createHash } from 'node:crypto';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { Redis } from 'ioredis';
+
+import { inFolder, numberOption, runBenchCommand, say, UsageError } from '../bench-command.js';
+import type { BenchContext } from '../bench-context.js';
+import { buildCommit } from '../guard/base-build.js';
+import { LIMITER } from '../load/resp-connection.js';
+import { cpuSecondsOf } from '../processes/children.js';
+import { electionsOf } from '../processes/parse-metrics.js';
+import { rotate } from '../results/rows.js';
+import { spreadOf } from '../results/statistics.js';
+import { startCluster, type RunningQuorate } from '../systems/quorate.js';
+import { LONG_REQUESTS, type Command, type LongRequest } from './requests.js';
+
+const HELP = `npm run bench:scripts -- [options]
+
+Measures on clusters of three nodes:
+  calls   the nodes' CPU time for an EVALSHA of a rate limiter, with and without 40 KB of extra text
+  long    the longest requests of each kind: how long they take, the longest wait for a PING meanwhile, and elections
+
+  --only PART           calls or long (default: both)
+  --base COMMIT         also measure calls on that commit, in alternating rounds
+  --base-program FILE   the same with a quorate.js that is built already
+  --rounds N            rounds of calls (default 7)
+
+Exit codes: 0 no election; 1 otherwise; 2 usage.`;
+
+const CALLS = 40_000;
+const CALLS_IN_FLIGHT = 500;
+const PING_PAUSE_MS = 5;
+const TEXTS = { short: LIMITER, long: `-- ${'x'.repeat(40_000)}\n${LIMITER}` };
+
+await runBenchCommand('bench:scripts', async (context) => {
+  const { values } = parseArgs({
+    options: {
+      only: { type: 'string' },
+      base: { type: 'string' },
+      'base-program': { type: 'string' },
+      rounds: { type: 'string', default: '7' },
+      help: { type: 'boolean', short: 'h', default: false },
+    },
+  });
+  if (values.help) {
+    say(HELP);
+    return 0;
+  }
+  const { only, base, 'base-program': given } = values;
+  if (only !== undefined && only !== 'calls' && only !== 'long')
+    throw new UsageError('--only: expected calls or long');
+  const rounds = numberOption('rounds', values.rounds, 1, 100);
+  if (only !== 'long') {
+    const baseProgram =
+      given === undefined ? base && (await buildCommit(context, base)) : path.resolve(given);
+    await withCluster(context, 16, (ours) =>
+      baseProgram === undefined
+        ? compareCalls(ours, null, rounds)
+        : withCluster({ ...context, program: baseProgram }, 16, (theirs) =>
+            compareCalls(ours, theirs, rounds),
+          ),
+    );
+  }
+  if (only === 'calls') return 0;
+  return withCluster(context, 2, async (cluster) => {
+    let elections = 0;
+    for (const request of LONG_REQUESTS) elections += await measureLong(cluster, request);
+    return elections === 0 ? 0 : 1;
+  });
+});
+
+function withCluster<T>(
+  context: BenchContext,
+  shards: number,
+  use: (cluster: RunningQuorate) => Promise<T>,
+): Promise<T> {
+  return inFolder(context, async (folder) => {
+    const cluster = await startCluster(context, folder, shards);
+    return use(cluster).finally(() => cluster.stop());
+  });
+}
+
+async function compareCalls(
+  ours: RunningQuorate,
+  base: RunningQuorate | null,
+  rounds: number,
+): Promise<void> {
+  const short = { name: 'limiter', cluster: ours, text: TEXTS.short, cpuUs: [] as number[] };
+  const long = { name: 'limiter with 40 KB of text', cluster: ours, text: TEXTS.long, cpuUs: [] as number[] };
+  const old = base && {
+    name: 'limiter on the base',
+    cluster: base,
+    text: TEXTS.short,
+    cpuUs: [] as number[],
+  };
+  const cases = old === null ? [short, long] : [short, long, old];
+  // Two rounds warm the nodes up.
+  for (let round = 0; round < rounds + 2; round++) {
+    for (const { cluster, text, cpuUs } of rotate(cases, round)) {
+      const measured = await cpuUsPerCall(cluster, text);
+      if (round >= 2) cpuUs.push(measured);
+    }
+  }
+  const describe = (values: number[], digits: number): string => {
+    const { median, low, high } = spreadOf(values);
+    return `${median.toFixed(digits)} (${low.toFixed(digits)} to ${high.toFixed(digits)})`;
+  };
+  const ratios = (a: number[], b: number[]): string =>
+    describe(
+      a.map((value, i) => value / (b[i] as number)),
+      2,
+    );
+  for (const { name, cpuUs } of cases) say(`${name}: ${describe(cpuUs, 1)} us of CPU per call`);
+  say(`with 40 KB of text, to without: ${ratios(long.cpuUs, short.cpuUs)} x`);
+  if (old !== null) say(`this checkout to the base: ${ratios(short.cpuUs, old.cpuUs)} x`);
+}
+
+async function cpuUsPerCall(cluster: RunningQuorate, text: string): Promise<number> {
+  const client = new Redis(cluster.forwardPorts[0] as number, '127.0.0.1');
+  const digest = createHash('sha1').update(text).digest('hex');
+  await client.script('LOAD', text);
+  const cpuBefore = cpuSecondsOf(cluster.pids);
+  for (let sent = 0; sent < CALLS; sent += CALLS_IN_FLIGHT) {
+    const calls = Array.from({ length: CALLS_IN_FLIGHT }, (_, i) => [
+      'EVALSHA',
+      digest,
+      1,
+      `limit:${sent + i}`,
+      60_000,
+    ]);
+    const error = (await send(client, calls)).find((reply) => reply instanceof Error);
+    if (error !== undefined) throw error;
+  }
+  client.disconnect();
+  return (1e6 * (cpuSecondsOf(cluster.pids) - cpuBefore)) / CALLS;
+}
+
+/** Prints one line, and returns the number of elections. */
+async function measureLong(
+  cluster: RunningQuorate,
+  { name, before, commands }: LongRequest,
+): Promise<number> {
+  const [client, ...pingers] = [cluster.forwardPorts[0], ...cluster.forwardPorts].map(
+    (port) => new Redis(port as number, '127.0.0.1'),
+  ) as [Redis, ...Redis[]];
+  await send(client, [['FLUSHALL'], ...(before?.() ?? [])]);
+  await sleep(2000);
+  const electionsBefore = electionsOf(await cluster.metrics());
+  // Encoded first, so that this process doesn't delay its own PINGs.
+  const answered = send(client, commands());
+  const beganMs = performance.now();
+  let isOver = false;
+  const waits = pingers.map(async (pinger) => {
+    let longestMs = 0;
+    for (; !isOver; await sleep(PING_PAUSE_MS)) {
+      const sentMs = performance.now();
+      await pinger.ping();
+      longestMs = Math.max(longestMs, performance.now() - sentMs);
+    }
+    return longestMs;
+  });
+  const reply = (await answered).at(-1);
+  while ((await send(client, [['SET', '{s}after', 1]]))[0] !== 'OK') await sleep(100);
+  const tookMs = performance.now() - beganMs;
+  // Followers finish later than the leader.
+  await sleep(2000);
+  isOver = true;
+  const longestMs = Math.max(...(await Promise.all(waits)));
+  const elections = electionsOf(await cluster.metrics()) - electionsBefore;
+  for (const each of [client, ...pingers]) each.disconnect();
+  const outcome = reply instanceof Error ? reply.message.split(';')[0] : 'succeeded';
+  say(
+    `${name}: ${tookMs.toFixed(0)} ms, longest PING ${longestMs.toFixed(0)} ms, ${elections} elections; ${outcome}`,
+  );
+  return elections;
+}
+
+/** Sends the commands as one pipeline. Returns their replies, with an `Error` for each one that failed. */
+function send(client: Redis, commands: readonly Command[]): Promise<unknown[]> {
+  client.stream?.cork();
+  const replies = commands.map(([name, ...args]) =>
+    client.call(String(name), args).catch((error: unknown) => error),
+  );
+  client.stream?.uncork();
+  return Promise.all(replies);
+}
