@@ -43,7 +43,7 @@ import type { ReadOnlyMode } from './state/read-only.js';
 import { ShardState } from './state/shard-state.js';
 import type { ItemRef } from './table/table.js';
 import { makeExpiriesRelative } from './encoding/relative-expiry.js';
-import { RequestRunner } from './commands/request-runner.js';
+import { RequestRunner } from './request-runner.js';
 import { encodeRuleCommand } from './rules/rule-commands.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';

@@ -13,9 +13,13 @@ import type { ShardState } from '../../../src/kv/state/shard-state.js';
 import { toldValue } from '../clients/values.js';
 import { evictionsPath, type NotedEviction } from '../cluster/evictions.js';
 
-export function evictionNotes(
-  data: string,
-): (run: { reader: ByteReader; state: ShardState }, count: number) => void {
+/** The command's context, whose state is the whole state of the shard at run time. */
+export interface EvictingCommand {
+  readonly reader: ByteReader;
+  readonly state: ShardState;
+}
+
+export function evictionNotes(data: string): (run: EvictingCommand, count: number) => void {
   const item = new Item();
   return ({ reader, state }, count) => {
     const names = new ByteReader(reader.buffer, reader.position, reader.end);

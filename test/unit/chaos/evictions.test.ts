@@ -10,10 +10,9 @@ import {
   readEvictions,
   type NotedEviction,
 } from '../../chaos/cluster/evictions.js';
-import { evictionNotes } from '../../chaos/preload/eviction-notes.js';
+import { evictionNotes, type EvictingCommand } from '../../chaos/preload/eviction-notes.js';
 import { ByteReader, ByteWriter, encodeUtf8 } from '../../../src/base/index.js';
 import type { Item } from '../../../src/kv/index.js';
-import type { CommandContext } from '../../../src/kv/commands/command-context.js';
 
 let folder: string;
 beforeEach(() => {
@@ -24,7 +23,7 @@ afterEach(() => rmSync(folder, { recursive: true }));
 /** A table with these items, by version. */
 function runOver(
   items: ReadonlyMap<number, { key: string; value: string; expiryMs?: number }>,
-): CommandContext {
+): EvictingCommand {
   const names = new ByteWriter(64);
   for (const version of [1, 2, 3]) {
     names.u64(version * 100);
@@ -40,7 +39,7 @@ function runOver(
     return true;
   };
   const state = { table: { findVersion }, timestampMs: 5_000 };
-  return { reader: new ByteReader(names.take()), state } as unknown as CommandContext;
+  return { reader: new ByteReader(names.take()), state } as unknown as EvictingCommand;
 }
 
 test('a node notes the items that are there, and leaves its reader where it was', () => {

@@ -5,30 +5,30 @@
  * While a request is paused, its changes are in the tables, so the shard must not be read. Where it pauses has no effect on
  * its result. No bytes make this throw: a request that can't be read gets the result `malformed`, and changes nothing.
  */
-import { ShortBytesError, TRANSACTIONS_SINCE, SESSIONS_SINCE, type ByteWriter } from '../../base/index.js';
-import { databaseOf, isNewOp, isWriteOp, Op } from '../encoding/command-encoding.js';
-import { KvError, putError, putFailed } from '../encoding/result.js';
-import { COMMAND_HEADER_BYTES, hasSession } from '../encoding/session-fields.js';
-import { isClientWrite } from '../encoding/transaction-encoding.js';
-import { runChanges } from '../feed/changes-command.js';
-import { PREFIX_FULL } from '../rules/shard-rules.js';
-import type { ShardState } from '../state/shard-state.js';
-import { stepsForBytes } from '../work/command-costs.js';
+import { ShortBytesError, TRANSACTIONS_SINCE, SESSIONS_SINCE, type ByteWriter } from '../base/index.js';
+import { databaseOf, isNewOp, isWriteOp, Op } from './encoding/command-encoding.js';
+import { KvError, putError, putFailed } from './encoding/result.js';
+import { COMMAND_HEADER_BYTES, hasSession } from './encoding/session-fields.js';
+import { isClientWrite } from './encoding/transaction-encoding.js';
+import { runChanges } from './feed/changes-command.js';
+import { PREFIX_FULL } from './rules/shard-rules.js';
+import type { ShardState } from './state/shard-state.js';
+import { stepsForBytes } from './work/command-costs.js';
 import {
   BudgetExceededError,
   REQUEST_MEMORY_BYTES_MAX,
   REQUEST_STEPS_MAX,
   type Pausable,
   type RestOfWork,
-} from '../work/work-budget.js';
-import type { WorkDebt } from '../work/work-debt.js';
-import { WrongShardError, type CommandContext } from './command-context.js';
-import { malformed, readOp } from './operands.js';
-import { runRead } from './read-commands.js';
-import { MissingScriptError, runEval, runStoreScript } from './script-commands.js';
-import { runTransaction } from './transaction-commands.js';
-import { beginVersioned, finishVersioned, wantsVersion } from './with-version.js';
-import { runWrite } from './write-commands.js';
+} from './work/work-budget.js';
+import type { WorkDebt } from './work/work-debt.js';
+import { WrongShardError, type CommandContext } from './commands/command-context.js';
+import { malformed, readOp } from './commands/operands.js';
+import { runRead } from './commands/read-commands.js';
+import { MissingScriptError, runEval, runStoreScript } from './commands/script-commands.js';
+import { runTransaction } from './commands/transaction-commands.js';
+import { beginVersioned, finishVersioned, wantsVersion } from './commands/with-version.js';
+import { runWrite } from './commands/write-commands.js';
 
 export class RequestRunner {
   /** Steps until the next pause. The caller sets it; all requests until then share it. */
