@@ -21,6 +21,8 @@ const ELEMENT_STEPS = 6;
 const LOOKUP_STEPS = 8;
 /** For formatting an integer that has more than 32 bits. */
 const LARGE_INTEGER_STEPS = 25;
+/** For an element whose type RESP2 doesn't have. The front end may have to convert it, and can't pause while it does. */
+const RESP3_TYPE_STEPS = 50;
 const SPACE = 32;
 const DIGIT_0 = 48;
 
@@ -134,10 +136,12 @@ export class RespWriter implements Job {
     } else if (value instanceof LuaTable) {
       this.writeTable(value);
     } else if (typeof value === 'boolean' && this.version === 3) {
+      this.budget.charge(RESP3_TYPE_STEPS);
       this.writeLine(RespType.boolean, value ? 't' : 'f');
     } else if (value === true) {
       writeHeader(out, RespType.integer, 1);
     } else {
+      this.budget.charge(RESP3_TYPE_STEPS);
       out.u8(RespType.null);
       endLine(out);
     }
@@ -157,7 +161,7 @@ export class RespWriter implements Job {
     budget.charge(LOOKUP_STEPS);
     if (this.walk?.depth === REPLY_DEPTH_MAX)
       return this.writeLine(RespType.error, 'ERR reached lua stack limit');
-    if (this.writeSpecialTable(table)) return;
+    if (this.writeSpecialTable(table)) return budget.charge(RESP3_TYPE_STEPS);
     const { array } = table;
     let length = 0;
     while (length < array.length && array[length] !== undefined) length++;
