@@ -12,10 +12,15 @@ const TABLE_BYTES = 128;
 const PART_BYTES = 160;
 const ELEMENT_BYTES = 24;
 const ENTRY_BYTES = 48;
+/** Growing a table can't pause, so a larger one counts as exceeding the memory budget. */
+const ELEMENTS_MAX = 4 * 1024 * 1024;
+const ENTRIES_MAX = 512 * 1024;
 /** Up to this many entries are searched without an index. */
 const UNINDEXED_ENTRIES_MAX = 8;
-/** Comparing or hashing a shorter string is covered by the instruction's own step. */
+/** Comparing a longer string is charged by the byte. */
 const SHORT_STRING_BYTES = 32;
+/** Hashing can't pause, so it covers only the start of a huge key. */
+const HASHED_BYTES_MAX = 64 * 1024;
 
 /** Stands for both parts while they are empty. Never written. */
 const EMPTY: LuaValue[] = [];
@@ -30,8 +35,12 @@ export class LuaTable extends LuaObject {
   array = EMPTY;
   /** Key, value, key, value … A removed key stays, with a nil value, until the next rebuild. */
   private entries = EMPTY;
-  /** Open addressing: 1 + the position of a key in `entries`, or 0. At most half full. */
+  /**
+   * Up to `mask`, open addressing: 1 + the position of a key in `entries`, or 0. At most half full. After that, the hash of
+   * each entry.
+   */
   private slots: Int32Array | null = null;
+  private mask = 0;
 
   /** Use `newTable`, which charges for it. */
   constructor(id = SHARED_ID) {
@@ -78,6 +87,7 @@ export class LuaTable extends LuaObject {
     while (this.entries !== EMPTY) {
       const at = this.find(this.array.length + 1, budget);
       if (at < 0 || this.entries[at + 1] === undefined) return;
+      budget.charge(4);
       this.addElement(this.entries[at + 1], budget);
       this.entries[at + 1] = undefined;
     }
@@ -129,7 +139,7 @@ export class LuaTable extends LuaObject {
       budget.allocate(PART_BYTES);
       this.array = [];
     }
-    budget.allocate(ELEMENT_BYTES);
+    budget.allocate(this.array.length < ELEMENTS_MAX ? ELEMENT_BYTES : Infinity);
     this.array.push(value);
     if (value !== undefined) this.length = this.array.length;
   }
@@ -140,15 +150,20 @@ export class LuaTable extends LuaObject {
     const isLong = typeof key === 'string' && key.length > SHORT_STRING_BYTES;
     if (slots === null) {
       if (isLong) budget.chargeBytes((key.length * entries.length) / 2);
+      else if (typeof key === 'string') budget.charge(((key.length + 8) * entries.length) >> 6);
       for (let at = 0; at < entries.length; at += 2) if (entries[at] === key) return at;
       return -1;
     }
-    const mask = slots.length - 1;
-    for (let slot = hashOf(key, budget) & mask; ; slot = (slot + 1) & mask) {
+    const { mask } = this;
+    const hash = hashOf(key, budget);
+    for (let slot = hash & mask; ; slot = (slot + 1) & mask) {
       const at = (slots[slot] as number) - 1;
-      if (at < 0 || entries[at] === key) return at;
+      if (at < 0) return -1;
+      if (slots[mask + 1 + at / 2] === hash) {
+        if (isLong) budget.chargeBytes(key.length);
+        if (entries[at] === key) return at;
+      }
       budget.charge(2);
-      if (isLong) budget.chargeBytes(key.length);
     }
   }
 
@@ -158,36 +173,42 @@ export class LuaTable extends LuaObject {
       this.entries = [];
     }
     budget.allocate(ENTRY_BYTES);
-    const capacity = this.slots === null ? UNINDEXED_ENTRIES_MAX : this.slots.length / 2;
+    const capacity = this.slots === null ? UNINDEXED_ENTRIES_MAX : (this.mask + 1) / 2;
     if (this.entries.length / 2 === capacity) this.rebuild(budget);
-    // The keys 0 and -0 are the same.
-    this.entries.push(key === 0 ? 0 : key, value);
-    if (this.slots !== null) this.addToIndex(this.slots, this.entries.length - 2, budget);
+    this.entries.push(key, value);
+    if (this.slots !== null)
+      this.addToIndex(this.slots, this.entries.length - 2, hashOf(key, budget), budget);
   }
 
   /** Drops removed keys, and builds an index with room for at least half as many keys again. */
   private rebuild(budget: WorkBudget): void {
-    const { entries } = this;
-    budget.charge(entries.length);
+    const { entries, slots: oldSlots } = this;
+    const oldHashes = this.mask + 1;
+    budget.charge(2 * entries.length);
+    let count = 0;
+    for (let at = 1; at < entries.length; at += 2) if (entries[at] !== undefined) count++;
+    let slotCount = 4 * UNINDEXED_ENTRIES_MAX;
+    while (slotCount < 3 * count) slotCount *= 2;
+    budget.allocate(slotCount > 2 * ENTRIES_MAX ? Infinity : PART_BYTES + 6 * slotCount);
+    const slots = (this.slots = new Int32Array(1.5 * slotCount));
+    this.mask = slotCount - 1;
     let kept = 0;
     for (let at = 0; at < entries.length; at += 2) {
       if (entries[at + 1] === undefined) continue;
+      const hash = oldSlots === null ? hashOf(entries[at], budget) : (oldSlots[oldHashes + at / 2] as number);
+      this.addToIndex(slots, kept, hash, budget);
       entries[kept++] = entries[at];
       entries[kept++] = entries[at + 1];
     }
     entries.length = kept;
-    let slotCount = 4 * UNINDEXED_ENTRIES_MAX;
-    while (slotCount < 1.5 * kept) slotCount *= 2;
-    budget.allocate(PART_BYTES + 4 * slotCount);
-    const slots = (this.slots = new Int32Array(slotCount));
-    for (let at = 0; at < kept; at += 2) this.addToIndex(slots, at, budget);
   }
 
-  private addToIndex(slots: Int32Array, at: number, budget: WorkBudget): void {
-    const mask = slots.length - 1;
-    let slot = hashOf(this.entries[at], budget) & mask;
+  private addToIndex(slots: Int32Array, at: number, hash: number, budget: WorkBudget): void {
+    const { mask } = this;
+    let slot = hash & mask;
     for (; slots[slot] !== 0; slot = (slot + 1) & mask) budget.charge(1);
     slots[slot] = at + 1;
+    slots[mask + 1 + at / 2] = hash;
   }
 }
 
@@ -202,8 +223,10 @@ const numberBits = new DataView(new ArrayBuffer(8));
 function hashOf(key: LuaValue, budget: WorkBudget): number {
   let hash = 0;
   if (typeof key === 'string') {
-    budget.charge(key.length >> 2);
-    for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193) + 1;
+    const end = Math.min(key.length, HASHED_BYTES_MAX);
+    budget.charge(end >> 2);
+    hash = key.length;
+    for (let i = 0; i < end; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193) + 1;
   } else if (typeof key === 'object') {
     hash = key.id;
   } else if (typeof key === 'number' && key === key) {

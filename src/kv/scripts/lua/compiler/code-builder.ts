@@ -23,7 +23,9 @@ const UPVALUES_MAX = 60;
 const CONSTANT_BYTES = 48;
 const PROTOTYPE_BYTES = 256;
 const CAPTURE_BYTES = 16;
-const FUNCTION_STEPS = 10;
+
+const INSTRUCTION_STEPS = 3;
+const FUNCTION_STEPS = 20;
 const LOCAL_STEPS = 3;
 
 /** The operands of the constants that every chunk has. */
@@ -117,6 +119,7 @@ export class CodeBuilder {
 
   /** Returns the instruction's position. */
   emit(op: Op, a: number, b = 0, c = 0, line = this.lexer.previousLine): number {
+    this.budget.charge(INSTRUCTION_STEPS);
     const at = this.position;
     if (at === this.code.length) {
       this.budget.allocate(this.code.byteLength);

@@ -6,8 +6,8 @@ import { Parser } from './parser.js';
 
 /** The longest source text. */
 export const SCRIPT_BYTES_MAX = 1024 * 1024;
-/** Ordinary code takes about 2 steps per byte. Denser code reaches this limit before `SCRIPT_BYTES_MAX`. */
-const COMPILE_STEPS_MAX = 5_000_000;
+/** Ordinary code takes about 2.5 steps per byte. Denser code reaches this limit before `SCRIPT_BYTES_MAX`. */
+const COMPILE_STEPS_MAX = 3_000_000;
 const COMPILE_MEMORY_BYTES_MAX = 64 * 1024 * 1024;
 const SETUP_STEPS = 200;
 const CHUNK_BYTES = 1024;

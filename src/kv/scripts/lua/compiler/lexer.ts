@@ -29,9 +29,9 @@ const ESCAPES = new Map(Object.entries({ a: '\x07', b: '\b', f: '\f', n: '\n', r
 const NAME_BYTES_MAX = 4096;
 /** How much of a token an error message shows. */
 const QUOTED_BYTES_MAX = 256;
-/** Covers parsing the token and generating its code, too. */
-const TOKEN_STEPS = 5;
-const NEW_NAME_STEPS = 20;
+/** Covers parsing the token, too. */
+const TOKEN_STEPS = 6;
+const NEW_NAME_STEPS = 40;
 const NAME_BYTES = 48;
 
 const END = -1;

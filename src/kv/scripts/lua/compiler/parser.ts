@@ -43,17 +43,21 @@ const UNARY_PRECEDENCE = 7;
 const LIST_BATCH = 50;
 /** Registers in which a `for` loop keeps its state. */
 const LOOP_REGISTERS = 3;
+/** For unwinding V8's stack by one level of nesting after an error. */
+const LEVEL_STEPS = 100;
 
 export class Parser {
   private readonly lexer: Lexer;
   private readonly code: CodeBuilder;
   /** For locals that the source can't refer to. */
   private readonly hiddenName = new Name('', '<name>');
+  /** The greatest depth so far. */
+  private chargedDepth = 0;
 
   /** @param depth The current value of the depth counter. */
   constructor(
     source: string,
-    budget: WorkBudget,
+    private readonly budget: WorkBudget,
     private depth: number,
   ) {
     this.lexer = new Lexer(source, budget);
@@ -101,8 +105,11 @@ export class Parser {
   }
 
   private enter(): void {
-    if ((this.depth += DepthCost.native) > DEPTH_MAX)
-      throw new CompileError(this.lexer.line, 'chunk has too many syntax levels');
+    this.depth += DepthCost.native;
+    if (this.depth <= this.chargedDepth) return;
+    if (this.depth > DEPTH_MAX) throw new CompileError(this.lexer.line, 'chunk has too many syntax levels');
+    this.budget.charge(LEVEL_STEPS);
+    this.chargedDepth = this.depth;
   }
 
   private leave(): void {

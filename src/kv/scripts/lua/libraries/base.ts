@@ -21,6 +21,7 @@ import {
   type Runtime,
   type Task,
 } from '../values.js';
+import { NEXT, NEXT_ELEMENT } from '../vm/iterators.js';
 import { machineOf } from '../vm/machine.js';
 import { metamethod, metatableOf, rawEqual, toNumber } from '../vm/operators.js';
 import { checkAny, checkFunction, checkInteger, checkString, checkTable, RESULTS_MAX } from './library.js';
@@ -85,20 +86,6 @@ function* xpcall(runtime: Runtime, args: LuaValue[]): Task {
 }
 
 // Tables.
-
-const NEXT = new NativeFunction('next', (runtime, args) => {
-  const table = checkTable(runtime, args, 0);
-  const previous = args[1] === undefined ? -1 : table.positionOf(args[1], runtime.budget);
-  if (previous < 0 && args[1] !== undefined) throw new LuaError("invalid key to 'next'");
-  const position = table.nextPosition(previous + 1, runtime.budget);
-  return position < 0 ? undefined : [table.keyAt(position), table.valueAt(position)];
-});
-
-const NEXT_ELEMENT = new NativeFunction('ipairs', (runtime, args) => {
-  const index = checkInteger(runtime, args, 1) + 1;
-  const value = checkTable(runtime, args, 0).get(index, runtime.budget);
-  return value === undefined ? NO_RESULTS : [index, value];
-});
 
 function unpack(runtime: Runtime, args: LuaValue[]): Results {
   const table = checkTable(runtime, args, 0);

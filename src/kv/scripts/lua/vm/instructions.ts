@@ -2,6 +2,7 @@
 import { ALL, INSTRUCTION_WORDS, OP_MASK, Op, REGISTER_MASK, type Ops } from '../compiler/bytecode.js';
 import { LuaTable, newTable } from '../table.js';
 import { Call, type LuaValue } from '../values.js';
+import { iterateDirectly } from './iterators.js';
 import type { Machine } from './machine.js';
 import {
   arithmetic,
@@ -19,6 +20,8 @@ import type { Closure, Frame, Upvalue } from './thread.js';
 
 /** What finding a key in a table costs, in addition to the instruction's step. */
 const LOOKUP_STEPS = 1;
+/** Mostly the garbage collector's work, if the table survives. */
+const NEW_TABLE_STEPS = 10;
 const FOR_VALUE_NAMES = ['initial value', 'limit', 'step'];
 
 function read(
@@ -93,6 +96,7 @@ export function runInstructions(machine: Machine, frame: Frame, closure: Closure
         return machine.callNested(call, base + closure.prototype.registerCount, base, 0);
       }
       case 8 satisfies Ops['newTable']:
+        budget.charge(NEW_TABLE_STEPS);
         stack[base + a] = newTable(machine);
         continue;
       case 9 satisfies Ops['setList']:
@@ -179,6 +183,7 @@ export function runInstructions(machine: Machine, frame: Frame, closure: Closure
         continue;
       }
       case 30 satisfies Ops['iteratorCall']: {
+        if (iterateDirectly(stack, base + b, c, budget)) continue;
         const slot = base + b + 3;
         machine.copyValues(stack, base + b, 3, slot, ALL);
         machine.call(slot, 2, slot, c, true, UNNAMED);

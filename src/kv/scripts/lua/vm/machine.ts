@@ -41,7 +41,7 @@ const STACK_SLOTS_MAX = 1_000_000;
 /** Upper estimates of V8's memory. A slot includes spare capacity and a boxed number. */
 const SLOT_BYTES = 32;
 const FRAME_BYTES = 128;
-const CLOSURE_BYTES = 112;
+const CLOSURE_BYTES = 128;
 const UPVALUE_BYTES = 72;
 const POINTER_BYTES = 8;
 /** Includes the task of a pending `coroutine.yield`. */
@@ -49,6 +49,11 @@ const THREAD_BYTES = 768;
 
 const CALL_STEPS = 3;
 const NATIVE_CALL_STEPS = 4;
+const NESTED_CALL_STEPS = 4;
+// Mostly the garbage collector's work, if the object survives.
+const FRAME_STEPS = 10;
+const CLOSURE_STEPS = 12;
+const THREAD_STEPS = 100;
 
 /** Looks up a global variable. @throws LuaError if it doesn't exist. */
 export type GlobalLookup = (runtime: Runtime, name: string) => LuaValue;
@@ -161,10 +166,14 @@ export class Machine implements OperatorRuntime {
   newClosure(frame: Frame, prototypeIndex: number): Closure {
     const { chunk, upvalues: outer } = frame.closure as Closure;
     const prototype = chunk.prototypes[prototypeIndex] as Prototype;
-    this.budget.allocate(CLOSURE_BYTES + POINTER_BYTES * prototype.captures.length);
-    const upvalues = prototype.captures.map((source) =>
-      source < 0 ? (outer[~source] as Upvalue) : this.openUpvalue(frame, frame.base + source),
-    );
+    const { captures } = prototype;
+    this.budget.allocate(CLOSURE_BYTES + POINTER_BYTES * captures.length);
+    this.budget.charge(CLOSURE_STEPS);
+    const upvalues = new Array<Upvalue>(captures.length);
+    for (let i = 0; i < captures.length; i++) {
+      const source = captures[i] as number;
+      upvalues[i] = source < 0 ? (outer[~source] as Upvalue) : this.openUpvalue(frame, frame.base + source);
+    }
     return new Closure(this.newId(), chunk, prototype, upvalues);
   }
 
@@ -274,6 +283,7 @@ export class Machine implements OperatorRuntime {
 
   /** Calls a metamethod, or a function for a task, in the free slots from `slot` on. */
   callNested({ callee, args }: Call, slot: number, resultSlot: number, resultCount: number): void {
+    this.budget.charge(NESTED_CALL_STEPS);
     this.copyValues(args, 0, args.length, slot + 1, ALL);
     this.thread.stack[slot] = callee;
     this.call(slot, args.length, resultSlot, resultCount, true, UNNAMED);
@@ -342,6 +352,7 @@ export class Machine implements OperatorRuntime {
     this.enter(isNested ? DepthCost.native : DepthCost.call);
     if (++thread.frameCount > thread.chargedFrameCount) {
       this.budget.allocate(FRAME_BYTES);
+      this.budget.charge(FRAME_STEPS);
       thread.chargedFrameCount++;
     }
     const canYield = caller === null ? thread.resumer !== null : caller.canYield && !isNested;
@@ -368,6 +379,7 @@ export class Machine implements OperatorRuntime {
 
   newThread(body: Closure): Thread {
     this.budget.allocate(THREAD_BYTES);
+    this.budget.charge(THREAD_STEPS);
     return new Thread(this.newId(), body);
   }
 

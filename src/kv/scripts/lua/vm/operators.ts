@@ -25,6 +25,8 @@ import {
 
 export interface OperatorRuntime extends Runtime {
   variableName(operand: number): VariableName | undefined;
+  /** At level 0 the error has no position if a library function applies the operator. */
+  raise(level: number, value: LuaValue): LuaError;
 }
 
 /** An operand without a name. */
@@ -33,11 +35,11 @@ export const UNNAMED = 0;
 /** The longest chain of `__index` or `__newindex` tables. */
 const CHAIN_MAX = 100;
 const METAMETHOD_LOOKUP_STEPS = 3;
-const CONCAT_STEPS = 2;
+const CONCAT_STEPS = 3;
 /** V8 compares strings about this fast. */
 const COMPARED_BYTES_PER_STEP = 8;
 /** V8 defers the copying for `+`. Longer strings are copied at once, so that the work is done when it is charged. */
-const DEFERRED_CONCAT_BYTES_MAX = 4096;
+const DEFERRED_CONCAT_BYTES_MAX = 128;
 
 const STRING_METATABLE = defineLibrary({ __index: STRING_LIBRARY });
 
@@ -62,7 +64,7 @@ export function operandError(
   const variable = runtime.variableName(operand);
   const type = `a ${typeName(value)} value`;
   const subject = variable === undefined ? type : `${variable.origin} '${variable.name}' (${type})`;
-  return runtime.error(`attempt to ${action} ${subject}`);
+  return runtime.raise(0, `attempt to ${action} ${subject}`);
 }
 
 export function getIndex(
@@ -83,7 +85,7 @@ export function getIndex(
     if (handler instanceof LuaFunction) return new Call(handler, [object, key]);
     object = handler;
   }
-  throw runtime.error('loop in gettable');
+  throw runtime.raise(0, 'loop in gettable');
 }
 
 export function setIndex(
@@ -104,7 +106,7 @@ export function setIndex(
     if (handler instanceof LuaFunction) return new Call(handler, [object, key, value]);
     object = handler;
   }
-  throw runtime.error('loop in settable');
+  throw runtime.raise(0, 'loop in settable');
 }
 
 export function toNumber(value: LuaValue, budget: WorkBudget): number | undefined {
@@ -225,7 +227,7 @@ export function equal(a: LuaValue, b: LuaValue, expected: boolean, budget: WorkB
 }
 
 /** `a < b` or `a <= b` */
-export function less(runtime: Runtime, a: LuaValue, b: LuaValue, orEqual: boolean): boolean | Call {
+export function less(runtime: OperatorRuntime, a: LuaValue, b: LuaValue, orEqual: boolean): boolean | Call {
   const { budget } = runtime;
   if (typeof a === 'number' && typeof b === 'number') return orEqual ? a <= b : a < b;
   if (typeof a === 'string' && typeof b === 'string') {
@@ -237,7 +239,8 @@ export function less(runtime: Runtime, a: LuaValue, b: LuaValue, orEqual: boolea
     : comparison(a, b, '__lt', true, budget);
   if (call !== undefined) return call;
   const [aType, bType] = [typeName(a), typeName(b)];
-  throw runtime.error(
+  throw runtime.raise(
+    0,
     `attempt to compare ${aType === bType ? `two ${aType} values` : `${aType} with ${bType}`}`,
   );
 }
