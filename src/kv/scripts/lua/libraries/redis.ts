@@ -336,7 +336,7 @@ export const REDIS_LIBRARY = defineLibrary({
   LOG_WARNING,
   REPL_NONE: 0,
   REPL_AOF: 1,
-  REPL_SLAVE: 2,
+  ['REPL_SLAVE']: 2, // Redis' older name for REPL_REPLICA.
   REPL_REPLICA: 2,
   REPL_ALL,
   REDIS_VERSION: '7.0.15',
