@@ -4,10 +4,11 @@
  * scripts are in test/data/resp/scripts.txt.
  */
 import { ByteWriter } from '../../../src/base/index.js';
-import { putValue } from '../../../src/kv/index.js';
-import { evalCommand, scriptRunner } from '../../support/script-engine.js';
+import { encodeStoreScript, putValue } from '../../../src/kv/index.js';
+import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine.js';
 import { holdEntries } from './golden-entries.js';
 import { cmd, encodeEntry } from './kv-driver.js';
+import { encoded } from './rules/rule-driver.js';
 
 const NOW_MS = 1_700_000_000_000;
 
@@ -28,6 +29,8 @@ local count = redis.call('INCR', KEYS[1])
 if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
 return {count, redis.call('PTTL', KEYS[1])}`;
 
+const byDigest = (): Uint8Array => evalCommand(LIMITER, ['limit'], ['5000'], { withText: false });
+
 function makeEntries(): Uint8Array[] {
   return [
     encodeEntry(NOW_MS, [
@@ -42,11 +45,18 @@ function makeEntries(): Uint8Array[] {
       script("redis.call('SELECT', 3) return redis.call('SET', KEYS[1], cjson.encode({a = 1, b = {2}}))", [
         'json',
       ]),
-      script('while true do end'),
+      script("return string.rep('x', 2^40)"),
       cmd.inSession(script(LIMITER, ['other'], ['1']), { sequence: 1, grantedMs: NOW_MS }),
     ]),
     encodeEntry(NOW_MS + 2000, [
       script("redis.call('PUBLISH', 'c', 'm') return redis.call('SPUBLISH', KEYS[1], ARGV[1])", ['s'], ['n']),
+    ]),
+    encodeEntry(NOW_MS + 2000, [
+      byDigest(),
+      encoded((w) => encodeStoreScript(w, scriptOf(LIMITER), true)),
+      byDigest(),
+      // Its steps beyond the free ones become work debt, so the state hash pins what instructions cost.
+      script('local t = {} for i = 1, 20000 do t[i % 100 .. ""] = i end return #t'),
     ]),
   ];
 }
