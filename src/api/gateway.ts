@@ -10,6 +10,7 @@
  */
 import {
   ANY_STALENESS_MS,
+  ENCODED_COMMAND_BYTES_MAX,
   ERROR_REASONS,
   isForAnyReplica,
   type ErrorReason,
@@ -172,6 +173,10 @@ export class Gateway implements CommandGateway, CommandSink {
     if (!this.isPolling) this.startPolling();
     if (shard < 0) {
       answers.failSoon(handle, 'NOT_INITIALISED', 'this node does not know the shard map yet');
+      return;
+    }
+    if (end - start > ENCODED_COMMAND_BYTES_MAX) {
+      answers.failSoon(handle, 'TOO_LARGE', `it is over ${ENCODED_COMMAND_BYTES_MAX} bytes when encoded`);
       return;
     }
     if (this.deps.isRestoring()) {

@@ -10,6 +10,14 @@ import { readU32, writeU32, type ByteWriter } from './bytes.js';
 export const ENTRY_VERSION = 1;
 export const ENTRY_HEADER_BYTES = 13;
 
+/**
+ * The largest encoded command that a node accepts: 64 MiB of arguments (`limits.commandBytesMax`) plus their lengths.
+ * This limit and the next one stay below the frame limit of the links between nodes.
+ */
+export const ENCODED_COMMAND_BYTES_MAX = 70 * 1024 * 1024;
+/** The largest entry that a leader appends. It leaves room for the session and the headers around one command. */
+export const APPENDED_ENTRY_BYTES_MAX = 72 * 1024 * 1024;
+
 /** Begins an entry in an empty writer; `finishEntry` fills in timestamp and count. */
 export function beginEntry(w: ByteWriter): void {
   w.u8(ENTRY_VERSION);

@@ -23,6 +23,8 @@ import { firstHop, type Relays } from './relays.js';
 
 /** Commands in one frame. A request's id is the number of its batch times this, plus its position. */
 const BATCH_COMMANDS_MAX = 4096;
+/** Only a frame with a single command is larger, so commands that fit a link one by one never exceed its limit together. */
+const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 const BATCH_NUMBERS = 1 << 20;
 /** A batch is forgotten this long after its last deadline. */
 const BATCH_GRACE_MS = 2000;
@@ -113,7 +115,8 @@ export class Forwarder {
   ): void {
     const outbox = this.outboxOf(node);
     const { batch: last } = outbox;
-    if (last !== null && (last.handles.length >= BATCH_COMMANDS_MAX || last.via !== via))
+    const isFull = outbox.writer.bytes + end - start > BATCH_BYTES_MAX;
+    if (last !== null && (isFull || last.handles.length >= BATCH_COMMANDS_MAX || last.via !== via))
       this.flushOutbox(outbox);
     const batch = outbox.batch ?? this.openBatch(outbox, node, via);
     const position = batch.handles.length;

@@ -9,7 +9,7 @@
  * with the name of the new leader if it is known. A hold that lasts longer than `HOLD_MS_MAX`, or has filled
  * more than `HELD_BATCHES_MAX` batches, is given up: until it ends, all commands are refused.
  */
-import type { ErrorReason, LogIndex, MonoMs } from '../../base/index.js';
+import { APPENDED_ENTRY_BYTES_MAX, type ErrorReason, type LogIndex, type MonoMs } from '../../base/index.js';
 import type { CommandSink } from '../command-sink.js';
 import type { HostServices } from '../host-services.js';
 import type { ReadBatch, ReadQueue } from '../reads/read-queue.js';
@@ -184,6 +184,13 @@ export class WriteQueue {
   /** Returns the index of the appended entry; 0 when the batch was refused. */
   private proposeBatch(batch: WriteBatch): LogIndex {
     const { host, replica } = this;
+    // An entry that no link can carry would never commit, and would block every later write. A command this large is
+    // alone in its batch.
+    if (batch.data.length > APPENDED_ENTRY_BYTES_MAX) {
+      this.admission.release(batch);
+      refuseBatch(batch, 'TOO_LARGE', replica.leaderNode);
+      return 0;
+    }
     const result = this.isApplyBehind
       ? ({ kind: 'dropped', reason: 'overloaded', leader: replica.id } as const)
       : replica.raft.propose(batch.data);

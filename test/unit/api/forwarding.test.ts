@@ -1,6 +1,6 @@
 /** Gateway and forward server of several nodes, wired over the codec and links that break. */
 import { expect, test } from 'vitest';
-import { encodeUtf8 } from '../../../src/base/index.js';
+import { ENCODED_COMMAND_BYTES_MAX, encodeUtf8 } from '../../../src/base/index.js';
 import { decodeForwardFrame, ForwardRequestWriter, type ForwardVisitor } from '../../../src/codec/index.js';
 import { describeResult, getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
@@ -377,4 +377,26 @@ test('E71 answers owed over a link that broke are never sent over the next one',
   w.node(2).replica(1).ok();
   w.run(10);
   expect(w.peers.frames.slice(before).filter((frame) => frame.from === 2)).toEqual([]);
+});
+
+test('a command too large for a link is refused, and is not forwarded', () => {
+  const w = new GatewayWorld(2);
+  w.lead(1, 2, 1);
+  const sink = new RecordingSink();
+  const large = new Uint8Array(ENCODED_COMMAND_BYTES_MAX + 1);
+  large.set(set('a', 1));
+  w.node(1).submit(sink, 1, large);
+  w.run(10);
+  expect(sink.lines).toEqual(['1: TOO_LARGE']);
+  expect(w.peers.frames).toEqual([]);
+});
+
+test('large commands of one turn are forwarded in separate frames', () => {
+  const w = new GatewayWorld(2);
+  w.lead(1, 2, 1);
+  const sink = new RecordingSink();
+  for (const token of [1, 2]) w.node(1).submit(sink, token, set('a', 'x'.repeat(5_000_000)));
+  w.run(10);
+  expect(w.peers.frames.filter((frame) => frame.from === 1)).toHaveLength(2);
+  expect(w.node(2).replica(1).handed).toHaveLength(2);
 });

@@ -3,8 +3,11 @@
  * is committed.
  */
 import { expect, test } from 'vitest';
+import { APPENDED_ENTRY_BYTES_MAX } from '../../../../src/base/index.js';
+import { FRAME_BYTES_MAX } from '../../../../src/codec/index.js';
 import { HELD_BATCHES_MAX, HOLD_MS_MAX } from '../../../../src/group/writes/write-queue.js';
 import { ENTRY_COMMANDS_MAX } from '../../../../src/group/writes/write-batch.js';
+import type { CommandSink } from '../../../../src/group/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 
@@ -145,4 +148,25 @@ test('a node that stops refuses what it held back: it certainly did not run', ()
   t.settle();
   t.replica.stop();
   expect(sink.lines).toEqual(['1 refused UNAVAILABLE 1: set a=1']);
+});
+
+test('a command too large for a link is refused before the append, and its neighbors are applied', () => {
+  expect(FRAME_BYTES_MAX - APPENDED_ENTRY_BYTES_MAX).toBeGreaterThanOrEqual(4 * 1024 * 1024);
+  const t = new ReplicaUnderTest([1]).lead();
+  const sink = new RecordingSink();
+  const refusals: string[] = [];
+  const ofLarge: CommandSink = {
+    onResult: () => undefined,
+    onRefused: (_token, reason) => void refusals.push(reason),
+  };
+  const large = new Uint8Array(APPENDED_ENTRY_BYTES_MAX);
+  large.set(setCommand('a', 'x'));
+  write(t, sink, 1);
+  t.replica.submitWrite(large, 0, large.length, ofLarge, 2);
+  write(t, sink, 3);
+  expect(refusals).toEqual([]);
+  t.settle();
+  expect(refusals).toEqual(['TOO_LARGE']);
+  expect(sink.lines).toEqual(['1: ok', '3: ok']);
+  expect(t.entries().every((data) => data.length < 1024)).toBe(true);
 });
