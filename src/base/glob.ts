@@ -3,8 +3,10 @@
  * special meaning. A class without a closing bracket ends with the pattern. In a class an escaped byte doesn't begin
  * a range.
  *
- * Only the last star is ever tried again, so that matching takes at most pattern x text steps. A search through many
- * texts bounds its work by `steps`.
+ * Stars split a pattern into segments. The first and the last segment are compared in place, and each one between them
+ * is found in a single pass over the text, without backtracking. A match therefore takes about one step per text byte
+ * for every 32 elements of the longest segment, plus at most 256 steps per pattern byte. Callers that match many texts or
+ * many patterns bound their work by `steps`, which depends only on the pattern and the texts.
  */
 const STAR = 0x2a;
 const QUESTION = 0x3f;
@@ -13,6 +15,16 @@ const BACKSLASH = 0x5c;
 const CLOSE = 0x5d;
 const CARET = 0x5e;
 const DASH = 0x2d;
+
+const BYTE_VALUES = 256;
+const WORD_BITS = 32;
+/** What it costs to set up the search for a segment. */
+const SEARCH_STEPS = 8;
+
+// Scratch space for `Glob.find`, shared by all patterns. Nothing in it outlives a call.
+/** A row of bits for each byte value: bit i is set if element i of the segment matches that byte. One more row is the state. */
+let rows = new Int32Array(BYTE_VALUES + 1);
+const hasRow = new Uint8Array(BYTE_VALUES);
 
 export class Glob {
   /** Comparisons made so far, by all calls of `matches`. */
@@ -26,43 +38,89 @@ export class Glob {
     private readonly ignoreCase = false,
   ) {}
 
-  /** Whether all of `text[start, end)` matches. Allocates nothing. */
+  /** Whether all of `text[start, end)` matches. */
   matches(text: Uint8Array, start = 0, end = text.length): boolean {
     const { pattern: p, end: pEnd } = this;
     let pi = this.start;
     let ti = start;
-    let starAt = -1;
-    let starText = start;
-    while (ti < end) {
-      this.steps++;
-      if (pi < pEnd && p[pi] === STAR) {
-        starAt = pi++;
-        starText = ti;
-        continue;
-      }
-      const next = pi < pEnd ? this.matchOne(pi, this.fold(text[ti] as number)) : -1;
-      if (next >= 0) {
-        pi = next;
-        ti++;
-      } else if (starAt >= 0) {
-        pi = starAt + 1;
-        ti = ++starText;
-      } else {
-        return false;
-      }
+    this.steps++;
+    while (pi < pEnd && p[pi] !== STAR) {
+      if (ti === end) return false;
+      pi = this.matchOne(pi, text[ti++] as number);
+      if (pi < 0) return false;
     }
-    while (pi < pEnd && p[pi] === STAR) pi++;
-    return pi === pEnd;
+    if (pi === pEnd) return ti === end;
+    for (;;) {
+      for (; pi < pEnd && p[pi] === STAR; pi++) this.steps++;
+      if (pi === pEnd) return true;
+      const segment = pi;
+      let length = 0;
+      for (; pi < pEnd && p[pi] !== STAR; pi = Math.abs(this.matchOne(pi, 0))) {
+        if (++length > end - ti) return false;
+      }
+      if (pi === pEnd) return this.matchesAt(segment, text, end - length, end);
+      ti = this.find(segment, length, text, ti, end);
+      if (ti < 0) return false;
+    }
   }
 
-  /** Position after the pattern's element at `pi` if that matches the (folded) byte, else -1. */
-  private matchOne(pi: number, byte: number): number {
+  /** Whether the elements from `segment` on match `text[start, end)`, one byte each. */
+  private matchesAt(segment: number, text: Uint8Array, start: number, end: number): boolean {
+    let pi = segment;
+    for (let ti = start; ti < end && pi >= 0; ti++) pi = this.matchOne(pi, text[ti] as number);
+    return pi >= 0;
+  }
+
+  /**
+   * The position after the first match of a segment of `length` elements in `text[start, end)`, or -1. This is the
+   * shift-and algorithm: bit i of the state is set if the first i + 1 elements match the bytes just read.
+   */
+  private find(segment: number, length: number, text: Uint8Array, start: number, end: number): number {
+    const words = Math.ceil(length / WORD_BITS);
+    const state = BYTE_VALUES * words;
+    if (rows.length < state + words) rows = new Int32Array(state + words);
+    const bits = rows;
+    const lastBit = 1 << ((length - 1) % WORD_BITS);
+    for (let word = 0; word < words; word++) bits[state + word] = 0;
+    hasRow.fill(0);
+    this.steps += SEARCH_STEPS;
+    for (let ti = start; ti < end; ti++) {
+      const byte = text[ti] as number;
+      const row = byte * words;
+      if (hasRow[byte] === 0) this.fillRow(row, segment, length, byte);
+      let after = 0;
+      for (let word = 0, carry = 1; word < words; word++) {
+        const before = bits[state + word] as number;
+        bits[state + word] = after = ((before << 1) | carry) & (bits[row + word] as number);
+        carry = before >>> (WORD_BITS - 1);
+      }
+      this.steps += words;
+      if ((after & lastBit) !== 0) return ti + 1;
+    }
+    return -1;
+  }
+
+  private fillRow(row: number, segment: number, length: number, byte: number): void {
+    hasRow[byte] = 1;
+    for (let i = 0, pi = segment, word = 0; i < length; i++) {
+      const next = this.matchOne(pi, byte);
+      if (i % WORD_BITS === 0) word = 0;
+      if (next > 0) word |= 1 << (i % WORD_BITS);
+      rows[row + Math.floor(i / WORD_BITS)] = word;
+      pi = Math.abs(next);
+    }
+  }
+
+  /** The position after the pattern's element at `pi`, negated if the element doesn't match the byte. */
+  private matchOne(pi: number, textByte: number): number {
     const { pattern: p, end } = this;
     const c = p[pi] as number;
+    const byte = this.fold(textByte);
+    this.steps++;
     if (c === QUESTION) return pi + 1;
     if (c === OPEN) return this.matchClass(pi + 1, byte);
-    if (c === BACKSLASH && pi + 1 < end) return this.at(pi + 1) === byte ? pi + 2 : -1;
-    return this.fold(c) === byte ? pi + 1 : -1;
+    if (c === BACKSLASH && pi + 1 < end) return this.at(pi + 1) === byte ? pi + 2 : -(pi + 2);
+    return this.fold(c) === byte ? pi + 1 : -(pi + 1);
   }
 
   /** The same as `matchOne` for a class, from the position after the bracket. */
@@ -86,7 +144,8 @@ export class Glob {
         found = true;
       }
     }
-    return found !== negated ? Math.min(i + 1, end) : -1;
+    const next = Math.min(i + 1, end);
+    return found !== negated ? next : -next;
   }
 
   private at(i: number): number {
@@ -95,5 +154,34 @@ export class Glob {
 
   private fold(byte: number): number {
     return this.ignoreCase && byte >= 0x41 && byte <= 0x5a ? byte + 0x20 : byte;
+  }
+}
+
+/** Steps of pattern matching for one request: a few tens of milliseconds. Scripts depend on it, so all replicas must agree. */
+export const MATCH_STEPS_MAX = 4_000_000;
+
+/** Bounds the pattern matching of one request that has many texts or many patterns. */
+export class MatchBudget {
+  /** Steps used since the last `reset`. */
+  steps = 0;
+
+  /** If true, a failed match may be due to the budget, and the request must be rejected. */
+  get isSpent(): boolean {
+    return this.steps > MATCH_STEPS_MAX;
+  }
+
+  reset(): void {
+    this.steps = 0;
+  }
+
+  /** Like `glob.matches`, but nothing matches once the budget is spent. */
+  matches(glob: Glob, text: Uint8Array, start = 0, end = text.length): boolean {
+    if (this.isSpent) return false;
+    const before = glob.steps;
+    const isMatch = glob.matches(text, start, end);
+    this.steps += glob.steps - before;
+    // A pattern that lives long would otherwise count past the range of small integers.
+    glob.steps = before;
+    return isMatch;
   }
 }

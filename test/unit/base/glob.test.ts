@@ -1,6 +1,7 @@
 /** What matches was compared with Redis 7.0 on eight thousand random patterns. */
+import fc from 'fast-check';
 import { describe, expect, it, test } from 'vitest';
-import { encodeUtf8, Glob } from '../../../src/base/index.js';
+import { encodeUtf8, Glob, MATCH_STEPS_MAX, MatchBudget } from '../../../src/base/index.js';
 
 function matches(pattern: string, text: string, ignoreCase = false): boolean {
   const bytes = encodeUtf8(`((${pattern}))`);
@@ -68,15 +69,67 @@ describe('a pattern', () => {
     }
   });
 
-  test('the steps of a match are counted, and are fewer than pattern length times text length', () => {
-    const pattern = encodeUtf8('*a'.repeat(60) + 'b');
-    const glob = new Glob(pattern);
-    const text = encodeUtf8('a'.repeat(1000));
-    expect(glob.matches(text)).toBe(false);
-    expect(glob.steps).toBeGreaterThan(text.length);
-    expect(glob.steps).toBeLessThanOrEqual((text.length + 1) * pattern.length);
-    const before = glob.steps;
-    glob.matches(text, 0, 1);
-    expect(glob.steps).toBeGreaterThan(before);
+  test('agrees with a regular expression, also for segments of more than 32 elements', () => {
+    const asRegExp = {
+      a: 'a',
+      b: 'b',
+      '?': '.',
+      '[ab]': '[ab]',
+      '[^a]': '[^a]',
+      '\\*': '\\*',
+      '[*]': '\\*',
+      '*': '.*',
+    };
+    const elements = fc.constantFrom(...(Object.keys(asRegExp) as (keyof typeof asRegExp)[]));
+    const runs = fc.array(fc.tuple(elements, fc.constantFrom(1, 1, 1, 2, 31, 32, 33, 70)), { maxLength: 6 });
+    const noise = fc.array(fc.constantFrom('', '', 'a', 'b', '*', 'ab'), { minLength: 6, maxLength: 6 });
+    fc.assert(
+      fc.property(runs, noise, (parts, extra) => {
+        const pattern = parts.map(([element, count]) => element.repeat(count)).join('');
+        const source = parts.map(([element, count]) => asRegExp[element].repeat(element === '*' ? 1 : count));
+        const sample = (element: string): string =>
+          element.includes('*') ? '*' : element === 'a' ? 'a' : 'b';
+        const text = parts
+          .map(([element, count], i) => sample(element).repeat(count) + (extra[i] ?? ''))
+          .join('');
+        expect(matches(pattern, text)).toBe(new RegExp(`^${source.join('')}$`).test(text));
+      }),
+      { numRuns: 3000, seed: 1 },
+    );
   });
+
+  it.each([
+    ['many stars', '*a'.repeat(500) + '*b*'],
+    ['a long ending', `*${'a'.repeat(1020)}b`],
+    ['a long middle', `*${'a'.repeat(1020)}b*`],
+    ['a long class', `*[${'b'.repeat(1020)}]*`],
+  ])('with %s takes at most 33 steps per byte of a long text', (_name, pattern) => {
+    const glob = new Glob(encodeUtf8(pattern));
+    const text = encodeUtf8('a'.repeat(65_535));
+    expect(glob.matches(text)).toBe(false);
+    expect(glob.steps).toBeGreaterThan(0);
+    expect(glob.steps).toBeLessThanOrEqual(33 * text.length);
+  });
+
+  test('takes the same steps whatever was matched before', () => {
+    const stepsOf = (pattern: string): number => {
+      const glob = new Glob(encodeUtf8(pattern));
+      glob.matches(encodeUtf8('abcabd'.repeat(50)));
+      return glob.steps;
+    };
+    const first = stepsOf('*abd?x*');
+    stepsOf(`*${'?'.repeat(100)}x*`);
+    expect(stepsOf('*abd?x*')).toBe(first);
+  });
+});
+
+test('a budget stops matching once it is spent, until it is reset', () => {
+  const budget = new MatchBudget();
+  const glob = new Glob(encodeUtf8('*b*'));
+  const text = encodeUtf8(`${'a'.repeat(1000)}b`);
+  while (!budget.isSpent) expect(budget.matches(glob, text)).toBe(true);
+  expect(budget.matches(glob, text)).toBe(false);
+  expect(budget.steps).toBeLessThan(MATCH_STEPS_MAX + 2 * text.length);
+  budget.reset();
+  expect(budget.matches(glob, text)).toBe(true);
 });
