@@ -20,9 +20,8 @@ export function decompressLzf(
     if (control < 32) {
       const count = control + 1;
       if (at + count > end || to + count > length) return null;
-      out.set(bytes.subarray(at, at + count), to);
-      at += count;
-      to += count;
+      // A view for each run would cost far more than copying its 32 bytes at most.
+      for (let left = count; left > 0; left--) out[to++] = bytes[at++] as number;
       continue;
     }
     let count = (control >>> 5) + 2;

@@ -123,7 +123,8 @@ export function writeVerbatim(w: ByteWriter, version: RespVersion, text: string)
 
 function writeBulkOf(w: ByteWriter, kind: number, prefix: string, text: string): void {
   let bytes = prefix.length;
-  for (const character of text) bytes += utf8Length(character.codePointAt(0) as number);
+  if (!/[^\0-\x7f]/.test(text)) bytes += text.length;
+  else for (const character of text) bytes += utf8Length(character.codePointAt(0) as number);
   writeHeader(w, kind, bytes);
   writeLatin1(w, prefix);
   w.utf8(text);
