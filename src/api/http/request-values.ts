@@ -13,15 +13,37 @@ export function invalidArgument(message: string): QuorateError {
 
 /** An empty body counts as an empty object. */
 export function readJson(schema: JsonSchema, bytes: Uint8Array): object {
+  checkParts(bytes);
+  return readValue(schema, parse(bytes), '') as object;
+}
+
+/** Like `readJson`, but each pass over the body has its own turn of the event loop. */
+export async function readLargeJson(
+  schema: JsonSchema,
+  bytes: Uint8Array,
+  nextTurn: () => Promise<void>,
+): Promise<object> {
+  await nextTurn();
+  checkParts(bytes);
+  await nextTurn();
+  const parsed = parse(bytes);
+  await nextTurn();
+  const value = readValue(schema, parsed, '') as object;
+  await nextTurn();
+  return value;
+}
+
+function checkParts(bytes: Uint8Array): void {
   if (countParts(bytes) > JSON_PARTS_MAX)
     throw invalidArgument(`the body has more than ${JSON_PARTS_MAX} values`);
-  let value: unknown;
+}
+
+function parse(bytes: Uint8Array): unknown {
   try {
-    value = bytes.length === 0 ? {} : JSON.parse(textOf(bytes) ?? '');
+    return bytes.length === 0 ? {} : JSON.parse(textOf(bytes) ?? '');
   } catch {
     throw invalidArgument('the body is not JSON');
   }
-  return readValue(schema, value, '') as object;
 }
 
 /** Counts the commas, lists and objects outside of strings. */

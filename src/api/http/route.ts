@@ -50,6 +50,8 @@ export interface RouteCall {
   readonly key: Uint8Array;
   readonly query: object;
   readonly body: object;
+  /** Resolves in a later turn of the event loop. A route waits for it between the steps of long work. */
+  readonly nextTurn: () => Promise<void>;
 }
 
 export const text = (description: string): JsonSchema => ({ type: 'string', description });

@@ -14,7 +14,7 @@ import { ConsolePages } from './console-pages.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 import { openApiDocument } from './openapi.js';
 import { refusalOfClient, refusalOfHost, refusalOfOrigin } from './request-guard.js';
-import { invalidArgument, readJson, readQuery } from './request-values.js';
+import { invalidArgument, readJson, readLargeJson, readQuery } from './request-values.js';
 import { failureResponse, jsonResponse } from './responses.js';
 import { object, type Route } from './route.js';
 import { adminRoutes } from './routes/admin-routes.js';
@@ -38,6 +38,10 @@ export class HttpApi {
   private readonly console: ConsolePages;
   private readonly requestLog: Logger;
   private document: HttpResponse | undefined;
+  private lastTurn = Promise.resolve();
+  /** All requests wait in one line, so only one of them does a long step in each turn. */
+  private readonly nextTurn = (): Promise<void> =>
+    (this.lastTurn = this.lastTurn.then(() => new Promise((resolve) => this.deps.timers.soon(resolve))));
 
   constructor(private readonly deps: HttpApiDeps) {
     const admin = adminRoutes(deps);
@@ -145,7 +149,8 @@ export class HttpApi {
     const { deps } = this;
     const query = readQuery(route.query ?? NO_QUERY, request.query);
     const key = keyOf(route, request.path, query);
-    return route.serve({ deps, request, session, span, key, query, body: await this.bodyOf(route, request) });
+    const body = await this.bodyOf(route, request);
+    return route.serve({ deps, request, session, span, key, query, body, nextTurn: this.nextTurn });
   }
 
   private logIn(request: HttpRequest, correlationId: string): Promise<ApiSession> {
@@ -168,7 +173,9 @@ export class HttpApi {
     const bytes = await (route === BATCH_ROUTE
       ? readBody(request, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
       : readBody(request, SMALL_BODY_BYTES_MAX, 'the limit of this route'));
-    return readJson(route.body, bytes);
+    return bytes.length <= SMALL_BODY_BYTES_MAX
+      ? readJson(route.body, bytes)
+      : readLargeJson(route.body, bytes, this.nextTurn);
   }
 }
 

@@ -1,11 +1,11 @@
 /** Many operations in one request. Each has a result of its own, and a failure does not stop the others. */
 import { CacheExpiryKind, CacheSetCondition, PipelineRequestWriter } from '../../../codec/cache/index.js';
 import { BATCH_OPERATIONS_MAX } from '../../grpc/limits.js';
-import { bytesField } from '../bytes-text.js';
 import { runOperations, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
-import { ERROR_SCHEMA, errorOf, jsonResponse } from '../responses.js';
+import { ERROR_SCHEMA, errorOf } from '../responses.js';
 import { base64, flag, integer, list, object, oneOf, text, type Route } from '../route.js';
+import { SlicedBody } from '../sliced-body.js';
 
 /** The fields that each kind of operation takes, besides its key. */
 const FIELDS = {
@@ -16,6 +16,12 @@ const FIELDS = {
   touch: ['ttlMs'],
   persist: [],
 } satisfies Record<string, string[]>;
+
+/** The response may be this many times `limits.outputBytesMax`, since JSON makes values longer. */
+const RESPONSE_RATIO_MAX = 2;
+const RESPONSE_TOO_LARGE = {
+  error: errorOf({ code: 'TOO_LARGE', message: 'the values are too large as JSON: ask for fewer' }),
+};
 
 interface Operation {
   readonly op: keyof typeof FIELDS;
@@ -83,9 +89,17 @@ export const BATCH_ROUTE: Route = {
     writer.begin({});
     operations.forEach((operation, id) => writeOperation(writer, id, operation));
     const results = await runOperations(call, writer);
-    return jsonResponse({
-      results: operations.map(({ op }, id) => resultOf(op, results[id] as OperationResult)),
-    });
+    const body = new SlicedBody(call.nextTurn, RESPONSE_RATIO_MAX * call.deps.limits.outputBytesMax);
+    body.add('{"results":[');
+    for (const [id, { op }] of operations.entries()) {
+      const result = results[id] as OperationResult;
+      const fields = resultOf(op, result);
+      if (id > 0) body.add(',');
+      if (op !== 'get' || result.error !== null || !result.found) body.add(JSON.stringify(fields));
+      else if (!(await body.addWithValue(fields, result.value))) body.add(JSON.stringify(RESPONSE_TOO_LARGE));
+    }
+    body.add(']}\n');
+    return { status: 200, contentType: 'application/json', body: await body.finish() };
   },
 };
 
@@ -121,13 +135,13 @@ function writeOperation(w: PipelineRequestWriter, id: number, operation: Operati
   }
 }
 
+/** Without the value of a `get`. */
 function resultOf(
   op: Operation['op'],
-  { error, found, applied, value, version, number, ttlMs }: OperationResult,
+  { error, found, applied, version, number, ttlMs }: OperationResult,
 ): object {
   if (error !== null) return { error: errorOf(error) };
-  if (op === 'get')
-    return found ? { found, ...bytesField('value', value), version, ...(ttlMs > 0 && { ttlMs }) } : { found };
+  if (op === 'get') return found ? { found, version, ...(ttlMs > 0 && { ttlMs }) } : { found };
   if (op === 'increment') return { applied: true, value: String(number), version };
   return op === 'set' ? { applied, version } : { found, applied };
 }

@@ -18,6 +18,8 @@ import { hasKey } from './watch-route.js';
 
 /** Pages of shards that one request reads at most. */
 const PAGES_MAX = 32;
+/** The response is encoded in one turn, and a key may take six times its size in JSON. */
+const KEY_BYTES_ENOUGH = 256 * 1024;
 const COUNT_DEFAULT = 100;
 
 export const SCAN_ROUTE: Route = {
@@ -63,11 +65,7 @@ export const SCAN_ROUTE: Route = {
     const keys: object[] = [];
     let keyBytes = 0;
     let lookedAt = count;
-    for (
-      let pages = 0;
-      pages < PAGES_MAX && keys.length < count && keyBytes < call.deps.limits.valueBytesMax;
-      pages++
-    ) {
+    for (let pages = 0; pages < PAGES_MAX && keys.length < count && keyBytes < KEY_BYTES_ENOUGH; pages++) {
       const shard = shards[place];
       if (shard === undefined) break;
       const body = SCAN_OPERATION.encode({ prefix, cursor, count: lookedAt });
