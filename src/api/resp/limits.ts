@@ -11,6 +11,22 @@ export const LINE_BYTES_MAX = 64 * 1024;
 export const REDIS_BULK_BYTES_MAX = 512 * 1024 * 1024;
 /** Arguments of one command. Their positions take eight bytes each. */
 export const ARGUMENTS_MAX = 1024 * 1024;
+/**
+ * A command is checked, split and encoded in one turn, so these limits bound that work (dispatch/command-check.ts).
+ * Arguments of a command on keys or channels, or of a script:
+ */
+export const DATA_ARGUMENTS_MAX = 256 * 1024;
+/** The same where each one goes into a table or to other nodes: PUBSUB, SCRIPT, and reads under CLIENT TRACKING. */
+export const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
+/** Arguments of any other command. Each one may cost a search or a long reply, as in CONFIG GET or COMMAND INFO. */
+export const OTHER_ARGUMENTS_MAX = 1024;
+/** Keys or channels of one command, and their total size. Unlike values, they are hashed and matched byte by byte. */
+export const NAMES_MAX = 128 * 1024;
+export const NAMES_BYTES_MAX = 4 * 1024 * 1024;
+/** The total size where `LOOKUP_ARGUMENTS_MAX` applies. */
+export const LOOKUP_BYTES_MAX = 1024 * 1024;
+/** Commands between MULTI and EXEC. */
+export const QUEUED_COMMANDS_MAX = 100_000;
 /** Every argument may have this length, so that names and keys pass however small `limits.valueBytesMax` is. */
 export const BULK_BYTES_FLOOR = 64 * 1024;
 /** The payload of DUMP may be longer than its value by this: type, length, version and checksum. */
@@ -27,6 +43,8 @@ export const NAME_BYTES_MAX = 1024;
 export const KEPT_REPLIES_SHARE = 3 / 8;
 /** The part of it that a single reply may take. Together both stay below the limit. */
 export const SINGLE_REPLY_SHARE = 1 / 2;
+/** A reply that lists what the node has collected, such as SLOWLOG GET or PUBSUB CHANNELS. */
+export const LISTING_BYTES_MAX = 8 * 1024 * 1024;
 /** Output is written in pieces of this size, each when the client has read the one before: so it shows whether it reads. */
 export const OUTPUT_PIECE_BYTES = 256 * 1024;
 /** Values of a large MGET that are read at a time. */
@@ -41,6 +59,12 @@ export const ASSUMED_VALUE_BYTES = 48 * 1024;
 
 /** Memory that the names of one client's subscriptions may take: some 100,000 of them. */
 export const SUBSCRIPTION_BYTES_MAX = 16 * 1024 * 1024;
+
+/**
+ * The longest name that is used as the key of a map: a subscribed channel or a tracked key. V8 hashes strings of more
+ * than 16,383 characters by their length alone, so a lookup would compare it with every other name of that length.
+ */
+export const MAPPED_NAME_BYTES_MAX = 16_000;
 
 /** Memory of the table that says which clients have read which keys (CLIENT TRACKING): some 200,000 keys. */
 export const TRACKED_KEYS_BYTES_MAX = 32 * 1024 * 1024;

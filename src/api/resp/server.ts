@@ -172,7 +172,7 @@ class Server implements RespServer, ConnectionDeps {
     this.monitors = new MonitorFeed(clock);
     const { bus, interests, changes, keyspaceEvents } = deps;
     const createNotifications = (subscriptions: Subscriptions): KeyspaceNotifications =>
-      new KeyspaceNotifications(changes, subscriptions, keyspaceEvents);
+      new KeyspaceNotifications(changes, subscriptions, keyspaceEvents, timers);
     this.messages = new ClusterMessages(bus, interests, timers, createNotifications, deps.metrics);
     this.shardScripts = new ShardScripts({ gateway, directory, clock });
     this.encoder.onScriptMissing = () => this.shardScripts.forgetAll();

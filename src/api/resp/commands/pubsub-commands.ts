@@ -9,12 +9,12 @@ import { checkPattern, textOf } from '../dispatch/arguments.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { runSubcommand, type Subcommand } from '../dispatch/subcommands.js';
-import { SUBSCRIPTION_BYTES_MAX } from '../limits.js';
+import { LISTING_BYTES_MAX, MAPPED_NAME_BYTES_MAX, SUBSCRIPTION_BYTES_MAX } from '../limits.js';
 import type { Arguments } from '../protocol/parser.js';
 import {
   writeArray,
-  writeBulk,
-  writeBulkText,
+  writeBulkBytes,
+  writeError,
   writeInt,
   writeNull,
   writePushHeader,
@@ -25,9 +25,22 @@ import { holdReplies } from '../pubsub/hold-replies.js';
 import {
   bytesOfName,
   ClientSubscriptions,
+  DELIVERED_LATER,
+  nameOfBytes,
   SUBSCRIPTION_BYTES,
   type SubscriptionKind,
 } from '../pubsub/subscriptions.js';
+
+const CHANNEL_TOO_LONG = `ERR channel is longer than ${MAPPED_NAME_BYTES_MAX} bytes`;
+const LISTING_TOO_LARGE = `ERR the matching names take more than ${LISTING_BYTES_MAX} bytes`;
+const OVERLOADED = 'TRYAGAIN too much Pub/Sub work is waiting on this node';
+
+/** The arguments from `first` on, with a character for each byte. */
+function namesOf(args: Arguments, first: number): string[] {
+  const names: string[] = [];
+  for (let i = first; i < args.count; i++) names.push(nameOfBytes(args.bytes, args.start(i), args.end(i)));
+  return names;
+}
 
 // SUBSCRIBE and UNSUBSCRIBE: there is one reply for each name, in the form of a message.
 
@@ -37,7 +50,7 @@ function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
   for (let i = 1; i < args.count; i++) {
     if (kind === 'pattern' && !checkPattern(c, i)) return;
     const length = args.end(i) - args.start(i);
-    if (length > KEY_BYTES_MAX) return c.replyError(`ERR channel is longer than ${KEY_BYTES_MAX} bytes`);
+    if (length > MAPPED_NAME_BYTES_MAX) return c.replyError(CHANNEL_TOO_LONG);
     bytes += SUBSCRIPTION_BYTES + length;
   }
   if (bytes > SUBSCRIPTION_BYTES_MAX) {
@@ -48,24 +61,23 @@ function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
   const { messages } = server;
   client.subscriptions ??= new ClientSubscriptions(c.receiver);
   const counts: number[] = [];
-  for (let i = 1; i < args.count; i++) {
-    messages.subscriptions.add(client.subscriptions, kind, textOf(args, i, Infinity));
+  const names = namesOf(args, 1);
+  for (const name of names) {
+    messages.subscriptions.add(client.subscriptions, kind, name);
     counts.push(client.subscriptions.countShownFor(kind));
   }
   // What is published anywhere after the reply must reach the client. So the reply waits until all nodes know that somebody
   // listens here.
   holdReplies(c, (done) => messages.announce(done));
   const w = beginChanges(c);
-  for (const [i, count] of counts.entries()) {
-    writeChange(w, c, SUBSCRIBED[kind], textOf(args, i + 1, Infinity), count);
-  }
+  names.forEach((name, i) => writeChange(w, c, SUBSCRIBED[kind], name, counts[i] as number));
   c.endReply(Outcome.ok);
 }
 
 function runUnsubscribe(c: CommandContext, kind: SubscriptionKind): void {
   const { args, client, server } = c;
   const { subscriptions } = client;
-  const named = Array.from({ length: args.count - 1 }, (_, i) => textOf(args, i + 1, Infinity));
+  const named = namesOf(args, 1);
   const names = named.length > 0 ? named : [...(subscriptions?.names[kind] ?? [])];
   const w = beginChanges(c);
   for (const name of names) {
@@ -102,9 +114,9 @@ function writeChange(
   count: number,
 ): void {
   writePushHeader(w, client.version, 3);
-  writeBulkText(w, what);
+  writeBulkBytes(w, what);
   if (name === null) writeNull(w, client.version);
-  else writeBulk(w, bytesOfName(name), 0, name.length);
+  else writeBulkBytes(w, name);
   writeInt(w, count);
 }
 
@@ -117,19 +129,21 @@ function writeChange(
 function runPublish(c: CommandContext, kind: 'channel' | 'shardChannel'): void {
   const { args, server } = c;
   const { messages } = server;
-  const mustWait = c.hasUnansweredWrites();
-  if (!mustWait && !messages.hasOtherNodes) {
-    const count = messages.publish(kind, viewOf(args, 1), viewOf(args, 2), null);
-    writeInt(c.beginReply(), count);
-    return c.endReply(Outcome.ok);
+  if (args.end(1) - args.start(1) > KEY_BYTES_MAX)
+    return c.replyError(`ERR channel is longer than ${KEY_BYTES_MAX} bytes`);
+  if (messages.subscriptions.isOverloaded) return c.replyError(`${OVERLOADED}; nothing was published`);
+  if (c.hasUnansweredWrites()) {
+    const [channel, message] = [copyOf(args, 1), copyOf(args, 2)];
+    return c.replyLater((answer) => {
+      const count = messages.publish(kind, channel, message, (later) => answer(intResult(later)));
+      if (count !== DELIVERED_LATER) answer(intResult(count));
+    });
   }
-  const channel = mustWait ? copyOf(args, 1) : viewOf(args, 1);
-  const message = mustWait ? copyOf(args, 2) : viewOf(args, 2);
-  c.replyLater((answer) => {
-    const { hasOtherNodes } = messages;
-    const count = messages.publish(kind, channel, message, (others) => answer(intResult(count + others)));
-    if (!hasOtherNodes) answer(intResult(count));
-  });
+  let reply: (result: Uint8Array) => void;
+  const count = messages.publish(kind, viewOf(args, 1), viewOf(args, 2), (later) => reply(intResult(later)));
+  if (count === DELIVERED_LATER) return c.replyLater((answer) => (reply = answer));
+  writeInt(c.beginReply(), count);
+  c.endReply(Outcome.ok);
 }
 
 function viewOf(args: Arguments, index: number): Uint8Array {
@@ -149,7 +163,7 @@ function intResult(value: number): Uint8Array {
 // PUBSUB.
 
 function runChannels(c: CommandContext, kind: SubscriptionKind): void {
-  const { args, server } = c;
+  const { args } = c;
   if (args.count > 3) {
     return c.replyErrorBytes(
       `ERR unknown subcommand or wrong number of arguments for '${textOf(args, 1)}'. Try PUBSUB HELP.`,
@@ -157,20 +171,36 @@ function runChannels(c: CommandContext, kind: SubscriptionKind): void {
   }
   if (args.count === 3 && !checkPattern(c, 2)) return;
   const glob = args.count === 3 ? new Glob(copyOf(args, 2)) : null;
-  c.replyLater((answer) =>
-    server.messages.countSubscribers(kind, null, (counts) => {
-      const names = [...counts.keys()].map(bytesOfName).filter((name) => glob?.matches(name) ?? true);
-      const w = new ByteWriter(256);
-      putArray(w, names.length);
-      for (const name of names) putBytes(w, name);
-      answer(w.view());
+  replyWithListing(c, kind, glob, (w, names) => {
+    writeArray(w, names.size);
+    for (const name of names) writeBulkBytes(w, name);
+  });
+}
+
+/** A listing may take many turns, and the connection's next commands wait for it. */
+function replyWithListing(
+  c: CommandContext,
+  kind: SubscriptionKind,
+  glob: Glob | null,
+  write: (w: ByteWriter, names: ReadonlySet<string>) => void,
+): void {
+  const reply = c.replyOnceDone();
+  c.server.messages.listNames(kind, glob, (listing) =>
+    reply((w) => {
+      if (typeof listing === 'string') {
+        writeError(w, listing === 'tooLarge' ? LISTING_TOO_LARGE : OVERLOADED);
+        return Outcome.error;
+      }
+      write(w, listing);
+      return Outcome.ok;
     }),
   );
 }
 
 function runSubscriberCounts(c: CommandContext, kind: SubscriptionKind): void {
   const { args, server } = c;
-  const names = Array.from({ length: args.count - 2 }, (_, i) => textOf(args, i + 2, Infinity));
+  const names = namesOf(args, 2);
+  if (names.some(({ length }) => length > MAPPED_NAME_BYTES_MAX)) return c.replyError(CHANNEL_TOO_LONG);
   c.replyLater((answer) =>
     server.messages.countSubscribers(kind, names, (counts) => {
       const w = new ByteWriter(256);
@@ -185,9 +215,7 @@ function runSubscriberCounts(c: CommandContext, kind: SubscriptionKind): void {
 }
 
 function runPatternCount(c: CommandContext): void {
-  c.replyLater((answer) =>
-    c.server.messages.countSubscribers('pattern', null, (counts) => answer(intResult(counts.size))),
-  );
+  replyWithListing(c, 'pattern', null, (w, names) => writeInt(w, names.size));
 }
 
 const HELP = [

@@ -7,15 +7,15 @@
  *   subscriptionsQuery   u32 request | u8 kind | u8 1 if names follow | (u32 length + name)…
  *   subscriptions        u32 request | (u32 length + name | u32 subscribers)…
  *
- * Kinds: 0 channels, 1 patterns, 2 shard channels. Only nodes with subscribers are asked. Each answers at once; the answer of
+ * Kinds: 0 channels, 1 patterns, 2 shard channels. Only nodes with subscribers are asked. The answer of
  * one that is lost meanwhile counts as none.
  */
 import {
   ByteReader,
   ByteWriter,
-  copyBytes,
   EMPTY_BYTES,
   type Counter,
+  type Glob,
   type MetricsRegistry,
   type NodeId,
 } from '../../../base/index.js';
@@ -23,9 +23,17 @@ import type { CancelTimer, Timers } from '../../../ports/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
 import { Interest, type Interests } from '../../forwarding/interests.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../limits.js';
+import { LISTING_BYTES_MAX } from '../limits.js';
 import type { ClientState } from '../dispatch/client-state.js';
 import type { KeyspaceNotifications } from './keyspace-notifications.js';
-import { bytesOfName, nameOfBytes, Subscriptions, type SubscriptionKind } from './subscriptions.js';
+import { JobQueue, type Job } from './sliced-work.js';
+import {
+  bytesOfName,
+  DELIVERED_LATER,
+  nameOfBytes,
+  Subscriptions,
+  type SubscriptionKind,
+} from './subscriptions.js';
 
 const KINDS: readonly SubscriptionKind[] = ['channel', 'pattern', 'shardChannel'];
 const SWEEP_MS = 500;
@@ -33,6 +41,9 @@ const SWEEP_MS = 500;
 const SWEEPS_MAX = 4;
 /** Of its subscriptions a node names no more than this at a time. */
 const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
+/** The work of listing a name besides its bytes, and what it adds to a listing. */
+const NAME_UNITS = 128;
+const NAME_BYTES = 16;
 /** After its last subscriber has gone, a node stays interested for a while: clients come and go. */
 const IDLE_SWEEPS = 20;
 
@@ -53,8 +64,13 @@ interface Request {
   readonly done: () => void;
 }
 
+/** The names that were found, or why there are none. */
+export type Listing = ReadonlySet<string> | 'tooLarge' | 'overloaded';
+
 export class ClusterMessages implements BusListener {
-  readonly subscriptions = new Subscriptions();
+  readonly subscriptions: Subscriptions;
+  /** Listings have a queue of their own, so that they don't delay messages. */
+  private readonly listings: JobQueue;
   private readonly lost: Counter;
   readonly notifications: KeyspaceNotifications;
   private readonly requests = new Map<number, Request>();
@@ -76,8 +92,10 @@ export class ClusterMessages implements BusListener {
   ) {
     this.lost = metrics.counter(
       'published_lost_total',
-      'Messages of clients that another node did not get, because it is too slow',
+      'Published messages that were dropped because a node is too slow to receive or deliver them',
     );
+    this.subscriptions = new Subscriptions(timers, this.lost);
+    this.listings = new JobQueue(timers);
     metrics.gaugeValue(
       'subscriptions',
       'Subscriptions of clients of this node',
@@ -86,11 +104,6 @@ export class ClusterMessages implements BusListener {
     this.notifications = createNotifications(this.subscriptions);
     const { publish, receivers, subscriptionsQuery, subscriptions } = BusTopic;
     bus.listen([publish, receivers, subscriptionsQuery, subscriptions], this);
-  }
-
-  /** Whether other nodes have subscribers, so that a publisher has to wait for their answers. */
-  get hasOtherNodes(): boolean {
-    return this.interests.nodesWanting(Interest.messages).length > 0;
   }
 
   /**
@@ -105,54 +118,104 @@ export class ClusterMessages implements BusListener {
   }
 
   /**
-   * Sends a message to the subscribers of all nodes. Returns how many of this node's clients got it. If there are others
-   * (`hasOtherNodes`), `done` gets their number later; null if nobody wants to know.
+   * Sends a message to the subscribers of all nodes, and returns how many got it. If the result is `DELIVERED_LATER`, `done` gets
+   * that count later, never inside this call. `done` is null if nobody wants to know.
    */
   publish(
     kind: 'channel' | 'shardChannel',
     channel: Uint8Array,
     message: Uint8Array,
-    done: ((others: number) => void) | null,
+    done: ((count: number) => void) | null,
   ): number {
-    const count = this.subscriptions.deliver(kind, channel, message);
+    let count = 0;
+    // The delivery here and the answers of other nodes end in any order.
+    let missing = 0;
+    const add = (more: number): void => {
+      count += more;
+      if (--missing === 0) done?.(count);
+    };
+    const here = this.subscriptions.deliver(kind, channel, message, add);
+    if (here === DELIVERED_LATER) missing++;
+    else count = here;
     const wanting = this.interests.nodesWanting(Interest.messages);
-    if (wanting.length === 0) return count;
     const isSlow = (node: NodeId): boolean => (this.unansweredBytes.get(node) ?? 0) > UNANSWERED_BYTES_MAX;
     const nodes = wanting.some(isSlow) ? wanting.filter((node) => !isSlow(node)) : wanting;
     this.lost.inc(wanting.length - nodes.length);
-    if (nodes.length === 0) {
-      if (done !== null) this.timers.soon(() => done(0));
-      return count;
-    }
-    let others = 0;
-    const take = (r: ByteReader): void => void (others += r.u32());
+    if (nodes.length === 0) return missing === 0 ? count : DELIVERED_LATER;
+    const take = (r: ByteReader): void => void (count += r.u32());
     const bytes = channel.length + message.length;
-    const w = this.beginMessage(done === null ? 0 : this.open(nodes, bytes, take, () => done(others)));
+    // One more, since a link that is full ends the request while the message is being sent.
+    missing += 2;
+    const w = this.beginMessage(done === null ? 0 : this.open(nodes, bytes, take, () => add(0)));
     w.u8(KINDS.indexOf(kind));
     w.u32(channel.length);
     w.bytes(channel);
     w.bytes(message);
     for (const node of nodes) this.bus.send(node, BusTopic.publish, w.buffer, 0, w.length);
-    return count;
+    return --missing === 0 ? count : DELIVERED_LATER;
   }
 
-  /** Finds the subscribers in the whole cluster: of these names, or of all that there are. `done` gets their number by name. */
+  /** Counts the subscribers of these names in the whole cluster. `done` gets their number by name. */
   countSubscribers(
     kind: SubscriptionKind,
-    names: readonly string[] | null,
+    names: readonly string[],
     done: (counts: ReadonlyMap<string, number>) => void,
   ): void {
     const counts = new Map<string, number>();
-    const add = (name: string, count: number): void => void counts.set(name, (counts.get(name) ?? 0) + count);
-    for (const name of names ?? this.subscriptions.names(kind)) {
-      add(name, this.subscriptions.subscriberCount(kind, name));
-    }
-    const nodes = this.interests.nodesWanting(Interest.messages);
-    if (nodes.length === 0) return done(counts);
+    for (const name of names) counts.set(name, this.subscriptions.subscriberCount(kind, name));
     const take = (r: ByteReader): void => {
-      while (r.remaining > 0) add(readName(r), r.u32());
+      while (r.remaining > 0) {
+        const name = readName(r);
+        counts.set(name, (counts.get(name) ?? 0) + r.u32());
+      }
     };
-    const w = this.beginMessage(this.open(nodes, 0, take, () => done(counts)));
+    this.query(kind, counts.keys(), take, () => done(counts));
+  }
+
+  /** Lists the names with subscribers in the whole cluster, or only those that match `glob`. */
+  listNames(kind: SubscriptionKind, glob: Glob | null, done: (listing: Listing) => void): void {
+    const answers: Uint8Array[] = [];
+    const take = (r: ByteReader): void => void answers.push(r.bytes(r.remaining));
+    this.query(kind, null, take, () => {
+      if (this.listings.isFull) return done('overloaded');
+      const bytes = answers.reduce((sum, { length }) => sum + length, 0);
+      this.listings.add(this.collect(this.allNames(kind, answers), glob, done), bytes);
+    });
+  }
+
+  private *allNames(kind: SubscriptionKind, answers: readonly Uint8Array[]): Generator<string> {
+    yield* this.subscriptions.names(kind);
+    for (const answer of answers) {
+      for (const r = new ByteReader(answer); r.remaining > 0; r.u32()) yield readName(r);
+    }
+  }
+
+  private *collect(names: Iterable<string>, glob: Glob | null, done: (listing: Listing) => void): Job {
+    const found = new Set<string>();
+    let bytes = 0;
+    for (const name of names) {
+      if (glob !== null) glob.steps = 0;
+      if (!found.has(name) && (glob?.matches(bytesOfName(name)) ?? true)) {
+        found.add(name);
+        bytes += NAME_BYTES + name.length;
+        if (bytes > LISTING_BYTES_MAX) return done('tooLarge');
+      }
+      if (this.listings.budget.charge(NAME_UNITS + 2 * name.length + (glob?.steps ?? 0))) yield;
+    }
+    this.listings.budget.charge(NAME_UNITS);
+    done(found);
+  }
+
+  /** Asks the other nodes for their subscribers: of these names, or of all names if `names` is null. */
+  private query(
+    kind: SubscriptionKind,
+    names: Iterable<string> | null,
+    take: Request['take'],
+    done: () => void,
+  ): void {
+    const nodes = this.interests.nodesWanting(Interest.messages);
+    if (nodes.length === 0) return done();
+    const w = this.beginMessage(this.open(nodes, 0, take, done));
     w.u8(KINDS.indexOf(kind));
     w.u8(names === null ? 0 : 1);
     for (const name of names ?? []) putName(w, name);
@@ -186,26 +249,39 @@ export class ClusterMessages implements BusListener {
   private onPublish(from: NodeId, number: number, r: ByteReader): void {
     const kind = KINDS[r.u8()] === 'shardChannel' ? 'shardChannel' : 'channel';
     const channel = r.view(r.u32());
-    const count = this.subscriptions.deliver(kind, channel, r.view(r.remaining));
-    if (number === 0) return;
-    const w = this.beginMessage(number);
-    w.u32(count);
-    this.bus.send(from, BusTopic.receivers, w.buffer, 0, w.length);
+    const answer = (count: number): void => {
+      if (number === 0) return;
+      const w = this.beginMessage(number);
+      w.u32(count);
+      this.bus.send(from, BusTopic.receivers, w.buffer, 0, w.length);
+    };
+    const count = this.subscriptions.deliver(kind, channel, r.view(r.remaining), answer);
+    if (count !== DELIVERED_LATER) answer(count);
   }
 
+  /** An overloaded node doesn't answer, and the other one gives up after a while. */
   private onQuery(from: NodeId, number: number, r: ByteReader): void {
+    if (this.listings.isFull) return;
     const kind = KINDS[r.u8()] ?? 'channel';
     const asksForNames = r.u8() === 1;
-    const { subscriptions } = this;
-    const w = this.beginMessage(number);
-    const add = (name: string): void => {
-      const count = subscriptions.subscriberCount(kind, name);
-      if (count === 0 || w.length > ANSWER_BYTES_MAX) return;
-      putName(w, name);
-      w.u32(count);
-    };
-    if (asksForNames) while (r.remaining > 0) add(readName(r));
-    else for (const name of subscriptions.names(kind)) add(name);
+    const asked = r.bytes(r.remaining);
+    const names = asksForNames ? namesIn(asked) : this.allNames(kind, []);
+    this.listings.add(this.answerQuery(from, number, kind, names), asked.length);
+  }
+
+  private *answerQuery(from: NodeId, number: number, kind: SubscriptionKind, names: Iterable<string>): Job {
+    const w = new ByteWriter(256);
+    w.u32(number);
+    for (const name of names) {
+      if (w.length > ANSWER_BYTES_MAX) break;
+      const count = this.subscriptions.subscriberCount(kind, name);
+      if (count > 0) {
+        putName(w, name);
+        w.u32(count);
+      }
+      if (this.listings.budget.charge(NAME_UNITS + 2 * name.length)) yield;
+    }
+    this.listings.budget.charge(NAME_UNITS);
     this.bus.send(from, BusTopic.subscriptions, w.buffer, 0, w.length);
   }
 
@@ -277,6 +353,12 @@ function putName(w: ByteWriter, name: string): void {
 }
 
 function readName(r: ByteReader): string {
-  const bytes = copyBytes(r.view(r.u32()));
-  return nameOfBytes(bytes, 0, bytes.length);
+  const length = r.u32();
+  const start = r.position;
+  r.skip(length);
+  return nameOfBytes(r.buffer, start, start + length);
+}
+
+function* namesIn(bytes: Uint8Array): Generator<string> {
+  for (const r = new ByteReader(bytes); r.remaining > 0;) yield readName(r);
 }

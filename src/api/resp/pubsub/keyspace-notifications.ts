@@ -7,11 +7,16 @@
  *
  * Each node makes them for its own clients, from the changes that the leaders of all shards send.
  */
-import { ByteWriter, copyBytes, encodeUtf8 } from '../../../base/index.js';
+import { ByteReader, ByteWriter, encodeUtf8 } from '../../../base/index.js';
 import { EventKind } from '../../../kv/index.js';
+import type { Timers } from '../../../ports/index.js';
 import { wantsKeyspaceEvents } from '../../../settings/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../forwarding/key-changes.js';
+import { JobQueue, type Job } from './sliced-work.js';
 import type { Subscriptions } from './subscriptions.js';
+
+/** The work of making the notifications for one change, besides the bytes of its key. */
+const CHANGE_UNITS = 1024;
 
 interface EventName {
   readonly name: Uint8Array;
@@ -31,13 +36,18 @@ const NAMES: ReadonlyMap<EventKind, EventName> = new Map([
 
 export class KeyspaceNotifications implements KeyChangeListener {
   private readonly w = new ByteWriter(64);
+  /** The current batch of changes: (u8 kind | u8 database | u16 length | key)… */
+  private readonly batch = new ByteWriter(64);
+  private readonly batches: JobQueue;
 
   constructor(
     private readonly changes: KeyChanges,
     private readonly subscriptions: Subscriptions,
     /** The setting's value. */
     private readonly events: () => string,
+    timers: Timers,
   ) {
+    this.batches = new JobQueue(timers);
     changes.listen(this);
   }
 
@@ -57,12 +67,30 @@ export class KeyspaceNotifications implements KeyChangeListener {
     const events = this.events();
     if (this.subscriptions.keyspaceCount === 0 || event === undefined) return;
     if (!wantsKeyspaceEvents(events, event.eventClass)) return;
-    const key = copyBytes(bytes, start, end);
-    if (events.includes('K')) {
-      this.subscriptions.deliver('channel', this.channel('keyspace', database, key), event.name);
-    }
-    if (events.includes('E')) {
-      this.subscriptions.deliver('channel', this.channel('keyevent', database, event.name), key);
+    if (this.batches.isFull) return this.subscriptions.lost.inc();
+    this.batch.u8(kind);
+    this.batch.u8(database);
+    this.batch.u16(end - start);
+    this.batch.bytes(bytes, start, end);
+  }
+
+  onKeyChangesEnd(): void {
+    if (this.batch.length === 0) return;
+    const changes = this.batch.take();
+    this.batch.reset();
+    this.batches.add(this.notify(changes, this.events()), changes.length);
+  }
+
+  private *notify(changes: Uint8Array, events: string): Job {
+    for (const r = new ByteReader(changes); r.remaining > 0;) {
+      const { name } = NAMES.get(r.u8() as EventKind) as EventName;
+      const database = r.u8();
+      const key = r.view(r.u16());
+      if (events.includes('K'))
+        this.subscriptions.deliver('channel', this.channel('keyspace', database, key), name);
+      if (events.includes('E'))
+        this.subscriptions.deliver('channel', this.channel('keyevent', database, name), key);
+      if (this.batches.budget.charge(CHANGE_UNITS + key.length)) yield;
     }
   }
 

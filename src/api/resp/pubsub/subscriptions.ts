@@ -2,11 +2,15 @@
  * The subscriptions of this node's clients, and the delivery of messages to them.
  *
  * A message is encoded once, however many clients get it: the push types of RESP2 and RESP3 differ only in their first byte,
- * which the receiver writes itself.
+ * which the receiver writes itself. Messages are delivered in order, over several turns if there are too many patterns or
+ * subscribers for one (sliced-work.ts).
  */
-import { assert, ByteWriter, Glob } from '../../../base/index.js';
+import { assert, ByteWriter, copyBytes, Glob, type Counter } from '../../../base/index.js';
+import type { Timers } from '../../../ports/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../limits.js';
-import { writeArray, writeBulk, writeBulkText } from '../protocol/reply-writer.js';
+import { MAPPED_NAME_BYTES_MAX } from '../limits.js';
+import { writeArray, writeBulk, writeBulkBytes, writeBulkText } from '../protocol/reply-writer.js';
+import { JobQueue, unitsToSend, type Job } from './sliced-work.js';
 
 /** Gets messages that answer no command. */
 export interface PushReceiver {
@@ -50,15 +54,37 @@ const KEYSPACE_CHANNELS = ['__keyspace@', '__keyevent@'];
 /** What a subscription takes besides its name: its places in two sets and a map. */
 export const SUBSCRIPTION_BYTES = 128;
 
-/** The clients with one subscription. */
-class Audience {
-  readonly clients = new Set<ClientSubscriptions>();
-  readonly glob: Glob;
+/** The work of a message besides its patterns and subscribers, and that of visiting one pattern. */
+const MESSAGE_UNITS = 128;
+const PATTERN_UNITS = 8;
+/** A function takes only so many arguments. */
+const NAME_PIECE_BYTES = 4096;
+/** Up to this length, V8 keeps a string that grows by single characters flat. */
+const SHORT_NAME_BYTES = 12;
 
-  constructor(readonly nameBytes: Uint8Array) {
-    this.glob = new Glob(nameBytes);
-  }
+/** The clients with one subscription. */
+interface Audience {
+  readonly name: string;
+  /** Null unless the name is a pattern. */
+  readonly glob: Glob | null;
+  /** Each client, with the number of the last message from before it subscribed. */
+  readonly clients: Map<ClientSubscriptions, number>;
 }
+
+interface Delivery {
+  readonly number: number;
+  readonly kind: 'channel' | 'shardChannel';
+  /** These are views of the caller's bytes, and become copies if the message has to wait. */
+  channel: Uint8Array;
+  message: Uint8Array;
+  /** Clients that have it. */
+  count: number;
+  /** Null until the message has to wait. */
+  done: ((count: number) => void) | null;
+}
+
+/** Returned by `deliver` if the message has to wait. */
+export const DELIVERED_LATER = -1;
 
 export class Subscriptions {
   /** Subscriptions of all clients. */
@@ -71,6 +97,21 @@ export class Subscriptions {
     shardChannel: new Map(),
   };
   private w = new ByteWriter(256);
+  private readonly deliveries: JobQueue;
+  private lastMessage = 0;
+
+  /** `lost` counts the messages that are dropped because too many are waiting. */
+  constructor(
+    timers: Timers,
+    readonly lost: Counter,
+  ) {
+    this.deliveries = new JobQueue(timers);
+  }
+
+  /** Whether so many messages are waiting that `deliver` drops new ones. */
+  get isOverloaded(): boolean {
+    return this.deliveries.isFull;
+  }
 
   add(client: ClientSubscriptions, kind: SubscriptionKind, name: string): void {
     const names = client.names[kind];
@@ -79,10 +120,10 @@ export class Subscriptions {
     client.bytes += SUBSCRIPTION_BYTES + name.length;
     let audience = this.audiences[kind].get(name);
     if (audience === undefined) {
-      audience = new Audience(bytesOfName(name));
+      audience = { name, glob: kind === 'pattern' ? new Glob(bytesOfName(name)) : null, clients: new Map() };
       this.audiences[kind].set(name, audience);
     }
-    audience.clients.add(client);
+    audience.clients.set(client, this.lastMessage);
     this.count++;
     if (mayMatchKeyspace(kind, name)) this.keyspaceCount++;
   }
@@ -119,39 +160,87 @@ export class Subscriptions {
     return this.audiences[kind].get(name)?.clients.size ?? 0;
   }
 
-  /** Sends a message to everybody who wants it. Returns how often it was sent. */
-  deliver(kind: 'channel' | 'shardChannel', channel: Uint8Array, message: Uint8Array): number {
-    const audience = this.audiences[kind].get(nameOfBytes(channel, 0, channel.length));
-    let count = 0;
-    if (audience !== undefined) {
-      count += this.send(audience, kind === 'channel' ? 'message' : 'smessage', false, channel, message);
-    }
-    if (kind === 'shardChannel') return count;
-    for (const pattern of this.audiences.pattern.values()) {
-      if (pattern.glob.matches(channel)) count += this.send(pattern, 'pmessage', true, channel, message);
-    }
-    return count;
-  }
-
-  private send(
-    { clients, nameBytes }: Audience,
-    type: string,
-    isPattern: boolean,
+  /**
+   * Sends a message to everybody who wants it, and returns how often it was sent. If the result is `DELIVERED_LATER`, `done`
+   * gets that count in a later turn.
+   */
+  deliver(
+    kind: Delivery['kind'],
     channel: Uint8Array,
     message: Uint8Array,
+    done: Delivery['done'] = null,
   ): number {
+    if (this.count === 0) return 0;
+    if (this.isOverloaded) {
+      this.lost.inc();
+      return 0;
+    }
+    const delivery: Delivery = { number: ++this.lastMessage, kind, channel, message, count: 0, done: null };
+    if (this.deliveries.add(this.run(delivery), channel.length + message.length)) return delivery.count;
+    delivery.channel = copyBytes(channel);
+    delivery.message = copyBytes(message);
+    delivery.done = done;
+    return DELIVERED_LATER;
+  }
+
+  private *run(delivery: Delivery): Job {
+    const { budget } = this.deliveries;
+    const { length } = delivery.channel;
+    budget.charge(MESSAGE_UNITS + length);
+    if (length <= MAPPED_NAME_BYTES_MAX) {
+      const audience = this.audiences[delivery.kind].get(nameOfBytes(delivery.channel, 0, length));
+      if (audience !== undefined) yield* this.send(audience, delivery);
+    }
+    if (delivery.kind === 'channel') {
+      const patterns = this.audiences.pattern.values();
+      for (
+        let found = this.nextMatch(patterns, delivery);
+        found !== null;
+        found = this.nextMatch(patterns, delivery)
+      ) {
+        if (found === 'paused') yield;
+        else yield* this.send(found, delivery);
+      }
+    }
+    delivery.done?.(delivery.count);
+  }
+
+  /** Advances to the next pattern that matches; null at the end. */
+  private nextMatch(patterns: Iterator<Audience>, { channel }: Delivery): Audience | 'paused' | null {
+    const { budget } = this.deliveries;
+    while (!budget.isSpent) {
+      const next = patterns.next();
+      if (next.done === true) return null;
+      const glob = next.value.glob as Glob;
+      glob.steps = 0;
+      const isMatch = glob.matches(channel);
+      budget.charge(PATTERN_UNITS + glob.steps);
+      if (isMatch) return next.value;
+    }
+    return 'paused';
+  }
+
+  private *send({ name, glob, clients }: Audience, delivery: Delivery): Job {
+    const { kind, channel, message, number } = delivery;
+    const { budget } = this.deliveries;
     if (this.w.buffer.length > SCRATCH_BYTES_KEPT_MAX) this.w = new ByteWriter(256);
     const { w } = this;
     w.reset();
-    writeArray(w, isPattern ? 4 : 3);
-    writeBulkText(w, type);
-    if (isPattern) writeBulk(w, nameBytes, 0, nameBytes.length);
+    writeArray(w, glob === null ? 3 : 4);
+    writeBulkText(w, glob !== null ? 'pmessage' : kind === 'channel' ? 'message' : 'smessage');
+    if (glob !== null) writeBulkBytes(w, name);
     writeBulk(w, channel, 0, channel.length);
     writeBulk(w, message, 0, message.length);
     const { buffer, length } = w;
-    // A client that is cut off while it is served leaves the set, which the loop allows.
-    for (const { receiver } of clients) receiver.push(buffer, length);
-    return clients.size;
+    const units = unitsToSend(length);
+    budget.charge(units);
+    // Clients may leave or join during the loop. One that leaves and joins again must not get the message twice.
+    for (const [{ receiver }, since] of clients) {
+      if (since >= number) continue;
+      receiver.push(buffer, length);
+      delivery.count++;
+      if (budget.charge(units)) yield;
+    }
   }
 }
 
@@ -167,10 +256,19 @@ export function mayMatchKeyspace(kind: SubscriptionKind, name: string): boolean 
 /** A string with a character for each byte, as key of a map. */
 export function nameOfBytes(bytes: Uint8Array, start: number, end: number): string {
   let name = '';
-  for (let i = start; i < end; i++) name += String.fromCharCode(bytes[i] as number);
+  if (end - start <= SHORT_NAME_BYTES) {
+    for (let i = start; i < end; i++) name += String.fromCharCode(bytes[i] as number);
+    return name;
+  }
+  for (let at = start; at < end; at += NAME_PIECE_BYTES) {
+    const piece = bytes.subarray(at, Math.min(end, at + NAME_PIECE_BYTES));
+    name += Reflect.apply(String.fromCharCode, null, piece) as string;
+  }
   return name;
 }
 
 export function bytesOfName(name: string): Uint8Array {
-  return Uint8Array.from(name, (character) => character.charCodeAt(0));
+  const bytes = new Uint8Array(name.length);
+  for (let i = 0; i < name.length; i++) bytes[i] = name.charCodeAt(i);
+  return bytes;
 }

@@ -50,9 +50,9 @@ export class TrackedKeys {
     else visit(present);
   }
 
-  /** The key that was added first. */
-  oldest(): string | undefined {
-    return this.clients.keys().next().value;
+  /** Keys may be removed while this is iterated. Starting it is slow after many removals, so use one for all of them. */
+  oldestFirst(): Iterable<string> {
+    return this.clients.keys();
   }
 
   clear(): void {

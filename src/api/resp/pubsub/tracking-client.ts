@@ -2,14 +2,14 @@
 import type { ByteWriter } from '../../../base/index.js';
 import {
   writeArray,
-  writeBulk,
+  writeBulkBytes,
   writeBulkText,
   writeInt,
   writeNull,
   type RespVersion,
 } from '../protocol/reply-writer.js';
 import { OwnWrites } from './own-writes.js';
-import { bytesOfName, type PushReceiver } from './subscriptions.js';
+import type { PushReceiver } from './subscriptions.js';
 
 /** The channel on which a client of RESP2 hears of changed keys. */
 const CHANNEL = '__redis__:invalidate';
@@ -33,6 +33,14 @@ export interface TrackingOptions {
   readonly noLoop: boolean;
   /** The connection that is told instead of this one. */
   readonly redirect: { readonly id: number; readonly client: Told; readonly receiver: PushReceiver } | null;
+}
+
+/** Replaces the contents of `w` with the keys of an invalidation message. They are encoded once, however many clients get them. */
+export function encodeKeys(w: ByteWriter, keys: readonly string[]): ByteWriter {
+  w.reset();
+  writeArray(w, keys.length);
+  for (const key of keys) writeBulkBytes(w, key);
+  return w;
 }
 
 export class TrackingClient {
@@ -66,8 +74,8 @@ export class TrackingClient {
     return !optOut || this.caching !== 'no';
   }
 
-  /** Tells the client that these keys have changed; null stands for all keys. */
-  tell(w: ByteWriter, keys: readonly string[] | null): void {
+  /** Tells the client that these keys (`encodeKeys`) have changed; null stands for all keys. */
+  tell(w: ByteWriter, keys: ByteWriter | null): void {
     const { redirect } = this.options;
     if (redirect?.client.isClosed === true) return this.tellBrokenRedirect(w, redirect.id);
     const target = redirect?.client ?? this.client;
@@ -83,10 +91,7 @@ export class TrackingClient {
       writeBulkText(w, CHANNEL);
     }
     if (keys === null) writeNull(w, target.version);
-    else {
-      writeArray(w, keys.length);
-      for (const key of keys) writeBulk(w, bytesOfName(key), 0, key.length);
-    }
+    else w.bytes(keys.buffer, 0, keys.length);
     // While a leader is lost, replies may take seconds, and the client should not rely on what it has for so long.
     receiver.push(w.buffer, w.length, keys === null);
   }

@@ -4,20 +4,23 @@
  *
  * Invariant: a client whose copy of a value is old will be told to forget it. So a read is noted before it is sent to its shard,
  * and the message waits for the reply to it (reply-queue.ts). Whenever changes may have been missed, clients are told to forget
- * everything.
+ * everything. The same happens when telling them of each key would take too much work in one turn.
  */
 import { ByteWriter, type MetricsRegistry } from '../../../base/index.js';
 import { EventKind } from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../forwarding/key-changes.js';
-import { TRACKED_KEYS_BYTES_MAX } from '../limits.js';
+import { MAPPED_NAME_BYTES_MAX, TRACKED_KEYS_BYTES_MAX } from '../limits.js';
 import type { Arguments, KeyPositions } from '../protocol/parser.js';
+import { TurnBudget, unitsToSend } from './sliced-work.js';
 import { nameOfBytes } from './subscriptions.js';
 import { TrackedKeys } from './tracked-keys.js';
-import type { TrackingClient } from './tracking-client.js';
+import { encodeKeys, type TrackingClient } from './tracking-client.js';
 
 /** FLUSHALL empties one shard after the other. Clients are told once for all of them. */
 const FLUSH_DELAY_MS = 20;
+/** The work of looking a key up or adding it to a set, besides its bytes. */
+const KEY_UNITS = 32;
 
 /** What counts of a command here (dispatch/command-spec.ts). */
 interface CommandFacts {
@@ -35,14 +38,21 @@ export class Tracking implements KeyChangeListener {
   private readonly clients = new Set<TrackingClient>();
   private readonly keys = new TrackedKeys(TRACKED_KEYS_BYTES_MAX);
   private readonly prefixes = new Map<string, PrefixAudience>();
+  /** Those with changed keys. */
+  private readonly changedAudiences = new Set<PrefixAudience>();
   private isFlushScheduled = false;
   private readonly w = new ByteWriter(256);
+  /** Encoded keys: those for all clients of a prefix, and those for a single client. */
+  private readonly ofAudience = new ByteWriter(256);
+  private readonly ofOneClient = new ByteWriter(256);
+  private readonly budget: TurnBudget;
 
   constructor(
     private readonly changes: KeyChanges,
     private readonly timers: Timers,
     metrics: MetricsRegistry,
   ) {
+    this.budget = new TurnBudget(timers);
     changes.listen(this);
     metrics.gaugeValue('tracking_clients', 'Clients that are told of changed keys', () => this.clients.size);
     metrics.gaugeValue('tracked_keys', 'Keys whose changes some clients are told of', () => this.keys.count);
@@ -91,10 +101,14 @@ export class Tracking implements KeyChangeListener {
   rememberKeys(client: TrackingClient, args: Arguments, first: number, last: number, step = 1): void {
     if (!client.remembersReads || last < first) return;
     for (let i = first; i <= last; i += step) {
-      this.keys.add(nameOfBytes(args.bytes, args.start(i), args.end(i)), client);
+      this.keys.add(trackedNameOf(args.bytes, args.start(i), args.end(i)), client);
     }
     client.hasKeys = true;
-    while (this.keys.isFull) this.invalidate(this.keys.oldest() ?? '');
+    if (!this.keys.isFull) return;
+    for (const key of this.keys.oldestFirst()) {
+      this.invalidate(key);
+      if (!this.keys.isFull) return;
+    }
   }
 
   /** The client's command `sequence` was sent. */
@@ -106,35 +120,58 @@ export class Tracking implements KeyChangeListener {
   /** The command has a result, which begins with `tag`. */
   onResult(client: TrackingClient, sequence: number, tag: number | undefined): void {
     const key = client.ownWrites?.end(sequence, tag) ?? null;
-    if (key !== null) client.tell(this.w, [key]);
+    if (key !== null) client.tell(this.w, encodeKeys(this.ofOneClient, [key]));
   }
 
   onKeyChange(kind: EventKind, _database: number, bytes: Uint8Array, start: number, end: number): void {
     if (this.clients.size === 0) return;
-    if (kind >= EventKind.flushed) return this.scheduleFlush();
+    const { budget } = this;
+    if (kind >= EventKind.flushed || budget.isSpent) return this.scheduleFlush();
     const key = nameOfBytes(bytes, start, end);
-    this.invalidate(key);
-    for (const [prefix, { clients, changed }] of this.prefixes) {
+    budget.charge(KEY_UNITS + key.length);
+    this.invalidate(key.slice(0, MAPPED_NAME_BYTES_MAX));
+    for (const [prefix, audience] of this.prefixes) {
+      if (budget.charge(2 + (Math.min(prefix.length, key.length) >>> 2))) return this.scheduleFlush();
       if (!key.startsWith(prefix)) continue;
+      const { clients, changed } = audience;
       changed.add(key);
+      this.changedAudiences.add(audience);
+      budget.charge(KEY_UNITS + clients.size);
       for (const client of clients) {
-        if (client.ownWrites?.isOwn(key) === false) client.changedByOthers.add(key);
+        if (client.ownWrites?.isOwn(key) !== false) continue;
+        client.changedByOthers.add(key);
+        budget.charge(KEY_UNITS);
       }
     }
   }
 
   onKeyChangesEnd(): void {
-    for (const { clients, changed } of this.prefixes.values()) {
-      if (changed.size === 0) continue;
-      const keys = [...changed];
+    for (const { clients, changed } of this.changedAudiences) {
+      const keys = this.encode(this.ofAudience, changed);
       changed.clear();
       for (const client of clients) {
         const { ownWrites, changedByOthers } = client;
-        if (ownWrites === null) client.tell(this.w, keys);
-        else if (changedByOthers.size > 0) client.tell(this.w, [...changedByOthers]);
-        changedByOthers.clear();
+        if (ownWrites === null) this.tell(client, keys);
+        else if (changedByOthers.size > 0) this.tell(client, this.encode(this.ofOneClient, changedByOthers));
+        if (changedByOthers.size > 0) changedByOthers.clear();
       }
     }
+    this.changedAudiences.clear();
+  }
+
+  /** Null if the turn has no budget left for it. */
+  private encode(w: ByteWriter, keys: ReadonlySet<string>): ByteWriter | null {
+    if (this.budget.isSpent) return null;
+    const encoded = encodeKeys(w, [...keys]);
+    this.budget.charge(encoded.length);
+    return encoded;
+  }
+
+  /** Without `keys`, or without budget, the client is told to forget everything a little later. */
+  private tell(client: TrackingClient, keys: ByteWriter | null): void {
+    if (keys === null || this.budget.isSpent) return this.scheduleFlush();
+    this.budget.charge(unitsToSend(keys.length));
+    client.tell(this.w, keys);
   }
 
   onChangesLost(): void {
@@ -143,8 +180,12 @@ export class Tracking implements KeyChangeListener {
 
   /** Keys are the same in all databases here, as in Redis. */
   private invalidate(key: string): void {
+    const isCut = key.length >= MAPPED_NAME_BYTES_MAX;
     this.keys.take(key, (client) => {
-      if (this.clients.has(client) && client.ownWrites?.isOwn(key) !== true) client.tell(this.w, [key]);
+      if (!this.clients.has(client) || (!isCut && client.ownWrites?.isOwn(key) === true)) return;
+      if (isCut) client.tell(this.w, null);
+      else client.tell(this.w, encodeKeys(this.ofOneClient, [key]));
+      this.budget.charge(KEY_UNITS + unitsToSend(key.length));
     });
   }
 
@@ -173,4 +214,9 @@ export class Tracking implements KeyChangeListener {
     }
     return audience;
   }
+}
+
+/** A very long key is tracked by its beginning. When any key with that beginning changes, its clients forget everything. */
+function trackedNameOf(bytes: Uint8Array, start: number, end: number): string {
+  return nameOfBytes(bytes, start, Math.min(end, start + MAPPED_NAME_BYTES_MAX));
 }

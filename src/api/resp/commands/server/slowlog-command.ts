@@ -7,8 +7,15 @@ import { isWord, textOf } from '../../dispatch/arguments.js';
 import type { CommandContext } from '../../dispatch/command-context.js';
 import type { CommandSpec } from '../../dispatch/command-spec.js';
 import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
+import { LISTING_BYTES_MAX } from '../../limits.js';
 import { parseInteger } from '../../protocol/integers.js';
-import { writeArray, writeBulkBytes, writeBulkText, writeInt } from '../../protocol/reply-writer.js';
+import {
+  writeArray,
+  writeBulkBytes,
+  writeBulkText,
+  writeError,
+  writeInt,
+} from '../../protocol/reply-writer.js';
 import { Shape } from '../../protocol/result-encoder.js';
 import type { SlowCommand } from '../../statistics/slow-log.js';
 
@@ -41,8 +48,14 @@ function entryOf({ node, command, args, durationMicros, clientName, ...slow }: S
 }
 
 function writeEntries(w: ByteWriter, entries: readonly Entry[]): Outcome {
+  const start = w.length;
   writeArray(w, entries.length);
   for (const entry of entries) {
+    if (w.length - start > LISTING_BYTES_MAX) {
+      w.length = start;
+      writeError(w, `ERR the entries take more than ${LISTING_BYTES_MAX} bytes; ask for fewer`);
+      return Outcome.error;
+    }
     writeArray(w, ENTRY_FIELDS);
     writeInt(w, entry.id);
     writeInt(w, Math.floor(entry.atMs / 1000));

@@ -143,11 +143,16 @@ describe('subscriptions', () => {
   it('of one client take bounded memory', () => {
     const harness = new RespHarness();
     const stream = harness.connect();
-    const names = Array.from({ length: 300 }, (_, i) => String(i).padEnd(65_000, '.'));
-    expect(harness.ask(stream, multibulk('SUBSCRIBE', ...names))).toBe(
-      '-ERR too many subscriptions: those of a client may take 16777216 bytes\r\n',
+    const subscribe = (round: number): string => {
+      const names = Array.from({ length: 250 }, (_, i) => `${round}:${i}`.padEnd(16_000, '.'));
+      return harness.ask(stream, multibulk('SUBSCRIBE', ...names));
+    };
+    for (let round = 0; round < 4; round++) subscribe(round);
+    expect(subscribe(4)).toBe('-ERR too many subscriptions: those of a client may take 16777216 bytes\r\n');
+    expect(harness.ask(harness.connect(), 'PUBSUB CHANNELS 4:*\r\n')).toBe('*0\r\n');
+    expect(harness.ask(harness.connect(), 'PUBSUB CHANNELS\r\n')).toBe(
+      '-ERR the matching names take more than 8388608 bytes\r\n',
     );
-    expect(harness.ask(stream, 'PUBSUB CHANNELS\r\n')).toBe('*0\r\n');
   });
 
   it('end with the connection', () => {
