@@ -1,9 +1,11 @@
 /**
  * What a user may do: its rules (rules.ts), compiled so that a check allocates nothing.
  *
+ * Checks are charged to the `MatchBudget` of their request, and deny everything once it is spent.
+ *
  * Replicas use this for the commands of scripts. So what a rule means belongs to the cluster version.
  */
-import { decodeUtf8, EMPTY_BYTES, encodeUtf8, Glob } from '../../base/index.js';
+import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../../base/index.js';
 import type { Act } from './acts.js';
 import { isChannelRule, isCommandRule, isKeyRule } from './rules.js';
 
@@ -21,19 +23,21 @@ interface KeyPattern {
 export class Grant {
   private readonly commandRules: readonly string[];
   private readonly keys: readonly KeyPattern[];
-  private readonly channelPatterns: readonly string[];
+  private readonly channelPatterns: readonly Uint8Array[];
+  private readonly hasAllChannels: boolean;
   private readonly channels: readonly Glob[];
 
   constructor(rules: readonly string[]) {
     this.commandRules = rules.filter(isCommandRule);
     this.keys = rules.filter(isKeyRule).map(keyPatternOf);
-    this.channelPatterns = rules.filter(isChannelRule).map((rule) => rule.slice(1));
-    this.channels = this.channelPatterns.map((pattern) => new Glob(encodeUtf8(pattern)));
+    this.channelPatterns = rules.filter(isChannelRule).map((rule) => encodeUtf8(rule.slice(1)));
+    this.hasAllChannels = rules.includes('&*');
+    this.channels = this.channelPatterns.map((pattern) => new Glob(pattern));
   }
 
   get allowsEverything(): boolean {
     const hasAllCommands = this.commandRules.join() === '+@all';
-    return hasAllCommands && this.allowsAllKeys(KeyUse.both) && this.channelPatterns.includes('*');
+    return hasAllCommands && this.allowsAllKeys(KeyUse.both) && this.hasAllChannels;
   }
 
   allowsAct({ name, categories }: Act): boolean {
@@ -41,17 +45,26 @@ export class Grant {
     return this.commandRules.findLast((rule) => names.includes(rule.slice(1)))?.startsWith('+') ?? false;
   }
 
-  allowsKey(uses: number, bytes: Uint8Array, start: number, end: number): boolean {
+  allowsKey(uses: number, bytes: Uint8Array, start: number, end: number, budget: MatchBudget): boolean {
+    if (budget.isSpent) return false;
     for (const key of this.keys) {
-      if ((key.uses & uses) === uses && key.glob.matches(bytes, start, end)) return true;
+      if ((key.uses & uses) !== uses) budget.steps++;
+      else if (budget.matches(key.glob, bytes, start, end)) return true;
     }
     return false;
   }
 
   /** Whether all keys are allowed that begin with these bytes, and all that match them as a pattern. */
-  allowsKeysLike(uses: number, bytes: Uint8Array, start: number, end: number): boolean {
+  allowsKeysLike(
+    uses: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    budget = new MatchBudget(),
+  ): boolean {
     for (const key of this.keys) {
-      if (key.isPrefix && (key.uses & uses) === uses && key.glob.matches(bytes, start, end)) return true;
+      if (!key.isPrefix || (key.uses & uses) !== uses) budget.steps++;
+      else if (budget.matches(key.glob, bytes, start, end)) return true;
     }
     return false;
   }
@@ -60,14 +73,19 @@ export class Grant {
     return this.allowsKeysLike(uses, EMPTY_BYTES, 0, 0);
   }
 
-  allowsChannel(bytes: Uint8Array, start: number, end: number): boolean {
-    for (const glob of this.channels) if (glob.matches(bytes, start, end)) return true;
+  allowsChannel(bytes: Uint8Array, start: number, end: number, budget: MatchBudget): boolean {
+    for (const glob of this.channels) if (budget.matches(glob, bytes, start, end)) return true;
     return false;
   }
 
   /** As in Redis, a subscription to a pattern needs a rule with the same pattern. */
-  allowsChannelPattern(bytes: Uint8Array, start: number, end: number): boolean {
-    return this.channelPatterns.includes('*') || this.channelPatterns.includes(decodeUtf8(bytes, start, end));
+  allowsChannelPattern(bytes: Uint8Array, start: number, end: number, budget: MatchBudget): boolean {
+    if (this.hasAllChannels) return true;
+    for (const pattern of this.channelPatterns) {
+      budget.steps += pattern.length === end - start ? 1 + pattern.length : 1;
+      if (!budget.isSpent && equalBytes(bytes, pattern, start, end)) return true;
+    }
+    return false;
   }
 }
 
@@ -106,8 +124,16 @@ export class Permissions {
     return this.grantsFor(act).length > 0;
   }
 
-  allowsOnKey(act: Act, uses: number, bytes: Uint8Array, start: number, end: number): boolean {
-    for (const grant of this.grantsFor(act)) if (grant.allowsKey(uses, bytes, start, end)) return true;
+  allowsOnKey(
+    act: Act,
+    uses: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    budget = new MatchBudget(),
+  ): boolean {
+    for (const grant of this.grantsFor(act))
+      if (grant.allowsKey(uses, bytes, start, end, budget)) return true;
     return false;
   }
 

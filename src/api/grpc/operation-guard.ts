@@ -1,10 +1,22 @@
 /** Checks the operations of one login of a gRPC client: rights, then quotas. It also records them in the audit trail. */
 import { ACTS, KeyUse, type AccessControl, type Act, type AuditEvent, type Login } from '../access/index.js';
-import { decodeUtf8, EMPTY_BYTES, type Correlated, type ErrorReason, type MonoMs } from '../../base/index.js';
+import {
+  decodeUtf8,
+  EMPTY_BYTES,
+  MatchBudget,
+  type Correlated,
+  type ErrorReason,
+  type MonoMs,
+} from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
 import type { KeyOperation, Refusal } from './operation.js';
 
 const KEY_BYTES_SHOWN_MAX = 256;
+const TOO_MUCH_WORK: Refusal = {
+  reason: 'TOO_LARGE',
+  message:
+    "checking the request against the user's key patterns takes too much work: send fewer or shorter keys",
+};
 
 /** Each operation counts as the Redis command that does the same. */
 const NEEDS: Readonly<Record<OperationKind, { readonly act: Act; readonly uses: number }>> = {
@@ -29,6 +41,7 @@ export class OperationGuard {
   ended: Refusal | null = null;
   /** Each open stream has a function here that ends it. */
   readonly streams = new Set<(refusal: Refusal) => void>();
+  private readonly budget = new MatchBudget();
 
   constructor(
     private readonly access: AccessControl,
@@ -38,6 +51,11 @@ export class OperationGuard {
   /** The trace id of a valid `traceparent`, and else a new id. */
   correlationIdOf(traceParent: string): string {
     return this.access.correlationIds.of(traceParent);
+  }
+
+  /** Call this before the checks of a unary call, a watch or an operation of a stream. They share one work budget. */
+  beginChecks(): void {
+    this.budget.reset();
   }
 
   /** The login is over. */
@@ -77,7 +95,8 @@ export class OperationGuard {
   check(request: Correlated, { kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     const { act, uses } = NEEDS[kind];
-    if (!isChecked || permissions.allowsOnKey(act, uses, bytes, keyStart, keyEnd)) return null;
+    if (!isChecked || permissions.allowsOnKey(act, uses, bytes, keyStart, keyEnd, this.budget)) return null;
+    if (this.budget.isSpent) return TOO_MUCH_WORK;
     return this.deny(request, act, bytes.subarray(keyStart, keyEnd), 'this key');
   }
 

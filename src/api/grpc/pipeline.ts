@@ -242,6 +242,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { reader, deps } = this;
     const { scratch, gateway, outcome } = deps;
     scratch.reset();
+    this.guard.beginChecks();
     const span = (this.span = this.beginSpan());
     this.knownId = '';
     const ofShard = isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard, this) : null;

@@ -154,6 +154,7 @@ class Server implements CacheServer, PipelineDeps {
         : new SingleCall(this, guard, method, answer, onOver);
     call.traceParent = traceParent;
     this.calls.add(call);
+    guard.beginChecks();
     try {
       call.start(request, deadlineMs);
     } catch (error) {

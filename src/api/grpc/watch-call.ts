@@ -206,6 +206,7 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
   }
 
   private refusalOf({ prefixes, keys, allDatabases }: ChangesFilter): Refusal | null {
+    this.guard.beginChecks();
     let refusal = this.guard.ended ?? (allDatabases === true ? this.guard.checkAct(this, ACTS.select) : null);
     for (const prefix of prefixes) refusal ??= this.guard.checkPrefix(this, ACTS.get, KeyUse.read, prefix);
     for (const key of keys) refusal ??= this.guard.check(this, readOf(key), key);

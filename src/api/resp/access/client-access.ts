@@ -13,16 +13,17 @@ import type {
   LoginRefusal,
   Permissions,
 } from '../../access/index.js';
-import { encodeUtf8, type MonoMs } from '../../../base/index.js';
+import { encodeUtf8, MatchBudget, type MonoMs } from '../../../base/index.js';
 import type { Clock } from '../../../ports/index.js';
 import type { CommandTable } from '../commands/command-table.js';
 import { textOf } from '../dispatch/arguments.js';
 import type { ClientState } from '../dispatch/client-state.js';
 import type { ConnectionLogin } from '../dispatch/command-context.js';
 import type { Arguments, RespParser } from '../protocol/parser.js';
+import { bytesOfName } from '../pubsub/subscriptions.js';
 import type { AclLog, Denial } from './acl-log.js';
 import { CommandAudit, detailOf } from './command-audit.js';
-import { firstKeyAt, lastKeyAt, Verdict, type CommandRights } from './command-rights.js';
+import { ACL_TOO_MUCH_WORK, firstKeyAt, lastKeyAt, Verdict, type CommandRights } from './command-rights.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
@@ -106,6 +107,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     const { name: user, permissions } = this.login.principal;
     const verdict = rights.check(permissions, args);
     if (verdict === Verdict.allowed) return '';
+    if (verdict === Verdict.tooMuchWork) return ACL_TOO_MUCH_WORK;
     const reason = rights.reasonOf(verdict);
     const details = verdict > 0 ? [detailOf(args, verdict)] : [];
     const { refusals, audit, correlationIds } = this.deps.access;
@@ -174,10 +176,13 @@ export class ClientAccess implements Client, ConnectionLogin {
       const { commands } = this.deps;
       return permissions?.grantsFor(commands.rightsOf(commands.find(name, 0, name.length))) ?? [];
     };
+    const budget = new MatchBudget();
     const allows = (command: string, names: Iterable<string> = []): boolean => {
       const grants = grantsFor(command);
       const test = command === 'psubscribe' ? 'allowsChannelPattern' : 'allowsChannel';
-      return [...names].every((name) => grants.some((grant) => grant[test](bytesOf(name), 0, name.length)));
+      return [...names].every((name) =>
+        grants.some((grant) => grant[test](bytesOfName(name), 0, name.length, budget)),
+      );
     };
     // Which keys a client tracks is not known here. It empties its cache when it loses the connection.
     if (tracking !== null) return false;
@@ -212,9 +217,4 @@ export class ClientAccess implements Client, ConnectionLogin {
     const clientInfo = `id=${id} addr=${this.address} name=${client.name.slice(0, 128)} db=${client.database} user=${user}`;
     this.deps.aclLog.add({ reason, context, object, user, clientInfo, atMs: this.deps.clock.monoMs() });
   }
-}
-
-/** Names of channels have a character for each byte. */
-function bytesOf(name: string): Uint8Array {
-  return Uint8Array.from(name, (character) => character.charCodeAt(0));
 }

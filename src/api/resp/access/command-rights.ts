@@ -5,6 +5,7 @@
  * Redis lets every user list and flush all keys who may run these commands. Here the patterns of keys hold for them, too.
  */
 import { KeyUse, type Act, type Grant, type Permissions } from '../../access/index.js';
+import { MatchBudget } from '../../../base/index.js';
 import {
   factsOf,
   isCategory,
@@ -19,9 +20,13 @@ import { parseInteger } from '../protocol/integers.js';
 import type { Arguments } from '../protocol/parser.js';
 
 /** Results of `CommandRights.check`. Any other one is the index of the key or channel that is not allowed. */
-export const Verdict = { allowed: -1, commandDenied: -2, otherKeysDenied: -3 } as const;
+export const Verdict = { allowed: -1, commandDenied: -2, otherKeysDenied: -3, tooMuchWork: -4 } as const;
 
-type Check = (grant: Grant, args: Arguments) => number;
+type Check = (grant: Grant, args: Arguments, budget: MatchBudget) => number;
+
+/** The error for `Verdict.tooMuchWork`. */
+export const ACL_TOO_MUCH_WORK =
+  "ERR checking this command against the user's ACL patterns takes too much work; send fewer or shorter keys or channels";
 
 /** Commands that the audit trail always records. */
 const ADMINISTRATIVE: ReadonlySet<string> = new Set(
@@ -54,6 +59,8 @@ export class CommandRights implements Act {
   readonly isAdministrative: boolean;
   readonly isDeleting: boolean;
   readonly keys: readonly (KeySpecification & { readonly uses: number })[];
+  /** Holds the steps that the last `check` took. They depend only on the rules and the arguments. */
+  readonly budget = new MatchBudget();
   /** The last part of the name. */
   private readonly word: string;
   private readonly special: Check | undefined;
@@ -97,19 +104,23 @@ export class CommandRights implements Act {
   }
 
   check(permissions: Permissions, args: Arguments): number {
+    const { budget } = this;
+    budget.reset();
     if (permissions.allowsEverything || !this.needsLogin) return Verdict.allowed;
     let verdict: number = Verdict.commandDenied;
     for (const grant of permissions.grantsFor(this)) {
-      verdict = this.special === undefined ? this.checkKeys(grant, args) : this.special(grant, args);
+      verdict = this.special === undefined ? this.checkKeys(grant, args) : this.special(grant, args, budget);
       if (verdict === Verdict.allowed) break;
+      if (budget.isSpent) return Verdict.tooMuchWork;
     }
     return verdict;
   }
 
   private checkKeys(grant: Grant, args: Arguments): number {
+    const { budget } = this;
     for (const key of this.keys) {
       for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step) {
-        if (!grant.allowsKey(key.uses, args.bytes, args.start(at), args.end(at))) return at;
+        if (!grant.allowsKey(key.uses, args.bytes, args.start(at), args.end(at), budget)) return at;
       }
     }
     return Verdict.allowed;
@@ -138,48 +149,48 @@ function allKeys(uses: number): Check {
 
 const allNames = allKeys(KeyUse.none);
 
-function namesLike(grant: Grant, args: Arguments, at: number): boolean {
-  return grant.allowsKeysLike(KeyUse.none, args.bytes, args.start(at), args.end(at));
+function namesLike(grant: Grant, args: Arguments, at: number, budget: MatchBudget): boolean {
+  return grant.allowsKeysLike(KeyUse.none, args.bytes, args.start(at), args.end(at), budget);
 }
 
 /** SET reads its key only with these options. */
 const READING_OPTIONS: readonly string[] = ['get', 'ifeq', 'ifne', 'ifdeq', 'ifdne'];
 
-const checkSet: Check = (grant, args) => {
+const checkSet: Check = (grant, args, budget) => {
   let uses: number = KeyUse.write;
   for (let at = 3; at < args.count; at++) {
     for (const option of READING_OPTIONS) if (isWord(args, at, option)) uses = KeyUse.both;
   }
-  return grant.allowsKey(uses, args.bytes, args.start(1), args.end(1)) ? Verdict.allowed : 1;
+  return grant.allowsKey(uses, args.bytes, args.start(1), args.end(1), budget) ? Verdict.allowed : 1;
 };
 
-const checkScan: Check = (grant, args) => {
+const checkScan: Check = (grant, args, budget) => {
   let hasPattern = false;
   for (let at = 2; at + 1 < args.count; at += 2) {
     if (!isWord(args, at, 'match')) continue;
-    if (!namesLike(grant, args, at + 1)) return Verdict.otherKeysDenied;
+    if (!namesLike(grant, args, at + 1, budget)) return Verdict.otherKeysDenied;
     hasPattern = true;
   }
-  return hasPattern ? Verdict.allowed : allNames(grant, args);
+  return hasPattern ? Verdict.allowed : allNames(grant, args, budget);
 };
 
 /** With BCAST a client is told the names of keys that it hasn't read. */
-const checkTracking: Check = (grant, args) => {
+const checkTracking: Check = (grant, args, budget) => {
   let isBroadcast = false;
   let hasPrefix = false;
   for (let at = 3; at < args.count; at++) {
     isBroadcast ||= isWord(args, at, 'bcast');
     if (!isWord(args, at, 'prefix') || at + 1 === args.count) continue;
-    if (!namesLike(grant, args, ++at)) return Verdict.otherKeysDenied;
+    if (!namesLike(grant, args, ++at, budget)) return Verdict.otherKeysDenied;
     hasPrefix = true;
   }
-  return isBroadcast && !hasPrefix ? allNames(grant, args) : Verdict.allowed;
+  return isBroadcast && !hasPrefix ? allNames(grant, args, budget) : Verdict.allowed;
 };
 
 function channels(countMax: number, test: 'allowsChannel' | 'allowsChannelPattern'): Check {
-  return (grant, args) => {
+  return (grant, args, budget) => {
     for (let at = 1; at < args.count && at <= countMax; at++) {
-      if (!grant[test](args.bytes, args.start(at), args.end(at))) return at;
+      if (!grant[test](args.bytes, args.start(at), args.end(at), budget)) return at;
     }
     return Verdict.allowed;
   };
@@ -188,7 +199,10 @@ function channels(countMax: number, test: 'allowsChannel' | 'allowsChannelPatter
 /** Commands whose key specifications don't say what they touch. */
 const SPECIAL_CHECKS = new Map<string, Check>([
   ['set', checkSet],
-  ['keys', (grant, args) => (namesLike(grant, args, 1) ? Verdict.allowed : Verdict.otherKeysDenied)],
+  [
+    'keys',
+    (grant, args, budget) => (namesLike(grant, args, 1, budget) ? Verdict.allowed : Verdict.otherKeysDenied),
+  ],
   ['scan', checkScan],
   ['randomkey', allNames],
   ['client|tracking', checkTracking],

@@ -10,7 +10,7 @@ import {
 } from '../../../access/index.js';
 import { decodeUtf8, toHex, type ByteWriter, type QuorateError } from '../../../../base/index.js';
 import { Outcome } from '../../../front-end-metrics.js';
-import { Verdict, type CommandRights } from '../../access/command-rights.js';
+import { ACL_TOO_MUCH_WORK, Verdict, type CommandRights } from '../../access/command-rights.js';
 import {
   fitsArity,
   isWord,
@@ -179,6 +179,7 @@ function runDryRun(c: CommandContext, table: Table): void {
   const rights = table.rightsOf(row).resolve(tried);
   const verdict = rights.check(principal.permissions, tried);
   if (verdict === Verdict.allowed) return c.replyOk();
+  if (verdict === Verdict.tooMuchWork) return c.replyError(ACL_TOO_MUCH_WORK);
   const what =
     verdict === Verdict.commandDenied
       ? `run the '${rights.name}' command`

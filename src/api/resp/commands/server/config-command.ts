@@ -1,6 +1,6 @@
 /** CONFIG: shows settings by Redis' names, and changes those that can be changed while the node runs. */
 import { ACTS } from '../../../access/index.js';
-import { encodeUtf8, Glob } from '../../../../base/index.js';
+import { encodeUtf8, Glob, MatchBudget } from '../../../../base/index.js';
 import { Outcome } from '../../../front-end-metrics.js';
 import { SYNTAX_ERROR, textOf } from '../../dispatch/arguments.js';
 import type { CommandContext, CommandServer } from '../../dispatch/command-context.js';
@@ -18,8 +18,9 @@ import { Shape } from '../../protocol/result-encoder.js';
 import { PARAMETERS, type Change, type Parameter } from './config-parameters.js';
 
 const VALUE_BYTES_MAX = 4096;
+const TOO_MUCH_WORK = 'ERR matching these patterns takes too much work; send fewer or simpler patterns';
 
-/** Whether a name matches a pattern of CONFIG GET, in any case. */
+/** Whether a name matches a pattern, ignoring case. */
 export function matchesGlob(pattern: string, text: string): boolean {
   return new Glob(encodeUtf8(pattern), 0, undefined, true).matches(encodeUtf8(text));
 }
@@ -34,14 +35,18 @@ function allRows(server: CommandServer): readonly ConfigRow[] {
 function runGet(c: CommandContext): void {
   const rows = allRows(c.server);
   const found = new Map<string, ConfigRow>();
+  const names = rows.map(([name]) => encodeUtf8(name));
+  const budget = new MatchBudget();
   for (let i = 2; i < c.args.count; i++) {
     const pattern = textOf(c.args, i);
-    for (const [name, value] of rows) {
-      if (found.has(name) || !matchesGlob(pattern, name)) continue;
+    const glob = new Glob(encodeUtf8(pattern), 0, undefined, true);
+    for (const [at, [name, value]] of rows.entries()) {
+      if (found.has(name) || !budget.matches(glob, names[at] as Uint8Array)) continue;
       // Redis repeats a name as the client wrote it.
       found.set(name, [pattern.toLowerCase() === name ? pattern : name, value]);
     }
   }
+  if (budget.isSpent) return c.replyError(TOO_MUCH_WORK);
   const w = c.beginReply();
   writeMap(w, c.client.version, found.size);
   for (const [name, value] of found.values()) {
