@@ -5,7 +5,8 @@
  * Streams that stopped reading get a turn when the gateway has room again, in the order in which they stopped, so that none
  * starves.
  */
-import type { Timers } from '../ports/index.js';
+import type { MonoMs } from '../base/index.js';
+import type { Clock, Timers } from '../ports/index.js';
 import type { CommandGateway } from './gateway-port.js';
 
 /**
@@ -14,6 +15,10 @@ import type { CommandGateway } from './gateway-port.js';
  */
 const TURN_WORK_BYTES = 1024 * 1024;
 const COMMAND_WORK_BYTES = 1024;
+/** The same for work that is cheaper than a whole command: one step of EXEC, or one operation in a gRPC message. */
+const STEP_WORK_BYTES = 64;
+/** Some commands cost much more than their size suggests, such as INFO or RESTORE. So the elapsed time counts, too. */
+export const TURN_WORK_MS = 10;
 
 export interface TurnTaker {
   /** Kept by `StreamTurns`. */
@@ -23,6 +28,7 @@ export interface TurnTaker {
 
 export interface StreamTurnsDeps {
   readonly gateway: CommandGateway;
+  readonly clock: Clock;
   readonly timers: Timers;
   /** Called once at the end of each turn. */
   readonly afterTurn: () => void;
@@ -36,6 +42,8 @@ export class StreamTurns {
   /** Streams that have stopped reading, the longest wait first. */
   private readonly paused = new Set<TurnTaker>();
   private workBytes = 0;
+  private workMs = 0;
+  private timedUpToMs: MonoMs = 0;
   private turnCount = 0;
   private readonly runTurn = (): void => this.turn();
 
@@ -70,9 +78,28 @@ export class StreamTurns {
     this.workBytes += COMMAND_WORK_BYTES + bytes;
   }
 
+  /** Starts timing a run of commands or steps. */
+  startTiming(): void {
+    this.timedUpToMs = this.deps.clock.monoMs();
+  }
+
+  /** Counts the time since `startTiming`, or since the last call. Call it after the command of each `addWork`. */
+  addTime(): void {
+    const nowMs = this.deps.clock.monoMs();
+    this.workMs += nowMs - this.timedUpToMs;
+    this.timedUpToMs = nowMs;
+  }
+
+  /** A step of `bytes` bytes has run. Counts its time, too. */
+  addStep(bytes: number): void {
+    if (this.workBytes === 0) this.scheduleTurn();
+    this.workBytes += STEP_WORK_BYTES + bytes;
+    this.addTime();
+  }
+
   /** Whether further commands have to wait for the next turn. */
   get isWorkDone(): boolean {
-    return this.workBytes >= TURN_WORK_BYTES;
+    return this.workBytes >= TURN_WORK_BYTES || this.workMs >= TURN_WORK_MS;
   }
 
   private scheduleTurn(): void {
@@ -83,7 +110,7 @@ export class StreamTurns {
 
   private turn(): void {
     this.isTurnScheduled = false;
-    this.workBytes = 0;
+    this.workBytes = this.workMs = 0;
     const running = this.scheduled;
     this.scheduled = this.running;
     // Each time another stream is the first, since the first may use up the work of the turn.

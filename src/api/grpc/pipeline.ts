@@ -79,6 +79,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private operations = new PendingOperations();
   /** Messages behind the one that is being read: one or two, since a paused stream brings no more. */
   private inbox: Uint8Array[] = [];
+  /** Reading stopped only because the work of the turn was done. */
+  private waitsForTurn = false;
   private isInMessage = false;
   private nowMs: MonoMs = 0;
   /** Operations that the audit trail records once they have their results, by token. */
@@ -175,7 +177,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   /** Sends what is ready, reads on if that is possible again, and ends the stream if nothing is left to do. */
   turn(): void {
     this.flush();
-    if (this.phase === 'open' && !this.flow.isReading && this.mayReadAgain()) this.readOperations();
+    const mayRead = this.waitsForTurn || this.mayReadAgain();
+    this.waitsForTurn = false;
+    if (this.phase === 'open' && !this.flow.isReading && mayRead) this.readOperations();
     if (this.operations.count > 0 || this.responses.count > 0) return;
     const isIdle = this.phase === 'open' && !this.isInMessage && this.inbox.length === 0;
     if (isIdle && this.isHalfClosed) {
@@ -203,9 +207,15 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   // Operations.
 
   private readOperations(): void {
-    this.nowMs = this.deps.clock.monoMs();
+    const { clock, turns } = this.deps;
+    this.nowMs = clock.monoMs();
+    turns.startTiming();
     while (this.phase === 'open') {
       if (this.flow.mustPause(this.operations.count, this.operations.bytes, this.responses.byteLength)) {
+        return this.flow.pause();
+      }
+      if (turns.isWorkDone && (this.isInMessage || this.inbox.length > 0)) {
+        this.waitsForTurn = true;
         return this.flow.pause();
       }
       try {
@@ -220,6 +230,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
         return this.fail('INVALID_ARGUMENT', `malformed message: ${error.message}`);
       }
       if (this.isInMessage) this.runOperation();
+      turns.addStep(0);
     }
   }
 

@@ -19,6 +19,7 @@ import type { SessionGrants } from '../session-grants.js';
 import { StreamTurns } from '../stream-turns.js';
 import { BatchCall } from './batch-call.js';
 import type { GrpcLimits, SlowOperationLog } from './call-deps.js';
+import { LargeCalls, SMALL_CALL_BYTES_MAX } from './large-calls.js';
 import { GrpcMetrics } from './metrics.js';
 import { OperationOutcome } from './operation-outcome.js';
 import { OutcomeEncoder } from './outcome-encoder.js';
@@ -83,6 +84,7 @@ class Server implements CacheServer, PipelineDeps {
 
   private readonly calls = new Set<SingleCall | BatchCall>();
   private readonly pipelines = new Set<Pipeline>();
+  private readonly largeCalls: LargeCalls;
   private readonly maps: ShardMapCalls;
   private readonly watches: Watches;
   private acceptsStreams = true;
@@ -98,7 +100,13 @@ class Server implements CacheServer, PipelineDeps {
     this.tracer = deps.tracer ?? null;
     this.encoder = new OutcomeEncoder(directory);
     this.metrics = new GrpcMetrics(deps.metrics, () => this.pendingCount);
-    this.turns = new StreamTurns({ gateway, timers, afterTurn: () => this.shrinkScratch() });
+    this.turns = new StreamTurns({
+      gateway,
+      clock: deps.clock,
+      timers,
+      afterTurn: () => this.shrinkScratch(),
+    });
+    this.largeCalls = new LargeCalls(this.turns, deps.clock);
     this.maps = new ShardMapCalls({ directory, timers, encoder: this.encoder });
     this.watches = new Watches(this, deps);
   }
@@ -117,11 +125,29 @@ class Server implements CacheServer, PipelineDeps {
   handlerFor(guard: OperationGuard): CacheHandler {
     return {
       unary: (method, request, deadlineMs, answer, traceParent = '') =>
-        this.unary(guard, method, request, deadlineMs, answer, traceParent),
+        request.length <= SMALL_CALL_BYTES_MAX
+          ? this.unary(guard, method, request, deadlineMs, answer, traceParent)
+          : this.largeUnary(guard, method, request, deadlineMs, answer, traceParent),
       pipeline: (stream) => this.pipeline(guard, stream),
       watch: (stream) => this.watches.open(stream, guard),
       watchShardMap: (request, stream) => this.watchShardMap(guard, request, stream),
     };
+  }
+
+  private largeUnary(
+    guard: OperationGuard,
+    method: CacheUnaryMethod,
+    request: Uint8Array,
+    deadlineMs: number,
+    answer: Answer,
+    traceParent: string,
+  ): () => void {
+    const cancel = this.largeCalls.add(request, (bytes, waitedMs) =>
+      this.unary(guard, method, bytes, deadlineMs - waitedMs, answer, traceParent),
+    );
+    if (cancel === null)
+      answer(this.encoder.callFailure('OVERLOADED', 'too many large calls are waiting'), null);
+    return cancel ?? ignore;
   }
 
   private unary(

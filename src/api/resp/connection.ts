@@ -199,6 +199,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   private readCommands(): void {
     this.runner.startClock();
+    this.deps.turns.startTiming();
     while (this.phase === 'open') {
       if (this.mustPause()) return this.flow.pause();
       if (this.deps.turns.isWorkDone) {
@@ -211,6 +212,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       if (parsed === Parsed.error) return this.refuse('protocol', this.parser.error);
       this.deps.turns.addWork(this.parser.argumentBytes);
       this.runner.run();
+      this.deps.turns.addTime();
     }
   }
 

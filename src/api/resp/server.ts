@@ -183,7 +183,7 @@ class Server implements RespServer, ConnectionDeps {
     // The setting may have changed.
     directory.onChange(() => this.messages.notifications.update());
     this.tracking = new Tracking(changes, timers, deps.metrics);
-    this.turns = new StreamTurns({ gateway, timers, afterTurn: () => this.shrinkScratch() });
+    this.turns = new StreamTurns({ gateway, clock, timers, afterTurn: () => this.shrinkScratch() });
     this.pause = new ClientPause({ clock, timers, onEnd: () => this.resumeClients() });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>
       [false, true].map((isStrict) => new ListenerRouting(mode, gateway, directory, isStrict)),

@@ -21,7 +21,7 @@ class Client {
 
   constructor() {
     const { stream, gateway, time } = this;
-    const turns = new StreamTurns({ gateway, timers: time, afterTurn: () => undefined });
+    const turns = new StreamTurns({ gateway, clock: time, timers: time, afterTurn: () => undefined });
     const owner = { isTurnScheduled: false, turn: () => void this.turnCount++ };
     this.flow = new StreamFlowControl({ stream, owner, turns, gateway, clock: time }, LIMITS);
     stream.handler = {

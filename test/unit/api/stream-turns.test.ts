@@ -12,7 +12,7 @@ function setUp(): {
   stream: (name: string) => TurnTaker;
 } {
   const [time, gateway, log] = [new ManualTime(), new KvGateway(), [] as string[]];
-  const turns = new StreamTurns({ gateway, timers: time, afterTurn: () => log.push('end') });
+  const turns = new StreamTurns({ gateway, clock: time, timers: time, afterTurn: () => log.push('end') });
   const stream = (name: string): TurnTaker => ({ isTurnScheduled: false, turn: () => log.push(name) });
   return { time, gateway, turns, log, stream };
 }

@@ -1,0 +1,51 @@
+/** gRPC calls and streams share the work allowance of a turn. */
+import { expect, it } from 'vitest';
+import { OPEN_DEFAULT_USER } from '../../../../src/api/access/user-table.js';
+import { UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
+import { batch, GrpcHarness, readResponses, utf8 } from './grpc-harness.js';
+
+/** Two of these use up a turn. */
+const LARGE = UNARY_REQUESTS.BatchGet.encode({
+  keys: Array.from({ length: 10 }, () => utf8('k'.repeat(60_000))),
+});
+
+it('large batches wait for later turns, in order, and one that is canceled meanwhile never runs', () => {
+  const harness = new GrpcHarness();
+  const answered: number[] = [];
+  const cancels = [0, 1, 2, 3, 4, 5].map((i) =>
+    harness.handler.unary(
+      'BatchGet',
+      LARGE,
+      Infinity,
+      (failure) => void answered.push(failure === null ? i : -1),
+    ),
+  );
+  expect(harness.gateway.submitted).toBe(2);
+  cancels[3]?.();
+  harness.time.runTurn();
+  expect(harness.gateway.submitted).toBe(4);
+  harness.settle();
+  expect(answered).toEqual([0, 1, 2, 4, 5]);
+});
+
+it('many streams together start a bounded number of operations in one turn', () => {
+  const harness = new GrpcHarness();
+  const message = batch((w) => {
+    for (let id = 0; id < 5000; id++) w.get(id, utf8('k'), false);
+  });
+  const streams = Array.from({ length: 5 }, () => harness.open());
+  for (const stream of streams) stream.handler?.onMessage(message);
+  expect(harness.gateway.submitted).toBeLessThan(20_000);
+  harness.settle();
+  for (const stream of streams) expect(readResponses(stream.writes).results).toHaveLength(5000);
+});
+
+it('the ACL checks of a batch share one budget, and the next call has a new one', () => {
+  const harness = new GrpcHarness();
+  const rules = ['+get', `~*${'k'.repeat(240)}x*`, '~k*'];
+  harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules }], roles: [] });
+  for (let i = 0; i < 2; i++) {
+    const { results } = readResponses([harness.call('BatchGet', LARGE).response]);
+    expect([results[0]?.error ?? 'ok', results.at(-1)?.error]).toEqual(['ok', 'TOO_LARGE']);
+  }
+});
