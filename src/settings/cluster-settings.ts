@@ -64,6 +64,8 @@ export interface ClusterSettings {
   readonly keyspaceEvents: string;
   /** Whether nodes sample the use of keys, for hot keys, the load of slots and advice. */
   readonly samplesKeys: boolean;
+  /** Whether Redis clients may load and run scripts. Only front ends read this, never apply. */
+  readonly scriptsEnabled: boolean;
   /** The networks that may connect to each listener; null: all. */
   readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
   readonly auditRules: readonly AuditRule[];
@@ -223,6 +225,11 @@ export const CLUSTER_SETTINGS = {
     fallback: 'on',
     ...oneOf(['on', OFF]),
   },
+  'scripts.enabled': {
+    help: 'whether Redis clients may run Lua scripts (EVAL, EVALSHA, their _RO forms, SCRIPT LOAD)',
+    fallback: 'true',
+    ...oneOf(['true', 'false']),
+  },
   'chaos.allowed': {
     help: 'whether quorate chaos may put load on this cluster, and play faults in it',
     fallback: OFF,
@@ -328,6 +335,7 @@ function readSettings({ clusterVersion, settings }: SettingsState): ClusterSetti
       textOf('backup.ageMsMax') === AUTO ? null : Number(textOf('backup.ageMsMax').replace(OFF, '0')),
     keyspaceEvents: textOf('notify.keyspaceEvents').replace(OFF, ''),
     samplesKeys: textOf('keys.sampling') !== OFF,
+    scriptsEnabled: textOf('scripts.enabled') === 'true',
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],
     readOnly,
