@@ -247,6 +247,7 @@ export class ClusterNode {
       interests,
       scripts: new ScriptStore({ ...common, compiled: options.compiledScripts, bus }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
+      scriptsEnabled: () => clusterSettingsOf(view.state).scriptsEnabled,
       access: options.access.control,
       node: redisOperations,
     });

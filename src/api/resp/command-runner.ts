@@ -27,8 +27,7 @@ import { RequestSpans } from './statistics/request-spans.js';
 import { ShardAccess } from './commands/command-table.js';
 import { isWord } from './dispatch/arguments.js';
 import { ClientState } from './dispatch/client-state.js';
-import { notServedYetText, refusalOf } from './dispatch/command-check.js';
-import type { CommandServer } from './dispatch/command-context.js';
+import { notServedYetText, refusalOf, scriptRefusalOf, sizeRefusalOf } from './dispatch/command-check.js';
 import type { CommandSpec } from './dispatch/command-spec.js';
 import { DirectReplies } from './dispatch/direct-replies.js';
 import type { ListenerRouting } from './dispatch/listener-routing.js';
@@ -41,8 +40,8 @@ import type { Join } from './multi-shard/scatter-gather.js';
 import type { Arguments, RespParser } from './protocol/parser.js';
 import { writeSimple } from './protocol/reply-writer.js';
 import { ReplyQueue, type ReadResender, type ReplyQueueDeps } from './reply-queue.js';
-import type { TransactionCaller } from './transactions/queued-context.js';
-import type { TransactionBuilder } from './transactions/transaction-builder.js';
+import type { TransactionCaller, TransactionServer } from './transactions/queued-context.js';
+import { TransactionBuilder } from './transactions/transaction-builder.js';
 import type { TransactionPart } from './transactions/transaction-part.js';
 import type { MonitoringClient } from './statistics/monitor-feed.js';
 import { WatchedKeys } from './transactions/watched-keys.js';
@@ -52,10 +51,9 @@ const UNKNOWN_ROW = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
 
 /** What the server gives to the commands of all its connections. */
-export interface CommandRunnerDeps extends CommandServer, ReplyQueueDeps {
-  readonly limits: CommandServer['limits'] &
-    ReplyQueueDeps['limits'] & { readonly requestTimeoutMs: number; readonly commandBytesMax: number };
-  readonly transactions: TransactionBuilder;
+export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
+  readonly limits: TransactionServer['limits'] & { readonly requestTimeoutMs: number };
+  transactions: TransactionBuilder;
   readonly tracer: Tracer | null;
   /** Memory for commands that are not complete yet, or wait for an EXEC. */
   readonly input: InputBudget;
@@ -98,6 +96,8 @@ export class CommandRunner
   private isPaused = false;
   /** A command that asks the node, such as CONFIG SET, is under way. Those behind it see what it did, so they wait. */
   private awaitsNode = false;
+  /** The rest of an EXEC that takes more than one turn. */
+  private continuation: (() => void) | null = null;
   private isClosed = false;
   /** No message is sent any more. */
   private isExpelled = false;
@@ -146,6 +146,7 @@ export class CommandRunner
     return (
       this.isPreparing ||
       this.awaitsNode ||
+      this.continuation !== null ||
       replies.isBlocked ||
       replies.hasReadsToResend ||
       replies.expectsTooMuch ||
@@ -183,9 +184,13 @@ export class CommandRunner
     if (spec === undefined && isHttp(args)) return this.quit();
     if (spec === undefined || refusal !== '') return this.refuse(refusal);
     const ofCommand = server.commands.rightsOf(this.row);
+    const tooLarge = sizeRefusalOf(spec, ofCommand, args, client);
+    if (tooLarge !== '') return this.deny(spec, tooLarge);
     const rights = this.login.isNeededFor(ofCommand) ? ofCommand.resolve(args) : null;
     const denial = rights === null ? '' : this.login.refusalOf(rights, args);
     if (denial !== '') return this.deny(spec, denial);
+    const disabled = scriptRefusalOf(spec, args, server);
+    if (disabled !== '') return this.refuse(disabled);
     if (spec.isNew && server.clusterVersion() < TRANSACTIONS_SINCE)
       return this.refuse(notServedYetText(spec.name));
     this.flags = readFlags(Consistency.linearizable);
@@ -242,7 +247,7 @@ export class CommandRunner
     this.replyErrorBytes(text);
   }
 
-  /** Refuses a command for the rights or quotas of its user. Commands that rely on it must not run without it. */
+  /** Refuses a command for its size, or for the rights or quotas of its user. Commands that rely on it must not run without it. */
   private deny({ name, selectsDatabase }: CommandSpec, text: string): void {
     const { transaction, user } = this.client;
     // Without a login nothing runs anyway.
@@ -273,13 +278,34 @@ export class CommandRunner
   }
 
   runTransaction(): void {
-    const { client, replies, server } = this;
-    const { transactions, gateway } = server;
-    const { size, length } = client.transaction.commands;
-    const refusal = transactions.build(this);
-    if (refusal !== '') return this.replyError(refusal);
-    const { reply, parts, partCount, isBlocking } = transactions;
+    const { server } = this;
+    const builder = server.transactions;
+    const { size, length } = this.client.transaction.commands;
+    // The reply takes its place first, so that invalidations of tracked keys wait behind it.
     const sequence = this.addCommand(length, size);
+    builder.begin(this);
+    if (builder.build()) return this.sendTransaction(builder, sequence);
+    server.transactions = new TransactionBuilder(server);
+    this.buildNextTurn(builder, sequence);
+  }
+
+  private buildNextTurn(builder: TransactionBuilder, sequence: number): void {
+    this.continueNextTurn(() => {
+      this.deadline = this.server.clock.monoMs() + this.server.limits.requestTimeoutMs;
+      this.server.turns.startTiming();
+      if (builder.build()) this.sendTransaction(builder, sequence);
+      else this.buildNextTurn(builder, sequence);
+    });
+  }
+
+  private sendTransaction(builder: TransactionBuilder, sequence: number): void {
+    const { replies } = this;
+    const { gateway, clock } = this.server;
+    const { refusal, reply, parts, partCount, isBlocking } = builder;
+    if (refusal !== '') {
+      replies.answerError(sequence, refusal, clock.monoMs());
+      return this.source.onReply();
+    }
     replies.beginTransaction(sequence, reply, isBlocking);
     for (let i = 0; i < partCount; i++) {
       const { slot, encoded } = parts[i] as TransactionPart;
@@ -298,6 +324,12 @@ export class CommandRunner
     if (partCount === 0) this.onResult(replies.addPart(), OK_RESULT, 0, OK_RESULT.length);
   }
 
+  continueNextTurn(resume: () => void): void {
+    if (this.isClosed) return;
+    this.continuation = resume;
+    this.source.onReply();
+  }
+
   holdReply(): () => void {
     const token = this.replies.addPart();
     return () => this.onResult(token, OK_RESULT, 0, OK_RESULT.length);
@@ -314,6 +346,9 @@ export class CommandRunner
    * in between. Returns false when a reply that was sent in part can't be completed: the connection has to be closed.
    */
   continueCommands(): boolean {
+    const { continuation } = this;
+    this.continuation = null;
+    continuation?.();
     this.replies.sendScanQueries(this);
     if (!this.replies.hasReadsToResend) return true;
     this.startClock();
@@ -326,6 +361,7 @@ export class CommandRunner
   /** Drops all commands under way, and their replies. */
   close(): void {
     this.isClosed = true;
+    this.continuation = null;
     this.client.transaction.end();
     this.forgetMessages();
     this.client.isClosed = true;

@@ -11,7 +11,7 @@
 import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../base/index.js';
 import type { ByteStream, StreamHandler } from '../../ports/index.js';
 import { StreamFlowControl, type OutputLimits } from '../stream-flow-control.js';
-import type { StreamTurns, TurnTaker } from '../stream-turns.js';
+import type { TurnTaker } from '../stream-turns.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
 import type { ClientState } from './dispatch/client-state.js';
 import type { ClientConnection } from './dispatch/command-context.js';
@@ -26,7 +26,6 @@ const NEEDS_LOGIN = 'NOAUTH Authentication required before a command of this len
 /** What a connection needs of its server. */
 export interface ConnectionDeps extends CommandRunnerDeps {
   readonly limits: CommandRunnerDeps['limits'] & ParserLimits & OutputLimits;
-  readonly turns: StreamTurns;
   /** The client reads too slowly: `isStillSlow` has to be called from time to time until it returns false. */
   onSlow(connection: Connection): void;
   onEnded(connection: Connection): void;

@@ -317,6 +317,11 @@ export class ReplyQueue {
     this.endReply(sequence, write(this.beginReply(sequence)), nowMs);
   }
 
+  answerError(sequence: number, text: string, nowMs: MonoMs): void {
+    writeError(this.beginReply(sequence), text);
+    this.endReply(sequence, Outcome.error, nowMs);
+  }
+
   private beginReply(sequence: number): ByteWriter {
     const { pending } = this;
     this.isReplyMuted = pending.isMuted(sequence);

@@ -70,6 +70,8 @@ export interface RespServerDeps {
   readonly changes: KeyChanges;
   /** The setting `notify.keyspaceEvents`. */
   readonly keyspaceEvents: () => string;
+  /** The setting `scripts.enabled`. */
+  readonly scriptsEnabled: () => boolean;
   /** The cluster version that is in force, as far as this node knows. */
   readonly clusterVersion: () => number;
   readonly node: NodeOperations;
@@ -135,7 +137,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly shardScripts: ShardScripts;
   readonly encoder = new ResultEncoder();
   readonly splitter = new KeySplitter();
-  readonly transactions = new TransactionBuilder(this);
+  transactions = new TransactionBuilder(this);
   readonly messages: ClusterMessages;
   readonly tracking: Tracking;
   scratch = new ByteWriter(1024);
@@ -235,6 +237,10 @@ class Server implements RespServer, ConnectionDeps {
 
   clusterVersion(): number {
     return this.deps.clusterVersion();
+  }
+
+  scriptsEnabled(): boolean {
+    return this.deps.scriptsEnabled();
   }
 
   get runId(): string {

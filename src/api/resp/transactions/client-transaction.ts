@@ -6,13 +6,12 @@
  *                                        \--a command is refused--> failed --EXEC (aborted), DISCARD, RESET--> none
  */
 import { SMALL_INPUT_BYTES, type InputBudget } from '../../../base/index.js';
-import { TRANSACTION_COMMANDS_MAX } from '../../../kv/index.js';
-import { IDLE_BUFFER_BYTES_MAX } from '../limits.js';
+import { IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
 import type { Arguments } from '../protocol/parser.js';
 import { QueuedCommands } from './queued-commands.js';
 import type { WatchedKeys } from './watched-keys.js';
 
-const TOO_MANY = `ERR a transaction has at most ${TRANSACTION_COMMANDS_MAX} commands; send more as several transactions`;
+const TOO_MANY = `ERR a transaction has at most ${QUEUED_COMMANDS_MAX} commands; send more as several transactions`;
 const TOO_LONG =
   'ERR the transaction is longer than a command may be (limits.commandBytesMax); send it as several';
 const NO_MEMORY = 'TRYAGAIN commands of other clients take the memory that this transaction needs';
@@ -63,7 +62,7 @@ export class ClientTransaction {
     // As in Redis, commands behind a refused one are still answered, though they will not run.
     if (this.isFailed) return '';
     const { commands } = this;
-    if (commands.length >= TRANSACTION_COMMANDS_MAX) return TOO_MANY;
+    if (commands.length >= QUEUED_COMMANDS_MAX) return TOO_MANY;
     commands.add(row, args);
     if (commands.size > bytesMax) return TOO_LONG;
     return commands.capacity === this.heldBytes || this.holdMemory(commands.capacity, input) ? '' : NO_MEMORY;

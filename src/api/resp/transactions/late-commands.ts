@@ -1,11 +1,15 @@
 /**
  * The commands of a transaction that need no shard, such as PUBLISH and CONFIG. They run in their order when the shards
  * have run the others. Some reply later, for example when other nodes have answered.
+ *
+ * The reply to EXEC is encoded after them. Both take as many turns as they need.
  */
 import { ByteWriter } from '../../../base/index.js';
 import { Outcome } from '../../front-end-metrics.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
+import { SINGLE_REPLY_SHARE } from '../limits.js';
+import type { RespVersion } from '../protocol/reply-writer.js';
 import { QueuedContext, type TransactionCaller, type TransactionServer } from './queued-context.js';
 import type { TransactionReply } from './transaction-reply.js';
 import { FinishedReply } from './transaction-steps.js';
@@ -20,9 +24,19 @@ interface LateCommand {
 export class LateCommands extends QueuedContext implements CommandContext {
   private readonly commands: LateCommand[] = [];
   private running!: LateCommand;
-  /** Commands without a reply, and `run` itself. */
+  private startedCount = 0;
+  /** Commands without a reply. */
   private openCount = 0;
-  private onReplied: (() => void) | null = null;
+  /** A command that asks the node has no reply yet. Those behind it wait, as they do outside a transaction. */
+  private awaitsNode = false;
+  /** Nothing more can be done until a command has its reply. */
+  private isWaiting = false;
+  private replyBytes = 0;
+  /** Lets the reply to EXEC be sent; null unless it had to be held back. */
+  private release: (() => void) | null = null;
+  /** The protocol version before EXEC, which a queued HELLO may change. */
+  private readonly version: RespVersion;
+  private readonly resume = (): void => this.run();
 
   constructor(
     server: TransactionServer,
@@ -32,32 +46,58 @@ export class LateCommands extends QueuedContext implements CommandContext {
     super(server);
     this.caller = caller;
     this.args = caller.client.transaction.commands;
+    this.version = caller.client.version;
   }
 
   add(command: LateCommand): void {
     this.commands.push(command);
   }
 
-  /** Runs all commands. The reply to EXEC waits for theirs. */
+  /** Runs the commands, encodes the reply and ends the client's transaction. The reply to EXEC waits for all that. */
   run(): void {
-    this.openCount = 1;
-    for (const command of this.commands) {
-      this.running = command;
-      this.args.moveTo(command.position);
-      this.server.scratch.reset();
-      command.spec.run(this);
-      if (this.finished !== null) this.reply.setStep(command.index, this.finished);
-      this.finished = null;
+    const { reply, caller, commands } = this;
+    const { turns, encoder } = this.server;
+    turns.startTiming();
+    while (this.startedCount < commands.length && !this.awaitsNode && !turns.isWorkDone) {
+      this.runCommand(commands[this.startedCount++] as LateCommand);
+      // A message to itself may have put the client over its output limit. Its queue is gone then.
+      if (this.client.isClosed) return reply.dropReplies();
     }
-    if (--this.openCount === 0) return;
-    this.reply.expectMore();
-    this.onReplied = this.caller.holdReply();
+    const areStarted = this.startedCount === commands.length;
+    this.isWaiting = this.awaitsNode || (areStarted && this.openCount > 0);
+    if (areStarted && !this.isWaiting && reply.encodeAhead(this.version, encoder, turns)) {
+      this.client.transaction.end();
+      return this.release?.();
+    }
+    if (this.release === null) {
+      reply.expectMore();
+      this.release = caller.holdReply();
+    }
+    if (!this.isWaiting) caller.continueNextTurn(this.resume);
+  }
+
+  private runCommand(command: LateCommand): void {
+    const { args, server } = this;
+    this.running = command;
+    args.moveTo(command.position);
+    const bytes = args.end(args.count - 1) - command.position;
+    server.scratch.reset();
+    command.spec.run(this);
+    if (this.finished !== null) this.keep(command.index, this.finished);
+    this.finished = null;
+    server.turns.addStep(bytes);
+  }
+
+  private keep(index: number, step: FinishedReply): void {
+    this.replyBytes += step.bytes.length;
+    if (this.replyBytes > this.server.limits.outputBytesMax * SINGLE_REPLY_SHARE) this.reply.dropReplies();
+    else this.reply.setStep(index, step);
   }
 
   replyLater(start: (answer: (result: Uint8Array) => void) => void): void {
     const { spec } = this.running;
     const { version } = this.client;
-    const write = this.replyOnceDone();
+    const write = this.openReply(false);
     start((result) =>
       write((w) =>
         result.length === 0
@@ -68,14 +108,23 @@ export class LateCommands extends QueuedContext implements CommandContext {
   }
 
   replyOnceDone(): (write: (w: ByteWriter) => Outcome) => void {
+    this.awaitsNode = true;
+    return this.openReply(true);
+  }
+
+  private openReply(isAwaited: boolean): (write: (w: ByteWriter) => Outcome) => void {
     const { index } = this.running;
     const { version } = this.client;
     this.openCount++;
     return (write) => {
       const w = new ByteWriter(32);
       write(w);
-      if (w.length > 0) this.reply.setStep(index, new FinishedReply(w.view(), version));
-      if (--this.openCount === 0) this.onReplied?.();
+      if (w.length > 0) this.keep(index, new FinishedReply(w.view(), version));
+      this.openCount--;
+      if (isAwaited) this.awaitsNode = false;
+      if (!this.isWaiting || (!isAwaited && this.openCount > 0)) return;
+      this.isWaiting = false;
+      this.caller.continueNextTurn(this.resume);
     };
   }
 

@@ -3,6 +3,7 @@
  * the queue. Direct replies are kept as parts of the reply to EXEC.
  */
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
+import type { StreamTurns } from '../../stream-turns.js';
 import type { ClientState } from '../dispatch/client-state.js';
 import type { CommandContext, CommandServer, ConnectionLogin } from '../dispatch/command-context.js';
 import { DirectReplies } from '../dispatch/direct-replies.js';
@@ -17,12 +18,21 @@ import { FinishedReply } from './transaction-steps.js';
 export interface TransactionServer extends CommandServer {
   readonly commands: CommandTable;
   readonly encoder: ResultEncoder;
+  readonly turns: StreamTurns;
+  readonly limits: CommandServer['limits'] & {
+    readonly commandBytesMax: number;
+    readonly outputBytesMax: number;
+  };
+  /** The cluster setting `scripts.enabled`. */
+  scriptsEnabled(): boolean;
 }
 
 /** The connection that runs EXEC. */
 export interface TransactionCaller extends CommandContext {
   /** Has the reply to EXEC wait until the returned function is called. */
   holdReply(): () => void;
+  /** Calls `resume` in the connection's next turn, unless it is closed by then. No command of it runs before that. */
+  continueNextTurn(resume: () => void): void;
 }
 
 export abstract class QueuedContext extends DirectReplies {

@@ -1,6 +1,7 @@
 /**
  * Makes a transaction for each shard out of the commands that a client queued, and the reply that waits for their
- * results. One builder serves all connections: it holds the transaction that was built last.
+ * results. One builder serves all connections: it holds the transaction that was built last. A transaction that takes
+ * more than one turn keeps its builder, and the server gets a new one.
  *
  * It runs the functions of the commands, and stands in for the connection: what a function sends to a shard becomes a
  * part of the transaction. Commands that need no shard run when the shards have answered (late-commands.ts). So a message
@@ -10,6 +11,7 @@
 import type { Slot } from '../../../base/index.js';
 import { putDatabase, type Script } from '../../../kv/index.js';
 import { ShardAccess } from '../commands/command-table.js';
+import { scriptRefusalOf } from '../dispatch/command-check.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
@@ -26,6 +28,10 @@ const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
 const SEVERAL_SHARDS =
   'CROSSSLOT the keys of this transaction are in several shards, and nothing was applied. Give them a common hash ' +
   'tag, as in {user1}:name and {user1}:mail, or use a cluster with one shard (--shards 1)';
+const TOO_LARGE = failureText('TOO_LARGE', 'when encoded, the transaction exceeds limits.commandBytesMax');
+const RIGHTS_CHANGED = "EXECABORT Transaction discarded because the user's permissions changed";
+/** The reply to a transaction with more results and keys than about this is encoded over several turns. */
+const SMALL_REPLY_ELEMENTS_MAX = 1024;
 const NO_SLOT = -1;
 /** The sequence of a command that is not in the order of replies by itself. */
 const NO_SEQUENCE = -1;
@@ -39,62 +45,86 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   reply!: TransactionReply;
   /** Whether the connection's next commands have to wait for the reply. */
   isBlocking = false;
+  /** Why the transaction can't run; '' if it can. */
+  refusal = '';
 
   /** Row of the command whose function is running. */
   private row = 0;
   private watched: WatchedKeys | null = null;
   /** The slot of the first key: on a `moved` listener all others must have the same. */
   private slot = NO_SLOT;
-  /** Why the transaction can't run; '' if it can. */
-  private refusal = '';
+  /** The client's database before EXEC. */
+  private database = 0;
+  /** Bytes of all parts. A command may grow when it is encoded, as a compressed RESTORE does. */
+  private encodedBytes = 0;
+  private replyElements = 0;
+  private commandsLeft = 0;
   private late: LateCommands | null = null;
   /** The command whose parts are being submitted. */
   private joined: JoinedReply | null = null;
 
-  /**
-   * Builds the transaction that the connection has queued. Returns '' when the parts are ready to be sent, and `reply`
-   * waits for their results; else why the transaction can't run. It has no parts when no command needs a shard.
-   */
-  build(caller: TransactionCaller): string {
-    const { client } = caller;
-    const { database } = client;
-    this.begin(caller);
-    for (const slot of this.watched?.slots ?? []) this.partAt(slot);
-    const { args, reply } = this;
-    args.rewind();
-    for (let left = args.length; left > 0 && this.refusal === ''; left--) this.addCommand(args.moveToNext());
-    this.finish();
-    const { late, refusal } = this;
-    this.isBlocking = late !== null || this.watched !== null || client.database !== database;
-    if (refusal !== '') client.database = database;
-    if (refusal !== '' || !this.isBlocking) {
-      client.transaction.end();
-      return refusal;
-    }
-    reply.onDecided = (hasRun) => {
-      if (hasRun) late?.run();
-      else client.database = database;
-      client.transaction.end();
-    };
-    return '';
-  }
-
-  private begin(caller: TransactionCaller): void {
+  /** Starts on the transaction that the connection has queued; `build` does the work. */
+  begin(caller: TransactionCaller): void {
     const { commands, watched } = caller.client.transaction;
     this.caller = caller;
     this.args = commands;
     this.watched = watched;
+    this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands.rows);
     this.refusal = '';
     this.slot = NO_SLOT;
-    this.partCount = 0;
+    this.partCount = this.encodedBytes = this.replyElements = 0;
+    this.commandsLeft = commands.length;
     this.late = null;
+    for (const slot of watched?.slots ?? []) this.partAt(slot);
+    commands.rewind();
+  }
+
+  /**
+   * Builds as much as the turn allows, and returns whether it is done. Then either `refusal` is set, or the parts are
+   * ready to be sent and `reply` waits for their results. There are no parts when no command needs a shard.
+   */
+  build(): boolean {
+    const { args } = this;
+    const { turns } = this.server;
+    if (this.client.user === null || this.client.transaction.isFailed) this.refusal = RIGHTS_CHANGED;
+    for (; this.commandsLeft > 0 && this.refusal === ''; this.commandsLeft--) {
+      if (turns.isWorkDone) return false;
+      const bytesBefore = this.encodedBytes;
+      this.addCommand(args.moveToNext());
+      turns.addStep(this.encodedBytes - bytesBefore);
+      // Invalidations of tracked keys may have put the client over its output limit. Its queue is gone then.
+      if (this.client.isClosed) return false;
+    }
+    this.finish();
+    this.endTransaction();
+    return true;
+  }
+
+  /** Ends the client's transaction now, or when the shards have answered if there is more to do then. */
+  private endTransaction(): void {
+    const { client, database, refusal, reply } = this;
+    if (client.tracking !== null) client.tracking.caching = null;
+    const isLarge = this.replyElements > SMALL_REPLY_ELEMENTS_MAX;
+    const late = this.late ?? (isLarge ? new LateCommands(this.server, this.caller, reply) : null);
+    this.isBlocking = late !== null || this.watched !== null || client.database !== database;
+    if (refusal !== '') client.database = database;
+    if (refusal !== '' || !this.isBlocking) return client.transaction.end();
+    reply.onDecided = (hasRun) => {
+      if (hasRun && late !== null) return late.run();
+      if (!hasRun) client.database = database;
+      client.transaction.end();
+    };
   }
 
   private addCommand(row: number): void {
     const { reply, args, server } = this;
     this.row = row;
     const { spec } = this;
+    // Scripts may have been disabled since the command was queued.
+    this.refusal = scriptRefusalOf(spec, args, server);
+    if (this.refusal !== '') return;
+    this.replyElements += args.count >> 1;
     const runsInPlace = spec.selectsDatabase ?? spec.usesScriptStore;
     if (server.commands.accessOf(row) === ShardAccess.none && !runsInPlace) {
       this.late ??= new LateCommands(server, this.caller, reply);
@@ -104,7 +134,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const { tracking } = this.client;
     if (tracking !== null) server.tracking.onCommand(tracking, spec, args);
     server.scratch.reset();
-    spec.run(this);
+    if (!this.client.isClosed) spec.run(this);
     if (this.finished !== null) reply.addStep(this.finished);
     this.finished = this.joined = null;
   }
@@ -185,7 +215,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       else if (this.slot !== slot) this.refusal = CROSS_SLOT;
     }
     const number = this.partAt(slot);
-    (this.parts[number] as TransactionPart).add(scratch);
+    this.replyElements++;
+    this.encodedBytes += scratch.length;
+    if (this.encodedBytes > this.server.limits.commandBytesMax) this.refusal = TOO_LARGE;
+    else (this.parts[number] as TransactionPart).add(scratch);
     return number;
   }
 

@@ -7,13 +7,14 @@
 import {
   assert,
   ByteReader,
+  ByteWriter,
   copyBytes,
   reasonFromNumber,
-  type ByteWriter,
   type ErrorReason,
 } from '../../../base/index.js';
 import { KvError, Tag } from '../../../kv/index.js';
 import { Outcome, outcomeOf } from '../../front-end-metrics.js';
+import type { StreamTurns } from '../../stream-turns.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
 import { failureText, kvErrorText, PARTLY_APPLIED_TEXT, worseFailure } from '../protocol/error-table.js';
@@ -48,6 +49,14 @@ export class TransactionReply implements MultiShardCommand {
   private failure: ErrorReason | null = null;
   private detail = '';
   private refusal: number | null = null;
+  /** The elements that `encodeAhead` has encoded. */
+  private ahead: ByteWriter | null = null;
+  private encodedCount = 0;
+  /** The protocol version for the next element; null if it is still that of EXEC. */
+  private version: RespVersion | null = null;
+  /** Hits and misses of the encoded elements. */
+  private values = 0;
+  private nulls = 0;
 
   constructor(private readonly specs: readonly CommandSpec[]) {}
 
@@ -84,6 +93,12 @@ export class TransactionReply implements MultiShardCommand {
   /** Waits for one more result, which has no reply in it. */
   expectMore(): void {
     this.remaining++;
+  }
+
+  /** The replies are larger than may be kept for a client, so EXEC answers with an error. */
+  dropReplies(): void {
+    this.refusal ??= KvError.transactionTooLarge;
+    this.special = null;
   }
 
   /** The number of the next part to be submitted. */
@@ -148,8 +163,23 @@ export class TransactionReply implements MultiShardCommand {
       return Outcome.ok;
     }
     writeArray(w, this.length);
-    this.encodeElements(w, version, encoder);
+    if (this.ahead !== null) w.bytes(this.ahead.buffer, 0, this.ahead.length);
+    while (this.encodedCount < this.length) this.encodeNext(w, version, encoder);
+    encoder.values = this.values;
+    encoder.nulls = this.nulls;
     return Outcome.ok;
+  }
+
+  /** Once all commands have run: encodes as many elements as the turn allows, and returns whether none is left. */
+  encodeAhead(version: RespVersion, encoder: ResultEncoder, turns: StreamTurns): boolean {
+    while (this.hasRun && this.encodedCount < this.length) {
+      if (turns.isWorkDone) return false;
+      const w = (this.ahead ??= new ByteWriter());
+      const start = w.length;
+      this.encodeNext(w, version, encoder);
+      turns.addStep(w.length - start);
+    }
+    return true;
   }
 
   private encodeFailure(w: ByteWriter, encoder: ResultEncoder, failure: ErrorReason): Outcome {
@@ -166,31 +196,24 @@ export class TransactionReply implements MultiShardCommand {
     return encoder.encodeError(w, refusal, 'exec');
   }
 
-  private encodeElements(w: ByteWriter, firstVersion: RespVersion, encoder: ResultEncoder): void {
-    const { parts, rows, specs, results, special } = this;
-    let version = firstVersion;
-    for (let i = 0; i < parts.length; i++) {
-      const part = parts[i] as number;
-      if (part !== SPECIAL) {
-        const { shape, name, cache } = specs[rows[i] as number] as CommandSpec;
-        const { values, nulls } = encoder;
-        encoder.encodeOne(w, results[part] as ByteReader, shape, version, name);
-        // The encoder is to tell how many keys were read.
-        if (cache !== 'get') {
-          encoder.values = values;
-          encoder.nulls = nulls;
-        }
-        continue;
-      }
-      const step = special?.get(i);
-      assert(step, `command ${i} of a transaction has no reply`);
-      const { values, nulls } = encoder;
-      encoder.values = encoder.nulls = 0;
-      step.write(w, version, results, encoder);
-      encoder.values += values;
-      encoder.nulls += nulls;
-      if (step instanceof FinishedReply) version = step.versionAfter;
+  private encodeNext(w: ByteWriter, firstVersion: RespVersion, encoder: ResultEncoder): void {
+    const index = this.encodedCount++;
+    const part = this.parts[index] as number;
+    const version = this.version ?? firstVersion;
+    encoder.values = encoder.nulls = 0;
+    if (part === SPECIAL) {
+      const step = this.special?.get(index);
+      assert(step, `command ${index} of a transaction has no reply`);
+      step.write(w, version, this.results, encoder);
+      if (step instanceof FinishedReply) this.version = step.versionAfter;
+    } else {
+      const { shape, name, cache } = this.specs[this.rows[index] as number] as CommandSpec;
+      encoder.encodeOne(w, this.results[part] as ByteReader, shape, version, name);
+      // Only reads count as hits and misses.
+      if (cache !== 'get') return;
     }
+    this.values += encoder.values;
+    this.nulls += encoder.nulls;
   }
 }
 

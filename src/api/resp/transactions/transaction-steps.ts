@@ -17,7 +17,7 @@ export interface TransactionStep {
 /** The command needed no shard, or was refused before it was sent to one. */
 export class FinishedReply implements TransactionStep {
   constructor(
-    private readonly bytes: Uint8Array,
+    readonly bytes: Uint8Array,
     /** HELLO changes it for the replies that follow. */
     readonly versionAfter: RespVersion,
   ) {}

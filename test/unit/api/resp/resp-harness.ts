@@ -275,6 +275,7 @@ export class RespHarness {
   leads = true;
   /** The setting. */
   keyspaceEvents = '';
+  scriptsEnabled = true;
   readonly changes: KeyChanges;
   /** Sends the changes of the gateway's shards. */
   readonly streams: KeyChangeStreams;
@@ -319,6 +320,7 @@ export class RespHarness {
       interests,
       changes: this.changes,
       keyspaceEvents: () => this.keyspaceEvents,
+      scriptsEnabled: () => this.scriptsEnabled,
       limits: { ...LIMITS, ...limits },
       scripts: new ScriptStore({ compiled: compiledScripts, bus, timers: this.time }),
       clusterVersion: () => this.clusterVersion,

@@ -85,7 +85,7 @@ describe('MULTI and EXEC', () => {
     ).toBe(`+OK|${'+QUEUED|'.repeat(6)}*6|*1|$1|a|*2|$1|0|*1|$1|a|$1|a|:1|+OK|:0|`);
   });
 
-  it('E181 have 10,000 commands at most, however many a client sends', () => {
+  it('E181 have 100,000 commands at most, however many a client sends', () => {
     const harness = oneShard();
     const client = harness.connect();
     const sent = multibulk('INCR', 'n').repeat(1_000_000);
@@ -96,7 +96,7 @@ describe('MULTI and EXEC', () => {
     harness.takeAll(client);
     expect(replies.match(/\+QUEUED/g)).toHaveLength(999_999);
     expect(replies).toContain(
-      '-ERR a transaction has at most 10000 commands; send more as several transactions\r\n',
+      '-ERR a transaction has at most 100000 commands; send more as several transactions\r\n',
     );
     expect(replies).toMatch(/-EXECABORT Transaction discarded because of previous errors\.\r\n\$-1\r\n$/);
   });

@@ -1,0 +1,132 @@
+/** EXEC builds a large transaction, runs its late commands and encodes its reply over many turns. */
+import { describe, expect, it } from 'vitest';
+import { ByteWriter } from '../../../../../src/base/index.js';
+import { putLength, StringEncoding, writeCrc64 } from '../../../../../src/codec/rdb/index.js';
+import { KvGateway } from '../kv-gateway.js';
+import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
+
+/** A client that has queued these commands. */
+function queued(harness: RespHarness, commands: string, before = ''): FakeStream {
+  const client = harness.connect();
+  harness.ask(client, `${before}MULTI\r\n${commands}`);
+  client.writes = [];
+  return client;
+}
+
+/** Runs turns until nothing is left to do, and counts them. Results of shards are not delivered. */
+function countTurns({ time }: RespHarness): number {
+  let turns = 0;
+  while (time.runTurn()) turns++;
+  return turns;
+}
+
+/** A payload of 3 KB for a value of 264,001 bytes. */
+function compressedDump(): Uint8Array {
+  const w = new ByteWriter();
+  w.u8(0);
+  w.u8(StringEncoding.lzf);
+  putLength(w, 2 + 3 * 1000);
+  putLength(w, 1 + 264 * 1000);
+  w.bytes(Uint8Array.of(0, 97));
+  for (let i = 0; i < 1000; i++) w.bytes(Uint8Array.of(0xe0, 255, 0));
+  w.bytes(Uint8Array.of(10, 0, 0, 0, 0, 0, 0, 0, 0, 0));
+  writeCrc64(w.buffer, 0, w.length - 8, w.buffer, w.length - 8);
+  return w.take();
+}
+
+describe('a large transaction', () => {
+  it('of 100,000 commands is one command for its shard, and is built and answered over many turns', () => {
+    const harness = new RespHarness({}, new KvGateway(1));
+    const client = queued(harness, 'INCR n\r\n'.repeat(100_000));
+    harness.send(client, 'EXEC\r\nGET n\r\n');
+    expect(countTurns(harness)).toBeGreaterThan(5);
+    expect(harness.gateway.submitted).toBe(1);
+    harness.gateway.deliverAll();
+    expect(countTurns(harness)).toBeGreaterThan(5);
+    harness.settle();
+    const counts = Array.from({ length: 100_000 }, (_, i) => `:${i + 1}\r\n`).join('');
+    expect(client.text === `*100000\r\n${counts}$6\r\n100000\r\n`).toBe(true);
+  });
+
+  it("doesn't mix with the transactions that other clients run meanwhile", () => {
+    const harness = new RespHarness();
+    const clients = ['a', 'b'].map((key) =>
+      queued(harness, `SELECT 1\r\n${`INCR ${key}\r\n`.repeat(30_000)}`),
+    );
+    const small = harness.connect();
+    for (const client of clients) harness.send(client, 'EXEC\r\n');
+    expect(harness.ask(small, 'MULTI\r\nINCR c\r\nEXEC\r\n')).toMatch(/\*1\r\n:1\r\n$/);
+    for (const client of clients) expect(client.text.endsWith(':29999\r\n:30000\r\n')).toBe(true);
+    expect(harness.ask(small, 'SELECT 1\r\nMGET a b c\r\n')).toBe(
+      '+OK\r\n*3\r\n$5\r\n30000\r\n$5\r\n30000\r\n$-1\r\n',
+    );
+  });
+
+  it('applies nothing if its client is gone before it was built', () => {
+    const harness = new RespHarness();
+    const client = queued(harness, 'INCR n\r\n'.repeat(30_000));
+    harness.send(client, 'EXEC\r\n');
+    client.closed();
+    harness.settle();
+    expect(harness.gateway.submitted).toBe(0);
+    expect(harness.input.bytes).toBe(0);
+  });
+
+  it.each(['-eval', 'off'])('applies nothing if its user gets the rule %s before it was built', (rule) => {
+    const harness = new RespHarness();
+    harness.ask(harness.connect(), 'ACL SETUSER app on nopass +@all ~*\r\n');
+    const client = harness.connect();
+    harness.askAndWait(client, 'AUTH app x\r\n');
+    harness.ask(client, `MULTI\r\n${'INCR n\r\n'.repeat(30_000)}EVAL return 0\r\n`);
+    client.writes = [];
+    harness.send(client, 'EXEC\r\n');
+    harness.node.changeUsers({ action: 'setUser', name: 'app', rules: [rule] }, () => undefined);
+    harness.settle();
+    expect(client.text).toMatch(/^-EXECABORT .* permissions changed/);
+    expect(harness.gateway.submitted).toBe(0);
+  });
+
+  it('is answered before a tracked key that changed while it was built is invalidated', () => {
+    const harness = new RespHarness();
+    const client = queued(
+      harness,
+      `GET a\r\n${'GET b\r\n'.repeat(60_000)}`,
+      'HELLO 3\r\nCLIENT TRACKING on\r\n',
+    );
+    const writer = harness.connect();
+    harness.send(writer, 'SET a 1\r\n');
+    harness.send(client, 'EXEC\r\n');
+    harness.settle();
+    expect(client.text.slice(0, 8)).toBe('*60001\r\n');
+    expect(client.text.slice(-32)).toBe('>2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n');
+  });
+
+  it('is refused, and applies nothing, if it grows too large when it is encoded', () => {
+    const harness = new RespHarness({ commandBytesMax: 1024 * 1024 });
+    const restore = multibulk('RESTORE', 'a', '0', compressedDump(), 'REPLACE');
+    expect(harness.ask(queued(harness, restore.repeat(5)), 'EXEC\r\nPING\r\n')).toMatch(
+      /^-ERR the command is too large; nothing was applied \(.*commandBytesMax\)\r\n\+PONG\r\n$/,
+    );
+    expect(harness.gateway.submitted).toBe(0);
+    expect(harness.ask(queued(harness, restore.repeat(2)), 'EXEC\r\n')).toBe('*2\r\n+OK\r\n+OK\r\n');
+  });
+
+  it('keeps a bounded size of replies to commands that need no shard, and still runs them all', () => {
+    const harness = new RespHarness({ outputBytesMax: 1024 * 1024 });
+    const client = queued(harness, `${'COMMAND\r\n'.repeat(100)}CLIENT SETNAME last\r\n`);
+    expect(harness.ask(client, 'EXEC\r\nCLIENT GETNAME\r\n')).toMatch(
+      /^-ERR the replies of the transaction are larger .*\r\n\$4\r\nlast\r\n$/,
+    );
+  });
+
+  it('ends when its own messages put its client over the output limit', () => {
+    const harness = new RespHarness({ outputBytesMax: 64 * 1024 });
+    const client = queued(
+      harness,
+      multibulk('PUBLISH', 'c', 'x'.repeat(10_000)).repeat(200),
+      'HELLO 3\r\nSUBSCRIBE c\r\n',
+    );
+    harness.ask(client, 'EXEC\r\n');
+    expect(client.destroyed).toBe(true);
+  });
+});
