@@ -24,6 +24,7 @@ import {
   appendCommand,
   beginCommand,
   beginNestedCommands,
+  beginTransaction,
   DATABASE_COUNT,
   encodeKeyCommand,
   encodeScan,
@@ -188,8 +189,7 @@ export class ShardOperation {
     if (denial !== null) return denial;
 
     const start = w.length;
-    beginCommand(w, Op.transaction, headerFlags);
-    w.u32(comparisons.length + (writer === 0 ? 0 : 1));
+    beginTransaction(w, comparisons.length + (writer === 0 ? 0 : 1), headerFlags);
     if (writer !== 0) putWriter(w, writer);
     for (const { key, version } of comparisons) {
       if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;

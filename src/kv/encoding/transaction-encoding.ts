@@ -27,8 +27,8 @@ export const WRITER_DATABASE = 255;
 export const TRANSACTION_COMMANDS_MAX = 10_000;
 
 /** Begins a transaction; `putWatchedKey` follows for each watched key, and then `beginNestedCommands`. */
-export function beginTransaction(w: ByteWriter, watchCount: number): void {
-  beginCommand(w, Op.transaction);
+export function beginTransaction(w: ByteWriter, watchCount: number, headerFlags = 0): void {
+  beginCommand(w, Op.transaction, headerFlags);
   w.u64(0);
   w.u32(watchCount);
 }
