@@ -27,6 +27,17 @@ export function hasRedis(): boolean {
   return stdout?.includes(VERSION) ?? false;
 }
 
+/** Starts an empty Redis server, and returns its port. */
+export async function startRedis(sandbox: Sandbox): Promise<number> {
+  const [port = 0] = await freePorts(1);
+  const words = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', sandbox.folder];
+  // Redis' Lua compares strings by the locale.
+  const redis = new Running(spawn(PROGRAM, words, { ...AS_SERVER, env: { ...process.env, LC_ALL: 'C' } }));
+  sandbox.alsoKill(redis.pid);
+  await redis.untilPrinted('Ready to accept connections');
+  return port;
+}
+
 export interface Servers {
   readonly comparison: Comparison;
   /** Random streams without some commands, by name. */
@@ -35,10 +46,7 @@ export interface Servers {
 
 /** `only`: names of commands, between commas; empty for all that both serve. */
 export async function startServers(sandbox: Sandbox, shards: number, only = ''): Promise<Servers> {
-  const [port = 0] = await freePorts(1);
-  const words = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', sandbox.folder];
-  const redis = new Running(spawn(PROGRAM, words, AS_SERVER));
-  sandbox.alsoKill(redis.pid);
+  const port = await startRedis(sandbox);
   const [node] = await createNodes(sandbox, 1, [
     '--single',
     '--shards',
@@ -48,7 +56,6 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
   ]);
   if (node === undefined) throw new Error('no node was made');
   node.start();
-  await redis.untilPrinted('Ready to accept connections');
   await untilReady(node, 'the node serves');
 
   const syntax = await ask(`127.0.0.1:${port}`, readSyntax);

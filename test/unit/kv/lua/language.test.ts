@@ -23,6 +23,7 @@ describe('literals and operators', () => {
 describe('statements', () => {
   table([
     ['local a, b, c = 1, 2 a, b = b, a return a, b, c', '2, 1, nil'],
+    ['local zero = 0 local t = {[-zero] = 1} return t[0], 1 / next(t)', '1, -inf'],
     ['local t, i = {}, 1 t[i], i = "a", 2 i, t[i] = 3, "b" return t[1], t[2], i', 'a, b, 3'],
     ['local a = 1 do local a = a + 1 end local a = a + 2 return a', '3'],
     ['local s = "" for i = 3, 1, -1 do s = s .. i i = 0 end for i = "1", 0 do s = 0 end return s', '321'],
@@ -100,6 +101,7 @@ describe('runtime errors', () => {
   table([
     ['local a = {} a.b.c = 1', "error: attempt to index field 'b' (a nil value)"],
     ['local a = {} a:b()', "error: attempt to call method 'b' (a nil value)"],
+    ['return pcall(nil)', 'false, attempt to call a nil value'],
     [
       'local a; (function() return a + 1 end)()',
       "error: attempt to perform arithmetic on upvalue 'a' (a nil value)",

@@ -1,0 +1,17 @@
+/** Hostile Lua programs can't break the interpreter. `npm run fuzz:lua` runs more of them, also with larger budgets. */
+import { expect, it } from 'vitest';
+
+import { LARGE_STEPS, limitsOf } from '../fuzz/lua/hostile-programs.js';
+import { HostileMode } from '../fuzz/lua/hostile.js';
+
+const PROGRAMS = 400;
+
+it('hostile programs throw nothing, keep to their budget, and give one result in a cold and a warm engine', async () => {
+  const mode = new HostileMode();
+  for (let seed = 1; seed <= PROGRAMS; seed++) {
+    if (limitsOf(seed).steps >= LARGE_STEPS) continue;
+    expect(await mode.check(mode.generate(seed), seed), `seed ${seed}`).toBeNull();
+  }
+  const { replies, errors, overBudget } = mode.counts;
+  expect(Math.min(replies, errors, overBudget)).toBeGreaterThan(PROGRAMS / 20);
+});
