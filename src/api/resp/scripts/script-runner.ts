@@ -7,7 +7,6 @@
 import { Permissions } from '../../access/index.js';
 import { decodeUtf8, equalBytes, type ByteWriter } from '../../../base/index.js';
 import {
-  KEY_BYTES_MAX,
   runScript,
   stepsForBytes,
   type Pausable,
@@ -145,12 +144,10 @@ class RedisScriptHost implements ScriptHost {
   private denialOf(row: number, args: ScriptArguments): string {
     const { permissions } = this;
     if (permissions === null) return '';
-    // Any argument may be a key, and be matched against all of the user's patterns.
-    let keyBytes = 0;
-    for (let i = 1; i < args.count; i++) keyBytes += 1 + Math.min(args.end(i) - args.start(i), KEY_BYTES_MAX);
-    this.context.call.budget.charge(stepsForBytes(keyBytes) * stepsForBytes(permissions.encodedText.length));
     const rights = this.commands.rightsOf(row).resolve(args);
     const verdict = rights.check(permissions, args);
+    const ruleSteps = args.count * stepsForBytes(permissions.encodedText.length);
+    this.context.call.budget.charge(ruleSteps + rights.budget.steps);
     return verdict === Verdict.allowed ? '' : DENIED[rights.reasonOf(verdict)];
   }
 }
