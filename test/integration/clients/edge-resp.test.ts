@@ -27,6 +27,9 @@ beforeAll(async () => {
     String(CONNECTIONS_MAX),
     '--limits-request-timeout-ms', // a busy machine must not look like a node that does not serve
     '40000',
+    // How many replies pile up before the node stops reading depends on timing. With this limit any backlog counts.
+    '--limits-output-soft-bytes-max',
+    '1024',
   ]);
 });
 afterAll(() => sandbox.close());
