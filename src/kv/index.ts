@@ -4,6 +4,7 @@ export { createKv, DEFAULT_FEED } from './kv.js';
 export type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 export { encodePromote } from './cold/promote-command.js';
 export * from './encoding/command-encoding.js';
+export { versionErrorOf } from './encoding/command-version.js';
 export * from './encoding/result.js';
 export { readMessages } from './encoding/script-messages.js';
 export * from './encoding/string-encoding.js';

@@ -15,7 +15,7 @@ import {
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
-import { isWriteOp } from '../../kv/index.js';
+import { isWriteOp, putError, versionErrorOf } from '../../kv/index.js';
 import type { CommandSink } from '../command-sink.js';
 import type { MemoryReservation } from './memory-reservations.js';
 
@@ -203,6 +203,24 @@ export function withLeadingCommand(
     urgent: batch.urgent,
     reservation,
   };
+}
+
+/** Answers the commands that are newer than the cluster version with an error, and returns the batch without them. */
+export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number): WriteBatch {
+  let rejected: number[] | null = null;
+  let end = ENTRY_HEADER_BYTES;
+  for (let i = 0; i < batch.count; i++) {
+    const start = end + 4;
+    end = start + readU32(batch.data, end);
+    const error = versionErrorOf(batch.data, start, end, clusterVersion);
+    if (error === null) continue;
+    (rejected ??= []).push(i);
+    const result = new ByteWriter(8);
+    putError(result, error);
+    (batch.sinks[i] as CommandSink).onResult(batch.tokens[i] as number, result.buffer, 0, result.length);
+  }
+  if (rejected === null) return batch;
+  return { ...pickBatch(batch, 0, ENTRY_HEADER_BYTES, batch.count, rejected), reservation: batch.reservation };
 }
 
 /** Refuses all commands of a batch that was not appended. */

@@ -16,7 +16,7 @@ import type { ReadBatch, ReadQueue } from '../reads/read-queue.js';
 import type { ReplicaContext } from '../replica-context.js';
 import type { Proposals } from './proposals.js';
 import type { WriteAdmission } from './write-admission.js';
-import { refuseBatch, WriteBatchBuilder, type WriteBatch } from './write-batch.js';
+import { refuseBatch, withoutNewerCommands, WriteBatchBuilder, type WriteBatch } from './write-batch.js';
 
 /** Commit may run this many entries ahead of apply before new writes are refused (as in etcd). */
 const APPLY_BACKLOG_MAX = 5000;
@@ -182,8 +182,11 @@ export class WriteQueue {
   }
 
   /** Returns the index of the appended entry; 0 when the batch was refused. */
-  private proposeBatch(batch: WriteBatch): LogIndex {
+  private proposeBatch(admitted: WriteBatch): LogIndex {
     const { host, replica } = this;
+    // The version never decreases, so the one in force at the new entry is at least the applied one.
+    const version = replica.serves ? replica.machine.clusterVersion : undefined;
+    const batch = version === undefined ? admitted : withoutNewerCommands(admitted, version);
     // An entry that no link can carry would never commit, and would block every later write. A command this large is
     // alone in its batch.
     if (batch.data.length > APPENDED_ENTRY_BYTES_MAX) {
