@@ -11,6 +11,7 @@ import {
   listenShared,
   machineCores,
   machineMemoryBytes,
+  nodeFiles,
   onStopRequest,
   ProcessFolders,
   storeSettings,
@@ -18,7 +19,7 @@ import {
   systemClock,
   systemTimers,
 } from '../adapters/index.js';
-import { EXIT_CODES, isError, VERSION } from '../base/index.js';
+import { EXIT_CODES, isError, KNOWN_VERSIONS, VERSION } from '../base/index.js';
 import { encodeTokenId, formatJoinToken, SECRET_KEY_BYTES, TOKEN_NONCE_BYTES } from '../codec/index.js';
 import {
   checkProcesses,
@@ -32,6 +33,7 @@ import {
   type LoadedSettings,
   type NodeSettings,
 } from '../settings/index.js';
+import { checkFormat } from '../storage/index.js';
 import { nodesHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
 
 /** A process ends by itself within its time limit. This is added for one that stands still. */
@@ -82,6 +84,7 @@ export async function runSupervisor(
   let stopListening: () => void;
   let id: string;
   try {
+    if (folders !== null) await requireKnownFormat(settings.data);
     stopListening = await listenShared(clientAddresses(settings), (socket, listener) =>
       supervisor === null ? socket.destroy() : supervisor.onConnection(socket, listener),
     );
@@ -122,6 +125,13 @@ export async function runSupervisor(
     });
     started.start();
   });
+}
+
+/** The supervisor writes to the data directory before any node has checked its format. */
+function requireKnownFormat(folder: string): Promise<void> {
+  return new Promise((resolve, reject) =>
+    checkFormat(nodeFiles, folder, KNOWN_VERSIONS, (error) => (error === null ? resolve() : reject(error))),
+  );
 }
 
 /** A single server that other machines can reach without TLS needs no join token, but its processes do, to find each other. */

@@ -2,13 +2,13 @@
  * The FORMAT file of a data folder. It is read before anything else is opened, so that a build never touches a folder
  * that it doesn't know. It is created under another name and renamed, so that it exists completely or not at all.
  *
- *   quorate format 1
+ *   quorate format 2
  *   cluster version 2
  *
  * The first line is the layout of the folder. In every format it is the first line, so that every build can recognise
  * others. The second line is the lowest cluster version with which everything in the folder can be read
  * (docs/decisions/0015-cluster-version.md). It is written after the cluster's version was raised, so after a crash it
- * may be too low: then the log itself stops an older build. Folders from before format 1 lack it.
+ * may be too low: then the log itself stops an older build.
  */
 import {
   decodeUtf8,
@@ -21,7 +21,7 @@ import type { Done, Files } from '../ports/index.js';
 import { StorageError } from './errors.js';
 import { writeAtomically } from './atomic-file.js';
 
-export const FORMAT_NUMBER = 1;
+export const FORMAT_NUMBER = 2;
 const FIRST_LINE = /^quorate format (\d{1,9})(?:\n|$)/;
 const SECOND_LINE = /^.*\ncluster version (\d{1,9})\n$/;
 
@@ -46,26 +46,30 @@ export function checkFormat(
 
 function refusalOf(text: string, folder: string, known: VersionRange): Error | null {
   const format = FIRST_LINE.exec(text);
-  if (!format) {
-    const what = `${formatPath(folder)} is not a format file of quorate: is this a data folder?`;
-    return new StorageError('UNKNOWN_FORMAT', what);
-  }
+  if (!format) return unknownFormat(folder);
   const found = Number(format[1]);
   if (found > FORMAT_NUMBER) {
     const what = `${folder} has format ${found}, this program knows format ${FORMAT_NUMBER}: use a newer version`;
     return new StorageError('NEWER_FORMAT', what);
   }
-  const version = SECOND_LINE.exec(text);
-  if (found < FORMAT_NUMBER || !version) {
+  if (found < FORMAT_NUMBER) {
     const what =
-      `${folder} was written by a build from before format ${FORMAT_NUMBER} was declared, which none reads any more: ` +
-      'start with an empty data folder';
+      `${folder} has format ${found}, and this build reads only format ${FORMAT_NUMBER}. Nothing was changed. ` +
+      'To keep the data, start the old build and run `quorate export`, then start this build with an empty data ' +
+      'directory and run `quorate import`';
     return new StorageError('OLD_FORMAT', what);
   }
+  const version = SECOND_LINE.exec(text);
+  if (!version) return unknownFormat(folder);
   const clusterVersion = Number(version[1]);
   return knowsVersion(known, clusterVersion)
     ? null
     : new UnknownVersionError(`the data folder ${folder}`, clusterVersion, known);
+}
+
+function unknownFormat(folder: string): Error {
+  const what = `${formatPath(folder)} is not a format file of quorate: is this a data folder?`;
+  return new StorageError('UNKNOWN_FORMAT', what);
 }
 
 export function writeFormat(files: Files, folder: string, clusterVersion: number, done: Done): void {

@@ -8,7 +8,7 @@ export { BufferedColdStore } from './cold/buffered-cold-store.js';
 export { DiskGuard, type DiskGuardDeps, type DiskState } from './disk-guard.js';
 export { StorageError, type StorageErrorCode } from './errors.js';
 export { FolderGuard, type FolderGuardDeps } from './folder-guard.js';
-export { FORMAT_NUMBER, raiseFormat } from './format-file.js';
+export { checkFormat, FORMAT_NUMBER, raiseFormat } from './format-file.js';
 export { powerLossOf } from './log/power-loss.js';
 export { openLogStore, type LogStoreDeps } from './log/open-log-store.js';
 export { readSecretFile, writeSecretFile } from './secret-file.js';

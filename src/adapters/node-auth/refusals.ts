@@ -16,7 +16,7 @@ export const GIVE_TOKEN =
 export const NO_PROOF: Refusal = {
   kind: 'refused',
   reason: 'no_proof',
-  text: 'the other side offers no proof: it is no node, or its build is from before cluster version 6',
+  text: 'the other side offers no proof: it is not a node, or it runs a build with an incompatible format',
 };
 
 export const WRONG_PROOF: Refusal = {

@@ -171,7 +171,7 @@ it(
     );
     await restartWith(second, PROGRAM);
     const isNamed = (): boolean =>
-      readFileSync(format, 'utf8') === `quorate format 1\ncluster version ${NEWEST}\n`;
+      readFileSync(format, 'utf8') === `quorate format 2\ncluster version ${NEWEST}\n`;
     await until(isNamed, 'FORMAT names the version again');
   },
 );

@@ -368,11 +368,11 @@ describe('what recovery concludes', () => {
         }),
       );
     };
-    write('quorate format 2\n');
+    write('quorate format 3\n');
     const writes = world.disk.storeWrites;
     const { error } = world.openOutcome();
     expect(error?.code).toBe('NEWER_FORMAT');
-    expect(error?.message).toContain('format 2');
+    expect(error?.message).toContain('format 3');
     expect(world.disk.storeWrites).toBe(writes);
     write('something else\n');
     expect(world.openOutcome().error?.code).toBe('UNKNOWN_FORMAT');
