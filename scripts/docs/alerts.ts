@@ -9,6 +9,8 @@ export interface Alert {
   /** `page`: needs somebody now. `ticket`: in working hours. */
   readonly severity: 'page' | 'ticket';
   readonly means: string;
+  /** A template that is added to the summary, to name what the alert is about. */
+  readonly subject?: string;
   readonly todo: string;
 }
 
@@ -185,6 +187,24 @@ export const ALERTS: readonly Alert[] = [
     todo: '`quorate shard verify all` names the replica, and `quorate doctor` the remedy',
   },
   {
+    name: 'QuorateReplicaHalted',
+    expr: 'quorate_replica_halted == 1',
+    holds: '0s',
+    severity: 'page',
+    means: 'a replica failed to apply a log entry',
+    subject: 'shard {{ $labels.shard }}, entry {{ $labels.entry }}',
+    todo: '`quorate doctor` shows whether it is being rebuilt, or the request has to be skipped',
+  },
+  {
+    name: 'QuorateFencingStopped',
+    expr: 'quorate_shard_fencing_stopped == 1',
+    holds: '0s',
+    severity: 'page',
+    means: 'a replica keeps failing, and is no longer rebuilt',
+    subject: 'shard {{ $labels.shard }}',
+    todo: 'check the memory and the build of the node, then restart it',
+  },
+  {
     name: 'QuorateReplicaBehind',
     expr: 'quorate_replication_lag_seconds > 30',
     holds: '5m',
@@ -269,12 +289,12 @@ export const ALERTS: readonly Alert[] = [
 ];
 
 export function alertRules(): string {
-  const rules = ALERTS.map(({ name, expr, holds, severity, means, todo }) => ({
+  const rules = ALERTS.map(({ name, expr, holds, severity, means, subject, todo }) => ({
     alert: name,
     expr,
     for: holds,
     labels: { severity },
-    annotations: { summary: `{{ $labels.node }}: ${means}`, description: `Next: ${todo}.` },
+    annotations: { summary: `{{ $labels.node }}: ${means}${subject === undefined ? '' : ` (${subject})`}`, description: `Next: ${todo}.` },
   }));
   const text = stringify({ groups: [{ name: 'quorate', rules }] }, { lineWidth: 0 });
   return `# Made by \`npm run docs\` from scripts/docs/alerts.ts.\n${text}`;

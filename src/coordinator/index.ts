@@ -22,3 +22,5 @@ export {
   type PlanDecision,
 } from './planning/admin-requests.js';
 export type { CoordinatorSettings, CoordinatorPorts, Refusal } from './ports.js';
+export type { HaltReport } from './planning/lost-majority.js';
+export { decideSkip } from './planning/skip-request.js';

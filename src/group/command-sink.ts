@@ -2,7 +2,8 @@
  * Where the outcome of a command goes: to the gateway's table of pending commands, or to the replies for
  * another node.
  */
-import type { ErrorReason, NodeId } from '../base/index.js';
+import { ByteWriter, type ErrorReason, type NodeId } from '../base/index.js';
+import { putFailed } from '../kv/index.js';
 
 /**
  * For every submitted command exactly one of the two methods is called, but never before the call that
@@ -25,4 +26,11 @@ export interface CommandSink {
     start: number,
     end: number,
   ): void;
+}
+
+/** Answers the command that made the state machine throw. Nothing retries `INTERNAL`, so it hits no other replica. */
+export function answerInternalError(sink: CommandSink, token: number): void {
+  const result = new ByteWriter(64);
+  putFailed(result, 'INTERNAL', 'the command hit a bug in the server', 0);
+  sink.onResult(token, result.buffer, 0, result.length);
 }

@@ -15,13 +15,14 @@ import type { EntryResults } from '../ports/index.js';
 import { EntryKind, SMALL_ENTRIES_BYTES_MAX, type Entry } from '../raft/index.js';
 import type { ChangeSubscriptions } from './change-subscriptions.js';
 import type { HostServices } from './host-services.js';
+import { MachineFailure } from './machine.js';
 import type { Membership } from './membership.js';
 import type { ReadExecutor } from './reads/read-executor.js';
 import type { ReplicaContext } from './replica-context.js';
 import type { ReplicaCheckpoints } from './snapshots/replica-checkpoints.js';
 import type { Proposals } from './writes/proposals.js';
 import type { WriteAdmission } from './writes/write-admission.js';
-import type { WriteBatch } from './writes/write-batch.js';
+import { isReadAt, type WriteBatch } from './writes/write-batch.js';
 
 export interface EntryApplierDeps {
   readonly proposals: Proposals;
@@ -100,8 +101,8 @@ export class EntryApplier implements EntryResults {
 
   /**
    * Applies entries and answers reads until `untilMonoMs`, at least one of each. Returns true when the next
-   * turn should continue. Throws what the state machine throws: the entry was not applied then, and no later
-   * one must be.
+   * turn should continue. Throws `MachineFailure` if the state machine throws: the entry was not applied then,
+   * and no later one must be.
    */
   run(untilMonoMs: MonoMs): boolean {
     const { replica } = this;
@@ -124,7 +125,7 @@ export class EntryApplier implements EntryResults {
         if (++slices > SLICES_PER_TURN_MAX || !this.host.largeRequestSlot.mayContinue(machine)) break;
         this.continueEntry();
       } else if (machine.isApplying === true) {
-        machine.continueApply?.();
+        this.continueApply();
       } else {
         const entry = this.queue[this.head] as Entry;
         const batch = proposals.peek(entry.index, entry.term);
@@ -183,9 +184,13 @@ export class EntryApplier implements EntryResults {
     this.batch = batch;
     this.entryMs = 0;
     const beganMs = host.clock.monoMs();
-    if (entry.kind === EntryKind.normal) {
+    if (entry.kind === EntryKind.normal && replica.halt === null) {
       if (batch !== null) host.stages?.onRunning();
-      replica.machine.apply(index, term, data, batch === null ? null : this);
+      try {
+        replica.machine.apply(index, term, data, batch === null ? null : this);
+      } catch (error) {
+        throw this.failure(error);
+      }
     } else {
       this.deps.feed.pass(index, term);
     }
@@ -194,8 +199,28 @@ export class EntryApplier implements EntryResults {
 
   private continueEntry(): void {
     const beganMs = this.host.clock.monoMs();
-    this.replica.machine.continueApply?.();
+    this.continueApply();
     this.afterSlice(this.entry as Entry, beganMs);
+  }
+
+  private continueApply(): void {
+    try {
+      this.replica.machine.continueApply?.();
+    } catch (error) {
+      throw this.failure(error);
+    }
+  }
+
+  /** The state machine threw in the running entry, or in the last one. Answers the commands that still wait. */
+  private failure(cause: unknown): MachineFailure {
+    const { replica, batch } = this;
+    const index = this.entry?.index ?? this.appliedIndex;
+    const term = this.entry?.term ?? replica.raft.termAt(index);
+    const position = replica.machine.runningPosition ?? -1;
+    if (batch !== null) this.deps.proposals.fail(position);
+    // A read in the log runs only where its client waits, so a replay gets past it.
+    const isRead = batch !== null && position >= 0 && isReadAt(batch, position);
+    return new MachineFailure(cause, isRead ? null : { index, term, position });
   }
 
   private afterSlice(entry: Entry, beganMs: MonoMs): void {
@@ -216,6 +241,7 @@ export class EntryApplier implements EntryResults {
     if (entry.kind === EntryKind.configuration) membership.apply(entry);
     this.appliedIndex = index;
     admission.onApplied(index);
+    if (replica.halt !== null) return;
     checkpoints.onApplied(entry.data.length, this.entryMs);
     host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, () => replica.machine.stateHash());
     this.callWaiting();

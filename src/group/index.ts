@@ -9,7 +9,7 @@ export {
 } from './change-subscriptions.js';
 export { createGroupMetrics, type GroupMetrics } from './group-metrics.js';
 export type { HostServices } from './host-services.js';
-export type { Machine, MachineFigures } from './machine.js';
+export type { Halt, Machine, MachineFigures } from './machine.js';
 export { Replica, type ReplicaHost, type ReplicaOptions } from './replica.js';
 export * from './command-flags.js';
 export type { CommandSink } from './command-sink.js';

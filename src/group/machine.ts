@@ -2,7 +2,7 @@
  * The state machine of a replica. Besides `apply` a replica uses it for reads, expired items, state hashes
  * and memory.
  */
-import type { ByteWriter, LogIndex } from '../base/index.js';
+import type { ByteWriter, LogIndex, Term } from '../base/index.js';
 import type {
   Budget,
   ChangeFeed,
@@ -33,7 +33,29 @@ export interface MachineFigures {
   readonly sessionDuplicates: number;
 }
 
+/** Where apply threw (docs/decisions/0073-apply-failures.md). */
+export interface Halt {
+  readonly index: LogIndex;
+  readonly term: Term;
+  /** The position of the failing request in the entry; -1 if the failure was outside of any request. */
+  readonly position: number;
+}
+
+/** The state machine threw `cause`, so its state can't be trusted. `halt` is null if a read threw. */
+export class MachineFailure extends Error {
+  override readonly name = 'MachineFailure';
+
+  constructor(
+    cause: unknown,
+    readonly halt: Halt | null,
+  ) {
+    super('the state machine threw', { cause });
+  }
+}
+
 export interface Machine extends StateMachine {
+  /** The position in its entry of the request that is being applied; -1 outside of any request. */
+  readonly runningPosition?: number;
   /**
    * Runs one read. 'needs_time': the answer depends on time that the log has not reached, and nothing was
    * written to `out`. 'paused': the read is long, and `continueRead` does its next part.

@@ -4,7 +4,7 @@
  */
 import type { GroupId, LogIndex, NodeId, ReplicaId, WallMs } from '../base/index.js';
 import type { Configuration, Raft } from '../raft/index.js';
-import type { Machine } from './machine.js';
+import type { Halt, Machine } from './machine.js';
 
 export interface ReplicaContext {
   readonly group: GroupId;
@@ -21,6 +21,8 @@ export interface ReplicaContext {
   readonly serves: boolean;
   /** Why the replica may have lost entries that it acknowledged; null while it can be trusted. */
   readonly suspect: string | null;
+  /** Set if apply threw. The replica then takes part in Raft, but its machine is empty and gets no entries. */
+  readonly halt: Halt | null;
   /** A snapshot is replacing the state. */
   readonly isInstalling: boolean;
   /** The leader's log clock: entries are stamped with it, and items expire by it. */

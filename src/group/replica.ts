@@ -10,6 +10,8 @@
  */
 import {
   assert,
+  isError,
+  META_GROUP,
   unknownVersionIn,
   type ErrorReason,
   type GroupId,
@@ -38,18 +40,18 @@ import { CommandFlag, hasFlag } from './command-flags.js';
 import type { CommandSink } from './command-sink.js';
 import { EntryApplier } from './entry-applier.js';
 import { ExpiryReaper } from './expiry-reaper.js';
-import type { HostServices } from './host-services.js';
 import { aheadOfMostClocks, LogClock, logMonoMs } from './log-clock.js';
 import { LostCommitCheck, LostTailCheck } from './lost-entries.js';
-import type { Machine } from './machine.js';
+import { MachineFailure, type Halt, type Machine } from './machine.js';
 import { Membership } from './membership.js';
 import { ReplicaQuiescence } from './quiescence.js';
 import { ReadExecutor } from './reads/read-executor.js';
 import { ReadIndex } from './reads/read-index.js';
 import { ReadQueue } from './reads/read-queue.js';
 import type { ReplicaContext } from './replica-context.js';
+import type { HostOf, OptionsOf } from './replica-options.js';
 import { ReplicationLag } from './replication-lag.js';
-import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
+import { ReplicaCheckpoints } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
 import { WriteQueue } from './writes/write-queue.js';
 import { Proposals } from './writes/proposals.js';
@@ -67,48 +69,8 @@ const MAINTAIN_ITEMS_MAX = 200;
  */
 const OUT_OF_MEMORY_MS = 60_000;
 
-/** The host of a replica: what the replica's parts need of it, and what it is told of the replica. */
-export interface ReplicaHost extends HostServices {
-  /** The replica has work for the next turn. */
-  markDirty(replica: Replica): void;
-  /**
-   * The replica persisted a Ready: its records, if `mustPersist`, are in the open write batch. Once they are
-   * durable the host calls `onPersisted(number)` and sends the messages.
-   */
-  afterPersist(
-    replica: Replica,
-    number: ReadyNumber,
-    mustPersist: boolean,
-    messages: readonly Message[],
-  ): void;
-  onRoleChange(replica: Replica, change: RoleChange): void;
-  /** Another configuration is in force at this replica. */
-  onConfiguration(replica: Replica): void;
-  /** From this version of the configuration on the replica is not a member any more. */
-  onRemoved(replica: Replica, version: number): void;
-  /** The replica can't be trusted any more, and has stopped. If it led its group, that is over too. */
-  onMarkedSuspect(replica: Replica): void;
-  /** The replica leads, and one of its followers is suspect and needs to be replaced. */
-  onSuspectFollower(replica: Replica): void;
-}
-
-export interface ReplicaOptions {
-  readonly group: GroupId;
-  readonly id: ReplicaId;
-  readonly raft: Raft;
-  readonly machine: Machine;
-  readonly appliedIndex: LogIndex;
-  readonly suspect: string | null;
-  readonly checkpointLimits: CheckpointLimits;
-  readonly host: ReplicaHost;
-  readonly logger: Logger;
-  /** The core uses leases: it is told the time, and reads may be answered under them. */
-  readonly usesLeases?: boolean;
-  /**
-   * The node writes without fsync: a power loss may take committed entries from most replicas of the group.
-   */
-  readonly mayLoseCommitted?: boolean;
-}
+export type ReplicaHost = HostOf<Replica>;
+export type ReplicaOptions = OptionsOf<Replica>;
 
 export class Replica implements ReplicaContext, SnapshotTarget {
   readonly group: GroupId;
@@ -116,6 +78,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   readonly raft: Raft;
   readonly machine: Machine;
   suspect: string | null;
+  halt: Halt | null;
+  /** The state machine threw, so it may do so again when it is closed. */
+  hasFailed = false;
   readonly membership: Membership;
   readonly quiescence: ReplicaQuiescence;
   readonly checkpoints: ReplicaCheckpoints;
@@ -157,6 +122,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.raft = options.raft;
     this.machine = options.machine;
     this.suspect = options.suspect;
+    this.halt = options.halt ?? null;
     this.host = host;
     this.logger = logger;
     this.usesLeases = options.usesLeases === true;
@@ -210,8 +176,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.raft.leader === 0 || this.stopped ? 0 : this.host.nodeOf(this.group, this.raft.leader);
   }
 
+  private get refusesClients(): boolean {
+    return this.stopped || this.halt !== null;
+  }
+
   get serves(): boolean {
-    return this.raft.leaderReady && !this.isInstalling && !this.stopped;
+    return this.raft.leaderReady && !this.isInstalling && !this.refusesClients;
   }
 
   /**
@@ -221,12 +191,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   get accepts(): boolean {
     // `wasLeader`: the log clock, with which commands are stamped, was set for this leadership.
     const leads = this.wasLeader && this.raft.role === 'leader';
-    return leads && !this.isInstalling && !this.stopped && this.writes.acceptsMore;
+    return leads && !this.isInstalling && !this.refusesClients && this.writes.acceptsMore;
   }
 
   /** Whether reads that any replica may answer may be submitted. */
   get servesAnyReads(): boolean {
-    return this.suspect === null && !this.isInstalling && !this.stopped;
+    return this.suspect === null && !this.isInstalling && !this.refusesClients;
   }
 
   /** Whether the replica leads, and refused a write within the last minute because memory is full. */
@@ -236,7 +206,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /** Whether the next turn has commands to propose or to refuse. */
   get hasClientWork(): boolean {
-    return this.stopped ? this.writes.hasAny : this.writes.isDue;
+    return this.refusesClients ? this.writes.hasAny : this.writes.isDue;
   }
 
   /** Whether there are reads for which no read index was requested yet. */
@@ -367,7 +337,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
    */
   propose(): number {
     if (!this.hasClientWork) return 0;
-    if (this.stopped) {
+    if (this.refusesClients) {
       this.refuseUnproposed('UNAVAILABLE');
       return 0;
     }
@@ -377,7 +347,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Requests a read index for the reads that were submitted since the last turn. */
   requestReadIndexes(): void {
     if (!this.hasOpenReads) return;
-    if (this.stopped) this.reads.refuseUnconfirmed('UNAVAILABLE', 0);
+    if (this.refusesClients) this.reads.refuseUnconfirmed('UNAVAILABLE', 0);
     else if (this.isInstalling) this.reads.refuseUnconfirmed('NOT_LEADER', this.leaderNode);
     else this.readIndex.requestAll();
   }
@@ -415,14 +385,29 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.ruleUpkeep.poll();
       return hasMore;
     } catch (error) {
-      // This build does not know what the entry means. The node ends, and applies no later entry.
-      const unknown = unknownVersionIn(error);
-      if (unknown === null) throw error;
-      this.stopped = true;
-      const entry = `group ${this.group}, entry ${this.appliedIndex + 1}`;
-      this.host.fatal('refused', `${entry}: ${unknown.message}`, unknown);
+      if (!(error instanceof MachineFailure)) throw error;
+      this.onMachineFailure(error);
       return false;
     }
+  }
+
+  private onMachineFailure({ cause, halt }: MachineFailure): void {
+    const { host, group, id } = this;
+    const unknown = unknownVersionIn(cause);
+    if (unknown !== null) {
+      // This build does not know what the entry means. The node ends, and applies no later entry.
+      this.stopped = true;
+      host.fatal('refused', `group ${group}, entry ${this.appliedIndex + 1}: ${unknown.message}`, unknown);
+      return;
+    }
+    if (group === META_GROUP) throw cause;
+    const error = isError(cause) ? (cause.stack ?? cause.message) : String(cause);
+    const what = halt === null ? 'a read threw; reloading the replica' : 'apply threw; the replica halts';
+    this.logger.error(what, { group, replica: id, ...halt, error });
+    host.observer?.onMachineFailure?.(host.nodeId, group, id, error);
+    this.hasFailed = true;
+    this.stop();
+    host.onMachineFailed(this, halt);
   }
 
   // ---- Ready ---------------------------------------------------------------------------------------------------
@@ -550,6 +535,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       // The configuration in force may be newer than the snapshot's, and never goes back.
       host.store.installSnapshot(this.group, { ...snapshot, configuration: this.configuration }, pointer);
       this.applier.reset(index);
+      this.halt = null;
       this.feed.place(index, term);
       this.proposals.answerUpTo(index);
       this.snapshotsInstalled++;

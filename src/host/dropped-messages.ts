@@ -15,6 +15,7 @@ const ORDINARY: ReadonlySet<string> = new Set([
   'stranger',
   'removed_replica',
   'old_offer',
+  'halted',
 ]);
 
 export class DroppedMessages {

@@ -19,6 +19,7 @@ import {
   SnapshotTraffic,
   LargeRequestSlot,
   type GroupMetrics,
+  type Halt,
   type Replica,
   type ReplicaHost,
   CommandStages,
@@ -93,6 +94,7 @@ export interface HostOptions {
   readonly onConfiguration: (replica: Replica) => void;
   readonly onRemoved: (replica: Replica, version: number) => void;
   readonly onSuspectFollower: (replica: Replica) => void;
+  readonly onMachineFailed: (replica: Replica, halt: Halt | null) => void;
   /** Another node has a newer shard map. */
   readonly onMapVersion: (from: NodeId, version: number) => void;
 }
@@ -169,6 +171,7 @@ export class Host implements ReplicaHost {
       droppedMessages: this.droppedMessages,
       stages: this.stages,
       onHeader: (from, header) => this.onHeader(from, header),
+      mapVersion: options.mapVersion,
       refusalToLead: () => this.refusalToLead,
       onUnknownReplica: options.onUnknownReplica,
     });
@@ -221,7 +224,12 @@ export class Host implements ReplicaHost {
     const replica = this.replicas.get(group);
     if (replica === undefined) return;
     replica.stop();
-    replica.machine.close?.();
+    try {
+      replica.machine.close?.();
+    } catch (error) {
+      if (!replica.hasFailed) throw error;
+      this.options.logger.warn('a failed replica could not free its memory', { group, error: String(error) });
+    }
     this.replicas.delete(group);
     this.quiescence.onRole(group, false, this.clock.monoMs());
     this.snapshotTransfers.onReplicaRemoved(group);
@@ -404,6 +412,10 @@ export class Host implements ReplicaHost {
 
   onMarkedSuspect(replica: Replica): void {
     this.onRoleChange(replica, { role: 'follower', term: replica.raft.term, leader: 0 });
+  }
+
+  onMachineFailed(replica: Replica, halt: Halt | null): void {
+    this.options.onMachineFailed(replica, halt);
   }
 
   onConfiguration(replica: Replica): void {

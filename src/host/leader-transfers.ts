@@ -35,6 +35,7 @@ const REASONS = [
   'disk',
   'disk_full',
   'drain',
+  'halted',
   'inconsistent',
   'move',
   'request',

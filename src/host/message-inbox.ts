@@ -5,7 +5,7 @@
  * Large appends wait here while the next log write is full, and later appends of their groups wait behind them. So a
  * write holds little more than one large value, and all other messages go on.
  */
-import { BoundedQueue, must, type GroupId, type NodeId } from '../base/index.js';
+import { BoundedQueue, META_GROUP, must, type GroupId, type NodeId } from '../base/index.js';
 import { decodeRaftFrame, MalformedFrame, type RaftFrameHeader } from '../codec/index.js';
 import type { Replica, CommandStages } from '../group/index.js';
 import { areLarge, totalBytes, type Message } from '../raft/index.js';
@@ -34,6 +34,7 @@ export interface MessageInboxDeps {
   readonly stages: CommandStages | null;
   /** Called for each frame, before its messages. */
   readonly onHeader: (from: NodeId, header: RaftFrameHeader) => void;
+  readonly mapVersion: () => number;
   /** Why this node accepts no leadership now; null when it does. */
   readonly refusalToLead: () => string | null;
   readonly onUnknownReplica: (group: GroupId, message: Message, from: NodeId) => void;
@@ -105,7 +106,7 @@ export class MessageInbox {
       this.writeBytes += totalBytes(message.entries);
     }
     const replica = this.deps.replicas.get(group);
-    if (replica === undefined || message.to !== replica.id) this.onUnknownReplica(from, group, message);
+    if (replica === undefined || message.to !== replica.id) this.onUnknownReplica(inbound);
     else {
       const problem = this.refusalOf(replica, from, header, message) ?? replica.step(message);
       if (problem !== 'taken') this.deps.droppedMessages.note(from, problem, group, message);
@@ -113,20 +114,23 @@ export class MessageInbox {
     }
   }
 
-  private onUnknownReplica(from: NodeId, group: GroupId, message: Message): void {
+  private onUnknownReplica({ from, header, group, message }: InboundMessage): void {
     const { store, droppedMessages, onUnknownReplica } = this.deps;
     const wasRemoved = message.to <= store.tombstoneOf(group);
     droppedMessages.note(from, wasRemoved ? 'removed_replica' : 'unknown_replica', group, message);
+    // A new replica must know the skipped requests before it replays the log. The sender's map is being fetched.
+    if (group !== META_GROUP && header.mapVersion > this.deps.mapVersion()) return;
     onUnknownReplica(group, message, from);
   }
 
   /** Why the replica must not see this message; null when it may. */
   private refusalOf(
-    { membership }: Replica,
+    { membership, halt }: Replica,
     from: NodeId,
     header: RaftFrameHeader,
     message: Message,
   ): string | null {
+    if (message.type === 'timeout_now' && halt !== null) return 'halted';
     const refusalToLead = message.type === 'timeout_now' ? this.deps.refusalToLead() : null;
     if (refusalToLead !== null) return refusalToLead;
     const home = membership.homeOf(message.from);

@@ -1,5 +1,5 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
-import type { ByteWriter, LogIndex, VersionRange } from '../base/index.js';
+import type { ByteWriter, LogIndex, Term, VersionRange } from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
@@ -35,6 +35,11 @@ export interface KvOptions {
   readonly cold?: ColdTierDeps;
   /** Steps after which `apply` and `read` pause, and the caller must continue them. Default: they never pause. */
   readonly sliceSteps?: number;
+  /**
+   * The positions of the requests in an entry that an operator turned into errors. They come from the meta group, and
+   * are the same on every replica (docs/decisions/0073-apply-failures.md).
+   */
+  readonly skippedIn?: (index: LogIndex, term: Term) => readonly number[];
 }
 
 /** `needs_time`: see `Kv.read`. `paused`: call `continueRead`, with the command and `out` unchanged. */
@@ -51,6 +56,8 @@ export interface Kv extends StateMachine, ValueLengths {
   continueApply(): void;
   /** What a paused request or read has allocated, in bytes; 0 if there is none. */
   readonly requestMemoryBytes: number;
+  /** The position in its entry of the request that is being applied; -1 outside of any request. */
+  readonly runningPosition: number;
   figures(): KvFigures;
   /** Figures of each database that has items. */
   databaseFigures(): readonly DatabaseFigures[];

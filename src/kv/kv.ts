@@ -67,6 +67,8 @@ interface RunningEntry {
   readonly data: Uint8Array;
   readonly results: EntryResults | null;
   readonly count: number;
+  /** The positions of requests that an operator turned into errors. */
+  readonly skipped: readonly number[] | undefined;
   /** The number of the request that runs, or runs next, and where its length is in `data`. */
   position: number;
   at: number;
@@ -82,6 +84,7 @@ class ShardKv implements Kv, LocalState {
   private readonly reads: RequestRunner;
   private readonly sliceSteps: number;
   private readonly mayPause: boolean;
+  private readonly skippedIn: KvOptions['skippedIn'];
   private entry: RunningEntry | null = null;
   /** Reads in the log run on one replica only, so their debt is not part of the state. */
   private readonly readDebt = new WorkDebt();
@@ -116,6 +119,7 @@ class ShardKv implements Kv, LocalState {
       );
     this.writes = createRunner(null);
     this.reads = createRunner(this);
+    this.skippedIn = options.skippedIn;
     this.mayPause = options.sliceSteps !== undefined;
     this.sliceSteps = options.sliceSteps ?? SLICE_STEPS;
   }
@@ -156,6 +160,10 @@ class ShardKv implements Kv, LocalState {
     return this.entry !== null;
   }
 
+  get runningPosition(): number {
+    return this.entry?.position ?? -1;
+  }
+
   get requestMemoryBytes(): number {
     return this.writes.memoryBytes + this.reads.memoryBytes;
   }
@@ -175,6 +183,7 @@ class ShardKv implements Kv, LocalState {
       data,
       results,
       count,
+      skipped: this.skippedIn?.(index, term),
       position: 0,
       at: ENTRY_HEADER_BYTES,
       budget: state.budget,
@@ -220,7 +229,8 @@ class ShardKv implements Kv, LocalState {
           out.reset();
           state.hasCaller = results !== null;
           const debt = isRead ? this.readDebt : state.debt;
-          if (!runner.start(data, start, end, state.timestampMs, debt, out)) return false;
+          const isSkipped = entry.skipped?.includes(entry.position) === true;
+          if (!runner.start(data, start, end, state.timestampMs, debt, out, isSkipped)) return false;
         }
         sliceSteps = runner.sliceSteps;
         results?.onResult(entry.position, out.buffer, 0, out.length);

@@ -75,6 +75,7 @@ export class RequestRunner {
    * must then stay as they are until `resume` returns true.
    *
    * @param debt Limits the budget, and is charged for the request. Null for a read outside the log.
+   * @param isSkipped The request gets an error instead of running. Its session keeps that error for a retry.
    */
   start(
     bytes: Uint8Array,
@@ -83,6 +84,7 @@ export class RequestRunner {
     nowMs: number,
     debt: WorkDebt | null,
     out: ByteWriter,
+    isSkipped = false,
   ): boolean {
     const { context, state } = this;
     this.rest = context.sentScripts = null;
@@ -97,7 +99,7 @@ export class RequestRunner {
     state.work.beginSlice(this.sliceSteps);
     let rest: RestOfWork = undefined;
     try {
-      rest = this.run(bytes, start, end);
+      rest = this.run(bytes, start, end, isSkipped);
     } catch (error) {
       this.putFailure(error);
     }
@@ -116,7 +118,7 @@ export class RequestRunner {
     return this.proceed(this.rest as Pausable<void>);
   }
 
-  private run(bytes: Uint8Array, start: number, end: number): RestOfWork {
+  private run(bytes: Uint8Array, start: number, end: number, isSkipped: boolean): RestOfWork {
     const { context, state, out } = this;
     const op = readOp(context.reader.reset(bytes, start, end));
     const database = databaseOf(bytes, start);
@@ -126,6 +128,7 @@ export class RequestRunner {
     if (context.isWrite && context.local !== null) throw malformed(`op ${op} is not a read`);
     state.select(database, !context.isWrite);
     if (context.isWrite && hasSession(bytes, start) && !this.admit(start)) return;
+    if (isSkipped) return putError(out, KvError.skipped);
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     if (wantsVersion(bytes, start)) {
       beginVersioned(context, op);

@@ -14,7 +14,7 @@
  *   raise:  u8 8 | u32 to                      (the cluster version, if every node knows it: upgrade.ts)
  *
  * From cluster version 3 on also those of node-commands.ts, plan-commands.ts and recoveries.ts, 9 to 17; from version 6 on
- * those of users.ts and events/event-batch.ts.
+ * those of users.ts, skipped-requests.ts and events/event-batch.ts.
  *
  * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for commands up to 8)
  *         u8 6                                            malformed, and nothing changed
@@ -42,6 +42,13 @@ import {
   type NewShare,
 } from './settings-and-shares.js';
 import { applyAdmit, applyForget, applyRegister, refusedAsRemoved } from './node-commands.js';
+import {
+  decodeSkipped,
+  encodeSkipped,
+  isSkipped,
+  SKIPPED_REQUESTS_MAX,
+  type SkippedRequest,
+} from './skipped-requests.js';
 import { isAsReported, refusalOfReplicas } from './node-states.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
@@ -131,6 +138,15 @@ export function encodeStoreUsers(users: StoredUsers): Uint8Array {
   return w.take();
 }
 
+/** `seen` is the map version from before the replicas were asked. */
+export function encodeSkipRequest(seen: MapVersion, request: SkippedRequest): Uint8Array {
+  const w = new ByteWriter(64);
+  w.u8(CommandKind.skipRequest);
+  w.u64(seen);
+  encodeSkipped(w, request);
+  return w.take();
+}
+
 /** Applies one command at the log's time. A malformed command throws before anything is changed. */
 export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: WallMs = 0): MetaOutcome {
   const r = new ByteReader(bytes);
@@ -192,6 +208,8 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
       return applyRecoveredAs(state, r);
     case CommandKind.storeUsers:
       return storeUsers(state, decodeUsers(r));
+    case CommandKind.skipRequest:
+      return skipRequest(state, r.u64(), decodeSkipped(r));
     default:
       throw new RangeError(`unknown meta command ${kind}`);
   }
@@ -204,6 +222,17 @@ function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutc
     return refused(state, 'STALE_MAP', 'the users were changed meanwhile');
   const mapVersion = state.mapVersion + 1;
   return { state: { ...state, mapVersion, users: { version: mapVersion, table } }, nodeId: 0 };
+}
+
+function skipRequest(state: MetaState, seen: MapVersion, request: SkippedRequest): MetaOutcome {
+  const { skipped = [], mapVersion } = state;
+  if (isSkipped(state, request)) return { state, nodeId: 0 };
+  // A node that restarted since then may have retried the request, and a new member was not asked.
+  if (seen !== mapVersion)
+    return refused(state, 'REFUSED', 'the cluster changed while the replicas were checked: try again');
+  if (skipped.length >= SKIPPED_REQUESTS_MAX)
+    return refused(state, 'REFUSED', `a cluster can skip at most ${SKIPPED_REQUESTS_MAX} requests`);
+  return { state: { ...state, skipped: [...skipped, request], mapVersion: mapVersion + 1 }, nodeId: 0 };
 }
 
 function upsertNode(

@@ -54,6 +54,7 @@ export {
   successorId,
   VERSION_GAP,
 } from './recoveries.js';
+export { isSkipped, type SkippedRequest } from './skipped-requests.js';
 export * from './state.js';
 export { joinRefusal, upgradeTarget } from './upgrade.js';
 export { SETTING_VALUE_MAX } from './settings-and-shares.js';

@@ -24,6 +24,7 @@ export const CommandKind = {
   /** From cluster version 6 on. */
   storeUsers: 18,
   recordEvents: 24,
+  skipRequest: 25,
 } as const;
 
 export interface MetaOutcome {

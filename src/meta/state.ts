@@ -2,9 +2,10 @@
  * The state of the meta group: the cluster, its nodes, its shards. It is the only truth about them, except for a
  * group's members, for which the group's own configuration counts.
  *
- * Encoded: u8 layout (5 to 7) | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
+ * Encoded: u8 layout (5 to 8) | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
  * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | from layout 6: profiles and
- * plans (coordination.ts) | in layout 7: users (users.ts).
+ * plans (coordination.ts) | in layout 7: users (users.ts) | in layout 8: u8 has users, [users], skipped requests
+ * (skipped-requests.ts).
  * It is written in the oldest layout that can hold it, so that a cluster of version 2
  * never gets a layout that its builds can't read.
  */
@@ -28,6 +29,7 @@ import {
   type CoordinationState,
 } from './coordination.js';
 import { decodeMemory, encodeMemory, type MemoryState } from './settings-and-shares.js';
+import { decodeSkipped, encodeSkipped, type SkippedRequest } from './skipped-requests.js';
 import { decodeUsers, encodeUsers, type StoredUsers } from './users.js';
 
 export type NodeState = 'joining' | 'up' | 'draining' | 'removed';
@@ -81,6 +83,8 @@ export interface MetaState extends MemoryState, CoordinationState {
   readonly metaGroup: GroupMembers;
   /** Absent until the first user or role is stored. */
   readonly users?: StoredUsers;
+  /** Absent until the first request is skipped. */
+  readonly skipped?: readonly SkippedRequest[];
 }
 
 export const EMPTY_META: MetaState = {
@@ -97,7 +101,9 @@ export const EMPTY_META: MetaState = {
   ...NO_COORDINATION,
 };
 
-const LAYOUT = 7;
+const LAYOUT = 8;
+/** The layout without skipped requests. */
+const LAYOUT_7 = 7;
 /** The layout without users. */
 const LAYOUT_6 = 6;
 /** The layout without profiles and plans. */
@@ -105,9 +111,14 @@ const LAYOUT_5 = 5;
 /** Limits what a malformed count can allocate. */
 const COUNT_MAX = 65_536;
 
+function layoutOf(state: MetaState): number {
+  if (state.skipped !== undefined) return LAYOUT;
+  return state.users !== undefined ? LAYOUT_7 : hasCoordination(state) ? LAYOUT_6 : LAYOUT_5;
+}
+
 export function encodeMetaState(state: MetaState): Uint8Array {
   const w = new ByteWriter(1024);
-  const layout = state.users !== undefined ? LAYOUT : hasCoordination(state) ? LAYOUT_6 : LAYOUT_5;
+  const layout = layoutOf(state);
   w.u8(layout);
   w.string16(state.clusterId);
   w.u32(state.clusterVersion);
@@ -133,7 +144,12 @@ export function encodeMetaState(state: MetaState): Uint8Array {
   encodeMembers(w, state.metaGroup);
   encodeMemory(w, state);
   if (layout >= LAYOUT_6) encodeCoordination(w, state);
+  if (layout === LAYOUT) w.u8(state.users === undefined ? 0 : 1);
   if (state.users !== undefined) encodeUsers(w, state.users);
+  if (state.skipped !== undefined) {
+    w.u32(state.skipped.length);
+    for (const request of state.skipped) encodeSkipped(w, request);
+  }
   return w.take();
 }
 
@@ -166,7 +182,9 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   const metaGroup = decodeMembers(r);
   const { settings, shares } = decodeMemory(r);
   const coordination = layout >= LAYOUT_6 ? decodeCoordination(r) : NO_COORDINATION;
-  const users = layout === LAYOUT ? { users: decodeUsers(r) } : {};
+  const hasUsers = layout === LAYOUT ? r.u8() !== 0 : layout === LAYOUT_7;
+  const users = hasUsers ? { users: decodeUsers(r) } : {};
+  const skipped = layout === LAYOUT ? { skipped: list(r, () => decodeSkipped(r)) } : {};
   if (r.remaining > 0) throw new RangeError(`meta state with ${r.remaining} bytes left over`);
   return {
     clusterId,
@@ -181,6 +199,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     shares,
     ...coordination,
     ...users,
+    ...skipped,
   };
 }
 

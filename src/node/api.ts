@@ -28,6 +28,7 @@ import type {
 import type { ExamineCluster, HttpApiDeps } from '../api/index.js';
 import type { ChangeSubscriptions, StreamStatus } from '../group/index.js';
 import type { ReceiveStatus } from '../host/index.js';
+import type { HaltReport } from '../coordinator/index.js';
 import type { createKv } from '../kv/index.js';
 import type { Configuration, createRaft } from '../raft/index.js';
 import type { NodeSettings } from '../settings/index.js';
@@ -84,6 +85,8 @@ export interface ReplicaStatus {
   readonly firstIndex: number;
   readonly hash: string;
   readonly suspect: string | null;
+  /** Absent unless apply threw. */
+  readonly halt?: HaltReport | undefined;
   /**
    * The boot ids of the power losses after which the replica continued (replicas/power-loss.ts). Older builds don't send them.
    */

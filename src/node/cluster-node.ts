@@ -65,6 +65,7 @@ import { Monitor } from './monitor/monitor.js';
 import type { NodeService } from './node-service.js';
 import { Readiness } from './readiness.js';
 import { FirstElections, MetaBootstrap } from './replicas/founding.js';
+import { HaltedReplicas } from './replicas/halted-replicas.js';
 import { Lifecycle } from './replicas/lifecycle.js';
 import { Memory } from './replicas/memory.js';
 import { PowerLoss } from './replicas/power-loss.js';
@@ -102,6 +103,7 @@ export class ClusterNode {
   readonly loadHistory: LoadHistory;
   readonly verifier: ShardVerifier;
   readonly replicaChecks: ReplicaChecks;
+  readonly halted: HaltedReplicas;
   readonly checkpoints: ShardCheckpoints;
   readonly backups: BackupService;
   readonly restores: RestoreService;
@@ -182,7 +184,14 @@ export class ClusterNode {
       seed: ports.entropy.u32(),
       proposeShares: (seen, shares, done) => this.meta.proposeShares(seen, shares, done),
     });
-    this.loader = new ReplicaLoader({ options, nodeId, host, view, memory });
+    this.loader = new ReplicaLoader({
+      options,
+      nodeId,
+      host,
+      view,
+      memory,
+      haltOf: (found) => this.halted.haltOf(found),
+    });
     this.lifecycle = new Lifecycle({
       ...common,
       checkpoints: options.checkpointStore,
@@ -200,6 +209,7 @@ export class ClusterNode {
     this.loadHistory = new LoadHistory(common);
     this.verifier = new ShardVerifier(common);
     this.replicaChecks = new ReplicaChecks({ ...common, verifier: this.verifier });
+    this.halted = new HaltedReplicas({ ...common, lifecycle: this.lifecycle, checks: this.replicaChecks });
     this.checkpoints = new ShardCheckpoints({
       ...partOf('storage'),
       intervalMs: settings.log.checkpointIntervalMs,
@@ -326,6 +336,7 @@ export class ClusterNode {
       this.loadHistory,
       new LogStatistics({ ...shared, samples: () => this.loadHistory.samples }),
       this.replicaChecks,
+      this.halted,
       this.monitor,
       this.loader,
       this.peerEvents,
@@ -366,6 +377,7 @@ export class ClusterNode {
         this.lifecycle.onRemoved(replica, version);
       },
       onSuspectFollower: (replica) => this.repair.onSuspect(replica),
+      onMachineFailed: (replica, halt) => this.halted.onFailure(replica, halt),
     });
   }
 

@@ -32,6 +32,8 @@ export const EVENT_SEVERITIES = {
   alert_over: 'info',
   replica_differs: 'error',
   replica_repaired: 'warning',
+  replica_failed: 'error',
+  request_skipped: 'warning',
 } as const satisfies Record<string, EventSeverity>;
 export type ClusterEventKind = keyof typeof EVENT_SEVERITIES;
 

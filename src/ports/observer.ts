@@ -52,6 +52,8 @@ export interface ReplicaObserver {
     term: Term,
     hash: string,
   ): void;
+  /** The state machine threw. The node survives that, but it is always a bug. */
+  onMachineFailure?(node: NodeId, group: GroupId, replica: ReplicaId, error: string): void;
   /** The node routes by this map now. */
   onMap(node: NodeId, map: RoutingMap): void;
 }

@@ -73,6 +73,16 @@ export interface LogStore {
    * incomplete.
    */
   succeed(group: GroupId, successor: Successor, termAt: (index: LogIndex) => Term): RecoveredGroup | null;
+  /**
+   * For a replica that is reloaded while the node runs: saves its hard state, and returns what a recovery would find
+   * once the open batch is durable. `termAt` returns the terms of the log.
+   */
+  reopen(
+    group: GroupId,
+    hardState: HardState,
+    configuration: Configuration,
+    termAt: (index: LogIndex) => Term,
+  ): RecoveredGroup;
   /** The highest replica id of the group that was removed here; 0: none. */
   tombstoneOf(group: GroupId): ReplicaId;
   /** Whether batches of the log were ever lost. Then replicas may have been here of which nothing is left. */

@@ -53,6 +53,7 @@ const MANAGE_NAMES: Readonly<Record<AdminRequest['action'], string>> = {
   remove: 'RemoveNode',
   migrate: 'MigrateShard',
   recover: 'RecoverShard',
+  skip: 'SkipRequest',
   rebalance: 'Rebalance',
   pause: 'PausePlan',
   resume: 'ResumePlan',

@@ -46,6 +46,10 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   },
   [KvError.valueTooLong]: { reason: 'TOO_LARGE', message: 'the values are too long for this command' },
   [KvError.scriptMissing]: { reason: 'UNAVAILABLE', message: 'the shard no longer has the script' },
+  [KvError.skipped]: {
+    reason: 'REFUSED',
+    message: 'the request hit a bug in the server and was skipped by an operator',
+  },
   [KvError.transactionTooLarge]: {
     reason: 'TOO_LARGE',
     message: 'the results of the transaction are longer than this server allows; its writes were applied',

@@ -12,6 +12,8 @@ export function dangerOf(request: AdminRequest): string | undefined {
       return `plan ${request.plan} ends half done`;
     case 'recover':
       return `shard ${request.group} continues from replica ${request.replica} alone, and what only the others had is lost`;
+    case 'skip':
+      return `request ${request.position} of entry ${request.index} in shard ${request.group} becomes an error permanently`;
     default:
       return undefined;
   }

@@ -3,8 +3,18 @@
  * A pure function of the reports of the replicas that answer.
  */
 import { META_GROUP, type GroupId, type LogIndex, type NodeId, type ReplicaId } from '../../base/index.js';
+import type { Halt } from '../../group/index.js';
 import { membersOf, type MetaState } from '../../meta/index.js';
 import { refuse, type PlanDecision } from './admin-requests.js';
+
+/** A halted replica, as its node reports it (docs/decisions/0073-apply-failures.md). */
+export interface HaltReport extends Halt {
+  /**
+   * `halted`: it takes part in Raft. `retrying`: its node restarted, and it is about to try the entry again.
+   * `parked`: it has left Raft too, because the shard was fenced too often.
+   */
+  readonly state: 'halted' | 'retrying' | 'parked';
+}
 
 /** What a replica reports of itself. */
 export interface ReplicaReport {
@@ -13,6 +23,8 @@ export interface ReplicaReport {
   readonly commit: LogIndex;
   readonly lastIndex: LogIndex;
   readonly suspect: string | null;
+  /** Absent unless apply threw. */
+  readonly halt?: HaltReport | undefined;
   /** The version of the configuration in force at the replica. */
   readonly version: number;
   readonly voters: readonly ReplicaId[];

@@ -80,7 +80,13 @@ export class ReadExecutor {
         !batch.isTimeRead &&
         batch.stampMs === 0 &&
         (timeReads?.hasSink(sink) === true || this.hasTimeReadOf(sink));
-      const status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
+      let status: ReadStatus;
+      try {
+        status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
+      } catch (error) {
+        timeReads?.refuse('UNAVAILABLE', 0);
+        throw batch.fail(i, error);
+      }
       // After each read: a single one may take milliseconds (a large value, a page of a scan).
       const clockMs = host.clock.monoMs();
       // After a long read, entries get their turn.

@@ -17,7 +17,8 @@ import {
   type NodeId,
   type Term,
 } from '../../base/index.js';
-import type { CommandSink } from '../command-sink.js';
+import { MachineFailure } from '../machine.js';
+import { answerInternalError, type CommandSink } from '../command-sink.js';
 
 /** Where a batch gets its read index from (reads/read-index.ts). */
 export const ReadIndexSource = {
@@ -104,6 +105,14 @@ export class ReadBatch {
 
   startOf(position: number): number {
     return position === 0 ? 0 : (this.ends[position - 1] as number);
+  }
+
+  /** The read at this position threw. It gets an error, and the reads after it may go to another replica. */
+  fail(position: number, cause: unknown): MachineFailure {
+    this.answered = position + 1;
+    answerInternalError(this.sinks[position] as CommandSink, this.tokens[position] as number);
+    this.refuse('UNAVAILABLE', 0);
+    return new MachineFailure(cause, null);
   }
 
   refuse(reason: ErrorReason, leaderNode: NodeId): void {

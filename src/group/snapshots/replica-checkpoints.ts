@@ -108,9 +108,10 @@ export class ReplicaCheckpoints implements CheckpointSource {
    * `request` returns.
    */
   request(answer: (outcome: CheckpointOutcome) => void): void {
-    const { suspect, appliedIndex } = this.replica;
+    const { suspect, halt, appliedIndex } = this.replica;
     const newest = this.pointers[0];
     if (this.stopped) answer({ kind: 'refused', reason: 'the replica has stopped' });
+    else if (halt !== null) answer({ kind: 'refused', reason: `the replica halted at entry ${halt.index}` });
     else if (suspect !== null) answer({ kind: 'refused', reason: `the replica is suspect: ${suspect}` });
     else if (newest !== undefined && !this.wouldBeNewest(appliedIndex))
       answer({ kind: 'done', isNew: false, pointer: newest, bytes: this.due.checkpointBytes });
@@ -122,11 +123,11 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   /**
-   * Writes a checkpoint of the applied state, unless one is being written. A suspect replica writes none: the
-   * next start would trust it.
+   * Writes a checkpoint of the applied state, unless one is being written. A suspect or halted replica writes
+   * none: the next start would trust it.
    */
   start(): void {
-    if (this.writing || this.stopped || this.replica.suspect !== null) return;
+    if (this.writing || this.stopped || this.replica.suspect !== null || this.replica.halt !== null) return;
     this.writing = true;
     this.host.queueCheckpoint((done) => {
       const finished = (): void => {

@@ -8,7 +8,7 @@
  */
 import { assert, ByteWriter, type LogIndex, type Term } from '../../base/index.js';
 import { putFailed } from '../../kv/index.js';
-import type { CommandSink } from '../command-sink.js';
+import { answerInternalError, type CommandSink } from '../command-sink.js';
 import type { WriteBatch } from './write-batch.js';
 
 interface Proposal {
@@ -61,6 +61,18 @@ export class Proposals {
     const { sinks, tokens } = first.batch;
     first.answered = position + 1;
     (sinks[position] as CommandSink).onResult(tokens[position] as number, bytes, start, end);
+  }
+
+  /** Applying the command at this position threw, in the batch that `peek` returned. -1: it was no command. */
+  fail(position: number): void {
+    const first = this.queue[this.head] as Proposal;
+    const { sinks, tokens } = first.batch;
+    this.drop();
+    if (position >= first.answered) {
+      first.answered = position + 1;
+      answerInternalError(sinks[position] as CommandSink, tokens[position] as number);
+    }
+    this.answerUnknown(first, 'the replica failed to apply the entry');
   }
 
   /** Removes the batch that `peek` returned, and returns when it was proposed. */

@@ -205,6 +205,12 @@ export function withLeadingCommand(
   };
 }
 
+export function isReadAt({ data }: WriteBatch, position: number): boolean {
+  let at = ENTRY_HEADER_BYTES;
+  for (let i = 0; i < position; i++) at += 4 + readU32(data, at);
+  return !isWriteOp(data[at + 4] as number);
+}
+
 /** Answers the commands that are newer than the cluster version with an error, and returns the batch without them. */
 export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number): WriteBatch {
   let rejected: number[] | null = null;
@@ -220,7 +226,10 @@ export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number):
     (batch.sinks[i] as CommandSink).onResult(batch.tokens[i] as number, result.buffer, 0, result.length);
   }
   if (rejected === null) return batch;
-  return { ...pickBatch(batch, 0, ENTRY_HEADER_BYTES, batch.count, rejected), reservation: batch.reservation };
+  return {
+    ...pickBatch(batch, 0, ENTRY_HEADER_BYTES, batch.count, rejected),
+    reservation: batch.reservation,
+  };
 }
 
 /** Refuses all commands of a batch that was not appended. */

@@ -80,6 +80,8 @@ export const KvError = {
   prefixFull: 30,
   /** The shard is read-only. Not applied. */
   readOnly: 57,
+  /** Applying the request threw, and an operator turned it into this error (`quorate shard skip`). Not applied. */
+  skipped: 58,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 

@@ -33,6 +33,8 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
   if (after.settings !== before.settings) addOfSettings(before, after, add);
   if (after.plans !== before.plans) addOfPlans(before, after, add);
   if (after.users?.version !== before.users?.version) add('users', 'users, roles or tokens were changed');
+  for (const { group, index, position } of after.skipped?.slice(before.skipped?.length ?? 0) ?? [])
+    add('request_skipped', `request ${position} of entry ${index} in shard ${group} was skipped`, 0, group);
 }
 
 function addOfNodes(before: MetaState, after: MetaState, add: AddEvent): void {

@@ -48,7 +48,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
       return toChange(ACCESS_SETTING.test(name) ? ACTS.changeAccess : ACTS.changeSettings);
     },
     upgrade: ({ action }) => (action === 'status' ? toRead(ACTS.status) : toChange(ACTS.upgrade)),
-    manage: ({ action }) => toChange(action === 'recover' ? ACTS.recover : ACTS.manage),
+    manage: ({ action }) => toChange(action === 'recover' || action === 'skip' ? ACTS.recover : ACTS.manage),
     transfer: () => toChange(ACTS.manage),
     verify: () => toChange(ACTS.manage),
     checkpoint: () => toChange(ACTS.manage),

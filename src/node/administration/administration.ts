@@ -5,6 +5,7 @@
 import { correlationIdOf, META_GROUP, type GroupId, type NodeId } from '../../base/index.js';
 import {
   commandToAbort,
+  decideSkip,
   hasRunningDrain,
   planToLeave,
   planToMigrate,
@@ -14,7 +15,14 @@ import {
   type Refusal,
 } from '../../coordinator/index.js';
 import type { Host } from '../../host/index.js';
-import { encodeAdmit, encodePlanAction, recoveryFrom, type MetaState } from '../../meta/index.js';
+import {
+  encodeAdmit,
+  encodePlanAction,
+  encodeSkipRequest,
+  membersOf,
+  recoveryFrom,
+  type MetaState,
+} from '../../meta/index.js';
 import type { ClusterResponse, ControlMethods, ManageRequest } from '../../ports/index.js';
 import type { NodePorts } from '../api.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
@@ -108,6 +116,9 @@ export class Administration {
       case 'recover':
         this.recover(state, request, reply);
         return;
+      case 'skip':
+        this.skip(state, request, reply);
+        return;
       case 'rebalance':
         this.begin(planToRebalance(state, facts), request, reply);
     }
@@ -147,6 +158,26 @@ export class Administration {
       const stateNow = coordination.state();
       if (stateNow === null) reply(NOT_COORDINATOR, null);
       else this.begin(planToRecover(stateNow, group, replica, reportOf), request, reply);
+    });
+  }
+
+  /** The meta group rejects the command if its state is no longer `state`, which is older than the reports. */
+  private skip(
+    state: MetaState,
+    request: Extract<ManageRequest, { action: 'skip' }>,
+    reply: ManageReply,
+  ): void {
+    const { ports, coordination } = this.deps;
+    const homes = membersOf(state, request.group)?.replicas.map(({ node }) => node) ?? [];
+    const nodes = state.nodes.filter(({ id }) => homes.includes(id));
+    surveyReplicas(ports.controlClient, request.group, nodes, (reportOf) => {
+      const decision = decideSkip(state, request, reportOf);
+      if ('refusal' in decision) return reply(decision.refusal, null);
+      const response = { plan: null, problems: [], losses: decision.losses };
+      if (request.dryRun || decision.request === null) return reply(null, response);
+      coordination.propose(encodeSkipRequest(state.mapVersion, decision.request), (refusal) =>
+        reply(refusal, refusal === null ? response : null),
+      );
     });
   }
 

@@ -21,31 +21,50 @@ export function surveyReplicas(
   nodes: readonly MetaNode[],
   done: (reportOf: ReportOf, found: readonly FoundReplica[]) => void,
 ): void {
-  const found: FoundReplica[] = [];
-  let waiting = nodes.length;
-  const finish = (): void =>
+  askStatuses(client, nodes, (statuses) => {
+    const found = statuses.flatMap(({ nodeId: node, replicas }) =>
+      replicas
+        .filter((replica) => replica.group === group)
+        .map((own) => ({ node, replica: own.replica, report: reportOf(own) })),
+    );
     done(
       (node, replica) =>
         found.find((other) => other.node === node && other.replica === replica)?.report ?? null,
       found,
     );
-  if (waiting === 0) finish();
+  });
+}
+
+/** `done` gets the statuses of the nodes that answered. */
+export function askStatuses(
+  client: ControlClient,
+  nodes: readonly MetaNode[],
+  done: (statuses: readonly NodeStatus[]) => void,
+): void {
+  const statuses: NodeStatus[] = [];
+  let waiting = nodes.length;
+  if (waiting === 0) done(statuses);
   for (const member of nodes) {
-    const node = member.id;
     callNode(client, member, 'status', {}, CALL_MS, (_, response) => {
       // Another node may have the address now.
-      if (response !== null && response.nodeId === node) {
-        const { replicas } = JSON.parse(response.json) as NodeStatus;
-        const own = replicas.find((replica) => replica.group === group);
-        if (own !== undefined) found.push({ node, replica: own.replica, report: reportOf(own) });
-      }
-      if (--waiting === 0) finish();
+      if (response?.nodeId === member.id) statuses.push(JSON.parse(response.json) as NodeStatus);
+      if (--waiting === 0) done(statuses);
     });
   }
 }
 
 function reportOf(replica: NodeStatus['replicas'][number]): ReplicaReport {
-  const { role, applied, commit, lastIndex, suspect, configuration } = replica;
+  const { role, applied, commit, lastIndex, suspect, halt, configuration } = replica;
   const { version, voters, outgoing } = configuration;
-  return { isLeading: role === 'leader', applied, commit, lastIndex, suspect, version, voters, outgoing };
+  return {
+    isLeading: role === 'leader',
+    applied,
+    commit,
+    lastIndex,
+    suspect,
+    halt,
+    version,
+    voters,
+    outgoing,
+  };
 }

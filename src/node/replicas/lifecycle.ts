@@ -304,6 +304,22 @@ export class Lifecycle {
     host.wake();
   }
 
+  /**
+   * Discards the replica's state machine and loads the replica again from disk, as a restart of the node would. It must
+   * not be installing a snapshot, and the log store must have every entry that its core has replaced.
+   */
+  reload(replica: Replica): void {
+    const { host, store, recover } = this.deps;
+    const { group, raft, configuration } = replica;
+    const { term, vote, commit } = raft.status();
+    const found = store.reopen(group, { term, vote, commit }, configuration, (index) => raft.termAt(index));
+    this.busy.add(group);
+    replica.stop();
+    host.onRoleChange(replica, { role: 'follower', term, leader: 0 });
+    host.removeReplica(group);
+    host.whenDurable(() => recover(found, () => this.busy.delete(group)));
+  }
+
   // ---- removal ----------------------------------------------------------------------------------------------------
 
   private askAbout(group: GroupId, removal: PossibleRemoval, nowMs: MonoMs): void {

@@ -5,7 +5,7 @@
  */
 import { META_GROUP, unknownVersionIn, type GroupId, type ReplicaId } from '../../base/index.js';
 import { configurationEntries } from '../../codec/index.js';
-import { Replica, type CheckpointLimits, type Machine } from '../../group/index.js';
+import { Replica, type CheckpointLimits, type Halt, type Machine } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import type { Entropy, Logger } from '../../ports/index.js';
 import type { Configuration, createRaft, LeaseOptions, RaftOptions } from '../../raft/index.js';
@@ -22,6 +22,8 @@ export interface RecoveryDeps {
   readonly settings: NodeSettings;
   /** The number of replicas that this node may get, with that of the meta group. */
   readonly groupsHere: number;
+  /** Set if apply threw in this replica. It is then loaded without its state. */
+  readonly halt?: Halt | null;
 }
 
 /** What recovery would find for a replica that was just created. */
@@ -113,6 +115,10 @@ function loadNewest(
       done(machine, null, broken, 0);
       return;
     }
+    if ((deps.halt ?? null) !== null) {
+      done(machine, pointer, broken, 0);
+      return;
+    }
     deps.checkpoints.load(recovered.group, pointer, machine.loader(), (error, meta, bytes) => {
       if (error === null && meta !== null && meta.stateHash === machine.stateHash()) {
         done(machine, pointer, broken, bytes);
@@ -173,6 +179,7 @@ function buildReplica(
     machine,
     appliedIndex,
     suspect,
+    halt: deps.halt ?? null,
     checkpointLimits: checkpointLimits(deps.settings),
     usesLeases: usesLeases(deps, recovered.group),
     mayLoseCommitted: !deps.settings.log.sync && recovered.group !== META_GROUP,

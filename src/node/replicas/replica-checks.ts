@@ -36,6 +36,9 @@ const REHASH_MS_PER_ITEM = 0.2;
 const REHASH_MS_PER_BYTE = 0.0004;
 const WAIT_MS_MAX = 600_000;
 const ANSWER_MS = 1_000;
+/** If a shard's replica on this node is fenced more often than this, rebuilding it evidently doesn't help. */
+const FENCES_MAX = 3;
+const FENCES_WINDOW_MS = 86_400_000;
 /** Multiples of this number spread evenly between 0 and 1. */
 const GOLDEN_RATIO = 0.6180339887;
 
@@ -58,6 +61,10 @@ export class ReplicaChecks {
   private readonly inconsistent = new Set<GroupId>();
   /** Groups whose last rehash lacked an answer. */
   private readonly incomplete = new Set<GroupId>();
+  /** When the group's replicas on this node were fenced; the last `FENCES_MAX` times. */
+  private readonly fencedAtMs = new Map<GroupId, MonoMs[]>();
+  /** Replicas that should have been fenced, and were not because of that limit. */
+  private readonly spared = new WeakSet<Replica>();
   private readonly fenced: Counter;
   private readonly startedAtMs: MonoMs;
   private searchAtMs: MonoMs = 0;
@@ -75,6 +82,14 @@ export class ReplicaChecks {
       'shard_inconsistent',
       '1 for each shard in which a check from this node found a damaged or different replica, until all are equal again',
       () => [...this.inconsistent].map((group) => ({ labels: { shard: String(group) }, value: 1 })),
+    );
+    metrics.gauge(
+      'shard_fencing_stopped',
+      `1 for each shard whose replica on this node needs a rebuild, but was already rebuilt ${FENCES_MAX} times in a day`,
+      () =>
+        [...deps.host.all()]
+          .filter((replica) => this.spared.has(replica) && replica.suspect === null)
+          .map(({ group }) => ({ labels: { shard: String(group) }, value: 1 })),
     );
   }
 
@@ -100,8 +115,7 @@ export class ReplicaChecks {
       replica?.id === request.replica &&
       replica.raft.term === request.term &&
       replica.configuration.version === request.configurationVersion;
-    if (isMeant) this.fenceHere(replica, request);
-    reply(null, { isFenced: isMeant });
+    reply(null, { isFenced: isMeant && this.fenceHere(replica, describeOddness(request)) });
   }
 
   // ---- checks ----------------------------------------------------------------------------------------------------
@@ -262,19 +276,32 @@ export class ReplicaChecks {
     leader.quiescence.wake(false);
     const hasBegun = host.leaderTransfers.begin(leader, { reason: 'inconsistent', except }) !== 0;
     if (own === null) return;
-    if (!hasBegun) return this.fenceHere(leader, own);
+    if (!hasBegun) return void this.fenceHere(leader, describeOddness(own));
     // The next leader must not count on this replica when it decides whether another one can be fenced.
     verifier.audits.withheld.add(group);
     host.leaderTransfers.watch(leader, clusterSettingsOf(view.state).movesPauseMsMax, () => {
       verifier.audits.withheld.delete(group);
-      if (!this.isStopped && host.replica(group) === leader) this.fenceHere(leader, own);
+      if (!this.isStopped && host.replica(group) === leader) this.fenceHere(leader, describeOddness(own));
     });
   }
 
-  private fenceHere(replica: Replica, oddness: Pick<ReplicaState, 'isRotten'>): void {
-    if (replica.suspect !== null) return;
+  /** Stops the replica so that it is rebuilt. Returns false if that has been done too often. */
+  fenceHere(replica: Replica, reason: string): boolean {
+    if (replica.suspect !== null) return true;
+    const { clock, host, logger } = this.deps;
+    const { group } = replica;
+    const nowMs = clock.monoMs();
+    const recent = (this.fencedAtMs.get(group) ?? []).filter((atMs) => nowMs - atMs < FENCES_WINDOW_MS);
+    if (recent.length >= FENCES_MAX) {
+      if (!this.spared.has(replica))
+        logger.error('the replica was fenced too often and is not rebuilt again', { group, reason });
+      this.spared.add(replica);
+      return false;
+    }
+    this.fencedAtMs.set(group, [...recent, nowMs]);
     this.fenced.inc();
-    replica.markSuspect(describeOddness(oddness));
-    this.deps.host.wake();
+    replica.markSuspect(reason);
+    host.wake();
+    return true;
   }
 }

@@ -1,5 +1,6 @@
 /** Loads the replicas that the log store recovered, each with the state machine of its group. */
 import type { GroupId, NodeId } from '../../base/index.js';
+import type { Halt } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import type { RecoveredGroup } from '../../storage/index.js';
 import type { ClusterNodeOptions } from '../cluster-node-options.js';
@@ -14,6 +15,7 @@ export interface ReplicaLoaderDeps {
   readonly host: Host;
   readonly view: ClusterView;
   readonly memory: Memory;
+  readonly haltOf: (recovered: RecoveredGroup) => Halt | null;
 }
 
 export class ReplicaLoader {
@@ -38,7 +40,7 @@ export class ReplicaLoader {
     const machineOf = (group: GroupId) => createStateMachine(group, options, view, memory);
     const groupsHere = view.state.shards.length + 1;
     const deps = { host, checkpoints, createRaft, machineOf, entropy, logger, settings, groupsHere };
-    recoverGroup(deps, recovered, done);
+    recoverGroup({ ...deps, halt: this.deps.haltOf(recovered) }, recovered, done);
   }
 
   stop(): void {

@@ -107,6 +107,7 @@ export class StateAudits {
     const replica = this.deps.host.replica(group);
     if (replica === null || replica.id !== id) return `replica ${id} of shard ${group} is not here`;
     if (replica.suspect !== null) return `the replica is suspect: ${replica.suspect}`;
+    if (replica.halt !== null) return `the replica halted at entry ${replica.halt.index}`;
     return this.withheld.has(group) ? 'the replica is about to be rebuilt' : replica;
   }
 

@@ -8,6 +8,8 @@ import type { ClusterView } from '../cluster/cluster-view.js';
 import type { ClusterNodeOptions } from '../cluster-node-options.js';
 import type { Memory } from './memory.js';
 
+const NONE_SKIPPED: readonly number[] = [];
+
 export function createStateMachine(
   group: GroupId,
   options: Pick<ClusterNodeOptions, 'cold' | 'createKv' | 'scripts' | 'settings' | 'versions'>,
@@ -29,6 +31,10 @@ export function createStateMachine(
     scripts,
     cold,
     sliceSteps: SLICE_STEPS,
+    skippedIn: (index, term) =>
+      view.state.skipped
+        ?.filter((one) => one.index === index && one.group === group && one.term === term)
+        .map(({ position }) => position) ?? NONE_SKIPPED,
     feed: {
       bytesMax: feedBytesMax(memoryPlan(settings.memory.max), shards.length, settings.feed.bytesMax),
       eventsMax: settings.feed.eventsMax,

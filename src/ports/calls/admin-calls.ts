@@ -27,6 +27,7 @@ import {
   GROUP_ID,
   GROUP_MEMBER,
   LIST_OF_PLACEMENTS,
+  LOG_INDEX,
   NODE_ADDRESSES,
   NODE_ID,
   REPLICA_ID,
@@ -175,6 +176,15 @@ export const MANAGE_REQUESTS = {
     replica: [2, REPLICA_ID],
     dryRun: [3, BOOL],
     forwarded: [4, BOOL],
+  }),
+  /** Turns a request that no replica can apply into an error. It makes no plan. */
+  skip: message({
+    group: [1, GROUP_ID],
+    index: [2, LOG_INDEX],
+    position: [3, ROUNDED32],
+    withoutNodes: [4, NODE_IDS],
+    dryRun: [5, BOOL],
+    forwarded: [6, BOOL],
   }),
   rebalance: message({ dryRun: [1, BOOL], forwarded: [2, BOOL] }),
   pause: PLAN_REQUEST,

@@ -217,6 +217,32 @@ export class LevelLogStore implements LogStore {
     };
   }
 
+  reopen(
+    group: GroupId,
+    hardState: HardState,
+    configuration: Configuration,
+    termAt: (index: LogIndex) => Term,
+  ): RecoveredGroup {
+    const log = this.logOf(group);
+    const { replica, truncatedIndex, truncatedTerm, lastIndex } = log;
+    this.saveHardState(group, hardState);
+    return {
+      group,
+      replica,
+      hardState,
+      configuration,
+      // Only a lower bound for the commit index, and the hard state is current.
+      configurationIndex: 0,
+      truncatedIndex,
+      truncatedTerm,
+      lastIndex,
+      termRuns: termRunsOf(truncatedIndex, lastIndex, termAt),
+      checkpoints: log.usableCheckpoints(),
+      suspect: null,
+      logBytes: log.sizes.bytes,
+    };
+  }
+
   append(group: GroupId, entries: readonly Entry[]): void {
     const first = entries[0];
     if (!first) return;

@@ -11,6 +11,8 @@
  *  S6 a write that a client was told of is in a committed entry
  *  S7 every slot has one owner in a version of the shard map, whoever goes by it (map-agreement.ts)
  *
+ * An exception in a state machine is a violation too (S5), although the node survives it.
+ *
  * What a replica holds is known from what it told; a crash takes its unpersisted tail, so that after a restart the
  * checker knows only the committed part for certain and leaves the rest out until it is told again.
  * Memory: the maps keep the newest `WINDOW` facts of each group.
@@ -80,6 +82,8 @@ export class SafetyCheckers implements ReplicaObserver {
   elections = 0;
   snapshots = 0;
   violation: string | null = null;
+  /** Set by tests that plant an exception in a state machine. */
+  allowsMachineFailures = false;
   /** Called when a leader is elected: some faults strike then. */
   onLeader: ((node: NodeId, group: GroupId, term: Term) => void) | null = null;
   /** By history of a group. */
@@ -207,6 +211,13 @@ export class SafetyCheckers implements ReplicaObserver {
     replica.commit = index;
     replica.applied = index;
     this.matchHash(facts, replica, index, hash);
+  }
+
+  onMachineFailure(node: NodeId, group: GroupId, id: ReplicaId, error: string): void {
+    const replica = this.replica(node, group, id);
+    if (!this.allowsMachineFailures)
+      this.report('S5', `the state machine of ${replica.name} threw: ${error}`);
+    replica.applied = -1;
   }
 
   onMap(node: NodeId, map: RoutingMap): void {

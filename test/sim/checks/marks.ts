@@ -247,6 +247,10 @@ export class MarkingObserver implements ReplicaObserver {
     this.inner.onSnapshot(node, group, replica, index, term, hash);
   }
 
+  onMachineFailure(node: NodeId, group: GroupId, replica: ReplicaId, error: string): void {
+    this.inner.onMachineFailure?.(node, group, replica, error);
+  }
+
   onMap(node: NodeId, map: RoutingMap): void {
     this.inner.onMap(node, map);
   }

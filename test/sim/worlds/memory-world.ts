@@ -88,6 +88,7 @@ export class MemoryWorld extends DoctorWorld {
       onCommit: (...told) => checkers()?.onCommit(...told),
       onApply: (...told) => checkers()?.onApply(...told),
       onSnapshot: (...told) => checkers()?.onSnapshot(...told),
+      onMachineFailure: (...told) => checkers()?.onMachineFailure(...told),
       onMap: (...told) => checkers()?.onMap(...told),
     };
   }

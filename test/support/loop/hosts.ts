@@ -74,6 +74,9 @@ export class TestNode {
       onUnknownReplica: (group, message) => this.unknown.push({ group, to: message.to }),
       onConfiguration: () => undefined,
       onRemoved: (replica, version) => this.removals.push({ group: replica.group, version }),
+      onMachineFailed: () => {
+        throw new Error('a state machine threw');
+      },
       onSuspectFollower: () => undefined,
     };
     this.host = new Host(options);

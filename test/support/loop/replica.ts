@@ -130,6 +130,10 @@ export class ManualHost implements ReplicaHost {
     return false;
   }
 
+  onMachineFailed(): void {
+    throw new Error('the state machine threw');
+  }
+
   onMarkedSuspect(replica: Replica): void {
     this.silent.push(replica);
   }

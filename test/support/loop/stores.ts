@@ -77,6 +77,10 @@ export class MemoryLogStore implements LogStore {
     throw new Error('no test of these stand-ins has successors');
   }
 
+  reopen(): never {
+    throw new Error('no test of these stand-ins reloads a replica');
+  }
+
   acknowledgeDiskFailures(): void {
     this.diskFailures.acknowledge();
   }

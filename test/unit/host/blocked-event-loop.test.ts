@@ -90,6 +90,9 @@ function follower(): Follower {
     onUnknownReplica: () => undefined,
     onConfiguration: () => undefined,
     onRemoved: () => undefined,
+    onMachineFailed: () => {
+      throw new Error('a state machine threw');
+    },
     onSuspectFollower: () => undefined,
   });
   const voters = [1, 2, 3];

@@ -82,6 +82,8 @@ const KV_ERROR_TEXTS: Readonly<Record<Exclude<KvError, typeof KvError.invalidExp
   [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
   [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,
+  [KvError.skipped]:
+    'ERR the command hit a bug in the server and was skipped by an operator; nothing was applied',
   [KvError.idleTimeNotMeasured]: 'ERR Quorate does not track when keys were used last',
   [KvError.frequencyNotCounted]:
     'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +

@@ -49,6 +49,8 @@ export const FINDING_KINDS = [
   'open_files_few',
   'replicas_suspect',
   'replicas_fenced',
+  'replicas_halted',
+  'fencing_stopped',
   'shards_inconsistent',
   'replicas_behind',
   'loop_slow',

@@ -140,6 +140,16 @@ function judgeChecks(id: number, metrics: MetricsPage): Finding[] {
       ),
     );
   }
+  const stopped = metrics.sum('shard_fencing_stopped');
+  if (stopped > 0) {
+    found.push(
+      wrong(
+        'fencing_stopped',
+        `node ${id}: ${count(stopped, 'replica')} failed again after repeated rebuilds, so rebuilding has stopped`,
+        'test the memory of its machine, check that it runs the same build as the others, and restart it',
+      ),
+    );
+  }
   const fenced = metrics.sum('replicas_fenced_total');
   if (fenced > 0) {
     found.push(

@@ -7,7 +7,9 @@ export interface ReportedReplica {
   readonly group: number;
   readonly replica: number;
   readonly lastIndex: number;
+  readonly applied: number;
   readonly suspect: string | null;
+  readonly halt?: { readonly index: number; readonly position: number };
   readonly configuration: {
     readonly voters: readonly number[];
     readonly homes: readonly { readonly replica: number; readonly node: number }[];

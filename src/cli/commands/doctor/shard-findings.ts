@@ -13,7 +13,7 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   );
   const damaged = silent.filter((shard) => isDamaged(shard, nodes));
   const passing = silent.filter((shard) => !damaged.includes(shard));
-  const found: Finding[] = [];
+  const found = cluster.shards.flatMap((shard) => findHalted(shard, nodes));
   if (lost.length > 0) found.push(withoutMajority(lost, cluster, nodes));
   if (damaged.length > 0) {
     const next =
@@ -29,6 +29,32 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   const few = short.filter((shard) => !silent.includes(shard));
   if (few.length > 0) found.push(withFewReplicas(few, cluster));
   return found;
+}
+
+/** Names the furthest request at which a replica halted. Replicas that halted earlier are rebuilt once it is resolved. */
+function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
+  const replicas = nodes.flatMap((node) =>
+    replicasOn(node)
+      .filter(({ group, suspect }) => group === id && suspect === null)
+      .map((replica) => ({ ...replica, node: node.id })),
+  );
+  const halts = replicas.flatMap(({ halt, node }) => (halt === undefined ? [] : [{ ...halt, node }]));
+  const [last] = halts.sort((a, b) => b.index - a.index || b.position - a.position);
+  if (last === undefined) return [];
+  const { index, position } = last;
+  const where = nodesText(halts.filter((halt) => halt.index === index).map(({ node }) => node));
+  const what = `shard ${id}: applying entry ${index} failed on ${where}`;
+  const report = 'This is a bug: report the log line "apply threw"';
+  if (replicas.some(({ halt, applied }) => halt === undefined && applied >= index)) {
+    const next = `${report}. Another replica applied the entry, and the halted ones are rebuilt from it while a majority is up`;
+    return [wrong('replicas_halted', what, next)];
+  }
+  const down = `${what}, and the shard is unavailable`;
+  const next = `${report}. If it began with an upgrade, go back to the old build`;
+  if (position < 0)
+    return [wrong('replicas_halted', down, `${next}. Otherwise restart the nodes with a fixed build`)];
+  const skip = `quorate shard skip ${id} --entry ${index} --request ${position}`;
+  return [wrong('replicas_halted', down, `${next}. Otherwise turn the failing request into an error`, skip)];
 }
 
 function withoutMajority(

@@ -11,6 +11,7 @@ import type { CommandSetup } from '../../runtime/command-setup.js';
 import { requestPlan } from '../../runtime/plans/request-plan.js';
 import { defineCheckpoint } from './checkpoint.js';
 import { shardNumber } from './shard-arguments.js';
+import { defineSkip } from './skip.js';
 import { defineVerify } from './verify.js';
 
 export function define(shard: Command, { cluster }: CommandSetup): void {
@@ -66,6 +67,7 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
     .argument('<SHARD>', 'number of the shard', shardNumber)
     .requiredOption('--from <REPLICA>', 'the replica to continue from: quorate shard show', idNumber)
     .option('--dry-run', 'only show which replicas answer, and what would be lost');
+  defineSkip(shard.command('skip'), cluster);
   defineVerify(shard.command('verify'), cluster);
   defineCheckpoint(shard.command('checkpoint'), cluster);
 }

@@ -33,6 +33,8 @@ export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
   QuorateLogNotSynced: alert('log_sync_disabled', 60, 'a power loss would lose acknowledged writes'),
   QuorateReplicasSuspect: alert('suspect_replicas', 600, 'suspect replicas have not been replaced'),
   QuorateShardInconsistent: alert('shard_inconsistent', 600, 'a replica differs, and has not been rebuilt'),
+  QuorateReplicaHalted: alert('replica_halted', 0, 'a replica failed to apply a log entry'),
+  QuorateFencingStopped: alert('shard_fencing_stopped', 0, 'a replica keeps failing, and is no longer rebuilt'),
   QuorateReplicaBehind: alert('replication_lag_seconds', 300, 'a replica is behind a leader there', (lag) => lag > 30),
   QuorateClockOff: alert('clock_offset_seconds', 300, 'its clock differs from that of another node', (offset) => Math.abs(offset) > 0.25),
   QuorateCertificateExpires: alert('tls_certificate_seconds_left', 0, 'a certificate expires within two weeks', (left) => left < 14 * 86_400),

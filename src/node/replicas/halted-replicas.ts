@@ -1,0 +1,283 @@
+/**
+ * Handles the replicas on this node whose state machine threw (docs/decisions/0073-apply-failures.md). After a read the
+ * replica is reloaded. After an entry it halts: it stays in Raft without a state, until one of these happens:
+ *
+ *   another replica has applied the entry   this one is fenced, and rebuilt from a snapshot
+ *   an operator skips the request           it is reloaded
+ *   the node restarts                       it is reloaded, once the meta group knows of that start
+ *
+ * Invariant: a replica that was reported as halted doesn't retry its entry without having seen every decision that was
+ * based on the report.
+ *
+ * Halts are stored as a value of the node: u8 1 | (u32 group | u32 replica | u64 index | u64 term | u32 position + 1)…
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  type Counter,
+  type GroupId,
+  type MetricsRegistry,
+  type MonoMs,
+  type ReplicaId,
+} from '../../base/index.js';
+import type { HaltReport } from '../../coordinator/index.js';
+import type { Halt, Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import { isSkipped, knowsStart } from '../../meta/index.js';
+import type { ControlClient, EventRecorder, Instance } from '../../ports/index.js';
+import type { LogStore, RecoveredGroup } from '../../storage/index.js';
+import type { NodeStatus, ReplicaStatus } from '../api.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import type { NodeCalls } from '../cluster/node-calls.js';
+import { askStatuses } from '../cluster/replica-survey.js';
+import type { Lifecycle } from './lifecycle.js';
+import type { ReplicaChecks } from './replica-checks.js';
+
+const VALUE_HALTS = 'halts';
+const VERSION = 1;
+/** Time between two surveys of the other replicas. */
+const SURVEY_MS = 500;
+const MARK_MS = 5_000;
+const CHECKPOINT_MS = 60_000;
+
+export interface HaltedReplicasDeps {
+  readonly self: Instance;
+  readonly host: Host;
+  readonly store: LogStore;
+  readonly view: Pick<ClusterView, 'state'>;
+  readonly calls: NodeCalls;
+  readonly controlClient: ControlClient;
+  readonly lifecycle: Pick<Lifecycle, 'reload'>;
+  readonly checks: Pick<ReplicaChecks, 'fenceHere'>;
+  readonly events: EventRecorder;
+  readonly metrics: MetricsRegistry;
+}
+
+interface HaltRecord {
+  readonly replica: ReplicaId;
+  readonly halt: Halt;
+  state: HaltReport['state'];
+  /** The replica threw although the request was skipped already, so a reload won't help. */
+  readonly wasSkipped: boolean;
+}
+
+export class HaltedReplicas {
+  private readonly records: Map<GroupId, HaltRecord>;
+  /** Groups whose leader is writing a checkpoint at this node's request. */
+  private readonly checkpointing = new Set<GroupId>();
+  private readonly failures: Readonly<Record<'apply' | 'read', Counter>>;
+  private nextSurveyMs: MonoMs = 0;
+  private isSurveying = false;
+  private isStopped = false;
+
+  constructor(private readonly deps: HaltedReplicasDeps) {
+    const { store, metrics } = deps;
+    this.records = decode(store.recovered.values.get(VALUE_HALTS));
+    const counter = (during: string): Counter =>
+      metrics.counter('replica_failures_total', 'Exceptions in the state machines of shards', { during });
+    this.failures = { apply: counter('apply'), read: counter('read') };
+    metrics.gauge('replica_halted', '1 for each replica on this node that failed to apply a log entry', () =>
+      this.halted().map(([{ group }, { halt }]) => ({
+        labels: { shard: String(group), entry: String(halt.index) },
+        value: 1,
+      })),
+    );
+  }
+
+  /** For a replica that is being loaded. */
+  haltOf({ group, replica, suspect }: RecoveredGroup): Halt | null {
+    const record = this.records.get(group);
+    return record?.replica === replica && suspect === null ? record.halt : null;
+  }
+
+  reportOf(replica: Replica): HaltReport | undefined {
+    const record = this.records.get(replica.group);
+    return replica.halt === null || record === undefined
+      ? undefined
+      : { ...record.halt, state: record.state };
+  }
+
+  /** The state machine threw. `halt` is null if it was running a read. */
+  onFailure(replica: Replica, halt: Halt | null): void {
+    const { view, events, lifecycle } = this.deps;
+    const { group, id } = replica;
+    this.failures[halt === null ? 'read' : 'apply'].inc();
+    const what = halt === null ? 'failed in a read and is reloaded' : `halted at entry ${halt.index}`;
+    events.record('replica_failed', `a replica of shard ${group} ${what}`, { shard: group });
+    if (halt !== null) {
+      const wasSkipped = isSkipped(view.state, { group, ...halt });
+      this.records.set(group, { replica: id, halt, state: 'halted', wasSkipped });
+      this.save();
+    }
+    lifecycle.reload(replica);
+  }
+
+  /** A replica that was given up when a request was skipped may have applied that request. */
+  onMap(): void {
+    const { host, view } = this.deps;
+    for (const { group, index, abandoned } of view.state.skipped ?? []) {
+      const replica = host.replica(group);
+      if (replica === null || replica.suspect !== null || !abandoned.includes(replica.id)) continue;
+      replica.markSuspect(`it was given up when a request of entry ${index} was skipped`);
+      host.wake();
+    }
+  }
+
+  poll(nowMs: MonoMs): void {
+    this.onMap();
+    this.forgetRebuilt();
+    for (const [replica, record] of this.halted()) this.reloadIfDue(replica, record);
+    if (!this.isSurveying && nowMs >= this.nextSurveyMs) this.survey(nowMs);
+  }
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  private halted(): [Replica, HaltRecord][] {
+    return [...this.records].flatMap(([group, record]): [Replica, HaltRecord][] => {
+      const replica = this.deps.host.replica(group);
+      return replica === null || replica.halt === null || replica.suspect !== null ? [] : [[replica, record]];
+    });
+  }
+
+  private save(): void {
+    this.deps.store.putNodeValue(VALUE_HALTS, encode(this.records));
+  }
+
+  private forgetRebuilt(): void {
+    for (const group of this.records.keys()) {
+      if (this.deps.host.replica(group)?.halt !== null) continue;
+      this.records.delete(group);
+      this.save();
+    }
+  }
+
+  private reloadIfDue(replica: Replica, { halt, state, wasSkipped }: HaltRecord): void {
+    const { self, view, lifecycle } = this.deps;
+    const { group } = replica;
+    const isDue =
+      state === 'retrying'
+        ? knowsStart(view.state, self)
+        : !wasSkipped && isSkipped(view.state, { group, ...halt });
+    if (!isDue || replica.hasReady || replica.isInstalling) return;
+    this.records.delete(group);
+    this.save();
+    lifecycle.reload(replica);
+  }
+
+  // ---- rebuilding from a replica that applied the entry -------------------------------------------------------------
+
+  private survey(nowMs: MonoMs): void {
+    const { host, view, controlClient } = this.deps;
+    const halted = this.halted();
+    if (halted.length === 0) return;
+    this.nextSurveyMs = nowMs + SURVEY_MS;
+    this.isSurveying = true;
+    const homes = new Set(
+      halted.flatMap(([{ configuration }]) => configuration.homes.map(({ node }) => node)),
+    );
+    const nodes = view.state.nodes.filter(({ id }) => id !== host.nodeId && homes.has(id));
+    askStatuses(controlClient, nodes, (statuses) => {
+      this.isSurveying = false;
+      if (this.isStopped) return;
+      for (const [replica, record] of this.halted())
+        if (halted.some(([asked]) => asked === replica)) this.rebuild(replica, record, statuses);
+    });
+  }
+
+  private rebuild(replica: Replica, record: HaltRecord, statuses: readonly NodeStatus[]): void {
+    const { host, checks } = this.deps;
+    const { group, id } = replica;
+    const { index } = record.halt;
+    const others = statuses.flatMap(({ replicas }) => replicas.filter((other) => other.group === group));
+    const healthy = others.filter((other) => isHealthy(other, index));
+    if (healthy.length === 0) return;
+    if (replica.raft.role === 'leader') {
+      const except = replica.configuration.voters.filter(
+        (voter) => !healthy.some((h) => h.replica === voter),
+      );
+      replica.quiescence.wake(false);
+      host.leaderTransfers.begin(replica, { reason: 'halted', except });
+      return;
+    }
+    const leader = healthy.find(({ role }) => role === 'leader');
+    if (leader === undefined || !canDoWithout(id, index, leader.configuration, others)) return;
+    // While the entry is in the leader's log, the successor would replay it instead of getting a snapshot.
+    if (leader.firstIndex <= index) return this.requestCheckpoint(leader);
+    if (checks.fenceHere(replica, `it failed to apply entry ${index}`)) {
+      // A fenced replica asks for its successor when it gets a heartbeat, and the mark wakes an idle shard.
+      this.deps.calls.ask(leader.leaderNode, 'mark', { group }, MARK_MS, () => undefined);
+    } else if (record.state === 'halted') {
+      // It writes no checkpoints, so its log would grow without limit.
+      record.state = 'parked';
+      replica.stop();
+    }
+  }
+
+  /** A log is truncated up to the older of two checkpoints. The mark gives an idle shard something new to write. */
+  private requestCheckpoint({ group, replica, leaderNode }: ReplicaStatus): void {
+    const { calls } = this.deps;
+    if (this.checkpointing.has(group)) return;
+    this.checkpointing.add(group);
+    calls.ask(leaderNode, 'mark', { group }, MARK_MS, () => {
+      if (this.isStopped) return;
+      const request = { group, replica, waitMs: CHECKPOINT_MS };
+      calls.ask(leaderNode, 'writeCheckpoint', request, CHECKPOINT_MS, () =>
+        this.checkpointing.delete(group),
+      );
+    });
+  }
+}
+
+type OtherReplica = Pick<ReplicaStatus, 'replica' | 'applied' | 'suspect' | 'halt'>;
+
+function isHealthy({ halt, suspect, applied }: OtherReplica, index: number): boolean {
+  return halt === undefined && suspect === null && applied >= index;
+}
+
+/**
+ * Whether the group keeps a majority if the replica `id`, which halted at `index`, is fenced. Other halted voters count
+ * only if their id is higher, so two replicas that decide at the same time never count on each other.
+ */
+export function canDoWithout(
+  id: ReplicaId,
+  index: number,
+  { voters, outgoing }: Pick<ReplicaStatus['configuration'], 'voters' | 'outgoing'>,
+  others: readonly OtherReplica[],
+): boolean {
+  const remaining = others.filter(
+    (other) =>
+      voters.includes(other.replica) &&
+      (isHealthy(other, index) ||
+        (other.replica > id && other.suspect === null && other.halt?.state === 'halted')),
+  );
+  return outgoing.length === 0 && (!voters.includes(id) || 2 * remaining.length > voters.length);
+}
+
+function encode(records: ReadonlyMap<GroupId, HaltRecord>): Uint8Array {
+  const w = new ByteWriter(64);
+  w.u8(VERSION);
+  for (const [group, { replica, halt }] of records) {
+    w.u32(group);
+    w.u32(replica);
+    w.u64(halt.index);
+    w.u64(halt.term);
+    w.u32(halt.position + 1);
+  }
+  return w.take();
+}
+
+function decode(bytes: Uint8Array | undefined): Map<GroupId, HaltRecord> {
+  const records = new Map<GroupId, HaltRecord>();
+  if (bytes === undefined) return records;
+  const r = new ByteReader(bytes);
+  const version = r.u8();
+  if (version !== VERSION) throw new RangeError(`halts of version ${version}, this build reads ${VERSION}`);
+  while (r.remaining > 0) {
+    const [group, replica] = [r.u32(), r.u32()];
+    const halt = { index: r.u64(), term: r.u64(), position: r.u32() - 1 };
+    records.set(group, { replica, halt, state: 'retrying', wasSkipped: false });
+  }
+  return records;
+}
