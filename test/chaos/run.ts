@@ -164,7 +164,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const restored = backups && (await look('restoring backups', backups.restore()));
   const asked = new Set(floor.history.operations.map((operation) => operation.asked.key));
   const evictions = readEvictions(cluster.allDataFolders(), beganNs).filter(({ key }) => asked.has(key));
-  const mishaps = [...cluster.mishaps, ...attempts.mishaps];
+  const mishaps = [...cluster.mishaps, ...cluster.machineFailures(), ...attempts.mishaps];
   return {
     evictions: evictions.map((eviction) => toOperation(eviction, floor.history)),
     ...{ options, history: floor.history, shards, faults: nemesis.played, watch, durationMs, lastReads },

@@ -1,5 +1,5 @@
 /** The cluster that a chaos run hurts: real server processes of the built package, each behind our proxies (links.ts). */
-import { copyFileSync } from 'node:fs';
+import { copyFileSync, existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -134,6 +134,13 @@ export class ChaosCluster {
 
   logFiles(): string[] {
     return this.nodes.map(({ logFile }) => logFile);
+  }
+
+  /** A node survives an exception in a state machine, so only its log shows it. */
+  machineFailures(): string[] {
+    return this.logFiles()
+      .filter((file) => existsSync(file))
+      .flatMap((file) => /^.*(apply|a read) threw; .*$/m.exec(readFileSync(file, 'utf8'))?.[0] ?? []);
   }
 
   dataFolders(): string[] {
