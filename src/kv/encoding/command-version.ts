@@ -22,7 +22,8 @@ export function versionErrorOf(
   if (end - start < COMMAND_HEADER_BYTES) return null;
   if (versionOfHeader(bytes, start) > clusterVersion) return KvError.notServedYet;
   const op = bytes[start] as number;
-  if (clusterVersion < SESSIONS_SINCE && isWriteOp(op) && hasSession(bytes, start)) return KvError.sessionsFull;
+  if (clusterVersion < SESSIONS_SINCE && isWriteOp(op) && hasSession(bytes, start))
+    return KvError.sessionsFull;
   if (!isTransaction(op)) return null;
   let at = nestedCommandsOf(bytes, start, end);
   while (at + NESTED_LENGTH_BYTES + COMMAND_HEADER_BYTES <= end) {

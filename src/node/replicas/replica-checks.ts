@@ -85,7 +85,7 @@ export class ReplicaChecks {
     );
     metrics.gauge(
       'shard_fencing_stopped',
-      `1 for each shard whose replica on this node needs a rebuild, but was already rebuilt ${FENCES_MAX} times in a day`,
+      '1 for each shard whose replica on this node needs a rebuild, but was rebuilt too often in the last day',
       () =>
         [...deps.host.all()]
           .filter((replica) => this.spared.has(replica) && replica.suspect === null)

@@ -113,6 +113,14 @@ const CASES: Readonly<Record<string, Case>> = {
     well: { quorate_replicas_fenced_total: flat(3) },
   },
   QuorateShardInconsistent: gauge('quorate_shard_inconsistent{shard="5"}', 1, 0),
+  QuorateReplicaHalted: {
+    ...gauge('quorate_replica_halted{shard="5",entry="77"}', 1, 0),
+    labels: { shard: '5', entry: '77' },
+  },
+  QuorateFencingStopped: {
+    ...gauge('quorate_shard_fencing_stopped{shard="5"}', 1, 0),
+    labels: { shard: '5' },
+  },
   QuorateReplicaBehind: gauge('quorate_replication_lag_seconds', 31, 30),
   QuorateElections: {
     ill: { quorate_raft_elections_total: '0+4x400' },
@@ -182,7 +190,7 @@ function playAlert(
     exp_annotations: Object.fromEntries(
       Object.entries(rule.annotations).map(([name, text]) => [
         name,
-        text.replace('{{ $labels.node }}', 'n1'),
+        text.replace(/\{\{ \$labels\.(\w+) \}\}/g, (_, label: string) => labels?.[label] ?? 'n1'),
       ]),
     ),
   };

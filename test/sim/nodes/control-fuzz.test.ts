@@ -116,6 +116,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
       ...(['admit', 'drain', 'undrain', 'remove'] as const).map((action) => ({ action, node: 2, ...asks })),
       { action: 'migrate', group: 1, from: 1, to: 2, ...asks },
       { action: 'recover', group: 1, replica: 2, ...asks },
+      { action: 'skip', group: 1, index: 3, position: 0, withoutNodes: [2], ...asks },
       { action: 'rebalance', ...asks },
       ...(['pause', 'resume', 'abort'] as const).map((action) => ({ action, plan: 1, ...asks })),
     ],

@@ -407,6 +407,7 @@ const MANAGE: readonly ManageRequest[] = [
   ...(['admit', 'drain', 'undrain', 'remove'] as const).map((action) => ({ action, node: 3 })),
   ...(['pause', 'resume', 'abort'] as const).map((action) => ({ action, plan: 7 })),
   { action: 'recover' as const, group: 4, replica: 5 },
+  { action: 'skip' as const, group: 4, index: 2 ** 40, position: 3, withoutNodes: [2, 5] },
   { action: 'rebalance' as const },
 ].map((request) => ({ ...request, dryRun: false, forwarded: true }));
 

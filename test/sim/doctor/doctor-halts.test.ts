@@ -1,0 +1,73 @@
+/** What `quorate doctor` says when apply throws, and what following its advice does. */
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { must } from '../../../src/base/index.js';
+import { PoisonedKey } from '../bugs/poisoned-key.js';
+import { askRedis } from '../clients/resp-call.js';
+import {
+  expectSkipped,
+  followersOf,
+  INTERNAL,
+  metric,
+  POISON,
+  replicaOn,
+  sendPoisonedEntry,
+  start,
+  untilHalted,
+  untilHealthy,
+} from '../worlds/halting-world.js';
+
+const RUN = { timeout: 200_000 };
+
+let bug: PoisonedKey;
+beforeEach(() => void (bug = new PoisonedKey()));
+afterEach(() => bug.remove());
+
+test('finding replicas_halted: no replica can apply a request, and it is skipped', RUN, async () => {
+  const world = start(bug, 1);
+  bug.plantOn(...world.three);
+  const [, failed] = sendPoisonedEntry(world);
+  expect(failed).toMatch(INTERNAL);
+  const { index } = untilHalted(world, world.three);
+
+  for (const machine of world.three) world.restart(machine);
+  untilHalted(world, world.three);
+  expect(bug.hits).toBe(6);
+  for (const machine of world.three) {
+    expect(askRedis(world, machine, ['SET', '{a}other', 'works'])).toBe('OK');
+    const gauge = machine.life?.metrics.list().find(({ name }) => name === 'replica_halted');
+    expect([...(gauge?.read?.() ?? [])]).toEqual([
+      { labels: { shard: '1', entry: String(index) }, value: 1 },
+    ]);
+  }
+  expect(askRedis(world, world.three[0], ['GET', '{b}old'])).toMatch(/^(CLUSTERDOWN|TRYAGAIN)/);
+
+  const finding = await world.find('replicas_halted');
+  expect(finding.what).toContain(`shard 1: applying entry ${index} failed on node 1, 2, 3`);
+  await world.follow(finding);
+  await world.follow(finding);
+  untilHealthy(world);
+  expectSkipped(world, world.three[0]);
+  await world.untilGone('replicas_halted');
+});
+
+test('finding fencing_stopped: a replica that keeps failing is rebuilt only three times', RUN, async () => {
+  const world = start(bug, 9);
+  const failing = must(followersOf(world).at(-1), 'a follower');
+  bug.plantOn(failing);
+  for (let round = 1; round <= 3; round++) {
+    world.ask(['INCR', POISON]);
+    untilHalted(world, [failing]);
+    untilHealthy(world);
+  }
+  world.ask(['INCR', POISON]);
+  expect((await world.find('fencing_stopped')).what).toContain(`node ${failing.nodeId}: 1 replica`);
+  world.run(30_000);
+  expect(metric(failing, 'replicas_fenced_total')).toBe(3);
+  expect(replicaOn(world, failing)?.halt?.state).toBe('parked');
+  expect(askRedis(world, failing, ['INCR', POISON])).toBe('5');
+
+  bug.plantOn();
+  world.restart(failing);
+  untilHealthy(world);
+  await world.untilGone('fencing_stopped', 'replicas_halted');
+});
