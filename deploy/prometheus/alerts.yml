@@ -170,6 +170,22 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: a replica of a shard is damaged or differs, and has not been rebuilt"
           description: "Next: `quorate shard verify all` names the replica, and `quorate doctor` the remedy."
+      - alert: QuorateReplicaHalted
+        expr: quorate_replica_halted == 1
+        for: 0s
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.node }}: a replica failed to apply a log entry (shard {{ $labels.shard }}, entry {{ $labels.entry }})"
+          description: "Next: `quorate doctor` shows whether it is being rebuilt, or the request has to be skipped."
+      - alert: QuorateFencingStopped
+        expr: quorate_shard_fencing_stopped == 1
+        for: 0s
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.node }}: a replica keeps failing, and is no longer rebuilt (shard {{ $labels.shard }})"
+          description: "Next: check the memory and the build of the node, then restart it."
       - alert: QuorateReplicaBehind
         expr: quorate_replication_lag_seconds > 30
         for: 5m
