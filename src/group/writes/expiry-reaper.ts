@@ -5,10 +5,10 @@
  * The reaper looks for expired items at each tick, and again as soon as a command is applied that named many:
  * with one command a tick, a large shard would keep its expired items for many seconds.
  */
-import { ByteReader, ByteWriter, type Counter } from '../base/index.js';
-import { Tag } from '../kv/index.js';
-import type { CommandSink } from './command-sink.js';
-import type { ReplicaContext } from './replica-context.js';
+import { ByteReader, ByteWriter, type Counter } from '../../base/index.js';
+import { Tag } from '../../kv/index.js';
+import type { CommandSink } from '../command-sink.js';
+import type { ReplicaContext } from '../replica-context.js';
 
 /** Items that one command names: bounds the work of one entry. */
 const REAP_COUNT_MAX = 256;
