@@ -3,10 +3,11 @@
  * numbers, and no bytes make it throw. A command that it can't read gets the result `malformed`, and changes nothing.
  *
  * One exception: a `raiseVersion` command, or a snapshot, of a cluster version that this build doesn't know throws
- * `UnknownVersionError`, and the node stops. So it does when a cold item can't be read from its disk.
+ * `UnknownVersionError`, and the node stops. So it does when a cold item can't be read from its disk. Any other
+ * exception is a bug, and halts the replica (docs/decisions/0073-apply-failures.md).
  *
- * `valueBytesMax` is the only option that `apply` depends on without it being part of the state. It must be the same on
- * every replica, for ever, because a log is applied again after a restart.
+ * `valueBytesMax` and `skippedIn` are the only options that `apply` depends on without them being part of the state. They
+ * must be the same on every replica, for ever, because a log is applied again after a restart.
  */
 import {
   assert,

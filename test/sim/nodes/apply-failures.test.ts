@@ -157,6 +157,34 @@ test.each([
   expect(world.three.map((machine) => metric(machine, 'replicas_fenced_total'))).toEqual([0, 0, 0]);
 });
 
+/** It pauses before it touches the key, and `pcall` must not catch the bug. */
+const longScript = (command: string): string =>
+  `for i = 1, 2000000 do end return {pcall(redis.call, '${command}', KEYS[1])}`;
+
+test('a script that throws after a pause is skipped, and other shards still run scripts', RUN, () => {
+  const world = start(bug, 17);
+  bug.plantOn(...world.three);
+  const [via] = world.three;
+  const [before, failed] = world.ask(['INCR', '{b}n'], ['EVAL', longScript('INCR'), '1', POISON]);
+  expect(before).toContain('"value":1');
+  expect(failed).toMatch(INTERNAL);
+  const halt = untilHalted(world, world.three);
+  expect(askRedis(world, via, ['EVAL', longScript('INCR'), '1', '{a}n'])).toBe('[1 1]');
+  expect(skip(world, halt)()).toBe('skipped');
+  untilHealthy(world);
+  expect(askRedis(world, via, ['EVAL', longScript('INCR'), '1', '{b}n'])).toBe('[1 2]');
+});
+
+test('a read-only script that throws after a pause hits one replica', RUN, () => {
+  const world = start(bug, 18);
+  bug.plantOn(...world.three);
+  const [via] = world.three;
+  expect(askRedis(world, via, ['EVAL_RO', longScript('GET'), '1', POISON])).toMatch(INTERNAL);
+  world.run(5_000);
+  expect(askRedis(world, via, ['EVAL_RO', longScript('GET'), '1', '{b}old'])).toBe('[1 kept]');
+  expect(bug.hits).toBe(1);
+});
+
 test('the simulator reports an exception that no test has planted', RUN, () => {
   const world = start(bug, 10);
   world.checkers.allowsMachineFailures = false;
