@@ -213,6 +213,7 @@ export class EntryApplier implements EntryResults {
 
   /** The state machine threw in the running entry, or in the last one. Answers the commands that still wait. */
   private failure(cause: unknown): MachineFailure {
+    if (this.host.isExiting === true) throw cause;
     const { replica, batch } = this;
     const index = this.entry?.index ?? this.appliedIndex;
     const term = this.entry?.term ?? replica.raft.termAt(index);

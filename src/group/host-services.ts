@@ -21,6 +21,8 @@ export interface HostServices {
   /** Null on a node without tracing. */
   readonly stages: CommandStages | null;
   readonly fatal: Fatal;
+  /** The process is about to exit. A state machine throws after `fatal` if its cold tier can't be read; that is no bug. */
+  readonly isExiting?: boolean;
   /** This node's wall clock, or the median of the peers' clocks when this one is ahead of it. */
   trustedWallMs(): WallMs;
   /** Gives the wall clock that most nodes go by, from this node's own one (`ClockOffsets` in host/). */

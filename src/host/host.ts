@@ -206,6 +206,10 @@ export class Host implements ReplicaHost {
     this.turns.stop();
   }
 
+  get isExiting(): boolean {
+    return this.turns.isStopped;
+  }
+
   /** Has a turn run soon. */
   wake(): void {
     this.turns.schedule();

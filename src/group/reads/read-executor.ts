@@ -84,6 +84,7 @@ export class ReadExecutor {
       try {
         status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
       } catch (error) {
+        if (host.isExiting === true) throw error;
         timeReads?.refuse('UNAVAILABLE', 0);
         throw batch.fail(i, error);
       }
