@@ -373,7 +373,7 @@ class ShardKv implements Kv, LocalState {
 
   isCold(key: Uint8Array): boolean {
     const cold = this.state.databases.coldItemsOf(0);
-    return cold !== null && cold.find(this.state.hash(key, 0, key.length), key, 0, key.length) !== null;
+    return cold !== null && cold.find(this.state.hash(key, 0, key.length), key, 0, key.length, false) !== null;
   }
 
   setEviction(policy: EvictionPolicy, seed: number): void {

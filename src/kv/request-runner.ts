@@ -40,7 +40,6 @@ export class RequestRunner {
   private mark = 0;
   private debt: WorkDebt | null = null;
   private allowedSteps = 0;
-  private versionBefore = 0;
   private isInSession = false;
   private isVersioned = false;
   // What a paused request needs back, since other code selects databases and looks up keys in between.
@@ -91,7 +90,7 @@ export class RequestRunner {
     this.out = context.out = out;
     this.mark = out.length;
     this.debt = debt;
-    this.versionBefore = state.lastVersion;
+    context.versionBefore = state.lastVersion;
     this.isInSession = this.isVersioned = false;
     context.nowMs = nowMs;
     context.aheadOfWallMs = context.local?.aheadOfWallMs ?? 0;
@@ -172,7 +171,7 @@ export class RequestRunner {
       yield* rest;
     } catch (error) {
       this.putFailure(error);
-      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, lastVersion: this.versionBefore });
+      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, lastVersion: this.context.versionBefore });
     }
     this.context.sentScripts = null;
     while (!state.commit()) yield;

@@ -64,11 +64,11 @@ export class ColdItems {
     return this.records.loadValue(item);
   }
 
-  /** The item with this key and its hash, with its value; null if there is none. */
-  find(hash: number, bytes: Uint8Array, start: number, end: number): Item | null {
+  /** The item with this key and its hash; null if there is none. */
+  find(hash: number, bytes: Uint8Array, start: number, end: number, needsValue = true): Item | null {
     for (const item of this.withHash(hash)) {
       if (equalBytes(bytes, item.keyBytes, start, end, item.keyStart, item.keyEnd))
-        return this.withValue(item);
+        return needsValue ? this.withValue(item) : item;
     }
     return null;
   }

@@ -74,9 +74,9 @@ export class TieredTable implements Table {
     return Math.min(this.hot.nextDueMs, this.cold.nextDueMs);
   }
 
-  find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item): boolean {
+  find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item, needsValue = true): boolean {
     if (this.hot.find(hash, bytes, start, end, into)) return true;
-    const item = this.cold.find(hash >>> 0, bytes, start, end);
+    const item = this.cold.find(hash >>> 0, bytes, start, end, needsValue);
     if (item === null) return false;
     into.show(item);
     this.tier.onFound(hash >>> 0);

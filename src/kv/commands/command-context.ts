@@ -21,7 +21,7 @@ import type { ScriptRunner } from '../scripts/script-runner.js';
 import type { Script } from '../encoding/script-encoding.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';
-import { stepsForBytes, stepsForKey, stepsForLookup } from '../work/command-costs.js';
+import { stepsForBytes, stepsForKey, stepsForLoad, stepsForLookup } from '../work/command-costs.js';
 
 /** A larger scratch buffer isn't kept between commands, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
@@ -57,6 +57,8 @@ export class CommandContext {
   aheadOfWallMs = 0;
   /** Index of the entry that is being applied. */
   index: LogIndex = 0;
+  /** The shard's last version when the request began. */
+  versionBefore = 0;
   /** Set by a `mark` command: the state's hash after this entry has to be recorded. */
   isMarked = false;
   /** The version that a SET gave its key, which spares a second lookup (with-version.ts); 0 after other commands. */
@@ -89,7 +91,7 @@ export class CommandContext {
 
   /**
    * Finds the key `[start, end)` of the command's bytes; see `ShardState.find`. Throws `WrongShardError` when it
-   * belongs to another shard.
+   * belongs to another shard, and `BudgetExceededError` if the request can't afford a cold value and can still be stopped.
    */
   find(start: number, end: number): boolean {
     this.checkSlot(start, end);
@@ -97,9 +99,18 @@ export class CommandContext {
     this.keyEnd = end;
     const { state } = this;
     const isThere = state.find(this.reader.buffer, start, end, this.nowMs);
-    state.work.spend(stepsForLookup(end - start, isThere ? state.found : null));
+    state.work.spend(stepsForLookup(end - start, state.lookupWasCold));
+    if (isThere && state.lookupWasCold) this.loadFound();
     state.onLookup(this, isThere);
     return isThere;
+  }
+
+  private loadFound(): void {
+    const { state } = this;
+    const steps = stepsForLoad(state.found);
+    if (state.canRollBack || state.lastVersion === this.versionBefore) state.work.ensure(steps);
+    state.work.spend(steps);
+    state.loadFound();
   }
 
   /**

@@ -14,6 +14,7 @@ import {
 } from './operands.js';
 import { findOnlyKey, putFoundValue } from './items/found-value.js';
 import { KvError, putError, putInt } from '../encoding/result.js';
+import { stepsForWrite } from '../work/command-costs.js';
 import type { CommandContext } from './command-context.js';
 
 const EXPIRE_FLAGS = ExpireFlag.ifNone | ExpireFlag.ifSome | ExpireFlag.ifGreater | ExpireFlag.ifLess;
@@ -39,7 +40,7 @@ export function runExpire(context: CommandContext): void {
 
 export function runPersist(context: CommandContext): void {
   if (!findOnlyKey(context) || !canPersistFound(context)) return putInt(context.out, 0);
-  context.state.putFoundWithExpiry(0);
+  putExpiry(context, 0);
   putInt(context.out, 1);
 }
 
@@ -56,7 +57,7 @@ export function runGetEx(context: CommandContext): void {
   if (expiryMs === INVALID_EXPIRY) return putError(context.out, KvError.invalidExpire);
   putFoundValue(context);
   if (expiryMs !== NO_EXPIRY) moveFoundTo(context, expiryMs);
-  else if (persist && canPersistFound(context)) state.putFoundWithExpiry(0);
+  else if (persist && canPersistFound(context)) putExpiry(context, 0);
 }
 
 /** Whether the item has an expiry, and its rules let it be without one. */
@@ -67,7 +68,13 @@ function canPersistFound({ state }: CommandContext): boolean {
 function moveFoundTo(context: CommandContext, expiryMs: number): void {
   const { state } = context;
   if (expiryMs <= state.timestampMs) state.removeFound(EventKind.deleted);
-  else state.putFoundWithExpiry(expiryMs);
+  else putExpiry(context, expiryMs);
+}
+
+/** The item is stored again, which costs as much as its value is long. */
+function putExpiry({ state }: CommandContext, expiryMs: number): void {
+  state.work.ensure(stepsForWrite(state.found));
+  state.putFoundWithExpiry(expiryMs);
 }
 
 function checkExpireFlags(flags: number): void {

@@ -3,6 +3,7 @@ import { EMPTY_BYTES } from '../../base/index.js';
 import { malformed, expectEnd } from './operands.js';
 import { Op } from '../encoding/command-encoding.js';
 import { putArray, putBytes, putInt, putText } from '../encoding/result.js';
+import { stepsForBytes } from '../work/command-costs.js';
 import type { RestOfWork } from '../work/work-budget.js';
 import { runBitCount, runBitPos, runGetBit } from './bits/bit-commands.js';
 import { runBitFieldRead } from './bits/bit-field.js';
@@ -116,6 +117,7 @@ function runGetRange(context: CommandContext): void {
   const end = Math.min(toOffset(last, length) + 1, length);
   const isBackwards = first < 0 && last < 0 && first > last;
   if (from >= end || isBackwards) return putBytes(context.out, EMPTY_BYTES);
+  context.state.work.ensure(stepsForBytes(end - from));
   const { valueBytes, valueStart } = context.state.found;
   putBytes(context.out, valueBytes, valueStart + from, valueStart + end);
 }

@@ -31,8 +31,8 @@ export class WritePlan {
 
   /** Adds the nested command `bytes[start, end)` of a transaction. Its keys must have been checked. */
   *addCommand(bytes: Uint8Array, start: number, end: number): Pausable<void> {
-    const { reader, state } = this;
-    if (!growthOf(bytes, start, end, state)) return;
+    const { reader } = this;
+    if (!growthOf(bytes, start, end, this)) return;
     const op = readOp(reader.reset(bytes, start, end));
     const database = databaseOf(bytes, start);
     if (op === Op.copy) this.addCopy(database);
@@ -54,6 +54,15 @@ export class WritePlan {
       state.work.check();
       if (state.work.shouldPause) yield;
     }
+  }
+
+  /** `ShardState.valueLengthOf`, charged to the request. */
+  valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
+    const { state } = this;
+    if (database >= DATABASE_COUNT) return 0;
+    const length = state.valueLengthOf(database, bytes, start, end);
+    state.work.spend(stepsForLookup(end - start, state.lookupWasCold));
+    return length;
   }
 
   /** Whether all planned writes fit. */
@@ -91,7 +100,7 @@ export class WritePlan {
     const end = reader.position;
     const longest = state.rules.match(buffer, start, end);
     if (longest === null || targetDatabase >= DATABASE_COUNT) return;
-    const length = state.valueLengthOf(database, buffer, sourceStart, sourceEnd);
+    const length = this.valueLengthOf(database, buffer, sourceStart, sourceEnd);
     const bytes = chargeOf(end - start, length) - this.countedCharge(longest, targetDatabase, start, end);
     for (let rule: ReplicatedRule | null = longest; rule !== null; rule = rule.parent) {
       const staysInside = isMove && comparePrefix(rule.options.prefix, buffer, sourceStart, sourceEnd) === 0;
@@ -107,7 +116,7 @@ export class WritePlan {
       if (!rule.usage.isCounted(database, hash)) return 0;
     }
     const isThere = state.findStored(database, hash, reader.buffer, start, end);
-    state.work.spend(stepsForLookup(end - start, isThere ? state.found : null));
+    state.work.spend(stepsForLookup(end - start, isThere && state.found.isCold));
     return isThere ? chargeOfItem(state.found) : 0;
   }
 

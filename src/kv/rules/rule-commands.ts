@@ -141,6 +141,7 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
     state.findVersion(hash, version);
     // A write needs a lookup by key before it. The rule shortens the expiry, as for any write.
     state.find(found.keyBytes, found.keyStart, found.keyEnd, timestampMs);
+    state.loadFound();
     state.putFoundWithExpiry(found.expiryMs);
   }
   return work;

@@ -162,7 +162,7 @@ export class ShardRules {
 
   /** The charge of the item with this key, expired or not; 0 if there is none. */
   private chargeIn(table: Table, hash: number, bytes: Uint8Array, start: number, end: number): number {
-    const charge = table.find(hash, bytes, start, end, this.present) ? chargeOfItem(this.present) : 0;
+    const charge = table.find(hash, bytes, start, end, this.present, false) ? chargeOfItem(this.present) : 0;
     this.present.release();
     return charge;
   }

@@ -5,7 +5,7 @@
  * Invariants: `timestampMs` and `lastVersion` never go back; every item's version is at most `lastVersion`, and no
  * version is ever used twice.
  */
-import { KNOWN_VERSIONS } from '../../base/index.js';
+import { KNOWN_VERSIONS, must } from '../../base/index.js';
 import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
 import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
@@ -107,6 +107,8 @@ export class ShardState {
 
   /** Hash of the key of the last `find`. */
   lookupHash = 0;
+  /** Whether the last `find` read a record of the cold tier, even if the item had expired. */
+  lookupWasCold = false;
 
   private readonly hasher: KeyHasher;
   private readonly editCosts = new EditCosts();
@@ -192,19 +194,31 @@ export class ShardState {
    * Finds the item with this key, unless it is expired. An item that is live in the applied state but expired at `nowMs`,
    * the leader's clock, sets `needsTime`: the read must wait until the log's time has got there. Otherwise a later leader
    * with a slower clock could return an item that this read reported as expired.
+   *
+   * A cold value has only its length until `loadFound`, so that the caller can charge for it first.
    */
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
     const { found, evictor, rules } = this;
     // Signed, because V8 allocates for an argument or a result above 2^31 wherever it doesn't inline the call.
     const signedHash = this.hasher.hash32(bytes, start, end);
     const hash = (this.lookupHash = signedHash >>> 0);
-    const isThere = this.table.find(signedHash, bytes, start, end, found) && this.isLive(nowMs);
+    const isStored = this.table.find(signedHash, bytes, start, end, found, false);
+    this.lookupWasCold = isStored && found.isCold;
+    const isThere = isStored && this.isLive(nowMs);
     if (this.isReading && (evictor !== null || rules.hasEvictors)) {
       evictor?.onRead(hash, isThere);
       if (rules.hasEvictors) rules.onRead(hash, bytes, start, end, isThere);
       if (isThere) this.table.countRead(found);
     }
     return isThere;
+  }
+
+  /** Reads the value of the item that `find` has just found, if it is cold. */
+  loadFound(): void {
+    const { found } = this;
+    if (!found.isCold) return;
+    const cold = must(this.databases.coldItemsOf(this.database), 'cold items');
+    found.show(must(cold.find(found.hash, found.keyBytes, found.keyStart, found.keyEnd), 'the found item'));
   }
 
   /** A command has called `find`. */
@@ -228,9 +242,9 @@ export class ShardState {
     this.databases.toRead(database).scan(fromHash, found, chargedVisit, false);
   }
 
-  /** Finds the item with this key and hash in a database, expired or not. */
+  /** Finds the item with this key and hash in a database, expired or not. A cold value has only its length. */
   findStored(database: number, hash: number, bytes: Uint8Array, start: number, end: number): boolean {
-    return this.databases.toRead(database).find(hash, bytes, start, end, this.found);
+    return this.databases.toRead(database).find(hash, bytes, start, end, this.found, false);
   }
 
   /** See `ValueLengths`. Selects the database. */

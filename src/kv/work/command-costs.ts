@@ -33,10 +33,14 @@ export function stepsForKey(keyBytes: number): number {
   return (keyBytes + 3) >>> 2;
 }
 
-/** Looking up a key. `found` is null if the key is absent. */
-export function stepsForLookup(keyBytes: number, found: StoredItem | null): number {
-  const steps = LOOKUP_STEPS + 2 * stepsForKey(keyBytes);
-  return found?.isCold === true ? steps + DISK_STEPS + stepsForBytes(contentBytes(found)) : steps;
+/** Looking up a key, without reading a cold value. */
+export function stepsForLookup(keyBytes: number, isCold: boolean): number {
+  return LOOKUP_STEPS + 2 * stepsForKey(keyBytes) + (isCold ? DISK_STEPS : 0);
+}
+
+/** Reading the value of a cold item. */
+export function stepsForLoad(item: StoredItem): number {
+  return stepsForBytes(contentBytes(item));
 }
 
 export function stepsForScannedItem(item: StoredItem): number {

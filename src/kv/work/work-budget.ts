@@ -82,6 +82,14 @@ export class WorkBudget {
     if ((this.stepsLeft -= steps) < 0) throw new BudgetExceededError('steps');
   }
 
+  /**
+   * Checks that the request can afford work that is charged later, when it is too late to stop.
+   * @throws BudgetExceededError
+   */
+  ensure(steps: number): void {
+    if (this.stepsLeft < steps) throw new BudgetExceededError('steps');
+  }
+
   /** Charges for work that cannot stop halfway. The next `check` reports an overdraft. */
   spend(steps: number, memoryBytes = 0): void {
     this.stepsLeft -= steps;

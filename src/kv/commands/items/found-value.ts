@@ -1,11 +1,16 @@
 /** Finding the item of a command's only key, and the value of the item that was found last. */
 import { putBytes } from '../../encoding/result.js';
+import { stepsForBytes } from '../../work/command-costs.js';
 import type { CommandContext } from '../command-context.js';
 import { expectEnd, readKey } from '../operands.js';
 
-/** Writes the value of the item that was found. */
+/**
+ * Writes the value of the item that was found. Call it before the command changes anything.
+ * @throws BudgetExceededError
+ */
 export function putFoundValue(context: CommandContext): void {
-  const { found } = context.state;
+  const { found, work } = context.state;
+  work.ensure(stepsForBytes(found.valueEnd - found.valueStart));
   putBytes(context.out, found.valueBytes, found.valueStart, found.valueEnd);
 }
 
