@@ -290,7 +290,7 @@ export class ShardState {
     if (!table.canEdit(found)) return false;
     const oldLength = found.valueEnd - found.valueStart;
     const addedBytes = Math.max(0, offset + end - start - oldLength);
-    this.editCosts.charge(this.work, found, end - start, addedBytes);
+    this.editCosts.charge(this.work, found, this.lastVersion + 1, end - start, addedBytes);
     if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, addedBytes);
     this.lastVersion++;
     if (this.journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found);

@@ -16,7 +16,7 @@ import { Item } from '../table/item.js';
 import { SMALL_BYTES_MAX } from '../table/segment-store.js';
 import type { Table } from '../table/table.js';
 import { stepsForBytes, stepsForWrite } from '../work/command-costs.js';
-import type { WorkBudget } from '../work/work-budget.js';
+import { BYTES_PER_STEP, type WorkBudget } from '../work/work-budget.js';
 
 /** Records are kept in pages, since doubling one large buffer would stall the node. A record begins below this offset. */
 const PAGE_BYTES = 512 * 1024;
@@ -89,7 +89,8 @@ export class UndoJournal {
       // A large item has a buffer of its own, which nothing writes to once the item is replaced.
       page.u32(length);
       this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
-      if (item.version > this.versionBefore) state.work.spend(0, length);
+      // The steps pay for the copy that an undo makes.
+      state.work.spend(Math.ceil(length / BYTES_PER_STEP), item.version > this.versionBefore ? length : 0);
     } else this.saveBytes(item.valueBytes, item.valueStart, item.valueEnd);
     item.release();
   }

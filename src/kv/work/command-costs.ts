@@ -64,12 +64,17 @@ export class EditCosts {
   private versionBeforeEntry = 0;
   /** Bytes of the large values that this entry has written or edited. */
   private changedBytes = 0;
+  /** The item that was edited last, after the edit. Hashes alone won't do: SCAN shows them, so clients can find collisions. */
   private lastEditedHash = -1;
+  private lastEditedVersion = 0;
+  /** Hashes of the keys that this entry has edited. Their versions don't tell, since a rollback restores those. */
+  private readonly editedHashes = new Set<number>();
 
   beginEntry(lastVersion: number): void {
     this.versionBeforeEntry = lastVersion;
     this.changedBytes = 0;
     this.lastEditedHash = -1;
+    if (this.editedHashes.size > 0) this.editedHashes.clear();
   }
 
   onLargeValueWritten(item: StoredItem): void {
@@ -77,11 +82,12 @@ export class EditCosts {
   }
 
   /** @throws BudgetExceededError before the edit. */
-  charge(work: WorkBudget, item: StoredItem, writtenBytes: number, addedBytes: number): void {
+  charge(work: WorkBudget, item: StoredItem, newVersion: number, writtenBytes: number, addedBytes: number): void {
     const wholeSteps = stepsForBytes(contentBytes(item));
-    const isFirstEdit = item.version <= this.versionBeforeEntry;
+    const isFirstEdit = item.version <= this.versionBeforeEntry && !this.editedHashes.has(item.hash);
+    const isLastEdited = item.hash === this.lastEditedHash && item.version === this.lastEditedVersion;
     const isHashedAgain =
-      !isFirstEdit && item.hash !== this.lastEditedHash && this.changedBytes > DEFERRED_DIGEST_BYTES_MAX;
+      !isFirstEdit && !isLastEdited && this.changedBytes > DEFERRED_DIGEST_BYTES_MAX;
     // Growing costs more, since the value is moved whenever its spare space is used up.
     work.charge(
       WRITE_STEPS + stepsForBytes(writtenBytes + 4 * addedBytes) + (isHashedAgain ? wholeSteps : 0),
@@ -90,6 +96,8 @@ export class EditCosts {
     work.shortenSlice(wholeSteps >>> 4);
     this.changedBytes += addedBytes + (isFirstEdit ? contentBytes(item) : 0);
     this.lastEditedHash = item.hash;
+    this.lastEditedVersion = newVersion;
+    this.editedHashes.add(item.hash);
   }
 }
 
