@@ -10,6 +10,8 @@ import { CommonSubsequence } from './common-subsequence.js';
 
 /** The product of both lengths; with this one the comparison takes about 15 ms. */
 export const LCS_PRODUCT_MAX = 2 ** 26;
+/** A shorter value counts as this long: each byte of the other one has a cost of its own. */
+const COUNTED_BYTES_MIN = 64;
 /** So many pairs of bytes take as long as going through one byte elsewhere. */
 const PAIRS_AS_BYTE = 4;
 const LCS_FLAGS = LcsFlag.length | LcsFlag.places | LcsFlag.placesWithLengths;
@@ -26,9 +28,10 @@ export function runLcs(context: CommandContext): void {
   expectEnd(reader);
   if ((flags & ~LCS_FLAGS) !== 0) throw malformed(`lcs flags ${flags}`);
 
-  const a = valueOf(context, firstStart, firstEnd);
-  const b = valueOf(context, secondStart, secondEnd);
-  const product = a.length * b.length;
+  let a = valueOf(context, firstStart, firstEnd);
+  let b = valueOf(context, secondStart, secondEnd);
+  if (a.length === 0 || b.length === 0) a = b = EMPTY;
+  const product = Math.max(a.length, COUNTED_BYTES_MIN) * Math.max(b.length, COUNTED_BYTES_MIN);
   if (product > LCS_PRODUCT_MAX) return putError(out, KvError.valueTooLong);
   context.chargeBytes(a.length + b.length + product / PAIRS_AS_BYTE);
   const isLength = flags === LcsFlag.length;
