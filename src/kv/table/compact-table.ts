@@ -531,15 +531,24 @@ export class CompactTable implements Table {
 
   /** The items of the open page from this hash on, ordered by hash, then by version. */
   private sortedFrom(hash: number): { hash: number; version: number; position: number }[] {
-    const { index, store, hasher, scratch } = this;
+    const { index, store, scratch } = this;
     const list: { hash: number; version: number; position: number }[] = [];
     for (let slot = 0; slot < index.count; slot++) {
       const position = index.positionAt(slot);
       store.view(position, scratch);
-      const own = hasher.hash32(scratch.keyBytes, scratch.keyStart, scratch.keyEnd) >>> 0;
+      const own = this.hashAt(position, scratch);
       if (own >= hash) list.push({ hash: own, version: scratch.version, position });
     }
     return list.sort((a, b) => a.hash - b.hash || a.version - b.version);
+  }
+
+  /** A scan hashes a whole page to visit even one item, so large items, whose keys may be long, keep their hashes. */
+  private hashAt(position: number, view: Item): number {
+    const large = position >= LARGE_FROM ? this.store.large.at(position - LARGE_FROM) : null;
+    if (large !== null && large.keyHash >= 0) return large.keyHash;
+    const hash = this.hasher.hash32(view.keyBytes, view.keyStart, view.keyEnd) >>> 0;
+    if (large !== null) large.keyHash = hash;
+    return hash;
   }
 
   private createIndex(): PageIndex {

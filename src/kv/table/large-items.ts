@@ -7,8 +7,8 @@
  * Bytes in the middle of a value are overwritten in place, too, unless a view may show them: then the value is copied first.
  *
  * The directory is divided into parts. `freeze` takes the list of parts, and a part that a view may use is copied before it
- * is changed (copy on write). A `LargeItem` never changes, except for its read count, a deferred digest, and the copy
- * of a borrowed value.
+ * is changed (copy on write). A `LargeItem` never changes, except for its read count, its key's hash, a
+ * deferred digest, and the copy of a borrowed value.
  */
 import { assert } from '../../base/index.js';
 import type { BorrowedValue } from './borrowed-value.js';
@@ -25,6 +25,8 @@ const SPARE_RATIO = 1 / 8;
 
 export class LargeItem {
   readCount = 0;
+  /** The hash of the key, once a scan has computed it; else -1. */
+  keyHash = -1;
   /** False while the digest is not computed, and not in the table's sum. */
   isSummed = true;
   /** Set while `bytes` has only the key, and perhaps the beginning of the value. */
@@ -138,6 +140,7 @@ export class LargeItems {
     const { expiryMs, keyLength, readCount } = old;
     const item = new LargeItem(version, expiryMs, buffer.subarray(0, length), keyLength, 0, 0, epoch, buffer);
     item.readCount = readCount;
+    item.keyHash = old.keyHash;
     item.isSummed = false;
     this.writablePart(number)[number & (PART_ITEMS - 1)] = item;
     this.contentBytes += length - oldLength;
