@@ -6,6 +6,9 @@
  *   111ooooo llllllll oooooooo  the same for l + 9 bytes
  */
 
+/** Three bytes become 264 at most. */
+const EXPANSION_MAX = 88;
+
 /** Decompresses `bytes[start, end)`, which is known to become `length` bytes. Returns null when it doesn't. */
 export function decompressLzf(
   bytes: Uint8Array,
@@ -13,6 +16,7 @@ export function decompressLzf(
   end: number,
   length: number,
 ): Uint8Array | null {
+  if (length > EXPANSION_MAX * (end - start)) return null;
   const out = new Uint8Array(length);
   let to = 0;
   for (let at = start; at < end;) {

@@ -16,8 +16,9 @@ import { expectEnd, readKey, readValue } from './operands.js';
 
 /** An MGET with a longer result is refused: otherwise the result could be a thousand times as large as the request. */
 export const RESULT_BYTES_MAX = 64 * 1024 * 1024;
-/** A list of up to this many keys runs without pausing, and so without allocating. */
+/** A list of up to this many keys and bytes runs without pausing, and so without allocating. */
 const SHORT_LIST_MAX = 8;
+const SHORT_LIST_BYTES_MAX = 1024 * 1024;
 
 /** Both functions return false when they have written the command's result. `context.tally` is 0 when a pass begins. */
 interface Pass {
@@ -176,7 +177,8 @@ export function runMset(context: CommandContext, ifNone: boolean): RestOfWork {
 function runList(context: CommandContext, passes: readonly Pass[], needsPlan = false): RestOfWork {
   const { reader } = context;
   const count = reader.u32();
-  if (count > SHORT_LIST_MAX || needsPlan) return runLongList(context, passes, count, needsPlan);
+  const isLong = count > SHORT_LIST_MAX || reader.remaining > SHORT_LIST_BYTES_MAX;
+  if (isLong || needsPlan) return runLongList(context, passes, count, needsPlan);
   const listAt = reader.position;
   const resultAt = context.out.length;
   for (const pass of passes) {

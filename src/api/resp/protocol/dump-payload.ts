@@ -9,6 +9,7 @@ import { ByteReader, ShortBytesError, type ByteWriter } from '../../../base/inde
 import {
   MalformedRdb,
   putLength,
+  readLength,
   readString,
   STRING_TYPE,
   StringEncoding,
@@ -48,6 +49,19 @@ function putAsInteger(w: ByteWriter, value: Uint8Array, start: number, end: numb
   w.u8(bytes === 1 ? StringEncoding.int8 : bytes === 2 ? StringEncoding.int16 : StringEncoding.int32);
   for (let i = 0; i < bytes; i++) w.u8((number >>> (8 * i)) & 0xff);
   return true;
+}
+
+/** The length that a compressed payload claims for its value; 0 for any other payload. */
+export function expandedLengthOf(bytes: Uint8Array, start: number, end: number): number {
+  const reader = new ByteReader(bytes, start, end);
+  try {
+    if (reader.u8() !== STRING_TYPE || reader.u8() !== StringEncoding.lzf) return 0;
+    readLength(reader);
+    return readLength(reader);
+  } catch (error) {
+    if (error instanceof ShortBytesError || error instanceof MalformedRdb) return 0;
+    throw error;
+  }
 }
 
 /**

@@ -25,11 +25,15 @@ import { ListenerRouting } from '../dispatch/listener-routing.js';
 import { KEYS_BYTES_MAX } from '../limits.js';
 import { KeySplitter } from '../multi-shard/key-splitter.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
+import { expandedLengthOf } from '../protocol/dump-payload.js';
 import { writeError, writeInt, type RespVersion } from '../protocol/reply-writer.js';
 import { ResultEncoder, Shape } from '../protocol/result-encoder.js';
 
 /** DUMP and RESTORE compute a checksum of their payload. */
 const CHECKSUM_STEPS_PER_BYTE = 1;
+/** Decompressing can't pause. This much takes about 50 ms. */
+const EXPANDED_BYTES_MAX = 16 * 1024 * 1024;
+const EXPANDED_BYTES_PER_STEP = 4;
 const NO_ARGUMENTS: ScriptArguments = { bytes: EMPTY_BYTES, count: 0, start: () => 0, end: () => 0 };
 
 function unreachable(): never {
@@ -130,12 +134,24 @@ export class ScriptContext extends DirectReplies implements CommandContext {
     this.reply = reply;
     this.client.version = version;
     this.server.scratch.reset();
-    if (spec.shape === Shape.restored)
-      this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * (args.end(3) - args.start(3)));
+    if (spec.shape === Shape.restored && !this.chargeRestore()) return null;
     spec.run(this);
     const { rest } = this;
     this.rest = null;
     return rest;
+  }
+
+  /** Replies with an error and returns false if the payload would take too long to decompress. */
+  private chargeRestore(): boolean {
+    const { args } = this;
+    const expandedBytes = expandedLengthOf(args.bytes, args.start(3), args.end(3));
+    if (expandedBytes > EXPANDED_BYTES_MAX) {
+      this.replyError(`ERR a script can restore compressed values of at most ${EXPANDED_BYTES_MAX} bytes`);
+      return false;
+    }
+    const payloadBytes = args.end(3) - args.start(3);
+    this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * payloadBytes + Math.ceil(expandedBytes / EXPANDED_BYTES_PER_STEP));
+    return true;
   }
 
   /** Nobody knows yet how many clients will get the message. */

@@ -18,6 +18,7 @@ import {
 import { Verdict } from '../access/command-rights.js';
 import { CommandTable } from '../commands/command-table.js';
 import { fitsArity, textOf } from '../dispatch/arguments.js';
+import { sizeRefusalOf } from '../dispatch/command-check.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { isRedisCommand, notServedText } from '../dispatch/redis-command-names.js';
 import { writeError, writeErrorBytes, type RespVersion } from '../protocol/reply-writer.js';
@@ -134,6 +135,8 @@ class RedisScriptHost implements ScriptHost {
       return 'ERR Wrong number of args calling Redis command from script';
     const use = this.uses[row];
     if (use === Use.refused) return 'ERR This Redis command is not allowed from script';
+    const tooLarge = sizeRefusalOf(spec, this.commands.rightsOf(row), args, this.context.client);
+    if (tooLarge !== '') return tooLarge;
     const denial = this.denialOf(row, args);
     if (denial !== '') return denial;
     if (use !== Use.read && call.isReadOnly)
