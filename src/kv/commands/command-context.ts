@@ -73,7 +73,7 @@ export class CommandContext {
 
   /** What a command on a list of keys has counted so far (key-lists.ts). */
   tally = 0;
-  /** The scripts whose text came with the running transaction, by digest; null if none. */
+  /** The scripts whose text came with the running transaction, by digest; null if it runs no script. */
   sentScripts: Map<string, Script> | null = null;
 
   private keptScratch = EMPTY_BYTES;

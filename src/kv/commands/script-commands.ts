@@ -50,7 +50,8 @@ export function noteSentScript(context: CommandContext): void {
   reader.skip(8);
   const digest = readDigest(reader);
   const text = readText(reader);
-  if (text !== null) (context.sentScripts ??= new Map()).set(digest, { digest, text });
+  context.sentScripts ??= new Map();
+  if (text !== null) context.sentScripts.set(digest, { digest, text });
 }
 
 /** Reads the text that may follow a digest; null if there is none. */
@@ -62,7 +63,7 @@ function readScript(context: CommandContext): Script {
   const { reader, state } = context;
   const digest = readDigest(reader);
   const text = readText(reader);
-  // Compiling is not charged, since replicas have different caches. This bounds how much new text a request can bring.
+  // This bounds how much new text a request can bring.
   if (text !== null) state.work.charge(text.length);
   const script =
     text === null ? (context.sentScripts?.get(digest) ?? state.scripts.get(digest)) : { digest, text };
@@ -101,6 +102,7 @@ export function* runEval(context: CommandContext, isRead: boolean): Pausable<voi
 
 class ShardScriptCall implements ScriptCall {
   readonly bytes: Uint8Array;
+  readonly transaction: object | null;
   readonly rulesEnd: number;
   readonly nowMs: number;
   readonly seed: number;
@@ -121,6 +123,7 @@ class ShardScriptCall implements ScriptCall {
   ) {
     const { reader, state } = context;
     this.bytes = reader.buffer;
+    this.transaction = context.sentScripts;
     this.rulesEnd = reader.end;
     this.nowMs = Math.max(context.nowMs, state.timestampMs) - context.aheadOfWallMs;
     this.budget = state.work;

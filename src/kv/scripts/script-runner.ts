@@ -12,6 +12,8 @@ import type { ScriptArguments, ScriptInput } from './script-engine.js';
 /** A script that is to be run. `bytes` are those of its command, in the encoding of script-encoding.ts. */
 export interface ScriptCall extends ScriptInput {
   readonly script: Script;
+  /** The same object for all scripts of a transaction, and only for those; null outside of transactions. */
+  readonly transaction: object | null;
   /** The rules of the script's user; an empty range if it may do everything. */
   readonly rulesStart: number;
   readonly rulesEnd: number;

@@ -9,7 +9,9 @@ import { decodeUtf8, equalBytes, type ByteWriter } from '../../../base/index.js'
 import {
   runScript,
   stepsForBytes,
+  type CompiledScript,
   type Pausable,
+  type Script,
   type ScriptArguments,
   type ScriptCall,
   type ScriptHost,
@@ -49,6 +51,11 @@ const CALL_STEPS = 100;
 const ARGUMENT_STEPS = 10;
 /** Not charged, since only a replica with a cold cache compiles. */
 const COMPILE_STEPS_PER_BYTE = 10;
+/** Text beyond this length is charged in every request, as if it had to be compiled. */
+const FREE_TEXT_BYTES = 64 * 1024;
+const LONG_TEXT_STEPS_PER_BYTE = 2;
+/** A shorter script compiles about as fast as it starts. */
+const KEPT_TEXT_BYTES_MIN = 256;
 
 export function createScriptRunner(compiled = new CompiledScripts()): ScriptRunner {
   return new RedisScriptRunner(compiled);
@@ -62,13 +69,13 @@ class RedisScriptRunner implements ScriptRunner {
   /** The rules of recent scripts, the newest first. */
   private readonly permissions: Permissions[] = [];
 
+  /** The scripts that each running transaction has used. */
+  private readonly keptBy = new WeakMap<object, Map<Script, CompiledScript | string>>();
+
   constructor(private readonly compiled: CompiledScripts) {}
 
   *run(call: ScriptCall, reply: ByteWriter): Pausable<boolean> {
-    const { missCount } = this.compiled;
-    const compiled = this.compiled.get(call.script);
-    if (this.compiled.missCount !== missCount)
-      call.budget.shortenSlice(COMPILE_STEPS_PER_BYTE * call.script.text.length);
+    const compiled = this.compileOnce(call);
     if (typeof compiled === 'string') {
       writeErrorBytes(reply, compiled);
       return false;
@@ -81,6 +88,30 @@ class RedisScriptRunner implements ScriptRunner {
     host.context.begin(null);
     this.idleHost = host;
     return succeeded;
+  }
+
+  /** A transaction keeps its scripts compiled, and pays for their memory. Otherwise it could thrash the cache for free. */
+  private compileOnce(call: ScriptCall): CompiledScript | string {
+    const { transaction, script, budget } = call;
+    if (transaction === null || script.text.length < KEPT_TEXT_BYTES_MIN) return this.compile(call);
+    let kept = this.keptBy.get(transaction);
+    if (kept === undefined) this.keptBy.set(transaction, (kept = new Map()));
+    let compiled = kept.get(script);
+    if (compiled === undefined) {
+      kept.set(script, (compiled = this.compile(call)));
+      if (typeof compiled !== 'string') budget.allocate(compiled.memoryBytes);
+    }
+    return compiled;
+  }
+
+  /** The charge must not depend on whether this node has the script cached. */
+  private compile({ script, budget }: ScriptCall): CompiledScript | string {
+    const { length } = script.text;
+    budget.charge(LONG_TEXT_STEPS_PER_BYTE * Math.max(0, length - FREE_TEXT_BYTES));
+    const { missCount } = this.compiled;
+    const compiled = this.compiled.get(script);
+    if (this.compiled.missCount !== missCount) budget.shortenSlice(COMPILE_STEPS_PER_BYTE * length);
+    return compiled;
   }
 
   private permissionsOf({ bytes, rulesStart, rulesEnd }: ScriptCall): Permissions {

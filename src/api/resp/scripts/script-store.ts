@@ -114,8 +114,8 @@ export class ScriptStore implements BusListener {
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     if (topic === BusTopic.scriptsFlushed) return this.clear();
     if (topic === BusTopic.script) {
-      const script = this.compile(bytes, start, end);
-      if (script === undefined) return;
+      // The sender has checked that it compiles. A node that never runs it needn't pay for that.
+      const script = scriptOf(copyBytes(bytes, start, end));
       this.add(script, hashBytes(bytes, start, end));
       return this.endSearch(script.name);
     }
@@ -145,11 +145,8 @@ export class ScriptStore implements BusListener {
   }
 
   private compile(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
-    const text = copyBytes(bytes, start, end);
-    const { error, writesNothing, isDeclared } = readScriptOptions(firstLineOf(text));
-    const name = sha1Hex(text);
-    const digest = String.fromCharCode(...fromHex(name));
-    const script = { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing };
+    const script = scriptOf(copyBytes(bytes, start, end));
+    const { error } = readScriptOptions(firstLineOf(script.text));
     const compiled = error === '' ? this.deps.compiled.get(script) : error;
     this.error = typeof compiled === 'string' ? compiled : '';
     return this.error === '' ? script : undefined;
@@ -183,6 +180,13 @@ export class ScriptStore implements BusListener {
     this.newest = null;
     this.bytes = 0;
   }
+}
+
+function scriptOf(text: Uint8Array): StoredScript {
+  const { writesNothing, isDeclared } = readScriptOptions(firstLineOf(text));
+  const name = sha1Hex(text);
+  const digest = String.fromCharCode(...fromHex(name));
+  return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing };
 }
 
 /** The first line with its end, as text. */
