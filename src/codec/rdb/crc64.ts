@@ -5,8 +5,9 @@
 const POLYNOMIAL_HIGH = 0x95ac9329;
 const POLYNOMIAL_LOW = 0xac4bc9b5;
 
-const HIGH = new Int32Array(256);
-const LOW = new Int32Array(256);
+/** Four tables: the n-th is for a byte that is followed by n more. */
+const HIGH = new Int32Array(4 * 256);
+const LOW = new Int32Array(4 * 256);
 for (let byte = 0; byte < 256; byte++) {
   let high = 0;
   let low = byte;
@@ -21,6 +22,11 @@ for (let byte = 0; byte < 256; byte++) {
   HIGH[byte] = high;
   LOW[byte] = low;
 }
+for (let i = 256; i < HIGH.length; i++) {
+  const [high, low] = [HIGH[i - 256] as number, LOW[i - 256] as number];
+  LOW[i] = ((low >>> 8) | (high << 24)) ^ (LOW[low & 0xff] as number);
+  HIGH[i] = (high >>> 8) ^ (HIGH[low & 0xff] as number);
+}
 
 /** The checksum of bytes that come in pieces. */
 export class Crc64 {
@@ -29,7 +35,16 @@ export class Crc64 {
 
   add(bytes: Uint8Array, start = 0, end = bytes.length): this {
     let { high, low } = this;
-    for (let i = start; i < end; i++) {
+    let i = start;
+    for (; i + 4 <= end; i += 4) {
+      const a = 768 + ((low ^ (bytes[i] as number)) & 0xff);
+      const b = 512 + (((low >>> 8) ^ (bytes[i + 1] as number)) & 0xff);
+      const c = 256 + (((low >>> 16) ^ (bytes[i + 2] as number)) & 0xff);
+      const d = (low >>> 24) ^ (bytes[i + 3] as number);
+      low = high ^ (LOW[a] as number) ^ (LOW[b] as number) ^ (LOW[c] as number) ^ (LOW[d] as number);
+      high = (HIGH[a] as number) ^ (HIGH[b] as number) ^ (HIGH[c] as number) ^ (HIGH[d] as number);
+    }
+    for (; i < end; i++) {
       const index = (low ^ (bytes[i] as number)) & 0xff;
       low = ((low >>> 8) | (high << 24)) ^ (LOW[index] as number);
       high = (high >>> 8) ^ (HIGH[index] as number);
