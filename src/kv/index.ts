@@ -73,6 +73,12 @@ export { KeySampler } from './usage/key-sampler.js';
 export { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from './usage/prefix-usage.js';
 export { LOAD_STEP_MS, SLOTS_PER_RANGE } from './usage/slot-load.js';
 export { stepsForBytes } from './work/command-costs.js';
-export { SLICE_STEPS, type Pausable, type RestOfWork } from './work/work-budget.js';
-export { compileScript, runScript, SCRIPT_BYTES_MAX, type CompiledScript } from './scripts/lua/engine.js';
+export { BudgetExceededError, SLICE_STEPS, type Pausable, type RestOfWork } from './work/work-budget.js';
+export {
+  compileScript,
+  runScript,
+  SCRIPT_BYTES_MAX,
+  STRING_BYTES_MAX,
+  type CompiledScript,
+} from './scripts/lua/engine.js';
 export { sha1Hex } from './scripts/sha1.js';

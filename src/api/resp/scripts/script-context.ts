@@ -8,9 +8,11 @@
  */
 import { assert, ByteReader, ByteWriter, EMPTY_BYTES, Prng, type Slot } from '../../../base/index.js';
 import {
+  BudgetExceededError,
   GROWN_VALUE_BYTES_MAX,
   putDatabase,
   SCRIPT_MESSAGES_BYTES_MAX,
+  STRING_BYTES_MAX,
   type Pausable,
   type RestOfWork,
   type ScriptCall,
@@ -34,6 +36,8 @@ const CHECKSUM_STEPS_PER_BYTE = 1;
 /** Decompressing can't pause. This much takes about 50 ms. */
 const EXPANDED_BYTES_MAX = 16 * 1024 * 1024;
 const EXPANDED_BYTES_PER_STEP = 4;
+/** A script can pause between getting a longer result and encoding it. */
+const LONG_RESULT_BYTES = 1024 * 1024;
 const NO_ARGUMENTS: ScriptArguments = { bytes: EMPTY_BYTES, count: 0, start: () => 0, end: () => 0 };
 
 function unreachable(): never {
@@ -150,7 +154,9 @@ export class ScriptContext extends DirectReplies implements CommandContext {
       return false;
     }
     const payloadBytes = args.end(3) - args.start(3);
-    this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * payloadBytes + Math.ceil(expandedBytes / EXPANDED_BYTES_PER_STEP));
+    this.call.budget.charge(
+      CHECKSUM_STEPS_PER_BYTE * payloadBytes + Math.ceil(expandedBytes / EXPANDED_BYTES_PER_STEP),
+    );
     return true;
   }
 
@@ -162,19 +168,24 @@ export class ScriptContext extends DirectReplies implements CommandContext {
 
   submit(_slot: Slot, _keys: number): void {
     const rest = this.runScratch();
-    if (rest === undefined) this.encodeResult();
+    if (rest === undefined && this.result.length <= LONG_RESULT_BYTES) this.encodeResult();
     else this.rest = this.finishCommand(rest);
   }
 
-  private *finishCommand(rest: Pausable<void>): Pausable<void> {
-    yield* rest;
+  private *finishCommand(rest: RestOfWork): Pausable<void> {
+    if (rest !== undefined) yield* rest;
+    if (this.call.budget.shouldPause) yield;
     this.encodeResult();
   }
 
   private encodeResult(): void {
     const { result } = this;
     const { shape, name } = this.spec as CommandSpec;
-    if (shape === Shape.dump) this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * result.length);
+    if (shape === Shape.dump) {
+      // The payload could not become a string, so its checksum would be wasted.
+      if (result.length > STRING_BYTES_MAX) throw new BudgetExceededError('memory');
+      this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * result.length);
+    }
     this.encoder.encode(this.reply, result.buffer, 0, result.length, shape, this.client.version, name);
   }
 

@@ -6,12 +6,12 @@ import type { Chunk } from './compiler/bytecode.js';
 import { compile, SCRIPT_BYTES_MAX } from './compiler/compile.js';
 import { getGlobal, RunGlobals } from './globals.js';
 import { readArguments, RedisSession, writeErrorReply, writeReply } from './libraries/redis.js';
-import { stringFromBytes } from './strings.js';
+import { STRING_BYTES_MAX, stringFromBytes } from './strings.js';
 import { LuaError } from './values.js';
 import { Interpreter } from './vm/interpreter.js';
 import { Machine } from './vm/machine.js';
 
-export { SCRIPT_BYTES_MAX };
+export { SCRIPT_BYTES_MAX, STRING_BYTES_MAX };
 
 const CHUNK_NAME = 'user_script';
 /** For setting up a run. */
