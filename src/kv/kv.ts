@@ -94,7 +94,7 @@ class ShardKv implements Kv, LocalState {
   private readMark = 0;
   private readAtMs = 0;
   /** Results of `apply`; `read` writes to its caller's buffer. */
-  private applyOut = new ByteWriter(4096);
+  private readonly applyOut = new ByteWriter(4096);
   private readonly frame = new ByteReader(new Uint8Array(0));
   private readonly digest = new Digest();
   private policy: EvictionPolicy = 'none';
@@ -246,7 +246,7 @@ class ShardKv implements Kv, LocalState {
     this.entry = state.entryData = null;
     if (state.rules !== rules) this.onRules(rules);
     if (state.budget !== budget) this.onBudget();
-    if (this.applyOut.buffer.length > OUT_BYTES_KEPT_MAX) this.applyOut = new ByteWriter(4096);
+    if (this.applyOut.buffer.length > OUT_BYTES_KEPT_MAX) this.applyOut.buffer = new Uint8Array(4096);
   }
 
   private recordHash(): void {
@@ -373,7 +373,9 @@ class ShardKv implements Kv, LocalState {
 
   isCold(key: Uint8Array): boolean {
     const cold = this.state.databases.coldItemsOf(0);
-    return cold !== null && cold.find(this.state.hash(key, 0, key.length), key, 0, key.length, false) !== null;
+    return (
+      cold !== null && cold.find(this.state.hash(key, 0, key.length), key, 0, key.length, false) !== null
+    );
   }
 
   setEviction(policy: EvictionPolicy, seed: number): void {

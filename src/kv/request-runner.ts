@@ -58,9 +58,10 @@ export class RequestRunner {
     return this.rest !== null;
   }
 
-  /** What a paused request has allocated so far; 0 if none is paused. */
+  /** What a paused request has allocated so far, with its result; 0 if none is paused. */
   get memoryBytes(): number {
-    return this.rest === null ? 0 : REQUEST_MEMORY_BYTES_MAX - this.state.work.memoryBytesLeft;
+    if (this.rest === null) return 0;
+    return REQUEST_MEMORY_BYTES_MAX - this.state.work.memoryBytesLeft + this.out.length - this.mark;
   }
 
   /** Drops a paused request without undoing it, and runs the next ones on this state. */
@@ -171,7 +172,8 @@ export class RequestRunner {
       yield* rest;
     } catch (error) {
       this.putFailure(error);
-      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, lastVersion: this.context.versionBefore });
+      if (state.canRollBack)
+        yield* state.rollBack({ changeCount: 0, lastVersion: this.context.versionBefore });
     }
     this.context.sentScripts = null;
     while (!state.commit()) yield;

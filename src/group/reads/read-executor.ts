@@ -27,6 +27,8 @@ import { ReadBatch, ReadIndexSource, type ReadQueue } from './read-queue.js';
 const SLICES_PER_TURN_MAX = 8;
 /** A long read is not started once its batch has waited this long, so that a pile of them can't block the shard. */
 const LONG_READ_WAIT_MS_MAX = 3000;
+/** A larger result buffer is replaced after its batch, or every replica would keep the largest that it ever needed. */
+const OUT_BYTES_KEPT_MAX = 1024 * 1024;
 
 export class ReadExecutor {
   /** Results are written here, one after the other. */
@@ -113,6 +115,7 @@ export class ReadExecutor {
         sink.onRefused(token, 'NOT_LEADER', replica.leaderNode, batch.commands.buffer, start, end);
       }
     }
+    if (!batch.isPaused && out.buffer.length > OUT_BYTES_KEPT_MAX) out.buffer = new Uint8Array(1024);
     if (timeReads !== null) {
       this.writes.addTimeReads(timeReads);
       replica.markDirty();
