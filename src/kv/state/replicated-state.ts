@@ -28,7 +28,17 @@ export interface ReplicatedRules extends Pick<
 
 type Fields = 'seed' | 'clusterVersion' | 'timestampMs' | 'lastVersion' | 'budget' | 'readOnly' | 'scripts';
 type Reads =
-  'database' | 'select' | 'hash' | 'lookupHash' | 'lookupWasCold' | 'find' | 'loadFound' | 'findStored' | 'findVersion' | 'isLive' | 'scan';
+  | 'database'
+  | 'select'
+  | 'hash'
+  | 'lookupHash'
+  | 'lookupWasCold'
+  | 'find'
+  | 'loadFound'
+  | 'findStored'
+  | 'findVersion'
+  | 'isLive'
+  | 'scan';
 type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory';
 type ItemWrites = 'putDraft' | 'editFound' | 'putFoundWithExpiry' | 'removeFound' | 'moveFound';
 type ShardWrites = 'clear' | 'clearAll' | 'swap' | 'replaceRules' | 'beginNewHistory';

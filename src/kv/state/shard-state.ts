@@ -25,11 +25,13 @@ import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
 import { ScriptTable } from '../scripts/script-table.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { KeyHasher } from '../table/key-hash.js';
+import { SEGMENT_BYTES } from '../table/segment-arenas.js';
 import { Sessions } from '../sessions/sessions.js';
 import type { Table } from '../table/table.js';
 import type { KeyLookup, KeySampler } from '../usage/key-sampler.js';
 import {
   CLEAR_STEPS,
+  DETACH_STEPS,
   EditCosts,
   RULE_STEPS,
   SCAN_START_STEPS,
@@ -56,6 +58,8 @@ const NO_ITEM = new Item();
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 /** Undoing a flush needs an empty table and the usage of each rule: about this many bytes for each step that it costs. */
 const UNDO_BYTES_PER_STEP = 8;
+/** A table that is kept for an undo holds a whole segment, however few items it has. */
+const DETACHED_TABLE_BYTES = SEGMENT_BYTES;
 
 /** The state of a request that `rollBack` returns to. */
 export interface Savepoint {
@@ -377,7 +381,10 @@ export class ShardState {
       rules.onCleared(database);
       if (table.itemCount === 0) continue;
       if (journal === null) table.clear();
-      else undoSteps.push(databases.detach(database));
+      else {
+        this.work.spend(DETACH_STEPS, DETACHED_TABLE_BYTES);
+        undoSteps.push(databases.detach(database));
+      }
     }
     this.onDatabaseChange(kind, cleared[0] as number, NO_ITEM, () =>
       undoSteps.reverse().forEach((undo) => undo()),

@@ -47,7 +47,14 @@ export interface Table {
    * Finds the item with this key (and its `hash`, signed or unsigned), and fills `into`. Without `needsValue`, a cold value
    * may have only its length.
    */
-  find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item, needsValue?: boolean): boolean;
+  find(
+    hash: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    into: Item,
+    needsValue?: boolean,
+  ): boolean;
   /** Finds an item by hash and version, and fills `into`. */
   findVersion(hash: number, version: number, into: Item): boolean;
   /** Inserts the item, or replaces the one with its key. Copies the bytes, but may borrow a large value that is lasting. */

@@ -13,6 +13,8 @@ import type { WorkBudget } from './work-budget.js';
 export const NESTED_COMMAND_STEPS = 50;
 /** Replacing a table by an empty one. */
 export const CLEAR_STEPS = 2000;
+/** Keeping the old table for an undo, so that the new one needs fresh memory. */
+export const DETACH_STEPS = 5000;
 /** Updating one rule by key prefix for a database that is emptied or swapped. */
 export const RULE_STEPS = 30;
 /** Starting a scan, which sorts a page of the index. */
@@ -82,12 +84,17 @@ export class EditCosts {
   }
 
   /** @throws BudgetExceededError before the edit. */
-  charge(work: WorkBudget, item: StoredItem, newVersion: number, writtenBytes: number, addedBytes: number): void {
+  charge(
+    work: WorkBudget,
+    item: StoredItem,
+    newVersion: number,
+    writtenBytes: number,
+    addedBytes: number,
+  ): void {
     const wholeSteps = stepsForBytes(contentBytes(item));
     const isFirstEdit = item.version <= this.versionBeforeEntry && !this.editedHashes.has(item.hash);
     const isLastEdited = item.hash === this.lastEditedHash && item.version === this.lastEditedVersion;
-    const isHashedAgain =
-      !isFirstEdit && !isLastEdited && this.changedBytes > DEFERRED_DIGEST_BYTES_MAX;
+    const isHashedAgain = !isFirstEdit && !isLastEdited && this.changedBytes > DEFERRED_DIGEST_BYTES_MAX;
     // Growing costs more, since the value is moved whenever its spare space is used up.
     work.charge(
       WRITE_STEPS + stepsForBytes(writtenBytes + 4 * addedBytes) + (isHashedAgain ? wholeSteps : 0),
