@@ -1,0 +1,146 @@
+/** Requests that would do much more work, or keep much more memory, than their commands suggest. */
+import { describe, expect, test } from 'vitest';
+import { CompiledScripts, createScriptRunner } from '../../../../src/api/index.js';
+import { writeCrc64 } from '../../../../src/codec/rdb/index.js';
+import { decompressLzf } from '../../../../src/codec/rdb/lzf.js';
+import { LcsFlag, Op, type Script } from '../../../../src/kv/index.js';
+import { CompactTable } from '../../../../src/kv/table/compact-table.js';
+import { Item } from '../../../../src/kv/table/item.js';
+import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
+import { CountingStore } from '../cold/counting-store.js';
+import { cmd, KvDriver } from '../kv-driver.js';
+import { RuleDriver } from '../rules/rule-driver.js';
+import { stringCmd } from '../string-cmd.js';
+
+const MIB = 1024 * 1024;
+const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner };
+const times = (count: number, ...commands: Uint8Array[]): Uint8Array[] =>
+  Array.from({ length: count }, () => commands).flat();
+/** Each is charged a hundredth of a budget, and takes no time. */
+const searches = (count: number): Uint8Array[] => times(count, stringCmd.bitPos('long', 0));
+const EXHAUST_DEBT = times(4, cmd.transaction(searches(100)));
+
+function withLongValue(d = new KvDriver(OPTIONS)): KvDriver {
+  d.run(cmd.set('long', new Uint8Array(8_000_000)));
+  return d;
+}
+
+describe('cold values are read only when they are paid for', () => {
+  function withColdValues(): { d: KvDriver; store: CountingStore } {
+    const store = new CountingStore();
+    const rules = { c: { bytesMax: 1000, diskBytesMax: 2.5 * MIB } };
+    const d = withLongValue(new RuleDriver(rules, { ...OPTIONS, cold: { store } }));
+    d.apply(...['c1', 'c2'].map((key) => cmd.set(key, new Uint8Array(MIB), { px: 100 })));
+    expect(d.kv.figures().coldItems).toBe(2);
+    store.readBytes = 0;
+    return { d, store };
+  }
+
+  test('not when they have expired', () => {
+    const { d, store } = withColdValues();
+    d.nowMs += 100;
+    expect(d.run(cmd.many(Op.del, ['c1', 'c2', 'c1']))).toBe(0n);
+    expect(store.readBytes).toBeLessThan(1000);
+  });
+
+  test('not to plan a transaction', () => {
+    const { d, store } = withColdValues();
+    expect(d.run(cmd.transaction([stringCmd.copy('c1', 'c3'), stringCmd.copy('c2', 'c3')]))).toBe(
+      '-prefixFull',
+    );
+    expect(store.readBytes).toBeLessThan(1000);
+  });
+
+  test('not by a command whose budget is too small', () => {
+    const { d, store } = withColdValues();
+    expect(d.apply(...EXHAUST_DEBT, cmd.incrby('c1', 1n)).at(-1)).toBe('-shardBusy');
+    expect(store.readBytes).toBeLessThan(1000);
+  });
+});
+
+test('the debt also stops short commands that copy a long value', () => {
+  const commands = [cmd.expire('long', { px: 9999 }), cmd.getEx('long'), cmd.getDel('long')];
+  const results = withLongValue().apply(...EXHAUST_DEBT, ...commands);
+  expect(results.slice(-3).map((result) => result === '-shardBusy')).toEqual([true, true, true]);
+});
+
+describe('a rollback does not make work free', () => {
+  test.each([
+    ["for _, key in ipairs{'long', 'b', 'c'} do redis.call('SETRANGE', key, 0, 'x') end"],
+    ["redis.call('DEL', 'b')"],
+  ])('%s', (script) => {
+    const d = withLongValue();
+    d.apply(stringCmd.copy('long', 'b'), stringCmd.copy('long', 'c'));
+    const failing = evalCommand(`${script} error('undo')`);
+    expect(d.run(cmd.transaction([...searches(97), ...times(20, failing)]))).toBe('-tooMuchWork');
+  });
+});
+
+test('tables that a transaction flushes count as memory', () => {
+  const d = new KvDriver(OPTIONS);
+  expect(d.run(cmd.transaction(times(4000, cmd.set('a', '1'), cmd.flush())))).toBe('-tooMuchMemory');
+});
+
+test('LCS of a long value and a very short one is bounded', () => {
+  const d = withLongValue();
+  d.run(cmd.set('short', 'x'));
+  expect(d.run(stringCmd.lcs('long', 'short', LcsFlag.length))).toBe('-valueTooLong');
+  expect(d.run(stringCmd.lcs('long', 'absent', LcsFlag.length))).toBe(0n);
+});
+
+test('scans hash a long key only once', () => {
+  let hashCount = 0;
+  const table = new CompactTable({ hash32: () => Math.min(++hashCount, 1) });
+  const item = new Item();
+  item.hash = item.version = 1;
+  item.setKey(new Uint8Array(60_000), 0, 60_000);
+  table.put(item);
+  for (let i = 0; i < 3; i++) table.scan(0, item, () => true);
+  expect(hashCount).toBe(1);
+});
+
+describe('commands of a script', () => {
+  /** A payload of DUMP with two bytes of LZF, which claims to expand to `length` bytes. */
+  function payloadOf(length: number): Uint8Array {
+    const payload = Buffer.from([0, 0xc3, 2, 0x80, 0, 0, 0, 0, 0, 97, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    payload.writeUInt32BE(length, 4);
+    writeCrc64(payload, 0, 12, payload, 12);
+    return payload;
+  }
+
+  test('RESTORE pays for what it decompresses, up to a limit', () => {
+    const d = new KvDriver(OPTIONS);
+    const restore = "redis.pcall('RESTORE', 'k', 0, redis.call('GET', 'payload'))";
+    d.run(cmd.set('payload', payloadOf(16 * MIB)));
+    expect(d.run(evalCommand(`for i = 1, 30 do ${restore} end`))).toBe('-tooMuchWork');
+    d.run(cmd.set('payload', payloadOf(17 * MIB)));
+    expect(d.run(evalCommand(`return ${restore}`))).toContain('at most 16777216 bytes');
+  });
+
+  test('nothing is allocated for a length that the compressed bytes cannot reach', () => {
+    expect(decompressLzf(Uint8Array.of(0, 97), 0, 2, 2 ** 52)).toBeNull();
+  });
+
+  test('their keys are limited like those of a client', () => {
+    const script = `local keys, key = {}, string.rep('k', 65000)
+      for i = 1, 70 do keys[i] = key end
+      return redis.pcall('DEL', unpack(keys))`;
+    expect(new KvDriver(OPTIONS).run(evalCommand(script))).toContain('are too long');
+  });
+});
+
+test('a transaction compiles each script once, whatever the cache drops', () => {
+  class EmptyCache extends CompiledScripts {
+    override get(script: Script) {
+      this.missCount++;
+      return new CompiledScripts().get(script);
+    }
+  }
+  const cache = new EmptyCache();
+  const d = new KvDriver({ scripts: createScriptRunner(cache) });
+  const source = `return 1 -- ${'x'.repeat(1000)}`;
+  const byDigest = evalCommand(source, [], [], { withText: false });
+  expect(d.run(cmd.transaction([evalCommand(source), ...times(9, byDigest)]))).toHaveLength(10);
+  // The command that carries the text has a copy of its own.
+  expect(cache.missCount).toBe(2);
+});
