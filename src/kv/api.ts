@@ -10,6 +10,7 @@ import type { Item } from './table/item.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseFigures } from './state/databases.js';
 import type { ReadOnlyMode } from './state/read-only.js';
+import type { ShardLimits } from './state/shard-state.js';
 import type { ScriptRunner } from './scripts/script-runner.js';
 import type { ItemRef } from './table/table.js';
 import type { Rule } from './rules/rule.js';
@@ -27,6 +28,8 @@ export interface KvOptions {
   readonly initialClusterVersion?: number;
   /** Cluster versions that this build knows. Only tests set it. */
   readonly versions?: VersionRange;
+  /** Smaller limits for work and stored scripts, equal on every replica. Only tests set it. */
+  readonly limits?: Partial<ShardLimits>;
   /** How much of the change feed is kept; not part of the state. Default: `DEFAULT_FEED`. */
   readonly feed?: FeedLimits;
   /** Runs scripts, on all replicas alike. Every node has it; tests without scripts need none. */

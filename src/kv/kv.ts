@@ -40,7 +40,7 @@ import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseFigures, Databases } from './state/databases.js';
 import type { ReadOnlyMode } from './state/read-only.js';
-import { ShardState } from './state/shard-state.js';
+import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
 import type { ItemRef } from './table/table.js';
 import { makeExpiriesRelative } from './encoding/relative-expiry.js';
 import { RequestRunner } from './commands/request-runner.js';
@@ -84,7 +84,7 @@ class ShardKv implements Kv, LocalState {
   private readonly mayPause: boolean;
   private entry: RunningEntry | null = null;
   /** Reads in the log run on one replica only, so their debt is not part of the state. */
-  private readonly readDebt = new WorkDebt();
+  private readonly readDebt: WorkDebt;
   // The read that runs: where its result begins, and the time of `readAt`, or 0.
   private readOut = new ByteWriter(1);
   private readMark = 0;
@@ -106,7 +106,9 @@ class ShardKv implements Kv, LocalState {
     const { initialClusterVersion = versions.max } = options;
     assert(Number.isSafeInteger(hashSeed) && hashSeed >= 0, `hash seed ${hashSeed}`);
     this.feed = new ChangeFeed(options.feed ?? DEFAULT_FEED);
-    this.state = new ShardState({ hashSeed, firstSlot, lastSlot }, options.cold);
+    const limits = { ...SHARD_LIMITS, ...options.limits };
+    this.readDebt = new WorkDebt(limits);
+    this.state = new ShardState({ hashSeed, firstSlot, lastSlot }, options.cold, limits);
     this.state.clusterVersion = initialClusterVersion;
     this.state.feed = this.feed;
     const createRunner = (local: LocalState | null): RequestRunner =>
@@ -502,7 +504,7 @@ class ShardKv implements Kv, LocalState {
       this.setEviction(this.policy, this.evictionSeed);
       this.hashHistory.clear();
     };
-    return new KvSnapshotLoader(this.writes.context.versions, install, this.state.cold);
+    return new KvSnapshotLoader(this.writes.context.versions, install, this.state.cold, this.state.limits);
   }
 
   /** Checks the whole entry, then advances the shard's time. Returns false, and changes nothing, when it is malformed. */

@@ -14,13 +14,7 @@ import { runChanges } from '../feed/changes-command.js';
 import { PREFIX_FULL } from '../rules/shard-rules.js';
 import type { ShardState } from '../state/shard-state.js';
 import { stepsForBytes } from '../work/command-costs.js';
-import {
-  BudgetExceededError,
-  REQUEST_MEMORY_BYTES_MAX,
-  REQUEST_STEPS_MAX,
-  type Pausable,
-  type RestOfWork,
-} from '../work/work-budget.js';
+import { BudgetExceededError, type Pausable, type RestOfWork } from '../work/work-budget.js';
 import type { WorkDebt } from '../work/work-debt.js';
 import { WrongShardError, type CommandContext } from './command-context.js';
 import { malformed, readOp } from './operands.js';
@@ -61,7 +55,7 @@ export class RequestRunner {
 
   /** What a paused request has allocated so far; 0 if none is paused. */
   get memoryBytes(): number {
-    return this.rest === null ? 0 : REQUEST_MEMORY_BYTES_MAX - this.state.work.memoryBytesLeft;
+    return this.rest === null ? 0 : this.state.work.allocatedBytes;
   }
 
   /** Drops a paused request without undoing it, and runs the next ones on this state. */
@@ -93,7 +87,8 @@ export class RequestRunner {
     this.isInSession = this.isVersioned = false;
     context.nowMs = nowMs;
     context.aheadOfWallMs = context.local?.aheadOfWallMs ?? 0;
-    state.work.reset((this.allowedSteps = debt?.allowance ?? REQUEST_STEPS_MAX));
+    this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
+    state.work.reset(this.allowedSteps, state.limits.requestMemoryBytesMax);
     state.work.beginSlice(this.sliceSteps);
     let rest: RestOfWork = undefined;
     try {
@@ -208,7 +203,7 @@ export class RequestRunner {
 
   private errorFor({ resource }: BudgetExceededError): KvError {
     if (resource === 'memory') return KvError.tooMuchMemory;
-    return this.allowedSteps < REQUEST_STEPS_MAX ? KvError.shardBusy : KvError.tooMuchWork;
+    return this.allowedSteps < this.state.limits.requestStepsMax ? KvError.shardBusy : KvError.tooMuchWork;
   }
 
   private finish(): void {

@@ -16,6 +16,8 @@ export const SCRIPT_KEPT_MS = 300_000;
 export const STORED_SCRIPTS_MAX = 1024;
 export const STORED_SCRIPTS_BYTES_MAX = 4 * 1024 * 1024;
 
+export const SCRIPT_LIMITS = { scriptKeptMs: SCRIPT_KEPT_MS, storedScriptsMax: STORED_SCRIPTS_MAX };
+
 interface StoredScript extends Script {
   readonly renewedMs: number;
   /** The hash of digest and text. */
@@ -30,6 +32,8 @@ export class ScriptTable {
   sumB = 0;
   /** In the order of their renewals. */
   private readonly scripts = new Map<string, StoredScript>();
+
+  constructor(private readonly limits: Readonly<typeof SCRIPT_LIMITS> = SCRIPT_LIMITS) {}
 
   get(digest: string): Script | undefined {
     return this.scripts.get(digest);
@@ -72,12 +76,12 @@ export class ScriptTable {
   }
 
   private hasRoom(bytes: number): boolean {
-    return this.scripts.size < STORED_SCRIPTS_MAX && this.bytes + bytes <= STORED_SCRIPTS_BYTES_MAX;
+    return this.scripts.size < this.limits.storedScriptsMax && this.bytes + bytes <= STORED_SCRIPTS_BYTES_MAX;
   }
 
   private makeRoom(bytes: number, nowMs: number): boolean {
     for (const oldest of this.scripts.values()) {
-      if (this.hasRoom(bytes) || oldest.renewedMs + SCRIPT_KEPT_MS > nowMs) break;
+      if (this.hasRoom(bytes) || oldest.renewedMs + this.limits.scriptKeptMs > nowMs) break;
       this.remove(oldest);
     }
     return this.hasRoom(bytes);

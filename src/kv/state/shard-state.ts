@@ -22,7 +22,7 @@ import { EventKind } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
-import { ScriptTable } from '../scripts/script-table.js';
+import { SCRIPT_LIMITS, ScriptTable } from '../scripts/script-table.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { KeyHasher } from '../table/key-hash.js';
 import { Sessions } from '../sessions/sessions.js';
@@ -38,7 +38,7 @@ import {
   stepsForWrite,
 } from '../work/command-costs.js';
 import { WorkBudget, type Pausable } from '../work/work-budget.js';
-import { WorkDebt } from '../work/work-debt.js';
+import { WORK_LIMITS, WorkDebt } from '../work/work-debt.js';
 import { UndoJournal } from './undo-journal.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
@@ -51,6 +51,10 @@ export interface StateSeed {
   /** Inclusive. */
   readonly lastSlot: number;
 }
+
+export const SHARD_LIMITS = { ...WORK_LIMITS, ...SCRIPT_LIMITS };
+/** Limits that decide results, so all replicas of a shard must have the same ones. */
+export type ShardLimits = Readonly<typeof SHARD_LIMITS>;
 
 const NO_ITEM = new Item();
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
@@ -79,8 +83,8 @@ export class ShardState {
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;
-  readonly scripts = new ScriptTable();
-  readonly debt = new WorkDebt();
+  readonly scripts: ScriptTable;
+  readonly debt: WorkDebt;
   /** The budget of the running request. Scans and changes are charged to it here. */
   readonly work = new WorkBudget();
   /** Learns of reads and writes, to choose items to evict; null while nothing is to be evicted. Not part of the state. */
@@ -117,7 +121,10 @@ export class ShardState {
   constructor(
     readonly seed: StateSeed,
     readonly cold: ColdTierDeps = { store: MEMORY_COLD_STORE },
+    readonly limits: ShardLimits = SHARD_LIMITS,
   ) {
+    this.scripts = new ScriptTable(limits);
+    this.debt = new WorkDebt(limits);
     this.hasher = new KeyHasher(seed.hashSeed);
     this.databases = new Databases(this.hasher);
     this.table = this.databases.toWrite(0);

@@ -40,7 +40,7 @@ import { Digest } from '../table/digest.js';
 import { Item } from '../table/item.js';
 import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions/session-chunks.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
-import { ShardState } from './shard-state.js';
+import { ShardState, type ShardLimits } from './shard-state.js';
 import type { FrozenDatabases, FrozenPart } from './frozen-databases.js';
 
 const CHUNK_HEADER = 1;
@@ -140,6 +140,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     private readonly known: VersionRange,
     private readonly install: (state: ShardState) => void,
     private readonly cold?: ColdTierDeps,
+    private readonly limits?: ShardLimits,
   ) {}
 
   mustWait(resume: () => void): boolean {
@@ -232,7 +233,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const firstSlot = reader.u16();
     const lastSlot = reader.u16();
     refuseIf(lastSlot < firstSlot || lastSlot >= SLOT_COUNT, `slots ${firstSlot} to ${lastSlot}`);
-    const state = new ShardState({ hashSeed, firstSlot, lastSlot }, this.cold);
+    const state = new ShardState({ hashSeed, firstSlot, lastSlot }, this.cold, this.limits);
     state.clusterVersion = clusterVersion;
     state.timestampMs = reader.u64();
     state.lastVersion = reader.u64();

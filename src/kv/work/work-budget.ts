@@ -42,6 +42,7 @@ export class WorkBudget {
   memoryBytesLeft = 0;
   /** The part of the slice that reaches beyond the end of the budget. */
   private spareSliceSteps = 0;
+  private memoryBytesMax = 0;
 
   constructor(steps = REQUEST_STEPS_MAX, memoryBytes = REQUEST_MEMORY_BYTES_MAX) {
     this.reset(steps, memoryBytes);
@@ -49,7 +50,7 @@ export class WorkBudget {
 
   reset(steps: number, memoryBytes = REQUEST_MEMORY_BYTES_MAX): void {
     this.stepsLeft = steps;
-    this.memoryBytesLeft = memoryBytes;
+    this.memoryBytesLeft = this.memoryBytesMax = memoryBytes;
     this.beginSlice();
   }
 
@@ -57,6 +58,11 @@ export class WorkBudget {
     const end = this.stepsLeft - steps;
     this.sliceEnd = this.stepsLeft < 0 ? end : Math.max(0, end);
     this.spareSliceSteps = this.sliceEnd - end;
+  }
+
+  /** What the request has allocated so far, including garbage. */
+  get allocatedBytes(): number {
+    return this.memoryBytesMax - this.memoryBytesLeft;
   }
 
   /** What is left of the slice, for the next request. */

@@ -1,5 +1,4 @@
 /** Lua's basic functions, as far as Redis offers them. */
-import { REQUEST_MEMORY_BYTES_MAX } from '../../../work/work-budget.js';
 import { compile, SCRIPT_BYTES_MAX } from '../compiler/compile.js';
 import { numberToString } from '../numbers.js';
 import { allocateString, StringBuilder } from '../strings.js';
@@ -260,7 +259,7 @@ function* load(runtime: Runtime, args: LuaValue[]): Task {
 
 /** What the request's scripts have allocated so far, including garbage. */
 function allocatedKib(runtime: Runtime): number {
-  return Math.max(REQUEST_MEMORY_BYTES_MAX - runtime.budget.memoryBytesLeft, 0) / 1024;
+  return runtime.budget.allocatedBytes / 1024;
 }
 
 function collectgarbage(runtime: Runtime, args: LuaValue[]): LuaValue {
