@@ -63,7 +63,8 @@ interface GroupFacts {
 
 interface ReplicaFacts {
   readonly name: string;
-  readonly log: Map<LogIndex, { term: Term; crc: number }>;
+  /** Entries have `data` until they are committed. */
+  readonly log: Map<LogIndex, { term: Term; crc: number; data?: Uint8Array }>;
   last: LogIndex;
   commit: LogIndex;
   /** -1 when not known: after a start the state comes from a checkpoint. */
@@ -150,7 +151,7 @@ export class SafetyCheckers implements ReplicaObserver {
     }
     for (let i = first.index; i <= replica.last; i++) replica.log.delete(i);
     for (const entry of entries) {
-      replica.log.set(entry.index, { term: entry.term, crc: crc32(entry.data) });
+      replica.log.set(entry.index, { term: entry.term, crc: crc32(entry.data), data: entry.data });
       replica.last = entry.index;
     }
     forgetOldest(replica.log);
@@ -161,7 +162,11 @@ export class SafetyCheckers implements ReplicaObserver {
     const replica = this.replica(node, group, id);
     for (let i = replica.commit + 1; i <= commit; i++) {
       const entry = replica.log.get(i);
-      if (entry) this.matchCommitted(facts, replica, i, entry.term, entry.crc);
+      if (!entry) continue;
+      this.matchCommitted(facts, replica, i, entry.term, entry.crc);
+      // An entry that pauses answers its first requests before it counts as applied.
+      if (entry.data && i > facts.highestSeen) this.noteValues(entry.data);
+      delete entry.data;
     }
     replica.commit = Math.max(replica.commit, commit);
   }

@@ -58,6 +58,10 @@ export const MARKS = [
   'plan_begun',
   'plan_over',
   'removed_node_ended',
+  'work_budget_exceeded',
+  'memory_budget_exceeded',
+  'shard_busy',
+  'script_dropped',
 ] as const;
 export type Mark = (typeof MARKS)[number];
 

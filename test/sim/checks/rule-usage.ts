@@ -12,8 +12,9 @@ export class RuleViolation extends Error {
 export function watchRuleUsage(kv: Kv): void {
   const apply = kv.apply.bind(kv);
   kv.apply = (index, term, data, results) => {
-    apply(index, term, data, results);
+    // Before the entry, since it may pause.
     if (index % CHECKED_EVERY === 0) checkRuleUsage(kv);
+    apply(index, term, data, results);
   };
 }
 

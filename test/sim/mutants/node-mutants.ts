@@ -108,8 +108,8 @@ const STATE_MUTANTS: readonly Mutant[] = [
     rule: 'versions of a key never come back, also not after a deletion',
     arena: ANY,
     file: 'src/kv/state/shard-state.ts',
-    find: '    this.lastVersion++;\n',
-    replace: '    this.lastVersion--;\n',
+    find: '    this.lastVersion++;\n    this.onChange(kind, this.found);',
+    replace: '    this.lastVersion--;\n    this.onChange(kind, this.found);',
     without: [
       {
         file: 'src/kv/feed/feed.ts',
@@ -144,8 +144,8 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: 'a transaction runs nothing when a watched key has changed',
     arena: { kind: 'node', faults: ['transfer'], swarm: { nodes: 3, replicas: 3, memory: null } },
     file: 'src/kv/commands/transaction-commands.ts',
-    find: '!== expected) areSame = false;',
-    replace: '< 0) areSame = false;',
+    find: 'state.found.version : ABSENT) === expected;',
+    replace: 'state.found.version : ABSENT) >= 0;',
   },
   {
     name: 'half-a-transaction',
@@ -156,9 +156,9 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
       swarm: { nodes: 3, replicas: 3, memory: null },
     },
     file: 'src/kv/commands/transaction-commands.ts',
-    find: '    if (!isFull || isWriteOp(buffer[start] as number)) runNested(',
-    replace: `    if (left === 1 && context.index % 50 === 0) context.putNil();
-    else if (!isFull || isWriteOp(buffer[start] as number)) runNested(`,
+    find: '    if (!isFull || isWriteOp(buffer[start] as number)) {',
+    replace: `    if (at === end && context.index % 50 === 0) context.putNil();
+    else if (!isFull || isWriteOp(buffer[start] as number)) {`,
   },
 ];
 

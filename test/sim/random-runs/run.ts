@@ -21,6 +21,7 @@ import { expiryBounds } from '../faults/expiry-bounds.js';
 import { planFaults, type FaultKind, type PlannedFault } from '../faults/fault-plan.js';
 import { Faults } from '../faults/faults.js';
 import { FeedReaders } from '../clients/feed-readers.js';
+import { createHostileClients, type SimHostileClient } from '../clients/hostile-client.js';
 import { MarkingObserver, Marks, type Mark } from '../checks/marks.js';
 import { Orphans } from '../checks/orphans.js';
 import { watchRuleUsage } from '../checks/rule-usage.js';
@@ -34,6 +35,7 @@ import { ALL_KEYS, PROBES } from '../clients/workload.js';
 import { SimCluster, type CreateSimNode } from '../world/cluster.js';
 import { SimLoop } from '../world/loop.js';
 import { SimNetwork } from '../world/network.js';
+import { drawPace, pausingNode } from '../worlds/pausing-node.js';
 
 export interface RunOptions {
   readonly seed: number;
@@ -161,6 +163,7 @@ class Run {
   private readonly scanners: SimScanner[] = [];
   private readonly transactors: SimTransactionClient[] = [];
   private readonly ruleClients: SimRuleClient[] = [];
+  private readonly hostileClients: SimHostileClient[] = [];
   private readonly tally = new TransactionTally();
   private readonly sdk = new SdkCounters();
   private readonly marks = new Marks();
@@ -175,8 +178,12 @@ class Run {
     this.swarm = swarm;
     this.network = new SimNetwork(loop, prng.stream('network'), NETWORK_PROFILES[swarm.network]);
     const observer = new MarkingObserver(checkers, marks);
+    const paces = prng.stream('paces');
+    const create = swarm.hasPauses
+      ? pausingNode(options.createNode, () => drawPace(paces))
+      : options.createNode;
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
-      options.createNode(ports, settings, onRaft, (kv) => {
+      create(ports, settings, onRaft, (kv) => {
         this.evictions.watch(kv);
         if (swarm.hasRules || swarm.hasTier) watchRuleUsage(kv);
         onKv(kv);
@@ -243,6 +250,8 @@ class Run {
     }
     if (this.swarm.hasRules)
       this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules'), this.swarm.hasTier));
+    if (this.swarm.hasHostileClients)
+      this.hostileClients.push(...createHostileClients(world, prng.stream('hostile'), this.marks));
   }
 
   play(): void {
@@ -400,8 +409,8 @@ class Run {
   }
 
   /** Those who check the answers themselves. */
-  private get checkingClients(): (SimScanner | SimTransactionClient | SimRuleClient)[] {
-    return [...this.scanners, ...this.transactors, ...this.ruleClients];
+  private get checkingClients(): (SimScanner | SimTransactionClient | SimRuleClient | SimHostileClient)[] {
+    return [...this.scanners, ...this.transactors, ...this.ruleClients, ...this.hostileClients];
   }
 
   // ---- helpers ---------------------------------------------------------------------------------------------------

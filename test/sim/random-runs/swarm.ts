@@ -25,6 +25,10 @@ export interface Swarm {
   readonly hasRules: boolean;
   /** Whether a rule for all keys lets them go to disk, and leaves memory for few of them. */
   readonly hasTier: boolean;
+  /** Whether requests pause, at different points on each node, and have small budgets (pausing-node.ts). */
+  readonly hasPauses: boolean;
+  /** Whether more clients send hostile scripts and transactions. Implies `hasPauses`. */
+  readonly hasHostileClients: boolean;
   /** Longest pause of a client between two requests. */
   readonly thinkMsMax: number;
   readonly network: NetworkProfile;
@@ -74,6 +78,8 @@ const LEFT_OUT = 0.25;
 const BUDGET_ON = 0.3;
 const RULES_ON = 0.3;
 const TIER_ON = 0.2;
+const PAUSES_ON = 0.3;
+const HOSTILE_ON = 0.4;
 const UNSYNCED = 0.1;
 /** How early a key may go says less in such runs. */
 const CLOCKS_STEP_ON = 0.2;
@@ -130,11 +136,20 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     weakMachine: sync ? drawnFirst.weakMachine : weakMachine,
     hasRules: only === null && prng.chance(RULES_ON),
     hasTier: only === null && prng.chance(TIER_ON),
+    hasPauses: only === null && prng.chance(PAUSES_ON),
+    hasHostileClients: only === null && prng.chance(HOSTILE_ON),
     ...fixed,
   };
+  swarm.hasPauses ||= swarm.hasHostileClients;
   if (swarm.memory === null) return swarm;
-  // Scanners and clients of transactions and rules keep keys of their own that nobody may take away.
-  return { ...swarm, clients: { ...swarm.clients, scanners: 0 }, transactionClients: 0, hasRules: false };
+  // Scanners, hostile clients and clients of transactions and rules keep keys of their own that nobody may take away.
+  return {
+    ...swarm,
+    clients: { ...swarm.clients, scanners: 0 },
+    transactionClients: 0,
+    hasRules: false,
+    hasHostileClients: false,
+  };
 }
 
 /** So little that a handful of keys are too many for a shard, and so much that one value of the workload has room. */
@@ -197,6 +212,8 @@ export function describeSwarm(swarm: Swarm): string {
     ...(swarm.inflightBytesMax < 1024 * 1024 ? [`in flight ${swarm.inflightBytesMax} bytes`] : []),
     ...(swarm.hasRules ? ['rules by prefix'] : []),
     ...(swarm.hasTier ? ['cold tier'] : []),
+    ...(swarm.hasPauses ? ['requests pause'] : []),
+    ...(swarm.hasHostileClients ? ['hostile clients'] : []),
     ...(swarm.sync ? [] : ['without fsync']),
     `weak disk ${weak}${swarm.isWeakLeftOut ? ' (left out at the end)' : ''}`,
     `${swarm.faultsPerSecond} faults/s of ${swarm.kinds.join(' ')}`,

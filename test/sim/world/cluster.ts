@@ -16,7 +16,7 @@ import {
   type NodeId,
   type Prng,
 } from '../../../src/base/index.js';
-import type { Kv } from '../../../src/kv/index.js';
+import type { Kv, KvOptions } from '../../../src/kv/index.js';
 import type { Node, NodePorts, NodeStatus } from '../../../src/node/api.js';
 import type {
   ControlClient,
@@ -60,6 +60,7 @@ export type CreateSimNode = (
   settings: NodeSettings,
   onRaft: (raft: Raft) => void,
   onKv: (kv: Kv) => void,
+  kvOptions?: Partial<KvOptions>,
 ) => Node;
 
 export interface ClusterOptions {

@@ -9,7 +9,7 @@ import type { CreateSimNode } from '../world/cluster.js';
 export function nodeUnderTest(rule: BreakRule | KvBug | null, more: CreateNodeOptions = {}): CreateSimNode {
   const create = rule === null || isKvBug(rule) ? createRaft : breakRaft(createRaft, rule);
   const createMachine = rule !== null && isKvBug(rule) ? brokenKv.bind(null, rule) : createKv;
-  return (ports, settings, onRaft, onKv) =>
+  return (ports, settings, onRaft, onKv, kvOptions) =>
     createNode(ports, settings, {
       ...more,
       createRaft: (options, initial) => {
@@ -18,7 +18,7 @@ export function nodeUnderTest(rule: BreakRule | KvBug | null, more: CreateNodeOp
         return raft;
       },
       createKv: (options) => {
-        const kv = createMachine(options);
+        const kv = createMachine({ ...options, ...kvOptions });
         onKv(kv);
         return kv;
       },

@@ -1,0 +1,99 @@
+/**
+ * Nodes whose requests pause, with work budgets that are cheap to use up.
+ *
+ * Virtual time doesn't pass while code runs, so a node would finish a paused request before anything else could happen. Here
+ * a paused request does only a few slices per turn, and those turns take time.
+ */
+import type { Prng } from '../../../src/base/index.js';
+import type { Kv, KvOptions } from '../../../src/kv/index.js';
+import { REQUEST_MEMORY_BYTES_MAX } from '../../../src/kv/work/work-budget.js';
+import type { Clock, Timers } from '../../../src/ports/index.js';
+import type { CreateSimNode } from '../world/cluster.js';
+
+/** The requests of ordinary clients fit into `freeSteps`, even if their keys are on disk. */
+export const SMALL_LIMITS = {
+  requestStepsMax: 80_000,
+  requestMemoryBytesMax: 512 * 1024,
+  freeSteps: 40_000,
+  debtStepsMax: 120_000,
+  paidStepsPerMs: 100,
+  storedScriptsMax: 4,
+  scriptKeptMs: 1000,
+} satisfies KvOptions['limits'];
+
+export interface Pace {
+  readonly sliceSteps: number;
+  /** How long a turn takes while one of the node's requests is paused. */
+  readonly turnMs: number;
+}
+
+/** With each turn a request does this share of its earlier slices more, so that long ones need few events. */
+const SPEEDUP = 0.25;
+
+export function drawPace(prng: Prng): Pace {
+  return { sliceSteps: prng.pick([7, 60, 1000, 200_000]), turnMs: prng.pick([0.1, 0.5, 2]) };
+}
+
+/** `paceOf` is called whenever a node starts. */
+export function pausingNode(create: CreateSimNode, paceOf: () => Pace): CreateSimNode {
+  return (ports, settings, onRaft, onKv) => {
+    const { sliceSteps, turnMs } = paceOf();
+    let isBusy = false;
+    const timers: Timers = {
+      after: (delayMs, run) => ports.timers.after(delayMs, run),
+      soon: (run) => {
+        if (!isBusy) return ports.timers.soon(run);
+        ports.timers.after(turnMs, () => {
+          isBusy = false;
+          run();
+        });
+      },
+    };
+    const slowDown = (kv: Kv): void => {
+      limitSlices(kv, ports.clock, () => (isBusy = true));
+      scaleRequestMemory(kv);
+      onKv(kv);
+    };
+    return create({ ...ports, timers }, settings, onRaft, slowDown, { sliceSteps, limits: SMALL_LIMITS });
+  };
+}
+
+function limitSlices(kv: Kv, clock: Clock, onPause: () => void): void {
+  let sliceCount = 0;
+  let turnAtMs = NaN;
+  /** Calls `runSlice` for this turn's slices, while it returns true. */
+  const runTurn = (runSlice: () => boolean): void => {
+    if (clock.monoMs() === turnAtMs) return onPause();
+    for (let left = 1 + Math.floor(sliceCount * SPEEDUP); left > 0; left--) {
+      sliceCount++;
+      if (runSlice()) continue;
+      sliceCount = 0;
+      return;
+    }
+    turnAtMs = clock.monoMs();
+    onPause();
+  };
+  const continueApply = kv.continueApply.bind(kv);
+  kv.continueApply = () => {
+    if (!kv.isPaused) return continueApply();
+    runTurn(() => {
+      continueApply();
+      return kv.isPaused;
+    });
+  };
+  const continueRead = kv.continueRead.bind(kv);
+  kv.continueRead = () => {
+    let status: ReturnType<Kv['continueRead']> = 'paused';
+    runTurn(() => (status = continueRead()) === 'paused');
+    return status;
+  };
+}
+
+/** Reports memory as if the budget had its real size, so that requests compete for the node's `LargeRequestSlot`. */
+function scaleRequestMemory(kv: Kv): void {
+  const scale = REQUEST_MEMORY_BYTES_MAX / SMALL_LIMITS.requestMemoryBytesMax;
+  const original = Object.getPrototypeOf(kv) as Kv;
+  Object.defineProperty(kv, 'requestMemoryBytes', {
+    get: () => scale * Reflect.get(original, 'requestMemoryBytes', kv),
+  });
+}
