@@ -47,6 +47,8 @@ export class EntryApplier implements EntryResults {
   private entryMs = 0;
   /** To be called when the paused entry is finished. */
   private waiting: (() => void)[] = [];
+  /** The newest batch of reads that waited for the last long entry; 0 once those have had their turn. */
+  private overdueReads = 0;
   private stopped = false;
   private readonly wake = (): void => {
     if (!this.stopped) this.replica.markDirty();
@@ -110,6 +112,7 @@ export class EntryApplier implements EntryResults {
     const { machine } = replica;
     const appliedBefore = this.appliedIndex;
     let stepCount = 0;
+    let hasYielded = false;
     /**
      * The next entry changes the configuration, and its record is not durable yet. The replica is woken when it
      * is durable. The same holds while the disk of the shard's cold tier is behind.
@@ -125,6 +128,9 @@ export class EntryApplier implements EntryResults {
         this.continueEntry();
       } else if (machine.isApplying === true) {
         machine.continueApply?.();
+      } else if (this.mustYieldToReads()) {
+        hasYielded = true;
+        break;
       } else {
         const entry = this.queue[this.head] as Entry;
         const batch = proposals.peek(entry.index, entry.term);
@@ -136,8 +142,9 @@ export class EntryApplier implements EntryResults {
       }
       if (this.stopped) return false;
       stepCount++;
-      // Reads get their turn after a long entry, since the next one may keep them waiting again.
-      if (clock.monoMs() >= untilMonoMs || (wasPaused && this.entry === null)) break;
+      const hasEndedLongEntry = wasPaused && this.entry === null;
+      if (hasEndedLongEntry) this.overdueReads = reads.barrier;
+      if (clock.monoMs() >= untilMonoMs || hasEndedLongEntry) break;
     }
     if (this.head === this.queue.length && this.head > 0) {
       this.queue = [];
@@ -155,9 +162,17 @@ export class EntryApplier implements EntryResults {
     while (reads.run(untilMonoMs) && !wasReadPaused && clock.monoMs() < untilMonoMs) {
       /* each call runs one batch */
     }
+    if (reads.isPaused) this.overdueReads = 0;
     const isTimeOver = clock.monoMs() >= untilMonoMs;
-    const canApplyMore = this.hasEntries && !waitsForDisk && (stepCount > 0 || isTimeOver || wasReadPaused);
+    const canApplyMore =
+      this.hasEntries && !waitsForDisk && (stepCount > 0 || isTimeOver || wasReadPaused || hasYielded);
     return canApplyMore || reads.canRun;
+  }
+
+  /** Reads that waited for a long entry run before the next entry, since that one may keep them waiting again. */
+  private mustYieldToReads(): boolean {
+    if (this.overdueReads !== 0 && !this.deps.reads.canRunUpTo(this.overdueReads)) this.overdueReads = 0;
+    return this.overdueReads !== 0;
   }
 
   /**

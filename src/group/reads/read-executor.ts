@@ -45,6 +45,16 @@ export class ReadExecutor {
     return this.reads.isRunnable(this.replica.appliedIndex);
   }
 
+  /** See `ReadQueue.barrier`. */
+  get barrier(): number {
+    return this.reads.barrier;
+  }
+
+  /** Whether the next batch can run, and is not newer than `barrier`. */
+  canRunUpTo(barrier: number): boolean {
+    return this.reads.isRunnable(this.replica.appliedIndex, barrier);
+  }
+
   get isPaused(): boolean {
     return this.reads.isPaused;
   }
@@ -61,7 +71,9 @@ export class ReadExecutor {
       return true;
     }
     const leads = replica.raft.role === 'leader';
-    const nowMs = leads && !isLearned(batch) ? replica.logTimeMs() : readIndex.wallMsOf(batch);
+    let nowMs = leads && !isLearned(batch) ? replica.logTimeMs() : readIndex.wallMsOf(batch);
+    // Going by the present time, a read of many keys would start over for as long as some of them expire.
+    if (leads && batch.isTimeRead) nowMs = batch.awaitedMs;
     const { machine } = replica;
     if (!leads) machine.aheadOfWallMs = aheadOfMostClocks(machine.timestampMs(), nowMs, host);
     host.stages?.onRunning();
@@ -100,6 +112,7 @@ export class ReadExecutor {
       } else if (leads) {
         timeReads ??= new ReadBatch(batch.id);
         timeReads.isTimeRead = true;
+        timeReads.awaitedMs = nowMs;
         timeReads.requestedAtMs = clockMs;
         timeReads.add(batch.commands.buffer, start, end, sink, token);
       } else {

@@ -74,6 +74,8 @@ export class ReadBatch {
    * wait behind them.
    */
   isTimeRead = false;
+  /** For time reads: the log time that they wait for. */
+  awaitedMs = 0;
   /** How many of its reads are answered. A batch with large results runs over several turns. */
   answered = 0;
   /** Its next read is long, and has paused. The batch stays the first to run. */
@@ -219,10 +221,10 @@ export class ReadQueue {
     return this.confirmed[0]?.isPaused === true;
   }
 
-  /** Whether there is a batch whose index is applied. */
-  isRunnable(applied: LogIndex): boolean {
+  /** Whether the index of the next batch is applied, and its id is at most `barrier`. */
+  isRunnable(applied: LogIndex, barrier = Infinity): boolean {
     const first = this.confirmed[0];
-    return first !== undefined && first.index <= applied;
+    return first !== undefined && first.index <= applied && first.id <= barrier;
   }
 
   /** The next batch whose index is applied, or null. */
