@@ -1,4 +1,4 @@
-/** One command over a connection of its own, answered while simulated time goes on; the answer as redis-cli shows it. */
+/** Sends commands while simulated time passes, and returns the answers as redis-cli shows them. */
 import type { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 import type { Machine } from '../world/cluster.js';
@@ -6,6 +6,15 @@ import type { Machine } from '../world/cluster.js';
 const ANSWER_MS_MAX = 30_000;
 
 export function askRedis(world: PlainWorld, via: Machine, words: readonly string[]): string {
+  return sendRedis(world, via, [words])()[0] as string;
+}
+
+/** Sends commands over one new connection. The returned function waits for their answers. */
+export function sendRedis(
+  world: PlainWorld,
+  via: Machine,
+  commands: readonly (readonly string[])[],
+): () => string[] {
   const replies = new RespReplies();
   const answers: RespReply[] = [];
   const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
@@ -13,10 +22,13 @@ export function askRedis(world: PlainWorld, via: Machine, words: readonly string
     onDrain: () => undefined,
     onClose: () => undefined,
   });
-  stream.write(encodeRequest(words));
-  world.until(words.join(' '), ANSWER_MS_MAX, () => (answers.length === 0 ? 'no answer' : null));
-  stream.destroy();
-  return show(answers[0] as RespReply);
+  stream.write(Buffer.concat(commands.map(encodeRequest)));
+  return () => {
+    const what = commands[0]?.join(' ') ?? '';
+    world.until(what, ANSWER_MS_MAX, () => (answers.length < commands.length ? 'no answer' : null));
+    stream.destroy();
+    return answers.map(show);
+  };
 }
 
 function show(reply: RespReply): string {

@@ -9,6 +9,7 @@ import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
 import { UPGRADE_MUTANTS } from './upgrade-mutants.js';
+import { WORK_MUTANTS } from './work-mutants.js';
 
 export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
@@ -20,4 +21,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...FEED_MUTANTS,
   ...TIER_MUTANTS,
   ...UPGRADE_MUTANTS,
+  ...WORK_MUTANTS,
 ];

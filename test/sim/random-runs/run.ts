@@ -269,7 +269,7 @@ class Run {
   }
 
   report(failure: string | null, checker: string): RunReport {
-    for (const machine of this.cluster.machines) this.cluster.countLife(machine);
+    this.cluster.endRun();
     this.marks.hit('outcome_unknown', this.history.unknown);
     this.marks.hit('stale_frame', this.network.counters.framesStale);
     for (const [code, count] of this.sdk.codes)

@@ -425,19 +425,27 @@ export class SimCluster {
     return this.forgotten.has(node) || this.ofNode(node)?.isLeftOut === true;
   }
 
-  /** Counts what running nodes did, and gives their memory back; called at the end of a life and at the end of the run. */
-  countLife(machine: Machine): void {
-    const { life } = machine;
-    if (life === null) return;
+  /** Counts what the running nodes did, and frees their memory. */
+  endRun(): void {
+    for (const { life } of this.machines) {
+      if (life === null) continue;
+      this.countLife(life);
+      for (const kv of life.kvs) kv.close();
+    }
+  }
+
+  private countLife(life: NonNullable<Machine['life']>): void {
     this.checkpoints += life.node.status().checkpointsWritten;
     this.quiesces += life.metrics.counter('raft_quiesces_total', '').value;
     this.marks?.onMetrics(life.metrics);
-    for (const kv of life.kvs) kv.close();
   }
 
   private end(machine: Machine, kind: CrashKind): void {
-    const owner = must(machine.life, 'life').owner;
-    this.countLife(machine);
+    const life = must(machine.life, 'life');
+    const { owner } = life;
+    this.countLife(life);
+    // A node that exits in the middle of a turn still finishes that turn here, and needs its state for it.
+    this.loop.schedule(WORLD, 0, () => life.kvs.forEach((kv) => kv.close()));
     machine.life = null;
     machine.rafts = [];
     this.loop.kill(owner);

@@ -8,6 +8,7 @@ import type { Prng } from '../../../src/base/index.js';
 import type { Kv, KvOptions } from '../../../src/kv/index.js';
 import { REQUEST_MEMORY_BYTES_MAX } from '../../../src/kv/work/work-budget.js';
 import type { Clock, Timers } from '../../../src/ports/index.js';
+import type { NodeSettings } from '../../../src/settings/index.js';
 import type { CreateSimNode } from '../world/cluster.js';
 
 /** The requests of ordinary clients fit into `freeSteps`, even if their keys are on disk. */
@@ -25,19 +26,18 @@ export interface Pace {
   readonly sliceSteps: number;
   /** How long a turn takes while one of the node's requests is paused. */
   readonly turnMs: number;
+  /** A turn runs one slice, plus this share of the request's earlier slices, so that long requests need few events. */
+  readonly speedup: number;
 }
-
-/** With each turn a request does this share of its earlier slices more, so that long ones need few events. */
-const SPEEDUP = 0.25;
 
 export function drawPace(prng: Prng): Pace {
-  return { sliceSteps: prng.pick([7, 60, 1000, 200_000]), turnMs: prng.pick([0.1, 0.5, 2]) };
+  return { sliceSteps: prng.pick([7, 60, 1000, 200_000]), turnMs: prng.pick([0.1, 0.5, 2]), speedup: 0.25 };
 }
 
-/** `paceOf` is called whenever a node starts. */
-export function pausingNode(create: CreateSimNode, paceOf: () => Pace): CreateSimNode {
+/** `paceOf` is called whenever a node starts, with the node's settings. */
+export function pausingNode(create: CreateSimNode, paceOf: (settings: NodeSettings) => Pace): CreateSimNode {
   return (ports, settings, onRaft, onKv) => {
-    const { sliceSteps, turnMs } = paceOf();
+    const { sliceSteps, turnMs, speedup } = paceOf(settings);
     let isBusy = false;
     const timers: Timers = {
       after: (delayMs, run) => ports.timers.after(delayMs, run),
@@ -50,7 +50,7 @@ export function pausingNode(create: CreateSimNode, paceOf: () => Pace): CreateSi
       },
     };
     const slowDown = (kv: Kv): void => {
-      limitSlices(kv, ports.clock, () => (isBusy = true));
+      limitSlices(kv, ports.clock, speedup, () => (isBusy = true));
       scaleRequestMemory(kv);
       onKv(kv);
     };
@@ -58,13 +58,13 @@ export function pausingNode(create: CreateSimNode, paceOf: () => Pace): CreateSi
   };
 }
 
-function limitSlices(kv: Kv, clock: Clock, onPause: () => void): void {
+function limitSlices(kv: Kv, clock: Clock, speedup: number, onPause: () => void): void {
   let sliceCount = 0;
   let turnAtMs = NaN;
   /** Calls `runSlice` for this turn's slices, while it returns true. */
   const runTurn = (runSlice: () => boolean): void => {
     if (clock.monoMs() === turnAtMs) return onPause();
-    for (let left = 1 + Math.floor(sliceCount * SPEEDUP); left > 0; left--) {
+    for (let left = 1 + Math.floor(sliceCount * speedup); left > 0; left--) {
       sliceCount++;
       if (runSlice()) continue;
       sliceCount = 0;

@@ -23,6 +23,7 @@ export class PlainWorld {
       readonly reads?: 'lease' | 'quorum';
       readonly nodes?: number;
       readonly sync?: boolean;
+      readonly checkpointEntries?: number;
       readonly feed?: ClusterOptions['feed'];
       /** Another build than the present one, or several. */
       readonly createNode?: CreateSimNode;
@@ -42,7 +43,7 @@ export class PlainWorld {
         nodes: options.nodes ?? 3,
         shards,
         replicas: Math.min(3, options.nodes ?? 3),
-        checkpointEntries: 1000,
+        checkpointEntries: options.checkpointEntries ?? 1000,
         checkpointBytes: 1 << 20,
         inflightBytesMax: 64 << 20,
         print: null,

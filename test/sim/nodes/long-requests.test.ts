@@ -1,0 +1,198 @@
+/** Scripts and transactions that pause across turns, while elections, snapshots and other requests happen. */
+import { expect, test } from 'vitest';
+import { must } from '../../../src/base/index.js';
+import { SCRIPT_KEPT_MS, type Kv } from '../../../src/kv/index.js';
+import { whatIsMissing } from '../checks/converge.js';
+import { askRedis, sendRedis } from '../clients/resp-call.js';
+import { keysOf } from '../clients/shard-keys.js';
+import type { Machine } from '../world/cluster.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+import { pausingNode, type Pace } from '../worlds/pausing-node.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+
+const SHARDS = 2;
+const [KEY, OTHER_KEY] = keysOf(1, SHARDS, 2) as [string, string];
+const [KEY_OF_SHARD_2] = keysOf(2, SHARDS, 1) as [string];
+/** Using up a budget takes more than six seconds. */
+const SLOW: Pace = { sliceSteps: 100, turnMs: 8, speedup: 0 };
+const FAST: Pace = { sliceSteps: 200_000, turnMs: 0.1, speedup: 0 };
+const WRITE_FOREVER = "redis.call('SET', KEYS[1], 'partial') while true do end";
+const READ_SLOWLY = "local value = redis.call('GET', KEYS[1]) for i = 1, ARGV[1] + 0 do end return value";
+
+class SlowWorld extends PlainWorld {
+  constructor(
+    options: ConstructorParameters<typeof PlainWorld>[2] = {},
+    paceOf: Parameters<typeof pausingNode>[1] = () => SLOW,
+  ) {
+    const createNode = pausingNode(nodeUnderTest(null), paceOf);
+    super(SHARDS, 5, { createNode, ...options });
+    // Leaders are balanced by then.
+    this.run(12_000);
+  }
+
+  ask(via: Machine, ...words: string[]): string {
+    return askRedis(this, via, words);
+  }
+
+  followerOf(group: number): Machine {
+    const leader = this.leaderOf(group);
+    return must(
+      this.cluster.machines.find((machine) => machine !== leader),
+      'follower',
+    );
+  }
+
+  untilPaused(machine: Machine, isPaused: boolean): void {
+    this.until('paused', 10_000, () => (firstShard(machine).isPaused === isPaused ? null : 'not yet'));
+  }
+
+  untilConverged(): void {
+    this.until('converged', 30_000, () => whatIsMissing(this.cluster));
+    expect(this.cluster.failure).toBeNull();
+  }
+}
+
+function firstShard({ life }: Machine): Kv {
+  return must(
+    life?.kvs.findLast(({ firstSlot }) => firstSlot === 0),
+    'first shard',
+  );
+}
+
+function counter({ life }: Machine, name: string): number {
+  return must(life, 'life').metrics.counter(name, '').value;
+}
+
+test('a long script causes no election, and another shard keeps serving', () => {
+  const world = new SlowWorld();
+  const leader = world.leaderOf(1);
+  const { elections } = world.checkers;
+  sendRedis(world, leader, [['EVAL', WRITE_FOREVER, '1', KEY]]);
+  world.untilPaused(leader, true);
+  for (let count = 1; count <= 5; count++) {
+    world.run(1000);
+    expect(world.ask(leader, 'INCR', KEY_OF_SHARD_2)).toBe(String(count));
+  }
+  expect(firstShard(leader).isPaused).toBe(true);
+  expect(world.ask(leader, 'GET', KEY)).toBe('(nil)');
+  expect(world.checkers.elections).toBe(elections);
+  world.untilConverged();
+});
+
+test('a snapshot replaces an entry that is paused', () => {
+  const world = new SlowWorld({ checkpointEntries: 16 }, ({ grpc }) =>
+    grpc.startsWith('n3:') ? SLOW : FAST,
+  );
+  const { cluster, network } = world;
+  const [via, , slow] = cluster.machines as [Machine, Machine, Machine];
+  cluster.transfer(world.leaderOf(1), 1, via.nodeId);
+  world.run(500);
+  expect(world.ask(via, 'EVAL', WRITE_FOREVER, '1', KEY)).toContain('work budget');
+  world.untilPaused(slow, true);
+  network.isolate(slow.nodeId);
+  for (let count = 1; count <= 80; count++) expect(world.ask(via, 'INCR', OTHER_KEY)).toBe(String(count));
+  const kv = firstShard(slow);
+  const discardState = kv.discardState.bind(kv);
+  const wasPaused: boolean[] = [];
+  kv.discardState = () => {
+    wasPaused.push(kv.isPaused);
+    discardState();
+  };
+  network.heal();
+  world.untilConverged();
+  expect(wasPaused).toEqual([true]);
+  cluster.transfer(via, 1, slow.nodeId);
+  world.run(500);
+  expect(world.leaderOf(1)).toBe(slow);
+  expect(world.ask(slow, 'MGET', KEY, OTHER_KEY)).toBe('[(nil) 80]');
+});
+
+test('a read that was paused while its lease ended is not answered under that lease', () => {
+  const world = new SlowWorld({ reads: 'lease' });
+  const [leader, follower] = [world.leaderOf(1), world.followerOf(1)];
+  expect(world.ask(leader, 'SET', KEY, 'old')).toBe('OK');
+  // The group was quiesced, so it has no lease until a read has asked a quorum.
+  expect(world.ask(leader, 'GET', KEY)).toBe('old');
+  const answers = sendRedis(world, leader, [
+    ['EVAL_RO', READ_SLOWLY, '1', KEY, '50000'],
+    ['GET', KEY],
+  ]);
+  world.run(50);
+  world.network.isolate(leader.nodeId);
+  world.until('new leader', 5000, () => (world.cluster.leaders(1).some((m) => m !== leader) ? null : 'none'));
+  expect(world.ask(follower, 'SET', KEY, 'new')).toBe('OK');
+  expect(counter(leader, 'raft_leases_lost_total')).toBe(0);
+  world.until('lease lost', 10_000, () => (counter(leader, 'raft_leases_lost_total') === 1 ? null : 'no'));
+  expect(answers()).not.toContain('old');
+  world.network.heal();
+  world.untilConverged();
+  expect(world.ask(leader, 'GET', KEY)).toBe('new');
+});
+
+test('a long read finishes while the keys that it reads keep expiring', () => {
+  const world = new SlowWorld({ network: { delayMs: [5, 10] } }, () => ({ ...SLOW, sliceSteps: 2000 }));
+  const leader = world.leaderOf(1);
+  const keys = Array.from({ length: 700 }, (_, i) => `{${KEY}}${i}`);
+  sendRedis(
+    world,
+    leader,
+    keys.map((key, i) => ['SET', key, '1', 'PX', String(1000 + 4 * i)]),
+  )();
+  world.run(1000);
+  expect(Number(world.ask(leader, 'EXISTS', ...keys))).toBeGreaterThan(0);
+});
+
+test('replicas agree on a transaction that reads an expiry time after the clocks were set back', () => {
+  const world = new PlainWorld(1, 3);
+  const { cluster } = world;
+  const leader = world.leaderOf(1);
+  const follower = must(
+    cluster.machines.find((machine) => machine !== leader),
+    'follower',
+  );
+  expect(askRedis(world, follower, ['SET', 'n', '0'])).toBe('OK');
+  cluster.machines.forEach(({ clock }, i) => (clock.wallOffsetMs -= 60_000 + 40 * i));
+  world.run(3000);
+  const expiryMs = follower.clock.wallMs() + 600_000;
+  expect(askRedis(world, follower, ['SET', 'k', 'v', 'PXAT', String(expiryMs)])).toBe('OK');
+
+  const answers = sendRedis(world, follower, [['MULTI'], ['INCR', 'n'], ['PEXPIRETIME', 'k'], ['EXEC']])();
+  const [, reported] = must(/^\[1 (\d+)\]$/.exec(answers[3] ?? ''), 'the reply to EXEC');
+  expect(Math.abs(Number(reported) - expiryMs)).toBeLessThan(500);
+  // The result is kept in the follower's session, which is part of the hash.
+  expect(firstShard(leader).figures().sessions).toBeGreaterThan(0);
+  world.until('converged', 30_000, () => whatIsMissing(cluster));
+  expect(new Set(cluster.machines.map((machine) => firstShard(machine).stateHash())).size).toBe(1);
+});
+
+test('a script in use is renewed without its text, and unused scripts make room for new ones', () => {
+  const limits = { storedScriptsMax: 2 };
+  const world = new PlainWorld(1, 3, {
+    createNode: (ports, settings, onRaft, onKv) =>
+      nodeUnderTest(null)(ports, settings, onRaft, onKv, { limits }),
+  });
+  const via = world.leaderOf(1);
+  const kv = firstShard(via);
+  const apply = kv.apply.bind(kv);
+  let log = '';
+  kv.apply = (index, term, data, results) => {
+    log += Buffer.from(data).toString('latin1');
+    apply(index, term, data, results);
+  };
+  /** Runs a script a few times, and returns whether the log got its text the last time. */
+  const sendsText = (name: string): boolean => {
+    for (let i = 0; i < 3; i++) {
+      log = '';
+      expect(askRedis(world, via, ['EVAL', `return '${name}'`, '0'])).toBe(name);
+    }
+    return log.includes(name);
+  };
+  expect(['used', 'idle', 'third'].map(sendsText)).toEqual([false, false, true]);
+  for (let ms = 0; ms <= SCRIPT_KEPT_MS; ms += 40_000) {
+    world.run(40_000);
+    log = '';
+    expect(askRedis(world, via, ['EVAL', "return 'used'", '0'])).toBe('used');
+    expect(log).not.toContain('used');
+  }
+  expect(['third', 'used', 'idle'].map(sendsText)).toEqual([false, false, true]);
+});
