@@ -21,6 +21,7 @@ import {
   isWriteOp,
   putFailed,
   type Kv,
+  type KvOptions,
 } from '../../../../src/kv/index.js';
 import { slotRanges } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
@@ -56,6 +57,7 @@ export class KvGateway implements CommandGateway {
   constructor(
     readonly shardCount = 4,
     initialClusterVersion = KNOWN_VERSIONS.max,
+    limits: KvOptions['limits'] = {},
   ) {
     this.ranges = slotRanges(shardCount).map((range, i) => ({ shard: i + 1, ...range }));
     this.machines = this.ranges.map(({ firstSlot, lastSlot }) =>
@@ -65,6 +67,7 @@ export class KvGateway implements CommandGateway {
         firstSlot,
         lastSlot,
         initialClusterVersion,
+        limits,
         scripts: scriptRunner,
       }),
     );

@@ -18,6 +18,12 @@ const evaluate = (script: string, ...keys: string[]): string =>
   ask('EVAL', script, String(keys.length), ...keys);
 
 describe('a script that fails', () => {
+  beforeEach(() => {
+    const limits = { requestStepsMax: 5_000_000, requestMemoryBytesMax: 32 * 1024 * 1024 };
+    harness = new RespHarness({}, new KvGateway(4, undefined, limits));
+    client = harness.connect();
+  });
+
   it('has changed nothing, whatever it did before', () => {
     ask('SET', 'a', 'before', 'EX', '100');
     ask('SET', 'number', '1');
