@@ -70,6 +70,8 @@ export interface RespServerDeps {
   readonly changes: KeyChanges;
   /** The setting `notify.keyspaceEvents`. */
   readonly keyspaceEvents: () => string;
+  /** The setting `scripts.enabled`. */
+  readonly scriptsEnabled: () => boolean;
   /** The cluster version that is in force, as far as this node knows. */
   readonly clusterVersion: () => number;
   readonly node: NodeOperations;
@@ -135,7 +137,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly shardScripts: ShardScripts;
   readonly encoder = new ResultEncoder();
   readonly splitter = new KeySplitter();
-  readonly transactions = new TransactionBuilder(this);
+  transactions = new TransactionBuilder(this);
   readonly messages: ClusterMessages;
   readonly tracking: Tracking;
   scratch = new ByteWriter(1024);
@@ -172,7 +174,7 @@ class Server implements RespServer, ConnectionDeps {
     this.monitors = new MonitorFeed(clock);
     const { bus, interests, changes, keyspaceEvents } = deps;
     const createNotifications = (subscriptions: Subscriptions): KeyspaceNotifications =>
-      new KeyspaceNotifications(changes, subscriptions, keyspaceEvents);
+      new KeyspaceNotifications(changes, subscriptions, keyspaceEvents, timers);
     this.messages = new ClusterMessages(bus, interests, timers, createNotifications, deps.metrics);
     this.shardScripts = new ShardScripts({ gateway, directory, clock });
     this.encoder.onScriptMissing = () => this.shardScripts.forgetAll();
@@ -183,7 +185,7 @@ class Server implements RespServer, ConnectionDeps {
     // The setting may have changed.
     directory.onChange(() => this.messages.notifications.update());
     this.tracking = new Tracking(changes, timers, deps.metrics);
-    this.turns = new StreamTurns({ gateway, timers, afterTurn: () => this.shrinkScratch() });
+    this.turns = new StreamTurns({ gateway, clock, timers, afterTurn: () => this.shrinkScratch() });
     this.pause = new ClientPause({ clock, timers, onEnd: () => this.resumeClients() });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>
       [false, true].map((isStrict) => new ListenerRouting(mode, gateway, directory, isStrict)),
@@ -235,6 +237,10 @@ class Server implements RespServer, ConnectionDeps {
 
   clusterVersion(): number {
     return this.deps.clusterVersion();
+  }
+
+  scriptsEnabled(): boolean {
+    return this.deps.scriptsEnabled();
   }
 
   get runId(): string {
