@@ -3,10 +3,11 @@
  * numbers, and no bytes make it throw. A command that it can't read gets the result `malformed`, and changes nothing.
  *
  * One exception: a `raiseVersion` command, or a snapshot, of a cluster version that this build doesn't know throws
- * `UnknownVersionError`, and the node stops. So it does when a cold item can't be read from its disk.
+ * `UnknownVersionError`, and the node stops. So it does when a cold item can't be read from its disk. Any other
+ * exception is a bug, and halts the replica (docs/decisions/0073-apply-failures.md).
  *
- * `valueBytesMax` is the only option that `apply` depends on without it being part of the state. It must be the same on
- * every replica, for ever, because a log is applied again after a restart.
+ * `valueBytesMax` and `skippedIn` are the only options that `apply` depends on without them being part of the state. They
+ * must be the same on every replica, for ever, because a log is applied again after a restart.
  */
 import {
   assert,
@@ -67,6 +68,8 @@ interface RunningEntry {
   readonly data: Uint8Array;
   readonly results: EntryResults | null;
   readonly count: number;
+  /** The positions of requests that an operator turned into errors. */
+  readonly skipped: readonly number[] | undefined;
   /** The number of the request that runs, or runs next, and where its length is in `data`. */
   position: number;
   at: number;
@@ -82,6 +85,7 @@ class ShardKv implements Kv, LocalState {
   private readonly reads: RequestRunner;
   private readonly sliceSteps: number;
   private readonly mayPause: boolean;
+  private readonly skippedIn: KvOptions['skippedIn'];
   private entry: RunningEntry | null = null;
   /** Reads in the log run on one replica only, so their debt is not part of the state. */
   private readonly readDebt: WorkDebt;
@@ -118,6 +122,7 @@ class ShardKv implements Kv, LocalState {
       );
     this.writes = createRunner(null);
     this.reads = createRunner(this);
+    this.skippedIn = options.skippedIn;
     this.mayPause = options.sliceSteps !== undefined;
     this.sliceSteps = options.sliceSteps ?? SLICE_STEPS;
   }
@@ -158,6 +163,10 @@ class ShardKv implements Kv, LocalState {
     return this.entry !== null;
   }
 
+  get runningPosition(): number {
+    return this.entry?.position ?? -1;
+  }
+
   get requestMemoryBytes(): number {
     return this.writes.memoryBytes + this.reads.memoryBytes;
   }
@@ -177,6 +186,7 @@ class ShardKv implements Kv, LocalState {
       data,
       results,
       count,
+      skipped: this.skippedIn?.(index, term),
       position: 0,
       at: ENTRY_HEADER_BYTES,
       budget: state.budget,
@@ -222,7 +232,8 @@ class ShardKv implements Kv, LocalState {
           out.reset();
           state.hasCaller = results !== null;
           const debt = isRead ? this.readDebt : state.debt;
-          if (!runner.start(data, start, end, state.timestampMs, debt, out)) return false;
+          const isSkipped = entry.skipped?.includes(entry.position) === true;
+          if (!runner.start(data, start, end, state.timestampMs, debt, out, isSkipped)) return false;
         }
         sliceSteps = runner.sliceSteps;
         results?.onResult(entry.position, out.buffer, 0, out.length);
