@@ -47,6 +47,8 @@ export class RuleUpkeep implements CommandSink {
     const { memory } = replica.machine;
     this.promoter.poll();
     if (memory === undefined || memory.rules.isEmpty || this.inFlight || !replica.serves) return;
+    // The writes of a paused entry may still be rolled back, and their versions used again.
+    if (replica.machine.isPaused === true) return;
     const { list } = memory.rules;
     for (let left = list.length; left > 0; left--) {
       this.turn = (this.turn + 1) % list.length;

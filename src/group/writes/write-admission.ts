@@ -11,6 +11,7 @@
  * A write waits for one of these:
  * - Evictions have not freed enough yet: one entry evicts at most `EVICT_COUNT_MAX` items.
  * - Entries of an earlier leader are not applied yet, so the size of the shard is not known.
+ * - An entry is paused. Its writes count twice and may be rolled back, so nothing is evicted or refused because of them.
  * - A checkpoint is being written, and keeps overwritten items in memory.
  *
  * Invariants: commands of a connection keep their order, so a write that waits holds up the commands behind
@@ -77,6 +78,8 @@ export class WriteAdmission implements CommandSink {
   private due = false;
   /** The last attempt to admit writes failed because of a checkpoint that is being written. */
   private waitsForCheckpoint = false;
+  /** The last attempt to admit writes failed while an entry was paused. */
+  private waitsForEntry = false;
   /** The last eviction was for the number of items, not for bytes. */
   private evictsForCount = false;
   /** When a write was last refused because memory is full. */
@@ -139,7 +142,7 @@ export class WriteAdmission implements CommandSink {
    * clock.
    */
   admit(batches: WriteBatch[], stampMs: number): WriteBatch[] {
-    this.due = this.waitsForCheckpoint = false;
+    this.due = this.waitsForCheckpoint = this.waitsForEntry = false;
     const { memory } = this;
     if (memory === undefined) return batches;
     const { bytesMax, itemsMax } = memory.budget;
@@ -192,7 +195,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   onApplied(index: LogIndex): void {
-    if (index === this.settledIndex && this.waiting.length > 0) this.wake();
+    if ((index === this.settledIndex || this.waitsForEntry) && this.waiting.length > 0) this.wake();
   }
 
   /** Moves out all commands that wait: the leadership ends, or the replica stops. */
@@ -302,6 +305,8 @@ export class WriteAdmission implements CommandSink {
       this.host.clock.monoMs() - sinceMs >= ADMISSION_WAIT_MS ||
       this.waitingBytes > WAITING_BYTES_MAX ||
       this.waitingCount > WAITING_COUNT_MAX;
+    this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
+    if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
     return isWaitOver || (isSettled && !fits && evictor === null) ? 'OUT_OF_MEMORY' : 'waits';
   }
 
@@ -329,6 +334,7 @@ export class WriteAdmission implements CommandSink {
     const bytes = reservations.excessBytes(wanted.bytes);
     const items = reservations.excessItems(wanted.items);
     if ((bytes === 0 && items === 0) || evictor === null || !this.isSettled) return;
+    if (this.replica.machine.isPaused === true) return;
     let freedBytes = bytes > 0 ? evictor.choose(bytes, EVICT_COUNT_MAX, victims) : 0;
     const missing = Math.min(EVICT_COUNT_MAX, items) - victims.length;
     if (missing > 0) freedBytes += evictor.choose(Number.MAX_SAFE_INTEGER, missing, victims);

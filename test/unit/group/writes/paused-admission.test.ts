@@ -1,0 +1,41 @@
+/** While an entry is paused, its writes count twice: as items, and as memory that is reserved for them. */
+import { expect, test } from 'vitest';
+import { ByteWriter, encodeUtf8 } from '../../../../src/base/index.js';
+import { beginMany, createKv, encodeSetBudget, Op, putKey, putValue } from '../../../../src/kv/index.js';
+import { RecordingSink, setCommand } from '../../../support/loop/commands.js';
+import { ReplicaUnderTest } from '../../../support/loop/replica.js';
+
+test.each(['none', 'lfu'] as const)(
+  'a paused write causes no refusal and no eviction (policy %s)',
+  (policy) => {
+    const kv = createKv({ hashSeed: 7, valueBytesMax: 1024, firstSlot: 0, lastSlot: 16383, sliceSteps: 10 });
+    const t = new ReplicaUnderTest([1], {}, kv).lead();
+    const sink = new RecordingSink();
+    const write = (token: number, command: Uint8Array): void =>
+      t.replica.submitWrite(command, 0, command.length, sink, token);
+    kv.setEviction(policy, 1);
+    const w = new ByteWriter();
+    encodeSetBudget(w, { version: 1, bytesMax: 0, itemsMax: 100 });
+    write(0, w.take());
+    t.settle();
+    sink.take();
+
+    const mset = new ByteWriter();
+    beginMany(mset, Op.mset, 90);
+    for (let i = 0; i < 90; i++) {
+      putKey(mset, encodeUtf8(`key${i}`));
+      putValue(mset, encodeUtf8('value'));
+    }
+    write(1, mset.take());
+    while (kv.itemCount < 50) {
+      t.turn();
+      t.host.persist();
+    }
+    expect(kv.isPaused).toBe(true);
+    write(2, setCommand('other', 'value'));
+    while (kv.isPaused) t.turn();
+    t.settle();
+    expect(sink.take()).toEqual(['1: ok', '2: ok']);
+    expect(kv.itemCount).toBe(91);
+  },
+);
