@@ -176,7 +176,7 @@ const watchedContext = vm.createContext();
 /** @throws Error if the work hangs. */
 function watched(work: () => void): void {
   watchedContext['work'] = work;
-  WATCHED_CALL.runInContext(watchedContext, { timeout: HANG_MS });
+  WATCHED_CALL.runInContext(watchedContext, { timeout: HANG_MS, displayErrors: false });
 }
 
 /** The highest measurement so far. */

@@ -119,11 +119,18 @@ const STATEMENTS: Rules = {
     | T(_G._G == _G, _VERSION, getmetatable('').__index == string)
     | do local n0, n1, v0, v1, s0, r0 = n1, n2, v1, v2, s1, r1 $assignment $assignment T(n0, n1, v0, v1, s0, r0) end
     | do local a = $int local function f() a = a + 1 return a end T($sideEffect, a) end
+    | T(xpcall(function() error('OWN') end, function(e) if spent($site) then return e end error(e .. '!', 0) end))
+    | T(pcall(pcall, pcall, error, $scalarLeaf)) | T(pcall(xpcall, error, id)) | T(try(coroutine.wrap(function(...) return pcall(...) end), $f, $values))
+    | do local c c = coroutine.create(function() T(coroutine.wrap(function() return coroutine.status(c), (coroutine.resume(c)) end)()) end) T(coroutine.resume(c)) end
+    | T(type(collectgarbage('count')), collectgarbage(), type(gcinfo()))
+    | T(try(function(...) local function f() error('OWN', $level) end$wrap local t = {$wrap f($wrap $any $wrap)$wrap} end))
+    | T(try(function(...) local t = {$wrap $any,$wrap $operand $wrap$arithmetic$wrap id($any),$wrap $operand$wrap.a$wrap.b} end))
     | T($longString) | T('a\
     b', "c\$lineEnd") | T(#KEYS, KEYS, ARGV) | T(1 --[[
     ]] + 2)`,
   sideEffect: `a + f() | f() + a | a .. f() | a < f() | a == f() | {a, f(), a} | {[a] = f()} | a * (a + f()) | id(a, f(), a)
     | a and f() | (a) - f() | -a + f()`,
+  wrap: '$blank | $lineEnd',
   manyItems: repeated('$digit', 45, 110, ','),
   chunk: `'1 + 2, ...' | '...' | 'nil' | '{...}' | 'n0' | '#{...} > 100' | '"a" .. 1' | 'select("#", ...)' | $numeric`,
   chunkName: `'name' | '=name' | '@name' | nil | ('long'):rep(30) | 'two\\nlines'`,

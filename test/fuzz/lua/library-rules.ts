@@ -6,13 +6,15 @@ const STRINGS: Rules = {
     | string.find, $subject, $quoted, $small, $any | string.match, $subject, $pattern, $small | matches, $subject, $pattern
     | 4: string.gsub, $subject, $pattern, $replacement | string.gsub, $subject, $pattern, $replacement, $small
     | 8: string.format, $format | string.byte, $str, $small, $small | string.char, $int, $digit, 200 | string.len, $scalar
-    | string.sub, $str, $int, $int | string.gsub, $subject, $randomPattern, '<%0>' | string.find, $subject, $randomPattern
+    | string.sub, $str, $position, $position | string.byte, $str, $position, $position | string.find, $subject, '', $position
+    | string.gsub, $subject, $randomPattern, '<%0>' | string.find, $subject, $randomPattern
     | string.rep, $str, $small | tonumber, $numberText | tonumber, '$digits', $base`,
   subject: `2: cut($str) | 2: '$word' | '$word$characters'`,
   pattern: `6: '$items' | '^$items' | '$items$dollar' | '^$items$dollar' | '$item$patternFault' | ''`,
   randomPattern: `'$patternBytes'`,
   patternBytes: repeated('$patternByte', 1, 6),
   patternByte: String.raw`3: a | b | f | w | 1 | 2: % | . | [ | ] | ^ | ( | ) | $quantifier | $dollar. | \000`,
+  position: '4: $int | 2 ^ 32 + 1 | -2 ^ 40 | 2 ^ 53 | $small.5',
   dollar: () => '$',
   items: repeated('$item', 1, 3),
   item: '5: $class | 6: $class$quantifier | 3: ($items) | () | %b() | %bab | %f[%w] | %f[^a] | (.)%1',
@@ -36,7 +38,7 @@ const STRINGS: Rules = {
   floatConversion: 'f | f | g | g | e | E | G',
   textConversion: 's',
   charConversion: 'c',
-  formatInteger: '3: $int | int($num) | $small.75 | 2 ^ 53 | -2 ^ 40',
+  formatInteger: '3: $int | int($num) | $small.75 | 2 ^ 53 | -2 ^ 40 | 2 ^ 62 | 1e15 + $digit',
   formatFault: 'y | 100d | .100f | ------d | ld | *d | $nothing | a | F | 5%',
   numberText: `$numeric | $str | '$numberParts'`,
   numberParts: repeated('$numberPart', 1, 4),
@@ -135,7 +137,7 @@ const REDIS: Rules = {
 
   reply: `3: {$reply, $reply, $reply} | {$reply, nil, $reply} | {map = {[$quoted] = $reply}} | {set = {[$int] = $reply}}
     | {$reply, a = 1} | setmetatable({$reply}, {__index = {5, 6}})`,
-  replyLeaf: `2: $int | int($num) + 0.75 | 2 ^ 53 | 2: $str | true | false | nil | {} | 4: redis.pcall($command) | {ok = $str}
+  replyLeaf: `2: $int | int($num) + 0.75 | 2 ^ 53 | -2 ^ 62 | 2: $str | true | false | nil | {} | 4: redis.pcall($command) | {ok = $str}
     | {err = $errorText} | {ok = 1} | {err = true, 1} | {double = $real} | {big_number = '123$digit'} | {map = {}} | $f | cjson.null
     | {verbatim_string = {format = 'txt', string = $str}} | redis.status_reply($str) | redis.error_reply($errorText)`,
 };

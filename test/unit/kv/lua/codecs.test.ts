@@ -115,6 +115,7 @@ describe('struct', () => {
     ['hex(struct.pack("!4bdsxc2c0", 1, 2.5, "a", "bcd", "e"))', '010000000000000000000440610000626365'],
     ['hex(struct.pack(">fd", 0/0, struct.unpack("d", ("\\255"):rep(8))))', '7fc000007ff8000000000000'],
     ['struct.size("bilLT"), struct.size("!bd"), struct.size("c5x!2i")', '29, 16, 10'],
+    ['struct.unpack(">", "ab", 3), (pcall(struct.unpack, ">", "ab", 4))', '3, false'],
     ['struct.size("yb3"), (pcall(struct.size, "_")), (pcall(struct.pack, "y"))', '1, false, false'],
     ['struct.unpack(">hI2<f", "?\\255\\254\\1\\2\\0\\0\\192?", 2)', '-2, 258, 1.5, 10'],
     ['struct.unpack("lL", ("\\255"):rep(16))', '-1, 1.844674407371e+19, 17'],

@@ -89,6 +89,8 @@ abstract class FormatJob implements FunctionJob {
         return this.field(size === 0 ? 'counted' : 'chars', size);
       }
       default:
+        // A setting takes no space, but `unpack` fails if it is past the end of the data.
+        this.field('padding', 0);
         return this.readSetting(option);
     }
   }
