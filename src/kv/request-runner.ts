@@ -166,8 +166,8 @@ export class RequestRunner {
       yield* rest;
     } catch (error) {
       this.putFailure(error);
-      if (state.canRollBack)
-        yield* state.rollBack({ changeCount: 0, lastVersion: this.context.versionBefore });
+      const lastVersion = this.context.versionBefore;
+      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, lastVersion });
     }
     this.context.sentScripts = null;
     while (!state.commit()) yield;

@@ -388,10 +388,8 @@ export class ShardState {
       rules.onCleared(database);
       if (table.itemCount === 0) continue;
       if (journal === null) table.clear();
-      else {
-        this.work.spend(DETACH_STEPS, DETACHED_TABLE_BYTES);
-        undoSteps.push(databases.detach(database));
-      }
+      else undoSteps.push(databases.detach(database));
+      if (journal !== null) this.work.spend(DETACH_STEPS, DETACHED_TABLE_BYTES);
     }
     this.onDatabaseChange(kind, cleared[0] as number, NO_ITEM, () =>
       undoSteps.reverse().forEach((undo) => undo()),

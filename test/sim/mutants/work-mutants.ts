@@ -85,8 +85,8 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     rule: "a request's cost doesn't depend on the replica's caches",
     arena: hostile('crash'),
     file: 'src/api/resp/scripts/script-runner.ts',
-    find: 'call.budget.shortenSlice(COMPILE_STEPS_PER_BYTE',
-    replace: 'call.budget.spend(COMPILE_STEPS_PER_BYTE',
+    find: 'budget.shortenSlice(COMPILE_STEPS_PER_BYTE',
+    replace: 'budget.spend(COMPILE_STEPS_PER_BYTE',
   },
   {
     name: 'no-rollback',

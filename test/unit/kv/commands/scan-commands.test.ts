@@ -102,8 +102,8 @@ describe('a page of keys', () => {
 
   test('a pattern that takes long to match ends a page early', () => {
     const d = new KvDriver();
-    for (let i = 0; i < 40; i++) d.run(cmd.set(`${i}`.padEnd(2000, 'a'), ''));
-    const slow = '*a' + 'a?'.repeat(50) + 'b'; // about 100 steps for each of the key's bytes
+    for (let i = 0; i < 40; i++) d.run(cmd.set(`${i}`.padEnd(8000, 'a'), ''));
+    const slow = '*a' + 'a?'.repeat(50) + 'b*'; // 4 steps for each of the key's bytes
     const first = page(d, 0, 40, slow);
     expect(first.keys).toEqual([]);
     expect(first.nextHash).toBeGreaterThan(0);
