@@ -16,6 +16,7 @@ const ENTRIES_MAX = 200_000;
 /** Sends each file as it is written. Nothing can be read, and nothing taken back. */
 export class DownloadedArchive implements BackupStore {
   readonly name = DOWNLOADED;
+  readonly isWriteOnly = true;
   private readonly sizes = new Map<string, number>();
   /** What is missing of the last entry: the rest of its last block, and more if its file broke off. */
   private missingBytes = 0;

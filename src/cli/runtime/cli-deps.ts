@@ -121,6 +121,8 @@ export interface BackupAdapters {
 export interface BackupStore {
   /** The target, as it can be named from any folder. */
   readonly name: string;
+  /** Files can't be read back, as in a download. */
+  readonly isWriteOnly?: boolean;
   /** The size of each file, by its name. */
   list(): Promise<ReadonlyMap<string, number>>;
   /** `bytes` is the size that the file should have. */

@@ -69,8 +69,9 @@ function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void
 
 /** The steps in between are left out. */
 function addOfRestore(was: string, is: string, add: AddEvent): void {
-  if (was === NOT_SET) add('restore', 'a restore began');
-  else if (is === NOT_SET) add('restore', 'the restore is over');
+  const isRunning = (value: string): boolean => value !== NOT_SET && !value.startsWith('{"endedBy"');
+  if (isRunning(was) !== isRunning(is))
+    add('restore', isRunning(is) ? 'a restore began' : 'the restore is over');
 }
 
 function isWritable(readOnly: string): boolean {

@@ -12,10 +12,12 @@ import type { MetaClient } from '../cluster/meta-client.js';
 import { leadingMetaReplica } from '../cluster/meta-history.js';
 import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
 import { ShardRestores, type ShardRestoresDeps } from './shard-restores.js';
-import { RESTORE_ENTRY, restoreOf } from './stored-state.js';
+import { RESTORE_ENTRY, restoreEntryOf, restoreOf, type EndedRestore } from './stored-state.js';
 
 type Request = ControlMethods['restoreState']['request'];
 type Done = (failure: ControlFailure | null) => void;
+
+const TAKEN_OVER = 'another run of `quorate restore` has taken over';
 
 export interface RestoreServiceDeps extends Omit<ShardRestoresDeps, 'restore'> {
   readonly view: ClusterView;
@@ -61,9 +63,10 @@ export class RestoreService {
     });
   }
 
-  private change({ expected, restore, users }: Request, done: Done): void {
+  private change(request: Request, done: Done): void {
+    const { expected, restore, users } = request;
     const { meta } = this.deps;
-    const value = restore === null ? '' : JSON.stringify(restore);
+    const value = JSON.stringify(restore ?? ({ endedBy: expected } satisfies EndedRestore));
     if (value.length > SETTING_VALUE_MAX)
       return done({ code: 'INVALID_ARGUMENT', message: 'the target and the prefixes are too long together' });
     if (restore?.id === '') return done({ code: 'INVALID_ARGUMENT', message: 'the restore has no id' });
@@ -72,12 +75,15 @@ export class RestoreService {
         const message = `a restore needs cluster version ${RESTORES_SINCE}: run \`quorate upgrade finish\``;
         return done({ code: 'REFUSED', message });
       }
-      const present = restoreOf(state)?.id ?? '';
-      // The second case is a call that is repeated because its answer was lost.
-      if (present !== expected && present !== (restore?.id ?? ''))
-        return done({ code: 'REFUSED', message: 'another run of `quorate restore` has taken over' });
+      const message = conflictOf(restoreEntryOf(state), request);
+      if (message !== '') return done({ code: 'REFUSED', message });
+      // The write is conditional, because another leader may have changed the record since it was read.
+      const seen = storedValue(state);
+      const write: MetaClient['read'] = (written) => meta.set(RESTORE_ENTRY, value, written, seen);
       this.addUsers(state, users, done, () =>
-        this.atLeader(meta.set.bind(meta, RESTORE_ENTRY, value), done, () => done(null)),
+        this.atLeader(write, done, (after) =>
+          done(storedValue(after) === value ? null : { code: 'REFUSED', message: TAKEN_OVER }),
+        ),
       );
     });
   }
@@ -103,6 +109,25 @@ export class RestoreService {
       next(result.state);
     });
   }
+}
+
+/** In a condition, `off` stands for an entry that was never set. */
+function storedValue({ settings }: MetaState): string {
+  return settings.find(({ name }) => name === RESTORE_ENTRY)?.value ?? 'off';
+}
+
+/** Why the record may not be changed like this; '' if it may. */
+function conflictOf(present: RestoreState | EndedRestore | null, { expected, restore }: Request): string {
+  if (present === null || 'endedBy' in present) {
+    const isAllowed =
+      restore === null ? present?.endedBy === expected : expected === '' && present?.endedBy !== restore.id;
+    return isAllowed ? '' : 'another run of `quorate restore` has already finished or aborted the restore';
+  }
+  // The second id is that of a call that is repeated because its response was lost.
+  if (present.id !== expected && present.id !== restore?.id) return TAKEN_OVER;
+  return present.isFinishing && restore?.isFinishing === false
+    ? 'the restore has written all keys, and can only be finished'
+    : '';
 }
 
 function merge(own: UserTable, added: UserTable): UserTable {

@@ -18,8 +18,20 @@ export function lastBackupOf(state: MetaState): LastBackup | null {
   return entryOf(state, LAST_BACKUP_ENTRY) as LastBackup | null;
 }
 
+/** Takes the place of a restore that was finished or aborted. */
+export interface EndedRestore {
+  /** The id of the run that ended it. */
+  readonly endedBy: string;
+}
+
+export function restoreEntryOf(state: MetaState): RestoreState | EndedRestore | null {
+  return entryOf(state, RESTORE_ENTRY) as RestoreState | EndedRestore | null;
+}
+
+/** The restore that is unfinished. */
 export function restoreOf(state: MetaState): RestoreState | null {
-  return entryOf(state, RESTORE_ENTRY) as RestoreState | null;
+  const entry = restoreEntryOf(state);
+  return entry === null || 'endedBy' in entry ? null : entry;
 }
 
 export function backupStatusOf(state: MetaState, nowMs: WallMs): BackupStatus {

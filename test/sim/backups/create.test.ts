@@ -255,3 +255,31 @@ test('H3 killed at any step, a backup is whole or unfinished, and no older one i
   }
   expect(steps).toBeGreaterThan(30);
 });
+
+test.each(['shard-1.ckpt', 'meta', 'manifest.json'])(
+  'a backup fails if the target returns other bytes for %s',
+  async (ending) => {
+    const world = new BackupWorld(1, 1, undefined, { nodes: 1 });
+    const { store } = world;
+    world.fill('key:', 20);
+    store.onStep = (operation, name) => {
+      const bytes = store.files.get(name);
+      if (operation === 'read' && name.endsWith(ending) && bytes)
+        store.files.set(name, bytes.with(0, ~(bytes[0] ?? 0)));
+    };
+    const { code, err } = await world.quorate('backup create backups');
+    expect([code, err, store.files.size]).toEqual([1, expect.stringContaining(`${ending} is damaged`), 0]);
+  },
+);
+
+test('an incremental backup does not build on a damaged file', async () => {
+  const world = new BackupWorld(1, 1, undefined, { nodes: 1 });
+  const { store } = world;
+  world.fill('key:', 20);
+  await world.json('backup create backups');
+  const name = store.find('shard-1.ckpt');
+  store.files.set(name, (store.files.get(name) ?? new Uint8Array()).toReversed());
+  world.fill('more:', 1);
+  expect(await world.json('backup create backups --incremental')).toMatchObject({ base: null });
+  expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 21 });
+});

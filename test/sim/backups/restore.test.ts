@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { crc32 } from '../../../src/adapters/disk/crc32.js';
 import { decodeManifest, encodeManifest } from '../../../src/cli/commands/backup/format/manifest.js';
 import { createNode } from '../../../src/node/index.js';
-import type { ControlMethods } from '../../../src/ports/index.js';
+import type { ControlMethods, RestoreState } from '../../../src/ports/index.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 
 const RESTORE = 'restore backups';
@@ -257,9 +257,101 @@ test('a newer backup of another cluster in the target is not taken unnoticed', a
   const { id } = await other.json<{ id: string }>('backup create backups');
   const into = `${RESTORE} --into old:`;
   const { code, err } = await source.quorate(into);
-  expect([code, err, source.number('DBSIZE')]).toEqual([3, expect.stringContaining('not of this one'), 5]);
+  expect([code, err, source.number('DBSIZE')]).toEqual([
+    3,
+    expect.stringContaining('backups of other clusters'),
+    5,
+  ]);
   expect(await source.json(`${into} --backup ${id}`)).toMatchObject({ keys: 3 });
-  expect((await copy.quorate(RESTORE)).err).toContain('also backups of other clusters');
+  const whole = await copy.quorate(RESTORE);
+  expect([whole.code, copy.number('DBSIZE')]).toEqual([3, 0]);
+  expect(whole.err).toMatch(/--backup \S+ \(5 keys.*--backup \S+ \(3 keys/);
+});
+
+test('an empty newest backup is restored only by its id if an older one has keys', async () => {
+  const { source, store, copy } = await backedUp(5, 10, 1, 1);
+  const older = path.dirname(store.find('manifest.json'));
+  source.ask(['FLUSHALL']);
+  copy.run(source.loop.now() + 60_000);
+  for (const world of [source, copy]) {
+    await world.json('backup create backups');
+    const { code, err } = await world.quorate(RESTORE);
+    expect([code, err]).toEqual([3, expect.stringContaining(`is empty, but ${older} is not`)]);
+  }
+  expect(await copy.json(`${RESTORE} --backup ${older}`)).toMatchObject({ keys: 5 });
+});
+
+test('a restore of a prefix that matches no key fails', async () => {
+  const { source } = await backedUp(5, 10, 1, 1);
+  const { code, err } = await source.quorate(`${RESTORE} --prefix cart: --into cart:`);
+  expect([code, err]).toEqual([3, expect.stringContaining('has no key that begins with "cart:"')]);
+  expect(await source.json('restore --abort')).toEqual({ aborted: null });
+});
+
+test('a restore fails if the cluster has evicted keys that have an expiry', async () => {
+  const source = new BackupWorld(1, 6, undefined, { nodes: 1 });
+  source.ask(...Array.from({ length: 3000 }, (_, i) => ['SET', `session:${i}`, 'v', 'EX', '100000']));
+  await source.json('backup create backups');
+  const copy = new BackupWorld(1, 7, source.store, { nodes: 1 });
+  for (const setting of ['memory.maxItems 2500', 'eviction.policy lru'])
+    await copy.json(`config set ${setting} --yes`);
+  copy.run(5_000);
+  expect((await copy.quorate(RESTORE)).err).toMatch(
+    /has 3000 keys that have not expired, and the cluster has kept only/,
+  );
+});
+
+/** Changes the record of the restore as another run of the command would. Returns the refusal, or 'ok'. */
+function setRecord(world: BackupWorld, expected: string, restore: RestoreState | null): string {
+  let answer = '';
+  const request = { action: 'set', expected, restore, users: new Uint8Array(0) } as const;
+  const { client } = world.network.control(world.loop.owner());
+  client.call(
+    world.leaderOf(0).settings.grpc,
+    'restoreState',
+    request,
+    1000,
+    (failure) => (answer = failure?.message ?? 'ok'),
+  );
+  world.run(500);
+  return answer;
+}
+
+type StateRequest = ControlMethods['restoreState']['request'];
+
+test('an abort that is confirmed after the restore began its last step is refused, and removes no key', async () => {
+  const { copy, keys, contents } = await backedUp(20, 10, 1, 1);
+  let before: RestoreState | null = null;
+  let answer = '';
+  copy.beforeCall = (method, _, request) => {
+    const { action, restore } = request as StateRequest;
+    if (method !== 'restoreState' || action !== 'set') return;
+    if (restore?.isFinishing === false) before = restore;
+    if (restore === null && before !== null) answer = setRecord(copy, before.id, { ...before, id: 'abort' });
+  };
+  await copy.json(RESTORE);
+  expect([answer, copy.contents(keys)]).toEqual([expect.stringContaining('can only be finished'), contents]);
+});
+
+test('a restore that another run has aborted does not report success, and the last call of a run may be repeated', async () => {
+  const { source } = await backedUp(20, 10, 1, 1);
+  let held: RestoreState | null = null;
+  const answers: string[] = [];
+  source.beforeCall = (method, _, request) => {
+    const { action, restore } = request as StateRequest;
+    if (method !== 'restoreState' || action !== 'set') return;
+    if (restore !== null) held = restore;
+    else if (held !== null) {
+      answers.push(setRecord(source, held.id, { ...held, id: 'abort' }));
+      answers.push(setRecord(source, 'abort', null), setRecord(source, 'abort', null));
+    }
+  };
+  const { code, err } = await source.quorate(`${RESTORE} --into old:`);
+  expect([answers, code, err]).toEqual([
+    ['ok', 'ok', 'ok'],
+    3,
+    expect.stringContaining('already finished or aborted'),
+  ]);
 });
 
 test('keys of the cold tier are in a backup, and a restore needs no more memory than they had', async () => {

@@ -72,12 +72,18 @@ it('backups, restores and followers keep state in settings, of which only the ne
     ['backup:last', '{"target":"s3://secret"}'],
     ['restore:state', '{"shardsDone":0}'],
     ['restore:state', '{"shardsDone":1}'],
-    ['restore:state', ''],
+    ['restore:state', '{"endedBy":"a"}'],
+    ['restore:state', '{"shardsDone":0}'],
     ['readOnly.copiedUpTo', '2026-01-01T00:00:00Z'],
   ] as const)
     apply(machine, encodeSetting(name, value));
   const texts = machine.events.all.slice(1).map(({ text }) => text);
-  expect(texts).toEqual(['a backup was finished', 'a restore began', 'the restore is over']);
+  expect(texts).toEqual([
+    'a backup was finished',
+    'a restore began',
+    'the restore is over',
+    'a restore began',
+  ]);
 });
 
 it('an older cluster and a malformed batch add nothing', () => {

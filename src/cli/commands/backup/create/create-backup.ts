@@ -1,7 +1,7 @@
 /** Makes one backup: the meta group, the shards one after the other, and last the manifest (docs/decisions/0055-backups.md). */
 import { QuorateError } from '../../../../base/errors/index.js';
 import { META_GROUP } from '../../../../base/index.js';
-import { META_BACKUP } from '../../../../ports/index.js';
+import { META_BACKUP, type ShardInfo } from '../../../../ports/index.js';
 import type { ClusterCalls } from '../cluster-calls.js';
 import { asChunks } from '../format/chunk-reader.js';
 import { BackupKey } from '../format/encryption.js';
@@ -17,9 +17,11 @@ import {
   type Manifest,
   type ShardBackup,
 } from '../format/manifest.js';
+import { readShard } from '../format/shard-content.js';
+import { checkFile } from '../format/stored-backup.js';
 import { missingFiles, type Catalogue, type Target } from '../format/target.js';
 import type { Pace } from '../pace.js';
-import { copyShard } from './copy-shard.js';
+import { copyShard, type CopyDeps } from './copy-shard.js';
 
 export interface BackupRequest {
   readonly isIncremental: boolean;
@@ -51,8 +53,10 @@ export async function createBackup(
       pace.step('copying', 'shard', shards.length, all.length);
       const before = base?.manifest.shards.find((each) => each.id === shard.id);
       const isThere = before !== undefined && missingFiles(before.files, catalogue.sizes).length === 0;
+      const deps = { calls, target, pace, key, backupId: id };
+      const from = isThere ? before : null;
       shards.push(
-        await copyShard({ calls, target, pace, key, backupId: id }, shard, isThere ? before : null),
+        await (target.isWriteOnly ? copyShard(deps, shard, from) : copyVerified(deps, shard, from)),
       );
     }
     const sharesFiles = shards.some(({ files }) => backupIdOf(files[0]?.name ?? '') !== id);
@@ -69,17 +73,50 @@ export async function createBackup(
       shards,
     };
     const [lost] = missingFiles(filesOf(manifest), await target.sizes());
-    if (lost !== undefined) {
-      const next = 'find out what removes or changes files there, and repeat the command';
-      throw new TargetError('BAD_BACKUP', `${target.name} has lost a file: ${lost.message}`, next);
-    }
+    if (lost !== undefined) throw lostFile(target, lost);
     const whole = signed(manifest, key);
-    await target.writeManifest(whole);
+    const stored = await target.writeManifest(whole);
+    for (const each of target.isWriteOnly ? [] : [file, stored]) {
+      const damage = await damageOf(checkFile(target, each, null, () => undefined));
+      if (damage !== null) throw lostFile(target, damage);
+    }
     return whole;
   } catch (error) {
     await removeFilesOf(target, id);
     throw error;
   }
+}
+
+/** Copies a shard and reads it back, which checks all CRCs and compares the number of keys with the shard's own count. */
+async function copyVerified(
+  deps: CopyDeps,
+  shard: ShardInfo,
+  base: ShardBackup | null,
+): Promise<ShardBackup> {
+  const { calls, target, key, pace } = deps;
+  const copy = await copyShard(deps, shard, base);
+  const damage = await damageOf(
+    readShard(target, copy, key, { onKey: () => undefined, onPause: () => pace.add(0) }),
+  );
+  if (damage === null) return copy;
+  if (base === null || copy.files[0] !== base.files[0]) throw lostFile(target, damage);
+  calls.run.printNote(`copying all of shard ${shard.id}, because ${damage.message}`);
+  return copyVerified(deps, shard, null);
+}
+
+async function damageOf(reading: Promise<void>): Promise<QuorateError | null> {
+  try {
+    await reading;
+    return null;
+  } catch (error) {
+    if (QuorateError.is(error) && error.code === 'BAD_BACKUP') return error;
+    throw error;
+  }
+}
+
+function lostFile(target: Target, { message }: QuorateError): TargetError {
+  const next = 'find out what removes or changes files there, and repeat the command';
+  return new TargetError('BAD_BACKUP', `${target.name} has lost a file: ${message}`, next);
 }
 
 /** The newest backup of this cluster, if it has the same key, or none if there is no secret. */

@@ -46,6 +46,10 @@ export class Target {
     return this.store.name;
   }
 
+  get isWriteOnly(): boolean {
+    return this.store.isWriteOnly === true;
+  }
+
   async sizes(): Promise<Map<string, number>> {
     const all = await this.attempt('listing the files', this.store.list());
     return new Map([...all].filter(([name]) => backupIdOf(name) !== null));
@@ -78,8 +82,8 @@ export class Target {
     }
   }
 
-  async writeManifest(manifest: Manifest): Promise<void> {
-    await this.write(
+  writeManifest(manifest: Manifest): Promise<BackupFile> {
+    return this.write(
       manifestName(manifest.id),
       asChunks(encodeManifest(manifest, this.adapters.crc32)),
       null,

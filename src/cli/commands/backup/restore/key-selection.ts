@@ -25,6 +25,8 @@ export class KeySelection {
   lastingKeys = 0;
   bytes = 0;
   expiredKeys = 0;
+  /** Element N counts the keys that were passed on with at least 2^N ms to live, and less than twice that. */
+  private readonly lifetimes = new Float64Array(64);
   private readonly prefix: Uint8Array;
   /** Null: keys keep their names. */
   private readonly into: Uint8Array | null;
@@ -56,9 +58,15 @@ export class KeySelection {
     this.keys++;
     this.bytes += key.keyEnd - key.keyStart + item.valueEnd - item.valueStart;
     if (expiryMs === 0) this.lastingKeys++;
+    else (this.lifetimes[Math.floor(Math.log2(expiryMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
     if (expiryMs !== 0 && isRebased)
       this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item);
     else this.sink(KeyRecordKind.put, database, expiryMs, key, item);
+  }
+
+  /** At least this many of the keys with an expiry are still alive so long after `nowMs`. */
+  keysOutliving(elapsedMs: number): number {
+    return this.lifetimes.reduce((sum, keys, power) => (2 ** power > elapsedMs ? sum + keys : sum), 0);
   }
 
   private nameOf(key: KeyView, prefixEnd: number): KeyView {

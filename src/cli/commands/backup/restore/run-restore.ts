@@ -10,7 +10,7 @@ import type { ClusterRun, CommandRun } from '../../../runtime/command-run.js';
 import { unlessInterrupted } from '../../../runtime/interrupt.js';
 import { ClusterCalls } from '../cluster-calls.js';
 import type { BackupKey } from '../format/encryption.js';
-import { filesOf, type Manifest, type ShardBackup } from '../format/manifest.js';
+import { filesOf, keysOf, type Manifest, type ShardBackup } from '../format/manifest.js';
 import { readShard } from '../format/shard-content.js';
 import { checkFile, chooseManifest, keyFor, readKeyFile, readMeta } from '../format/stored-backup.js';
 import { missingFiles, Target } from '../format/target.js';
@@ -22,6 +22,8 @@ import { hasTtlRule, planSettings, tierRules, writeSettings, type SettingsPlan }
 
 /** Progress is recorded at most this often, since all nodes are told of it. */
 const RECORD_MS = 1000;
+/** Keys that expire within this time may already be gone at a leader whose clock is ahead. */
+const CLOCK_MARGIN_MS = 60_000;
 
 /** What has to be done before the restore can go on. */
 const REMEDIES: Partial<Record<ErrorReason, string>> = {
@@ -115,7 +117,7 @@ async function prepare(
   const former = unfinishedRestore(calls, options);
   const id = options.backup ?? former?.backup;
   const manifest = chooseManifest(target, catalogue, id, (line) => run.printNote(line));
-  if (id === undefined) requireOneSource(calls, catalogue.manifests, manifest, options);
+  if (id === undefined) requireObviousChoice(calls, catalogue.manifests, manifest, options);
   const key = keyFor(manifest, secret);
   const [missing] = missingFiles(filesOf(manifest), catalogue.sizes);
   if (missing !== undefined) throw missing;
@@ -160,23 +162,29 @@ async function requireReady(
   if (into === undefined && former === null) requireEmpty(calls, await countKeys(calls));
 }
 
-/** Several clusters may share a target. Then the newest backup there need not be the one that the user means. */
-function requireOneSource(
+/** Without --backup the newest backup is used, but only if the user can't have meant another one. */
+function requireObviousChoice(
   { cluster, run }: ClusterCalls,
   manifests: readonly Manifest[],
   newest: Manifest,
   { into }: RestoreOptions,
 ): void {
-  const others = manifests.filter(({ clusterId }) => clusterId !== newest.clusterId);
-  const own = others.findLast(({ clusterId }) => clusterId === cluster.clusterId);
-  const what = `the newest backup, ${newest.id}, is of cluster ${newest.clusterId}`;
-  if (own !== undefined && into !== undefined) {
-    throw new QuorateError('REFUSED', `${what}, and not of this one: nothing was restored`, {
-      next: `name the backup with --backup ID; the newest of this cluster is ${own.id}`,
+  const refuse = (why: string, others: readonly Manifest[]): never => {
+    const choices = [...others, newest].map(
+      (each) => `--backup ${each.id} (${count(keysOf(each), 'key')} of cluster ${each.clusterId})`,
+    );
+    throw new QuorateError('REFUSED', `the newest backup, ${newest.id}, ${why}: nothing was restored`, {
+      next: `choose one: ${choices.join(', or ')}; \`quorate backup list\` shows all`,
     });
-  }
-  if (others.length > 0)
-    run.printNote(`${what}; there are also backups of other clusters, which --backup ID chooses`);
+  };
+  const filled = manifests.findLast((each) => keysOf(each) > 0);
+  if (keysOf(newest) === 0 && filled !== undefined) refuse(`is empty, but ${filled.id} is not`, [filled]);
+  const ofOthers = manifests.filter(({ clusterId }) => clusterId !== newest.clusterId);
+  const others = [...new Map(ofOthers.map((each) => [each.clusterId, each])).values()];
+  if (others.length === 0) return;
+  const why = `is of cluster ${newest.clusterId}, and there are also backups of other clusters`;
+  if (into === undefined || newest.clusterId !== cluster.clusterId) refuse(why, others);
+  run.printNote(`the newest backup, ${newest.id}, ${why}, which --backup ID chooses`);
 }
 
 function requireWritable({ cluster }: ClusterCalls): void {
@@ -232,7 +240,7 @@ async function restore(job: Job): Promise<void> {
     await writeSettings(calls, tierRules(job.settings.restored));
     await pace.during(() => writeKeys(job, record, selection, writer, pace));
     if (record.state.closesCluster && !record.state.isFinishing) {
-      await checkCount(calls, record);
+      await checkCount(job, record, selection);
       await record.update({ isFinishing: true });
     }
     await writeSettings(calls, job.settings.restored);
@@ -244,6 +252,7 @@ async function restore(job: Job): Promise<void> {
       next: (REMEDIES[error.code] ?? '') + waysOn(record.state),
     });
   }
+  if (options.into !== undefined && job.former === null) requireMatch(job, selection);
   report(
     job,
     selection,
@@ -315,15 +324,36 @@ async function select(
 }
 
 /** Keys may have been evicted, or lost with a shard that was recovered. Then the next run writes all of them again. */
-async function checkCount(calls: ClusterCalls, record: RestoreRecord): Promise<void> {
+async function checkCount(
+  { calls, nowMs }: Job,
+  record: RestoreRecord,
+  selection: KeySelection,
+): Promise<void> {
   const { id, lastingKeys } = record.state;
-  // Keys with an expiry must not make up for lost ones. They have to count only where a rule has given keys their expiry.
-  let keys = await countKeys(calls, id, 'count_lasting');
-  if (keys < lastingKeys && (await hasTtlRule(calls))) keys = await countKeys(calls, id);
-  if (keys >= lastingKeys) return;
-  await record.update({ shardsDone: 0, lastingKeys: 0 });
-  const what = `the backup has ${count(lastingKeys, 'key')} without an expiry, and the cluster has kept only ${keys}`;
-  throw new QuorateError('OUT_OF_MEMORY', what);
+  const demand = async (expected: number, kept: number, which: string): Promise<void> => {
+    if (kept >= expected) return;
+    await record.update({ shardsDone: 0, lastingKeys: 0 });
+    const what = `the backup has ${count(expected, 'key')} ${which}, and the cluster has kept only ${kept}`;
+    throw new QuorateError('OUT_OF_MEMORY', what);
+  };
+  const keys = await countKeys(calls, id);
+  // A rule can give keys an expiry, or shorten the one that they have.
+  if (await hasTtlRule(calls)) return demand(lastingKeys, keys, 'without an expiry');
+  // Keys with an expiry must not make up for lost ones without.
+  await demand(lastingKeys, await countKeys(calls, id, 'count_lasting'), 'without an expiry');
+  const elapsedMs = (await clusterTimeMs(calls)) - nowMs + CLOCK_MARGIN_MS;
+  await demand(lastingKeys + selection.keysOutliving(elapsedMs), keys, 'that have not expired');
+}
+
+function requireMatch({ manifest, options: { prefix } }: Job, { keys, expiredKeys }: KeySelection): void {
+  if (prefix === undefined || keys + expiredKeys > 0) return;
+  throw new QuorateError(
+    'REFUSED',
+    `backup ${manifest.id} has no key that begins with "${prefix}": nothing was restored`,
+    {
+      next: 'check the prefix, or choose an older backup with --backup ID; `quorate backup list` shows them',
+    },
+  );
 }
 
 function report(job: Job, selection: KeySelection, writtenKeys: number, verb: string, end: string): void {
