@@ -262,6 +262,7 @@ test.each(['shard-1.ckpt', 'meta', 'manifest.json'])(
     const world = new BackupWorld(1, 1, undefined, { nodes: 1 });
     const { store } = world;
     world.fill('key:', 20);
+    await world.json('config set rebalance manual');
     store.onStep = (operation, name) => {
       const bytes = store.files.get(name);
       if (operation === 'read' && name.endsWith(ending) && bytes)
