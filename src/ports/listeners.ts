@@ -55,6 +55,8 @@ export interface Caller {
   readonly subject: string;
   /** Calls the listener once the connection is closed. */
   onClose(listener: () => void): void;
+  /** Tells the listener which user has logged in, if it uses that to choose which connection to close at its limit. */
+  onLogin?(user: string): void;
 }
 
 export interface HttpRequest {

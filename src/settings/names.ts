@@ -69,7 +69,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   httpHosts: tuning(
     'text',
     'NAMES',
-    'further host names under which the HTTP API serves clients without a password',
+    'further host names under which the HTTP API and /metrics serve clients without a password',
   ),
   processes: everyday(
     'text',

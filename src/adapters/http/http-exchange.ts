@@ -168,7 +168,7 @@ export class HttpExchange implements HttpRequest {
   }
 }
 
-/** Counts what waits to be sent. Beyond the limit, the connections that have waited longest are closed. */
+/** Counts what waits to be sent. Beyond the limit, the connections with the most unread bytes are closed. */
 export class UnsentResponses {
   private readonly bySocket = new Map<Socket, number>();
   private readonly watched = new WeakSet<Socket>();
@@ -181,11 +181,11 @@ export class UnsentResponses {
     if (socket.destroyed) return;
     if (!this.watched.has(socket)) socket.once('close', () => this.forget(socket));
     this.watched.add(socket);
-    for (const oldest of this.bySocket.keys()) {
-      if (bytes <= 0 || this.totalBytes + bytes <= this.bytesMax) break;
-      this.forget(oldest);
-      oldest.destroy();
-      if (oldest === socket) return;
+    while (bytes > 0 && this.totalBytes + bytes > this.bytesMax && this.bySocket.size > 0) {
+      const [largest] = [...this.bySocket].reduce((most, each) => (each[1] > most[1] ? each : most));
+      this.forget(largest);
+      largest.destroy();
+      if (largest === socket) return;
     }
     const held = (this.bySocket.get(socket) ?? 0) + bytes;
     this.totalBytes += bytes;

@@ -2,7 +2,7 @@
  * The HTTP listener, over `node:http`.
  *
  * A supervisor that gets no answer from `/healthz` ends the node. So a new connection is always accepted: at
- * the limit, the connection that has been idle for longest is closed.
+ * the limit, another one is closed (connections.ts).
  *
  * The requests of a connection are served one after the other, so pipelined writes keep their order, and the limit for connections
  * also bounds the work under way.
@@ -11,10 +11,11 @@ import { createServer, type Server } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
 import type { InputBudget } from '../../base/index.js';
 import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
-import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
+import { boundAddress, parseAddress } from '../tcp/address.js';
 import { closeServer, listenOn } from '../tcp/listen.js';
 import type { Admit, Protect } from '../tcp/streams.js';
 import { callerOf } from '../access/callers.js';
+import { Connections } from './connections.js';
 import { readConsoleFile } from './console-files.js';
 import { HttpExchange, UnsentResponses } from './http-exchange.js';
 
@@ -73,7 +74,10 @@ function listen(
   const clients = new WeakMap<Socket, { readonly caller: Caller; openCount: number }>();
   const server = createServer(LIMITS, (request, response) => {
     const { socket } = request;
-    const client = clients.get(socket) ?? { caller: callerOf(socket), openCount: 0 };
+    const client = clients.get(socket) ?? {
+      caller: { ...callerOf(socket), onLogin: (user: string) => connections.onLogin(socket, user) },
+      openCount: 0,
+    };
     clients.set(socket, client);
     const exchange = new HttpExchange(request, response, client.caller, { input, unsent, bodyMsMax });
     if (++client.openCount > PIPELINED_MAX) return void socket.destroy();
@@ -110,60 +114,4 @@ function listenerBefore(server: Server, protect: Protect): TcpServer {
   // From this event on the HTTP server checks its time limits.
   listener.once('listening', () => server.emit('listening'));
   return listener;
-}
-
-/**
- * Open connections, at most `max`. They are known by the address of the client, which is the same for a TCP connection and for
- * the TLS inside it.
- */
-class Connections {
-  /** Connections without an open request, the longest idle first. */
-  private readonly idle = new Map<string, Socket>();
-  private readonly busy = new Map<string, Socket>();
-
-  constructor(private readonly max: number) {}
-
-  add(socket: Socket): void {
-    if (this.idle.size + this.busy.size >= this.max) {
-      // If all have an open request, their clients don't read the answers.
-      const [oldest] = this.idle.size > 0 ? this.idle : this.busy;
-      if (oldest !== undefined) this.drop(...oldest);
-    }
-    const client = clientOf(socket);
-    this.idle.set(client, socket);
-    socket.once('close', () => this.forget(client, socket));
-  }
-
-  closeAll(): void {
-    for (const socket of [...this.idle.values(), ...this.busy.values()]) socket.destroy();
-  }
-
-  private drop(client: string, socket: Socket): void {
-    this.forget(client, socket);
-    socket.destroy();
-  }
-
-  private forget(client: string, socket: Socket): void {
-    if (this.idle.get(client) === socket) this.idle.delete(client);
-    if (this.busy.get(client) === socket) this.busy.delete(client);
-  }
-
-  beginRequest(socket: Socket): void {
-    move(clientOf(socket), this.idle, this.busy);
-  }
-
-  endRequest(socket: Socket): void {
-    move(clientOf(socket), this.busy, this.idle);
-  }
-}
-
-function clientOf(socket: Socket): string {
-  return formatAddress(socket.remoteAddress, socket.remotePort);
-}
-
-function move(client: string, from: Map<string, Socket>, to: Map<string, Socket>): void {
-  const socket = from.get(client);
-  if (socket === undefined) return;
-  from.delete(client);
-  to.set(client, socket);
 }

@@ -77,10 +77,14 @@ export class AuditTrail {
     return this.rules.some(({ rule }) => rule.user === '' || rule.user === user);
   }
 
-  /** Whether this use of a key is to be recorded. `bytes`: null for a command that may touch any key. */
-  samples(user: string, bytes: Uint8Array | null, start = 0, end = 0): boolean {
+  /**
+   * Whether this use of a key is to be recorded. `bytes`: null for a command that may touch any key. `isPrefix`: the command covers
+   * all keys that begin with the bytes, so it also matches rules with a longer prefix.
+   */
+  samples(user: string, bytes: Uint8Array | null, start = 0, end = 0, isPrefix = false): boolean {
     for (const counting of this.rules) {
-      const { rule, prefix } = counting;
+      const { rule } = counting;
+      const prefix = isPrefix ? counting.prefix.subarray(0, end - start) : counting.prefix;
       if (rule.user !== '' && rule.user !== user) continue;
       if (bytes !== null && !equalBytes(bytes, prefix, start, Math.min(end, start + prefix.length))) continue;
       if (counting.seen++ % rule.oneIn === 0) return true;

@@ -59,8 +59,8 @@ export class OperationGuard {
   }
 
   /** The login is over. */
-  end(why: string): void {
-    this.ended = { reason: 'UNAUTHENTICATED', message: why };
+  end(why: string, reason: ErrorReason = 'UNAUTHENTICATED'): void {
+    this.ended = { reason, message: why };
     for (const endStream of [...this.streams]) endStream(this.ended);
   }
 
@@ -144,7 +144,11 @@ export class OperationGuard {
   }
 
   samplePrefix(request: Correlated, act: Act, prefix: Uint8Array): AuditEvent | null {
-    return this.isSampled(prefix, 0, prefix.length) ? this.eventOf(request, act, prefix) : null;
+    return this.isSampled(prefix, 0, prefix.length, true) ? this.eventOf(request, act, prefix) : null;
+  }
+
+  sampleKey(request: Correlated, act: Act, key: Uint8Array): AuditEvent | null {
+    return this.isSampled(key, 0, key.length) ? this.eventOf(request, act, key) : null;
   }
 
   eventOf(request: Correlated, act: Act, key: Uint8Array): AuditEvent {
@@ -162,9 +166,9 @@ export class OperationGuard {
     if (event !== null) this.access.audit.record('data', event, failure ?? 'ok');
   }
 
-  private isSampled(bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
+  private isSampled(bytes: Uint8Array, keyStart: number, keyEnd: number, isPrefix = false): boolean {
     const { name, isChecked } = this.login.principal;
-    return isChecked && this.access.audit.samples(name, bytes, keyStart, keyEnd);
+    return isChecked && this.access.audit.samples(name, bytes, keyStart, keyEnd, isPrefix);
   }
 
   private deny(request: Correlated, act: Act, key: Uint8Array, what: string): Refusal {

@@ -190,7 +190,8 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     const filter = { prefixes: copies(prefixes), keys: copies(keys), withValues, allDatabases };
     const refusal = this.refusalOf(filter);
     if (refusal !== null) return refusal;
-    for (const bytes of all) this.guard.record(this.guard.samplePrefix(this, WATCH, bytes), null);
+    for (const prefix of prefixes) this.guard.record(this.guard.samplePrefix(this, WATCH, prefix), null);
+    for (const key of keys) this.guard.record(this.guard.sampleKey(this, WATCH, key), null);
 
     const positions = new Map(from.map(({ shard, position }) => [shard, position]));
     const ofKeys = new Set(keys.map((key) => gateway.shardOf(slotOfKey(key))));

@@ -2,4 +2,5 @@
 export { LOAD_SAMPLE_MS, LOAD_SAMPLES_MAX } from './cluster-load.js';
 export type { ApiExposure, ApiSession, ExamineCluster, HttpApiDeps } from './deps.js';
 export type { DataJobs, JobContext, RestoreQuery } from './jobs/data-jobs.js';
+export { isOwnHost, refusalOfHost } from './request-guard.js';
 export { HttpApi } from './server.js';

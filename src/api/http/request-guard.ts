@@ -38,9 +38,18 @@ export function refusalOfOrigin(request: HttpRequest): string {
  * Against DNS rebinding: a page whose name was pointed at this node counts as its own origin. It knows no password, so only
  * logins that need none are at risk.
  */
-export function refusalOfHost(request: HttpRequest, { proof }: Login, { hosts }: ApiExposure): string {
+export function refusalOfHost(request: HttpRequest, { proof }: Login, exposure: ApiExposure): string {
   if (proof.kind !== 'none' && proof.kind !== 'recovery') return '';
-  const host = request.header('host').toLowerCase().replace(/:\d*$/, '');
-  if (FIXED_HOST.test(host) || hosts.includes(host)) return '';
-  return `without a password or a token, this node is not served under the name "${host}"; use its IP address, or add the name to --http-hosts`;
+  if (isOwnHost(request, exposure)) return '';
+  return `without a password or a token, this node is not served under the name "${hostOf(request)}"; use its IP address, or add the name to --http-hosts`;
+}
+
+/** Browsers always send a host. */
+export function isOwnHost(request: HttpRequest, { hosts }: ApiExposure): boolean {
+  const host = hostOf(request);
+  return request.header('host') === '' || FIXED_HOST.test(host) || hosts.includes(host);
+}
+
+function hostOf(request: HttpRequest): string {
+  return request.header('host').toLowerCase().replace(/:\d*$/, '');
 }

@@ -126,6 +126,6 @@ export class UploadedArchive implements BackupStore {
 
 function unusable(what: string): QuorateError {
   return new QuorateError('BAD_BACKUP', `the body ${what}: nothing was restored`, {
-    next: 'send what GET /v1/admin/backup has returned, or what `tar c` makes of the folder of a backup',
+    next: 'send what POST /v1/admin/backup has returned, or what `tar c` makes of the folder of a backup',
   });
 }

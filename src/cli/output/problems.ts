@@ -75,7 +75,7 @@ export function describeRestore({
 }
 
 /** The target that the cluster records for a backup that was downloaded. */
-export const DOWNLOADED = 'GET /v1/admin/backup';
+export const DOWNLOADED = 'POST /v1/admin/backup';
 
 /** The command that goes on with a restore. */
 export function continueRestore({ source, backup, options }: RestoreState): string {

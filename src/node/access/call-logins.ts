@@ -19,13 +19,13 @@ import {
   type ApiSession,
   type CacheServer,
 } from '../../api/index.js';
-import { correlationIdOf, withCorrelationId, type NodeId } from '../../base/index.js';
+import { correlationIdOf, withCorrelationId, type ErrorReason, type NodeId } from '../../base/index.js';
 import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
 import { describeCall, rightFor } from './call-rights.js';
 import { hideKeys } from './hidden-keys.js';
 
-/** Different credentials on one connection, as a proxy has them. */
-const LOGINS_MAX = 64;
+/** Different credentials on one connection, as a proxy has them. The login queue limits those that are still being checked. */
+export const LOGINS_MAX = 64;
 /** Calls of one connection that wait for the same login. */
 const WAITING_MAX = 1024;
 const TOO_MANY: LoginRefusal = { code: 'QUOTA_EXCEEDED', message: 'this connection has too many logins' };
@@ -45,9 +45,26 @@ export interface CallLoginsDeps {
 type Outcome = OperationGuard | LoginRefusal;
 type Done = (outcome: Outcome) => void;
 
-/** The logins of one connection, by the header that they were made with. While one is checked, the calls that wait for it. */
+/** The logins of one connection, by the header that they were made with. While one is checked, the calls that wait for it. The least recently used comes first. */
 class ConnectionLogins extends Map<string, OperationGuard | Done[]> {
   isClosed = false;
+
+  /**
+   * The header of the login to drop so that another one fits: the oldest without a stream, or else the oldest of the user that has the
+   * most. Undefined if there is room, and null if none can be dropped.
+   */
+  victim(): string | null | undefined {
+    const open = [...this].filter(
+      (entry): entry is [string, OperationGuard] => entry[1] instanceof OperationGuard,
+    );
+    if (open.length < LOGINS_MAX) return undefined;
+    const idle = open.find(([, { streams }]) => streams.size === 0);
+    if (idle !== undefined) return idle[0];
+    const counts = new Map<string, number>();
+    for (const [, guard] of open) counts.set(userOf(guard), (counts.get(userOf(guard)) ?? 0) + 1);
+    const most = Math.max(2, ...counts.values());
+    return open.find(([, guard]) => counts.get(userOf(guard)) === most)?.[0] ?? null;
+  }
 }
 
 export class CallLogins {
@@ -84,16 +101,19 @@ export class CallLogins {
     });
   }
 
-  /** For an HTTP request. `done` gets null if it may be served. */
+  /** For an HTTP request. `done` gets null if it may be served. `refusalOf` returns '' for a login that it accepts. */
   checkPage(
     caller: Caller,
     authorization: string,
     correlationId: string,
     act: Act,
+    refusalOf: (login: Login) => string,
     done: (failure: ControlFailure | null) => void,
   ): void {
     this.logIn('http', caller, authorization, (outcome) => {
       const client = { protocol: 'http', address: caller.address } as const;
+      const message = outcome instanceof OperationGuard ? refusalOf(outcome.login) : '';
+      if (message !== '') return done({ code: 'PERMISSION_DENIED', message });
       done(
         this.check(outcome, act, {
           user: userOf(outcome),
@@ -172,6 +192,8 @@ export class CallLogins {
       if (refusal !== null) return reply(refusal, null);
       control(method, withCorrelationId(request, correlationId), (failure, response) => {
         if (right.isChange) access.audit.record('admin', event, failure?.code ?? 'ok');
+        else if (right.touchesKeys === true && access.audit.samples(event.user, null))
+          access.audit.record('data', event, failure?.code ?? 'ok');
         const { permissions } = (outcome as OperationGuard).login.principal;
         reply(failure, response && hideKeys(method, response, permissions));
       });
@@ -201,18 +223,21 @@ export class CallLogins {
     const { access } = this.deps;
     const logins = this.loginsOf(caller);
     const known = logins.get(authorization);
-    if (known instanceof OperationGuard) return done(known);
+    if (known instanceof OperationGuard) {
+      if (logins.size > 1 && logins.delete(authorization)) logins.set(authorization, known);
+      return done(known);
+    }
     if (known !== undefined && known.length < WAITING_MAX) return void known.push(done);
-    if (known !== undefined || logins.size >= LOGINS_MAX) return done(TOO_MANY);
+    if (known !== undefined) return done(TOO_MANY);
     const waiting = [done];
     logins.set(authorization, waiting);
     const onLoginEnded = (why: string): void => this.logOut(logins, authorization, why);
     const sinceMs = this.deps.clock.monoMs();
     const client = { protocol, address: caller.address, subject: caller.subject, sinceMs, onLoginEnded };
     const finish = (login: Login | LoginRefusal): void => {
-      const outcome = 'code' in login ? login : new OperationGuard(access, login);
-      if (outcome instanceof OperationGuard) logins.set(authorization, outcome);
-      else logins.delete(authorization);
+      logins.delete(authorization);
+      const outcome = 'code' in login ? login : this.add(logins, authorization, login);
+      if (outcome instanceof OperationGuard) caller.onLogin?.(userOf(outcome));
       if (logins.isClosed) this.logOut(logins, authorization, CLOSED);
       for (const call of waiting) call(outcome);
     };
@@ -221,12 +246,26 @@ export class CallLogins {
     else finish(authorization === '' ? access.logInUnasked(client) : MALFORMED);
   }
 
-  private logOut(logins: ConnectionLogins, authorization: string, why: string): void {
+  private add(logins: ConnectionLogins, authorization: string, login: Login): Outcome {
+    const { access } = this.deps;
+    const victim = logins.victim();
+    if (victim === null) {
+      access.logOut(login);
+      return TOO_MANY;
+    }
+    // Its credentials are still valid, so a call that is cut off gets an error that clients retry.
+    if (victim !== undefined) this.logOut(logins, victim, TOO_MANY.message, TOO_MANY.code);
+    const guard = new OperationGuard(access, login);
+    logins.set(authorization, guard);
+    return guard;
+  }
+
+  private logOut(logins: ConnectionLogins, authorization: string, why: string, reason?: ErrorReason): void {
     const guard = logins.get(authorization);
     if (!(guard instanceof OperationGuard)) return;
     logins.delete(authorization);
     this.deps.access.logOut(guard.login);
-    guard.end(why);
+    guard.end(why, reason);
   }
 
   private loginsOf(caller: Caller): ConnectionLogins {

@@ -6,9 +6,12 @@ export interface CallRight {
   readonly act: Act;
   /** The call changes something, and is recorded. */
   readonly isChange: boolean;
+  /** The call may show or write any key, so every rule of `audit.data` applies to it. */
+  readonly touchesKeys?: boolean;
 }
 
 const toRead = (act: Act): CallRight => ({ act, isChange: false });
+const onKeys = (act: Act): CallRight => ({ act, isChange: false, touchesKeys: true });
 const toChange = (act: Act): CallRight => ({ act, isChange: true });
 
 /** Settings that decide who gets in or what is recorded, and the quotas of prefixes, whose rules can delete keys. */
@@ -27,16 +30,16 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     // hidden-keys.ts takes the names of keys out of the answers to these.
     topKeys: () => toRead(ACTS.metrics),
     advice: () => toRead(ACTS.metrics),
-    slowCommands: () => toRead(ACTS.listClients),
+    slowCommands: () => onKeys(ACTS.listClients),
     slotLoad: () => toRead(ACTS.metrics),
     clients: () => toRead(ACTS.listClients),
     logLevel: ({ levels }) => (levels.length === 0 ? toRead(ACTS.debug) : toChange(ACTS.debug)),
-    traceClient: () => toRead(ACTS.debug),
+    traceClient: () => onKeys(ACTS.debug),
     profile: () => toChange(ACTS.debug),
     nodeReport: () => toRead(ACTS.debug),
     recordEvents: ofNodes,
     usage: ofNodes,
-    traceKey: () => toRead(ACTS.traceKey),
+    traceKey: () => onKeys(ACTS.traceKey),
     init: () => toChange(ACTS.changeAccess),
     // A node may do everything, so a join token is worth as much as the rights of an administrator.
     joinToken: () => toChange(ACTS.changeAccess),
@@ -54,15 +57,15 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     checkpoint: () => toChange(ACTS.manage),
     // Each backup is recorded once when it begins, and each restore by the changes of its state.
     backupMeta: () => toChange(ACTS.backup),
-    backupCut: () => toRead(ACTS.backup),
-    backupRead: () => toRead(ACTS.backup),
-    backupChanges: () => toRead(ACTS.backup),
+    backupCut: () => onKeys(ACTS.backup),
+    backupRead: () => onKeys(ACTS.backup),
+    backupChanges: () => onKeys(ACTS.backup),
     backupDone: () => toChange(ACTS.backup),
     restoreState: ({ action, users }) => {
       if (action === 'get') return toRead(ACTS.restore);
       return toChange(users.length > 0 ? ACTS.changeAccess : ACTS.restore);
     },
-    restoreShard: ({ action }) => (action === 'clear' ? toChange(ACTS.restore) : toRead(ACTS.restore)),
+    restoreShard: ({ action }) => (action === 'clear' ? toChange(ACTS.restore) : onKeys(ACTS.restore)),
     join: ofNodes,
     found: ofNodes,
     report: ofNodes,

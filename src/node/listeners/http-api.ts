@@ -48,7 +48,7 @@ export function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps):
   });
 }
 
-function exposureOf(settings: NodeSettings): ApiExposure {
+export function exposureOf(settings: NodeSettings): ApiExposure {
   const demandsCertificate = (name: 'grpc' | 'http'): boolean => {
     const tls = tlsOfListener(settings, name);
     return tls?.clientAuth === 'require' && !tls.isOptional;

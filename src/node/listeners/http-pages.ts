@@ -3,11 +3,11 @@
  * paths belong to the API and the console.
  */
 import { ACTS } from '../../api/access/index.js';
-import type { HttpApi } from '../../api/index.js';
+import { isOwnHost, refusalOfHost, type HttpApi } from '../../api/index.js';
 import type { HttpRequest, HttpResponse } from '../../ports/index.js';
 import type { NodeStatus } from '../api.js';
 import { nameGroups } from '../readiness.js';
-import { httpApiOf, type NodeHttpApiDeps } from './http-api.js';
+import { exposureOf, httpApiOf, type NodeHttpApiDeps } from './http-api.js';
 
 const STATUSES: Readonly<Record<string, number>> = { UNAUTHENTICATED: 401, QUOTA_EXCEEDED: 429 };
 
@@ -36,8 +36,13 @@ export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: A
   };
 }
 
-function servePage(request: HttpRequest, deps: HttpPagesDeps, answer: Answer): void {
+function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): void {
   const { ports, logins } = deps;
+  const exposure = exposureOf(deps.settings);
+  // Load balancers probe under any name. A foreign page may be behind such a name, so it gets the status without the details.
+  const isStatusOnly = request.path !== '/metrics' && !isOwnHost(request, exposure);
+  const answer: Answer = (response) =>
+    send(isStatusOnly ? { ...response, contentType: 'text/plain', body: '' } : response);
   switch (request.path) {
     case '/healthz': {
       const whyDead = deps.member()?.readiness.whyDead() ?? '';
@@ -60,6 +65,7 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, answer: Answer): v
         request.header('authorization'),
         logins.correlationIdOf(request.header('traceparent')),
         ACTS.metrics,
+        (login) => refusalOfHost(request, login, exposure),
         (failure) => {
           if (failure === null)
             ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));

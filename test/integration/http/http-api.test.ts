@@ -269,7 +269,7 @@ describe('data', () => {
 
   it('G9 has one job at a time, which ends when its client leaves', async () => {
     const client = new AbortController();
-    await fetch(urlOf(0, '/v1/admin/backup?bytesPerSecond=1024'), { signal: client.signal });
+    await fetch(urlOf(0, '/v1/admin/backup?bytesPerSecond=1024'), { method: 'POST', signal: client.signal });
     expect(await api.call('export')).toMatchObject(failure(409, 'REFUSED'));
     client.abort();
     await until(

@@ -12,7 +12,7 @@ async function filled(seed: number, nodes = 1) {
   const source = new HttpWorld(2, seed, nodes);
   const keys = source.fill('key:', 1500, 1000);
   const contents = source.contents(keys);
-  return { source, keys, contents, archive: (await source.request('GET backup')).received.view() };
+  return { source, keys, contents, archive: (await source.request('POST backup')).received.view() };
 }
 
 function namesIn(archive: Uint8Array): string[] {
@@ -30,7 +30,7 @@ const failureOf = ({ status, json }: HttpCall): string => `${status} ${JSON.stri
 /** A download whose client has stopped reading inside the first checkpoint, which another node serves. */
 async function stalled(world: HttpWorld) {
   const asked = world.leaderOf(1);
-  const call = world.begin('GET backup', {}, asked);
+  const call = world.begin('POST backup', {}, asked);
   call.readBytesMax = 100_000;
   await world.runUntil(() => call.received.length >= call.readBytesMax);
   const { address, request } =
@@ -89,9 +89,9 @@ test.each(['leaves', 'stalls'])(
     );
     world.run(1_000);
     expect(answer).toContain('has given up the cut');
-    expect((await world.request('GET backup', {}, asked)).outcome).toBe('whole');
+    expect((await world.request('POST backup', {}, asked)).outcome).toBe('whole');
     expect((await world.request('GET backup/last')).json).toMatchObject({
-      last: { target: 'GET /v1/admin/backup' },
+      last: { target: 'POST /v1/admin/backup' },
     });
   },
 );
@@ -176,4 +176,31 @@ test('G10 I5 an export is imported whole or not at all, and a cluster that an im
   expect(rdb.json).toMatchObject({
     skipped: expect.arrayContaining([expect.objectContaining({ reason: 'type hash' })]) as unknown,
   });
+});
+
+const loginOf = (user: string) => ({ authorization: `Basic ${btoa(`${user}:secret`)}` });
+
+test('an export that its user does not read blocks no job of another user', async () => {
+  const world = new HttpWorld(1, 10, 1);
+  world.fill('web:', 300, 1000);
+  world.ask(['ACL', 'SETUSER', 'web', 'on', '>secret', '~web:*', '+@read']);
+  const unread = world.begin('GET export?prefix=web:', {}, undefined, loginOf('web'));
+  unread.readBytesMax = 1;
+  await world.runUntil(() => unread.status !== 0);
+  expect(await world.request('POST backup')).toMatchObject({ status: 200, outcome: 'whole' });
+  expect([unread.status, unread.outcome]).toEqual([200, 'open']);
+});
+
+test('G3 no GET makes a backup or starts a trace, and a foreign host name gets no metrics or details without a password', async () => {
+  const world = new HttpWorld(1, 11, 1);
+  for (const line of ['GET backup', 'GET trace-client']) expect((await world.request(line)).status).toBe(405);
+  expect((await world.request('GET backup/last')).json).toMatchObject({ last: null });
+
+  world.ask(['ACL', 'SETUSER', 'prometheus', 'on', '>secret', 'role=monitor']);
+  const foreign = (path: string, headers = {}) =>
+    world.request(`GET ${path}`, {}, undefined, { host: 'evil.test', ...headers });
+  expect((await foreign('/metrics')).status).toBe(403);
+  expect((await foreign('/metrics', loginOf('prometheus'))).status).toBe(200);
+  expect((await world.request('GET /metrics')).status).toBe(200);
+  expect(await foreign('/readyz')).toMatchObject({ status: 200, received: { length: 0 } });
 });

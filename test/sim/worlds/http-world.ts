@@ -108,14 +108,19 @@ export class HttpWorld extends BackupWorld {
     super(shards, seed, undefined, { nodes, createNode: nodesOutside.createNode });
   }
 
-  /** Begins a request such as `PUT restore?dryRun=true`. Its path is behind /v1/admin/. */
-  begin(line: string, body: Uint8Array | object = {}, machine: Machine = this.three[0]): HttpCall {
+  /** Begins a request such as `PUT restore?dryRun=true`. A path that doesn't start with a slash is behind /v1/admin/. */
+  begin(
+    line: string,
+    body: Uint8Array | object = {},
+    machine: Machine = this.three[0],
+    headers: Readonly<Record<string, string>> = {},
+  ): HttpCall {
     const [method = '', path = '', query = ''] = line.split(/[ ?]/);
     const bytes = body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
     const call = new HttpCall();
     const request = fakeHttpRequest(
       {
-        ...{ method, path: `/v1/admin/${path}`, query, caller: call.caller },
+        ...{ method, path: path.startsWith('/') ? path : `/v1/admin/${path}`, query, caller: call.caller },
         readBody: (_bytesMax, done) => done(bytes),
         readPiece(length, done) {
           const piece = bytes.subarray(call.sentBytes, call.sentBytes + length);
@@ -136,7 +141,7 @@ export class HttpWorld extends BackupWorld {
           };
         },
       },
-      { host: 'localhost', 'content-type': 'application/json' },
+      { host: 'localhost', 'content-type': 'application/json', ...headers },
     );
     this.nodesOutside.handlers.get(machine.settings.http)?.(
       request,

@@ -34,7 +34,13 @@ function listen(
         const { path } = request;
         const status = path === '/missing' ? 404 : 200;
         steps.push(`begin ${path}`);
+        if (request.query !== '') request.caller.onLogin?.(request.query);
         if (path === '/never') return;
+        if (path === '/stream')
+          return void request.openStream('text/plain', {
+            onDrain: () => undefined,
+            onClose: () => undefined,
+          });
         if (path === '/piece')
           return request.readPiece(1024, (piece) => {
             steps.push(piece === null ? 'broken' : 'piece');
@@ -119,6 +125,36 @@ describe('the HTTP page', () => {
     expect((await ask(bound, 'GET', '/healthz')).status).toBe(200);
     await expect.poll(() => closed).toHaveLength(1);
     for (const socket of silent) socket.destroy();
+  });
+
+  it.each([
+    ['connections without a login', '/stream'],
+    ['connections of another user', '/stream?web'],
+  ])('keeps a user’s stream open during a flood of %s', async (_what, path) => {
+    const { bound } = await listen();
+    const open = async (target: string): Promise<Socket> => {
+      const socket = connect(parseAddress(bound)).on('error', () => undefined);
+      socket.write(`GET ${target} HTTP/1.1\r\nHost: x\r\n\r\n`);
+      await once(socket, 'data');
+      return socket;
+    };
+    const sockets = [await open('/stream?admin'), await open(path)];
+    const firstClosed = Promise.race(
+      sockets.map((socket, i) => new Promise((resolve) => socket.on('close', () => resolve(i)))),
+    );
+    while (sockets.length <= CONNECTIONS_MAX) sockets.push(await open(path));
+    expect(await firstClosed).toBe(1);
+    for (const socket of sockets) socket.destroy();
+  });
+
+  it('closes the connection with the most unread bytes, and not a download that has waited longer', () => {
+    const unsent = new UnsentResponses(1000);
+    const sockets = [10, 900, 500].map((bytes) => {
+      const socket = new Socket();
+      unsent.add(socket, bytes);
+      return socket;
+    });
+    expect(sockets.map(({ destroyed }) => destroyed)).toEqual([false, true, false]);
   });
 
   it('serves pipelined requests one after the other', async () => {

@@ -1,11 +1,22 @@
 /** A file for as long as it is open. It has no name, so the system frees it also after a crash. It is never synced. */
 import { open, rm, type FileHandle } from 'node:fs/promises';
 
+let lastOpened = Promise.resolve();
+
 export class ScratchFile {
   private constructor(private readonly handle: FileHandle) {}
 
-  /** The file has this path only for a moment. */
-  static async open(path: string): Promise<ScratchFile> {
+  /** The file has this path only for a moment. Calls take turns, or two of them could open the same file. */
+  static open(path: string): Promise<ScratchFile> {
+    const opened = lastOpened.then(() => ScratchFile.create(path));
+    lastOpened = opened.then(
+      () => undefined,
+      () => undefined,
+    );
+    return opened;
+  }
+
+  private static async create(path: string): Promise<ScratchFile> {
     const handle = await open(path, 'w+', 0o600);
     try {
       await rm(path);

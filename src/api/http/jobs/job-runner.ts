@@ -1,4 +1,4 @@
-/** Runs the jobs of the HTTP API, and logs them. A node has one job that moves data at a time. */
+/** Runs the jobs of the HTTP API, and logs them. At each node, a user has one job that moves data at a time. */
 import { QuorateError } from '../../../base/index.js';
 import type { HttpResponse } from '../../../ports/index.js';
 import type { Act } from '../../access/index.js';
@@ -17,7 +17,8 @@ export interface JobKind {
 }
 
 export class JobRunner {
-  private running: { readonly name: string; readonly sinceMs: number } | null = null;
+  /** By user, so that no user can block the job of another. */
+  private readonly running = new Map<string, { readonly name: string; readonly sinceMs: number }>();
 
   /** `query` was checked against the schema of the job's route. Resolves to null if it has answered with a download. */
   async run(caller: Caller, kind: JobKind, query: object): Promise<HttpResponse | null> {
@@ -32,8 +33,8 @@ export class JobRunner {
     if (deps.nodeId() === 0)
       throw new QuorateError('NOT_INITIALISED', 'this node is no member of a cluster yet');
     const sinceMs = deps.clock.monoMs();
-    if (movesData) this.occupy(name, sinceMs);
     const { principal, client } = session.login;
+    if (movesData) this.occupy(principal.name, name, sinceMs);
     const logger = deps.logger.child({
       component: 'backup',
       correlationId: session.correlationId,
@@ -54,19 +55,20 @@ export class JobRunner {
       throw error;
     } finally {
       job.transport.close();
-      if (movesData) this.running = null;
+      if (movesData) this.running.delete(principal.name);
     }
   }
 
-  private occupy(name: string, nowMs: number): void {
-    if (this.running !== null) {
-      const seconds = Math.round((nowMs - this.running.sinceMs) / 1000);
+  private occupy(user: string, name: string, nowMs: number): void {
+    const other = this.running.get(user);
+    if (other !== undefined) {
+      const seconds = Math.round((nowMs - other.sinceMs) / 1000);
       throw new QuorateError(
         'REFUSED',
-        `this node runs one upload or download at a time, and its ${this.running.name} began ${seconds} s ago`,
+        `this node runs one upload or download at a time for user ${user}, and its ${other.name} began ${seconds} s ago`,
         { next: 'wait until that has ended, or ask another node' },
       );
     }
-    this.running = { name, sinceMs: nowMs };
+    this.running.set(user, { name, sinceMs: nowMs });
   }
 }

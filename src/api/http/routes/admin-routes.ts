@@ -47,7 +47,8 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
     const { method, action, request } = call;
     const right = deps.rightFor(method, { ...request.create(), action } as Request);
     if (right === null) return [];
-    const route = routeOf(call, right);
+    // Each call of `traceClient` starts or extends a trace.
+    const route = routeOf(call, method === 'traceClient' ? { ...right, isChange: true } : right);
     if (method !== 'logLevel') return [route];
     // One call both reads the levels and changes them, and a GET must not change anything.
     return [route, { ...routeOf(call, { ...right, isChange: true }), id: 'logLevelSet' }];

@@ -19,7 +19,8 @@ import {
 } from '../route.js';
 import { ADMIN_PATH } from './admin-routes.js';
 
-const ONE_AT_A_TIME = 'A node runs one such upload or download at a time, and answers 409 meanwhile.';
+const ONE_AT_A_TIME =
+  'A node runs one such upload or download at a time for each user, and answers 409 meanwhile.';
 const CUT_OFF = 'After a failure the connection is closed before the end of the response.';
 const STORED = 'The node stores the body on its disk, and checks all of it before it writes a key.';
 const PROMOTION_MS_MAX = 3_600_000;
@@ -108,7 +109,8 @@ export function dataRoutes(): Route[] {
         file: { contentType: FILE_TYPES.archive, name: 'quorate-backup.tar' },
       },
       {
-        method: 'GET',
+        // The cluster records the backup, and a GET must not change anything.
+        method: 'POST',
         path: `${ADMIN_PATH}backup`,
         summary: 'Download a backup of all keys, users, rules and settings',
         description: `Unpacked, it is what \`quorate backup create\` writes. It is not encrypted. ${CUT_OFF}`,

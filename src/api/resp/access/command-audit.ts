@@ -19,6 +19,8 @@ const DETAIL_BYTES_MAX = 256;
 /** A script can reply with any word, also with a value. Other words than these count as ERR. */
 const CODE =
   /^-(OUTCOMEUNKNOWN|TRYAGAIN|CLUSTERDOWN|OOM|MISCONF|NOPERM|NOSCRIPT|EXECABORT|CROSSSLOT|WRONGTYPE) /;
+/** The start of a channel or pattern that may match keyspace notifications. */
+const KEY_EVENTS = /^(__key|_{0,2}(ke?)?[*?[\\])/;
 const MINUS = 0x2d;
 const CODE_BYTES_MAX = 20;
 
@@ -104,9 +106,10 @@ export class CommandAudit {
   }
 
   /** Null if the command is not to be recorded. Scripts and scans may touch any key, so they fit every prefix. */
-  private sampledKeys(user: string, { keys, categories }: CommandRights, args: Arguments): string[] | null {
+  private sampledKeys(user: string, rights: CommandRights, args: Arguments): string[] | null {
+    const { keys, categories } = rights;
     let sampled: string[] | null = null;
-    const touchesAny = keys.length > 0 ? categories.includes('scripting') : categories.includes('read');
+    const touchesAny = keys.length > 0 ? categories.includes('scripting') : showsAnyKey(rights, args);
     if (touchesAny && !this.trail.samples(user, null)) return null;
     for (const key of keys) {
       for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step) {
@@ -116,6 +119,17 @@ export class CommandAudit {
     }
     return sampled ?? (touchesAny ? [] : null);
   }
+}
+
+/** Whether a command without key arguments may show the names or values of keys. */
+function showsAnyKey({ name, categories }: CommandRights, args: Arguments): boolean {
+  if (categories.includes('read') || name === 'slowlog|get') return true;
+  if (name !== 'client|tracking' && name !== 'subscribe' && name !== 'psubscribe') return false;
+  for (let at = 1; at < args.count; at++) {
+    if (name === 'client|tracking' ? isWord(args, at, 'bcast') : KEY_EVENTS.test(detailOf(args, at, 5)))
+      return true;
+  }
+  return false;
 }
 
 export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MAX): string {

@@ -1,11 +1,18 @@
 /** Logins, whatever the listener: tokens, certificates, who needs no password, and what guessing costs. */
 import { expect, it } from 'vitest';
 
-import { changeTable, credentialsOf, NO_USERS, type UserChange } from '../../../../src/api/access/index.js';
+import {
+  ACTS,
+  changeTable,
+  credentialsOf,
+  NO_USERS,
+  type UserChange,
+} from '../../../../src/api/access/index.js';
 import { authorizationOf } from '../../../../src/adapters/index.js';
-import { isRedisName } from '../../../../src/api/index.js';
+import { isRedisName, type CacheServer, type OperationGuard } from '../../../../src/api/index.js';
 import { encodeUtf8, MetricsRegistry } from '../../../../src/base/index.js';
-import { CallLogins } from '../../../../src/node/access/call-logins.js';
+import { CallLogins, LOGINS_MAX } from '../../../../src/node/access/call-logins.js';
+import type { CallHandlers } from '../../../../src/ports/index.js';
 import {
   createAccess,
   FakeCaller,
@@ -18,7 +25,8 @@ import { ManualTime, PrngEntropy } from '../resp/resp-harness.js';
 class Logins {
   readonly time = new ManualTime();
   readonly entropy = new PrngEntropy();
-  readonly access = createAccess(this.time, new MetricsRegistry(), new MemoryAuditFiles(), false);
+  readonly auditFiles = new MemoryAuditFiles();
+  readonly access = createAccess(this.time, new MetricsRegistry(), this.auditFiles, false);
   readonly passwords = this.access.passwords as FakeHasher;
 
   constructor() {
@@ -182,4 +190,62 @@ it('a gRPC connection lacks a login until its password was right, and after its 
   expect(lacksLoginAround('ann-pw')).toEqual([true, false]);
   logins.access.setTable(NO_USERS);
   expect(calls.lacksLogin(remote)).toBe(true);
+});
+
+/** One gRPC connection that many clients share, as behind a proxy. */
+class SharedConnection extends Logins {
+  private readonly caller = new FakeCaller('10.0.0.9:1');
+  private guard: OperationGuard | null = null;
+  private readonly calls = new CallLogins({
+    access: this.access,
+    clock: this.time,
+    cache: () =>
+      ({ handlerFor: (guard: OperationGuard) => void (this.guard = guard) }) as unknown as CacheServer,
+    control: (_method, _request, reply) => reply(null, null),
+  });
+
+  /** Each `spelling` of the header is a login of its own. */
+  call(user: string, spelling = 1): CallHandlers & { guard: OperationGuard } {
+    const header = authorizationOf({ user, password: `${user}-pw` }).replace(' ', ' '.repeat(spelling));
+    const results: CallHandlers[] = [];
+    this.calls.handlersFor(this.caller, header, (handlers) => results.push(handlers));
+    this.run(2 * SCRYPT_MS);
+    return { ...(results[0] as CallHandlers), guard: this.guard as OperationGuard };
+  }
+}
+
+it('a connection that is full of logins drops the least recently used one without a stream', () => {
+  const proxy = new SharedConnection();
+  const guards = Array.from({ length: LOGINS_MAX }, (_, i) => proxy.call('ann', i + 1).guard);
+  guards[0]?.streams.add(() => undefined);
+  proxy.call('ann', 2);
+  expect(proxy.call('bob').refusal).toBeNull();
+  expect(guards.flatMap(({ ended }, i) => (ended === null ? [] : [i, ended.reason]))).toEqual([
+    2,
+    'QUOTA_EXCEEDED',
+  ]);
+  expect([...proxy.access.logins()]).toHaveLength(LOGINS_MAX);
+});
+
+it('a user cannot lock others out of a shared connection by opening a stream with every login', () => {
+  const proxy = new SharedConnection();
+  const { guard } = proxy.call('bob');
+  guard.streams.add(() => undefined);
+  for (let i = 1; i <= LOGINS_MAX; i++) proxy.call('ann', i).guard.streams.add(() => undefined);
+  expect([proxy.call('bob', 2).refusal, guard.ended]).toEqual([null, null]);
+});
+
+it('scans and watches are audited if their prefix overlaps that of a rule, and so are the calls of a backup', () => {
+  const proxy = new SharedConnection();
+  proxy.access.audit.setRules([{ prefix: 'payment:', user: '', oneIn: 1 }]);
+  proxy.change({ action: 'addUser', name: 'eve', rules: ['on', '>eve-pw', 'role=admin'] });
+  const { guard, control } = proxy.call('eve');
+  const request = { correlationId: '' };
+  const prefixes = ['', 'pay', 'payment:', 'payment:1', 'paid', 'payments'];
+  const audited = prefixes.filter((prefix) => guard.samplePrefix(request, ACTS.scan, encodeUtf8(prefix)));
+  expect(audited).toEqual(['', 'pay', 'payment:', 'payment:1']);
+  expect(guard.sampleKey(request, ACTS.get, encodeUtf8('pay'))).toBeNull();
+  control('backupCut', { clusterId: 'c', shard: 1 }, () => undefined);
+  control('backupRead', { cut: 1, offset: 0, release: false }, () => undefined);
+  expect(proxy.auditFiles.lines.data.map(({ act }) => act)).toEqual(['backupCut', 'backupRead']);
 });

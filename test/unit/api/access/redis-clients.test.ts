@@ -325,3 +325,18 @@ it('neither padding nor a flood of refusals hides anything from the audit trail'
   server.access.poll(server.time.mono + 10_000);
   expect(access.slice(20)).toEqual([{ from: '127.0.0.1', act: 'more', count: 980 }]);
 });
+
+it.each<[string, boolean]>([
+  ['SLOWLOG GET', true],
+  ['CLIENT TRACKING on BCAST', true],
+  ['SUBSCRIBE news __keyevent@0__:set', true],
+  ['PSUBSCRIBE *', true],
+  ['PSUBSCRIBE __k?y*', true],
+  ['CLIENT TRACKING on', false],
+  ['PSUBSCRIBE news:*', false],
+])('%s may show any key, and is audited: %s', (command, isAudited) => {
+  const server = new Server();
+  server.access.audit.setRules([{ prefix: 'payment:', user: '', oneIn: 1 }]);
+  server.say(server.app('+@all ~* &*'), command);
+  expect(server.auditFiles.lines.data).toHaveLength(isAudited ? 1 : 0);
+});
