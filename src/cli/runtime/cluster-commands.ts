@@ -91,3 +91,15 @@ function dropOvertaken(command: Command): void {
     if (command.getOptionValueSource(name) === 'env') command.setOptionValue(name, undefined);
   }
 }
+
+/** For a command that needs no cluster, next to others that do: a script can pass the same connection options to all of them. */
+export function ignoringConnectionOptions(command: Command): Command {
+  const known = command.options.length;
+  withLoginOptions(withTlsOptions(command))
+    .option('--context <NAME>')
+    .option('--endpoint <A,B,…>')
+    .option('--timeout <DURATION>')
+    .option('--yes');
+  for (const option of command.options.slice(known)) option.hideHelp();
+  return command;
+}

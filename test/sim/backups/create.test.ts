@@ -284,3 +284,12 @@ test('an incremental backup does not build on a damaged file', async () => {
   expect(await world.json('backup create backups --incremental')).toMatchObject({ base: null });
   expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 21 });
 });
+
+test('list and verify accept the connection options of the other commands', async () => {
+  const world = new BackupWorld(1, 1, undefined, { nodes: 1 });
+  await world.json('backup create backups');
+  for (const verb of ['list', 'verify'])
+    expect(
+      (await world.type(`quorate backup ${verb} backups --endpoint 10.0.0.1:1 --user ann --tls`)).code,
+    ).toBe(0);
+});

@@ -24,8 +24,7 @@ export class BackupWorld extends DoctorWorld {
   /** Types `quorate WORDS`, for the nodes that are up. */
   quorate(words: string): Promise<RanCommand> {
     const up = this.cluster.machines.filter(({ life }) => life !== null).map(({ settings }) => settings.grpc);
-    const needsCluster = !/^backup (list|verify)/.test(words);
-    return this.type(`quorate ${words}${needsCluster ? ` --endpoint ${up.join(',')}` : ''}`);
+    return this.type(`quorate ${words} --endpoint ${up.join(',')}`);
   }
 
   /** The JSON of a command that has to succeed. */

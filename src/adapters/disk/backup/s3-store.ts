@@ -2,25 +2,41 @@
  * Backups in a bucket of S3, or of a store that speaks its protocol. The library finds credentials and address as all programs for
  * AWS do: in the environment, in profiles, or by the role of the machine.
  */
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+
 import {
   AbortMultipartUploadCommand,
   CompleteMultipartUploadCommand,
   CreateMultipartUploadCommand,
   DeleteObjectCommand,
   GetObjectCommand,
-  paginateListObjectsV2,
+  HeadObjectCommand,
+  ListObjectsV2Command,
   PutObjectCommand,
   S3Client,
   UploadPartCommand,
   type CompletedPart,
 } from '@aws-sdk/client-s3';
 
+import { QuorateError } from '../../../base/index.js';
+
 /** Files are written and read in parts of this size. So no connection waits for the cluster, and a request can be repeated. */
 const PART_BYTES = 8 * 1024 * 1024;
 const CONNECT_MS = 10_000;
 /** A store that sends and takes nothing for this long has failed. */
 const SILENCE_MS = 60_000;
-const ATTEMPTS_MAX = 5;
+/** After the library has given up a request, the transfer is retried until it has made no progress for this long. */
+const OUTAGE_MS_MAX = 300_000;
+const PAUSE_MS_MIN = 50;
+const PAUSE_MS_MAX = 10_000;
+/** The library's option for where a bucket is. */
+const LOCATION = 'region';
+/** Codes of the system and names of the library's errors. */
+const TRANSIENT =
+  /^(ECONN(RESET|REFUSED|ABORTED)|EPIPE|ETIMEDOUT|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|ERR_STREAM_PREMATURE_CLOSE|TimeoutError|RequestTimeout|BadDigest|IncompleteBody)$/;
+const TRANSIENT_STATUSES: readonly number[] = [408, 429, 500, 502, 503, 504];
 
 export class S3Store {
   readonly name: string;
@@ -28,6 +44,11 @@ export class S3Store {
   /** Empty, or ends with a slash. */
   private readonly prefix: string;
   private readonly client: S3Client;
+  /** The user has asked for the newer checksums. The default is Content-MD5, since not all stores know them. */
+  private readonly usesCrc =
+    process.env['AWS_REQUEST_CHECKSUM_CALCULATION']?.toUpperCase() === 'WHEN_SUPPORTED';
+  /** Until the store has responded once, a failure is more likely a wrong address than an outage, and is reported at once. */
+  private hasAnswered = false;
 
   constructor(url: string) {
     const [bucket = '', ...folders] = url.slice('s3://'.length).split('/').filter(Boolean);
@@ -37,53 +58,96 @@ export class S3Store {
     const { env } = process;
     // The warning is about later releases of the library.
     env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
+    const caBundle = env['AWS_CA_BUNDLE'] ?? '';
+    let location: Promise<string> | undefined;
     this.client = new S3Client({
-      // Other stores seldom have a host name for each bucket, and not all of them know the newer checksums.
-      forcePathStyle: (env['AWS_ENDPOINT_URL_S3'] ?? env['AWS_ENDPOINT_URL']) !== undefined,
+      [LOCATION]: () => (location ??= findLocation()),
+      // Other stores seldom have a host name for each bucket. Their address may come from the environment or from a profile.
+      forcePathStyle: async (): Promise<boolean> =>
+        Boolean(await this.client.config.serviceConfiguredEndpoint?.()),
       requestChecksumCalculation: 'WHEN_REQUIRED',
+      // The manifest has a CRC for every file.
       responseChecksumValidation: 'WHEN_REQUIRED',
-      maxAttempts: ATTEMPTS_MAX,
-      requestHandler: { connectionTimeout: CONNECT_MS, socketTimeout: SILENCE_MS },
+      requestHandler: {
+        connectionTimeout: CONNECT_MS,
+        socketTimeout: SILENCE_MS,
+        ...(caBundle !== '' && { httpsAgent: { ca: readCaBundle(caBundle) } }),
+      },
     });
   }
 
   async list(): Promise<Map<string, number>> {
     const { client, bucket, prefix } = this;
     const sizes = new Map<string, number>();
-    for await (const page of paginateListObjectsV2({ client }, { Bucket: bucket, Prefix: prefix })) {
+    let ContinuationToken: string | undefined;
+    do {
+      const request = { Bucket: bucket, Prefix: prefix, ContinuationToken };
+      const page = await this.persist(() => client.send(new ListObjectsV2Command(request)));
       for (const { Key = '', Size = 0 } of page.Contents ?? []) sizes.set(Key.slice(prefix.length), Size);
-    }
+      ContinuationToken = page.NextContinuationToken;
+    } while (ContinuationToken);
     return sizes;
   }
 
   async *read(name: string, bytes: number): AsyncIterable<Uint8Array> {
-    for (let offset = 0; offset < bytes; offset += PART_BYTES) {
-      const Range = `bytes=${offset}-${Math.min(bytes, offset + PART_BYTES) - 1}`;
-      const { Body } = await this.client.send(new GetObjectCommand({ ...this.objectOf(name), Range }));
-      if (Body !== undefined) yield await Body.transformToByteArray();
+    for (let offset = 0; offset < bytes;) {
+      const piece = await this.persist(() =>
+        this.readFrom(name, offset, Math.min(bytes, offset + PART_BYTES)),
+      );
+      if (piece.length === 0) return;
+      offset += piece.length;
+      yield piece;
     }
+  }
+
+  /** If the response breaks off, returns what has arrived, so that the next request resumes there. Empty past the end of the file. */
+  private async readFrom(name: string, start: number, end: number): Promise<Uint8Array> {
+    const chunks: Uint8Array[] = [];
+    try {
+      const Range = `bytes=${start}-${end - 1}`;
+      const { Body, ContentRange } = await this.client.send(
+        new GetObjectCommand({ ...this.objectOf(name), Range }),
+      );
+      // A store or proxy that ignores the range sends the whole file.
+      let skip = ContentRange === undefined ? start : 0;
+      for await (const chunk of Body as AsyncIterable<Uint8Array>) {
+        if (chunk.length > skip) chunks.push(chunk.subarray(skip));
+        skip = Math.max(0, skip - chunk.length);
+      }
+    } catch (error) {
+      if (chunks.length === 0 && (error as Error).name !== 'InvalidRange') throw error;
+    }
+    return Buffer.concat(chunks);
   }
 
   async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const { client } = this;
     const object = this.objectOf(name);
+    const algorithm = this.usesCrc ? ({ ChecksumAlgorithm: 'CRC32' } as const) : {};
     const Parts: CompletedPart[] = [];
     let UploadId: string | undefined;
+    let bytes = 0;
     try {
       for await (const Body of inParts(chunks)) {
+        // The store rejects bytes that were damaged on the way. A bucket with Object Lock requires a checksum.
+        const checksum = this.usesCrc
+          ? algorithm
+          : { ContentMD5: createHash('md5').update(Body).digest('base64') };
+        const content = { ...object, ...checksum, Body };
         if (UploadId === undefined && Body.length < PART_BYTES) {
-          await client.send(new PutObjectCommand({ ...object, Body }));
+          await this.persist(() => client.send(new PutObjectCommand(content)));
           return;
         }
         if (Body.length === 0) break;
-        UploadId ??= (await client.send(new CreateMultipartUploadCommand(object))).UploadId;
-        const PartNumber = Parts.length + 1;
-        const { ETag } = await client.send(new UploadPartCommand({ ...object, UploadId, PartNumber, Body }));
-        Parts.push({ PartNumber, ETag });
+        UploadId ??= (
+          await this.persist(() => client.send(new CreateMultipartUploadCommand({ ...object, ...algorithm })))
+        ).UploadId;
+        const part = { ...content, UploadId, PartNumber: Parts.length + 1 };
+        const { ETag, ChecksumCRC32 } = await this.persist(() => client.send(new UploadPartCommand(part)));
+        Parts.push({ PartNumber: part.PartNumber, ETag, ...(this.usesCrc && { ChecksumCRC32 }) });
+        bytes += Body.length;
       }
-      await client.send(
-        new CompleteMultipartUploadCommand({ ...object, UploadId, MultipartUpload: { Parts } }),
-      );
+      await this.complete(name, UploadId, Parts, bytes);
     } catch (error) {
       // The first error is the one to report.
       if (UploadId !== undefined)
@@ -92,12 +156,76 @@ export class S3Store {
     }
   }
 
+  private async complete(
+    name: string,
+    UploadId: string | undefined,
+    Parts: CompletedPart[],
+    bytes: number,
+  ): Promise<void> {
+    const { client } = this;
+    const object = this.objectOf(name);
+    try {
+      await this.persist(() =>
+        client.send(new CompleteMultipartUploadCommand({ ...object, UploadId, MultipartUpload: { Parts } })),
+      );
+    } catch (error) {
+      // An earlier attempt may have completed the upload, and lost its response.
+      if ((error as Error).name !== 'NoSuchUpload') throw error;
+      const head = await this.persist(() => client.send(new HeadObjectCommand(object))).catch(() => null);
+      if (head?.ContentLength !== bytes) throw error;
+    }
+  }
+
   async remove(name: string): Promise<void> {
-    await this.client.send(new DeleteObjectCommand(this.objectOf(name)));
+    await this.persist(() => this.client.send(new DeleteObjectCommand(this.objectOf(name))));
+  }
+
+  /** Repeats one step of a transfer while the store or the network is failing. */
+  private async persist<T>(step: () => Promise<T>): Promise<T> {
+    const endMs = performance.now() + OUTAGE_MS_MAX;
+    for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(PAUSE_MS_MAX, 2 * pauseMs)) {
+      try {
+        const result = await step();
+        this.hasAnswered = true;
+        return result;
+      } catch (error) {
+        const {
+          code = '',
+          name,
+          $metadata,
+        } = error as NodeJS.ErrnoException & { $metadata?: { httpStatusCode?: number } };
+        const status = $metadata?.httpStatusCode ?? 0;
+        this.hasAnswered ||= status !== 0;
+        const isTransient =
+          TRANSIENT.test(code) || TRANSIENT.test(name) || TRANSIENT_STATUSES.includes(status);
+        if (!isTransient || !this.hasAnswered || performance.now() >= endMs) throw error;
+      }
+      await sleep(pauseMs);
+    }
   }
 
   private objectOf(name: string): { Bucket: string; Key: string } {
     return { Bucket: this.bucket, Key: this.prefix + name };
+  }
+}
+
+/** The library doesn't know `AWS_DEFAULT_REGION`, and demands a value even for stores that ignore it. */
+async function findLocation(): Promise<string> {
+  const { env } = process;
+  return (
+    env['AWS_REGION'] ||
+    env['AWS_DEFAULT_REGION'] ||
+    new S3Client({}).config[LOCATION]().catch(() => 'us-east-1')
+  );
+}
+
+function readCaBundle(file: string): Buffer {
+  try {
+    return readFileSync(file);
+  } catch (error) {
+    throw new QuorateError('INVALID_ARGUMENT', `AWS_CA_BUNDLE can't be read: ${(error as Error).message}`, {
+      next: 'set it to a PEM file with the CA certificates of the store, or unset it',
+    });
   }
 }
 

@@ -2,6 +2,7 @@
 import { InvalidArgumentError, type Command } from 'commander';
 
 import { countBetween, durationMs } from '../../runtime/arguments.js';
+import { ignoringConnectionOptions } from '../../runtime/cluster-commands.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { withExamples } from '../../runtime/examples.js';
 import type { CreateOptions } from './create/run-create.js';
@@ -54,7 +55,7 @@ export function define(backup: Command, { cluster, deps, setExitCode }: CommandS
     .addOption(keyFileOption('encrypt with the key in this file; without it nothing can be restored'))
     .addHelpText('after', CREATE_HELP);
 
-  withExamples(backup.command('list'), 'quorate backup list ./backups')
+  withExamples(ignoringConnectionOptions(backup.command('list')), 'quorate backup list ./backups')
     .description('show the backups in a folder or in S3')
     .argument('<TARGET>', TARGET_HELP)
     .option('--json', 'print as JSON')
@@ -63,7 +64,7 @@ export function define(backup: Command, { cluster, deps, setExitCode }: CommandS
       setExitCode(await (await import('./list-backups.js')).listBackups(deps, target, json)),
     );
 
-  withExamples(backup.command('verify'), 'quorate backup verify ./backups')
+  withExamples(ignoringConnectionOptions(backup.command('verify')), 'quorate backup verify ./backups')
     .description('check that a backup can be restored')
     .argument('<TARGET>', TARGET_HELP)
     .addOption(backupOption())
