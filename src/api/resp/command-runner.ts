@@ -306,6 +306,7 @@ export class CommandRunner
       replies.answerError(sequence, refusal, clock.monoMs());
       return this.source.onReply();
     }
+    if (partCount > 1) this.server.metrics.crossShardTransactions.inc();
     replies.beginTransaction(sequence, reply, isBlocking);
     for (let i = 0; i < partCount; i++) {
       const { slot, encoded } = parts[i] as TransactionPart;

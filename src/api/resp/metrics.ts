@@ -2,7 +2,7 @@
  * Metrics of the RESP front end: the metrics that every front end has, and metrics of its connections. A command counts
  * when it is answered.
  */
-import type { MetricsRegistry } from '../../base/index.js';
+import type { Counter, MetricsRegistry } from '../../base/index.js';
 import { FrontEndMetrics, type OperationTotals, type Outcome } from '../front-end-metrics.js';
 import type { CommandSpec } from './dispatch/command-spec.js';
 import type { ResultEncoder } from './protocol/result-encoder.js';
@@ -10,6 +10,8 @@ import type { ResultEncoder } from './protocol/result-encoder.js';
 const PROTOCOL = 'resp';
 
 export class RespMetrics extends FrontEndMetrics {
+  readonly crossShardTransactions: Counter;
+
   constructor(
     registry: MetricsRegistry,
     private readonly rows: readonly CommandSpec[],
@@ -17,6 +19,10 @@ export class RespMetrics extends FrontEndMetrics {
   ) {
     // 0 stands for commands that are not in the table.
     super(registry, PROTOCOL, (row) => rows[row - 1]?.name ?? 'unknown');
+    this.crossShardTransactions = registry.counter(
+      'cross_shard_transactions_total',
+      'MULTI transactions that spanned several shards, and so were not atomic',
+    );
     registry.gaugeRow('connections', 'Open client connections', { protocol: PROTOCOL }, connections);
     registry.gaugeValue('cache_hit_ratio', 'Share of the keys read that were there, since the start', () => {
       const looked = this.hits.value + this.misses.value;

@@ -1,4 +1,4 @@
-/** What `quorate doctor` and the metrics say of backups that are old, and of restores that are unfinished. */
+/** What `quorate doctor` and the metrics say of backups that are old, restores that are unfinished, and transactions that a backup can tear. */
 import { expect, test } from 'vitest';
 
 import { BackupWorld } from '../worlds/backup-world.js';
@@ -43,4 +43,19 @@ test('finding restore_unfinished: the cluster stays closed over a restart, and t
   await world.follow(finding);
   await world.untilGone('restore_unfinished');
   expect(world.contents(keys)).toBe(source.contents(keys));
+});
+
+test('finding transactions_cross_shard: they are counted, and those with a common hash tag are not', async () => {
+  const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
+  const transfer = (tag: string) => world.ask(['MULTI'], ['INCR', `${tag}a`], ['DECR', `${tag}b`], ['EXEC']);
+  transfer('');
+  const finding = await world.find('transactions_cross_shard');
+  expect(finding).toMatchObject({
+    severity: 'notice',
+    what: expect.stringMatching(/^1 MULTI transaction /) as string,
+  });
+  transfer('{user1}');
+  expect(world.pageAt(world.three[0].settings.http)).toContain(
+    '\nquorate_cross_shard_transactions_total 1\n',
+  );
 });

@@ -14,6 +14,7 @@ import { collectFacts, type Facts } from './facts.js';
 import type { Finding } from './finding.js';
 import { findInNodes } from './node-findings.js';
 import { findFullPrefixes } from './rule-findings.js';
+import { findCrossShardTransactions } from './transaction-findings.js';
 
 const HELP = `
 It asks the coordinator, and every node for its status and its metrics, and changes nothing.
@@ -43,6 +44,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findUnequalSettings(facts),
     ...findInNodes(facts),
     ...findFullPrefixes(facts),
+    ...findCrossShardTransactions(facts),
     ...findAdvice(facts),
   ];
   return [

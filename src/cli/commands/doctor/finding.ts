@@ -62,6 +62,7 @@ export const FINDING_KINDS = [
   'ttl_short',
   'prefix_evicted',
   'disk_filling',
+  'transactions_cross_shard',
   'backup_old',
   'restore_unfinished',
   'certificate_expires',
