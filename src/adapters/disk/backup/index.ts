@@ -10,5 +10,5 @@ export { lz4Compressor as compressor } from '../lz4.js';
 /** `target` is `s3://BUCKET/PATH`, or the path of a folder. Nothing is read or written yet. */
 export async function openStore(target: string): Promise<FolderStore | S3Store> {
   if (!target.startsWith('s3://')) return new FolderStore(target);
-  return new (await import('./s3-store.js')).S3Store(target);
+  return (await import('./s3-store.js')).S3Store.open(target);
 }

@@ -43,37 +43,24 @@ export class S3Store {
   private readonly bucket: string;
   /** Empty, or ends with a slash. */
   private readonly prefix: string;
-  private readonly client: S3Client;
   /** The user has asked for the newer checksums. The default is Content-MD5, since not all stores know them. */
   private readonly usesCrc =
     process.env['AWS_REQUEST_CHECKSUM_CALCULATION']?.toUpperCase() === 'WHEN_SUPPORTED';
   /** Until the store has responded once, a failure is more likely a wrong address than an outage, and is reported at once. */
   private hasAnswered = false;
 
-  constructor(url: string) {
+  private constructor(
+    url: string,
+    private readonly client: S3Client,
+  ) {
     const [bucket = '', ...folders] = url.slice('s3://'.length).split('/').filter(Boolean);
     this.name = `s3://${[bucket, ...folders].join('/')}`;
     this.bucket = bucket;
     this.prefix = folders.map((folder) => `${folder}/`).join('');
-    const { env } = process;
-    // The warning is about later releases of the library.
-    env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
-    const caBundle = env['AWS_CA_BUNDLE'] ?? '';
-    let location: Promise<string> | undefined;
-    this.client = new S3Client({
-      [LOCATION]: () => (location ??= findLocation()),
-      // Other stores seldom have a host name for each bucket. Their address may come from the environment or from a profile.
-      forcePathStyle: async (): Promise<boolean> =>
-        Boolean(await this.client.config.serviceConfiguredEndpoint?.()),
-      requestChecksumCalculation: 'WHEN_REQUIRED',
-      // The manifest has a CRC for every file.
-      responseChecksumValidation: 'WHEN_REQUIRED',
-      requestHandler: {
-        connectionTimeout: CONNECT_MS,
-        socketTimeout: SILENCE_MS,
-        ...(caBundle !== '' && { httpsAgent: { ca: readCaBundle(caBundle) } }),
-      },
-    });
+  }
+
+  static async open(url: string): Promise<S3Store> {
+    return new S3Store(url, await createClient());
   }
 
   async list(): Promise<Map<string, number>> {
@@ -209,14 +196,28 @@ export class S3Store {
   }
 }
 
-/** The library doesn't know `AWS_DEFAULT_REGION`, and demands a value even for stores that ignore it. */
-async function findLocation(): Promise<string> {
+async function createClient(): Promise<S3Client> {
   const { env } = process;
-  return (
-    env['AWS_REGION'] ||
-    env['AWS_DEFAULT_REGION'] ||
-    new S3Client({}).config[LOCATION]().catch(() => 'us-east-1')
-  );
+  // The warning is about later releases of the library.
+  env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
+  // What the library finds by itself, in the environment and in the profile.
+  const { config } = new S3Client({});
+  const caBundle = env['AWS_CA_BUNDLE'] ?? '';
+  return new S3Client({
+    // The library doesn't know `AWS_DEFAULT_REGION`, and requires a value even for stores that ignore it.
+    [LOCATION]:
+      env['AWS_REGION'] || env['AWS_DEFAULT_REGION'] || (await config[LOCATION]().catch(() => 'us-east-1')),
+    // Other stores seldom have a host name for each bucket.
+    forcePathStyle: Boolean(await config.serviceConfiguredEndpoint?.()),
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    // The manifest has a CRC for every file.
+    responseChecksumValidation: 'WHEN_REQUIRED',
+    requestHandler: {
+      connectionTimeout: CONNECT_MS,
+      socketTimeout: SILENCE_MS,
+      ...(caBundle !== '' && { httpsAgent: { ca: readCaBundle(caBundle) } }),
+    },
+  });
 }
 
 function readCaBundle(file: string): Buffer {
