@@ -16,6 +16,7 @@ const ENTRIES_MAX = 200_000;
 /** Sends each file as it is written. Nothing can be read, and nothing taken back. */
 export class DownloadedArchive implements BackupStore {
   readonly name = DOWNLOADED;
+  readonly isWriteOnly = true;
   private readonly sizes = new Map<string, number>();
   /** What is missing of the last entry: the rest of its last block, and more if its file broke off. */
   private missingBytes = 0;
@@ -125,6 +126,6 @@ export class UploadedArchive implements BackupStore {
 
 function unusable(what: string): QuorateError {
   return new QuorateError('BAD_BACKUP', `the body ${what}: nothing was restored`, {
-    next: 'send what GET /v1/admin/backup has returned, or what `tar c` makes of the folder of a backup',
+    next: 'send what POST /v1/admin/backup has returned, or what `tar c` makes of the folder of a backup',
   });
 }
