@@ -103,7 +103,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   readSettings: async (request) => {
     const { certificateProblem, readSettings } = await import('./adapters/index.js');
     const read = readSettings({ ...request, environment: process.env });
-    const problem = read.ok ? certificateProblem(read.loaded.settings) : null;
+    const problem = read.ok ? await certificateProblem(read.loaded.settings) : null;
     return problem === null ? read : { ok: false, reason: 'usage', problems: [problem] };
   },
   runServer: async (request) => {

@@ -267,7 +267,7 @@ export const ALERTS: readonly Alert[] = [
     expr: 'quorate_tls_certificate_seconds_left < 14 * 86400',
     holds: '0s',
     severity: 'ticket',
-    means: 'a certificate expires within two weeks; then no new connection succeeds',
+    means: 'a certificate or one of its CAs expires within two weeks; then no new connection succeeds',
     todo: 'replace its files (docs/security.md); the node loads them by itself',
   },
   {

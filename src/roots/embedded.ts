@@ -2,7 +2,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import path from 'node:path';
 
-import { systemClock } from '../adapters/index.js';
+import { loadNodeCertificates, systemClock } from '../adapters/index.js';
 import type { QuorateError } from '../base/index.js';
 import { parseDuration, type Duration } from '../client/index.js';
 import { connect, type CacheClient } from '../sdk.js';
@@ -97,6 +97,7 @@ export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode
   try {
     const membership = { data: dataDir && path.resolve(dataDir), storage, join, single: join.length === 0 };
     const loaded = readNodeSettings({ logLevel: 'warn', ...reserved?.addresses }, settings, membership);
+    await loadNodeCertificates(loaded.settings, systemClock.wallMs).testHandshakes();
     node = new RenewedNode(loaded, { clock: systemClock, log, joinToken });
     const urls = urlsOf(loaded.settings);
     await startAndWait(node.current, deadlineMs);

@@ -79,14 +79,15 @@ export async function runServer(request: ServerRequest): Promise<number> {
 /** A supervisor and what it asks of this process; or else whether the process that started this one is watched. */
 type Parent = { readonly channel: SupervisorChannel; readonly order: ProcessOrder } | boolean;
 
-function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number> {
+async function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number> {
   let certificates: NodeCertificates;
   try {
     certificates = loadNodeCertificates(loaded.settings, systemClock.wallMs);
+    await certificates.testHandshakes();
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
     process.stderr.write(`quorate: tls: ${error.message}\n`);
-    return Promise.resolve(EXIT_CODES.usage);
+    return EXIT_CODES.usage;
   }
   let own = loaded;
   if (typeof parent === 'boolean') {

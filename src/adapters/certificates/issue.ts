@@ -58,6 +58,11 @@ export async function issueCertificate(
   { name, hosts, days }: CertificateRequest,
 ): Promise<KeyAndCertificate> {
   const issuer = new X509Certificate(authority.cert);
+  if (issuer.notAfter.getTime() <= Date.now()) {
+    throw new QuorateError('INVALID_ARGUMENT', `the CA expired on ${issuer.notAfter.toISOString()}`, {
+      next: 'make a new one with `quorate cert ca`',
+    });
+  }
   const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
   const isNode = hosts.length > 0;
   // A node is a server, and a client of other nodes. By that other nodes tell it from a client.

@@ -7,6 +7,7 @@ import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { isError } from '../../base/index.js';
+import { findPath, isRoot, type CertificatePath } from './certificate-path.js';
 
 /** Empty: there is none. A text that begins with `-----BEGIN` is no path but the content. */
 export interface CertificateFiles {
@@ -24,6 +25,7 @@ export interface LoadedFiles {
   /** The certificate of this process, behind it those between it and its CA. */
   readonly chain: readonly X509Certificate[];
   readonly authorities: readonly X509Certificate[];
+  readonly path: CertificatePath;
 }
 
 export type ReadFiles =
@@ -32,8 +34,7 @@ export type ReadFiles =
 
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 const ENCRYPTED = /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/;
-/** The purpose `serverAuth` of a certificate, and the one that stands for all. */
-const SERVER_PURPOSES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
+const PURPOSES = { serverAuth: '1.3.6.1.5.5.7.3.1', clientAuth: '1.3.6.1.5.5.7.3.2' } as const;
 const DAY_MS = 86_400_000;
 
 export function readCertificateFiles(from: CertificateFiles, nowMs: number): ReadFiles {
@@ -54,22 +55,48 @@ export function readCertificateFiles(from: CertificateFiles, nowMs: number): Rea
     }
     checkTime(own, name, nowMs, problems);
   }
+  const found = findPath(chain, authorities, nowMs);
+  const issuers = found.certificates.slice(1);
+  for (const issuer of issuers) {
+    const file = authorities.includes(issuer) ? from.ca : from.cert;
+    const name = `the CA certificate "${oneLine(issuer.subject)}" in ${nameOf(file, 'the chain')}`;
+    checkTime(issuer, name, nowMs, problems);
+  }
+  if (!found.isTrusted) checkRoots(authorities, nameOf(from.ca, 'the CA certificate'), nowMs, problems);
   if (problems.length > 0) return { ok: false, problems };
-  return { ok: true, files: { cert, key, ca, chain, authorities } };
+  return { ok: true, files: { cert, key, ca, chain, authorities, path: found } };
 }
 
-/**
- * Whether one of the authorities issued the certificate, or one that stands behind it in its file. `openssl verify` knows more;
- * this is to find mistakes early.
- */
-export function isIssuedBy({ chain, authorities }: LoadedFiles): boolean {
-  return chain.some((certificate) =>
-    authorities.some(
-      (authority) =>
-        certificate.fingerprint256 === authority.fingerprint256 ||
-        (certificate.checkIssued(authority) && certificate.verify(authority.publicKey)),
-    ),
-  );
+/** A handshake trusts only chains that end at a valid root. */
+function checkRoots(
+  authorities: readonly X509Certificate[],
+  name: string,
+  nowMs: number,
+  problems: string[],
+): void {
+  const last = authorities.at(-1);
+  if (last === undefined) return;
+  const roots = authorities.filter(isRoot);
+  if (roots.length === 0) {
+    problems.push(
+      `${name} has no root certificate, and an intermediate CA alone is not trusted: append the certificate of ` +
+        `"${oneLine(last.issuer)}" and any above it`,
+    );
+    return;
+  }
+  const outdated: string[] = [];
+  for (const root of roots) checkTime(root, `"${oneLine(root.subject)}" in ${name}`, nowMs, outdated);
+  if (outdated.length === roots.length) problems.push(...outdated);
+}
+
+/** A subject or an issuer, which Node.js prints with one line for each part, and omits if it is empty. */
+export function oneLine(name: string | undefined): string {
+  return (name ?? '').replaceAll('\n', ', ');
+}
+
+/** A certificate without an extended key usage is valid for every purpose. */
+export function hasPurpose(certificate: X509Certificate, purpose: keyof typeof PURPOSES): boolean {
+  return (certificate.keyUsage as readonly string[] | undefined)?.includes(PURPOSES[purpose]) ?? true;
 }
 
 /** Whether the certificate is valid for a host name or an IP address. */
@@ -82,8 +109,7 @@ export function isValidFor(certificate: X509Certificate, host: string): boolean 
  * unless it is told to; such a certificate counts as a node's only if it has an alternative name that is a host.
  */
 export function isOfNode(certificate: X509Certificate): boolean {
-  const purposes = certificate.keyUsage as readonly string[] | undefined;
-  if (purposes !== undefined) return purposes.some((purpose) => SERVER_PURPOSES.includes(purpose));
+  if ((certificate.keyUsage as unknown) !== undefined) return hasPurpose(certificate, 'serverAuth');
   return /(^|, )(DNS|IP Address):/.test(certificate.subjectAltName ?? '');
 }
 

@@ -2,7 +2,8 @@
  * Looks every few seconds whether files with certificates have changed, and loads them again. Events of the file system would
  * miss some changes: on network disks, and where a folder is replaced through a link, as Kubernetes does it.
  *
- * A certificate and its key are two files. So a change counts once nothing has changed since the last look.
+ * A certificate and its key are two files. So a change counts once nothing has changed since the last look. Files that
+ * were rejected are tried again at every look, because a certificate that is not valid yet becomes valid without a change.
  */
 import { stat } from 'node:fs/promises';
 import { isPem } from './certificate-files.js';
@@ -22,30 +23,37 @@ export function watchCertificates(
   onReload: (certificates: Certificates, hasChanged: boolean) => void = () => undefined,
   everyMs = LOOK_EVERY_MS,
 ): CertificateWatch {
-  const load = (certificates: Certificates): void => {
-    const hasChanged = certificates.reload();
-    onReload(certificates, hasChanged);
+  const load = async (certificates: Certificates, isRetry = false): Promise<void> => {
+    const before = certificates.problems.join();
+    const hasChanged = await certificates.reload();
+    if (!isRetry || certificates.problems.join() !== before) onReload(certificates, hasChanged);
   };
-  const lookers = all.map((certificates) => createLooker(certificates, () => load(certificates)));
+  const lookers = all.map((certificates) =>
+    createLooker(certificates, (isRetry) => load(certificates, isRetry)),
+  );
   const timer = setInterval(() => lookers.forEach((look) => void look()), everyMs);
   timer.unref();
   return {
-    reload: () => all.forEach(load),
+    reload: () => all.forEach((certificates) => void load(certificates)),
     stop: () => clearInterval(timer),
   };
 }
 
-function createLooker(certificates: Certificates, load: () => void): () => Promise<void> {
+function createLooker(
+  certificates: Certificates,
+  load: (isRetry: boolean) => Promise<void>,
+): () => Promise<void> {
   // The files may have changed before the first look, so they are loaded once in any case.
   let inForce: string | null = null;
   let before: string | null = null;
   return async () => {
     const now = await stateOf(certificates);
-    if (now !== inForce && now === before) {
-      inForce = now;
-      load();
-    }
+    const isStable = now === before;
     before = now;
+    const isRetry = now === inForce;
+    if (!isStable || (isRetry && certificates.problems.length === 0)) return;
+    inForce = now;
+    await load(isRetry);
   };
 }
 
@@ -54,7 +62,8 @@ async function stateOf({ files }: Certificates): Promise<string> {
   const states = await Promise.all(
     paths.map((file) =>
       stat(file).then(
-        ({ mtimeMs, size, ino }) => `${mtimeMs} ${size} ${ino}`,
+        // Unlike the modification time, `ctimeMs` also changes with the owner and the permissions.
+        ({ ctimeMs, size, ino }) => `${ctimeMs} ${size} ${ino}`,
         () => 'missing',
       ),
     ),

@@ -11,6 +11,8 @@ import {
   type CertificateFiles,
   type LoadedFiles,
 } from './certificate-files.js';
+import { expiryMsOf, isRoot } from './certificate-path.js';
+import { testHandshake, type HandshakeTest } from './self-handshake.js';
 
 /** Returns why the files can't be used; null if they can. */
 export type CertificateCheck = (files: LoadedFiles) => string | null;
@@ -26,6 +28,8 @@ export class Certificates {
   /** Why the files on disk are not in force; empty: they are. */
   problems: readonly string[] = [];
   private readonly checks: CertificateCheck[] = [];
+  private readonly handshakes: HandshakeTest[] = [];
+  private reloadCount = 0;
   private readonly listeners = new Set<() => void>();
 
   /** Throws INVALID_ARGUMENT with all problems if the files can't be used. */
@@ -46,9 +50,34 @@ export class Certificates {
     this.checks.push(check);
   }
 
-  /** Returns whether other content is in force now. */
-  reload(): boolean {
-    const read = this.read();
+  /** New files have to pass this handshake. `testHandshakes` tries it with those in force. */
+  addHandshake(test: HandshakeTest): void {
+    this.handshakes.push(test);
+  }
+
+  /** Resolves with the problems; empty if every handshake succeeds. */
+  async testHandshakes(loaded = this.loaded): Promise<string[]> {
+    const { cert, ca } = this.files;
+    for (const test of this.handshakes) {
+      const why = await testHandshake(tlsFilesOf(loaded), test);
+      if (why !== null)
+        return [
+          `other nodes would reject the certificate ${cert}: a test handshake with the CA in ${ca} failed (${why})`,
+        ];
+    }
+    return [];
+  }
+
+  /** Resolves with whether other content is in force now. Without handshakes to test, it takes effect before it returns. */
+  async reload(): Promise<boolean> {
+    const count = ++this.reloadCount;
+    let read = this.read();
+    if ('loaded' in read && this.handshakes.length > 0) {
+      const problems = await this.testHandshakes(read.loaded);
+      // A later call has read newer files.
+      if (count !== this.reloadCount) return false;
+      if (problems.length > 0) read = problems;
+    }
     this.problems = 'loaded' in read ? [] : read;
     if (!('loaded' in read)) return false;
     const { cert, key, ca } = this.loaded;
@@ -65,9 +94,13 @@ export class Certificates {
     return () => void this.listeners.delete(listener);
   }
 
-  /** When the certificate, or an earlier one on the way to its CA, expires; Infinity without one. */
+  /** When handshakes begin to fail: the certificate, an intermediate or the root expires. Infinity without any. */
   get expiresMs(): number {
-    return Math.min(...this.loaded.chain.map(({ validTo }) => Date.parse(validTo)));
+    const { path, authorities } = this.loaded;
+    const ownMs = expiryMsOf(path.certificates);
+    if (path.isTrusted || authorities.length === 0) return ownMs;
+    // The CA file is for the other side alone, and works as long as one of its roots does.
+    return Math.min(ownMs, Math.max(...authorities.filter(isRoot).map((root) => expiryMsOf([root]))));
   }
 
   /** Returns the problems if the files can't be used. */

@@ -10,7 +10,7 @@ import {
 } from '../../settings/index.js';
 import type { CallTls } from '../grpc/control-client.js';
 import type { Protect } from '../tcp/streams.js';
-import { isIssuedBy, isValidFor, type LoadedFiles } from './certificate-files.js';
+import { hasPurpose, isOfNode, isValidFor, oneLine, type LoadedFiles } from './certificate-files.js';
 import { watchCertificates, type CertificateWatch } from './certificate-watch.js';
 import { Certificates } from './certificates.js';
 import { createChannelCredentials } from './channel-credentials.js';
@@ -66,30 +66,46 @@ export class NodeCertificates {
   list(): readonly Certificates[] {
     return [...this.sets.values()];
   }
+
+  /** Rejects with INVALID_ARGUMENT if a handshake between two nodes with these files would fail. */
+  async testHandshakes(): Promise<void> {
+    const problems = (await Promise.all(this.list().map((each) => each.testHandshakes()))).flat();
+    if (problems.length > 0) throw new QuorateError('INVALID_ARGUMENT', problems.join('; '));
+  }
 }
 
-/** Loads all files. Throws INVALID_ARGUMENT if one can't be used, or other nodes would refuse this one for it. */
+/**
+ * Loads all files. Throws INVALID_ARGUMENT if one can't be used, or other nodes would refuse this one for it. Call
+ * `testHandshakes` before the node starts.
+ */
 export function loadNodeCertificates(settings: NodeSettings, wallMs: () => number): NodeCertificates {
   const all = new NodeCertificates(wallMs);
-  for (const listener of settings.resp) {
-    const tls = tlsOfResp(settings, listener);
-    if (tls !== null) all.of(tls);
-  }
-  const http = tlsOfListener(settings, 'http');
-  if (http !== null) all.of(http);
+  const forClients = [
+    ...settings.resp.map((each) => tlsOfResp(settings, each)),
+    tlsOfListener(settings, 'http'),
+  ];
   for (const name of ['grpc', 'peer'] as const) {
     const tls = tlsOfListener(settings, name);
     if (tls === null) continue;
     const host = settings.advertiseHost || splitAddress(settings[name]).host;
-    all.of(tls).addCheck((loaded) => problemForNodes(loaded, tls, host));
+    const isMutual = tls.clientAuth !== 'none';
+    const certificates = all.of(tls);
+    certificates.addCheck(
+      (loaded) => problemForNodes(loaded, tls, host) ?? purposeProblem(loaded, tls, isMutual),
+    );
+    if (name === 'peer') certificates.addCheck((loaded) => problemForLinks(loaded, tls));
+    if (tls.ca !== '') certificates.addHandshake({ host, isMutual });
+  }
+  for (const tls of forClients) {
+    if (tls !== null) all.of(tls).addCheck((loaded) => purposeProblem(loaded, tls, false));
   }
   return all;
 }
 
 /** Why a node would not start with these files; null: it would. */
-export function certificateProblem(settings: NodeSettings): string | null {
+export async function certificateProblem(settings: NodeSettings): Promise<string | null> {
   try {
-    loadNodeCertificates(settings, Date.now);
+    await loadNodeCertificates(settings, Date.now).testHandshakes();
     return null;
   } catch (error) {
     if (QuorateError.is(error)) return `tls: ${error.message}`;
@@ -97,12 +113,34 @@ export function certificateProblem(settings: NodeSettings): string | null {
   }
 }
 
-/** Why other nodes would refuse these files; null: they would not. */
-function problemForNodes(loaded: LoadedFiles, { cert, ca }: ListenerTls, host: string): string | null {
-  const [own] = loaded.chain;
+function purposeProblem(
+  { chain: [own] }: LoadedFiles,
+  { cert }: ListenerTls,
+  isMutual: boolean,
+): string | null {
   if (own === undefined) return null;
-  if (ca !== '' && !isIssuedBy(loaded))
-    return `the certificate ${cert} is not from the CA in ${ca}, so other nodes would refuse this one`;
+  const lacks = `the certificate ${cert} lacks the extended key usage`;
+  if (!hasPurpose(own, 'serverAuth')) return `${lacks} serverAuth, so clients would reject this node`;
+  if (!isMutual || hasPurpose(own, 'clientAuth')) return null;
+  return `${lacks} clientAuth, so other nodes would reject connections from this one: issue it for serverAuth and clientAuth`;
+}
+
+function problemForLinks({ chain: [own] }: LoadedFiles, { cert }: ListenerTls): string | null {
+  if (own === undefined || !hasPurpose(own, 'serverAuth') || isOfNode(own)) return null;
+  return `other nodes would take the certificate ${cert} for a client's: issue it with a subject alternative name, or for serverAuth and clientAuth`;
+}
+
+/** Why other nodes would refuse these files; null: they would not. */
+function problemForNodes({ path }: LoadedFiles, { cert, ca }: ListenerTls, host: string): string | null {
+  const [own] = path.certificates;
+  if (own === undefined) return null;
+  if (ca !== '' && !path.isTrusted) {
+    const missing = oneLine(path.certificates.at(-1)?.issuer);
+    return (
+      `the certificate ${cert} is not from the CA in ${ca}, so other nodes would refuse this one: its chain needs ` +
+      `"${missing}" (a root belongs in the CA file, an intermediate after the certificate)`
+    );
+  }
   if (isValidFor(own, host)) return null;
   return (
     `the certificate ${cert} is valid for ${own.subjectAltName ?? 'no host'}, and not for ${host}, where others reach this ` +
@@ -164,8 +202,11 @@ function callTlsOf(tls: ListenerTls | null, all: NodeCertificates): CallTls | nu
 function watch(all: NodeCertificates, { metrics, logger, clock }: NodeTlsDeps): CertificateWatch {
   for (const certificates of all.list()) {
     const file = certificates.files.cert;
-    metrics.gaugeRow('tls_certificate_seconds_left', 'Time until a certificate expires', { file }, () =>
-      Math.round((certificates.expiresMs - clock.wallMs()) / 1000),
+    metrics.gaugeRow(
+      'tls_certificate_seconds_left',
+      'Time until a certificate or one of its CAs expires',
+      { file },
+      () => Math.round((certificates.expiresMs - clock.wallMs()) / 1000),
     );
     metrics.gaugeRow(
       'tls_files_unusable',

@@ -18,7 +18,7 @@ test('finding certificate_expires: its files are replaced', RUN, async () => {
   );
   expect(await world.find('certificate_expires')).toMatchObject({
     severity: 'notice',
-    what: 'node 2: its certificate expires in 29 days',
+    what: 'node 2: its certificate or CA expires in 29 days',
     next: expect.stringContaining('quorate cert node'),
   });
   days = 6;

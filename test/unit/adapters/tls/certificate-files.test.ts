@@ -123,19 +123,19 @@ describe('files with certificates', () => {
     ];
     for (const [files, problem] of unusable) {
       write({ ...node, ...files });
-      expect(certificates.reload()).toBe(false);
+      expect(await certificates.reload()).toBe(false);
       expect(certificates.problems).toEqual([expect.stringMatching(problem)]);
       expect(certificates.loaded).toMatchObject(node);
     }
     write(await stranger.issue(['127.0.0.1']));
-    expect(certificates.reload()).toBe(true);
+    expect(await certificates.reload()).toBe(true);
     expect(certificates.problems).toEqual([]);
   });
 
   it('E179 with a key that is too short for OpenSSL are a problem, and no exception', async () => {
     const certificates = certificatesOf(node);
     Object.assign(certificates.files, await selfSigned({ signingAlgorithm: SHORT_RSA }));
-    expect(certificates.reload()).toBe(false);
+    expect(await certificates.reload()).toBe(false);
     expect(certificates.problems.join()).toMatch(/^OpenSSL refuses the certificate .+key too small/);
   });
 });

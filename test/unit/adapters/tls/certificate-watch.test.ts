@@ -1,14 +1,15 @@
 /** Changed files are noticed, and a change of two files counts as one. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { afterEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { watchCertificates, type CertificateWatch } from '../../../../src/adapters/tls/certificate-watch.js';
-import { certificatesOf, TestAuthority } from '../../../support/certificates.js';
+import { certificatesOf, daysAgo, TestAuthority } from '../../../support/certificates.js';
 
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-watch-'));
 let watch: CertificateWatch | null = null;
+beforeEach(() => void mkdirSync(folder, { recursive: true }));
 afterEach(() => {
   watch?.stop();
   rmSync(folder, { recursive: true });
@@ -41,4 +42,19 @@ it('E179 loads files again once they have changed and come to rest', async () =>
   writeFileSync(files.key, first.key);
   await expect.poll(() => events, { timeout: 10_000 }).toEqual(['true 0', 'false 1']);
   expect(certificates.loaded.key).toBe(second.key);
+});
+
+it('loads a certificate that was installed early as soon as it is valid', async () => {
+  const authority = await TestAuthority.create();
+  const first = await authority.issue(['127.0.0.1']);
+  const early = await daysAgo(-1, () => authority.issue(['127.0.0.1']));
+  const files = { cert: path.join(folder, 'n.pem'), key: path.join(folder, 'n.pem'), ca: authority.cert };
+  writeFileSync(files.cert, first.cert + first.key);
+  let aheadMs = 0;
+  const certificates = certificatesOf(files, () => Date.now() + aheadMs);
+  writeFileSync(files.cert, early.cert + early.key);
+  watch = watchCertificates([certificates], undefined, 20);
+  await expect.poll(() => certificates.problems.join(), { timeout: 10_000 }).toContain('is not valid before');
+  aheadMs = 86_400_000;
+  await expect.poll(() => certificates.loaded.cert, { timeout: 10_000 }).toContain(early.cert);
 });

@@ -13,7 +13,7 @@ import { GRPC_LIMITS, onlyControl } from '../../../support/clients/rpc-handlers.
 import { silentLogger } from '../../../support/silent-logger.js';
 
 let authority: TestAuthority;
-beforeAll(async () => void (authority = await TestAuthority.create()));
+beforeAll(async () => void (authority = await daysAgo(200, () => TestAuthority.create())));
 
 /** Resolves with the port. `files`: null for a server without TLS. */
 function serve(

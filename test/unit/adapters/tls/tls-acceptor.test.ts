@@ -164,7 +164,7 @@ describe('a listener with TLS', () => {
     };
     expect(await renegotiate()).toContain('no renegotiation');
     Object.assign(certificates.files, await authority.issue(['127.0.0.1']));
-    expect(certificates.reload()).toBe(true);
+    expect(await certificates.reload()).toBe(true);
     expect(await renegotiate()).toContain('no renegotiation');
   });
 
@@ -182,12 +182,12 @@ describe('a listener with TLS', () => {
     expect(await ask()).toBe('served');
 
     Object.assign(files, await next.issue(['127.0.0.1']));
-    expect(certificates.reload()).toBe(true);
+    expect(await certificates.reload()).toBe(true);
     expect(await askTls(address)).toBe('');
     expect(await askTls(address, { ca: next.cert })).toBe('served');
 
     Object.assign(files, { key: own.key });
-    expect(certificates.reload()).toBe(false);
+    expect(await certificates.reload()).toBe(false);
     expect(certificates.problems).toHaveLength(1);
     expect(await askTls(address, { ca: next.cert })).toBe('served');
     expect(await ask()).toBe('served');
