@@ -1,6 +1,12 @@
 /** Listening and closing, for all TCP adapters. */
 import type { Server, Socket } from 'node:net';
 
+/**
+ * Idle time before TCP keep-alive probes begin, as in Redis. Without them, a client that vanishes without a FIN would hold its
+ * connection and its quota forever.
+ */
+const KEEP_ALIVE_MS = 300_000;
+
 /** The servers of this process, by the address that they were given. */
 const servers = new Map<string, Server>();
 
@@ -13,6 +19,7 @@ export function listenOn(
 ): void {
   const failed = (error: Error): void => done(listenError(error, address));
   server.once('error', failed);
+  server.prependListener('connection', (socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS));
   server.listen(where, () => {
     server.off('error', failed);
     // Later errors concern single connections, for example when no file descriptor is left.
