@@ -36,7 +36,7 @@ import { TOO_MANY_CLIENTS } from '../api/index.js';
 import { InputBudget } from '../base/index.js';
 import type { NodePorts } from '../node/index.js';
 import type { ListenerKind } from '../ports/index.js';
-import { isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js';
+import { defaultMemoryMax, isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js';
 
 /** Added to `shutdown.timeoutMs`, for closing files and connections. Acknowledged writes are safe without it. */
 const CLOSE_MS_MAX = 5_000;
@@ -61,21 +61,16 @@ export interface RealNodePorts extends NodePorts {
   readonly controlClient: ClosableControlClient;
 }
 
-/** The share of the machine's memory that `auto` gives to tables. A node in memory needs more for its log and checkpoints. */
-const AUTO_MEMORY_RATIOS = { disk: 1 / 2, memory: 1 / 6 };
-
-/** Replaces `auto`: a share of the machine's memory, divided by the number of nodes that run on it. */
-export function resolveMemory(settings: NodeSettings, sharers: number): NodeSettings {
+/** Replaces `auto`. `servers` share the machine, and the `processes` of this one share `memory.max`. */
+export function resolveMemory(settings: NodeSettings, servers: number, processes = 1): NodeSettings {
   if (settings.memory.max !== 'auto') return settings;
-  const max = Math.floor(
-    (machineMemoryBytes() * AUTO_MEMORY_RATIOS[settings.storage]) / Math.max(1, sharers),
-  );
+  const max = processes * defaultMemoryMax(settings.storage, machineMemoryBytes() / servers / processes);
   return { ...settings, memory: { ...settings.memory, max } };
 }
 
 /** How many servers share this machine, as `quorate dev` tells them. */
 export function nodesHere(): number {
-  return Number(process.env['QUORATE_NODES_HERE']) || 1;
+  return Math.max(1, Number(process.env['QUORATE_NODES_HERE']) || 1);
 }
 
 /** How long an orderly stop is waited for. */

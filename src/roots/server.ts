@@ -21,6 +21,7 @@ import {
   keepYoungGenerationSmall,
   levelStores,
   lz4Compressor,
+  machineMemoryBytes,
   nodeFiles,
   type NodeCertificates,
   onStopRequest,
@@ -42,7 +43,7 @@ import { createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
 import { examineCluster, loadDataJobs } from '../cli/index.js';
 import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
-import { describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
+import { checkMemory, describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
 import type { LoadedSettings, NodeSettings } from '../settings/index.js';
 import {
   createAuthenticator,
@@ -92,8 +93,15 @@ async function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number
   let own = loaded;
   if (typeof parent === 'boolean') {
     const processes = processesOf(loaded.settings);
-    if (processes.numbers.length > 1) return runSupervisor(loaded, processes, parent);
-    own = { ...loaded, settings: { ...loaded.settings, processes: 1 } };
+    const availableBytes = machineMemoryBytes() / nodesHere() / processes.count;
+    const { problem, warnings } = checkMemory(loaded.settings, processes.count, availableBytes);
+    if (problem !== null) {
+      process.stderr.write(`quorate: ${problem}\n`);
+      return EXIT_CODES.usage;
+    }
+    own = { ...loaded, warnings: [...loaded.warnings, ...warnings] };
+    if (processes.numbers.length > 1) return runSupervisor(own, processes, parent);
+    own = { ...own, settings: { ...loaded.settings, processes: 1 } };
   }
   return new Promise((resolve) => runNode(own, certificates, parent, resolve));
 }

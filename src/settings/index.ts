@@ -15,6 +15,7 @@ export {
 } from './read-only.js';
 export { isLabels, weightInHundredths } from './labels.js';
 export { feedBytesMax, memoryPlan, tailBytesMax, type MemoryPlan } from './memory-plan.js';
+export { checkMemory, defaultMemoryMax } from './machine-memory.js';
 export { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from './units.js';
 export { describeSettings, type DescribedSetting } from './describe.js';
 export * from './addresses.js';

@@ -207,7 +207,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'memory.max': everyday(
     'text',
     'SIZE',
-    'memory for data on this node, or in all its processes together, such as 512mb or 2gb; 0: no limit (default: half of the machine; a sixth with --storage memory)',
+    'memory for data on this node, or in all its processes together, such as 512mb or 2gb; 0: no limit (default: up to half of the machine; a sixth with --storage memory)',
   ),
   'memory.maxItems': everyday('integer', 'COUNT', 'number of items on this node; 0: no limit'),
   'feed.bytesMax': tuning('integer', 'BYTES', "memory of each shard's change feed; 0: none is kept"),

@@ -1,6 +1,7 @@
 /** Derives the settings of each process of a server with `--processes` (docs/decisions/0053-processes.md). Pure. */
 import { LABELS_MAX, MACHINE_LABEL } from '../base/index.js';
 import { joinAddress, splitAddress } from './addresses.js';
+import { AVAILABLE_BYTES_FOR_SCRIPTS } from './machine-memory.js';
 import type { NodeSettings } from './schema.js';
 
 /** Each process has a block of this many ports: for gRPC, other nodes, HTTP, and then its RESP listeners. */
@@ -11,8 +12,6 @@ export const PROCESS_PORTS_OFFSET = 10_000;
 
 /** What `auto` gives at most: as many as a cluster has shards by default. */
 const AUTO_PROCESSES_MAX = 16;
-/** Half of the machine is for tables, and a process needs up to 256 MiB beside them. */
-const MACHINE_BYTES_PER_PROCESS = 512 * 1024 * 1024;
 
 export interface Machine {
   readonly id: string;
@@ -25,7 +24,7 @@ export interface Machine {
 /** Replaces `auto`: one process for each core that the server may use, as far as the memory allows. */
 export function processCount({ processes }: NodeSettings, cores: number, memoryBytes: number): number {
   if (processes !== 'auto') return processes;
-  const count = Math.min(cores, memoryBytes / MACHINE_BYTES_PER_PROCESS, AUTO_PROCESSES_MAX);
+  const count = Math.min(cores, memoryBytes / AVAILABLE_BYTES_FOR_SCRIPTS, AUTO_PROCESSES_MAX);
   return Math.max(1, Math.floor(count));
 }
 

@@ -222,8 +222,8 @@ export const nodeSettingsSchema = z.strictObject({
   memory: z
     .strictObject({
       /**
-       * Memory of the tables of all replicas on this node. `auto`: half of the machine's memory if the caller
-       * passes its size, else no limit. 0: no limit.
+       * Memory of the tables of all replicas on this node. `auto`: machine-memory.ts decides if the caller
+       * passes the machine's size, else no limit. 0: no limit.
        */
       max: memorySchema,
       /** Items of all replicas on this node; 0: no limit. */

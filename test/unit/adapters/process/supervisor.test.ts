@@ -150,7 +150,7 @@ describe('the processes of a machine', () => {
 
   it('are as many as cores and memory allow', () => {
     const count = (cores: number, gib: number): number => processCount(SETTINGS, cores, gib * GIB);
-    expect([count(2.5, 8), count(0.5, 8), count(8, 2), count(96, 512)]).toEqual([2, 1, 4, 16]);
+    expect([count(2.5, 8), count(0.5, 8), count(8, 2), count(96, 512)]).toEqual([2, 1, 2, 16]);
   });
 
   it('have ports and folders of their own, and a share of the memory', () => {
