@@ -23,6 +23,7 @@ This page is made from the settings' schema by \`npm run docs\`.
 
 They hold for one node, which reads them when it starts. So restart the node to change one. If a setting is given in several
 places, the first of these counts: the flag, the environment, the file, an earlier flag (stored in the data directory), the default.
+Relative paths in flags are stored as absolute paths. Relative paths in the file are relative to the file's directory.
 
 \`\`\`yaml
 # quorate.yaml, in the folder where the node is started, or given with --config FILE or QUORATE_CONFIG

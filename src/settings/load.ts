@@ -3,7 +3,8 @@
  * the data directory stores, defaults. Pure: the caller reads files and the environment.
  *
  * Settings that were given by flag are stored in the data directory, since a flag may be missing at the next
- * start, unlike the file and the environment. `data` itself is never stored.
+ * start, unlike the file and the environment. `data` itself is never stored. Stored paths are absolute, and paths in
+ * the file are relative to the file.
  */
 import { parse as parseYaml } from 'yaml';
 
@@ -14,7 +15,14 @@ import type { SettingName } from './names.js';
 import { nearestName } from './nearest.js';
 import { nodeSettingsSchema } from './schema.js';
 import type { NodeSettings } from './schema.js';
-import { flattenSettings, nestSettings, parseSettingText, settingOf, takesUnit } from './values.js';
+import {
+  flattenSettings,
+  nestSettings,
+  parseSettingText,
+  settingOf,
+  takesUnit,
+  withAbsolutePaths,
+} from './values.js';
 
 /** The source of a setting's value. `derived`: from the gRPC address. */
 export type SettingOrigin = 'flag' | 'environment' | 'file' | 'stored' | 'derived' | 'default';
@@ -32,6 +40,8 @@ export interface SettingsSources {
   readonly file: SettingsText | null;
   /** What an earlier start stored in the data directory. */
   readonly stored: SettingsText | null;
+  /** Joins paths into an absolute one, as `path.resolve` does. Absent: paths stay as they were given. */
+  readonly resolvePath?: (...paths: string[]) => string;
 }
 
 export interface LoadedSettings {
@@ -84,6 +94,8 @@ class Collector {
   readonly problems: string[] = [];
   readonly warnings: string[] = [];
 
+  constructor(private readonly sources: Pick<SettingsSources, 'file' | 'resolvePath'>) {}
+
   /** A later call replaces the value of an earlier one. */
   put(name: SettingName, value: unknown, origin: SettingOrigin, source: string): void {
     // The value is left out of the message, and of the settings, since both are logged.
@@ -91,7 +103,15 @@ class Collector {
       this.problems.push(
         `${name} (${source}): got a join token; put it into a file for --join-token-file, or into ${JOIN_TOKEN_VARIABLE}`,
       );
-    } else this.given.set(name, { value, origin, source });
+    } else this.given.set(name, { value: this.resolvePaths(name, value, origin), origin, source });
+  }
+
+  private resolvePaths(name: SettingName, value: unknown, origin: SettingOrigin): unknown {
+    const { file, resolvePath } = this.sources;
+    if (resolvePath === undefined) return value;
+    if (origin === 'file')
+      return withAbsolutePaths(name, value, (path) => resolvePath(file?.name ?? '', '..', path));
+    return origin === 'flag' && name !== 'data' ? withAbsolutePaths(name, value, resolvePath) : value;
   }
 
   putText(name: SettingName, text: string, origin: SettingOrigin, source: string): void {
@@ -102,7 +122,7 @@ class Collector {
 }
 
 export function loadSettings(sources: SettingsSources): LoadResult {
-  const collector = new Collector();
+  const collector = new Collector(sources);
   const stored = readStored(sources.stored, collector);
   if (collector.problems.length > 0) return { ok: false, reason: 'refused', problems: collector.problems };
   for (const [name, value] of stored) collector.put(name, value, 'stored', sources.stored?.name ?? 'stored');
@@ -142,7 +162,7 @@ export function hasStoredSettings(sources: Omit<SettingsSources, 'stored'>): boo
 }
 
 function givenValue(wanted: SettingName, sources: Omit<SettingsSources, 'stored'>): unknown {
-  const collector = new Collector();
+  const collector = new Collector(sources);
   readFile(sources.file, collector);
   readEnvironment(sources.environment, collector);
   for (const [name, text] of sources.flags) collector.putText(name, text, 'flag', '');

@@ -101,3 +101,30 @@ export function settingOf(tree: Readonly<Record<string, unknown>>, name: Setting
   for (const part of name.split('.')) value = (value as Record<string, unknown>)[part];
   return value;
 }
+
+/** Settings that name files in the options `cert=`, `key=` and `ca=`. */
+const WITH_TLS_OPTIONS: readonly SettingName[] = ['resp', 'tls.grpc', 'tls.http', 'tls.peer'];
+const TLS_FILE = /(?<=(?:^|,)(?:cert|key|ca)=)[^,]+/g;
+
+/**
+ * Makes the paths in a setting absolute, so that a node finds its files whichever directory it is restarted from. `value` is
+ * not validated yet; anything that isn't a path is returned as it is.
+ */
+export function withAbsolutePaths(
+  name: SettingName,
+  value: unknown,
+  resolve: (path: string) => string,
+): unknown {
+  const { argument } = SETTINGS[name];
+  if (argument === 'FILE' || argument === 'DIR')
+    return typeof value === 'string' && value !== '' ? resolve(value) : value;
+  if (!WITH_TLS_OPTIONS.includes(name)) return value;
+  const visit = (part: unknown): unknown => {
+    if (typeof part === 'string') return part.replace(TLS_FILE, (path) => resolve(path));
+    if (Array.isArray(part)) return part.map(visit);
+    return typeof part === 'object' && part !== null && 'tls' in part
+      ? { ...part, tls: visit(part.tls) }
+      : part;
+  };
+  return visit(name === 'resp' && typeof value === 'string' ? splitListeners(value) : value);
+}

@@ -27,10 +27,11 @@ export function readSettings(request: SettingsRequest): LoadResult {
     if (!file && configPath !== null) {
       return { ok: false, reason: 'usage', problems: [`--config: there is no file ${configPath}`] };
     }
-    const folder = dataFolderOf({ flags, environment, file });
-    const stored = hasStoredSettings({ flags, environment, file }) ? readStored(folder) : null;
+    const given = { flags, environment, file, resolvePath: (...paths: string[]) => path.resolve(...paths) };
+    const folder = dataFolderOf(given);
+    const stored = hasStoredSettings(given) ? readStored(folder) : null;
     if (typeof stored === 'string') return { ok: false, reason: 'refused', problems: [stored] };
-    return loadSettings({ flags, environment, file, stored });
+    return loadSettings({ ...given, stored });
   } catch (error) {
     return { ok: false, reason: 'usage', problems: [error instanceof Error ? error.message : String(error)] };
   }
