@@ -29,8 +29,8 @@ USER node
 VOLUME /data
 EXPOSE 7600 7650 7379 7700
 STOPSIGNAL SIGTERM
-# Alive, not ready: a node that waits for its cluster is well. A node with TLS answers 400, and is alive, too.
+# Alive, not ready: a node that waits for its cluster is healthy. A node with TLS answers this check without TLS.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=6 \
-  CMD ["node", "-e", "fetch('http://127.0.0.1:7700/healthz').then((r) => process.exit(r.ok || r.status === 400 ? 0 : 1), () => process.exit(1))"]
+  CMD ["node", "-e", "fetch('http://127.0.0.1:7700/healthz').then((r) => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
 ENTRYPOINT ["node", "dist/bin/quorate.js"]
 CMD ["server"]

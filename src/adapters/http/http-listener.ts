@@ -36,6 +36,8 @@ const LIMITS = {
   /** How often Node.js checks the time limit for headers. */
   connectionsCheckingInterval: 1_000,
 };
+const HEALTH_CHECK = /^\/(healthz|readyz)(\?|$)/;
+export const TLS_ONLY = 'this port speaks TLS only: use https://\n';
 
 export interface HttpListenerOptions {
   readonly connectionsMax: number;
@@ -71,8 +73,13 @@ function listen(
   const connections = new Connections(connectionsMax);
   const unsent = new UnsentResponses(unsentBytesMax);
   const clients = new WeakMap<Socket, { readonly caller: Caller; openCount: number }>();
+  const forHealthChecks = new WeakSet<Socket>();
   const server = createServer(LIMITS, (request, response) => {
     const { socket } = request;
+    if (forHealthChecks.has(socket) && !HEALTH_CHECK.test(request.url ?? ''))
+      return void response
+        .writeHead(400, { 'content-type': 'text/plain', connection: 'close' })
+        .end(TLS_ONLY);
     const client = clients.get(socket) ?? { caller: callerOf(socket), openCount: 0 };
     clients.set(socket, client);
     const exchange = new HttpExchange(request, response, client.caller, { input, unsent, bodyMsMax });
@@ -86,7 +93,7 @@ function listen(
     if (response.socket !== null) serve();
     else response.once('socket', () => process.nextTick(serve));
   });
-  const listener = protect === null ? server : listenerBefore(server, protect);
+  const listener = protect === null ? server : listenerBefore(server, protect, forHealthChecks);
   listener.on('connection', (socket: Socket) => {
     if (admit(socket, false)) connections.add(socket);
   });
@@ -101,8 +108,11 @@ function listen(
 }
 
 /** Accepts the connections, and passes them on to the HTTP server once they are encrypted. */
-function listenerBefore(server: Server, protect: Protect): TcpServer {
-  const begin = protect((socket) => void server.emit('connection', socket));
+function listenerBefore(server: Server, protect: Protect, forHealthChecks: WeakSet<Socket>): TcpServer {
+  const begin = protect((socket, isForHealthChecks) => {
+    if (isForHealthChecks === true) forHealthChecks.add(socket);
+    server.emit('connection', socket);
+  });
   const listener = createTcpServer({ noDelay: true }, (socket) => {
     socket.on('error', () => undefined); // 'close' follows
     begin(socket);

@@ -24,8 +24,13 @@ let nextStreamId = 1;
 /** Returns whether a new connection may stay; closes it if not. `isPlain`: it is not encrypted, so it can be told why. */
 export type Admit = (socket: Socket, isPlain: boolean) => boolean;
 
-/** Puts TLS before a listener: returns the function that takes its TCP connections, and passes on those that may talk. */
-export type Protect = (serve: (socket: Socket) => void) => (socket: Socket) => void;
+/**
+ * Puts TLS before a listener: returns the function that takes its TCP connections, and passes on those that may talk.
+ * `isForHealthChecks`: a connection without TLS that may make health checks and nothing else.
+ */
+export type Protect = (
+  serve: (socket: Socket, isForHealthChecks?: boolean) => void,
+) => (socket: Socket) => void;
 
 /** `protectOf`: null for an address without TLS. */
 export function createTcpStreams(

@@ -9,6 +9,7 @@ import {
   type NodeSettings,
 } from '../../settings/index.js';
 import type { CallTls } from '../grpc/control-client.js';
+import { TLS_ONLY } from '../http/http-listener.js';
 import type { Protect } from '../tcp/streams.js';
 import { hasPurpose, isOfNode, isValidFor, oneLine, type LoadedFiles } from './certificate-files.js';
 import { watchCertificates, type CertificateWatch } from './certificate-watch.js';
@@ -44,8 +45,7 @@ export interface NodeTlsDeps {
 const GRPC_PROTOCOLS = ['h2'];
 const HTTP_PROTOCOLS = ['http/1.1'];
 const RESP_REFUSAL = '-ERR this port speaks TLS only: connect with rediss://, or with redis-cli --tls\r\n';
-const HTTP_REFUSAL =
-  'HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\nthis port speaks TLS only: use https://\n';
+const HTTP_REFUSAL = `HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n${TLS_ONLY}`;
 /** Calls that nodes make at the port for clients: `status` only to builds from before cluster version 6. */
 const AT_CLIENTS_PORT: ReadonlySet<ControlMethod> = new Set(['hello', 'status']);
 

@@ -2,7 +2,7 @@
  * The server's side of TLS for one listener. It takes each accepted TCP connection, and hands it on once the handshake is over.
  *
  * A connection that doesn't begin with a TLS handshake gets a refusal in the protocol of the listener, or is served as it is
- * while the cluster changes to TLS (`isOptional`).
+ * while the cluster changes to TLS (`isOptional`), or may make health checks (`hasHealthCheck`).
  *
  * Invariant: a connection that is neither encrypted nor served is closed within `HANDSHAKE_MS`,
  * and one of a node within `NODE_HANDSHAKE_MS`.
@@ -44,13 +44,13 @@ export interface TlsAcceptorOptions {
   readonly isForNodes?: boolean;
   /** What a client without TLS is told, in the listener's protocol. */
   readonly refusal?: string;
-  /** A health check on this machine takes the refusal for a sign of life. So refusals of that kind are not logged or counted. */
+  /** Connections without TLS from this machine are passed on for health checks, which have no certificate at hand. */
   readonly hasHealthCheck?: boolean;
   readonly metrics: MetricsRegistry;
   readonly logger: Logger;
 }
 
-type Serve = (socket: Socket) => void;
+type Serve = (socket: Socket, isForHealthChecks?: boolean) => void;
 
 export class TlsAcceptor {
   private warnedAtMs = -Infinity;
@@ -58,7 +58,7 @@ export class TlsAcceptor {
   constructor(private readonly options: TlsAcceptorOptions) {}
 
   /** Returns the function that takes accepted TCP connections. `serve` gets those that may talk. */
-  protect(serve: Serve): Serve {
+  protect(serve: Serve): (socket: Socket) => void {
     const { certificates, clientAuth, protocols, isForNodes } = this.options;
     const handshakeMs = isForNodes === true ? NODE_HANDSHAKE_MS : HANDSHAKE_MS;
     const server = createServer({
@@ -100,9 +100,8 @@ export class TlsAcceptor {
       serve(socket);
       return;
     }
-    const mayBeHealthCheck =
-      hasHealthCheck === true && isLoopback((socket.remoteAddress ?? '').replace(/^::ffff:/, ''));
-    if (!mayBeHealthCheck) this.refuse(socket, 'it does not speak TLS');
+    if (hasHealthCheck === true && isFromThisMachine(socket)) return serve(socket, true);
+    this.refuse(socket, 'it does not speak TLS');
     if (refusal === undefined) socket.destroy();
     else {
       // What has arrived is read, since closing a socket with unread bytes would take the refusal away.
@@ -146,4 +145,9 @@ export class TlsAcceptor {
     this.warnedAtMs = nowMs;
     logger.warn('a connection was refused', { listener, from: socket.remoteAddress, why });
   }
+}
+
+function isFromThisMachine({ remoteAddress, localAddress }: Socket): boolean {
+  if (remoteAddress === undefined) return false;
+  return remoteAddress === localAddress || isLoopback(remoteAddress.replace(/^::ffff:/, ''));
 }

@@ -168,8 +168,9 @@ it('E177 real clients use every port with TLS, and those without it are told', a
   plain.close();
   const { code, err } = await sandbox.run('status', '--endpoint', node.grpc);
   expect(`${code} ${err}`).toMatch(/^5 .*or speaks TLS only/);
-  const http = await fetch(`http://127.0.0.1:${ports.http}/healthz`);
+  const http = await fetch(`http://127.0.0.1:${ports.http}/metrics`);
   expect(`${http.status} ${await http.text()}`).toBe('400 this port speaks TLS only: use https://\n');
+  expect((await fetch(`http://127.0.0.1:${ports.http}/readyz`)).status).toBe(200);
   const healthCheck =
     /CMD \["node", "-e", "(.+)"\]/.exec(readFileSync('Dockerfile', 'utf8'))?.[1] ?? 'missing';
   expect(spawnSync(process.execPath, ['-e', healthCheck.replace(':7700', `:${ports.http}`)]).status).toBe(0);

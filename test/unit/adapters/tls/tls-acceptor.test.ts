@@ -4,12 +4,13 @@ import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls, type ConnectionOptions } from 'node:tls';
 import { afterEach, beforeAll, describe, expect, it } from 'vitest';
 
+import { createHttpListeners } from '../../../../src/adapters/http/http-listener.js';
 import { parseAddress } from '../../../../src/adapters/tcp/address.js';
 import { createTcpStreams } from '../../../../src/adapters/tcp/streams.js';
 import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-files.js';
 import { Certificates } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor, type TlsAcceptorOptions } from '../../../../src/adapters/tls/tls-acceptor.js';
-import { MetricsRegistry } from '../../../../src/base/index.js';
+import { InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
 import type { CloseListener, Logger } from '../../../../src/ports/index.js';
 import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -89,9 +90,37 @@ describe('a listener with TLS', () => {
     expect(warnings).toEqual(['it does not speak TLS']);
   });
 
-  it('does not warn of a health check without TLS from this machine, and serves it no more than others', async () => {
-    const address = await listen({ refusal: 'use TLS', hasHealthCheck: true });
-    expect(await askPlain(address)).toBe('use TLS');
+  it('answers health checks without TLS from this machine, and nothing else on their connection', async () => {
+    warnings = [];
+    const acceptor = new TlsAcceptor({
+      listener: 'http',
+      certificates: certificatesOf(own),
+      isOptional: false,
+      clientAuth: 'require',
+      hasHealthCheck: true,
+      metrics: new MetricsRegistry(),
+      logger,
+    });
+    const address = await new Promise<string>((resolve) =>
+      createHttpListeners({
+        connectionsMax: 8,
+        unsentBytesMax: 1024,
+        input: new InputBudget(1024, () => undefined),
+        protect: (serve) => acceptor.protect(serve),
+      }).listen(
+        '127.0.0.1:0',
+        (_, answer) => answer({ status: 503, contentType: 'text/plain', body: 'stalled' }),
+        (_, bound, closer) => {
+          close = closer;
+          resolve(bound);
+        },
+      ),
+    );
+    const socket = connectTcp(parseAddress(address));
+    for (const path of ['/healthz', '/readyz?verbose', '/healthz/../metrics'])
+      socket.write(`GET ${path} HTTP/1.1\r\nhost: n1\r\n\r\n`);
+    const answers = (await socket.toArray()).join('');
+    expect(answers.match(/(?<=HTTP\/1\.1 )\d+/g)).toEqual(['503', '503', '400']);
     expect(warnings).toEqual([]);
   });
 
