@@ -69,7 +69,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   httpHosts: tuning(
     'text',
     'NAMES',
-    'further host names under which the HTTP API serves clients without a password',
+    'more names under which the console and the HTTP API are reached, such as that of a reverse proxy: NAME[:PORT],...',
   ),
   processes: everyday(
     'text',

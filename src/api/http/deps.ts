@@ -36,6 +36,8 @@ export interface ApiExposure {
   readonly lacksCertificates: boolean;
   /** The host names of this node, in small letters. */
   readonly hosts: readonly string[];
+  /** The entries of `httpHosts`, as `NAME` or `NAME:PORT` in lowercase: where browsers load the console from. */
+  readonly origins: readonly string[];
 }
 
 /** Finds what is wrong with a cluster. It rejects as the calls do that it makes. */

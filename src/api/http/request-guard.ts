@@ -23,15 +23,20 @@ export function refusalOfClient(request: HttpRequest, { mode, lacksCertificates 
     : '';
 }
 
-/** Against cross-site request forgery: browsers say which page has made a request. Other programs send neither header. */
-export function refusalOfOrigin(request: HttpRequest): string {
+/**
+ * Against cross-site request forgery: browsers say which page has made a request. Other programs send neither header. Over plain
+ * HTTP a browser sends only `Origin`, which differs from `Host` if a reverse proxy has replaced that.
+ */
+export function refusalOfOrigin(request: HttpRequest, { origins }: ApiExposure): string {
+  const refusal = 'pages of other origins may not call this API';
   const site = request.header('sec-fetch-site');
-  const origin = request.header('origin');
-  const isOwn =
-    site === ''
-      ? origin === '' || origin.replace(/^https?:\/\//, '') === request.header('host')
-      : site === 'same-origin' || site === 'none';
-  return isOwn ? '' : 'pages of other origins may not call this API';
+  if (site !== '') return site === 'same-origin' || site === 'none' ? '' : refusal;
+  const origin = request
+    .header('origin')
+    .toLowerCase()
+    .replace(/^https?:\/\//, '');
+  if (origin === '' || origin === request.header('host').toLowerCase() || origins.includes(origin)) return '';
+  return `${refusal}; if "${origin}" is a reverse proxy for this node, add it to --http-hosts`;
 }
 
 /**

@@ -86,7 +86,7 @@ export class HttpApi {
       return (this.document ??= jsonResponse(openApiDocument(this.routes)));
     const page = method === 'GET' ? await this.console.page(path) : null;
     if (page !== null) return page;
-    refuseFor(refusalOfOrigin(request));
+    refuseFor(refusalOfOrigin(request, deps.exposure));
 
     const atPath = this.routes.filter((route) =>
       route.path.endsWith(KEY) ? path.startsWith(route.path.slice(0, -KEY.length)) : path === route.path,

@@ -53,10 +53,16 @@ function exposureOf(settings: NodeSettings): ApiExposure {
     const tls = tlsOfListener(settings, name);
     return tls?.clientAuth === 'require' && !tls.isOptional;
   };
-  const hosts = [settings.advertiseHost, splitAddress(settings.http).host, ...settings.httpHosts.split(',')];
+  const origins = settings.httpHosts
+    .toLowerCase()
+    .split(/[\s,]+/)
+    .filter((origin) => origin !== '');
+  const names = origins.map((origin) => origin.replace(/:\d+$/, ''));
+  const hosts = [settings.advertiseHost, splitAddress(settings.http).host, ...names];
   return {
     mode: settings.httpApi,
     lacksCertificates: demandsCertificate('grpc') && !demandsCertificate('http'),
     hosts: hosts.map((host) => host.trim().toLowerCase()).filter((host) => host !== ''),
+    origins,
   };
 }

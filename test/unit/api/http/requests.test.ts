@@ -16,7 +16,12 @@ import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.j
 import { FakeCaller } from '../../../support/access.js';
 import { fakeHttpRequest } from '../../../support/clients/fake-http-request.js';
 
-const LOCAL: ApiExposure = { mode: 'local', lacksCertificates: false, hosts: ['n1'] };
+const LOCAL: ApiExposure = {
+  mode: 'local',
+  lacksCertificates: false,
+  hosts: ['n1'],
+  origins: ['cache.example'],
+};
 const from = (address: string, headers: Record<string, string> = {}): HttpRequest =>
   fakeHttpRequest({ path: '/', caller: new FakeCaller(address) }, headers);
 
@@ -38,11 +43,16 @@ describe('the guard', () => {
     [{ origin: 'http://n1:7700' }, true],
     [{ origin: 'http://n1:8080' }, false],
     [{ origin: 'null' }, false],
+    [{ origin: 'http://cache.example' }, true],
+    [{ origin: 'http://cache.example:8080' }, false],
+    [{ origin: 'http://cache.example', 'sec-fetch-site': 'cross-site' }, false],
     [{ 'sec-fetch-site': 'same-site' }, false],
     [{ 'sec-fetch-site': 'cross-site' }, false],
     [{ 'sec-fetch-site': 'same-origin', origin: 'https://proxy.example' }, true],
   ])('G3 of a request with %o: served is %s', (headers, isServed) => {
-    expect(refusalOfOrigin(from('127.0.0.1:5', { host: 'n1:7700', ...headers })) === '').toBe(isServed);
+    expect(refusalOfOrigin(from('127.0.0.1:5', { host: 'n1:7700', ...headers }), LOCAL) === '').toBe(
+      isServed,
+    );
   });
 
   it.each<[string, Login['proof']['kind'], boolean]>([
