@@ -51,7 +51,7 @@ export interface NodePortsDeps extends Pick<
   readonly tls: NodeTls;
   /** Absent in an embedded node. */
   readonly requestLog?: RequestLog;
-  /** Where the join token may be. It is removed from there. */
+  /** Has OpenTelemetry's variables, and may have the join token, which is removed from it. */
   readonly environment: Record<string, string | undefined>;
   /** Sees each connection that a listener accepts. Returns false if it has closed the connection. */
   readonly admit?: (socket: Socket) => boolean;
@@ -179,7 +179,8 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
           tracer: createTracer(tracing, {
             ...deps,
             entropy,
-            exportSpans: tracing.endpoint === '' ? null : createOtlpExporter(tracing, clock),
+            exportSpans:
+              tracing.endpoint === '' ? null : createOtlpExporter(tracing, clock, deps.environment),
             watcher: deps.requestLog,
           }),
         }),

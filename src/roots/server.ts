@@ -150,7 +150,7 @@ function runNode(
     logger.warn('insecure: this node may listen beyond its machine without users or TLS');
 
   // A node that begins anew needs the join token again, which is taken out of the environment.
-  const environment = { [JOIN_TOKEN_VARIABLE]: process.env[JOIN_TOKEN_VARIABLE] };
+  const environment = { ...process.env };
   delete process.env[JOIN_TOKEN_VARIABLE];
   let isStopping = false;
   const start = (): StartedNode =>

@@ -33,6 +33,8 @@ function describeOrigin(name: SettingName, origin: SettingOrigin): string {
       return `environment ${environmentVariableOf(name)}`;
     case 'stored':
       return 'stored in the data directory';
+    case 'opentelemetry':
+      return 'environment OTEL_EXPORTER_OTLP_*';
     case 'derived':
       return 'derived from grpc';
     case 'file':

@@ -24,8 +24,9 @@ import {
   withAbsolutePaths,
 } from './values.js';
 
-/** The source of a setting's value. `derived`: from the gRPC address. */
-export type SettingOrigin = 'flag' | 'environment' | 'file' | 'stored' | 'derived' | 'default';
+/** The source of a setting's value. `derived`: from the gRPC address. `opentelemetry`: from an `OTEL_*` variable. */
+export type SettingOrigin =
+  'flag' | 'environment' | 'file' | 'stored' | 'opentelemetry' | 'derived' | 'default';
 
 export interface SettingsText {
   /** Name of the file, for errors. */
@@ -130,6 +131,7 @@ export function loadSettings(sources: SettingsSources): LoadResult {
   readEnvironment(sources.environment, collector);
   for (const [name, text] of sources.flags) collector.putText(name, text, 'flag', `--${flagOf(name)}`);
   deriveAddresses(collector);
+  readOpenTelemetry(sources.environment, collector);
 
   // All problems are reported at once: a value that can't be parsed has its default in the checks that follow.
   const settings = validate(collector);
@@ -216,6 +218,30 @@ function readEnvironment(
     } else {
       collector.problems.push(`unknown variable ${variable}; did you mean ${environmentVariableOf(near)}?`);
     }
+  }
+}
+
+/**
+ * OpenTelemetry's standard variables name the collector if no setting does. A platform may set them for all of its programs, so
+ * a value that this node can't use is only a warning.
+ */
+function readOpenTelemetry(environment: SettingsSources['environment'], collector: Collector): void {
+  const isOff =
+    environment['OTEL_SDK_DISABLED']?.toLowerCase() === 'true' ||
+    environment['OTEL_TRACES_EXPORTER'] === 'none';
+  if (isOff || collector.given.has('tracing.endpoint')) return;
+  const base = environment['OTEL_EXPORTER_OTLP_ENDPOINT'];
+  const endpoint =
+    environment['OTEL_EXPORTER_OTLP_TRACES_ENDPOINT'] || (base && `${base.replace(/\/$/, '')}/v1/traces`);
+  if (!endpoint) return;
+  const protocol =
+    environment['OTEL_EXPORTER_OTLP_TRACES_PROTOCOL'] || environment['OTEL_EXPORTER_OTLP_PROTOCOL'];
+  if (protocol !== 'grpc' && nodeSettingsSchema.safeParse({ tracing: { endpoint } }).success) {
+    collector.put('tracing.endpoint', endpoint, 'opentelemetry', 'OTEL_EXPORTER_OTLP_ENDPOINT');
+  } else {
+    collector.warnings.push(
+      'the collector in OTEL_EXPORTER_OTLP_* is ignored: traces need OTLP over HTTP and a URL without a password, such as --tracing-endpoint http://collector:4318',
+    );
   }
 }
 

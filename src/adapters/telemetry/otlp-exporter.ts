@@ -4,6 +4,7 @@
  */
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
+import { unescape } from 'node:querystring';
 import { VERSION, type MonoMs } from '../../base/index.js';
 import type { Clock, SpanAttributes } from '../../ports/index.js';
 import type { EndedSpan, ExportSpans } from './tracer.js';
@@ -22,13 +23,27 @@ export interface OtlpOptions {
   readonly headersFile: string;
 }
 
-export function createOtlpExporter({ endpoint, headersFile }: OtlpOptions, clock: Clock): ExportSpans {
+/** `environment`: for OpenTelemetry's standard variables that name headers and describe the service. */
+export function createOtlpExporter(
+  { endpoint, headersFile }: OtlpOptions,
+  clock: Clock,
+  environment: Readonly<Record<string, string | undefined>> = {},
+): ExportSpans {
   const url = new URL(endpoint);
   if (url.pathname === '/') url.pathname = TRACES_PATH;
-  const service = { 'service.name': 'quorate', 'service.version': VERSION, 'host.name': hostname() };
+  const attributes = parsePairs(environment['OTEL_RESOURCE_ATTRIBUTES']);
+  const service = {
+    'service.version': VERSION,
+    'host.name': hostname(),
+    ...attributes,
+    'service.name': environment['OTEL_SERVICE_NAME'] || attributes['service.name'] || 'quorate',
+  };
+  const fixedHeaders = parsePairs(
+    environment['OTEL_EXPORTER_OTLP_TRACES_HEADERS'] || environment['OTEL_EXPORTER_OTLP_HEADERS'],
+  );
   const send = async (body: string): Promise<void> => {
     const headers = headersFile === '' ? {} : parseHeaders(await readFile(headersFile, 'utf8'), headersFile);
-    await post(url, { ...headers, 'content-type': 'application/json' }, body);
+    await post(url, { ...fixedHeaders, ...headers, 'content-type': 'application/json' }, body);
   };
   return (spans, node, done) => {
     const originMs = monoOriginMs(clock);
@@ -74,6 +89,12 @@ function attributesOf(attributes: SpanAttributes): object[] {
     key,
     value: typeof value === 'string' ? { stringValue: value } : { intValue: String(Math.round(value)) },
   }));
+}
+
+/** Parses `name=value,name=value` with percent-encoded values. */
+function parsePairs(text = ''): Record<string, string> {
+  const pairs = [...text.matchAll(/([^,=\s]+)\s*=([^,]*)/g)];
+  return Object.fromEntries(pairs.map(([, name = '', value = '']) => [name, unescape(value.trim())]));
 }
 
 /** An error names the line by its number alone, since it may hold a secret. */

@@ -176,6 +176,37 @@ describe('OTLP', () => {
     expect(await exportTo('http://127.0.0.1:1')).toContain('ECONNREFUSED');
   });
 
+  it("sends the headers and the resource of OpenTelemetry's variables", async () => {
+    const receiver = new OtlpReceiver();
+    const exportSpans = createOtlpExporter(
+      { endpoint: await receiver.listen(), headersFile: '' },
+      systemClock,
+      {
+        OTEL_EXPORTER_OTLP_HEADERS: 'Authorization=Basic%20YQ==, x-team=shop',
+        OTEL_RESOURCE_ATTRIBUTES: 'service.name=other,zone=a',
+        OTEL_SERVICE_NAME: 'cache',
+      },
+    );
+    expect(await new Promise((resolve) => exportSpans([span], {}, resolve))).toBeNull();
+    await receiver.close();
+    expect(receiver.requests).toMatchObject([{ headers: { authorization: 'Basic YQ==', 'x-team': 'shop' } }]);
+    expect(receiver.spans).toMatchObject([{ resource: { 'service.name': 'cache', zone: 'a' } }]);
+  });
+
+  it.each<[Record<string, string>, string, number]>([
+    [{}, 'http://c:4318/otlp/v1/traces', 0],
+    [{ OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: 'http://t/spans' }, 'http://t/spans', 0],
+    [{ QUORATE_TRACING_ENDPOINT: '' }, '', 0],
+    [{ OTEL_SDK_DISABLED: 'true' }, '', 0],
+    [{ OTEL_EXPORTER_OTLP_PROTOCOL: 'grpc' }, '', 1],
+    [{ OTEL_EXPORTER_OTLP_ENDPOINT: 'c:4317' }, '', 1],
+  ])("takes the endpoint from OpenTelemetry's variables, with %o", (more, endpoint, warningCount) => {
+    const environment = { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://c:4318/otlp/', ...more };
+    expect(loadSettings({ flags: new Map(), environment, file: null, stored: null })).toMatchObject({
+      loaded: { settings: { tracing: { endpoint } }, warnings: { length: warningCount } },
+    });
+  });
+
   it.each(['collector:4318', 'grpc://collector:4317', 'http://user:secret@collector', 'http://a b'])(
     'refuses the endpoint %s',
     (endpoint) => {
