@@ -1,6 +1,6 @@
 /**
- * `npm run sim -- --raft-trace FILE [--seed N] [--events N] [--no-prevote]`: writes a trace of one group for a model
- * check, instead of playing runs.
+ * `npm run sim -- --raft-trace FILE [--seed N] [--events N] [--no-prevote] [--basic]`: writes a trace of one group for a
+ * model check, instead of playing runs.
  */
 import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -19,17 +19,19 @@ export function traceCommand(args: readonly string[]): number | null {
       options: {
         'raft-trace': { type: 'string' },
         'no-prevote': { type: 'boolean' },
+        basic: { type: 'boolean' },
         events: { type: 'string' },
         seed: { type: 'string' },
       },
     });
     const seed = whole('--seed', values.seed, randomInt(2 ** 31), 0);
     const events = whole('--events', values.events, EVENTS_DEFAULT, 1);
-    const preVote = values['no-prevote'] !== true;
+    const isBasic = values.basic === true;
+    const preVote = values['no-prevote'] !== true && !isBasic;
     const file = values['raft-trace'] ?? '';
     if (file === '') throw new Error('--raft-trace: expected a file');
     console.log(`seed: ${seed}`);
-    const lines = traceRun({ seed, preVote, events });
+    const lines = traceRun({ seed, preVote, isBasic, events });
     // With PreVote a run takes turns that the model, and so its check, doesn't know.
     if (!preVote) checkTrace(lines);
     writeFileSync(file, `${lines.join('\n')}\n`);

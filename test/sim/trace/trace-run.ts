@@ -18,6 +18,8 @@ import { formatEvent } from './format.js';
 export interface TraceOptions {
   readonly seed: number;
   readonly preVote: boolean;
+  /** Leaves out what etcd's specification models differently: snapshots, membership changes, and appends across the commit index. */
+  readonly isBasic?: boolean;
   /** At most so many, and as many unless the run ends before: it never does. */
   readonly events: number;
 }
@@ -79,7 +81,8 @@ class TraceRun {
   play(): void {
     this.elect();
     this.write(2);
-    const stages = [() => this.partition(), () => this.crash(), () => this.changeMembers()];
+    const stages = [() => this.partition(), () => this.crash()];
+    if (this.options.isBasic !== true) stages.push(() => this.changeMembers());
     while (this.lines.length < this.options.events) {
       for (const stage of this.prng.shuffle([...stages])) {
         if (this.lines.length < this.options.events) stage();
@@ -146,7 +149,6 @@ class TraceRun {
     this.cluster.compact(leader.id, leader.status().applied);
     this.cluster.create(newcomer);
     this.change({ addLearners: [{ replica: newcomer, node: newcomer }] });
-    this.until('a snapshot is wanted', () => this.sendSnapshot() || this.hasAll(newcomer));
     this.catchUp();
     const { voters } = this.leader().status().configuration;
     const leaves = this.prng.pick(voters.filter((id) => id !== this.leader().id));
@@ -233,6 +235,7 @@ class TraceRun {
   private catchUp(): void {
     this.until('all have all', () => {
       if (this.cluster.leader()?.leaderReady !== true) return false;
+      if (this.sendSnapshot()) return false;
       return this.cluster.ids().every((id) => this.hasAll(id));
     });
   }
@@ -253,10 +256,24 @@ class TraceRun {
       const at = prng.chance(LATE_CHANCE) ? prng.below(cluster.network.length) : 0;
       const [message] = cluster.network.splice(at, 1);
       if (message === undefined) continue;
+      if (this.options.isBasic === true && this.crossesCommit(message)) continue;
       // A lost snapshot would be wanted again only after an election time-out.
-      if (message.type === 'snapshot' || !prng.chance(LOSS_CHANCE)) cluster.deliver(asModelled(message));
+      // After a lost acknowledgement, the leader may repeat an append across the commit index forever.
+      const isNeeded =
+        message.type === 'snapshot' || (this.options.isBasic === true && message.type === 'append_response');
+      if (isNeeded || !prng.chance(LOSS_CHANCE)) cluster.deliver(asModelled(message));
       this.drain();
     }
+  }
+
+  /** Whether it is an append that begins below its receiver's commit index and ends above it. */
+  private crossesCommit(message: Message): boolean {
+    const commit = this.cluster.replicas.get(message.to)?.raft?.commit ?? 0;
+    return (
+      message.type === 'append' &&
+      message.prevIndex < commit &&
+      commit < message.prevIndex + message.entries.length
+    );
   }
 
   /** Takes all Readys; what they hand out is durable at once, the commit index, too. */

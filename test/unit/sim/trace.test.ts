@@ -44,6 +44,20 @@ describe('a trace', () => {
     }
   });
 
+  it('sends a snapshot whenever a replica needs one to catch up', () => {
+    checkTrace(makeTrace(1250918262));
+  });
+
+  it('has elections and restarts, but no snapshots or membership changes, in a basic run', () => {
+    for (const seed of SEEDS) {
+      const lines = traceRun({ seed, preVote: false, isBasic: true, events: EVENTS });
+      checkTrace(lines);
+      expect(lines.join()).not.toMatch(/MsgSnap|ChangeConf|ApplyConfChange/);
+      expect(lines.filter((line) => line.includes('"BecomeLeader"')).length).toBeGreaterThan(1);
+      expect(lines.filter((line) => line.includes('"InitState"')).length).toBeGreaterThan(3);
+    }
+  });
+
   it('is sorted as text by its times, as validators sort it', () => {
     const times = makeTrace(1).map((line) => line.split(':')[2] ?? '');
     expect([...times].sort()).toEqual(times);
