@@ -248,7 +248,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.node }}: a certificate expires within two weeks; then no new connection succeeds"
+          summary: "{{ $labels.node }}: a certificate or one of its CAs expires within two weeks; then no new connection succeeds"
           description: "Next: replace its files (docs/security.md); the node loads them by itself."
       - alert: QuorateCertificatesUnusable
         expr: quorate_tls_files_unusable > 0
