@@ -12,10 +12,12 @@ import {
   type LoadedFiles,
 } from './certificate-files.js';
 import { expiryMsOf, isRoot } from './certificate-path.js';
-import { testHandshake, type HandshakeTest } from './self-handshake.js';
 
 /** Returns why the files can't be used; null if they can. */
 export type CertificateCheck = (files: LoadedFiles) => string | null;
+
+/** Resolves with why a handshake with the files fails; null if it succeeds. */
+export type HandshakeTest = (files: LoadedFiles) => Promise<string | null>;
 
 interface Usable {
   readonly loaded: LoadedFiles;
@@ -57,13 +59,9 @@ export class Certificates {
 
   /** Resolves with the problems; empty if every handshake succeeds. */
   async testHandshakes(loaded = this.loaded): Promise<string[]> {
-    const { cert, ca } = this.files;
     for (const test of this.handshakes) {
-      const why = await testHandshake(tlsFilesOf(loaded), test);
-      if (why !== null)
-        return [
-          `other nodes would reject the certificate ${cert}: a test handshake with the CA in ${ca} failed (${why})`,
-        ];
+      const problem = await test(loaded);
+      if (problem !== null) return [problem];
     }
     return [];
   }

@@ -13,9 +13,10 @@ import { TLS_ONLY } from '../http/http-listener.js';
 import type { Protect } from '../tcp/streams.js';
 import { hasPurpose, isOfNode, isValidFor, oneLine, type LoadedFiles } from './certificate-files.js';
 import { watchCertificates, type CertificateWatch } from './certificate-watch.js';
-import { Certificates } from './certificates.js';
+import { Certificates, tlsFilesOf } from './certificates.js';
 import { createChannelCredentials } from './channel-credentials.js';
 import type { PeerTls } from './peer-dialer.js';
+import { testHandshake } from './self-handshake.js';
 import { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.js';
 
 /** Null stands for a listener without TLS. */
@@ -94,7 +95,12 @@ export function loadNodeCertificates(settings: NodeSettings, wallMs: () => numbe
       (loaded) => problemForNodes(loaded, tls, host) ?? purposeProblem(loaded, tls, isMutual),
     );
     if (name === 'peer') certificates.addCheck((loaded) => problemForLinks(loaded, tls));
-    if (tls.ca !== '') certificates.addHandshake({ host, isMutual });
+    if (tls.ca === '') continue;
+    certificates.addHandshake(async (loaded) => {
+      const why = await testHandshake(tlsFilesOf(loaded), { host, isMutual });
+      if (why === null) return null;
+      return `other nodes would reject the certificate ${tls.cert}: a test handshake with the CA in ${tls.ca} failed (${why})`;
+    });
   }
   for (const tls of forClients) {
     if (tls !== null) all.of(tls).addCheck((loaded) => purposeProblem(loaded, tls, false));

@@ -6,7 +6,7 @@ import { duplexPair } from 'node:stream';
 import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
 import { serverNameOf } from './server-name.js';
 
-export interface HandshakeTest {
+export interface HandshakeOptions {
   /** Where other nodes reach this one. */
   readonly host: string;
   /** Whether the certificate must also be accepted as a client's. */
@@ -16,7 +16,7 @@ export interface HandshakeTest {
 /** Resolves with OpenSSL's reason if the handshake fails, and otherwise with null. */
 export async function testHandshake(
   files: SecureContextOptions,
-  { host, isMutual }: HandshakeTest,
+  { host, isMutual }: HandshakeOptions,
 ): Promise<string | null> {
   const [near, far] = duplexPair();
   const server = createServer({ ...files, requestCert: isMutual, rejectUnauthorized: false });
