@@ -5,7 +5,7 @@
  * Invariants: `timestampMs` and `lastVersion` never go back; every item's version is at most `lastVersion`, and no
  * version is ever used twice.
  */
-import { KNOWN_VERSIONS } from '../../base/index.js';
+import { KNOWN_VERSIONS, must } from '../../base/index.js';
 import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
 import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
@@ -25,11 +25,13 @@ import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
 import { SCRIPT_LIMITS, ScriptTable } from '../scripts/script-table.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { KeyHasher } from '../table/key-hash.js';
+import { SEGMENT_BYTES } from '../table/segment-arenas.js';
 import { Sessions } from '../sessions/sessions.js';
 import type { Table } from '../table/table.js';
 import type { KeyLookup, KeySampler } from '../usage/key-sampler.js';
 import {
   CLEAR_STEPS,
+  DETACH_STEPS,
   EditCosts,
   RULE_STEPS,
   SCAN_START_STEPS,
@@ -60,6 +62,8 @@ const NO_ITEM = new Item();
 const ALL_DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
 /** Undoing a flush needs an empty table and the usage of each rule: about this many bytes for each step that it costs. */
 const UNDO_BYTES_PER_STEP = 8;
+/** A table that is kept for an undo holds a whole segment, however few items it has. */
+const DETACHED_TABLE_BYTES = SEGMENT_BYTES;
 
 /** The state of a request that `rollBack` returns to. */
 export interface Savepoint {
@@ -111,6 +115,8 @@ export class ShardState {
 
   /** Hash of the key of the last `find`. */
   lookupHash = 0;
+  /** Whether the last `find` read a record of the cold tier, even if the item had expired. */
+  lookupWasCold = false;
 
   private readonly hasher: KeyHasher;
   private readonly editCosts = new EditCosts();
@@ -199,19 +205,31 @@ export class ShardState {
    * Finds the item with this key, unless it is expired. An item that is live in the applied state but expired at `nowMs`,
    * the leader's clock, sets `needsTime`: the read must wait until the log's time has got there. Otherwise a later leader
    * with a slower clock could return an item that this read reported as expired.
+   *
+   * A cold value has only its length until `loadFound`, so that the caller can charge for it first.
    */
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
     const { found, evictor, rules } = this;
     // Signed, because V8 allocates for an argument or a result above 2^31 wherever it doesn't inline the call.
     const signedHash = this.hasher.hash32(bytes, start, end);
     const hash = (this.lookupHash = signedHash >>> 0);
-    const isThere = this.table.find(signedHash, bytes, start, end, found) && this.isLive(nowMs);
+    const isStored = this.table.find(signedHash, bytes, start, end, found, false);
+    this.lookupWasCold = isStored && found.isCold;
+    const isThere = isStored && this.isLive(nowMs);
     if (this.isReading && (evictor !== null || rules.hasEvictors)) {
       evictor?.onRead(hash, isThere);
       if (rules.hasEvictors) rules.onRead(hash, bytes, start, end, isThere);
       if (isThere) this.table.countRead(found);
     }
     return isThere;
+  }
+
+  /** Reads the value of the item that `find` has just found, if it is cold. */
+  loadFound(): void {
+    const { found } = this;
+    if (!found.isCold) return;
+    const cold = must(this.databases.coldItemsOf(this.database), 'cold items');
+    found.show(must(cold.find(found.hash, found.keyBytes, found.keyStart, found.keyEnd), 'the found item'));
   }
 
   /** A command has called `find`. */
@@ -235,9 +253,9 @@ export class ShardState {
     this.databases.toRead(database).scan(fromHash, found, chargedVisit, false);
   }
 
-  /** Finds the item with this key and hash in a database, expired or not. */
+  /** Finds the item with this key and hash in a database, expired or not. A cold value has only its length. */
   findStored(database: number, hash: number, bytes: Uint8Array, start: number, end: number): boolean {
-    return this.databases.toRead(database).find(hash, bytes, start, end, this.found);
+    return this.databases.toRead(database).find(hash, bytes, start, end, this.found, false);
   }
 
   /** See `ValueLengths`. Selects the database. */
@@ -283,7 +301,7 @@ export class ShardState {
     if (!table.canEdit(found)) return false;
     const oldLength = found.valueEnd - found.valueStart;
     const addedBytes = Math.max(0, offset + end - start - oldLength);
-    this.editCosts.charge(this.work, found, end - start, addedBytes);
+    this.editCosts.charge(this.work, found, this.lastVersion + 1, end - start, addedBytes);
     if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, addedBytes);
     this.lastVersion++;
     if (this.journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found);
@@ -371,6 +389,7 @@ export class ShardState {
       if (table.itemCount === 0) continue;
       if (journal === null) table.clear();
       else undoSteps.push(databases.detach(database));
+      if (journal !== null) this.work.spend(DETACH_STEPS, DETACHED_TABLE_BYTES);
     }
     this.onDatabaseChange(kind, cleared[0] as number, NO_ITEM, () =>
       undoSteps.reverse().forEach((undo) => undo()),

@@ -8,9 +8,11 @@
  */
 import { assert, ByteReader, ByteWriter, EMPTY_BYTES, Prng, type Slot } from '../../../base/index.js';
 import {
+  BudgetExceededError,
   GROWN_VALUE_BYTES_MAX,
   putDatabase,
   SCRIPT_MESSAGES_BYTES_MAX,
+  STRING_BYTES_MAX,
   type Pausable,
   type RestOfWork,
   type ScriptCall,
@@ -25,11 +27,17 @@ import { ListenerRouting } from '../dispatch/listener-routing.js';
 import { KEYS_BYTES_MAX } from '../limits.js';
 import { KeySplitter } from '../multi-shard/key-splitter.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
+import { expandedLengthOf } from '../protocol/dump-payload.js';
 import { writeError, writeInt, type RespVersion } from '../protocol/reply-writer.js';
 import { ResultEncoder, Shape } from '../protocol/result-encoder.js';
 
 /** DUMP and RESTORE compute a checksum of their payload. */
 const CHECKSUM_STEPS_PER_BYTE = 1;
+/** Decompressing can't pause. This much takes about 50 ms. */
+const EXPANDED_BYTES_MAX = 16 * 1024 * 1024;
+const EXPANDED_BYTES_PER_STEP = 4;
+/** A script can pause between getting a longer result and encoding it. */
+const LONG_RESULT_BYTES = 1024 * 1024;
 const NO_ARGUMENTS: ScriptArguments = { bytes: EMPTY_BYTES, count: 0, start: () => 0, end: () => 0 };
 
 function unreachable(): never {
@@ -130,12 +138,26 @@ export class ScriptContext extends DirectReplies implements CommandContext {
     this.reply = reply;
     this.client.version = version;
     this.server.scratch.reset();
-    if (spec.shape === Shape.restored)
-      this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * (args.end(3) - args.start(3)));
+    if (spec.shape === Shape.restored && !this.chargeRestore()) return null;
     spec.run(this);
     const { rest } = this;
     this.rest = null;
     return rest;
+  }
+
+  /** Replies with an error and returns false if the payload would take too long to decompress. */
+  private chargeRestore(): boolean {
+    const { args } = this;
+    const expandedBytes = expandedLengthOf(args.bytes, args.start(3), args.end(3));
+    if (expandedBytes > EXPANDED_BYTES_MAX) {
+      this.replyError(`ERR a script can restore compressed values of at most ${EXPANDED_BYTES_MAX} bytes`);
+      return false;
+    }
+    const payloadBytes = args.end(3) - args.start(3);
+    this.call.budget.charge(
+      CHECKSUM_STEPS_PER_BYTE * payloadBytes + Math.ceil(expandedBytes / EXPANDED_BYTES_PER_STEP),
+    );
+    return true;
   }
 
   /** Nobody knows yet how many clients will get the message. */
@@ -146,19 +168,24 @@ export class ScriptContext extends DirectReplies implements CommandContext {
 
   submit(_slot: Slot, _keys: number): void {
     const rest = this.runScratch();
-    if (rest === undefined) this.encodeResult();
+    if (rest === undefined && this.result.length <= LONG_RESULT_BYTES) this.encodeResult();
     else this.rest = this.finishCommand(rest);
   }
 
-  private *finishCommand(rest: Pausable<void>): Pausable<void> {
-    yield* rest;
+  private *finishCommand(rest: RestOfWork): Pausable<void> {
+    if (rest !== undefined) yield* rest;
+    if (this.call.budget.shouldPause) yield;
     this.encodeResult();
   }
 
   private encodeResult(): void {
     const { result } = this;
     const { shape, name } = this.spec as CommandSpec;
-    if (shape === Shape.dump) this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * result.length);
+    if (shape === Shape.dump) {
+      // The payload could not become a string, so its checksum would be wasted.
+      if (result.length > STRING_BYTES_MAX) throw new BudgetExceededError('memory');
+      this.call.budget.charge(CHECKSUM_STEPS_PER_BYTE * result.length);
+    }
     this.encoder.encode(this.reply, result.buffer, 0, result.length, shape, this.client.version, name);
   }
 
