@@ -1,0 +1,16 @@
+/** A server refuses to start with less memory than a node needs. */
+import { existsSync } from 'node:fs';
+import { expect, it, onTestFinished } from 'vitest';
+
+import { Sandbox } from '../../support/processes/process-cluster.js';
+
+it('exits before it creates a data directory, and names the minimum', async () => {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  const data = sandbox.path('n1');
+  // So many nodes on one machine leave each too little, as a small container would.
+  const wrap = ['env', 'QUORATE_NODES_HERE=1000000'];
+  const { code, err } = await sandbox.start(['server', '--single', '--data', data], { wrap }).ended;
+  expect(`${code} ${err}`).toMatch(/^2 .*a node needs at least 320 MiB/);
+  expect(existsSync(data)).toBe(false);
+});
