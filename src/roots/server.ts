@@ -21,6 +21,7 @@ import {
   keepYoungGenerationSmall,
   levelStores,
   lz4Compressor,
+  machineMemoryBytes,
   nodeFiles,
   type NodeCertificates,
   onStopRequest,
@@ -42,7 +43,7 @@ import { createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
 import { examineCluster, loadDataJobs } from '../cli/index.js';
 import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
-import { describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
+import { checkMemory, describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
 import type { LoadedSettings, NodeSettings } from '../settings/index.js';
 import {
   createAuthenticator,
@@ -79,20 +80,28 @@ export async function runServer(request: ServerRequest): Promise<number> {
 /** A supervisor and what it asks of this process; or else whether the process that started this one is watched. */
 type Parent = { readonly channel: SupervisorChannel; readonly order: ProcessOrder } | boolean;
 
-function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number> {
+async function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number> {
   let certificates: NodeCertificates;
   try {
     certificates = loadNodeCertificates(loaded.settings, systemClock.wallMs);
+    await certificates.testHandshakes();
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
     process.stderr.write(`quorate: tls: ${error.message}\n`);
-    return Promise.resolve(EXIT_CODES.usage);
+    return EXIT_CODES.usage;
   }
   let own = loaded;
   if (typeof parent === 'boolean') {
     const processes = processesOf(loaded.settings);
-    if (processes.numbers.length > 1) return runSupervisor(loaded, processes, parent);
-    own = { ...loaded, settings: { ...loaded.settings, processes: 1 } };
+    const availableBytes = machineMemoryBytes() / nodesHere() / processes.count;
+    const { problem, warnings } = checkMemory(loaded.settings, processes.count, availableBytes);
+    if (problem !== null) {
+      process.stderr.write(`quorate: ${problem}\n`);
+      return EXIT_CODES.usage;
+    }
+    own = { ...loaded, warnings: [...loaded.warnings, ...warnings] };
+    if (processes.numbers.length > 1) return runSupervisor(own, processes, parent);
+    own = { ...own, settings: { ...loaded.settings, processes: 1 } };
   }
   return new Promise((resolve) => runNode(own, certificates, parent, resolve));
 }
@@ -141,7 +150,7 @@ function runNode(
     logger.warn('insecure: this node may listen beyond its machine without users or TLS');
 
   // A node that begins anew needs the join token again, which is taken out of the environment.
-  const environment = { [JOIN_TOKEN_VARIABLE]: process.env[JOIN_TOKEN_VARIABLE] };
+  const environment = { ...process.env };
   delete process.env[JOIN_TOKEN_VARIABLE];
   let isStopping = false;
   const start = (): StartedNode =>

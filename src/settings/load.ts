@@ -3,7 +3,8 @@
  * the data directory stores, defaults. Pure: the caller reads files and the environment.
  *
  * Settings that were given by flag are stored in the data directory, since a flag may be missing at the next
- * start, unlike the file and the environment. `data` itself is never stored.
+ * start, unlike the file and the environment. `data` itself is never stored. Stored paths are absolute, and paths in
+ * the file are relative to the file.
  */
 import { parse as parseYaml } from 'yaml';
 
@@ -14,10 +15,18 @@ import type { SettingName } from './names.js';
 import { nearestName } from './nearest.js';
 import { nodeSettingsSchema } from './schema.js';
 import type { NodeSettings } from './schema.js';
-import { flattenSettings, nestSettings, parseSettingText, settingOf, takesUnit } from './values.js';
+import {
+  flattenSettings,
+  nestSettings,
+  parseSettingText,
+  settingOf,
+  takesUnit,
+  withAbsolutePaths,
+} from './values.js';
 
-/** The source of a setting's value. `derived`: from the gRPC address. */
-export type SettingOrigin = 'flag' | 'environment' | 'file' | 'stored' | 'derived' | 'default';
+/** The source of a setting's value. `derived`: from the gRPC address. `opentelemetry`: from an `OTEL_*` variable. */
+export type SettingOrigin =
+  'flag' | 'environment' | 'file' | 'stored' | 'opentelemetry' | 'derived' | 'default';
 
 export interface SettingsText {
   /** Name of the file, for errors. */
@@ -32,6 +41,8 @@ export interface SettingsSources {
   readonly file: SettingsText | null;
   /** What an earlier start stored in the data directory. */
   readonly stored: SettingsText | null;
+  /** Joins paths into an absolute one, as `path.resolve` does. Absent: paths stay as they were given. */
+  readonly resolvePath?: (...paths: string[]) => string;
 }
 
 export interface LoadedSettings {
@@ -84,6 +95,8 @@ class Collector {
   readonly problems: string[] = [];
   readonly warnings: string[] = [];
 
+  constructor(private readonly sources: Pick<SettingsSources, 'file' | 'resolvePath'>) {}
+
   /** A later call replaces the value of an earlier one. */
   put(name: SettingName, value: unknown, origin: SettingOrigin, source: string): void {
     // The value is left out of the message, and of the settings, since both are logged.
@@ -91,7 +104,15 @@ class Collector {
       this.problems.push(
         `${name} (${source}): got a join token; put it into a file for --join-token-file, or into ${JOIN_TOKEN_VARIABLE}`,
       );
-    } else this.given.set(name, { value, origin, source });
+    } else this.given.set(name, { value: this.resolvePaths(name, value, origin), origin, source });
+  }
+
+  private resolvePaths(name: SettingName, value: unknown, origin: SettingOrigin): unknown {
+    const { file, resolvePath } = this.sources;
+    if (resolvePath === undefined) return value;
+    if (origin === 'file')
+      return withAbsolutePaths(name, value, (path) => resolvePath(file?.name ?? '', '..', path));
+    return origin === 'flag' && name !== 'data' ? withAbsolutePaths(name, value, resolvePath) : value;
   }
 
   putText(name: SettingName, text: string, origin: SettingOrigin, source: string): void {
@@ -102,7 +123,7 @@ class Collector {
 }
 
 export function loadSettings(sources: SettingsSources): LoadResult {
-  const collector = new Collector();
+  const collector = new Collector(sources);
   const stored = readStored(sources.stored, collector);
   if (collector.problems.length > 0) return { ok: false, reason: 'refused', problems: collector.problems };
   for (const [name, value] of stored) collector.put(name, value, 'stored', sources.stored?.name ?? 'stored');
@@ -110,6 +131,7 @@ export function loadSettings(sources: SettingsSources): LoadResult {
   readEnvironment(sources.environment, collector);
   for (const [name, text] of sources.flags) collector.putText(name, text, 'flag', `--${flagOf(name)}`);
   deriveAddresses(collector);
+  readOpenTelemetry(sources.environment, collector);
 
   // All problems are reported at once: a value that can't be parsed has its default in the checks that follow.
   const settings = validate(collector);
@@ -142,7 +164,7 @@ export function hasStoredSettings(sources: Omit<SettingsSources, 'stored'>): boo
 }
 
 function givenValue(wanted: SettingName, sources: Omit<SettingsSources, 'stored'>): unknown {
-  const collector = new Collector();
+  const collector = new Collector(sources);
   readFile(sources.file, collector);
   readEnvironment(sources.environment, collector);
   for (const [name, text] of sources.flags) collector.putText(name, text, 'flag', '');
@@ -196,6 +218,30 @@ function readEnvironment(
     } else {
       collector.problems.push(`unknown variable ${variable}; did you mean ${environmentVariableOf(near)}?`);
     }
+  }
+}
+
+/**
+ * OpenTelemetry's standard variables name the collector if no setting does. A platform may set them for all of its programs, so
+ * a value that this node can't use is only a warning.
+ */
+function readOpenTelemetry(environment: SettingsSources['environment'], collector: Collector): void {
+  const isOff =
+    environment['OTEL_SDK_DISABLED']?.toLowerCase() === 'true' ||
+    environment['OTEL_TRACES_EXPORTER'] === 'none';
+  if (isOff || collector.given.has('tracing.endpoint')) return;
+  const base = environment['OTEL_EXPORTER_OTLP_ENDPOINT'];
+  const endpoint =
+    environment['OTEL_EXPORTER_OTLP_TRACES_ENDPOINT'] || (base && `${base.replace(/\/$/, '')}/v1/traces`);
+  if (!endpoint) return;
+  const protocol =
+    environment['OTEL_EXPORTER_OTLP_TRACES_PROTOCOL'] || environment['OTEL_EXPORTER_OTLP_PROTOCOL'];
+  if (protocol !== 'grpc' && nodeSettingsSchema.safeParse({ tracing: { endpoint } }).success) {
+    collector.put('tracing.endpoint', endpoint, 'opentelemetry', 'OTEL_EXPORTER_OTLP_ENDPOINT');
+  } else {
+    collector.warnings.push(
+      'the collector in OTEL_EXPORTER_OTLP_* is ignored: traces need OTLP over HTTP and a URL without a password, such as --tracing-endpoint http://collector:4318',
+    );
   }
 }
 

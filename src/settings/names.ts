@@ -69,7 +69,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   httpHosts: tuning(
     'text',
     'NAMES',
-    'further host names under which the HTTP API and /metrics serve clients without a password',
+    'more names under which the console, the HTTP API and /metrics are reached, such as that of a reverse proxy: NAME[:PORT],...',
   ),
   processes: everyday(
     'text',
@@ -207,7 +207,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'memory.max': everyday(
     'text',
     'SIZE',
-    'memory for data on this node, or in all its processes together, such as 512mb or 2gb; 0: no limit (default: half of the machine; a sixth with --storage memory)',
+    'memory for data on this node, or in all its processes together, such as 512mb or 2gb; 0: no limit (default: up to half of the machine; a sixth with --storage memory)',
   ),
   'memory.maxItems': everyday('integer', 'COUNT', 'number of items on this node; 0: no limit'),
   'feed.bytesMax': tuning('integer', 'BYTES', "memory of each shard's change feed; 0: none is kept"),
