@@ -22,8 +22,8 @@ const IDLE_CHECKS = 10;
 export interface KeyChangeListener {
   /** The key is `bytes[start, end)`, valid during the call. */
   onKeyChange(kind: EventKind, database: number, bytes: Uint8Array, start: number, end: number): void;
-  /** The changes of a turn, all of this shard, have been told. */
-  onKeyChangesEnd?(shard: GroupId): void;
+  /** The changes of a turn, all of this shard, have been told. `isLedHere`: they came from a leader on this node. */
+  onKeyChangesEnd?(shard: GroupId, isLedHere: boolean): void;
   /** Changes were missed, or may have been. */
   onChangesLost?(): void;
 }
@@ -71,17 +71,17 @@ export class KeyChanges implements BusListener {
   }
 
   onMessage(_from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
-    this.take(topic, bytes, start, end);
+    this.take(topic, bytes, start, end, false);
   }
 
   /** A message of a leader, on this or another node. */
-  take(topic: number, bytes: Uint8Array, start: number, end: number): void {
+  take(topic: number, bytes: Uint8Array, start: number, end: number, isLedHere = true): void {
     if (!this.deps.interests.has(Interest.keyChanges)) return;
     const r = this.reader.reset(bytes, start, end);
     const shard = r.u32();
     const from = r.u64();
     if (topic === BusTopic.keyChangesFrom) this.onStart(shard, from, r.u64());
-    else this.onChanges(shard, from, r);
+    else this.onChanges(shard, from, r, isLedHere);
   }
 
   /** Messages of a node were lost, and perhaps changes of the shards that it leads. */
@@ -98,7 +98,7 @@ export class KeyChanges implements BusListener {
     this.lose();
   }
 
-  private onChanges(shard: GroupId, from: number, r: ByteReader): void {
+  private onChanges(shard: GroupId, from: number, r: ByteReader, isLedHere: boolean): void {
     const last = this.versions.get(shard) ?? -1;
     if (last < from) this.lose();
     let version = from;
@@ -114,7 +114,7 @@ export class KeyChanges implements BusListener {
       }
     }
     if (version > last) this.versions.set(shard, version);
-    for (const listener of this.listeners) listener.onKeyChangesEnd?.(shard);
+    for (const listener of this.listeners) listener.onKeyChangesEnd?.(shard, isLedHere);
   }
 
   private lose(): void {

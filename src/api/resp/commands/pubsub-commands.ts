@@ -59,7 +59,7 @@ function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
     );
   }
   const { messages } = server;
-  client.subscriptions ??= new ClientSubscriptions(c.receiver);
+  client.subscriptions ??= new ClientSubscriptions(c.receiver, c.routing.mode === 'moved');
   const counts: number[] = [];
   const names = namesOf(args, 1);
   for (const name of names) {
@@ -185,7 +185,7 @@ function replyWithListing(
   write: (w: ByteWriter, names: ReadonlySet<string>) => void,
 ): void {
   const reply = c.replyOnceDone();
-  c.server.messages.listNames(kind, glob, (listing) =>
+  c.server.messages.listNames(c.routing.scope, kind, glob, (listing) =>
     reply((w) => {
       if (typeof listing === 'string') {
         writeError(w, listing === 'tooLarge' ? LISTING_TOO_LARGE : OVERLOADED);
@@ -202,7 +202,7 @@ function runSubscriberCounts(c: CommandContext, kind: SubscriptionKind): void {
   const names = namesOf(args, 2);
   if (names.some(({ length }) => length > MAPPED_NAME_BYTES_MAX)) return c.replyError(CHANNEL_TOO_LONG);
   c.replyLater((answer) =>
-    server.messages.countSubscribers(kind, names, (counts) => {
+    server.messages.countSubscribers(c.routing.scope, kind, names, (counts) => {
       const w = new ByteWriter(256);
       putArray(w, names.length * 2);
       for (const name of names) {

@@ -16,6 +16,9 @@ import type { Arguments, KeyPositions } from '../protocol/parser.js';
 const CROSSSLOT_TEXT = "CROSSSLOT Keys in request don't hash to the same slot";
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
 
+/** Whose clients a command covers. */
+export type Scope = 'cluster' | 'node';
+
 export class ListenerRouting {
   constructor(
     readonly mode: RespRouting,
@@ -24,6 +27,11 @@ export class ListenerRouting {
     /** Transactions with keys of several shards are refused, since each shard would run its part by itself. */
     readonly isStrict = false,
   ) {}
+
+  /** A `forward` listener acts as one server. Cluster clients ask each node, and add up the answers. */
+  get scope(): Scope {
+    return this.mode === 'forward' ? 'cluster' : 'node';
+  }
 
   /**
    * The shards that commands on the whole keyspace cover (DBSIZE, FLUSHALL, SCAN, KEYS, RANDOMKEY). Empty while the shard

@@ -1,6 +1,6 @@
 /**
  * Messages of clients, all over the cluster: what is published at one node reaches the subscribers of every node, and the
- * publisher gets their number. PUBSUB asks all nodes, too.
+ * publisher gets their number. PUBSUB asks all nodes, too, except for cluster clients, which ask each node themselves.
  *
  *   publish              u32 request | u8 kind | u32 length + channel | message
  *   receivers            u32 request | u32 how many clients got it
@@ -25,6 +25,7 @@ import { Interest, type Interests } from '../../forwarding/interests.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../limits.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
 import type { ClientState } from '../dispatch/client-state.js';
+import type { Scope } from '../dispatch/listener-routing.js';
 import type { KeyspaceNotifications } from './keyspace-notifications.js';
 import { JobQueue, type Job } from './sliced-work.js';
 import {
@@ -155,8 +156,9 @@ export class ClusterMessages implements BusListener {
     return --missing === 0 ? count : DELIVERED_LATER;
   }
 
-  /** Counts the subscribers of these names in the whole cluster. `done` gets their number by name. */
+  /** Counts the subscribers of these names. `done` gets their number by name. */
   countSubscribers(
+    scope: Scope,
     kind: SubscriptionKind,
     names: readonly string[],
     done: (counts: ReadonlyMap<string, number>) => void,
@@ -169,14 +171,14 @@ export class ClusterMessages implements BusListener {
         counts.set(name, (counts.get(name) ?? 0) + r.u32());
       }
     };
-    this.query(kind, counts.keys(), take, () => done(counts));
+    this.query(scope, kind, counts.keys(), take, () => done(counts));
   }
 
-  /** Lists the names with subscribers in the whole cluster, or only those that match `glob`. */
-  listNames(kind: SubscriptionKind, glob: Glob | null, done: (listing: Listing) => void): void {
+  /** Lists the names with subscribers, or only those that match `glob`. */
+  listNames(scope: Scope, kind: SubscriptionKind, glob: Glob | null, done: (listing: Listing) => void): void {
     const answers: Uint8Array[] = [];
     const take = (r: ByteReader): void => void answers.push(r.bytes(r.remaining));
-    this.query(kind, null, take, () => {
+    this.query(scope, kind, null, take, () => {
       if (this.listings.isFull) return done('overloaded');
       const bytes = answers.reduce((sum, { length }) => sum + length, 0);
       this.listings.add(this.collect(this.allNames(kind, answers), glob, done), bytes);
@@ -208,13 +210,14 @@ export class ClusterMessages implements BusListener {
 
   /** Asks the other nodes for their subscribers: of these names, or of all names if `names` is null. */
   private query(
+    scope: Scope,
     kind: SubscriptionKind,
     names: Iterable<string> | null,
     take: Request['take'],
     done: () => void,
   ): void {
     const nodes = this.interests.nodesWanting(Interest.messages);
-    if (nodes.length === 0) return done();
+    if (scope === 'node' || nodes.length === 0) return done();
     const w = this.beginMessage(this.open(nodes, 0, take, done));
     w.u8(KINDS.indexOf(kind));
     w.u8(names === null ? 0 : 1);

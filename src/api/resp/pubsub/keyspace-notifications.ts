@@ -5,9 +5,10 @@
  *   __keyspace@0__:KEY     what happened, such as `set` or `expired`
  *   __keyevent@0__:EVENT   the key
  *
- * Each node makes them for its own clients, from the changes that the leaders of all shards send.
+ * Each node makes them for its own clients, from the changes that the leaders of all shards send. Clients of a `moved`
+ * listener get only those of the shards that this node leads, because cluster clients subscribe at every node.
  */
-import { ByteReader, ByteWriter, encodeUtf8 } from '../../../base/index.js';
+import { ByteReader, ByteWriter, encodeUtf8, type GroupId } from '../../../base/index.js';
 import { EventKind } from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { wantsKeyspaceEvents } from '../../../settings/index.js';
@@ -74,22 +75,22 @@ export class KeyspaceNotifications implements KeyChangeListener {
     this.batch.bytes(bytes, start, end);
   }
 
-  onKeyChangesEnd(): void {
+  onKeyChangesEnd(_shard: GroupId, isLedHere: boolean): void {
     if (this.batch.length === 0) return;
     const changes = this.batch.take();
     this.batch.reset();
-    this.batches.add(this.notify(changes, this.events()), changes.length);
+    this.batches.add(this.notify(changes, this.events(), isLedHere), changes.length);
   }
 
-  private *notify(changes: Uint8Array, events: string): Job {
+  private *notify(changes: Uint8Array, events: string, isLedHere: boolean): Job {
+    const deliver = (channel: Uint8Array, message: Uint8Array): void =>
+      void this.subscriptions.deliver('channel', channel, message, null, !isLedHere);
     for (const r = new ByteReader(changes); r.remaining > 0;) {
       const { name } = NAMES.get(r.u8() as EventKind) as EventName;
       const database = r.u8();
       const key = r.view(r.u16());
-      if (events.includes('K'))
-        this.subscriptions.deliver('channel', this.channel('keyspace', database, key), name);
-      if (events.includes('E'))
-        this.subscriptions.deliver('channel', this.channel('keyevent', database, name), key);
+      if (events.includes('K')) deliver(this.channel('keyspace', database, key), name);
+      if (events.includes('E')) deliver(this.channel('keyevent', database, name), key);
       if (this.batches.budget.charge(CHANGE_UNITS + key.length)) yield;
     }
   }

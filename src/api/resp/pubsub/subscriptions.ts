@@ -34,7 +34,11 @@ export class ClientSubscriptions {
   /** Memory that the names take, roughly. */
   bytes = 0;
 
-  constructor(readonly receiver: PushReceiver) {}
+  /** `isClusterClient`: the client uses a `moved` listener. */
+  constructor(
+    readonly receiver: PushReceiver,
+    readonly isClusterClient = false,
+  ) {}
 
   get count(): number {
     const { channel, pattern, shardChannel } = this.names;
@@ -74,6 +78,8 @@ interface Audience {
 interface Delivery {
   readonly number: number;
   readonly kind: 'channel' | 'shardChannel';
+  /** A keyspace notification for a shard that another node leads. */
+  readonly skipsClusterClients: boolean;
   /** These are views of the caller's bytes, and become copies if the message has to wait. */
   channel: Uint8Array;
   message: Uint8Array;
@@ -169,13 +175,22 @@ export class Subscriptions {
     channel: Uint8Array,
     message: Uint8Array,
     done: Delivery['done'] = null,
+    skipsClusterClients = false,
   ): number {
     if (this.count === 0) return 0;
     if (this.isOverloaded) {
       this.lost.inc();
       return 0;
     }
-    const delivery: Delivery = { number: ++this.lastMessage, kind, channel, message, count: 0, done: null };
+    const delivery: Delivery = {
+      number: ++this.lastMessage,
+      kind,
+      skipsClusterClients,
+      channel,
+      message,
+      count: 0,
+      done: null,
+    };
     if (this.deliveries.add(this.run(delivery), channel.length + message.length)) return delivery.count;
     delivery.channel = copyBytes(channel);
     delivery.message = copyBytes(message);
@@ -235,8 +250,11 @@ export class Subscriptions {
     const units = unitsToSend(length);
     budget.charge(units);
     // Clients may leave or join during the loop. One that leaves and joins again must not get the message twice.
-    for (const [{ receiver }, since] of clients) {
-      if (since >= number) continue;
+    for (const [{ receiver, isClusterClient }, since] of clients) {
+      if (since >= number || (isClusterClient && delivery.skipsClusterClients)) {
+        if (budget.charge(1)) yield;
+        continue;
+      }
       receiver.push(buffer, length);
       delivery.count++;
       if (budget.charge(units)) yield;

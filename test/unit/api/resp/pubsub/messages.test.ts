@@ -235,3 +235,12 @@ describe('in a transaction', () => {
     expect(harness.ask(publisher, 'PUBLISH c x\r\n')).toBe(':1\r\n');
   });
 });
+
+it('PUBSUB on a moved listener covers one node, since cluster clients add up the answers', () => {
+  const w = new HarnessCluster(2);
+  w.ask(1, w.connect(1), 'SUBSCRIBE a\r\n');
+  w.ask(2, w.connect(2), 'SUBSCRIBE a b\r\n');
+  const client = w.node(1).connect(true, 'moved');
+  expect(w.ask(1, client, 'PUBSUB NUMSUB a\r\n')).toBe('*2\r\n$1\r\na\r\n:1\r\n');
+  expect(w.ask(1, client, 'PUBSUB CHANNELS\r\n')).toBe('*1\r\n$1\r\na\r\n');
+});

@@ -35,6 +35,19 @@ describe('keyspace notifications', () => {
     expect(news.map((read) => read())).toEqual([expected, expected]);
   });
 
+  it('reach a cluster client once, although it subscribes at every node', () => {
+    const [w, plain] = subscribed('E$');
+    const news = [1, 2].map((id) => {
+      const stream = w.node(id).connect(true, 'moved');
+      w.ask(id, stream, 'PSUBSCRIBE __key*\r\n');
+      return newsOf(stream);
+    });
+    w.ask(2, w.connect(2), 'SET k 1\r\n');
+    const event = push('__keyevent@0__:set', 'k');
+    expect(news.map((read) => read())).toEqual([event, '']);
+    expect(plain.map((read) => read())).toEqual([event, event]);
+  });
+
   it('are only those that the setting names', () => {
     const [w, [news]] = subscribed('Eg');
     w.ask(1, w.connect(1), 'SET k 1\r\nDEL k\r\n');
