@@ -3,7 +3,9 @@
  * events, and `A` all classes but `m` and `n`.
  */
 const CLASSES = 'g$lshzxetd';
-const KNOWN = new Set(`A${CLASSES}KEmn`);
+/** Classes and channels of Redis 8. They are accepted and dropped, since there are no such events here. */
+const NEWER = 'ocaSTIV';
+const KNOWN = new Set(`A${CLASSES}KEmn${NEWER}`);
 
 /** Returns the letters in Redis' order; null if there is an unknown one. */
 export function readKeyspaceEvents(text: string): string | null {

@@ -42,6 +42,10 @@ export function withRule(
   const keyword = word.toLowerCase();
   if (keyword === 'resetkeys') return rules.filter((rule) => !isKeyRule(rule));
   if (keyword === 'resetchannels') return rules.filter((rule) => !isChannelRule(rule));
+  // Valkey lists this for every user. All users may use all databases here.
+  if (keyword === 'alldbs') return rules;
+  if (keyword === 'resetdbs' || keyword.startsWith('db='))
+    throw new RuleError('Restricting a user to some databases is not supported');
   const added = storedForm(ALIASES.get(keyword) ?? word, isRedisName);
   const kept = rules.filter((rule) => !isReplacedBy(rule, added));
   if (kept.length >= RULES_MAX) throw new RuleError(`There can be at most ${RULES_MAX} rules`);

@@ -38,7 +38,7 @@ export function isPasswordWord(word: string): boolean {
 /** The word as the audit trail shows it. One that is no rule may be a password that lacks its `>`. */
 export function auditedRule(word: string): string {
   const isRule =
-    /^([-+~%&(]|(role|subject|connections|requests|bytes)=|((reset|all|no)(keys|channels|commands)?\)?|\))$)/i.test(
+    /^([-+~%&(]|(db|role|subject|connections|requests|bytes)=|((reset|all|no)(keys|channels|commands|dbs)?\)?|\))$)/i.test(
       word,
     );
   return isRule || isPasswordWord(word) || KEYWORDS.has(word.toLowerCase()) ? hideSecret(word) : '(redacted)';

@@ -15,7 +15,7 @@ import {
 } from '../commands/server/command-facts.js';
 import { isWord } from '../dispatch/arguments.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
-import { isRedisCommand } from '../dispatch/redis-command-names.js';
+import { isRedisCommand, isUnservedAclName } from '../dispatch/redis-command-names.js';
 import { parseInteger } from '../protocol/integers.js';
 import type { Arguments } from '../protocol/parser.js';
 
@@ -46,6 +46,7 @@ const NEWER_SUBCOMMANDS: readonly string[] = ['client|setinfo', 'client|no-touch
 
 /** Whether a rule may name this command, `command|subcommand` or `@category`. */
 export function isRedisName(name: string): boolean {
+  if (isUnservedAclName(name)) return true;
   if (name.startsWith('@')) return isCategory(name.slice(1));
   return isRedisCommand(name) || redisFactsOf(name) !== null || NEWER_SUBCOMMANDS.includes(name);
 }

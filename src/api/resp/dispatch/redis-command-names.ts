@@ -1,5 +1,5 @@
 /**
- * The names of all commands of Redis 7.0. For a command that is not in the command table but here, the error says that it is
+ * The names of all commands of Redis and Valkey. For a command that is not in the command table but here, the error says that it is
  * not served yet, and not that it is unknown: the client spelled it right.
  */
 const NAMES = `
@@ -23,14 +23,38 @@ const NAMES = `
   zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank zremrangebyscore zrevrange
   zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion zunionstore
 `;
-/** Commands of newer servers that are served here. */
-const NEWER_NAMES = 'delex delifeq digest waitaof';
+/** Added after Redis 7.0, up to Redis 8.8 and Valkey 9.1. */
+const NEWER_NAMES = `
+  arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext
+  arop arring arscan arseek arset clusterscan commandlog delex delifeq digest hexpire hexpireat
+  hexpiretime hgetdel hgetex hotkeys hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx
+  msetex trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr
+  vsim waitaof xackdel xcfgset xdelex xidmprecord xnack
+`;
+/** Subcommands and ACL categories of those servers that apply to nothing here. */
+const UNSERVED_ACL_NAMES = `
+  client|capa client|import-source cluster|cancelslotmigrations cluster|flushslot
+  cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|myshardid cluster|slot-stats
+  cluster|syncslots commandlog|get commandlog|help commandlog|len commandlog|reset hotkeys|get
+  hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop script|show xgroup|create xgroup|createconsumer
+  xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid xinfo|consumers xinfo|groups xinfo|help
+  xinfo|stream @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk
+`
+  .trim()
+  .split(/\s+/);
+/** Commands of the modules that Redis 8 and Valkey are distributed with. */
+const MODULE_COMMAND = /^(_?ft|bf|cf|cms|json|search|tdigest|timeseries|topk|ts)\.[\w|-]+$/;
 
 const REDIS_COMMANDS: ReadonlySet<string> = new Set(`${NAMES} ${NEWER_NAMES}`.trim().split(/\s+/));
 
 /** Whether Redis has a command of this name (in lower case). */
 export function isRedisCommand(name: string): boolean {
   return REDIS_COMMANDS.has(name);
+}
+
+/** Whether a rule from another server's ACL LIST may have this name, although it matches no command here. */
+export function isUnservedAclName(name: string): boolean {
+  return UNSERVED_ACL_NAMES.includes(name) || MODULE_COMMAND.test(name);
 }
 
 export function notServedText(name: string): string {

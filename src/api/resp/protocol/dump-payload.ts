@@ -62,11 +62,11 @@ export function readDumpPayload(
 ): Uint8Array | string {
   if (end - start < FOOTER_BYTES) return BAD_FOOTER;
   const footerAt = end - FOOTER_BYTES;
-  const version = (bytes[footerAt] as number) | ((bytes[footerAt + 1] as number) << 8);
   const expected = new Uint8Array(CRC_BYTES);
   writeCrc64(bytes, start, end - CRC_BYTES, expected, 0);
   const isSame = expected.every((byte, i) => byte === bytes[end - CRC_BYTES + i]);
-  if (version > RDB_VERSION || !isSame) return BAD_FOOTER;
+  // Any version is accepted: strings are the same in all of them, and an unknown encoding is rejected below.
+  if (!isSame) return BAD_FOOTER;
   if (footerAt === start) return BAD_FORMAT;
   const type = bytes[start] as number;
   const otherType = typeNameOf(type);

@@ -77,6 +77,24 @@ describe('logins', () => {
 });
 
 describe('rights', () => {
+  it.each([
+    'sanitize-payload ~a* resetchannels alldbs -@all +@read -client|kill (~b* resetchannels alldbs -@all +get)',
+    '~a* &* +@all -hexpire -xgroup|create -client|capa -commandlog|get -@array -@json -json.set -ft.search',
+  ])('the rules that Valkey 9 or Redis 8 lists are accepted: %s', (rules) => {
+    const server = new Server();
+    expect(server.say(server.app(rules), 'GET a', 'GET c')).toBe(`$-1\r\n${NO_KEY}`);
+  });
+
+  it.each(['db=0,1', 'resetdbs', '(db=1 +get)'])(
+    '%s is rejected, since ignoring it would allow more',
+    (rule) => {
+      const server = new Server();
+      expect(server.say(server.admin, `ACL SETUSER app ${rule}`)).toContain(
+        'some databases is not supported',
+      );
+    },
+  );
+
   it('every key of a command has to be allowed for what the command does with it', () => {
     const server = new Server();
     const client = server.app(`${DATA} ~own:* %R~read:* %W~write:*`);

@@ -81,3 +81,12 @@ it('SET and DELEX take conditions on the value or its digest', () => {
   expect(ask('SET', 'k', 'v', 'IFDEQ', 'b6acb9d84a38ff7g')).toBe(noDigest);
   expect(ask('DELEX', 'k', 'IFDNE', 'b6acb9d84a38ff7')).toBe(noDigest);
 });
+
+it.each([
+  ['Redis 8.8', '\x00\x05hello\x0e\x00\x11)\x07\t6\x074{'],
+  ['Valkey 9.1', '\x00\x05helloP\x00\xacX\x16\xe7\xfbfG\xfe'],
+])('RESTORE takes what DUMP returns in %s', (_server, payload) => {
+  const harness = new RespHarness();
+  const commands = multibulk('RESTORE', 'k', '0', payload) + multibulk('GET', 'k');
+  expect(harness.ask(harness.connect(), commands)).toBe('+OK\r\n$5\r\nhello\r\n');
+});

@@ -78,7 +78,7 @@ describe('a payload from elsewhere', () => {
     expect(read(payload(4, 0))).toBe('ERR the payload is a hash, which Quorate does not serve yet');
   });
 
-  it('is refused if one bit differs, or if it is of a newer version', () => {
+  it('is refused if one bit differs, or if it is too short', () => {
     const wrong = 'ERR DUMP payload version or checksum are wrong';
     const good = dump(ascii('value'));
     for (let bit = 0; bit < good.length * 8; bit++) {
@@ -86,9 +86,6 @@ describe('a payload from elsewhere', () => {
       bad[bit >> 3] = (bad[bit >> 3] as number) ^ (1 << (bit & 7));
       expect(read(bad)).toBe(wrong);
     }
-    const newer = good.slice();
-    newer[newer.length - 10] = 11;
-    writeCrc64(newer, 0, newer.length - 8, newer, newer.length - 8);
-    expect([read(newer), read(new Uint8Array(9))]).toEqual([wrong, wrong]);
+    expect(read(new Uint8Array(9))).toBe(wrong);
   });
 });

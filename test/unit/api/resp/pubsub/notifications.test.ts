@@ -82,6 +82,7 @@ it.each([
   ['AKEmn', 'AKEm'],
   ['Ex$d', '$xdE'],
   ['', ''],
+  ['AocKE', 'AKE'],
   ['foo', null],
 ])('the letters %s are shown as %s, as in Redis', (text, shown) => {
   expect(readKeyspaceEvents(text)).toBe(shown);
