@@ -184,3 +184,25 @@ describe('MONITOR', () => {
     expect(harness.ask(client, 'PING\r\n')).toBe('+PONG\r\n');
   });
 });
+
+it.each([
+  ['HELLO 2 SETNAME auth AUTH web hunter2', 'SETNAME'],
+  ['HELLO AUTH web hunter2', 'AUTH'],
+  ['HELLO 3 web hunter2', 'HELLO'],
+  ['HELLO 3 AUTH a b AUTH web hunter2', 'HELLO'],
+  ['ACL SETUSER bob hunter2', 'bob'],
+  ['ACL SETUSR bob hunter2', 'ACL'],
+  ['ACL GETUSER bob hunter2', 'bob'],
+  ['CONFIG SET requirepass my hunter2', 'requirepass'],
+  ['CONFIG SET requirepass=hunter2 x', 'SET'],
+  ['CONFIG SET masterauth hunter2 maxmemory 12345', '12345'],
+])('SLOWLOG and MONITOR hide the password of %s', (command, shown) => {
+  const harness = new RespHarness();
+  const [admin, monitor] = [harness.connect(), harness.connect()];
+  harness.ask(admin, 'CONFIG SET slowlog-log-slower-than 0\r\nSLOWLOG RESET\r\n');
+  harness.ask(monitor, 'MONITOR\r\n');
+  harness.askAndWait(harness.connect(), multibulk(...command.split(' ')));
+  const log = harness.ask(admin, 'SLOWLOG GET\r\n');
+  expect(log).toContain(shown);
+  expect(log + monitor.text).not.toContain('hunter2');
+});
