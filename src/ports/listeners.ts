@@ -30,6 +30,8 @@ export interface StreamHandler {
   /** The bytes belong to the callee, and are not changed afterwards. */
   onData(bytes: Uint8Array): void;
   onDrain(): void;
+  /** The other side will send nothing more. It may still read, or it may be gone. */
+  onEnd?(): void;
   /** Called once; nothing follows. */
   onClose(): void;
 }

@@ -95,7 +95,10 @@ class TcpStream implements ByteStream {
     readDirectly(socket, (bytes) => handler.onData(isBorrowed(bytes) ? copyOf(bytes) : bytes));
     socket.on('drain', () => handler.onDrain());
     // A client that ended its side (`printf … | nc`) still gets the answers under way.
-    socket.on('end', () => socket.setTimeout(HALF_OPEN_MS, () => socket.end()));
+    socket.on('end', () => {
+      socket.setTimeout(HALF_OPEN_MS, () => socket.end());
+      handler.onEnd?.();
+    });
     socket.on('close', () => handler.onClose());
   }
 

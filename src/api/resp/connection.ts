@@ -130,6 +130,13 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.flow.onDrain();
   }
 
+  /** The client still gets the replies to its commands, but no longer counts as a subscriber. */
+  onEnd(): void {
+    if (this.phase === 'closed') return;
+    if (this.flow.isReading) this.runner.forgetMessages();
+    this.closeWhenIdle();
+  }
+
   onClose(): void {
     if (this.phase === 'closed') return;
     this.phase = 'closed';

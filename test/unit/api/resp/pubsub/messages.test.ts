@@ -244,3 +244,14 @@ it('PUBSUB on a moved listener covers one node, since cluster clients add up the
   expect(w.ask(1, client, 'PUBSUB NUMSUB a\r\n')).toBe('*2\r\n$1\r\na\r\n:1\r\n');
   expect(w.ask(1, client, 'PUBSUB CHANNELS\r\n')).toBe('*1\r\n$1\r\na\r\n');
 });
+
+it('a client that closes its side is no subscriber any more, and still gets its replies', () => {
+  const w = new HarnessCluster(1);
+  const [subscriber, publisher] = [w.connect(1), w.connect(1)];
+  w.ask(1, subscriber, 'HELLO 3\r\nSUBSCRIBE c\r\n');
+  const news = newsOf(subscriber);
+  w.node(1).send(subscriber, 'INCR n\r\n');
+  subscriber.handler?.onEnd?.();
+  expect(w.ask(1, publisher, 'PUBLISH c m\r\n')).toBe(':0\r\n');
+  expect([news(), subscriber.ended, w.node(1).server.connectionCount]).toEqual([':1\r\n', true, 1]);
+});
