@@ -7,11 +7,11 @@ import type { CommandSpec } from '../dispatch/command-spec.js';
 import { runKeyCommand, runManyKeysCommand, submitForKey } from '../dispatch/shard-submission.js';
 import { Join } from '../multi-shard/scatter-gather.js';
 import { invalidExpireText } from '../protocol/error-table.js';
-import { parseInteger } from '../protocol/integers.js';
+import { parseInt64, parseInteger } from '../protocol/integers.js';
 import { Shape } from '../protocol/result-encoder.js';
 
 /** Redis keeps times as 64-bit integers of milliseconds. */
-const EXPIRY_MS_MIN = -(2 ** 63);
+const EXPIRY_MS_MIN = -(2n ** 63n);
 
 /** The time in argument 2 counts from now (ExpiryKind.relative) or from 1970 (ExpiryKind.absolute). */
 function runExpire(c: CommandContext, unitMs: number, expiryKind: number, name: string): void {
@@ -22,7 +22,10 @@ function runExpire(c: CommandContext, unitMs: number, expiryKind: number, name: 
   const time = parseInteger(args.bytes, args.start(2), args.end(2));
   if (Number.isNaN(time)) return c.replyError(NOT_AN_INTEGER);
   const expiryMs = time * unitMs;
-  if (expiryMs > EXPIRY_MS_MAX || expiryMs < EXPIRY_MS_MIN) return c.replyError(invalidExpireText(name));
+  // `time` is rounded beyond 2^53, so the lower limit needs the exact number.
+  const isTooLow =
+    time < 0 && (parseInt64(args.bytes, args.start(2), args.end(2)) ?? 0n) * BigInt(unitMs) < EXPIRY_MS_MIN;
+  if (expiryMs > EXPIRY_MS_MAX || isTooLow) return c.replyError(invalidExpireText(name));
   // A time in the past deletes the key; 1970 stands for all of them.
   const kind = expiryMs < 0 ? ExpiryKind.absolute : expiryKind;
   const timeMs = Math.max(0, expiryMs);

@@ -90,3 +90,12 @@ it.each([
   const commands = multibulk('RESTORE', 'k', '0', payload) + multibulk('GET', 'k');
   expect(harness.ask(harness.connect(), commands)).toBe('+OK\r\n$5\r\nhello\r\n');
 });
+
+it.each(['expire', 'expireat'])('%s keeps the key if its time overflows as milliseconds', (name) => {
+  const harness = new RespHarness();
+  const client = harness.connect();
+  expect(harness.ask(client, `SET k v\r\n${name} k -9223372036854776\r\nEXISTS k\r\n`)).toBe(
+    `+OK\r\n-ERR invalid expire time in '${name}' command\r\n:1\r\n`,
+  );
+  expect(harness.ask(client, `${name} k -9223372036854775\r\nEXISTS k\r\n`)).toBe(':1\r\n:0\r\n');
+});
