@@ -220,6 +220,16 @@ export class CommandRunner
     if (server.monitors.isActive) this.observer.tellMonitors(spec);
   }
 
+  /** Replies to a command that the parser skipped. */
+  refuseOversized(): void {
+    const { args, server, client } = this;
+    client.endSkip();
+    this.row = server.commands.find(args.bytes, args.start(0), args.end(0));
+    const spec = server.commands.rows[this.row];
+    if (spec === undefined) this.refuse(args.excess);
+    else this.deny(spec, args.excess);
+  }
+
   /** Whether the command can run now. If not, it is put back until it can. */
   private prepare(spec: CommandSpec): boolean {
     const wasPrepared = this.isPrepared;

@@ -217,7 +217,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       if (this.holdsInput) this.releaseInput();
       if (parsed === Parsed.error) return this.refuse('protocol', this.parser.error);
       this.deps.turns.addWork(this.parser.argumentBytes);
-      this.runner.run();
+      if (parsed === Parsed.oversized) this.runner.refuseOversized();
+      else this.runner.run();
       this.deps.turns.addTime();
     }
   }
@@ -248,14 +249,16 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   private waitForMore(): void {
     const bytes = this.parser.heldBytes;
-    if (bytes > SMALL_INPUT_BYTES) {
-      if (this.client.user === null) return this.refuse('protocol', NEEDS_LOGIN);
+    const isLarge = bytes > SMALL_INPUT_BYTES;
+    if ((isLarge || this.parser.isSkipping) && this.client.user === null)
+      return this.refuse('protocol', NEEDS_LOGIN);
+    if (isLarge) {
       this.holdsInput = true;
       if (!this.deps.input.hold(this, bytes)) {
         this.waitsForInput = true;
         return this.flow.pause();
       }
-    }
+    } else if (this.holdsInput) this.releaseInput();
     this.flow.resume();
   }
 

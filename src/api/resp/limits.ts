@@ -7,8 +7,9 @@
 
 /** Redis' limit for one line: an inline command, or the decimal of a count or a length. */
 export const LINE_BYTES_MAX = 64 * 1024;
-/** Redis' limit for one argument. One that is longer than `limits.valueBytesMax` allows is refused with that name. */
+/** Redis' limits for one argument, and for their number. Only a command beyond these is a protocol error. */
 export const REDIS_BULK_BYTES_MAX = 512 * 1024 * 1024;
+export const REDIS_ARGUMENTS_MAX = 2 ** 31 - 1;
 /** Arguments of one command. Their positions take eight bytes each. */
 export const ARGUMENTS_MAX = 1024 * 1024;
 /**

@@ -212,7 +212,7 @@ describe('a live RESP port', () => {
     const other = await connectPolite();
     const beforeBytes = residentBytes(node);
     const samples: readonly (readonly [string, string])[] = [
-      ['*2147483647\r\n', '-ERR Protocol error: invalid multibulk length\r\n'],
+      ['*2147483648\r\n', '-ERR Protocol error: invalid multibulk length\r\n'],
       ['*1\r\n$536870913\r\n', '-ERR Protocol error: invalid bulk length\r\n'],
       ['*1\r\n$-1\r\n', '-ERR Protocol error: invalid bulk length\r\n'],
       ['*1\r\n$x\r\n', '-ERR Protocol error: invalid bulk length\r\n'],

@@ -189,7 +189,7 @@ describe('three processes', () => {
     const node = nodes[0] as ServerNode;
     const other = await RespClient.connect(node.resp);
     const bad = await RespClient.connect(node.resp);
-    expect(await bad.raw('*2147483647\r\n')).toMatchObject({
+    expect(await bad.raw('*2147483648\r\n')).toMatchObject({
       text: expect.stringContaining('Protocol error'),
     });
     await expect(bad.call('PING')).rejects.toThrow();

@@ -7,21 +7,23 @@
  * Invariants. The commands depend on the bytes alone, never on how they were cut into chunks. The work per byte is
  * constant, however small the chunks are: an unfinished command is read on, not again from its start. Memory grows with
  * the bytes that came, never with a length that was announced. After an error nothing more is parsed, and the
- * connection is closed.
+ * connection is closed. A command that is well-formed but exceeds a limit is no such error: its bytes are dropped as they
+ * come, because other requests may share the connection.
  */
-import { assert, ByteWriter } from '../../../base/index.js';
+import { assert, ByteWriter, copyBytes } from '../../../base/index.js';
 import {
   ARGUMENTS_MAX,
   BULK_BYTES_FLOOR,
   DUMP_OVERHEAD_BYTES,
   IDLE_BUFFER_BYTES_MAX,
   LINE_BYTES_MAX,
+  REDIS_ARGUMENTS_MAX,
   REDIS_BULK_BYTES_MAX,
 } from '../limits.js';
 import { splitInline, type WordSink } from './inline.js';
 import { parseInteger } from './integers.js';
 
-export const Parsed = { command: 0, more: 1, error: 2 } as const;
+export const Parsed = { command: 0, more: 1, error: 2, oversized: 3 } as const;
 export type Parsed = (typeof Parsed)[keyof typeof Parsed];
 
 export interface ParserLimits {
@@ -47,6 +49,8 @@ const STAR = 42;
 const POSITIONS_INITIAL = 32;
 /** An array of more positions is given back after the command. */
 const POSITIONS_KEPT_MAX = 2048;
+/** Longer than the name of any command. */
+const NAME_BYTES_KEPT = 64;
 const NO_BYTES = new Uint8Array(0);
 
 export class RespParser implements Arguments, WordSink {
@@ -55,6 +59,8 @@ export class RespParser implements Arguments, WordSink {
   count = 0;
   /** Without the leading '-'; set when `next` returned `error`. */
   error = '';
+  /** The error for the command for which `next` returned `oversized`. Its name is its only argument then. */
+  excess = '';
 
   private buffer: Uint8Array = NO_BYTES;
   /** Whether the parser made `buffer`, and may write to it. A chunk must not be changed. */
@@ -77,6 +83,10 @@ export class RespParser implements Arguments, WordSink {
   private inline: ByteWriter | null = null;
   /** Arguments of the command that was parsed last; 0 once their positions are overwritten. */
   private lastCount = 0;
+  /** The name of the command that is being skipped; null if there is none. */
+  private skippedName: Uint8Array | null = null;
+  /** What is left of the argument that is being skipped, with its line end. */
+  private bytesToSkip = 0;
   private readonly bulkBytesMax: number;
 
   constructor(private readonly limits: ParserLimits) {
@@ -86,6 +96,10 @@ export class RespParser implements Arguments, WordSink {
   /** Bytes behind the last command. */
   get buffered(): number {
     return this.filled - this.base;
+  }
+
+  get isSkipping(): boolean {
+    return this.skippedName !== null;
   }
 
   /** Memory that the unfinished command takes. */
@@ -158,7 +172,7 @@ export class RespParser implements Arguments, WordSink {
           continue;
         }
       }
-      const read = this.readArguments();
+      const read = this.skippedName === null ? this.readArguments() : this.skipArguments(this.skippedName);
       if (read === Parsed.command) {
         this.bytes = this.buffer;
         this.origin = this.base;
@@ -203,7 +217,7 @@ export class RespParser implements Arguments, WordSink {
     const cr = this.findLineEnd(CR, 'too big mbulk count string');
     if (cr < 0) return this.error === '' ? Parsed.more : Parsed.error;
     const count = parseInteger(this.buffer, this.base + 1, cr);
-    if (!(count <= ARGUMENTS_MAX)) return this.fail('invalid multibulk length');
+    if (!(count <= REDIS_ARGUMENTS_MAX)) return this.fail('invalid multibulk length');
     this.position = cr + 2;
     this.lastCount = 0;
     this.missing = Math.max(0, count);
@@ -214,8 +228,12 @@ export class RespParser implements Arguments, WordSink {
   private readArguments(): Parsed {
     while (this.missing > 0) {
       if (this.bulkLength < 0) {
-        const header = this.readBulkLength();
-        if (header !== Parsed.command) return header;
+        const length = this.readBulkLength();
+        if (length < 0) return this.error === '' ? Parsed.more : Parsed.error;
+        this.commandBytes += length;
+        const excess = this.excessOf(length);
+        if (excess !== '') return this.beginSkipping(excess, length);
+        this.bulkLength = length;
       }
       // The two bytes behind an argument are skipped without a check, as in Redis.
       if (this.filled - this.position < this.bulkLength + 2) return Parsed.more;
@@ -228,27 +246,62 @@ export class RespParser implements Arguments, WordSink {
     return Parsed.command;
   }
 
-  /** `$LENGTH\r\n` */
-  private readBulkLength(): Parsed {
+  /** `$LENGTH\r\n`. Returns -1 while it is incomplete, and when it is malformed (then `error` is set). */
+  private readBulkLength(): number {
     if (this.searched < this.position) this.searched = this.position;
     const cr = this.findLineEnd(CR, 'too big bulk count string');
-    if (cr < 0) return this.error === '' ? Parsed.more : Parsed.error;
+    if (cr < 0) return -1;
     const kind = this.buffer[this.position] as number;
     if (kind !== DOLLAR) {
       const shown = kind === CR || kind === LF ? ' ' : String.fromCharCode(kind);
-      return this.fail(`expected '$', got '${shown}'`);
+      this.fail(`expected '$', got '${shown}'`);
+      return -1;
     }
     const length = parseInteger(this.buffer, this.position + 1, cr);
-    if (!(length >= 0 && length <= REDIS_BULK_BYTES_MAX)) return this.fail('invalid bulk length');
-    if (length > this.bulkBytesMax)
-      return this.fail(`invalid bulk length: limits.valueBytesMax allows ${this.limits.valueBytesMax} bytes`);
-    this.commandBytes += length;
-    if (this.commandBytes > this.limits.commandBytesMax) {
-      return this.fail(`command is longer than ${this.limits.commandBytesMax} bytes`);
+    if (!(length >= 0 && length <= REDIS_BULK_BYTES_MAX)) {
+      this.fail('invalid bulk length');
+      return -1;
     }
     this.position = cr + 2;
-    this.bulkLength = length;
-    return Parsed.command;
+    return length;
+  }
+
+  /** The error if the command exceeds a limit with its next argument; else ''. */
+  private excessOf(length: number): string {
+    const { valueBytesMax, commandBytesMax } = this.limits;
+    if (length > this.bulkBytesMax) return `ERR value is longer than ${valueBytesMax} bytes`;
+    if (this.commandBytes > commandBytesMax) return `ERR command is longer than ${commandBytesMax} bytes`;
+    const hasTooMany = this.count > 0 && this.count + this.missing > ARGUMENTS_MAX;
+    return hasTooMany ? `ERR command has more than ${ARGUMENTS_MAX} arguments` : '';
+  }
+
+  private beginSkipping(excess: string, length: number): Parsed {
+    const start = this.base + (this.positions[0] as number);
+    const end = Math.min(this.base + (this.positions[1] as number), start + NAME_BYTES_KEPT);
+    this.skippedName = this.count === 0 ? NO_BYTES : copyBytes(this.buffer, start, end);
+    this.excess = excess;
+    this.bytesToSkip = length + 2;
+    return this.skipArguments(this.skippedName);
+  }
+
+  private skipArguments(name: Uint8Array): Parsed {
+    while (this.missing > 0) {
+      if (this.bytesToSkip === 0) {
+        const length = this.readBulkLength();
+        if (length < 0) return this.error === '' ? Parsed.more : Parsed.error;
+        this.bytesToSkip = length + 2;
+      }
+      const skipped = Math.min(this.bytesToSkip, this.filled - this.position);
+      this.base = this.position += skipped;
+      this.bytesToSkip -= skipped;
+      if (this.bytesToSkip > 0) return Parsed.more;
+      this.missing--;
+    }
+    this.skippedName = null;
+    this.bytes = name;
+    this.origin = this.count = 0;
+    this.addArgument(0, name.length);
+    return Parsed.oversized;
   }
 
   private readInline(): Parsed {

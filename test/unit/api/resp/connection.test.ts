@@ -170,6 +170,27 @@ describe('limits', () => {
     expect(harness.ask(client, 'PING\r\n')).toBe('+PONG\r\n');
   });
 
+  it('E94 an oversized value gets an error, takes no memory, and its neighbors run', () => {
+    const harness = new RespHarness();
+    const client = harness.connect();
+    const pipeline = `INCR n\r\n${multibulk('SET', 'k', 'v'.repeat(9_000_000), 'EX', '9')}INCR n\r\n`;
+    for (let at = 0; at < pipeline.length; at += 65_536) {
+      harness.ask(client, pipeline.slice(at, at + 65_536));
+      expect([...harness.server.clients()][0]?.inputBytes).toBe(0);
+    }
+    expect(client.text).toBe(':1\r\n-ERR value is longer than 8388608 bytes\r\n:2\r\n');
+  });
+
+  it('E94 an oversized command aborts the transaction that it belongs to', () => {
+    const harness = new RespHarness({ valueBytesMax: 10 });
+    const client = harness.connect();
+    const large = 'v'.repeat(70_000);
+    const inside = `MULTI\r\nINCR n\r\n${multibulk('SET', 'k', large)}EXEC\r\n`;
+    expect(harness.ask(client, inside)).toMatch(/-ERR value is longer.*\r\n-EXECABORT/);
+    harness.ask(client, `${multibulk('WATCH', 'a', large)}MULTI\r\nINCR n\r\nEXEC\r\n`);
+    expect(harness.ask(client, 'GET n\r\n')).toBe('$-1\r\n');
+  });
+
   it('E94 a value above a small limit gets an error', () => {
     const harness = new RespHarness({ valueBytesMax: 10 });
     const client = harness.connect();

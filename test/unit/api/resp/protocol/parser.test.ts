@@ -21,7 +21,9 @@ function parse(chunks: readonly string[], limits = LIMITS): (string[] | string)[
         found.push(parser.error);
         return found;
       }
-      found.push(wordsOf(parser));
+      found.push(
+        parsed === Parsed.oversized ? `${wordsOf(parser).join()}: ${parser.excess}` : wordsOf(parser),
+      );
     }
   }
   return found;
@@ -81,17 +83,20 @@ describe('limits', () => {
     expect(parse([`*1\r\n$${digits}`])).toEqual(['ERR Protocol error: too big bulk count string']);
   });
 
-  it('E94 a million arguments may be announced, not one more', () => {
+  it('E94 a command with more than a million arguments is skipped', () => {
     expect(parse(['*1048576\r\n'])).toEqual([]);
-    expect(parse(['*1048577\r\n'])).toEqual(['ERR Protocol error: invalid multibulk length']);
-    expect(parse(['*2147483647\r\n'])).toEqual(['ERR Protocol error: invalid multibulk length']);
+    expect(parse([`*1048577\r\n$3\r\nDEL\r\n${'$0\r\n\r\n'.repeat(1048576)}PING\r\n`])).toEqual([
+      'DEL: ERR command has more than 1048576 arguments',
+      ['PING'],
+    ]);
+    expect(parse(['*2147483648\r\n'])).toEqual(['ERR Protocol error: invalid multibulk length']);
   });
 
   it('E94 a bulk of the limit passes, also as the payload of a DUMP, and nothing longer does', () => {
     const value = 'v'.repeat(LIMITS.valueBytesMax + DUMP_OVERHEAD_BYTES);
     expect(parse([multibulk('RESTORE', 'k', value)])).toEqual([['RESTORE', 'k', value]]);
-    expect(parse([`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${value.length + 1}\r\n`])).toEqual([
-      `ERR Protocol error: invalid bulk length: limits.valueBytesMax allows ${LIMITS.valueBytesMax} bytes`,
+    expect(parse([multibulk('SET', 'k', `${value}v`)])).toEqual([
+      `SET: ERR value is longer than ${LIMITS.valueBytesMax} bytes`,
     ]);
   });
 
@@ -101,12 +106,19 @@ describe('limits', () => {
     ).toHaveLength(1);
   });
 
-  it('E94 a command beyond the limit for commands is refused when it is announced', () => {
+  it('E94 a command beyond the limit for commands is skipped, however it is cut into chunks', () => {
     const limits = { valueBytesMax: 100, commandBytesMax: 10 };
-    expect(parse([multibulk('SET', 'k', '123456')], limits)).toEqual([['SET', 'k', '123456']]);
-    expect(parse(['*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$7\r\n'], limits)).toEqual([
-      'ERR Protocol error: command is longer than 10 bytes',
-    ]);
+    const fits = ['SET', 'k', '123456'];
+    const sample =
+      multibulk(...fits) +
+      multibulk('MSET', 'k', '\r\nPING\r\n', '', 'v') +
+      multibulk('x'.repeat(11)) +
+      'PING\r\n';
+    const error = 'ERR command is longer than 10 bytes';
+    const expected = [fits, `MSET: ${error}`, `: ${error}`, ['PING']];
+    expect(parse([...sample], limits)).toEqual(expected);
+    for (let split = 1; split <= sample.length; split++)
+      expect(parse([sample.slice(0, split), sample.slice(split)], limits)).toEqual(expected);
   });
 
   it('E94 announced lengths take no memory before the bytes come', () => {
