@@ -232,6 +232,11 @@ export class AccessControl {
     });
   }
 
+  /** Opens a login again after `logOut`, if the table still allows it. */
+  resume(login: Login): Login | LoginRefusal {
+    return login.proof.kind === 'recovery' || this.problemOf(login) === '' ? this.open(login) : NO_LOGIN;
+  }
+
   logOut(login: Login): void {
     login.principal.logins.delete(login);
   }

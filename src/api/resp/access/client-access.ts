@@ -73,14 +73,15 @@ export class ClientAccess implements Client, ConnectionLogin {
 
   logIn(credentials: Credentials, done: (error: string) => void): void {
     const { access } = this.deps;
-    this.owner.client.isLoggingIn = this.login !== null;
-    // Commands that were meant for another user must not run as the present one.
+    const previous = this.login;
+    this.owner.client.isLoggingIn = previous !== null;
+    // The present login must not count against the quota of connections for the new one.
     this.logOut();
     access.logIn(this, credentials, (outcome) => {
       this.owner.client.isLoggingIn = false;
-      this.take(outcome);
+      this.take('code' in outcome && previous !== null ? access.resume(previous) : outcome);
       if (!('code' in outcome)) return done('');
-      if (outcome.code === 'QUOTA_EXCEEDED') return done(this.refusal);
+      if (outcome.code === 'QUOTA_EXCEEDED') return done(`TRYAGAIN ${outcome.message}`);
       this.logDenial('auth', 'AUTH', access.principal(credentials.user)?.name ?? '');
       done(WRONG_PASSWORD);
     });

@@ -2,8 +2,8 @@
  * Decides whether a command may run: it is in the table, has the right number of arguments, and is allowed in the state
  * of its connection.
  *
- * Clients send several commands at once, and most don't look at the reply to AUTH or MULTI before they send the next. So
- * commands that were meant for another user or a transaction must not run as if nothing had been asked. A command that is refused here was not sent to any shard.
+ * Clients send several commands at once, and most don't look at the reply to MULTI before they send the next. So
+ * commands that were meant for a transaction must not run as if nothing had been asked. A command that is refused here was not sent to any shard.
  */
 import { firstKeyAt, lastKeyAt, type CommandRights } from '../access/command-rights.js';
 import {

@@ -55,7 +55,7 @@ export interface ClientConnection {
 
 /** Changes the user of a connection. */
 export interface ConnectionLogin {
-  /** `done` gets '', or the text of an error; then nobody is logged in. It may be called before this returns. */
+  /** `done` gets '', or the text of an error; then the client keeps its user. It may be called before this returns. */
   logIn(credentials: Credentials, done: (error: string) => void): void;
   /** Goes back to the user that a new connection has. */
   reset(): void;

@@ -32,15 +32,34 @@ class Server extends RespHarness {
 }
 
 describe('logins', () => {
-  it('commands behind a login wait for it, and none runs behind one that fails', () => {
+  it('commands behind a login wait for it, and one that fails keeps the user', () => {
     const server = new Server();
     server.say(server.admin, 'ACL SETUSER app on >secret role=writer');
     const client = server.connect();
     expect(server.say(client, 'AUTH app secret', 'ACL WHOAMI')).toBe(`${OK}$3\r\napp\r\n`);
+    expect(server.say(client, 'AUTH app wrong', 'ACL WHOAMI')).toBe(`${WRONGPASS}$3\r\napp\r\n`);
+    expect(server.say(client, 'HELLO 3 AUTH nobody x', 'GET a')).toBe(`${WRONGPASS}$-1\r\n`);
+    server.say(server.admin, 'ACL SETUSER app off');
+    expect(client.ended).toBe(true);
+  });
+
+  it('a failed login does not bring back a user that was disabled meanwhile', () => {
+    const server = new Server();
+    const client = server.app('role=writer');
+    const before = client.text;
+    server.ask(client, 'AUTH app wrong\r\nGET a\r\n');
+    server.say(server.admin, 'ACL SETUSER app off');
+    expect(client.text).toBe(before + WRONGPASS + NOAUTH);
+  });
+
+  it('no command runs behind a first login that fails', () => {
+    const server = new Server();
+    server.say(server.admin, 'ACL SETUSER app on >secret role=writer', 'CONFIG SET requirepass other');
+    const client = server.connect();
     expect(server.say(client, 'AUTH app wrong', 'SET a 1', 'PING')).toBe(WRONGPASS + NOAUTH + NOAUTH);
     expect(server.say(client, 'HELLO 3')).toMatch(/^-NOAUTH HELLO must be/);
     expect(server.say(client, 'HELLO 3 AUTH app secret', 'GET a')).toMatch(/^%7\r\n[^]*_\r\n$/);
-    expect(server.say(client, 'RESET', 'ACL WHOAMI')).toContain('default');
+    expect(server.say(client, 'RESET', 'ACL WHOAMI')).toBe(`+RESET\r\n${NOAUTH}`);
   });
 
   it('a client that does not log in can make the node hold little, and not for long', () => {
