@@ -30,6 +30,15 @@ export const BusTopic = {
   // node/listeners/database-survey.ts
   databasesQuery: 9,
   databases: 10,
+  // api/resp/dispatch/cluster-clients.ts
+  clientsRequest: 20,
+  clientsAnswer: 21,
+  // api/resp/pubsub/redirects.ts
+  redirectWanted: 22,
+  redirectState: 23,
+  invalidation: 24,
+  // api/resp/statistics/monitor-feed.ts
+  monitorLine: 25,
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 

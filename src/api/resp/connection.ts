@@ -14,7 +14,7 @@ import { StreamFlowControl, type OutputLimits } from '../stream-flow-control.js'
 import type { TurnTaker } from '../stream-turns.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
 import type { ClientState } from './dispatch/client-state.js';
-import type { ClientConnection } from './dispatch/command-context.js';
+import { clientIdOf, type ClientConnection } from './dispatch/client-connection.js';
 import type { ListenerRouting } from './dispatch/listener-routing.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import { Parsed, RespParser, type ParserLimits } from './protocol/parser.js';
@@ -36,6 +36,7 @@ type Phase = 'open' | 'draining' | 'ended' | 'closed';
 
 export class Connection implements StreamHandler, CommandSource, ClientConnection, TurnTaker, PartialInput {
   isTurnScheduled = false;
+  readonly id: number;
   readonly connectedMs: MonoMs;
   receivedBytes = 0;
 
@@ -59,6 +60,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     routing: ListenerRouting,
   ) {
     const { limits, turns, gateway, clock } = deps;
+    this.id = clientIdOf(deps.directory.nodeId, stream.id);
     this.parser = new RespParser(limits);
     this.runner = new CommandRunner(deps, routing, this.parser, this);
     this.flow = new StreamFlowControl({ stream, owner: this, turns, gateway, clock }, limits);
@@ -66,10 +68,6 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   // For CLIENT LIST and CLIENT KILL.
-
-  get id(): number {
-    return this.stream.id;
-  }
 
   get remoteAddress(): string {
     return this.stream.remoteAddress;

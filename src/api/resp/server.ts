@@ -21,7 +21,8 @@ import { clientTypeOf } from './commands/client-list.js';
 import { CommandTable } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection.js';
 import { ClientPause } from './dispatch/client-pause.js';
-import type { ClientConnection } from './dispatch/command-context.js';
+import type { ClientConnection } from './dispatch/client-connection.js';
+import { ClusterClients } from './dispatch/cluster-clients.js';
 import { ListenerRouting } from './dispatch/listener-routing.js';
 import type { NodeOperations } from './dispatch/node-operations.js';
 import { RespMetrics } from './metrics.js';
@@ -36,6 +37,7 @@ import { ServerStatistics, type Totals } from './statistics/server-statistics.js
 import type { TrafficTotals } from './statistics/traffic-rates.js';
 import { ClusterMessages } from './pubsub/cluster-messages.js';
 import { KeyspaceNotifications } from './pubsub/keyspace-notifications.js';
+import { Redirects } from './pubsub/redirects.js';
 import type { Subscriptions } from './pubsub/subscriptions.js';
 import { Tracking } from './pubsub/tracking.js';
 
@@ -132,6 +134,8 @@ class Server implements RespServer, ConnectionDeps {
   readonly statistics: ServerStatistics;
   readonly monitors: MonitorFeed;
   readonly pause: ClientPause;
+  readonly clusterClients: ClusterClients;
+  readonly redirects: Redirects;
   readonly turns: StreamTurns;
   readonly commands = new CommandTable();
   readonly shardScripts: ShardScripts;
@@ -143,7 +147,7 @@ class Server implements RespServer, ConnectionDeps {
   scratch = new ByteWriter(1024);
 
   private readonly routings: readonly ListenerRouting[];
-  private readonly connections = new Set<Connection>();
+  private readonly connections = new Map<number, Connection>();
   /** Connections above the soft output limit. */
   private readonly slow = new Set<Connection>();
   private readonly runSlowCheck = (): void => this.checkSlow();
@@ -187,6 +191,17 @@ class Server implements RespServer, ConnectionDeps {
     this.tracking = new Tracking(changes, timers, deps.metrics);
     this.turns = new StreamTurns({ gateway, clock, timers, afterTurn: () => this.shrinkScratch() });
     this.pause = new ClientPause({ clock, timers, onEnd: () => this.resumeClients() });
+    const { pause, connections } = this;
+    const { nodeId } = directory;
+    this.clusterClients = new ClusterClients({
+      bus,
+      nodeId,
+      clock,
+      timers,
+      pause,
+      clients: () => this.clients(),
+    });
+    this.redirects = new Redirects({ bus, timers, connections });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>
       [false, true].map((isStrict) => new ListenerRouting(mode, gateway, directory, isStrict)),
     );
@@ -199,25 +214,25 @@ class Server implements RespServer, ConnectionDeps {
     const routing = this.routings.find((known) => known.mode === mode && known.isStrict === isStrict);
     assert(routing, `a listener with routing ${mode}`);
     const connection = new Connection(stream, this, routing);
-    this.connections.add(connection);
+    this.connections.set(connection.id, connection);
     this.connectionsAccepted++;
     return connection;
   }
 
   closeWhenIdle(): void {
     this.acceptsClients = false;
-    for (const connection of this.connections) connection.closeWhenIdle();
+    for (const connection of this.connections.values()) connection.closeWhenIdle();
   }
 
   close(done: () => void): void {
     assert(this.onAllClosed === null, 'the RESP server is closed twice');
     this.acceptsClients = false;
     this.onAllClosed = done;
-    for (const connection of this.connections) connection.quit();
+    for (const connection of this.connections.values()) connection.quit();
     if (this.connections.size === 0) return this.deps.timers.soon(done);
     // Every command has its reply by its deadline. Clients that have not read it some time later are cut off.
     this.deps.timers.after(this.limits.requestTimeoutMs + LINGER_MS, () => {
-      for (const connection of [...this.connections]) connection.destroy();
+      for (const connection of [...this.connections.values()]) connection.destroy();
     });
   }
 
@@ -249,7 +264,11 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   clients(): Iterable<ClientConnection> {
-    return this.connections;
+    return this.connections.values();
+  }
+
+  client(id: number): ClientConnection | undefined {
+    return this.connections.get(id);
   }
 
   // For connections.
@@ -265,13 +284,14 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   onClosed(connection: Connection): void {
-    this.connections.delete(connection);
+    this.connections.delete(connection.id);
+    this.redirects.onClosed(connection.id);
     this.slow.delete(connection);
     if (this.onAllClosed !== null && this.connections.size === 0) this.deps.timers.soon(this.onAllClosed);
   }
 
   private resumeClients(): void {
-    for (const connection of this.connections) this.turns.schedule(connection);
+    for (const connection of this.connections.values()) this.turns.schedule(connection);
   }
 
   private sample(): void {
@@ -284,7 +304,7 @@ class Server implements RespServer, ConnectionDeps {
 
   private closeAnonymous(): void {
     const latestMs = this.clock.monoMs() - LOGIN_MS_MAX;
-    for (const connection of this.connections) {
+    for (const connection of this.connections.values()) {
       const { client, connectedMs } = connection;
       if (client.user === null && !client.isLoggingIn && connectedMs < latestMs) connection.quit();
     }
@@ -292,7 +312,7 @@ class Server implements RespServer, ConnectionDeps {
 
   private closeIdle(idleMsMax: number): void {
     const nowMs = this.clock.monoMs();
-    for (const connection of [...this.connections]) {
+    for (const connection of [...this.connections.values()]) {
       const isIdle = connection.pendingCount === 0 && nowMs - connection.activeMs > idleMsMax;
       // Clients that wait for messages may be silent, as in Redis.
       const waitsForMessages = connection.client.isMonitor || clientTypeOf(connection.client) === 'pubsub';

@@ -1,16 +1,25 @@
-/** CLIENT: what a connection tells of itself, and the connections of all Redis clients of this node. */
+/** CLIENT: what a connection tells of itself, and the connections of all Redis clients. */
 import { Outcome } from '../../front-end-metrics.js';
 import { isWord, NOT_AN_INTEGER, SYNTAX_ERROR, textOf } from '../dispatch/arguments.js';
+import { replyForClients } from '../dispatch/clients-reply.js';
+import { ClientsAction } from '../dispatch/cluster-clients.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { helpSubcommand, runSubcommand, type Subcommand } from '../dispatch/subcommands.js';
 import { parseInteger } from '../protocol/integers.js';
-import { writeBulkText, writeInt, writeNull, writeVerbatim } from '../protocol/reply-writer.js';
+import {
+  writeBulkText,
+  writeInt,
+  writeNull,
+  writeSimple,
+  writeVerbatim,
+  writeVerbatimPieces,
+} from '../protocol/reply-writer.js';
 import { Shape } from '../protocol/result-encoder.js';
 import { runKill } from './client-kill.js';
-import { CLIENT_TYPES, clientTypeOf, describeClient } from './client-list.js';
+import { CLIENT_TYPES, describeClient, FilterKind, type ClientFilter } from './client-list.js';
 import { isPrintable, replySetName } from './connection-commands.js';
-import { TRACKING_SUBCOMMANDS } from './tracking-commands.js';
+import { findRedirect, TRACKING_SUBCOMMANDS } from './tracking-commands.js';
 
 function runId(c: CommandContext): void {
   writeInt(c.beginReply(), c.id);
@@ -57,35 +66,29 @@ function runReply(c: CommandContext): void {
 }
 
 function runInfo(c: CommandContext): void {
-  for (const connection of c.server.clients()) {
-    if (connection.id !== c.id) continue;
-    const line = describeClient(connection, 'client|info', c.nowMs);
-    writeVerbatim(c.beginReply(), c.client.version, `${line}\n`);
-    c.endReply(Outcome.ok);
-    return;
-  }
+  const connection = c.server.client(c.id);
+  const line = connection === undefined ? '' : describeClient(connection, 'client|info', c.nowMs);
+  writeVerbatim(c.beginReply(), c.client.version, `${line}\n`);
+  c.endReply(Outcome.ok);
 }
 
 function runList(c: CommandContext): void {
-  const { args, server } = c;
-  let connections = [...server.clients()];
+  const { args } = c;
+  const filters: ClientFilter[] = [];
   if (args.count === 4 && isWord(args, 2, 'type')) {
     const type = textOf(args, 3).toLowerCase();
     if (!CLIENT_TYPES.has(type)) return c.replyErrorBytes(`ERR Unknown client type '${textOf(args, 3)}'`);
-    connections = connections.filter(({ client }) => clientTypeOf(client) === type);
+    filters.push({ kind: FilterKind.type, value: type });
   } else if (args.count > 3 && isWord(args, 2, 'id')) {
-    const ids = new Set<number>();
-    for (let at = 3; at < args.count; at++) ids.add(parseInteger(args.bytes, args.start(at), args.end(at)));
-    if ([...ids].some((id) => !(id > 0))) return c.replyError('ERR Invalid client ID');
-    connections = connections.filter(({ id }) => ids.has(id));
+    const ids: number[] = [];
+    for (let at = 3; at < args.count; at++) ids.push(parseInteger(args.bytes, args.start(at), args.end(at)));
+    if (ids.some((id) => !(id > 0))) return c.replyError('ERR Invalid client ID');
+    filters.push({ kind: FilterKind.ids, value: ids.join(' ') });
   } else if (args.count > 2) return c.replyError(SYNTAX_ERROR);
-  let text = '';
-  for (const connection of connections) {
-    const lastCommand = connection.id === c.id ? 'client|list' : connection.lastCommand;
-    text += `${describeClient(connection, lastCommand, c.nowMs)}\n`;
-  }
-  writeVerbatim(c.beginReply(), c.client.version, text);
-  c.endReply(Outcome.ok);
+  const { version } = c.client;
+  replyForClients(c, { action: ClientsAction.list, filters }, (w, { pieces }) =>
+    writeVerbatimPieces(w, version, pieces),
+  );
 }
 
 function runPause(c: CommandContext): void {
@@ -98,13 +101,12 @@ function runPause(c: CommandContext): void {
   }
   if (Number.isNaN(timeoutMs)) return c.replyError('ERR timeout is not an integer or out of range');
   if (timeoutMs < 0) return c.replyError('ERR timeout is negative');
-  c.server.pause.begin(timeoutMs, !isWrite);
-  c.replyOk();
+  const action = isWrite ? ClientsAction.pauseWrites : ClientsAction.pauseAll;
+  replyForClients(c, { action, durationMs: timeoutMs }, (w) => writeSimple(w, 'OK'));
 }
 
 function runUnpause(c: CommandContext): void {
-  c.server.pause.end();
-  c.replyOk();
+  replyForClients(c, { action: ClientsAction.unpause }, (w) => writeSimple(w, 'OK'));
 }
 
 /** No command that is served blocks its client. */
@@ -155,11 +157,11 @@ const SERVED: readonly Subcommand[] = [
     '    * SKIPME (YES|NO)',
     '      Skip killing current connection (default: yes).',
     'LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID <client-id> [...]]',
-    '    Return information about the client connections of this node.',
+    '    Return information about client connections.',
     'UNPAUSE',
     '    Stop the current client pause, resuming traffic.',
     'PAUSE <timeout> [WRITE|ALL]',
-    '    Suspend all, or just write, clients of this node for <timeout> milliseconds.',
+    '    Suspend all, or just write, clients for <timeout> milliseconds.',
     'REPLY (ON|OFF|SKIP)',
     '    Control the replies sent to the current connection.',
     'SETNAME <name>',
@@ -192,5 +194,6 @@ export const CLIENT_COMMAND: CommandSpec = {
   shape: Shape.plain,
   cache: 'none',
   subcommands: SERVED,
+  prepare: findRedirect,
   run: (c) => runSubcommand(c, 'client', SERVED, []),
 };

@@ -1,22 +1,22 @@
 /** CLIENT KILL: disconnects clients, by their address or by filters that must all fit. */
 import { Outcome } from '../../front-end-metrics.js';
 import { isWord, SYNTAX_ERROR, textOf } from '../dispatch/arguments.js';
-import type { ClientConnection, CommandContext } from '../dispatch/command-context.js';
+import { replyForClients } from '../dispatch/clients-reply.js';
+import { ClientsAction } from '../dispatch/cluster-clients.js';
+import type { CommandContext } from '../dispatch/command-context.js';
 import { parseInteger } from '../protocol/integers.js';
-import { writeInt } from '../protocol/reply-writer.js';
-import { CLIENT_TYPES, clientTypeOf } from './client-list.js';
+import { writeError, writeInt, writeSimple } from '../protocol/reply-writer.js';
+import { CLIENT_TYPES, FilterKind, matcherOf, type ClientFilter } from './client-list.js';
 
 const NO_SUCH_CLIENT = 'ERR No such client';
 const BAD_ID = 'ERR client-id should be greater than 0';
 const ADDRESS_BYTES_MAX = 512;
 
-type Fits = (connection: ClientConnection) => boolean;
-
 export function runKill(c: CommandContext): void {
   const { args } = c;
   if (args.count === 3) return killByAddress(c);
   if (args.count % 2 !== 0) return c.replyError(SYNTAX_ERROR);
-  const filters: Fits[] = [];
+  const filters: ClientFilter[] = [];
   let sparesCaller = true;
   for (let at = 2; at < args.count; at += 2) {
     if (isWord(args, at, 'skipme')) {
@@ -29,50 +29,46 @@ export function runKill(c: CommandContext): void {
     if (typeof filter === 'string') return c.replyErrorBytes(filter);
     filters.push(filter);
   }
-  const isMeant: Fits = (connection) => filters.every((fits) => fits(connection));
-  const killed = [...c.server.clients()].filter(
-    (connection) => isMeant(connection) && (connection.id !== c.id || !sparesCaller),
-  );
-  writeInt(c.beginReply(), killed.length);
-  c.endReply(Outcome.ok);
-  kill(c, killed);
+  const own = sparesCaller ? 0 : killCaller(c, filters);
+  replyForClients(c, { action: ClientsAction.kill, filters }, (w, { count }) => writeInt(w, count + own));
 }
 
 /** The old form. It also disconnects the caller. */
 function killByAddress(c: CommandContext): void {
-  const address = textOf(c.args, 2, ADDRESS_BYTES_MAX);
-  const killed = [...c.server.clients()].filter(({ remoteAddress }) => remoteAddress === address);
-  if (killed.length === 0) return c.replyError(NO_SUCH_CLIENT);
-  c.replyOk();
-  kill(c, killed);
+  const filters = [{ kind: FilterKind.address, value: textOf(c.args, 2, ADDRESS_BYTES_MAX) }];
+  const own = killCaller(c, filters);
+  replyForClients(c, { action: ClientsAction.kill, filters }, (w, { count }) => {
+    if (count + own > 0) return writeSimple(w, 'OK');
+    writeError(w, NO_SUCH_CLIENT);
+    return Outcome.error;
+  });
 }
 
-/** The caller's own connection still gets the reply. */
-function kill(c: CommandContext, connections: readonly ClientConnection[]): void {
-  for (const connection of connections) {
-    if (connection.id === c.id) c.quit();
-    else connection.destroy();
-  }
+/** Returns 1 if the caller matches. It still gets the reply. */
+function killCaller(c: CommandContext, filters: readonly ClientFilter[]): number {
+  const caller = c.server.client(c.id);
+  if (caller === undefined || !matcherOf(filters, c.nowMs)(caller)) return 0;
+  c.quit();
+  return 1;
 }
 
 /** The filter at argument `at`, or the text of an error. */
-function readFilter(c: CommandContext, at: number): Fits | string {
-  const { args, nowMs } = c;
-  const text = textOf(args, at + 1, ADDRESS_BYTES_MAX);
-  const number = parseInteger(args.bytes, args.start(at + 1), args.end(at + 1));
-  if (isWord(args, at, 'id')) return number > 0 ? ({ id }) => id === number : BAD_ID;
-  if (isWord(args, at, 'addr')) return ({ remoteAddress }) => remoteAddress === text;
-  if (isWord(args, at, 'laddr')) return ({ localAddress }) => localAddress === text;
-  if (isWord(args, at, 'maxage')) {
-    return number > 0 ? ({ connectedMs }) => nowMs - connectedMs >= number * 1000 : SYNTAX_ERROR;
-  }
+function readFilter(c: CommandContext, at: number): ClientFilter | string {
+  const { args } = c;
+  const value = textOf(args, at + 1, ADDRESS_BYTES_MAX);
+  const isPositive = parseInteger(args.bytes, args.start(at + 1), args.end(at + 1)) > 0;
+  if (isWord(args, at, 'id')) return isPositive ? { kind: FilterKind.ids, value } : BAD_ID;
+  if (isWord(args, at, 'addr')) return { kind: FilterKind.address, value };
+  if (isWord(args, at, 'laddr')) return { kind: FilterKind.localAddress, value };
+  if (isWord(args, at, 'maxage'))
+    return isPositive ? { kind: FilterKind.minAgeSeconds, value } : SYNTAX_ERROR;
   if (isWord(args, at, 'user')) {
-    const isUser = c.server.access.principal(text) !== undefined;
-    return isUser ? ({ client }) => client.userName === text : `ERR No such user '${text}'`;
+    const isUser = c.server.access.principal(value) !== undefined;
+    return isUser ? { kind: FilterKind.user, value } : `ERR No such user '${value}'`;
   }
   if (!isWord(args, at, 'type')) return SYNTAX_ERROR;
-  const type = text.toLowerCase();
+  const type = value.toLowerCase();
   return CLIENT_TYPES.has(type)
-    ? ({ client }) => clientTypeOf(client) === type
-    : `ERR Unknown client type '${text}'`;
+    ? { kind: FilterKind.type, value: type }
+    : `ERR Unknown client type '${value}'`;
 }

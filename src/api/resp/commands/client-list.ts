@@ -1,6 +1,6 @@
 /** The connections that CLIENT LIST, INFO and KILL are about: how they are shown, and which ones a filter means. */
 import type { MonoMs } from '../../../base/index.js';
-import type { ClientConnection } from '../dispatch/command-context.js';
+import type { ClientConnection } from '../dispatch/client-connection.js';
 import type { ClientState } from '../dispatch/client-state.js';
 
 /** Redis' types of clients. Replicas and masters are no clients here. */
@@ -8,6 +8,50 @@ export const CLIENT_TYPES: ReadonlySet<string> = new Set(['normal', 'master', 'r
 
 export function clientTypeOf({ subscriptions }: ClientState): string {
   return subscriptions !== null && subscriptions.count > 0 ? 'pubsub' : 'normal';
+}
+
+/** Conditions on a connection. Numbers are sent to other nodes, and must never be reused. */
+export const FilterKind = {
+  ids: 0,
+  address: 1,
+  localAddress: 2,
+  minAgeSeconds: 3,
+  user: 4,
+  type: 5,
+} as const;
+
+export interface ClientFilter {
+  readonly kind: number;
+  /** Several ids are separated by spaces. */
+  readonly value: string;
+}
+
+/** Returns a test for the connections that meet all conditions. */
+export function matcherOf(
+  filters: readonly ClientFilter[],
+  nowMs: MonoMs,
+): (connection: ClientConnection) => boolean {
+  const tests = filters.map(({ kind, value }): ((connection: ClientConnection) => boolean) => {
+    switch (kind) {
+      case FilterKind.ids: {
+        const ids = new Set(value.split(' ').map(Number));
+        return ({ id }) => ids.has(id);
+      }
+      case FilterKind.address:
+        return ({ remoteAddress }) => remoteAddress === value;
+      case FilterKind.localAddress:
+        return ({ localAddress }) => localAddress === value;
+      case FilterKind.minAgeSeconds:
+        return ({ connectedMs }) => nowMs - connectedMs >= Number(value) * 1000;
+      case FilterKind.user:
+        return ({ client }) => client.userName === value;
+      case FilterKind.type:
+        return ({ client }) => clientTypeOf(client) === value;
+      default:
+        return () => false;
+    }
+  });
+  return (connection) => tests.every((test) => test(connection));
 }
 
 /**

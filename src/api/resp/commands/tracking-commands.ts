@@ -1,9 +1,10 @@
 /** The subcommands of CLIENT for clients that keep values themselves: TRACKING, CACHING, TRACKINGINFO, GETREDIR. */
 import { Outcome } from '../../front-end-metrics.js';
 import { isWord, NOT_AN_INTEGER, SYNTAX_ERROR, textOf } from '../dispatch/arguments.js';
-import type { CommandContext } from '../dispatch/command-context.js';
+import type { CommandContext, CommandServer } from '../dispatch/command-context.js';
 import type { Subcommand } from '../dispatch/subcommands.js';
 import { parseInteger } from '../protocol/integers.js';
+import type { Arguments } from '../protocol/parser.js';
 import {
   writeArray,
   writeBulk,
@@ -44,6 +45,17 @@ function runTracking(c: CommandContext): void {
   c.replyOk();
 }
 
+/** `CommandSpec.prepare` for CLIENT: the target of REDIRECT may be connected to another node. */
+export function findRedirect({ redirects }: CommandServer, args: Arguments, done: () => void): boolean {
+  if (!isWord(args, 1, 'tracking')) return true;
+  for (let i = 3; i + 1 < args.count; i++) {
+    if (isWord(args, i, 'prefix')) i++;
+    else if (isWord(args, i, 'redirect'))
+      return redirects.search(parseInteger(args.bytes, args.start(i + 1), args.end(i + 1)), done);
+  }
+  return true;
+}
+
 /** Replies with an error and returns null if there is something wrong with an option. */
 function readOptions(c: CommandContext): TrackingOptions | null {
   const { args, server } = c;
@@ -71,7 +83,7 @@ function readOptions(c: CommandContext): TrackingOptions | null {
       if (redirect !== null) return fail('ERR A client can only redirect to a single other client');
       const id = parseInteger(args.bytes, args.start(i), args.end(i));
       if (Number.isNaN(id)) return fail(NOT_AN_INTEGER);
-      for (const row of server.clients()) if (row.id === id) redirect = row;
+      redirect = server.redirects.find(id);
       if (redirect === null) return fail('ERR The client ID you want redirect to does not exist');
     } else return fail(SYNTAX_ERROR);
   }

@@ -18,6 +18,9 @@ import type { Join } from '../multi-shard/scatter-gather.js';
 import type { Arguments } from '../protocol/parser.js';
 import type { ScriptStore } from '../scripts/script-store.js';
 import type { ShardScripts } from '../scripts/shard-scripts.js';
+import type { ClientConnection } from './client-connection.js';
+import type { ClusterClients } from './cluster-clients.js';
+import type { Redirects } from '../pubsub/redirects.js';
 import type { ClientPause } from './client-pause.js';
 import type { RuntimeSettings } from './runtime-settings.js';
 import type { MonitorFeed } from '../statistics/monitor-feed.js';
@@ -28,30 +31,6 @@ import type { Tracking } from '../pubsub/tracking.js';
 import type { ClientState } from './client-state.js';
 import type { ListenerRouting } from './listener-routing.js';
 import type { NodeOperations } from './node-operations.js';
-
-/** A client's connection, for CLIENT LIST and CLIENT KILL. */
-export interface ClientConnection {
-  readonly id: number;
-  readonly remoteAddress: string;
-  readonly localAddress: string;
-  readonly client: ClientState;
-  /** Gets messages that answer no command. */
-  readonly receiver: PushReceiver;
-  readonly connectedMs: MonoMs;
-  /** When bytes of the client were read last. */
-  readonly activeMs: MonoMs;
-  /** Name of the last command; NULL before the first, as in Redis. */
-  readonly lastCommand: string;
-  /** Commands without a reply. */
-  readonly pendingCount: number;
-  /** Bytes that were read and are no whole command yet. */
-  readonly inputBytes: number;
-  readonly unsentBytes: number;
-  /** Whether commands are read from the client at the moment. */
-  readonly isReading: boolean;
-  /** Closes the connection now. */
-  destroy(): void;
-}
 
 /** Changes the user of a connection. */
 export interface ConnectionLogin {
@@ -87,8 +66,11 @@ export interface CommandServer {
   readonly statistics: ServerStatistics;
   readonly monitors: MonitorFeed;
   readonly pause: ClientPause;
+  readonly clusterClients: ClusterClients;
+  readonly redirects: Redirects;
   /** All connections of Redis clients to this node. */
   clients(): Iterable<ClientConnection>;
+  client(id: number): ClientConnection | undefined;
   readonly clientCount: number;
 }
 
@@ -98,7 +80,7 @@ export interface CommandContext {
   readonly client: ClientState;
   readonly login: ConnectionLogin;
   readonly args: Arguments;
-  /** Unique among the connections of the process. */
+  /** Unique in the cluster. */
   readonly id: number;
   /** When the bytes of this command were read. */
   readonly nowMs: MonoMs;

@@ -121,6 +121,23 @@ export function writeVerbatim(w: ByteWriter, version: RespVersion, text: string)
   else writeBulkOf(w, DOLLAR, '', text);
 }
 
+/** The same for a long text that is encoded already, in pieces. */
+export function writeVerbatimPieces(
+  w: ByteWriter,
+  version: RespVersion,
+  pieces: readonly Uint8Array[],
+): void {
+  const prefix = version === 3 ? 'txt:' : '';
+  writeHeader(
+    w,
+    version === 3 ? EQUALS : DOLLAR,
+    pieces.reduce((sum, { length }) => sum + length, prefix.length),
+  );
+  writeLatin1(w, prefix);
+  for (const piece of pieces) w.bytes(piece);
+  crlf(w);
+}
+
 function writeBulkOf(w: ByteWriter, kind: number, prefix: string, text: string): void {
   let bytes = prefix.length;
   if (!/[^\0-\x7f]/.test(text)) bytes += text.length;

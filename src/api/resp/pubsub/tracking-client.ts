@@ -18,7 +18,14 @@ const CHANNEL = '__redis__:invalidate';
 interface Told {
   readonly version: RespVersion;
   readonly isSubscriber: boolean;
+}
+
+/** The connection that gets a client's invalidations in its place, on this or another node. */
+export interface Redirect {
+  readonly id: number;
   readonly isClosed: boolean;
+  /** As `TrackingClient.tell`. */
+  tell(w: ByteWriter, keys: Uint8Array | null): void;
 }
 
 export interface TrackingOptions {
@@ -32,7 +39,7 @@ export interface TrackingOptions {
   /** The client isn't told of the changes that it makes itself. */
   readonly noLoop: boolean;
   /** The connection that is told instead of this one. */
-  readonly redirect: { readonly id: number; readonly client: Told; readonly receiver: PushReceiver } | null;
+  readonly redirect: Redirect | null;
 }
 
 /** Replaces the contents of `w` with the keys of an invalidation message. They are encoded once, however many clients get them. */
@@ -41,6 +48,29 @@ export function encodeKeys(w: ByteWriter, keys: readonly string[]): ByteWriter {
   writeArray(w, keys.length);
   for (const key of keys) writeBulkBytes(w, key);
   return w;
+}
+
+/** Pushes an invalidation of `keys` (`encodeKeys`), or of all keys, if the connection can take one. `w` is overwritten. */
+export function pushInvalidation(
+  w: ByteWriter,
+  target: Told,
+  receiver: PushReceiver,
+  keys: Uint8Array | null,
+): void {
+  w.reset();
+  if (target.version === 3) {
+    writeArray(w, 2);
+    writeBulkText(w, 'invalidate');
+  } else {
+    if (!target.isSubscriber) return;
+    writeArray(w, 3);
+    writeBulkText(w, 'message');
+    writeBulkText(w, CHANNEL);
+  }
+  if (keys === null) writeNull(w, target.version);
+  else w.bytes(keys);
+  // While a leader is lost, replies may take seconds, and the client should not rely on what it has for so long.
+  receiver.push(w.buffer, w.length, keys === null);
 }
 
 export class TrackingClient {
@@ -77,23 +107,10 @@ export class TrackingClient {
   /** Tells the client that these keys (`encodeKeys`) have changed; null stands for all keys. */
   tell(w: ByteWriter, keys: ByteWriter | null): void {
     const { redirect } = this.options;
-    if (redirect?.client.isClosed === true) return this.tellBrokenRedirect(w, redirect.id);
-    const target = redirect?.client ?? this.client;
-    const receiver = redirect?.receiver ?? this.receiver;
-    w.reset();
-    if (target.version === 3) {
-      writeArray(w, 2);
-      writeBulkText(w, 'invalidate');
-    } else {
-      if (redirect === null || !target.isSubscriber) return;
-      writeArray(w, 3);
-      writeBulkText(w, 'message');
-      writeBulkText(w, CHANNEL);
-    }
-    if (keys === null) writeNull(w, target.version);
-    else w.bytes(keys.buffer, 0, keys.length);
-    // While a leader is lost, replies may take seconds, and the client should not rely on what it has for so long.
-    receiver.push(w.buffer, w.length, keys === null);
+    const bytes = keys?.view() ?? null;
+    if (redirect?.isClosed === true) this.tellBrokenRedirect(w, redirect.id);
+    else if (redirect !== null) redirect.tell(w, bytes);
+    else if (this.client.version === 3) pushInvalidation(w, this.client, this.receiver, bytes);
   }
 
   private tellBrokenRedirect(w: ByteWriter, id: number): void {

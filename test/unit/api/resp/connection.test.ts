@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { KvGateway } from './kv-gateway.js';
-import { multibulk, RespHarness } from './resp-harness.js';
+import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 
 const LAST = (count: number): number => count - 1;
 
@@ -140,7 +140,8 @@ function withFailingShard(reason: 'OVERLOADED'): {
 }
 
 /** What is kept for a client, as another one sees it. */
-function keptFor(harness: RespHarness, other: ReturnType<RespHarness['connect']>, id: number): number {
+function keptFor(harness: RespHarness, other: FakeStream, client: FakeStream): number {
+  const id = harness.clientId(client);
   return Number(new RegExp(`id=${id} .* omem=(\\d+) `).exec(harness.ask(other, 'CLIENT LIST\r\n'))?.[1]);
 }
 
@@ -213,7 +214,7 @@ describe('limits', () => {
     harness.send(client, multibulk('GET', 'big').repeat(60));
     for (let second = 0; second < 9; second++) {
       harness.settle();
-      expect(keptFor(harness, other, client.id)).toBeLessThan(4 * 1024 * 1024);
+      expect(keptFor(harness, other, client)).toBeLessThan(4 * 1024 * 1024);
       harness.time.advance(1_000);
     }
     expect(client.destroyed).toBe(false);

@@ -58,7 +58,7 @@ export class FakeBus implements MessageBus {
 
   constructor(
     private readonly buses: FakeBuses,
-    private readonly node: NodeId,
+    readonly node: NodeId,
   ) {}
 
   listen(topics: readonly number[], listener: BusListener): void {

@@ -34,7 +34,9 @@ function readAll(harness: RespHarness, client: FakeStream, pick?: (count: number
   do {
     client.drain();
     harness.settle(pick);
-    const row = new RegExp(`id=${client.id} .* omem=(\\d+) `).exec(harness.ask(watcher, 'CLIENT LIST\r\n'));
+    const row = new RegExp(`id=${harness.clientId(client)} .* omem=(\\d+) `).exec(
+      harness.ask(watcher, 'CLIENT LIST\r\n'),
+    );
     keptMax = Math.max(keptMax, Number(row?.[1]));
   } while (client.bufferedBytes() > 0);
   return keptMax;

@@ -27,10 +27,11 @@ import {
   type RespLimits,
   type RespServer,
 } from '../../../../src/api/resp/index.js';
-import { Interests, KeyChanges, KeyChangeStreams, type MessageBus } from '../../../../src/api/index.js';
+import { clientIdOf } from '../../../../src/api/resp/dispatch/client-connection.js';
+import { Interests, KeyChanges, KeyChangeStreams } from '../../../../src/api/index.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { compiledScripts } from '../../../support/script-engine.js';
-import { FakeBuses } from './fake-bus.js';
+import { FakeBuses, type FakeBus } from './fake-bus.js';
 import { FakeDirectory } from './fake-directory.js';
 import { KvGateway } from './kv-gateway.js';
 import { changeTable, type AccessControl } from '../../../../src/api/access/index.js';
@@ -269,7 +270,7 @@ export class RespHarness {
   readonly access: AccessControl;
   readonly server: RespServer;
   readonly node = new FakeNode();
-  /** This node is node 3. */
+  /** This node is node 3, unless its bus has another number. */
   readonly directory: FakeDirectory;
   /** Whether this node leads the gateway's shards. */
   leads = true;
@@ -285,9 +286,9 @@ export class RespHarness {
   constructor(
     limits: Partial<RespLimits> = {},
     readonly gateway = new KvGateway(),
-    bus: MessageBus = new FakeBuses().bus(3),
+    bus: FakeBus = new FakeBuses().bus(3),
   ) {
-    this.directory = new FakeDirectory(gateway.shardCount);
+    this.directory = new FakeDirectory(gateway.shardCount, bus.node);
     const interests = new Interests(bus, this.time);
     const { directory } = this;
     this.changes = new KeyChanges({ bus, interests, directory, timers: this.time, isHeard: () => true });
@@ -335,6 +336,11 @@ export class RespHarness {
     if (stream.ended && takes) handler.onClose();
     else stream.handler = handler;
     return stream;
+  }
+
+  /** What CLIENT ID returns on this stream. */
+  clientId(stream: FakeStream): number {
+    return clientIdOf(this.directory.nodeId, stream.id);
   }
 
   /** Runs turns, and delivers results in the order of `pick`, until nothing happens any more. */

@@ -80,10 +80,8 @@ function serverRows({ c, facts }: InfoSource): readonly InfoRow[] {
 
 /** The port that the client connected to. */
 function portOf(c: CommandContext): string {
-  for (const { id, localAddress } of c.server.clients()) {
-    if (id === c.id) return localAddress.slice(localAddress.lastIndexOf(':') + 1);
-  }
-  return '0';
+  const address = c.server.client(c.id)?.localAddress ?? '0';
+  return address.slice(address.lastIndexOf(':') + 1);
 }
 
 function clientRows({ c }: InfoSource): readonly InfoRow[] {

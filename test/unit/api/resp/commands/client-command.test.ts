@@ -1,8 +1,10 @@
 import { describe, expect, it } from 'vitest';
+import { FakeBuses } from '../fake-bus.js';
+import { KvGateway } from '../kv-gateway.js';
 import { bulkText, multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 
 function connected(count = 1): { harness: RespHarness; clients: FakeStream[]; client: FakeStream } {
-  const harness = new RespHarness();
+  const harness = new RespHarness({}, new KvGateway(), new FakeBuses().bus(1));
   const clients = Array.from({ length: count }, (_, i) => {
     const stream = harness.connect();
     stream.remoteAddress = `127.0.0.1:${50_000 + i}`;

@@ -19,6 +19,12 @@ it('the first message of each topic is that of the golden file', () => {
   w.ask(1, first, 'PUBLISH c message\r\nPUBSUB NUMSUB c\r\nSELECT 3\r\nSET k 1\r\n');
   w.ask(1, first, multibulk('EVAL', 'return 1', '0') + multibulk('EVALSHA', 'f'.repeat(40), '0'));
   w.ask(1, first, 'SCRIPT FLUSH\r\n');
+  w.ask(
+    1,
+    first,
+    `CLIENT KILL ID 7\r\nHELLO 3\r\nCLIENT TRACKING on REDIRECT ${w.node(2).clientId(second)}\r\n`,
+  );
+  w.ask(1, first, 'GET k\r\nSET k 2\r\n');
   const names = Object.entries(BusTopic);
   const sent = w.buses.sent.map(({ topic, bytes }) => {
     const name = names.find(([, number]) => number === topic)?.[0] ?? String(topic);

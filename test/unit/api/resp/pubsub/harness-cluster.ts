@@ -14,7 +14,7 @@ export class HarnessCluster {
     this.nodes = Array.from({ length: size }, (_, i) => {
       const harness = new RespHarness(limits, this.gateway, this.buses.bus(i + 1));
       harness.leads = i === 0;
-      for (const shard of harness.directory.leaders.keys()) harness.directory.leaders.set(shard, 3);
+      for (const shard of harness.directory.leaders.keys()) harness.directory.leaders.set(shard, 1);
       return harness;
     });
   }

@@ -139,7 +139,7 @@ describe('a tracking client', () => {
     const w = new HarnessCluster(2);
     const [listener, client, writer] = [w.connect(2), w.connect(2), w.connect(1)];
     w.ask(2, listener, 'SUBSCRIBE __redis__:invalidate\r\n');
-    w.ask(2, client, `CLIENT TRACKING on REDIRECT ${listener.id}\r\nGET a\r\n`);
+    w.ask(2, client, `CLIENT TRACKING on REDIRECT ${w.node(2).clientId(listener)}\r\nGET a\r\n`);
     const news = newsOf(listener);
     w.ask(1, writer, 'SET a 1\r\n');
     expect(news()).toBe('*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n*1\r\n$1\r\na\r\n');

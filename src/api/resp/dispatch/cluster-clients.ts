@@ -1,0 +1,204 @@
+/**
+ * Runs CLIENT LIST, KILL, PAUSE and UNPAUSE on all nodes, so that a client behind a shared address sees one server
+ * (docs/decisions/0081-one-server-behind-a-shared-address.md).
+ *
+ *   clientsRequest   u32 request | u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
+ *   clientsAnswer    u32 request | u8 status | u32 clients that matched | their lines, for a list
+ */
+import { ByteReader, ByteWriter, encodeUtf8, type NodeId } from '../../../base/index.js';
+import type { CancelTimer, Clock, Timers } from '../../../ports/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
+import { describeClient, matcherOf, type ClientFilter } from '../commands/client-list.js';
+import { LISTING_BYTES_MAX } from '../limits.js';
+import { JobQueue, type Job } from '../pubsub/sliced-work.js';
+import type { ClientConnection } from './client-connection.js';
+import type { ClientPause } from './client-pause.js';
+import type { Scope } from './listener-routing.js';
+
+/** These numbers, and those of `ClientsStatus`, are sent to other nodes. */
+export const ClientsAction = { list: 0, kill: 1, pauseAll: 2, pauseWrites: 3, unpause: 4 } as const;
+/** If nodes answer differently, the highest number counts. */
+export const ClientsStatus = { ok: 0, unanswered: 1, overloaded: 2, tooLarge: 3 } as const;
+
+const ANSWER_MS_MAX = 2_000;
+/** Memory for the lines of all unfinished lists. */
+const HELD_BYTES_MAX = 64 * 1024 * 1024;
+/** The work of testing one filter on a connection, and of describing or closing it. */
+const FILTER_UNITS = 16;
+const MATCH_UNITS = 4096;
+
+export interface ClientsRequest {
+  readonly action: number;
+  readonly filters?: readonly ClientFilter[];
+  /** The length of a pause. */
+  readonly durationMs?: number;
+}
+
+export interface ClientsResult {
+  readonly status: number;
+  /** Clients that matched the filters. */
+  readonly count: number;
+  /** The lines of a list, in UTF-8: one piece for each node. */
+  readonly pieces: readonly Uint8Array[];
+}
+
+export interface ClusterClientsDeps {
+  readonly bus: MessageBus;
+  readonly nodeId: NodeId;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly pause: ClientPause;
+  readonly clients: () => Iterable<ClientConnection>;
+}
+
+interface OpenRequest {
+  readonly waitsFor: Set<NodeId>;
+  readonly pieces: Map<NodeId, Uint8Array>;
+  readonly done: (result: ClientsResult) => void;
+  status: number;
+  count: number;
+  bytes: number;
+  cancelTimeout: CancelTimer | null;
+}
+
+type Answer = (status: number, count?: number, lines?: Uint8Array) => void;
+
+export class ClusterClients implements BusListener {
+  private readonly requests = new Map<number, OpenRequest>();
+  private readonly jobs: JobQueue;
+  private lastRequest = 0;
+  private heldBytes = 0;
+
+  constructor(private readonly deps: ClusterClientsDeps) {
+    this.jobs = new JobQueue(deps.timers);
+    deps.bus.listen([BusTopic.clientsRequest, BusTopic.clientsAnswer], this);
+  }
+
+  /** The client `callerId` is never killed. `done` may be called before this returns. */
+  run(request: ClientsRequest, scope: Scope, callerId: number, done: OpenRequest['done']): void {
+    const { bus, nodeId, timers } = this.deps;
+    const others = scope === 'cluster' ? bus.linked() : [];
+    const number = (this.lastRequest = (this.lastRequest + 1) >>> 0);
+    const waitsFor = new Set([nodeId, ...others]);
+    const open: OpenRequest = {
+      waitsFor,
+      pieces: new Map(),
+      done,
+      status: ClientsStatus.ok,
+      count: 0,
+      bytes: 0,
+      cancelTimeout: null,
+    };
+    this.requests.set(number, open);
+    if (others.length > 0) {
+      open.cancelTimeout = timers.after(ANSWER_MS_MAX, () => {
+        for (const node of others) this.take(number, node, ClientsStatus.unanswered);
+      });
+      const message = encodeRequest(number, request);
+      for (const node of others) bus.send(node, BusTopic.clientsRequest, message);
+    }
+    this.runHere(request, callerId, (...answer) => this.take(number, nodeId, ...answer));
+  }
+
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    const r = new ByteReader(bytes, start, end);
+    const number = r.u32();
+    if (topic === BusTopic.clientsAnswer)
+      return this.take(number, from, r.u8(), r.u32(), r.bytes(r.remaining));
+    this.runHere(readRequest(r), -1, (status, count = 0, lines) => {
+      const w = new ByteWriter(16 + (lines?.length ?? 0));
+      w.u32(number);
+      w.u8(status);
+      w.u32(count);
+      if (lines !== undefined) w.bytes(lines);
+      this.deps.bus.send(from, BusTopic.clientsAnswer, w.buffer, 0, w.length);
+    });
+  }
+
+  onLinkDown(node: NodeId): void {
+    for (const number of [...this.requests.keys()]) this.take(number, node, ClientsStatus.unanswered);
+  }
+
+  private runHere(request: ClientsRequest, callerId: number, answer: Answer): void {
+    const { action, filters = [], durationMs = 0 } = request;
+    const { pause } = this.deps;
+    if (action === ClientsAction.list || action === ClientsAction.kill) {
+      if (this.jobs.isFull) return answer(ClientsStatus.overloaded);
+      const bytes = filters.reduce((sum, { value }) => sum + value.length, 0);
+      return void this.jobs.add(this.visit(action === ClientsAction.kill, filters, callerId, answer), bytes);
+    }
+    if (action === ClientsAction.unpause) pause.end();
+    else pause.begin(durationMs, action === ClientsAction.pauseAll);
+    answer(ClientsStatus.ok);
+  }
+
+  private *visit(kills: boolean, filters: readonly ClientFilter[], callerId: number, answer: Answer): Job {
+    const nowMs = this.deps.clock.monoMs();
+    const matches = matcherOf(filters, nowMs);
+    const lines = new ByteWriter(256);
+    let count = 0;
+    // A copy, so that clients that connect again after they were killed are left alone.
+    for (const connection of [...this.deps.clients()]) {
+      const isCaller = connection.id === callerId;
+      const isMatch = !connection.client.isClosed && !(kills && isCaller) && matches(connection);
+      if (isMatch) {
+        count++;
+        if (kills) connection.destroy();
+        else
+          lines.utf8(
+            `${describeClient(connection, isCaller ? 'client|list' : connection.lastCommand, nowMs)}\n`,
+          );
+        if (lines.length > LISTING_BYTES_MAX) return answer(ClientsStatus.tooLarge);
+      }
+      if (this.jobs.budget.charge(FILTER_UNITS * (1 + filters.length) + (isMatch ? MATCH_UNITS : 0))) yield;
+    }
+    answer(ClientsStatus.ok, count, lines.view());
+  }
+
+  private take(number: number, node: NodeId, status: number, count = 0, lines?: Uint8Array): void {
+    const open = this.requests.get(number);
+    if (open?.waitsFor.delete(node) !== true) return;
+    open.status = Math.max(open.status, status);
+    open.count += count;
+    if (lines !== undefined && lines.length > 0) this.keep(open, node, lines);
+    if (open.waitsFor.size > 0) return;
+    this.requests.delete(number);
+    this.heldBytes -= open.bytes;
+    open.cancelTimeout?.();
+    const pieces = [...open.pieces].sort(([a], [b]) => a - b).map(([, piece]) => piece);
+    open.done({ status: open.status, count: open.count, pieces });
+  }
+
+  private keep(open: OpenRequest, node: NodeId, lines: Uint8Array): void {
+    if (open.bytes + lines.length > LISTING_BYTES_MAX) {
+      open.status = ClientsStatus.tooLarge;
+    } else if (this.heldBytes + lines.length > HELD_BYTES_MAX) {
+      open.status = Math.max(open.status, ClientsStatus.overloaded);
+    } else {
+      open.pieces.set(node, lines);
+      open.bytes += lines.length;
+      this.heldBytes += lines.length;
+    }
+  }
+}
+
+function encodeRequest(number: number, { action, durationMs = 0, filters = [] }: ClientsRequest): Uint8Array {
+  const w = new ByteWriter(64);
+  w.u32(number);
+  w.u8(action);
+  w.u64(Math.min(durationMs, Number.MAX_SAFE_INTEGER));
+  for (const { kind, value } of filters) {
+    const bytes = encodeUtf8(value);
+    w.u8(kind);
+    w.u32(bytes.length);
+    w.bytes(bytes);
+  }
+  return w.view();
+}
+
+function readRequest(r: ByteReader): ClientsRequest {
+  const [action, durationMs] = [r.u8(), r.u64()];
+  const filters: ClientFilter[] = [];
+  while (r.remaining > 0) filters.push({ kind: r.u8(), value: r.utf8(r.u32()) });
+  return { action, durationMs, filters };
+}

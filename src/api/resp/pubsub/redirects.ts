@@ -1,0 +1,152 @@
+/**
+ * Finds the target of CLIENT TRACKING … REDIRECT, and carries invalidations to it if it is connected to another node
+ * (docs/decisions/0081-one-server-behind-a-shared-address.md).
+ *
+ *   redirectWanted   u64 client
+ *   redirectState    u64 client | u8 1 if it is connected     the answer, and again when the client has gone
+ *   invalidation     u64 client | the keys as a RESP array, or nothing for all keys
+ *
+ * Invariant: no invalidation is lost unnoticed. When messages between the two nodes may have been lost, the tracking
+ * connection is closed, and the target is told to forget all keys.
+ */
+import { ByteReader, ByteWriter, type NodeId } from '../../../base/index.js';
+import type { CancelTimer, Timers } from '../../../ports/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
+import { nodeOfClient, type ClientConnection } from '../dispatch/client-connection.js';
+import { pushInvalidation, type Redirect } from './tracking-client.js';
+
+const ANSWER_MS_MAX = 2_000;
+
+export interface RedirectsDeps {
+  readonly bus: MessageBus;
+  readonly timers: Timers;
+  /** The connections of this node, by id. */
+  readonly connections: ReadonlyMap<number, ClientConnection>;
+}
+
+interface RemoteRedirect extends Redirect {
+  isClosed: boolean;
+}
+
+interface Search {
+  readonly waiters: (() => void)[];
+  readonly cancelTimeout: CancelTimer;
+}
+
+export class Redirects implements BusListener {
+  /** Targets on other nodes, by id. */
+  private readonly remote = new Map<number, RemoteRedirect>();
+  private readonly searches = new Map<number, Search>();
+  /** For the targets on this node, the other nodes that redirect to them. */
+  private readonly sources = new Map<number, Set<NodeId>>();
+
+  constructor(private readonly deps: RedirectsDeps) {
+    deps.bus.listen([BusTopic.redirectWanted, BusTopic.redirectState, BusTopic.invalidation], this);
+  }
+
+  /** Returns true if `find` has its answer. Otherwise another node is asked, and `done` is called in a later turn. */
+  search(id: number, done: () => void): boolean {
+    const { bus, timers } = this.deps;
+    if (!Number.isSafeInteger(id) || this.find(id) !== null || !bus.isUp(nodeOfClient(id))) return true;
+    const search = this.searches.get(id);
+    if (search !== undefined) {
+      search.waiters.push(done);
+      return false;
+    }
+    const cancelTimeout = timers.after(ANSWER_MS_MAX, () => this.endSearch(id));
+    this.searches.set(id, { waiters: [done], cancelTimeout });
+    bus.send(nodeOfClient(id), BusTopic.redirectWanted, beginMessage(id).view());
+    return false;
+  }
+
+  find(id: number): Redirect | null {
+    const connection = this.deps.connections.get(id);
+    if (connection === undefined) return this.remote.get(id) ?? null;
+    const { client, receiver } = connection;
+    return {
+      id,
+      get isClosed() {
+        return client.isClosed;
+      },
+      tell: (w, keys) => pushInvalidation(w, client, receiver, keys),
+    };
+  }
+
+  /** A connection of this node was closed. */
+  onClosed(id: number): void {
+    for (const node of this.sources.get(id) ?? []) this.sendState(node, id, false);
+    this.sources.delete(id);
+  }
+
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    const r = new ByteReader(bytes, start, end);
+    const id = r.u64();
+    if (topic === BusTopic.redirectState) return this.onState(from, id, r.u8() === 1);
+    if (topic === BusTopic.invalidation) return this.tell(id, r.remaining === 0 ? null : r.view(r.remaining));
+    const isConnected = this.deps.connections.has(id);
+    if (isConnected) this.sources.set(id, (this.sources.get(id) ?? new Set<NodeId>()).add(from));
+    this.sendState(from, id, isConnected);
+  }
+
+  onGap(from: NodeId): void {
+    for (const [id, nodes] of this.sources) if (nodes.has(from)) this.tell(id, null);
+    this.onDropped(from);
+  }
+
+  onDropped(to: NodeId): void {
+    const lost = new Set<Redirect>();
+    for (const [id, redirect] of this.remote) {
+      if (nodeOfClient(id) !== to) continue;
+      lost.add(redirect);
+      this.remote.delete(id);
+    }
+    if (lost.size === 0) return;
+    // Not at once: a message may be dropped in the middle of a command of such a client.
+    this.deps.timers.soon(() => {
+      for (const connection of this.deps.connections.values()) {
+        const redirect = connection.client.tracking?.options.redirect ?? null;
+        if (redirect !== null && lost.has(redirect)) connection.destroy();
+      }
+    });
+  }
+
+  private tell(id: number, keys: Uint8Array | null): void {
+    this.find(id)?.tell(new ByteWriter(64), keys);
+  }
+
+  private onState(node: NodeId, id: number, isConnected: boolean): void {
+    const known = this.remote.get(id);
+    if (!isConnected) {
+      if (known !== undefined) known.isClosed = true;
+      this.remote.delete(id);
+    } else if (known === undefined) {
+      const tell = (w: ByteWriter, keys: Uint8Array | null): void => {
+        w.reset();
+        w.u64(id);
+        if (keys !== null) w.bytes(keys);
+        this.deps.bus.send(node, BusTopic.invalidation, w.buffer, 0, w.length);
+      };
+      this.remote.set(id, { id, isClosed: false, tell });
+    }
+    this.endSearch(id);
+  }
+
+  private endSearch(id: number): void {
+    const search = this.searches.get(id);
+    this.searches.delete(id);
+    search?.cancelTimeout();
+    for (const done of search?.waiters ?? []) done();
+  }
+
+  private sendState(node: NodeId, id: number, isConnected: boolean): void {
+    const w = beginMessage(id);
+    w.u8(isConnected ? 1 : 0);
+    this.deps.bus.send(node, BusTopic.redirectState, w.view());
+  }
+}
+
+function beginMessage(id: number): ByteWriter {
+  const w = new ByteWriter(16);
+  w.u64(id);
+  return w;
+}
