@@ -1,7 +1,7 @@
 /** What a node is built from once it belongs to a cluster. */
-import type { CompiledScripts } from '../api/index.js';
+import type { CompiledScripts, ObservedScriptRunner } from '../api/index.js';
 import type { ErrorReason, NodeId, QuorateError, VersionRange } from '../base/index.js';
-import type { ColdTierDeps, createKv, ScriptRunner } from '../kv/index.js';
+import type { ColdTierDeps, createKv } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { Instance } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';
@@ -22,7 +22,7 @@ export interface ClusterNodeOptions {
   /** Tests may give another one. */
   readonly createKv: typeof createKv;
   /** Runs the scripts of all replicas of this node. */
-  readonly scripts: ScriptRunner;
+  readonly scripts: ObservedScriptRunner;
   /** The runner's cache, which the front end fills when it checks a script. */
   readonly compiledScripts: CompiledScripts;
   /** Cluster versions that this build knows. */

@@ -251,6 +251,7 @@ export class ClusterNode {
       access: options.access.control,
       node: redisOperations,
     });
+    options.scripts.observer = resp.scriptObserver;
     const cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics });
     const respListeners = settings.resp.map(({ address, routing, transactions }) => ({
       address,

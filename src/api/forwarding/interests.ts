@@ -18,6 +18,8 @@ export const Interest = {
   messages: 1,
   /** The keys that change in any shard. */
   keyChanges: 2,
+  /** The commands of all Redis clients, for MONITOR. */
+  commands: 4,
 } as const;
 export type Interest = (typeof Interest)[keyof typeof Interest];
 

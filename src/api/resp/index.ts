@@ -3,7 +3,7 @@ export type * from './dispatch/node-operations.js';
 export { FAILURE_TEXTS } from './protocol/error-table.js';
 export { CompiledScripts } from './scripts/compiled-scripts.js';
 export { ScriptStore } from './scripts/script-store.js';
-export { createScriptRunner } from './scripts/script-runner.js';
+export { createScriptRunner, type ObservedScriptRunner } from './scripts/script-runner.js';
 export {
   createRespServer,
   TOO_MANY_CLIENTS,

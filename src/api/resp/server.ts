@@ -28,6 +28,7 @@ import type { NodeOperations } from './dispatch/node-operations.js';
 import { RespMetrics } from './metrics.js';
 import { KeySplitter } from './multi-shard/key-splitter.js';
 import { ResultEncoder } from './protocol/result-encoder.js';
+import { createScriptObserver, type ScriptObserver } from './scripts/script-observer.js';
 import type { ScriptStore } from './scripts/script-store.js';
 import { ShardScripts } from './scripts/shard-scripts.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
@@ -93,6 +94,8 @@ export interface RespServer {
   clients(): Iterable<ClientConnection>;
   /** Has the node's slow log, to which the other front ends add. */
   readonly statistics: ServerStatistics;
+  /** For the node's script runner, so that MONITOR shows the commands of scripts. */
+  readonly scriptObserver: ScriptObserver;
 }
 
 /** Redis' reply to a client beyond the limit. */
@@ -133,6 +136,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly settings: RuntimeSettings;
   readonly statistics: ServerStatistics;
   readonly monitors: MonitorFeed;
+  readonly scriptObserver: ScriptObserver;
   readonly pause: ClientPause;
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
@@ -158,7 +162,7 @@ class Server implements RespServer, ConnectionDeps {
   private connectionsRejected = 0;
 
   constructor(private readonly deps: RespServerDeps) {
-    const { gateway, directory, timers, clock } = deps;
+    const { gateway, directory, timers, clock, bus, interests, changes, keyspaceEvents } = deps;
     this.access = deps.access;
     this.gateway = gateway;
     this.directory = directory;
@@ -175,8 +179,8 @@ class Server implements RespServer, ConnectionDeps {
       traffic: () => this.traffic(),
       all: () => this.totals(),
     });
-    this.monitors = new MonitorFeed(clock);
-    const { bus, interests, changes, keyspaceEvents } = deps;
+    this.monitors = new MonitorFeed(clock, timers, bus, interests);
+    this.scriptObserver = createScriptObserver(this.monitors, directory);
     const createNotifications = (subscriptions: Subscriptions): KeyspaceNotifications =>
       new KeyspaceNotifications(changes, subscriptions, keyspaceEvents, timers);
     this.messages = new ClusterMessages(bus, interests, timers, createNotifications, deps.metrics);

@@ -102,6 +102,7 @@ export function* runEval(context: CommandContext, isRead: boolean): Pausable<voi
 class ShardScriptCall implements ScriptCall {
   readonly bytes: Uint8Array;
   readonly rulesEnd: number;
+  readonly isReplicated: boolean;
   readonly nowMs: number;
   readonly seed: number;
   readonly budget: WorkBudget;
@@ -122,6 +123,7 @@ class ShardScriptCall implements ScriptCall {
     const { reader, state } = context;
     this.bytes = reader.buffer;
     this.rulesEnd = reader.end;
+    this.isReplicated = context.local === null;
     this.nowMs = Math.max(context.nowMs, state.timestampMs) - context.aheadOfWallMs;
     this.budget = state.work;
     this.firstSlot = state.seed.firstSlot;

@@ -17,6 +17,8 @@ export interface ScriptCall extends ScriptInput {
   readonly rulesEnd: number;
   /** Commands that write are refused. */
   readonly isReadOnly: boolean;
+  /** It runs from the log, on every replica. A script must not be able to find that out. */
+  readonly isReplicated: boolean;
   /** The time that the script sees, in milliseconds since the epoch. */
   readonly nowMs: number;
   readonly firstSlot: number;

@@ -17,20 +17,23 @@ import {
 } from '../../../kv/index.js';
 import { Verdict } from '../access/command-rights.js';
 import { CommandTable } from '../commands/command-table.js';
-import { fitsArity, textOf } from '../dispatch/arguments.js';
+import { fitsArity, isWord, textOf } from '../dispatch/arguments.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { isRedisCommand, notServedText } from '../dispatch/redis-command-names.js';
 import { writeError, writeErrorBytes, type RespVersion } from '../protocol/reply-writer.js';
 import { CompiledScripts } from './compiled-scripts.js';
 import { ScriptContext } from './script-context.js';
+import { writeScriptInfo } from './script-info.js';
 import { needsOtherShards, otherShardsText } from './script-keyspace.js';
+import type { ScriptObserver } from './script-observer.js';
 
 /** Besides those on keys. */
-const ALLOWED: ReadonlySet<string> = new Set(['ping', 'echo', 'time', 'select']);
-/**
- * They empty or exchange whole tables, which a script that fails could not undo; or they tell of this replica alone.
- */
-const REFUSED: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'swapdb', 'object', 'memory']);
+const ALLOWED: ReadonlySet<string> = new Set(['ping', 'echo', 'time', 'select', 'info']);
+/** They empty or exchange whole tables, which a script that fails could not undo. */
+const REFUSED: ReadonlySet<string> = new Set(['flushall', 'flushdb', 'swapdb']);
+const NOT_ALLOWED = 'ERR This Redis command is not allowed from script';
+const UNKNOWN = 'ERR Unknown Redis command called from script';
+const WRONG_ARITY = 'ERR Wrong number of args calling Redis command from script';
 
 const DENIED = {
   command: "ERR The user executing the script can't run this command or subcommand",
@@ -49,11 +52,16 @@ const ARGUMENT_STEPS = 10;
 /** Not charged, since only a replica with a cold cache compiles. */
 const COMPILE_STEPS_PER_BYTE = 10;
 
-export function createScriptRunner(compiled = new CompiledScripts()): ScriptRunner {
+export interface ObservedScriptRunner extends ScriptRunner {
+  observer: ScriptObserver | null;
+}
+
+export function createScriptRunner(compiled = new CompiledScripts()): ObservedScriptRunner {
   return new RedisScriptRunner(compiled);
 }
 
-class RedisScriptRunner implements ScriptRunner {
+class RedisScriptRunner implements ObservedScriptRunner {
+  observer: ScriptObserver | null = null;
   private readonly commands = new CommandTable();
   private readonly uses: readonly Use[] = this.commands.rows.map(useOf);
   /** A paused script keeps its host, and the next script gets a new one. */
@@ -73,7 +81,7 @@ class RedisScriptRunner implements ScriptRunner {
       return false;
     }
     call.budget.charge(call.rulesEnd - call.rulesStart);
-    const host = this.idleHost ?? new RedisScriptHost(this.commands, this.uses);
+    const host = this.idleHost ?? new RedisScriptHost(this.commands, this.uses, this);
     this.idleHost = null;
     host.begin(call, call.rulesStart === call.rulesEnd ? null : this.permissionsOf(call));
     const succeeded = yield* runScript(compiled, call, host, reply);
@@ -99,6 +107,7 @@ class RedisScriptHost implements ScriptHost {
   constructor(
     private readonly commands: CommandTable,
     private readonly uses: readonly Use[],
+    private readonly runner: ObservedScriptRunner,
   ) {}
 
   begin(call: ScriptCall, permissions: Permissions | null): void {
@@ -112,7 +121,9 @@ class RedisScriptHost implements ScriptHost {
     const row = this.commands.find(args.bytes, args.start(0), args.end(0));
     const error = this.errorOf(row, args);
     const spec = this.commands.rows[row] as CommandSpec;
+    if (error === '') this.runner.observer?.(context.call, context.client.database, args);
     if (error !== '') writeError(reply, error);
+    else if (spec.name === 'info') writeScriptInfo(reply, version, args);
     else if (this.uses[row] === Use.publish) context.publish(spec.name === 'spublish', args, reply);
     else return context.run(spec, args, version, reply);
     return null;
@@ -130,11 +141,10 @@ class RedisScriptHost implements ScriptHost {
     const { call } = this.context;
     const spec = this.commands.rows[row];
     if (spec === undefined) return unknownText(args);
-    if (!fitsArity(spec.arity, args.count))
-      return 'ERR Wrong number of args calling Redis command from script';
+    if (!fitsArity(spec.arity, args.count)) return WRONG_ARITY;
     const use = this.uses[row];
-    if (use === Use.refused) return 'ERR This Redis command is not allowed from script';
-    const denial = this.denialOf(row, args);
+    if (use === Use.refused) return NOT_ALLOWED;
+    const denial = subcommandErrorOf(spec, args) || this.denialOf(row, args);
     if (denial !== '') return denial;
     if (use !== Use.read && call.isReadOnly)
       return 'ERR Write commands are not allowed from read-only scripts.';
@@ -160,7 +170,16 @@ function useOf({ name, flags }: CommandSpec): Use {
   return flags.includes('readonly') ? Use.read : Use.refused;
 }
 
+function subcommandErrorOf({ name, subcommands }: CommandSpec, args: ScriptArguments): string {
+  if (subcommands === undefined) return '';
+  const subcommand = subcommands.find((each) => isWord(args, 1, each.name));
+  if (subcommand === undefined) return UNKNOWN;
+  if (!fitsArity(subcommand.arity, args.count)) return WRONG_ARITY;
+  // The other subcommands of MEMORY describe one node.
+  return name === 'memory' && subcommand.name !== 'usage' ? NOT_ALLOWED : '';
+}
+
 function unknownText(args: ScriptArguments): string {
   const name = textOf(args, 0).toLowerCase();
-  return isRedisCommand(name) ? notServedText(name) : 'ERR Unknown Redis command called from script';
+  return isRedisCommand(name) ? notServedText(name) : UNKNOWN;
 }

@@ -1,37 +1,117 @@
-/** Tells the clients that sent MONITOR of every command, just before it runs. */
-import type { Clock } from '../../../ports/index.js';
+/**
+ * Shows every command to the clients that sent MONITOR, on this and other nodes
+ * (docs/decisions/0081-one-server-behind-a-shared-address.md).
+ *
+ *   monitorLine   the line, as UTF-8
+ */
+import { decodeUtf8, encodeUtf8, type NodeId } from '../../../base/index.js';
+import type { Clock, Timers } from '../../../ports/index.js';
+import { TokenBucket } from '../../access/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
+import { Interest, type Interests } from '../../forwarding/interests.js';
+import type { Scope } from '../dispatch/listener-routing.js';
 
 const MICROSECOND_DIGITS = 6;
+/** More lines are not sent to other nodes, since they share a link with commands. */
+const SENT_BYTES_PER_SECOND = 8 * 1024 * 1024;
+/** Lines that may wait for the next turn. */
+const WAITING_BYTES_MAX = 4 * 1024 * 1024;
 
 /** A client that monitors. If it reads too slowly, it is disconnected like any other. */
 export interface MonitoringClient {
+  readonly routing: { readonly scope: Scope };
   sendMonitorLine(line: string): void;
 }
 
-export class MonitorFeed {
-  private readonly clients = new Set<MonitoringClient>();
-  /** Whether any client monitors: if not, nothing is to be done for a command. */
+export class MonitorFeed implements BusListener {
+  /** Whether any client monitors this node: if not, nothing is to be done for a command. */
   isActive = false;
+  private readonly clients = new Set<MonitoringClient>();
+  private readonly allowance = new TokenBucket(1);
+  private waiting: string[] = [];
+  private waitingBytes = 0;
 
-  constructor(private readonly clock: Clock) {}
+  constructor(
+    private readonly clock: Clock,
+    private readonly timers: Timers,
+    private readonly bus: MessageBus,
+    private readonly interests: Interests,
+  ) {
+    this.allowance.setRate(SENT_BYTES_PER_SECOND);
+    bus.listen([BusTopic.monitorLine], this);
+    interests.onChange(() => this.updateActive());
+  }
+
+  /** Asks the other nodes for their lines. Returns true if all of them know; else `done` is called once they do. */
+  announce(done: () => void): boolean {
+    return this.interests.add(Interest.commands, done);
+  }
 
   add(client: MonitoringClient): void {
     this.clients.add(client);
-    this.isActive = true;
+    this.updateActive();
   }
 
   remove(client: MonitoringClient): void {
-    this.clients.delete(client);
-    this.isActive = this.clients.size > 0;
+    if (!this.clients.delete(client)) return;
+    this.updateActive();
+    this.withdrawIfUnused();
   }
 
   /** `origin`: the database and the address of the client that sent the command. `args`: between quotes. */
   onCommand(origin: string, args: string): void {
+    this.flush();
+    this.send(this.lineOf(origin, args));
+  }
+
+  /** Whether `onCommandInApply` may be called. */
+  get takesMore(): boolean {
+    return this.isActive && this.waitingBytes < WAITING_BYTES_MAX;
+  }
+
+  /** As `onCommand`, but the line is sent later: sending may close connections, which must not happen inside apply. */
+  onCommandInApply(origin: string, args: string): void {
+    const line = this.lineOf(origin, args);
+    if (this.waiting.push(line) === 1) this.timers.soon(() => this.flush());
+    this.waitingBytes += line.length;
+  }
+
+  onMessage(_from: NodeId, _topic: number, bytes: Uint8Array, start: number, end: number): void {
+    const line = decodeUtf8(bytes, start, end);
+    for (const client of this.clients) if (client.routing.scope === 'cluster') client.sendMonitorLine(line);
+    this.withdrawIfUnused();
+  }
+
+  private lineOf(origin: string, args: string): string {
     const micros = Math.floor(this.clock.wallMs() * 1000);
     const seconds = Math.floor(micros / 1e6);
     const fraction = String(micros % 1e6).padStart(MICROSECOND_DIGITS, '0');
-    const line = `${seconds}.${fraction} [${origin}] ${args}`;
-    // A client that is disconnected for reading too slowly leaves the set meanwhile.
-    for (const client of [...this.clients]) client.sendMonitorLine(line);
+    return `${seconds}.${fraction} [${origin}] ${args}`;
+  }
+
+  private flush(): void {
+    const { waiting } = this;
+    if (waiting.length === 0) return;
+    this.waiting = [];
+    this.waitingBytes = 0;
+    for (const line of waiting) this.send(line);
+  }
+
+  private send(line: string): void {
+    for (const client of this.clients) client.sendMonitorLine(line);
+    const nodes = this.interests.nodesWanting(Interest.commands);
+    if (nodes.length === 0 || this.allowance.isEmpty(this.clock.monoMs())) return;
+    const bytes = encodeUtf8(line);
+    this.allowance.take(bytes.length);
+    for (const node of nodes) this.bus.send(node, BusTopic.monitorLine, bytes);
+  }
+
+  private updateActive(): void {
+    this.isActive = this.clients.size > 0 || this.interests.nodesWanting(Interest.commands).length > 0;
+  }
+
+  private withdrawIfUnused(): void {
+    for (const { routing } of this.clients) if (routing.scope === 'cluster') return;
+    this.interests.remove(Interest.commands);
   }
 }

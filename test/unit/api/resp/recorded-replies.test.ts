@@ -14,7 +14,10 @@ describe.each([1, 16])('with %i shards', (shardCount) => {
       const stream = harness.connect();
       for (const exchange of recording.exchanges) {
         const reply = harness.ask(stream, exchange.request);
-        expect([exchange.line, reply]).toEqual([exchange.line, exchange.reply.replace('{id}', '1')]);
+        expect([exchange.line, reply]).toEqual([
+          exchange.line,
+          exchange.reply.replace('{id}', String(harness.clientId(stream))),
+        ]);
         expect(stream.ended).toBe(exchange.closes);
       }
     });

@@ -14,6 +14,7 @@ import {
   writeVerbatim,
 } from '../../protocol/reply-writer.js';
 import { Shape } from '../../protocol/result-encoder.js';
+import { holdReplies } from '../../pubsub/hold-replies.js';
 import { REDIS_VERSION } from '../connection-commands.js';
 
 const SAVE_STARTED = 'Background saving started';
@@ -110,6 +111,9 @@ function runSave(c: CommandContext): void {
 }
 
 function runMonitor(c: CommandContext): void {
+  // The client must see every command that is sent to any node after the reply.
+  if (c.routing.scope === 'cluster' && !c.client.transaction.isOpen)
+    holdReplies(c, (done) => c.server.monitors.announce(done));
   c.replyOk();
   c.startMonitoring();
 }

@@ -82,6 +82,21 @@ it('CLIENT on a moved listener covers one node', () => {
   expect(w.ask(2, client, 'CLIENT KILL TYPE normal\r\n')).toBe(':1\r\n');
 });
 
+it('MONITOR shows the commands of all nodes, and on a moved listener those of one', () => {
+  const { w, ask, clients } = connected();
+  const moved = w.node(1).connect(true, 'moved');
+  w.ask(1, moved, 'MONITOR\r\n');
+  expect(ask(1, 'MONITOR')).toBe('+OK\r\n');
+  const news = newsOf(clients[0]);
+  ask(2, 'ECHO a');
+  expect([news(), moved.text]).toEqual(['+1700000005.000000 [0 10.0.0.2:50000] "ECHO" "a"\r\n', '+OK\r\n']);
+  clients[0].closed();
+  w.settle();
+  const sentCount = w.buses.sent.length;
+  ask(2, 'ECHO b');
+  expect(w.buses.sent).toHaveLength(sentCount);
+});
+
 describe('CLIENT TRACKING with REDIRECT to a client of another node', () => {
   const message = (keys: string): string => `*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n${keys}`;
 

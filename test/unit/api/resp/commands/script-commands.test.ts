@@ -200,3 +200,23 @@ describe('in a transaction', () => {
     expect(ask('EXEC')).toMatch(/^\*4\r\n:1\r\n:2\r\n-ERR user_script:1: no .*\r\n\$1\r\n2\r\n$/);
   });
 });
+
+it.each([
+  ["'OBJECT', 'ENCODING', KEYS[1]", '$3\r\nint\r\n'],
+  ["'OBJECT', 'REFCOUNT', KEYS[1]", ':1\r\n'],
+  ["'MEMORY', 'USAGE', KEYS[1]", ':19\r\n'],
+  ["'INFO', 'replication', 'memory'", '$28\r\n# Replication\r\nrole:master\r\n\r\n'],
+  ["'INFO'", 'redis_version:7.0.15\r\n'],
+  ["'MEMORY', 'STATS'", '-ERR This Redis command is not allowed from script'],
+  ["'MEMORY', 'DOCTOR'", '-ERR This Redis command is not allowed from script'],
+  ["'OBJECT', 'ENCODING'", '-ERR Wrong number of args calling Redis command from script'],
+  ["'OBJECT', 'NOSUCH'", '-ERR Unknown Redis command called from script'],
+])('a script that calls %s gets only what is the same on all replicas', (call, reply) => {
+  const harness = new RespHarness();
+  const client = harness.connect();
+  harness.ask(client, 'SET k 12\r\n');
+  for (const version of [2, 3]) {
+    const script = `redis.setresp(${version}) return redis.pcall(${call})`;
+    expect(harness.ask(client, multibulk('EVAL', script, '1', 'k'))).toContain(reply);
+  }
+});

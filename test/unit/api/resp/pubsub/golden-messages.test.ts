@@ -25,6 +25,8 @@ it('the first message of each topic is that of the golden file', () => {
     `CLIENT KILL ID 7\r\nHELLO 3\r\nCLIENT TRACKING on REDIRECT ${w.node(2).clientId(second)}\r\n`,
   );
   w.ask(1, first, 'GET k\r\nSET k 2\r\n');
+  w.ask(2, w.connect(2), 'MONITOR\r\n');
+  w.ask(1, first, 'PING\r\n');
   const names = Object.entries(BusTopic);
   const sent = w.buses.sent.map(({ topic, bytes }) => {
     const name = names.find(([, number]) => number === topic)?.[0] ?? String(topic);

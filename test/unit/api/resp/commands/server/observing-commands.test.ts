@@ -1,5 +1,8 @@
 /** SLOWLOG, LATENCY and MONITOR. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { must } from '../../../../../../src/base/index.js';
+import { evalCommand, scriptRunner } from '../../../../../support/script-engine.js';
+import { encodeEntry, makeKv } from '../../../../kv/kv-driver.js';
 import { bulkText, multibulk, RespHarness, type FakeStream } from '../../resp-harness.js';
 
 /** Sends a command whose answer takes a while. */
@@ -160,6 +163,43 @@ describe('MONITOR', () => {
     harness.ask(monitor, 'MONITOR\r\n');
     harness.ask(harness.connect(), multibulk('EVAL', 'return 1', '0'));
     expect(monitor.text).toBe('+OK\r\n+1700000005.000000 [0 127.0.0.1:50000] "EVAL" "return 1" "0"\r\n');
+  });
+
+  it('shows the commands of a script where its shard is led, or where a read-only one runs', () => {
+    const harness = new RespHarness();
+    scriptRunner.observer = harness.server.scriptObserver;
+    onTestFinished(() => void (scriptRunner.observer = null));
+    const [monitor, client] = [harness.connect(), harness.connect()];
+    harness.ask(monitor, 'MONITOR\r\n');
+    const linesOf = (command: string, script: string): string[] => {
+      monitor.writes = [];
+      harness.ask(client, multibulk(command, script, '0'));
+      return monitor.text.match(/\[\d+ lua.*/g) ?? [];
+    };
+    const script = "redis.call('select', 2) redis.pcall('auth', 'secret') redis.call('echo', 1)";
+    const lines = ['[0 lua] "select" "2"', '[2 lua] "echo" "1"'];
+    expect([linesOf('EVAL', script), linesOf('EVAL_RO', script)]).toEqual([[], lines]);
+    harness.directory.leaders.set(1, harness.directory.nodeId);
+    expect(linesOf('EVAL', script)).toEqual(lines);
+  });
+
+  it('changes neither the result of a script nor what it is charged', () => {
+    const harness = new RespHarness();
+    onTestFinished(() => void (scriptRunner.observer = null));
+    harness.directory.leaders.set(1, harness.directory.nodeId);
+    const monitor = harness.connect();
+    harness.ask(monitor, 'MONITOR\r\n');
+    // Steps beyond the free ones become work debt, which is part of the state hash.
+    const entry = encodeEntry(1_000, [evalCommand("for i = 1, 3000 do redis.call('INCR', 'n') end")]);
+    const [plain, observed] = [null, harness.server.scriptObserver].map((observer) => {
+      scriptRunner.observer = observer;
+      const kv = makeKv({ scripts: scriptRunner });
+      kv.apply(1, 1, entry, { onResult: () => undefined });
+      return must(kv.hashAt(1), 'a hash');
+    });
+    harness.settle();
+    expect(monitor.text.match(/ lua\]/g)).toHaveLength(3000);
+    expect(observed).toEqual(plain);
   });
 
   it('takes the client the right to read keys, until RESET', () => {
