@@ -344,11 +344,11 @@ class ShardKv implements Kv, LocalState {
 
   get evictor(): Evictor | null {
     const { evictor, rules } = this.state;
-    return evictor !== null && (this.policy !== 'none' || rules.hasItemsToEvict) ? evictor : null;
+    return evictor !== null && (this.policyInForce !== 'none' || rules.hasItemsToEvict) ? evictor : null;
   }
 
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void {
-    if (this.policy === 'none' && this.rules.hasTier) encodeDemote(out, items);
+    if (this.policyInForce === 'none' && this.rules.hasTier) encodeDemote(out, items);
     else encodeEvict(out, items);
   }
 
@@ -374,17 +374,28 @@ class ShardKv implements Kv, LocalState {
   }
 
   private onRules(former: ShardRules): void {
-    if (this.policy === 'none' && former.evictionPolicy !== this.rules.evictionPolicy)
+    const isRankedAnew = this.policyInForce === 'none' && former.evictionPolicy !== this.rules.evictionPolicy;
+    if (isRankedAnew || (this.policy === 'volatile' && former.hasTier !== this.rules.hasTier))
       this.setEviction(this.policy, this.evictionSeed);
+  }
+
+  /**
+   * With a cold tier, items without an expiry are chosen too, to go to disk. `evict` would drop one whose disk has filled up
+   * meanwhile, which `volatile` must never do.
+   */
+  private get policyInForce(): EvictionPolicy {
+    return this.policy === 'volatile' && this.rules.hasTier ? 'none' : this.policy;
   }
 
   /** The evictor takes memory, so it exists only while there is a budget. */
   private onBudget(): void {
     const { state } = this;
-    const evictsByDefault = this.policy !== 'none';
+    const evictsByDefault = this.policyInForce !== 'none';
+    const needsExpiry = this.policy === 'volatile';
     const policy = evictsByDefault ? this.policy : state.rules.evictionPolicy;
     const mayEvict = (item: Item): boolean =>
-      state.rules.mayEvict(item, evictsByDefault) || state.rules.mayDemote(item);
+      state.rules.mayEvict(item, evictsByDefault && (!needsExpiry || item.expiryMs !== 0)) ||
+      state.rules.mayDemote(item);
     const { bytesMax, itemsMax } = state.budget;
     if (policy === 'none' || (bytesMax === 0 && itemsMax === 0)) state.evictor = null;
     else state.evictor ??= createEvictor(policy, state.databases.inMemory, this.evictionSeed, mayEvict);

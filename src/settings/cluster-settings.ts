@@ -17,7 +17,7 @@ import type { ListenerKind, Network } from '../ports/index.js';
 import { parseAuditRules, parseNetworks, type AuditRule } from './access-settings.js';
 
 /** With `none` nothing is evicted, and writes above the memory limit are refused. */
-const EVICTION_POLICIES = ['none', 'lru', 'lfu'] as const;
+const EVICTION_POLICIES = ['none', 'lru', 'lfu', 'volatile'] as const;
 type EvictionPolicyName = (typeof EVICTION_POLICIES)[number];
 /** The name under which the meta group stores `lfu`: nodes of older versions know no other. Users may write it, too. */
 const STORED_LFU = FORMER_EVICTION_POLICY;
@@ -127,7 +127,7 @@ const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 export const CLUSTER_SETTINGS = {
   'eviction.policy': {
-    help: 'which keys are evicted when memory is full; with none, writes that need memory are refused',
+    help: 'which keys are evicted when memory is full; with none, writes that need memory are refused; volatile is lru among keys with an expiry',
     fallback: 'none',
     accepts: EVICTION_POLICIES.join(', '),
     read: (text) => {

@@ -18,8 +18,8 @@ import { SCORE_LIMIT, ScoreHistogram } from './score-histogram.js';
 import type { ItemRef } from '../table/table.js';
 import { learnAccessStats, AccessStats, type SweepSource } from './access-stats.js';
 
-/** With `none` nothing is evicted, and writes that don't fit are refused. */
-export type EvictionPolicy = 'none' | 'lru' | 'lfu';
+/** With `none` nothing is evicted, and writes that don't fit are refused. `volatile` is `lru` among the items with an expiry. */
+export type EvictionPolicy = 'none' | 'lru' | 'lfu' | 'volatile';
 
 export interface Evictor {
   /** Memory in bytes, without a few KiB. */
@@ -165,7 +165,7 @@ class SamplingEvictor implements Evictor {
     const { itemCount } = this.source;
     this.stats = new AccessStats(this.source);
     this.ranking =
-      this.policy === 'lru' ? new RecencyRanking(itemCount) : new FrequencyRanking(itemCount, this.seed);
+      this.policy === 'lfu' ? new FrequencyRanking(itemCount, this.seed) : new RecencyRanking(itemCount);
     return this.ranking;
   }
 

@@ -27,7 +27,12 @@ import type { UserAdministration } from '../access/user-administration.js';
 const PEAK_CHECK_MS = 5_000;
 
 /** The names that Redis has for these policies. */
-const REDIS_POLICIES = { none: 'noeviction', lru: 'allkeys-lru', lfu: 'allkeys-lfu' } as const;
+const REDIS_POLICIES = {
+  none: 'noeviction',
+  lru: 'allkeys-lru',
+  lfu: 'allkeys-lfu',
+  volatile: 'volatile-lru',
+} as const;
 
 /** The memory that the node gives to tables, by its own settings. With several processes it is that of all of them together. */
 export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {

@@ -47,7 +47,7 @@ describe('quorate config', () => {
     const { settings: rows } = JSON.parse(out) as { settings: Row[] };
     expect([code, rows.map(({ name }) => name)]).toEqual([0, CLUSTER_SETTING_NAMES]);
     expect(rows.find(({ name }) => name === 'replicas')).toMatchObject({ value: '3', default: true });
-    expect(rows[0]).toMatchObject({ value: 'none', default: true, accepts: 'none, lru, lfu' });
+    expect(rows[0]).toMatchObject({ value: 'none', default: true, accepts: 'none, lru, lfu, volatile' });
     expect((await config(0, 'list')).out).toContain('eviction.policy = none (default)');
   });
 
@@ -73,7 +73,7 @@ describe('quorate config', () => {
   });
 
   it.each([
-    ['eviction.policy', 'mru', 'expected none, lru, lfu; got "mru"'],
+    ['eviction.policy', 'mru', 'expected none, lru, lfu, volatile; got "mru"'],
     ['memory.max', '512kb', 'expected a size of at least 1mb'],
     ['memory.max', 'much', 'expected a size of at least 1mb'],
     ['memory.maxItems', '0', 'expected a number of items from 1 on'],

@@ -41,7 +41,7 @@ describe('settings of the cluster', () => {
   });
 
   it.each([
-    ['eviction.policy', 'mru', 'eviction.policy: expected none, lru, lfu; got "mru"'],
+    ['eviction.policy', 'mru', 'eviction.policy: expected none, lru, lfu, volatile; got "mru"'],
     ['memory.max', '512kb', 'at least 1mb'],
     ['memory.max', 'much', 'at least 1mb'],
     ['memory.maxItems', '0', 'from 1 on'],

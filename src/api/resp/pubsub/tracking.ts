@@ -35,6 +35,8 @@ interface PrefixAudience {
 }
 
 export class Tracking implements KeyChangeListener {
+  /** Redis' `tracking-table-max-keys`; 0: only memory limits the table. */
+  keysMax = 1_000_000;
   private readonly clients = new Set<TrackingClient>();
   private readonly keys = new TrackedKeys(TRACKED_KEYS_BYTES_MAX);
   private readonly prefixes = new Map<string, PrefixAudience>();
@@ -104,11 +106,28 @@ export class Tracking implements KeyChangeListener {
       this.keys.add(trackedNameOf(args.bytes, args.start(i), args.end(i)), client);
     }
     client.hasKeys = true;
-    if (!this.keys.isFull) return;
+    this.trim();
+  }
+
+  /** Sets `keysMax`. */
+  limitKeys(count: number): void {
+    this.keysMax = count;
+    this.trim();
+  }
+
+  private trim(): void {
+    if (!this.mustTrim) return;
     for (const key of this.keys.oldestFirst()) {
       this.invalidate(key);
-      if (!this.keys.isFull) return;
+      this.budget.charge(KEY_UNITS);
+      if (!this.mustTrim) return;
     }
+  }
+
+  /** After `keysMax` was lowered, later reads remove the keys that one turn could not. */
+  private get mustTrim(): boolean {
+    const { keys, keysMax, budget } = this;
+    return keys.isFull || (keysMax > 0 && keys.count > keysMax && !budget.isSpent);
   }
 
   /** The client's command `sequence` was sent. */

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { CopyFlag, encodeEvict, encodeSetBudget, SetFlag, type ItemRef } from '../../../../src/kv/index.js';
 import { cmd, Op } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';
-import { encoded, RuleDriver, setRules } from './rule-driver.js';
+import { encoded, RuleDriver, setRules, type Rules } from './rule-driver.js';
 
 /** A write whose item has a charge of 100. */
 const set100 = (key: string, options = {}): Uint8Array => cmd.set(key, '1'.repeat(84 - key.length), options);
@@ -132,5 +132,33 @@ describe('eviction', () => {
     shard.kv.evictor?.choose(6000, 60, victims);
     expect(shard.run(encoded((w) => encodeEvict(w, victims)))).toBe(BigInt(victims.length));
     expect(groups.map((names) => existing(shard, names))).toEqual([20, 0, othersLeft]);
+  });
+});
+
+describe('the policy volatile', () => {
+  function full(rules: Rules): RuleDriver {
+    const shard = new RuleDriver(rules);
+    shard.kv.setEviction('volatile', 1);
+    shard.run(encoded((w) => encodeSetBudget(w, { version: 1, bytesMax: 100, itemsMax: 0 })));
+    return shard;
+  }
+
+  it('evicts only keys with an expiry, unless a rule or PERSIST protects them', () => {
+    const shard = full({ lock: { eviction: 'never' } });
+    const [lasting, expiring, locks] = [keys('user', 20), keys('page', 20), keys('lock', 20)];
+    fill(shard, lasting);
+    fill(shard, [...expiring, ...locks], { px: 60_000 });
+    const victims: ItemRef[] = [];
+    shard.kv.evictor?.choose(6000, 60, victims);
+    shard.run(cmd.persist('page0'));
+    shard.run(encoded((w) => shard.kv.encodeEviction(victims, w)));
+    expect([lasting, expiring, locks].map((names) => existing(shard, names))).toEqual([20, 1, 20]);
+  });
+
+  it('leaves eviction to the rules once there is a cold tier', () => {
+    const shard = full({});
+    fill(shard, keys('page', 20), { px: 60_000 });
+    shard.setRules({ cold: { diskBytesMax: 1000 } });
+    expect(shard.kv.evictor).toBeNull();
   });
 });

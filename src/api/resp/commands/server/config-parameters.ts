@@ -28,11 +28,14 @@ const UNIT_BYTES: Readonly<Record<string, number>> = {
   gb: 1024 ** 3,
 };
 
-/** The cluster's names for Redis' eviction policies. */
+/** The closest policy to each of Redis'. It never evicts keys that Redis' policy would keep. */
 const POLICIES: ReadonlyMap<string, string> = new Map([
-  ['noeviction', 'none'],
+  ...['lru', 'lfu', 'random', 'ttl', 'lrm'].map((order) => [`volatile-${order}`, 'volatile'] as const),
   ['allkeys-lru', 'lru'],
   ['allkeys-lfu', 'lfu'],
+  ['allkeys-random', 'lru'],
+  ['allkeys-lrm', 'lru'],
+  ['noeviction', 'none'],
 ]);
 
 /** Carries out a change. `done` may be called before this returns. */
@@ -134,22 +137,23 @@ const REQUIREPASS: Parameter = {
 };
 
 /** Parameters without an effect here, each with Redis' default. */
-const WITHOUT_EFFECT: readonly (readonly [name: string, value: string])[] = [
-  ['activedefrag', 'no'],
-  ['activerehashing', 'yes'],
-  ['dynamic-hz', 'yes'],
-  ['hz', '10'],
-  ['lazyfree-lazy-eviction', 'no'],
-  ['lazyfree-lazy-expire', 'no'],
-  ['lazyfree-lazy-server-del', 'no'],
-  ['lazyfree-lazy-user-del', 'no'],
-  ['lazyfree-lazy-user-flush', 'no'],
-  ['maxmemory-samples', '5'],
-  ['rdbcompression', 'yes'],
-  ['stop-writes-on-bgsave-error', 'yes'],
-];
+const WITHOUT_EFFECT = `
+  active-expire-effort=1 activedefrag=no activerehashing=yes busy-reply-threshold=5000 dynamic-hz=yes
+  hash-max-listpack-entries=512 hash-max-listpack-value=64 hash-max-ziplist-entries=512
+  hash-max-ziplist-value=64 hll-sparse-max-bytes=3000 hz=10 latency-tracking=yes lazyfree-lazy-eviction=no
+  lazyfree-lazy-expire=no lazyfree-lazy-server-del=no lazyfree-lazy-user-del=no lazyfree-lazy-user-flush=no
+  lfu-decay-time=1 lfu-log-factor=10 list-compress-depth=0 list-max-listpack-size=-2 list-max-ziplist-size=-2
+  lua-time-limit=5000 maxmemory-eviction-tenacity=10 maxmemory-samples=5 rdbcompression=yes
+  sanitize-dump-payload=no set-max-intset-entries=512 set-max-listpack-entries=128 set-max-listpack-value=64
+  stop-writes-on-bgsave-error=yes stream-node-max-bytes=4096 stream-node-max-entries=100 tcp-keepalive=300
+  zset-max-listpack-entries=128 zset-max-listpack-value=64 zset-max-ziplist-entries=128
+  zset-max-ziplist-value=64
+`
+  .trim()
+  .split(/\s+/);
 
-function withoutEffect([name, value]: readonly [string, string]): Parameter {
+function withoutEffect(entry: string): Parameter {
+  const [name = '', value = ''] = entry.split('=');
   return {
     name,
     read: ({ settings }) => settings.withoutEffect.get(name) ?? value,
@@ -190,6 +194,13 @@ export const PARAMETERS: readonly Parameter[] = [
     INT32_MAX,
     ({ settings }) => settings.idleSecondsMax,
     ({ settings }, seconds) => (settings.idleSecondsMax = seconds),
+  ),
+  integer(
+    'tracking-table-max-keys',
+    0,
+    Number.MAX_SAFE_INTEGER,
+    ({ tracking }) => tracking.keysMax,
+    ({ tracking }, count) => tracking.limitKeys(count),
   ),
   MAX_CLIENTS,
   MAX_MEMORY,

@@ -168,3 +168,12 @@ it('the shards stop sending changes some time after the last client has gone', (
   for (let i = 0; i < 12; i++) w.advance(1_000);
   expect(w.node(1).streams.openCount).toBe(0);
 });
+
+it('tracking-table-max-keys invalidates the oldest keys beyond it', () => {
+  const { w, client } = tracking();
+  w.ask(2, client, 'GET a\r\nGET b\r\nGET c\r\n');
+  const news = newsOf(client);
+  expect(w.ask(2, w.connect(2), 'CONFIG SET tracking-table-max-keys 2\r\n')).toBe('+OK\r\n');
+  expect(news()).toBe(invalidate('a'));
+  expect(w.ask(2, client, 'GET d\r\n')).toContain(invalidate('b'));
+});

@@ -72,8 +72,9 @@ describe('CONFIG SET', () => {
     ['timeout -1', "failed 'timeout' - argument must be between 0 and 2147483647 inclusive"],
     ['appendonly no', "failed 'appendonly' - can't set immutable config"],
     [
-      'maxmemory-policy volatile-lru',
-      "failed 'maxmemory-policy' - argument(s) must be one of the following: noeviction, allkeys-lru, allkeys-lfu",
+      'maxmemory-policy mru',
+      "failed 'maxmemory-policy' - argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, " +
+        'volatile-ttl, volatile-lrm, allkeys-lru, allkeys-lfu, allkeys-random, allkeys-lrm, noeviction',
     ],
   ])('%s is refused, and nothing is changed', (words, error) => {
     const harness = new RespHarness();
@@ -83,6 +84,23 @@ describe('CONFIG SET', () => {
     );
     expect(harness.ask(harness.connect(), `CONFIG SET ${words}\r\n`)).toBe(`-${expected}\r\n`);
     expect(harness.node.changes).toEqual([]);
+  });
+
+  it.each([
+    ['volatile-lru', 'volatile'],
+    ['volatile-ttl', 'volatile'],
+    ['allkeys-random', 'lru'],
+  ])('maps the policy %s to %s', (policy, value) => {
+    const harness = new RespHarness();
+    harness.ask(harness.connect(), `CONFIG SET maxmemory-policy ${policy}\r\n`);
+    expect(harness.node.changes).toMatchObject([{ name: 'eviction.policy', value }]);
+  });
+
+  it.each(['lua-time-limit', 'tcp-keepalive', 'hash-max-listpack-entries'])('accepts %s', (name) => {
+    const harness = new RespHarness();
+    expect(harness.ask(harness.connect(), `CONFIG SET ${name} 60\r\nCONFIG GET ${name}\r\n`)).toBe(
+      `+OK\r\n*2\r\n$${name.length}\r\n${name}\r\n$2\r\n60\r\n`,
+    );
   });
 
   it('the value that a fixed setting has is accepted', () => {
