@@ -2,7 +2,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { must } from '../../../../../../src/base/index.js';
 import { evalCommand, scriptRunner } from '../../../../../support/script-engine.js';
-import { encodeEntry, makeKv } from '../../../../kv/kv-driver.js';
+import { encodeEntry, KvDriver } from '../../../../kv/kv-driver.js';
 import { bulkText, multibulk, RespHarness, type FakeStream } from '../../resp-harness.js';
 
 /** Sends a command whose answer takes a while. */
@@ -193,7 +193,7 @@ describe('MONITOR', () => {
     const entry = encodeEntry(1_000, [evalCommand("for i = 1, 3000 do redis.call('INCR', 'n') end")]);
     const [plain, observed] = [null, harness.server.scriptObserver].map((observer) => {
       scriptRunner.observer = observer;
-      const kv = makeKv({ scripts: scriptRunner });
+      const { kv } = new KvDriver({ scripts: scriptRunner });
       kv.apply(1, 1, entry, { onResult: () => undefined });
       return must(kv.hashAt(1), 'a hash');
     });
