@@ -11,6 +11,8 @@
  *  S6 a write that a client was told of is in a committed entry
  *  S7 every slot has one owner in a version of the shard map, whoever goes by it (map-agreement.ts)
  *
+ * An exception in a state machine is a violation too (S5), although the node survives it.
+ *
  * What a replica holds is known from what it told; a crash takes its unpersisted tail, so that after a restart the
  * checker knows only the committed part for certain and leaves the rest out until it is told again.
  * Memory: the maps keep the newest `WINDOW` facts of each group.
@@ -63,7 +65,8 @@ interface GroupFacts {
 
 interface ReplicaFacts {
   readonly name: string;
-  readonly log: Map<LogIndex, { term: Term; crc: number }>;
+  /** Entries have `data` until they are committed. */
+  readonly log: Map<LogIndex, { term: Term; crc: number; data?: Uint8Array }>;
   last: LogIndex;
   commit: LogIndex;
   /** -1 when not known: after a start the state comes from a checkpoint. */
@@ -80,6 +83,8 @@ export class SafetyCheckers implements ReplicaObserver {
   elections = 0;
   snapshots = 0;
   violation: string | null = null;
+  /** Set by tests that plant an exception in a state machine. */
+  allowsMachineFailures = false;
   /** Called when a leader is elected: some faults strike then. */
   onLeader: ((node: NodeId, group: GroupId, term: Term) => void) | null = null;
   /** By history of a group. */
@@ -150,7 +155,7 @@ export class SafetyCheckers implements ReplicaObserver {
     }
     for (let i = first.index; i <= replica.last; i++) replica.log.delete(i);
     for (const entry of entries) {
-      replica.log.set(entry.index, { term: entry.term, crc: crc32(entry.data) });
+      replica.log.set(entry.index, { term: entry.term, crc: crc32(entry.data), data: entry.data });
       replica.last = entry.index;
     }
     forgetOldest(replica.log);
@@ -161,7 +166,11 @@ export class SafetyCheckers implements ReplicaObserver {
     const replica = this.replica(node, group, id);
     for (let i = replica.commit + 1; i <= commit; i++) {
       const entry = replica.log.get(i);
-      if (entry) this.matchCommitted(facts, replica, i, entry.term, entry.crc);
+      if (!entry) continue;
+      this.matchCommitted(facts, replica, i, entry.term, entry.crc);
+      // An entry that pauses answers its first requests before it counts as applied.
+      if (entry.data && i > facts.highestSeen) this.noteValues(entry.data);
+      delete entry.data;
     }
     replica.commit = Math.max(replica.commit, commit);
   }
@@ -207,6 +216,13 @@ export class SafetyCheckers implements ReplicaObserver {
     replica.commit = index;
     replica.applied = index;
     this.matchHash(facts, replica, index, hash);
+  }
+
+  onMachineFailure(node: NodeId, group: GroupId, id: ReplicaId, error: string): void {
+    const replica = this.replica(node, group, id);
+    if (!this.allowsMachineFailures)
+      this.report('S5', `the state machine of ${replica.name} threw: ${error}`);
+    replica.applied = -1;
   }
 
   onMap(node: NodeId, map: RoutingMap): void {
