@@ -50,14 +50,16 @@ describe('E135 what was meant for another user, or a database that isn’t there
   });
 
   it.each(['AUTH bob secret', 'HELLO 3 AUTH bob secret', 'AUTH Default secret'])('%s', (login) => {
-    const { harness, client } = connected();
+    const { harness, client: admin } = connected();
+    harness.askAndWait(admin, 'CONFIG SET requirepass any\r\n');
+    const client = harness.connect();
     expect(harness.askAndWait(client, `${login}\r\nINCR n\r\nPING\r\n`)).toBe(
       '-WRONGPASS invalid username-password pair or user is disabled.\r\n-NOAUTH Authentication required.\r\n-NOAUTH Authentication required.\r\n',
     );
     expect(harness.ask(client, 'SELECT 0\r\nINCR n\r\n')).toBe(
       '-NOAUTH Authentication required.\r\n'.repeat(2),
     );
-    expect(harness.ask(client, 'AUTH default any\r\nINCR n\r\n')).toBe('+OK\r\n:1\r\n');
+    expect(harness.askAndWait(client, 'AUTH default any\r\nINCR n\r\n')).toBe('+OK\r\n:1\r\n');
   });
 
   it('any password is right for the user "default", as in Redis', () => {
