@@ -14,7 +14,7 @@ import { StreamFlowControl, type OutputLimits } from '../stream-flow-control.js'
 import type { TurnTaker } from '../stream-turns.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
 import type { ClientState } from './dispatch/client-state.js';
-import type { ClientConnection } from './dispatch/command-context.js';
+import { clientIdOf, type ClientConnection } from './dispatch/client-connection.js';
 import type { ListenerRouting } from './dispatch/listener-routing.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import { Parsed, RespParser, type ParserLimits } from './protocol/parser.js';
@@ -36,6 +36,7 @@ type Phase = 'open' | 'draining' | 'ended' | 'closed';
 
 export class Connection implements StreamHandler, CommandSource, ClientConnection, TurnTaker, PartialInput {
   isTurnScheduled = false;
+  readonly id: number;
   readonly connectedMs: MonoMs;
   receivedBytes = 0;
 
@@ -59,6 +60,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     routing: ListenerRouting,
   ) {
     const { limits, turns, gateway, clock } = deps;
+    this.id = clientIdOf(deps.directory.nodeId, stream.id);
     this.parser = new RespParser(limits);
     this.runner = new CommandRunner(deps, routing, this.parser, this);
     this.flow = new StreamFlowControl({ stream, owner: this, turns, gateway, clock }, limits);
@@ -66,10 +68,6 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   // For CLIENT LIST and CLIENT KILL.
-
-  get id(): number {
-    return this.stream.id;
-  }
 
   get remoteAddress(): string {
     return this.stream.remoteAddress;
@@ -128,6 +126,13 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   onDrain(): void {
     this.flow.onDrain();
+  }
+
+  /** The client still gets the replies to its commands, but no longer counts as a subscriber. */
+  onEnd(): void {
+    if (this.phase === 'closed') return;
+    if (this.flow.isReading) this.runner.forgetMessages();
+    this.closeWhenIdle();
   }
 
   onClose(): void {
@@ -210,7 +215,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       if (this.holdsInput) this.releaseInput();
       if (parsed === Parsed.error) return this.refuse('protocol', this.parser.error);
       this.deps.turns.addWork(this.parser.argumentBytes);
-      this.runner.run();
+      if (parsed === Parsed.oversized) this.runner.refuseOversized();
+      else this.runner.run();
       this.deps.turns.addTime();
     }
   }
@@ -241,14 +247,16 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   private waitForMore(): void {
     const bytes = this.parser.heldBytes;
-    if (bytes > SMALL_INPUT_BYTES) {
-      if (this.client.user === null) return this.refuse('protocol', NEEDS_LOGIN);
+    const isLarge = bytes > SMALL_INPUT_BYTES;
+    if ((isLarge || this.parser.isSkipping) && this.client.user === null)
+      return this.refuse('protocol', NEEDS_LOGIN);
+    if (isLarge) {
       this.holdsInput = true;
       if (!this.deps.input.hold(this, bytes)) {
         this.waitsForInput = true;
         return this.flow.pause();
       }
-    }
+    } else if (this.holdsInput) this.releaseInput();
     this.flow.resume();
   }
 

@@ -21,12 +21,14 @@ import { clientTypeOf } from './commands/client-list.js';
 import { CommandTable } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection.js';
 import { ClientPause } from './dispatch/client-pause.js';
-import type { ClientConnection } from './dispatch/command-context.js';
+import type { ClientConnection } from './dispatch/client-connection.js';
+import { ClusterClients } from './dispatch/cluster-clients.js';
 import { ListenerRouting } from './dispatch/listener-routing.js';
 import type { NodeOperations } from './dispatch/node-operations.js';
 import { RespMetrics } from './metrics.js';
 import { KeySplitter } from './multi-shard/key-splitter.js';
 import { ResultEncoder } from './protocol/result-encoder.js';
+import { createScriptObserver, type ScriptObserver } from './scripts/script-observer.js';
 import type { ScriptStore } from './scripts/script-store.js';
 import { ShardScripts } from './scripts/shard-scripts.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
@@ -36,6 +38,7 @@ import { ServerStatistics, type Totals } from './statistics/server-statistics.js
 import type { TrafficTotals } from './statistics/traffic-rates.js';
 import { ClusterMessages } from './pubsub/cluster-messages.js';
 import { KeyspaceNotifications } from './pubsub/keyspace-notifications.js';
+import { Redirects } from './pubsub/redirects.js';
 import type { Subscriptions } from './pubsub/subscriptions.js';
 import { Tracking } from './pubsub/tracking.js';
 
@@ -91,6 +94,8 @@ export interface RespServer {
   clients(): Iterable<ClientConnection>;
   /** Has the node's slow log, to which the other front ends add. */
   readonly statistics: ServerStatistics;
+  /** For the node's script runner, so that MONITOR shows the commands of scripts. */
+  readonly scriptObserver: ScriptObserver;
 }
 
 /** Redis' reply to a client beyond the limit. */
@@ -131,7 +136,10 @@ class Server implements RespServer, ConnectionDeps {
   readonly settings: RuntimeSettings;
   readonly statistics: ServerStatistics;
   readonly monitors: MonitorFeed;
+  readonly scriptObserver: ScriptObserver;
   readonly pause: ClientPause;
+  readonly clusterClients: ClusterClients;
+  readonly redirects: Redirects;
   readonly turns: StreamTurns;
   readonly commands = new CommandTable();
   readonly shardScripts: ShardScripts;
@@ -143,7 +151,7 @@ class Server implements RespServer, ConnectionDeps {
   scratch = new ByteWriter(1024);
 
   private readonly routings: readonly ListenerRouting[];
-  private readonly connections = new Set<Connection>();
+  private readonly connections = new Map<number, Connection>();
   /** Connections above the soft output limit. */
   private readonly slow = new Set<Connection>();
   private readonly runSlowCheck = (): void => this.checkSlow();
@@ -154,7 +162,7 @@ class Server implements RespServer, ConnectionDeps {
   private connectionsRejected = 0;
 
   constructor(private readonly deps: RespServerDeps) {
-    const { gateway, directory, timers, clock } = deps;
+    const { gateway, directory, timers, clock, bus, interests, changes, keyspaceEvents } = deps;
     this.access = deps.access;
     this.gateway = gateway;
     this.directory = directory;
@@ -171,8 +179,8 @@ class Server implements RespServer, ConnectionDeps {
       traffic: () => this.traffic(),
       all: () => this.totals(),
     });
-    this.monitors = new MonitorFeed(clock);
-    const { bus, interests, changes, keyspaceEvents } = deps;
+    this.monitors = new MonitorFeed(clock, timers, bus, interests);
+    this.scriptObserver = createScriptObserver(this.monitors, directory);
     const createNotifications = (subscriptions: Subscriptions): KeyspaceNotifications =>
       new KeyspaceNotifications(changes, subscriptions, keyspaceEvents, timers);
     this.messages = new ClusterMessages(bus, interests, timers, createNotifications, deps.metrics);
@@ -187,6 +195,17 @@ class Server implements RespServer, ConnectionDeps {
     this.tracking = new Tracking(changes, timers, deps.metrics);
     this.turns = new StreamTurns({ gateway, clock, timers, afterTurn: () => this.shrinkScratch() });
     this.pause = new ClientPause({ clock, timers, onEnd: () => this.resumeClients() });
+    const { pause, connections } = this;
+    const { nodeId } = directory;
+    this.clusterClients = new ClusterClients({
+      bus,
+      nodeId,
+      clock,
+      timers,
+      pause,
+      clients: () => this.clients(),
+    });
+    this.redirects = new Redirects({ bus, timers, connections });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>
       [false, true].map((isStrict) => new ListenerRouting(mode, gateway, directory, isStrict)),
     );
@@ -199,25 +218,25 @@ class Server implements RespServer, ConnectionDeps {
     const routing = this.routings.find((known) => known.mode === mode && known.isStrict === isStrict);
     assert(routing, `a listener with routing ${mode}`);
     const connection = new Connection(stream, this, routing);
-    this.connections.add(connection);
+    this.connections.set(connection.id, connection);
     this.connectionsAccepted++;
     return connection;
   }
 
   closeWhenIdle(): void {
     this.acceptsClients = false;
-    for (const connection of this.connections) connection.closeWhenIdle();
+    for (const connection of this.connections.values()) connection.closeWhenIdle();
   }
 
   close(done: () => void): void {
     assert(this.onAllClosed === null, 'the RESP server is closed twice');
     this.acceptsClients = false;
     this.onAllClosed = done;
-    for (const connection of this.connections) connection.quit();
+    for (const connection of this.connections.values()) connection.quit();
     if (this.connections.size === 0) return this.deps.timers.soon(done);
     // Every command has its reply by its deadline. Clients that have not read it some time later are cut off.
     this.deps.timers.after(this.limits.requestTimeoutMs + LINGER_MS, () => {
-      for (const connection of [...this.connections]) connection.destroy();
+      for (const connection of [...this.connections.values()]) connection.destroy();
     });
   }
 
@@ -249,7 +268,11 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   clients(): Iterable<ClientConnection> {
-    return this.connections;
+    return this.connections.values();
+  }
+
+  client(id: number): ClientConnection | undefined {
+    return this.connections.get(id);
   }
 
   // For connections.
@@ -265,13 +288,14 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   onClosed(connection: Connection): void {
-    this.connections.delete(connection);
+    this.connections.delete(connection.id);
+    this.redirects.onClosed(connection.id);
     this.slow.delete(connection);
     if (this.onAllClosed !== null && this.connections.size === 0) this.deps.timers.soon(this.onAllClosed);
   }
 
   private resumeClients(): void {
-    for (const connection of this.connections) this.turns.schedule(connection);
+    for (const connection of this.connections.values()) this.turns.schedule(connection);
   }
 
   private sample(): void {
@@ -284,7 +308,7 @@ class Server implements RespServer, ConnectionDeps {
 
   private closeAnonymous(): void {
     const latestMs = this.clock.monoMs() - LOGIN_MS_MAX;
-    for (const connection of this.connections) {
+    for (const connection of this.connections.values()) {
       const { client, connectedMs } = connection;
       if (client.user === null && !client.isLoggingIn && connectedMs < latestMs) connection.quit();
     }
@@ -292,7 +316,7 @@ class Server implements RespServer, ConnectionDeps {
 
   private closeIdle(idleMsMax: number): void {
     const nowMs = this.clock.monoMs();
-    for (const connection of [...this.connections]) {
+    for (const connection of [...this.connections.values()]) {
       const isIdle = connection.pendingCount === 0 && nowMs - connection.activeMs > idleMsMax;
       // Clients that wait for messages may be silent, as in Redis.
       const waitsForMessages = connection.client.isMonitor || clientTypeOf(connection.client) === 'pubsub';

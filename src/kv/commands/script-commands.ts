@@ -104,6 +104,7 @@ class ShardScriptCall implements ScriptCall {
   readonly bytes: Uint8Array;
   readonly transaction: object | null;
   readonly rulesEnd: number;
+  readonly isReplicated: boolean;
   readonly nowMs: number;
   readonly seed: number;
   readonly budget: WorkBudget;
@@ -125,6 +126,7 @@ class ShardScriptCall implements ScriptCall {
     this.bytes = reader.buffer;
     this.transaction = context.sentScripts;
     this.rulesEnd = reader.end;
+    this.isReplicated = context.local === null;
     this.nowMs = Math.max(context.nowMs, state.timestampMs) - context.aheadOfWallMs;
     this.budget = state.work;
     this.firstSlot = state.seed.firstSlot;

@@ -32,15 +32,34 @@ class Server extends RespHarness {
 }
 
 describe('logins', () => {
-  it('commands behind a login wait for it, and none runs behind one that fails', () => {
+  it('commands behind a login wait for it, and one that fails keeps the user', () => {
     const server = new Server();
     server.say(server.admin, 'ACL SETUSER app on >secret role=writer');
     const client = server.connect();
     expect(server.say(client, 'AUTH app secret', 'ACL WHOAMI')).toBe(`${OK}$3\r\napp\r\n`);
+    expect(server.say(client, 'AUTH app wrong', 'ACL WHOAMI')).toBe(`${WRONGPASS}$3\r\napp\r\n`);
+    expect(server.say(client, 'HELLO 3 AUTH nobody x', 'GET a')).toBe(`${WRONGPASS}$-1\r\n`);
+    server.say(server.admin, 'ACL SETUSER app off');
+    expect(client.ended).toBe(true);
+  });
+
+  it('a failed login does not bring back a user that was disabled meanwhile', () => {
+    const server = new Server();
+    const client = server.app('role=writer');
+    const before = client.text;
+    server.ask(client, 'AUTH app wrong\r\nGET a\r\n');
+    server.say(server.admin, 'ACL SETUSER app off');
+    expect(client.text).toBe(before + WRONGPASS + NOAUTH);
+  });
+
+  it('no command runs behind a first login that fails', () => {
+    const server = new Server();
+    server.say(server.admin, 'ACL SETUSER app on >secret role=writer', 'CONFIG SET requirepass other');
+    const client = server.connect();
     expect(server.say(client, 'AUTH app wrong', 'SET a 1', 'PING')).toBe(WRONGPASS + NOAUTH + NOAUTH);
     expect(server.say(client, 'HELLO 3')).toMatch(/^-NOAUTH HELLO must be/);
     expect(server.say(client, 'HELLO 3 AUTH app secret', 'GET a')).toMatch(/^%7\r\n[^]*_\r\n$/);
-    expect(server.say(client, 'RESET', 'ACL WHOAMI')).toContain('default');
+    expect(server.say(client, 'RESET', 'ACL WHOAMI')).toBe(`+RESET\r\n${NOAUTH}`);
   });
 
   it('a client that does not log in can make the node hold little, and not for long', () => {
@@ -77,6 +96,24 @@ describe('logins', () => {
 });
 
 describe('rights', () => {
+  it.each([
+    'sanitize-payload ~a* resetchannels alldbs -@all +@read -client|kill (~b* resetchannels alldbs -@all +get)',
+    '~a* &* +@all -hexpire -xgroup|create -client|capa -commandlog|get -@array -@json -json.set -ft.search',
+  ])('the rules that Valkey 9 or Redis 8 lists are accepted: %s', (rules) => {
+    const server = new Server();
+    expect(server.say(server.app(rules), 'GET a', 'GET c')).toBe(`$-1\r\n${NO_KEY}`);
+  });
+
+  it.each(['db=0,1', 'resetdbs', '(db=1 +get)'])(
+    '%s is rejected, since ignoring it would allow more',
+    (rule) => {
+      const server = new Server();
+      expect(server.say(server.admin, `ACL SETUSER app ${rule}`)).toContain(
+        'some databases is not supported',
+      );
+    },
+  );
+
   it('every key of a command has to be allowed for what the command does with it', () => {
     const server = new Server();
     const client = server.app(`${DATA} ~own:* %R~read:* %W~write:*`);

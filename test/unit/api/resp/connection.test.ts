@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { KvGateway } from './kv-gateway.js';
-import { multibulk, RespHarness } from './resp-harness.js';
+import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 
 const LAST = (count: number): number => count - 1;
 
@@ -140,7 +140,8 @@ function withFailingShard(reason: 'OVERLOADED'): {
 }
 
 /** What is kept for a client, as another one sees it. */
-function keptFor(harness: RespHarness, other: ReturnType<RespHarness['connect']>, id: number): number {
+function keptFor(harness: RespHarness, other: FakeStream, client: FakeStream): number {
+  const id = harness.clientId(client);
   return Number(new RegExp(`id=${id} .* omem=(\\d+) `).exec(harness.ask(other, 'CLIENT LIST\r\n'))?.[1]);
 }
 
@@ -170,6 +171,27 @@ describe('limits', () => {
     expect(harness.ask(client, 'PING\r\n')).toBe('+PONG\r\n');
   });
 
+  it('E94 an oversized value gets an error, takes no memory, and its neighbors run', () => {
+    const harness = new RespHarness();
+    const client = harness.connect();
+    const pipeline = `INCR n\r\n${multibulk('SET', 'k', 'v'.repeat(9_000_000), 'EX', '9')}INCR n\r\n`;
+    for (let at = 0; at < pipeline.length; at += 65_536) {
+      harness.ask(client, pipeline.slice(at, at + 65_536));
+      expect([...harness.server.clients()][0]?.inputBytes).toBe(0);
+    }
+    expect(client.text).toBe(':1\r\n-ERR value is longer than 8388608 bytes\r\n:2\r\n');
+  });
+
+  it('E94 an oversized command aborts the transaction that it belongs to', () => {
+    const harness = new RespHarness({ valueBytesMax: 10 });
+    const client = harness.connect();
+    const large = 'v'.repeat(70_000);
+    const inside = `MULTI\r\nINCR n\r\n${multibulk('SET', 'k', large)}EXEC\r\n`;
+    expect(harness.ask(client, inside)).toMatch(/-ERR value is longer.*\r\n-EXECABORT/);
+    harness.ask(client, `${multibulk('WATCH', 'a', large)}MULTI\r\nINCR n\r\nEXEC\r\n`);
+    expect(harness.ask(client, 'GET n\r\n')).toBe('$-1\r\n');
+  });
+
   it('E94 a value above a small limit gets an error', () => {
     const harness = new RespHarness({ valueBytesMax: 10 });
     const client = harness.connect();
@@ -192,7 +214,7 @@ describe('limits', () => {
     harness.send(client, multibulk('GET', 'big').repeat(60));
     for (let second = 0; second < 9; second++) {
       harness.settle();
-      expect(keptFor(harness, other, client.id)).toBeLessThan(4 * 1024 * 1024);
+      expect(keptFor(harness, other, client)).toBeLessThan(4 * 1024 * 1024);
       harness.time.advance(1_000);
     }
     expect(client.destroyed).toBe(false);

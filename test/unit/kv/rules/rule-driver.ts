@@ -5,7 +5,6 @@ import {
   encodeSetRules,
   needsCommand,
   Op,
-  putValue,
   type KvOptions,
   type RuleOptions,
 } from '../../../../src/kv/index.js';

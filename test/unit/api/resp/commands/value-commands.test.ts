@@ -81,3 +81,21 @@ it('SET and DELEX take conditions on the value or its digest', () => {
   expect(ask('SET', 'k', 'v', 'IFDEQ', 'b6acb9d84a38ff7g')).toBe(noDigest);
   expect(ask('DELEX', 'k', 'IFDNE', 'b6acb9d84a38ff7')).toBe(noDigest);
 });
+
+it.each([
+  ['Redis 8.8', '\x00\x05hello\x0e\x00\x11)\x07\t6\x074{'],
+  ['Valkey 9.1', '\x00\x05helloP\x00\xacX\x16\xe7\xfbfG\xfe'],
+])('RESTORE takes what DUMP returns in %s', (_server, payload) => {
+  const harness = new RespHarness();
+  const commands = multibulk('RESTORE', 'k', '0', payload) + multibulk('GET', 'k');
+  expect(harness.ask(harness.connect(), commands)).toBe('+OK\r\n$5\r\nhello\r\n');
+});
+
+it.each(['expire', 'expireat'])('%s keeps the key if its time overflows as milliseconds', (name) => {
+  const harness = new RespHarness();
+  const client = harness.connect();
+  expect(harness.ask(client, `SET k v\r\n${name} k -9223372036854776\r\nEXISTS k\r\n`)).toBe(
+    `+OK\r\n-ERR invalid expire time in '${name}' command\r\n:1\r\n`,
+  );
+  expect(harness.ask(client, `${name} k -9223372036854775\r\nEXISTS k\r\n`)).toBe(':1\r\n:0\r\n');
+});

@@ -139,7 +139,7 @@ describe('a tracking client', () => {
     const w = new HarnessCluster(2);
     const [listener, client, writer] = [w.connect(2), w.connect(2), w.connect(1)];
     w.ask(2, listener, 'SUBSCRIBE __redis__:invalidate\r\n');
-    w.ask(2, client, `CLIENT TRACKING on REDIRECT ${listener.id}\r\nGET a\r\n`);
+    w.ask(2, client, `CLIENT TRACKING on REDIRECT ${w.node(2).clientId(listener)}\r\nGET a\r\n`);
     const news = newsOf(listener);
     w.ask(1, writer, 'SET a 1\r\n');
     expect(news()).toBe('*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n*1\r\n$1\r\na\r\n');
@@ -167,4 +167,13 @@ it('the shards stop sending changes some time after the last client has gone', (
   client.closed();
   for (let i = 0; i < 12; i++) w.advance(1_000);
   expect(w.node(1).streams.openCount).toBe(0);
+});
+
+it('tracking-table-max-keys invalidates the oldest keys beyond it', () => {
+  const { w, client } = tracking();
+  w.ask(2, client, 'GET a\r\nGET b\r\nGET c\r\n');
+  const news = newsOf(client);
+  expect(w.ask(2, w.connect(2), 'CONFIG SET tracking-table-max-keys 2\r\n')).toBe('+OK\r\n');
+  expect(news()).toBe(invalidate('a'));
+  expect(w.ask(2, client, 'GET d\r\n')).toContain(invalidate('b'));
 });
