@@ -8,6 +8,8 @@ export interface ClientEventMap {
   connected: { readonly address: string };
   /** No node can be reached. The client goes on trying. */
   disconnected: { readonly reason: string };
+  /** Another cluster has replaced the old one, as after a restore. Near caches are emptied, and locks are lost. */
+  resync: { readonly clusterId: string; readonly previousClusterId: string };
   /** A breaker has opened: calls for the shard fail at once. The shard is -1 while no node was ever reached. */
   unavailable: { readonly shard: number; readonly error: QuorateError };
   available: { readonly shard: number };
@@ -43,6 +45,10 @@ type Line = readonly [level: keyof ClientLogger, message: string] | null;
 const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => Line) | null } = {
   connected: ({ address }) => ['info', `connected to ${address}`],
   disconnected: ({ reason }) => ['warn', `no node can be reached: ${reason}`],
+  resync: ({ clusterId, previousClusterId }) => [
+    'warn',
+    `cluster ${clusterId} has replaced ${previousClusterId}`,
+  ],
   unavailable: ({ error }) => ['warn', error.message],
   available: ({ shard }) => ['info', `${shard < 0 ? 'the cluster' : `shard ${shard}`} answers again`],
   call: null,

@@ -55,6 +55,8 @@ function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
       events.emit('connected', { address: detail });
     };
   });
+  dispatcher.onClusterReplaced = (previousClusterId) =>
+    events.emit('resync', { clusterId: dispatcher.routes.clusterId, previousClusterId });
   const runner = new CallRunner({ ...shared, breakers, signals });
   waits.onClose(() => runner.close());
   return { ...shared, mapIsKnown, waits, runner };

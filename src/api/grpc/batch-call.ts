@@ -32,6 +32,7 @@ import {
   KEY_TOO_LARGE,
   readFlagsOf,
   readOf,
+  refusalOfCluster,
   refusalOfHeader,
   ResultFlag,
   resultFlags,
@@ -186,7 +187,7 @@ export class BatchCall implements ResultSink {
       null;
     this.deadline = deadlineOf(deps, header, this.startedMs, callMs);
     this.readFlags = readFlagsOf(header);
-    const refusal = refusalOfHeader(header, true);
+    const refusal = refusalOfCluster(header.clusterId, deps.directory) ?? refusalOfHeader(header, true);
     if (refusal !== null) this.fail(refusal.reason, refusal.message);
     else if (callMs <= 0) this.fail('DEADLINE_EXCEEDED', 'the call came after its deadline');
     else if (!deps.gateway.hasRoom) {

@@ -34,6 +34,7 @@ import {
 import { EXPIRY_MS_MAX } from '../limits.js';
 import { SESSION_LIFETIME_MS } from '../session-grants.js';
 import { STALENESS_MS_DEFAULT } from './limits.js';
+import type { ClusterDirectory } from '../gateway-port.js';
 
 /** One operation. Its key and value are positions in bytes that the caller has; `PipelineRequestReader` has this form. */
 export interface OperationFields {
@@ -122,6 +123,18 @@ export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): R
     default:
       return BAD_CONSISTENCY;
   }
+}
+
+/** Refuses a request that names another cluster than this node's. */
+export function refusalOfCluster(wanted: string, directory: ClusterDirectory): Refusal | null {
+  if (wanted === '') return null;
+  const own = directory.clusterId();
+  if (own === wanted) return null;
+  if (own === '') return { reason: 'NOT_INITIALISED', message: 'the node is in no cluster yet' };
+  return {
+    reason: 'WRONG_CLUSTER',
+    message: `the node belongs to cluster ${own} now, and the request was for another one`,
+  };
 }
 
 /** The flags of the request's reads, for the gateway. The header was accepted by `refusalOfHeader`. */

@@ -33,6 +33,7 @@ import { MESSAGE_MARGIN_BYTES, RESPONSE_BYTES_FLUSH } from './limits.js';
 import {
   encodeWithSession,
   readFlagsOf,
+  refusalOfCluster,
   refusalOfHeader,
   RESULT_TOO_LARGE,
   resultFlags,
@@ -241,9 +242,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private beginMessage(message: Uint8Array): void {
     const { header } = this.reader.reset(message);
     this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
-    this.refusal = refusalOfHeader(header, true);
+    this.refusal = refusalOfCluster(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, true);
     this.readFlags = readFlagsOf(header);
-    if (!header.wantSession) return;
+    if (!header.wantSession || this.refusal?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
     this.deps.turns.schedule(this);
   }

@@ -31,6 +31,7 @@ import type { OperationOutcome } from './operation-outcome.js';
 import {
   encodeOperation,
   readFlagsOf,
+  refusalOfCluster,
   refusalOfHeader,
   RESULT_TOO_LARGE,
   resultFlags,
@@ -188,7 +189,8 @@ export class SingleCall implements ResultSink {
       deps.tracer?.beginRequest('grpc', this.method, this.traceParent, this.guard.login.client.address) ??
       null;
     this.span?.setKey(key);
-    const headerRefusal = refusalOfHeader(header, false);
+    const headerRefusal =
+      refusalOfCluster(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, false);
     if (headerRefusal !== null) return this.fail(headerRefusal.reason, headerRefusal.message);
     if (callMs <= 0) return this.fail('DEADLINE_EXCEEDED', 'the call came after its deadline');
     if (!deps.gateway.hasRoom) {

@@ -43,7 +43,7 @@ import { PendingCounts } from '../pending-counts.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
 import { KV_REFUSALS } from './operation-outcome.js';
-import { invalid, readOf, type Refusal } from './operation.js';
+import { invalid, readOf, refusalOfCluster, type Refusal } from './operation.js';
 
 const READS_MAX = 64;
 /** A read that takes longer is made again. */
@@ -140,7 +140,10 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
       if (!(error instanceof MalformedMessage)) throw error;
       return this.end(invalid(`malformed request: ${error.message}`));
     }
-    const refusal = this.filter === null ? this.start(request) : null;
+    const refusal =
+      this.filter === null
+        ? (refusalOfCluster(request.clusterId, this.deps.directory) ?? this.start(request))
+        : null;
     if (refusal !== null) return this.end(refusal);
     if (request.probe === 0) return;
     for (const id of request.probeShards.length > 0 ? request.probeShards : this.shards.keys()) {

@@ -64,9 +64,10 @@ export class BulkClient {
   /** Follows the size of the values that were read last. */
   private readKeysMax = FIRST_READ_KEYS;
 
-  /** The client must be connected, and not `lazy`. */
+  /** The client must be connected, and not `lazy`. It stays with its cluster from now on: a copy must not mix two. */
   constructor(client: CacheClient) {
     this.deps = ConnectedClient.depsOf(client);
+    this.deps.dispatcher.followsReplacement = false;
   }
 
   get clusterId(): string {

@@ -59,6 +59,11 @@ export class MapWatch {
     this.turn = ports.entropy.u32();
   }
 
+  /** Whether all other addresses were tried since the last map came. */
+  get hasTriedAll(): boolean {
+    return this.failures >= this.owner.addresses().length;
+  }
+
   start(): void {
     this.open();
   }

@@ -33,6 +33,8 @@ export interface NodeLinkPorts {
 }
 
 export interface NodeLinkOwner {
+  /** The cluster whose shard map the client has. Nodes of other clusters refuse its messages. */
+  clusterId(): string;
   /** Operations may be added now: the stream is open, or has room again. */
   onRoom(link: NodeLink): void;
   onMessage(link: NodeLink, bytes: Uint8Array): void;
@@ -77,6 +79,7 @@ export class NodeLink {
     maxStalenessMs: 0,
     sessionGrantedMs: 0,
     sessionLifetimeMs: 0,
+    clusterId: '',
   };
 
   constructor(
@@ -169,7 +172,7 @@ export class NodeLink {
   /** Asks for a session; the answer is in a response. */
   askForSession(): void {
     this.flush();
-    this.writer.begin({ wantSession: true });
+    this.writer.begin({ wantSession: true, clusterId: this.owner.clusterId() });
     if (this.stream !== null && !this.stream.write(this.writer.finish())) this.isFull = true;
   }
 
@@ -195,6 +198,7 @@ export class NodeLink {
       this.header.maxStalenessMs = operation.maxStalenessMs ?? 0;
       this.header.traceParent = operation.traceParent ?? '';
       this.header.mapVersion = mapVersion;
+      this.header.clusterId = this.owner.clusterId();
       this.setSession(session);
       this.writer.begin(this.header);
     }

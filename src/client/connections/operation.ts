@@ -10,7 +10,7 @@ import type {
   Consistency,
   PipelineRequestWriter,
 } from '../../codec/cache/index.js';
-import { isReadKind, OperationKind } from '../../codec/cache/index.js';
+import { isReadKind, isShardKind, OperationKind } from '../../codec/cache/index.js';
 
 /** The answer to an operation. It is read from the response: valid only during `onAnswer`. */
 export interface OperationAnswer {
@@ -66,6 +66,11 @@ export function isRead(operation: ClientOperation): boolean {
 /** A read that any replica may answer: it has no order with the other operations on its key. */
 export function isReplicaRead(operation: ClientOperation): boolean {
   return isRead(operation) && isForAnyReplica(operation.consistency);
+}
+
+/** Whether the operation may contain a version, a cursor or a shard's slot. Those mean something else in another cluster. */
+export function dependsOnCluster({ kind, expectedVersion }: ClientOperation): boolean {
+  return expectedVersion !== 0 || isShardKind(kind);
 }
 
 /** Counted for each operation besides its key and value. */

@@ -4,7 +4,7 @@
  * Invariants: a map never replaces one of a higher version, nor a leader one of a higher term. Outdated information only costs
  * one more hop between nodes, since every node serves every key.
  */
-import { isInMemory, SLOT_COUNT } from '../../base/index.js';
+import { SLOT_COUNT } from '../../base/index.js';
 import type { GroupId, MapVersion, NodeId, Slot, Term } from '../../base/index.js';
 import type { MapMessage, MapShardMessage } from '../../codec/cache/index.js';
 
@@ -33,8 +33,8 @@ export class RouteTable {
   }
 
   /**
-   * Takes a map. Returns what changed: nothing, leaders and addresses, or the shard of some slot. The caller checks
-   * `isOfThisCluster` first.
+   * Takes a map. Returns what changed: nothing, leaders and addresses, or the shard of some slot. A map of another
+   * cluster replaces everything.
    */
   apply(map: MapMessage): MapChange {
     const isFirst = map.clusterId !== this.clusterId;
@@ -55,13 +55,6 @@ export class RouteTable {
       if (this.noteLeader(id, term, leader) && change === 'none') change = 'leaders';
     }
     return isNewer && change === 'none' ? 'leaders' : change;
-  }
-
-  /** A cluster in memory begins anew under another id when it is lost, and the client follows it. */
-  isOfThisCluster({ clusterId }: MapMessage): boolean {
-    return (
-      !this.isKnown || clusterId === this.clusterId || (isInMemory(clusterId) && isInMemory(this.clusterId))
-    );
   }
 
   shardOf(slot: Slot): GroupId {

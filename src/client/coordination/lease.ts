@@ -29,6 +29,8 @@ export class Lease {
 
   private readonly owner: Uint8Array;
   private version = 0;
+  /** The cluster in which the key has that version. */
+  private clusterId = '';
   private heldUntil: MonoMs = 0;
   private renewal: Promise<void> = Promise.resolve();
   private stops: CancelTimer[] = [];
@@ -79,7 +81,7 @@ export class Lease {
     const { key, deps } = this;
     this.abort(new QuorateError('REFUSED', 'the lock was released'));
     await this.renewal;
-    while (this.version !== 0) {
+    while (this.version !== 0 && this.clusterId === deps.dispatcher.routes.clusterId) {
       const { applied } = await deps.runner.run('release', options, () =>
         replacement === undefined
           ? compareAndDeleteCall(key, this.version)
@@ -109,13 +111,14 @@ export class Lease {
     const sentAt = clock.monoMs();
     const found = await this.read(options);
     this.version = this.versionIfOurs(found);
+    this.clusterId = this.deps.dispatcher.routes.clusterId;
     if (this.version !== 0 && !this.signal.aborted)
       this.holdFor(sentAt, Math.min(this.ttlMs, found?.ttlMs ?? Infinity));
     return found;
   }
 
   private holdFor(fromMs: MonoMs, ttlMs: number): void {
-    const { clock, waits } = this.deps;
+    const { clock, waits, events } = this.deps;
     this.heldUntil = fromMs + TRUSTED_RATIO * ttlMs;
     const nowMs = clock.monoMs();
     const expired = new QuorateError(
@@ -127,6 +130,9 @@ export class Lease {
       waits.after(this.heldUntil - nowMs, () => this.abort(expired)),
       waits.after(fromMs + RENEW_RATIO * ttlMs - nowMs, () => void (this.renewal = this.renew())),
       waits.onClose(() => this.abort(clientIsClosed())),
+      events.on('resync', () =>
+        this.abort(new QuorateError('REFUSED', 'the lock is lost: the cluster was replaced')),
+      ),
     ];
   }
 

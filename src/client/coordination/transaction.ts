@@ -87,7 +87,10 @@ export async function update<T>(
   const attempt = async (): Promise<{ result: T | null } | null> => {
     const found = await readFound(deps, bytes, options);
     const present = (): T | null => (found === null ? null : (decodeValue(found.value, form) as T));
+    const { clusterId } = deps.dispatcher.routes;
     const result = await change(present());
+    // The version that was read means nothing in another cluster.
+    if (deps.dispatcher.routes.clusterId !== clusterId) return null;
     if (result === undefined) return { result: present() };
     if (result === null && found === null) return { result };
     const version = found?.version ?? 0;
@@ -152,6 +155,8 @@ class Attempt implements Transaction {
   private readonly written = new Map<string, Uint8Array | null>();
   private readonly steps: Call<unknown>[] = [];
   private isFinished = false;
+  /** The cluster that answered the first read. */
+  private clusterId = '';
 
   constructor(
     private readonly deps: ClientDeps,
@@ -168,6 +173,7 @@ class Attempt implements Transaction {
       const read = this.reads.get(id) ?? { key: bytes, found: readFound(this.deps, bytes, this.options) };
       this.reads.set(id, read);
       value = (await read.found)?.value ?? null;
+      this.clusterId ||= this.deps.dispatcher.routes.clusterId;
     }
     return value === null ? null : (decodeValue(value, form) as T);
   }
@@ -193,6 +199,7 @@ class Attempt implements Transaction {
     const comparisons = await Promise.all(
       [...this.reads.values()].map(async ({ key, found }) => ({ key, version: (await found)?.version ?? 0 })),
     );
+    if (this.clusterId !== '' && this.clusterId !== this.deps.dispatcher.routes.clusterId) return false;
     const { applied } = await this.deps.runner.run('transaction', this.options, () =>
       transactionCall(comparisons, steps),
     );

@@ -94,6 +94,13 @@ export class ClientSessions {
     this.askedAt = -Infinity;
   }
 
+  /** The session was granted by a cluster that has been replaced. */
+  forget(): void {
+    this.newest = null;
+    this.waitingSince = -1;
+    this.askedAt = this.withoutUntil = -Infinity;
+  }
+
   /** A shard said that the session has ended. */
   onRefused(session: ClientSession, now: MonoMs): void {
     if (this.newest !== session) return;

@@ -103,6 +103,10 @@ export function lostWithStream(address: string, why: string): QuorateError {
   );
 }
 
+export function clusterWasReplaced(): QuorateError {
+  return new QuorateError('UNAVAILABLE', 'the cluster was replaced by another one during the call');
+}
+
 export function clientIsClosed(what: 'client' | 'namespace' = 'client'): QuorateError {
   return new QuorateError('UNAVAILABLE', `the ${what} is closed`);
 }

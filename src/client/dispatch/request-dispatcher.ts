@@ -9,7 +9,7 @@
  * Operations without an answer, and their bytes, are bounded: past the limit they are refused at once (pending-limits.ts). Only
  * as many operations are sent to a node as it can take at a time (send-window.ts); the others wait here.
  */
-import { ERROR_REASONS, QuorateError, reasonFromNumber } from '../../base/index.js';
+import { ERROR_REASONS, isInMemory, QuorateError, reasonFromNumber } from '../../base/index.js';
 import type { MonoMs } from '../../base/index.js';
 import { MalformedMessage, PipelineResponseReader } from '../../codec/cache/index.js';
 import type { MapMessage } from '../../codec/cache/index.js';
@@ -58,6 +58,12 @@ export class RequestDispatcher {
   isConnected = false;
   /** Called when that changes, and when the first attempts have all failed. `detail`: the node's address, or what went wrong. */
   onConnection: ((isConnected: boolean, detail: string) => void) | null = null;
+  /** Called when the client has switched to another cluster, before that cluster answers any operation. */
+  onClusterReplaced: ((previousClusterId: string) => void) | null = null;
+  /** False: the client never switches to another cluster, and its calls fail with WRONG_CLUSTER there. */
+  followsReplacement = true;
+  /** Set while a client that doesn't switch finds only another cluster. */
+  wrongCluster: QuorateError | null = null;
   private hasToldUnreachable = false;
   private readonly queues: ShardQueues<NodeLink>;
   private readonly reader = new PipelineResponseReader();
@@ -79,6 +85,7 @@ export class RequestDispatcher {
     const { clock, timers } = ports;
     this.queues = new ShardQueues(options.sessions ?? true);
     this.links = new LinkPool(ports, this.routes, options.endpoints, {
+      clusterId: () => this.routes.clusterId,
       onRoom: () => this.wakeAll(),
       onMessage: (link, bytes) => this.onResponse(link, bytes),
       onLost: (link, why) => this.onLinkLost(link, why),
@@ -329,7 +336,12 @@ export class RequestDispatcher {
   private onRefusal(row: number, link: NodeLink): QuorateError | null {
     const { reader, queues } = this;
     const { leaderNode, retryAfterMs } = reader.error;
-    const reason = reasonFromNumber(reader.errorReason);
+    let reason = reasonFromNumber(reader.errorReason);
+    if (reason === 'WRONG_CLUSTER' && this.followsReplacement) {
+      // Either the address was reused and another node will answer, or the map of the new cluster is about to come.
+      link.isSuspect = true;
+      reason = 'UNAVAILABLE';
+    }
     const error = errorOf(queues.table.operation(row), reader.error);
     const queue = queues.queueOf(row);
     if (ERROR_REASONS[reason].retry === 'redirect') {
@@ -434,12 +446,21 @@ export class RequestDispatcher {
 
   private onMap(map: MapMessage): string {
     if (map.clusterId === '') return 'the node is in no cluster yet';
-    if (!this.routes.isOfThisCluster(map)) {
-      return `belongs to cluster ${map.clusterId}, not to ${this.routes.clusterId}`;
+    const previousClusterId = this.routes.clusterId;
+    const isOther = this.routes.isKnown && map.clusterId !== previousClusterId;
+    if (isOther) {
+      const objection = `belongs to cluster ${map.clusterId}, not to ${previousClusterId}`;
+      if (!this.isReplacedBy(map)) return objection;
+      if (!this.followsReplacement) {
+        this.wrongCluster = new QuorateError('WRONG_CLUSTER', `${this.watch.address} ${objection}`);
+        return objection;
+      }
     }
+    this.wrongCluster = null;
     this.links.mapAddress = this.watch.address;
     const change = this.routes.apply(map);
     if (change === 'slots') this.queues.onSlotsMoved();
+    if (isOther) this.leaveCluster(previousClusterId);
     if (change !== 'none') this.wakeAll();
     this.loginRefusal = null;
     const wasConnected = this.isConnected;
@@ -449,5 +470,23 @@ export class RequestDispatcher {
     this.onReady?.(null);
     this.onReady = null;
     return '';
+  }
+
+  /**
+   * The address of a former node may be reused by any cluster, so only an endpoint can name the replacement, and only when no
+   * node of the old cluster answers. A cluster in memory gets a new id whenever it has lost its data.
+   */
+  private isReplacedBy({ clusterId }: MapMessage): boolean {
+    if (isInMemory(clusterId) && isInMemory(this.routes.clusterId)) return true;
+    return this.watch.hasTriedAll && this.options.endpoints.includes(this.watch.address);
+  }
+
+  private leaveCluster(previousClusterId: string): void {
+    const { queues, links } = this;
+    for (const link of links) this.onLinkLost(link, 'the cluster was replaced');
+    links.close();
+    const failed = queues.onClusterReplaced().map(([row, error]) => [queues.release(row), error] as const);
+    this.onClusterReplaced?.(previousClusterId);
+    for (const [operation, error] of failed) operation.onFailure(error);
   }
 }

@@ -23,11 +23,18 @@
 import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import type { ErrorReason, GroupId, MonoMs, QuorateError, Slot } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
-import { isRead, isReplicaRead, operationBytes } from '../connections/operation.js';
+import { dependsOnCluster, isRead, isReplicaRead, operationBytes } from '../connections/operation.js';
 import type { ClientOperation } from '../connections/operation.js';
 import { NO_SHARD } from '../connections/route-table.js';
 import { ClientSessions } from './client-session.js';
-import { errorInDoubt, lostWithStream, mayRepeat, notSentInTime, supersededError } from './failures.js';
+import {
+  clusterWasReplaced,
+  errorInDoubt,
+  lostWithStream,
+  mayRepeat,
+  notSentInTime,
+  supersededError,
+} from './failures.js';
 import { NO_ROW, OperationTable, Place } from './operation-table.js';
 import type { OperationBatch, OperationList } from './operation-table.js';
 import { createShardQueue, hasWaiting } from './shard-queue.js';
@@ -317,6 +324,23 @@ export class ShardQueues<Stream> {
   }
 
   // The shard map
+
+  /**
+   * Another cluster has replaced the old one, and no operation is on a stream. Returns the operations that must not go to the
+   * new cluster, with their errors; the caller releases them. A write in doubt may be in the backup that was restored.
+   */
+  onClusterReplaced(): (readonly [row: number, error: QuorateError])[] {
+    const { table } = this;
+    const failed: [number, QuorateError][] = [];
+    this.sessions.forget();
+    table.visitDue(Infinity, (row) => {
+      const error =
+        this.doubtOf(row) ?? (dependsOnCluster(table.operation(row)) ? clusterWasReplaced() : null);
+      if (error === null) this.leaveSession(row, this.queueOf(row));
+      else failed.push([row, error]);
+    });
+    return failed;
+  }
 
   /** Slots belong to other shards: `remap` is to be called in each turn. */
   onSlotsMoved(): void {

@@ -7,6 +7,7 @@
 import { EMPTY_BYTES, QuorateError, type Slot } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { readSignal, type CallOptions } from '../client-options.js';
+import { clusterWasReplaced } from '../dispatch/failures.js';
 import { checkOptions, invalidArgument, readChoice, readInteger } from '../invalid-argument.js';
 import { CALL_OPTIONS } from './key-operations.js';
 import { decodeString, encodeKey, type Key } from './keys-and-values.js';
@@ -42,6 +43,21 @@ export async function shardSlots(deps: ClientDeps, options: CallOptions | undefi
     await waits.within(deps.mapIsKnown, runner.timeoutOf(options), late, readSignal(options?.signal));
   }
   return knownSlots(deps);
+}
+
+/** Runs `work` with the first slot of each shard, and again if the cluster was replaced meanwhile: its shards may differ. */
+export async function inOneCluster(
+  deps: ClientDeps,
+  options: CallOptions,
+  work: (slots: readonly Slot[]) => Promise<unknown>,
+): Promise<void> {
+  const { routes } = deps.dispatcher;
+  // Without a map only: an `await` would let the calls behind this one go first.
+  if (!routes.isKnown) await shardSlots(deps, options);
+  for (let clusterId = ''; clusterId !== routes.clusterId;) {
+    ({ clusterId } = routes);
+    await work(knownSlots(deps));
+  }
 }
 
 function knownSlots({ dispatcher }: ClientDeps): Slot[] {
@@ -101,6 +117,8 @@ async function* pagesOf(
   options: CallOptions | undefined,
 ): AsyncGenerator<readonly Uint8Array[]> {
   const places = (await shardSlots(deps, options)).map((slot) => ({ slot, cursor: 0 }));
+  const { routes } = deps.dispatcher;
+  const { clusterId } = routes;
   while (places.length > 0) {
     const pages = places.splice(0, SHARDS_AT_ONCE).map(async ({ slot, cursor }) => {
       const page = await deps.runner.run('scan', options, () => scanCall(slot, prefix, cursor, PAGE_KEYS));
@@ -109,6 +127,7 @@ async function* pagesOf(
     });
     const keys = (await Promise.all(pages)).flat();
     if (keys.length > 0) yield keys;
+    if (routes.clusterId !== clusterId) throw clusterWasReplaced();
   }
 }
 

@@ -123,6 +123,10 @@ export class CachedNamespace<T> implements Namespace<T> {
     this.store.near?.dropAll();
   }
 
+  onClusterReplaced(): void {
+    this.store.near?.reset();
+  }
+
   private obtain(key: NamespaceKey, loader: Loader<unknown>, policy: Policy): Promise<unknown> {
     // A value that is due for a refresh is read from the cluster, where another process may have refreshed it.
     const copy = this.findNear(key, policy, policy.refreshAheadMs);

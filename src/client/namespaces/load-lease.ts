@@ -22,6 +22,8 @@ export interface LoadLease {
   readonly token: number;
   /** When it was asked for. It lasts at least its time to live from then on. */
   readonly askedAt: MonoMs;
+  /** The cluster that granted it. Its versions mean nothing in another one. */
+  readonly clusterId: string;
   /** What must hold for the loaded value to be stored. */
   readonly comparisons: readonly Comparison[];
   /** The lease's own key; null if it is under the entry's key. */
@@ -46,6 +48,8 @@ export async function takeLoadLease(
   const leaseKey = isBeside
     ? encodeKey(ownKey(LEASE_PREFIX, store.prefix + seen.version, firstSlotOf(deps, entry.key)))
     : entry.key;
+  const { routes } = deps.dispatcher;
+  const { clusterId } = routes;
   const askedAt = deps.clock.monoMs();
   const { results } = await runner.run('lease', options, () => {
     const write = compareAndSetCall(leaseKey, isBeside ? 0 : seen.version, encodeEntry(LOADING), {
@@ -58,9 +62,11 @@ export async function takeLoadLease(
   return {
     token: lease.version,
     askedAt,
+    clusterId,
     comparisons: isBeside ? [entry, lease] : [lease],
     ownKey: isBeside ? leaseKey : null,
     async release() {
+      if (routes.clusterId !== clusterId) return;
       await runner
         .run('release', options, () => compareAndDeleteCall(leaseKey, lease.version))
         .catch(() => undefined);

@@ -11,6 +11,7 @@ import { QuorateError } from '../../base/index.js';
 import { isFull, isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
 import { Polling } from '../coordination/polling.js';
+import { clusterWasReplaced } from '../dispatch/failures.js';
 import type { Draft, EntryStore, Lookup } from './entry-store.js';
 import { takeLoadLease, type LoadLease } from './load-lease.js';
 import { LoaderBreaker } from './loader-breaker.js';
@@ -202,6 +203,7 @@ export class Loading {
         ...(isNegative ? { freshMs: policy.negativeTtlMs, staleMs: 0 } : lifetime),
       };
       try {
+        if (deps.dispatcher.routes.clusterId !== lease.clusterId) throw clusterWasReplaced();
         if (coded !== null || isNegative)
           isStored = await store.commit(key, draft, lease.comparisons, lease.ownKey, policy.call);
         else if (lease.ownKey !== null) await store.discard(key, seen.version, policy.call);

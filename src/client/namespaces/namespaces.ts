@@ -18,6 +18,7 @@ export class Namespaces {
   constructor(private readonly deps: ClientDeps) {
     this.withoutPrefix = this.create('', readNamespaceOptions());
     deps.waits.onClose(() => this.byName.forEach((namespace) => namespace.close()));
+    deps.events.on('resync', () => this.byName.forEach((namespace) => namespace.onClusterReplaced()));
   }
 
   /** Throws INVALID_ARGUMENT. */

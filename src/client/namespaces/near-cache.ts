@@ -166,11 +166,17 @@ export class NearCache implements WatchStreamOwner {
     for (const shard of this.shards.values()) for (const copy of shard.copies) this.remove(copy);
   }
 
+  /** Forgets all copies and shards. The next read starts a new watch. */
+  reset(): void {
+    this.endWatch();
+    this.dropAll();
+    this.shards.clear();
+  }
+
   close(): void {
     this.isClosed = true;
     this.cancelProbe?.();
-    this.endWatch();
-    this.dropAll();
+    this.reset();
   }
 
   onChanges({ shard: id, events, resync }: ShardChangesMessage, completeAt: MonoMs | null): void {

@@ -9,11 +9,12 @@
 import { encodeUtf8, QuorateError, slotOfKey, type Slot } from '../../base/index.js';
 import { CacheSetCondition } from '../../codec/cache/index.js';
 import type { ClientDeps } from '../client-deps.js';
-import { callOptionsOf, type CallOptions, type ReadOptions } from '../client-options.js';
+import type { CallOptions, ReadOptions } from '../client-options.js';
 import { checkOptions, readFlag } from '../invalid-argument.js';
-import { shardSlots } from '../keys/all-shards.js';
+import { inOneCluster, shardSlots } from '../keys/all-shards.js';
 import { hashTagOf } from '../keys/hash-tags.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
+import { sharedDeadline } from '../calls/deadline.js';
 import type { Call } from '../calls/call.js';
 import {
   deleteCall,
@@ -118,17 +119,20 @@ export async function invalidateTag(
   readName('tag', tag);
   checkOptions(options, [...CALL_OPTIONS, 'soft']);
   const isSoft = readFlag('soft', options?.soft, false);
-  const markers = (await shardSlots(deps, options)).map((slot) => markerKey(tag, slot));
   const write = (marker: string): Call<unknown> =>
     isSoft ? countCall(marker, 1, UNUSED_MARKER_MS, String(drawGeneration(deps))) : deleteCall(marker);
-  try {
-    await deps.runner.runMany('invalidateTag', callOptionsOf(options), () => ({
-      keys: markers,
-      callOf: (index) => write(markers[index] as string),
-    }));
-  } finally {
-    markers.forEach(onEnded);
-  }
+  const call = sharedDeadline(deps, options);
+  await inOneCluster(deps, call, async (slots) => {
+    const markers = slots.map((slot) => markerKey(tag, slot));
+    try {
+      await deps.runner.runMany('invalidateTag', call, () => ({
+        keys: markers,
+        callOf: (index) => write(markers[index] as string),
+      }));
+    } finally {
+      markers.forEach(onEnded);
+    }
+  });
 }
 
 /** 62 random bits. */

@@ -28,6 +28,7 @@ const TYPE_NAMES = new Map<number, string>(Object.entries(EventType).map(([name,
 
 /** An event, a gap, or only a new position. */
 interface Item {
+  readonly clusterId: string;
   readonly shard: GroupId;
   readonly position: PositionMessage;
   readonly event: EventMessage | 'resync' | null;
@@ -44,9 +45,9 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
   private stream: WatchStream | null = null;
   private readonly form: WatchOptions['as'];
   private taken = new WatchPosition();
-  /** The cluster of the position that the program gave; empty if it gave none. */
-  private fromCluster = '';
-  /** With such a position: the shards that it has, and those that were told `resync` because it lacks them. */
+  /** The cluster that `taken` belongs to; empty while that is unknown. */
+  private clusterId = '';
+  /** If the program gave a position: the shards that it has, and those that were told `resync` because it lacks them. */
   private resumed: Set<GroupId> | null = null;
   private readonly completeAt = new Map<GroupId, MonoMs>();
 
@@ -71,7 +72,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
       throw invalidArgument('prefix and key', count, `1 to ${FILTERS_MAX} of them`);
     this.form = as === undefined ? undefined : readChoice('as', as, ['bytes', 'string', 'json']);
     if (from !== 'now' && from !== 'oldest') {
-      ({ clusterId: this.fromCluster, position: this.taken } = parsePosition(from));
+      ({ clusterId: this.clusterId, position: this.taken } = parsePosition(from));
       this.resumed = new Set();
     }
     const signal = readSignal(options.signal);
@@ -82,8 +83,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
       .catch((error: unknown) => this.stop(deps.waits.isClosed ? {} : { error }));
     const begin = (): void => {
       if (this.end !== null) return;
-      // The positions of another cluster mean nothing here.
-      if (this.fromCluster !== deps.dispatcher.routes.clusterId) this.taken = new WatchPosition();
+      this.enterCluster(deps.dispatcher.routes.clusterId);
       const positions = this.taken.toMap();
       for (const shard of positions.keys()) this.resumed?.add(shard);
       const watched = { prefixes, keys, withValues: as !== undefined, fromOldest: from === 'oldest' };
@@ -95,7 +95,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
   }
 
   get position(): string {
-    return this.taken.toText(this.deps.dispatcher.routes.clusterId || this.fromCluster);
+    return this.taken.toText(this.clusterId);
   }
 
   async ready(options?: CallOptions): Promise<void> {
@@ -163,7 +163,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
   }
 
   private add(shard: GroupId, position: PositionMessage, event: Item['event']): void {
-    const item = { shard, position, event, next: null };
+    const item = { clusterId: this.deps.dispatcher.routes.clusterId, shard, position, event, next: null };
     if (this.last === null) this.first = item;
     else this.last.next = item;
     this.last = item;
@@ -176,6 +176,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
       this.first = item.next;
       if (this.first === null) this.last = null;
       this.queuedBytes -= bytesOf(item);
+      this.enterCluster(item.clusterId);
       this.taken = this.taken.with(item.shard, item.position);
       if (this.isSuspended && this.queuedBytes <= QUEUE_BYTES_MAX / 2) {
         this.isSuspended = false;
@@ -186,6 +187,12 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
       return this.eventOf(item.shard, item.position.version, item.event);
     }
     return null;
+  }
+
+  /** The positions of one cluster mean nothing in another. */
+  private enterCluster(clusterId: string): void {
+    if (clusterId !== this.clusterId) this.taken = new WatchPosition();
+    this.clusterId = clusterId;
   }
 
   private eventOf(shard: GroupId, version: number, message: EventMessage | 'resync'): WatchEvent<T> {
@@ -199,8 +206,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
       });
       Object.defineProperty(event, 'keyBytes', { get: () => key.slice() });
     }
-    const { taken } = this;
-    const { clusterId } = this.deps.dispatcher.routes;
+    const { taken, clusterId } = this;
     return Object.defineProperty(event, 'position', { get: () => taken.toText(clusterId) }) as WatchEvent<T>;
   }
 

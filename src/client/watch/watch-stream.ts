@@ -55,7 +55,7 @@ export class WatchStream {
   private refusals = 0;
   /** The shards that were not heard of since the last regular probe. */
   private silent = new Set<GroupId>();
-  /** The cluster of the positions, and the shards whose owner is yet to be told that it has begun anew. */
+  /** The cluster of the positions, and the shards whose owner is yet to be told that the cluster was replaced. */
   private clusterId = '';
   private lost = new Set<GroupId>();
 
@@ -76,7 +76,7 @@ export class WatchStream {
     return this.watched.keys.map((key) => routes.shardOf(slotOfKey(key)));
   }
 
-  /** Whether a cluster in memory has begun anew since the stream was last opened. */
+  /** Whether the client has switched to another cluster since the stream was last opened. */
   private get isClusterNew(): boolean {
     return this.clusterId !== '' && this.clusterId !== this.deps.dispatcher.routes.clusterId;
   }
@@ -103,7 +103,7 @@ export class WatchStream {
     }
     this.clusterId = this.deps.dispatcher.routes.clusterId;
     const from = [...this.positions].map(([shard, position]) => ({ shard, position }));
-    stream.write(WATCH_REQUEST.encode({ ...this.watched, from }));
+    stream.write(WATCH_REQUEST.encode({ ...this.watched, from, clusterId: this.clusterId }));
     this.probeRegularly();
   }
 
@@ -133,7 +133,7 @@ export class WatchStream {
   }
 
   private onResponse(bytes: Uint8Array, stream: ClientStream): void {
-    if (this.isClusterNew) return this.onLost({ code: 'UNAVAILABLE', message: 'the cluster has begun anew' });
+    if (this.isClusterNew) return this.onLost({ code: 'UNAVAILABLE', message: 'the cluster was replaced' });
     let shards: readonly ShardChangesMessage[];
     try {
       ({ shards } = WATCH_RESPONSE.decode(bytes));
@@ -155,6 +155,7 @@ export class WatchStream {
     const { dispatcher, entropy, waits } = this.deps;
     this.close();
     this.lastFailure = `${this.address}: ${message}`;
+    if (dispatcher.wrongCluster !== null) return this.owner.onFailure(dispatcher.wrongCluster);
     const nodeCount = dispatcher.addresses().length;
     if (FINAL_REASONS.includes(code) && ++this.refusals > nodeCount)
       return this.owner.onFailure(new QuorateError(code, message));

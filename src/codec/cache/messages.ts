@@ -43,6 +43,8 @@ export const REQUEST_HEADER = message({
   sessionLifetimeMs: [10, UINT32],
   /** Asks for a session, which the next response of the stream then has. */
   wantSession: [11, BOOL],
+  /** The cluster that the request is for; empty: any. */
+  clusterId: [12, STRING],
 });
 export interface RequestHeader extends MessageOf<typeof REQUEST_HEADER> {}
 

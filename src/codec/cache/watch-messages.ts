@@ -7,6 +7,7 @@ import {
   listOf,
   message,
   part,
+  STRING,
   UINT32,
   UINT64,
   type MessageOf,
@@ -30,6 +31,7 @@ export const WATCH_REQUEST = message({
   /** Empty: all shards. */
   probeShards: [7, LIST_OF_UINT32],
   allDatabases: [8, BOOL],
+  clusterId: [9, STRING],
 });
 export interface WatchRequest extends MessageOf<typeof WATCH_REQUEST> {}
 

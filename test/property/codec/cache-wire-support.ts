@@ -111,6 +111,7 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     sessionGrantedMs: uint64,
     sessionLifetimeMs: uint32,
     wantSession: fc.boolean(),
+    clusterId: text,
   }),
 );
 export const errorMessage: fc.Arbitrary<ErrorMessage> = fc.record({

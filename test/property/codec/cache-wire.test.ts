@@ -234,6 +234,7 @@ const MESSAGES: readonly [
       from: fc.array(fc.record({ shard: uint32, position }), FEW),
       fromOldest: flag,
       allDatabases: flag,
+      clusterId: text,
       probe: uint64,
       probeShards: fc.array(uint32, FEW),
     }),

@@ -52,6 +52,33 @@ describe('a near cache', () => {
     }),
   );
 
+  test.for(['set', 'tag'] as const)(
+    'does not keep a value whose read was overtaken by the event of a %s',
+    (change) =>
+      playing(async (other, world) => {
+        const transport = world.network.cacheTransport(world.loop.owner());
+        const openPipeline = transport.openPipeline.bind(transport);
+        transport.openPipeline = (address, handler) =>
+          openPipeline(address, {
+            ...handler,
+            onMessage: (bytes) => void world.sleep(200).then(() => handler.onMessage(bytes)),
+          });
+        const rows = (await world.connect({}, { transport })).namespace('rows', { near: true });
+        const otherRows = other.namespace('rows', { tags: ['t'] });
+        await Promise.all([otherRows.set(1, 'old'), otherRows.set(2, 'starts the watch')]);
+        await rows.get(2);
+        await world.sleep(500);
+
+        // The value's answer takes 200 ms, and so does the marker's after it.
+        const read = rows.get(1);
+        await world.sleep(300);
+        await (change === 'set' ? otherRows.set(1, 'new') : other.invalidateTag('t'));
+        expect(await read).toBe('old');
+        await world.sleep(2000);
+        expect(await rows.get(1)).toBe(change === 'set' ? 'new' : undefined);
+      })(),
+  );
+
   test(
     'stays within its bytes, and keeps what is in use',
     playing(async (cache) => {

@@ -40,6 +40,7 @@ const HEADER: RequestHeader = {
   sessionGrantedMs: 0,
   sessionLifetimeMs: 0,
   wantSession: false,
+  clusterId: '',
 };
 const KEY = Uint8Array.of(107, 101, 121);
 const VALUE = new Uint8Array(150).fill(7);
