@@ -128,6 +128,8 @@ export interface MachineMemory extends ValueLengths {
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
   /** Whether the command's keys can go straight to disk, so that it needn't be refused for want of memory. */
   mayWriteToDisk(bytes: Uint8Array, start: number, end: number): boolean;
+  /** Whether the command only replaces a value in memory with one that is no larger. */
+  addsNothing(bytes: Uint8Array, start: number, end: number): boolean;
   /** Null unless the shard may have items on disk. */
   readonly coldTier: ColdTier | null;
   /** Whether the key of database 0 is on disk. */

@@ -112,6 +112,8 @@ export interface Kv extends StateMachine, ValueLengths {
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
   /** See cold/disk-fallback.ts. */
   mayWriteToDisk(bytes: Uint8Array, start: number, end: number): boolean;
+  /** See eviction/overwrite.ts. */
+  addsNothing(bytes: Uint8Array, start: number, end: number): boolean;
   /** Null unless the shard may have cold items. */
   readonly coldTier: ColdTier | null;
   /** Whether the key of database 0 is on disk. It doesn't count as a use. */

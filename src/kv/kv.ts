@@ -28,6 +28,7 @@ import type { Budget } from './eviction/budget.js';
 import { isWriteOp } from './encoding/command-encoding.js';
 import { Digest } from './table/digest.js';
 import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evictor.js';
+import { addsNothing } from './eviction/overwrite.js';
 import type { FeedLimits } from './feed/feed-window.js';
 import { ChangeFeed } from './feed/feed.js';
 import type { Item } from './table/item.js';
@@ -354,6 +355,11 @@ class ShardKv implements Kv, LocalState {
 
   mayWriteToDisk(bytes: Uint8Array, start: number, end: number): boolean {
     return mayWriteToDisk(this.state, bytes, start, end);
+  }
+
+  addsNothing(bytes: Uint8Array, start: number, end: number): boolean {
+    // A lookup would disturb a paused request.
+    return !this.isApplying && addsNothing(this.state, bytes, start, end);
   }
 
   get coldTier(): ColdTier | null {

@@ -6,6 +6,7 @@
  *   evictions free enough  the write is proposed, behind one `evict` command in the same entry
  *   there may be soon      the write waits, for `ADMISSION_WAIT_MS` at most
  *   a cold tier has room   the write is proposed, and its keys go straight to disk
+ *   it adds nothing        the write is proposed: it replaces a value that is at least as large
  *   else                   the write is refused with `OUT_OF_MEMORY`, or `TOO_LARGE` if it can never fit
  *
  * A write waits for one of these:
@@ -260,10 +261,9 @@ export class WriteAdmission implements CommandSink {
         ? this.judge(item)
         : 'admitted';
       if (verdict === 'waits') break;
-      const goesToDisk =
-        verdict === 'OUT_OF_MEMORY' && (this.memory as MachineMemory).mayWriteToDisk(batch.data, start, end);
+      const isExempt = verdict === 'OUT_OF_MEMORY' && this.mayPassWhileFull(batch.data, start, end);
       // A script that frees memory must run while there is none.
-      if (verdict === 'admitted' || goesToDisk || growth.isEstimate) {
+      if (verdict === 'admitted' || isExempt || growth.isEstimate) {
         reservations.add(reservation, growth.bytes, growth.items);
       } else {
         (refused ??= []).push(item.next);
@@ -303,6 +303,16 @@ export class WriteAdmission implements CommandSink {
       this.waitingBytes > WAITING_BYTES_MAX ||
       this.waitingCount > WAITING_COUNT_MAX;
     return isWaitOver || (isSettled && !fits && evictor === null) ? 'OUT_OF_MEMORY' : 'waits';
+  }
+
+  /**
+   * Such a write still reserves its whole size. So if a delete in flight removes the value that it was to replace, no other
+   * write gets that memory.
+   */
+  private mayPassWhileFull(bytes: Uint8Array, start: number, end: number): boolean {
+    const memory = this.memory as MachineMemory;
+    if (memory.mayWriteToDisk(bytes, start, end)) return true;
+    return this.isSettled && !this.reservations.isPinnedExcess(0) && memory.addsNothing(bytes, start, end);
   }
 
   private refuse(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {

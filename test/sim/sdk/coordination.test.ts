@@ -62,6 +62,22 @@ describe('a lock', () => {
     }),
   );
 
+  test(
+    'is renewed while memory is full',
+    playing(
+      async (cache, world) => {
+        const lock = await cache.lock('lock', { ttl: '2s' });
+        world.set('memory.maxItems', '4');
+        await world.sleep(3000);
+        const answers = world.ask(...Array.from({ length: 10 }, (_, i) => ['SET', `k${i}`, '']));
+        expect(answers.at(-1)).toContain('OOM');
+        await world.sleep(5000);
+        expect([lock.isHeld, await lock.release()]).toEqual([true, true]);
+      },
+      { shards: 1 },
+    ),
+  );
+
   test.for([false, true])(
     'tells a holder that is cut off before anybody else gets it, ttl cut by a rule: %s',
     (hasRule) =>

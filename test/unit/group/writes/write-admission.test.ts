@@ -134,6 +134,25 @@ describe('a shard at its budget', () => {
     expect(shard.sink.lines.every((line) => line.endsWith(': ok'))).toBe(true);
   });
 
+  it.each([
+    [10 * ITEM_BYTES, 0],
+    [0, 10],
+  ])('lets a write replace a value that is at least as large, with %i bytes and %i items', (bytes, items) => {
+    const shard = new Shard(bytes, 'none', items);
+    shard.fill(10);
+    shard.set(1, key(0), 'w'.repeat(VALUE.length));
+    shard.set(2, key(1), `${VALUE}v`);
+    shard.set(3, 'zz', '');
+    shard.set(4, key(2), '');
+    shard.settle();
+    expect(shard.told().sort()).toEqual([
+      '1: ok',
+      '2: refused OUT_OF_MEMORY',
+      '3: refused OUT_OF_MEMORY',
+      '4: ok',
+    ]);
+  });
+
   it('keeps to a number of items, too', () => {
     const shard = new Shard(0, 'lfu', 5);
     for (let i = 0; i < 50; i++) {
