@@ -1,5 +1,5 @@
 /** Options of `connect` and of single calls: their types, checks and defaults. */
-import { ANY_STALENESS_MS, QuorateError } from '../base/index.js';
+import { ANY_STALENESS_MS, decodeUtf8, isBytes, QuorateError } from '../base/index.js';
 import type { LoginOptions } from '../ports/index.js';
 import { Consistency as ConsistencyNumber } from '../codec/cache/index.js';
 import type { AbortSource } from './calls/abort-signals.js';
@@ -35,13 +35,13 @@ export interface ConnectOptions extends LoginOptions {
   readonly tracing?: boolean;
 }
 
-/** Each is the path of a file in PEM, or its content. Files that change are used for new connections. */
+/** Each is the path of a file in PEM, or its content as text or bytes. Files that change are used for new connections. */
 export interface ClientTlsOptions {
   /** The CA that issued the certificates of the nodes. Default: the CAs that Node.js knows. */
-  readonly ca?: string;
+  readonly ca?: string | Uint8Array;
   /** Certificate and key of this client, where nodes ask for them. */
-  readonly cert?: string;
-  readonly key?: string;
+  readonly cert?: string | Uint8Array;
+  readonly key?: string | Uint8Array;
 }
 
 /**
@@ -178,22 +178,29 @@ export function readLoginOptions(options: LoginOptions | undefined): LoginOption
 }
 
 /** Null: without TLS. Throws INVALID_ARGUMENT. */
-export function readTlsOptions(tls: unknown): ClientTlsOptions | null {
+export function readTlsOptions(tls: unknown): { ca?: string; cert?: string; key?: string } | null {
   if (tls === undefined || tls === false) return null;
   if (tls === true) return {};
   if (typeof tls !== 'object' || tls === null)
     throw invalidArgument('tls', tls, 'true, or an object with ca');
   checkOptions(tls, ['ca', 'cert', 'key']);
   const { ca, cert, key } = tls as Readonly<Record<string, unknown>>;
-  for (const [name, value] of Object.entries({ ca, cert, key })) {
-    if (value !== undefined && (typeof value !== 'string' || value === '')) {
-      throw invalidArgument(`tls.${name}`, value, 'the path of a file in PEM, or its content');
-    }
-  }
   if ((cert === undefined) !== (key === undefined)) {
     throw invalidArgument('tls', Object.keys(tls), 'cert and key together');
   }
-  return tls;
+  const given = Object.entries({ ca, cert, key }).filter(([, value]) => value !== undefined);
+  return Object.fromEntries(given.map(([name, value]) => [name, readPathOrPem(`tls.${name}`, value)]));
+}
+
+/** Throws INVALID_ARGUMENT, without the value: it may be a private key. */
+function readPathOrPem(name: string, given: unknown): string {
+  const text = isBytes(given) ? decodeUtf8(given) : typeof given === 'string' ? given : '';
+  // OpenSSL writes comments before the first block.
+  const begin = text.indexOf('-----BEGIN');
+  if (begin >= 0) return text.slice(begin);
+  if (typeof given === 'string' && given !== '') return given;
+  const message = `${name}: expected the path of a file in PEM, or its content as a string or Buffer`;
+  throw new QuorateError('INVALID_ARGUMENT', message, { argument: name });
 }
 
 const CONSISTENCIES: ReadonlyMap<unknown, ConsistencyNumber> = new Map([

@@ -89,7 +89,9 @@ export function createGrpcClientTransport(
       if (isOver) return;
       isOver = true;
       open.delete(stream);
-      handler.onEnd({ code: reasonOf(code), message: describe(code, details, tls !== null) });
+      const problem = code === status.UNAVAILABLE ? (tls?.problem() ?? '') : '';
+      const message = describe(code, details, tls !== null) + (problem && `; ${problem}`);
+      handler.onEnd({ code: reasonOf(code), message });
     });
     return stream;
   };

@@ -9,6 +9,8 @@ export interface ClientCredentials {
   readonly credentials: ChannelCredentials;
   /** Looks from now on whether the files change, until the returned function is called. */
   watch(): () => void;
+  /** Why nodes refuse this client's own certificate, which a failed handshake doesn't say; empty if no reason is known. */
+  problem(): string;
 }
 
 /**
@@ -21,6 +23,10 @@ export function createClientCredentials(files: TlsFiles): ClientCredentials {
   return {
     credentials: createChannelCredentials(certificates, () => void certificates.reload()),
     watch: () => watchCertificates([certificates]).stop,
+    problem: () =>
+      certificates.expiresMs < Date.now()
+        ? `this client's certificate expired at ${new Date(certificates.expiresMs).toISOString()}`
+        : '',
   };
 }
 

@@ -1,7 +1,7 @@
 /** One deadline for a call that takes several steps. */
-import { QuorateError } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { readSignal, type CallOptions } from '../client-options.js';
+import { deadlinePassed } from '../dispatch/failures.js';
 
 export interface SharedDeadline extends CallOptions {
   /** The milliseconds that are left, and at least 1. */
@@ -30,11 +30,6 @@ export function beforeDeadline<T>(
   what: string,
   work: Promise<T>,
 ): Promise<T> {
-  const late = (): Error => {
-    const message = `the deadline passed while waiting for ${what}`;
-    if (dispatcher.isConnected) return new QuorateError('DEADLINE_EXCEEDED', message);
-    const cause = new QuorateError('UNAVAILABLE', dispatcher.lastFailure);
-    return new QuorateError('DEADLINE_EXCEEDED', `${message} (${cause.message})`, {}, { cause });
-  };
+  const late = (): Error => deadlinePassed(`while waiting for ${what}`, dispatcher.whyUnreachable);
   return waits.within(work, call.deadline, late, call.signal ?? null);
 }

@@ -66,10 +66,13 @@ export function supersededError(refusal: QuorateError): QuorateError {
   );
 }
 
-/** The deadline passed while the operation was on no stream. `refusal`: why the last attempt failed. */
-export function notSentInTime(refusal: QuorateError | null): QuorateError {
+/**
+ * The deadline passed while the operation was on no stream. `refusal`: why the last attempt failed. `unreachable`: as for
+ * `deadlinePassed`.
+ */
+export function notSentInTime(refusal: QuorateError | null, unreachable = ''): QuorateError {
   if (refusal === null) {
-    return new QuorateError('DEADLINE_EXCEEDED', 'the deadline passed before the operation could be sent');
+    return deadlinePassed('before the operation could be sent', unreachable);
   }
   if (refusal.code === 'OUTCOME_UNKNOWN' || refusal.code === 'UNAUTHENTICATED') return refusal;
   return new QuorateError(
@@ -78,6 +81,14 @@ export function notSentInTime(refusal: QuorateError | null): QuorateError {
     { ...refusal.details, lastReason: refusal.code },
     { cause: refusal },
   );
+}
+
+/** `unreachable`: why no node can be reached; empty if one can. */
+export function deadlinePassed(when: string, unreachable: string): QuorateError {
+  const message = `the deadline passed ${when}`;
+  if (unreachable === '') return new QuorateError('DEADLINE_EXCEEDED', message);
+  const cause = new QuorateError('UNAVAILABLE', unreachable);
+  return new QuorateError('DEADLINE_EXCEEDED', `${message} (${unreachable})`, {}, { cause });
 }
 
 /** The deadline passed after the operation was sent. */

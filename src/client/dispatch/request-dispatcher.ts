@@ -112,6 +112,11 @@ export class RequestDispatcher {
     return this.watch.lastFailure;
   }
 
+  /** The same while no node can be reached; empty while one can. */
+  get whyUnreachable(): string {
+    return this.isConnected ? '' : this.lastFailure;
+  }
+
   /** Operations without an answer. */
   get pendingCount(): number {
     return this.queues.table.count;
@@ -412,7 +417,9 @@ export class RequestDispatcher {
       const refusal = table.refusalOf(row) ?? this.loginRefusal;
       const address = queues.queueOf(row).stream?.address ?? '';
       const operation = this.abandon(row);
-      operation.onFailure(wasSent ? notAnsweredInTime(operation, address) : notSentInTime(refusal));
+      operation.onFailure(
+        wasSent ? notAnsweredInTime(operation, address) : notSentInTime(refusal, this.whyUnreachable),
+      );
     });
     this.deadlineTimer.fireBy(Math.max(next, now + SWEEP_MS_MIN));
     this.scheduleTurn();

@@ -1,5 +1,5 @@
 /** What a gRPC client is told when there is no connection, because the two sides don't agree about TLS. */
-import { beforeAll, expect, it } from 'vitest';
+import { beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { createGrpcControlClient, type CallTls } from '../../../../src/adapters/grpc/control-client.js';
 import { createGrpcServer } from '../../../../src/adapters/grpc/server.js';
@@ -8,6 +8,7 @@ import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-
 import type { TlsFiles } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor } from '../../../../src/adapters/tls/tls-acceptor.js';
 import { InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
+import { connect } from '../../../../src/sdk.js';
 import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 import { GRPC_LIMITS, onlyControl } from '../../../support/clients/rpc-handlers.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -95,4 +96,17 @@ it('E177 a client with TLS falls back to none only while the cluster changes to 
   const trusting = { ca: authority.cert };
   expect(await ask(`127.0.0.1:${port}`, trusting)).toMatch(/it does not speak TLS$/);
   expect(await ask(`127.0.0.1:${port}`, trusting, true)).toBe('');
+});
+
+it("the SDK takes certificates as bytes, and its calls name the client's expired certificate", async () => {
+  const port = await serve(await authority.issue(['127.0.0.1']), 'require');
+  const { ca, cert, key } = await daysAgo(100, () => authority.issue([], 90));
+  const tls = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(`Bag Attributes\n${key}`) };
+  const cache = await daysAgo(50, () => connect({ endpoints: [`127.0.0.1:${port}`], tls, lazy: true }));
+  onTestFinished(() => cache.close());
+  await new Promise((resolve) => cache.on('disconnected', resolve));
+  await expect(cache.set('a', '1', { deadline: 1 })).rejects.toMatchObject({
+    code: 'DEADLINE_EXCEEDED',
+    cause: { message: expect.stringContaining("this client's certificate expired at") },
+  });
 });
