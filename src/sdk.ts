@@ -17,6 +17,7 @@ export type {
   CacheClient,
   CachedMethod,
   CallOptions,
+  ClearOptions,
   ClientEventMap,
   ClientLogger,
   ClientTlsOptions,

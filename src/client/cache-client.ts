@@ -2,7 +2,7 @@
 import { KeyedQueue } from './calls/keyed-queue.js';
 import type { ClientDeps } from './client-deps.js';
 import type { ClientEventMap } from './client-events.js';
-import type { CallOptions } from './client-options.js';
+import type { CallOptions, WriteOptions } from './client-options.js';
 import { idempotent, type IdempotentContext, type IdempotentOptions } from './coordination/idempotent.js';
 import {
   lock,
@@ -14,10 +14,10 @@ import {
 } from './coordination/lock.js';
 import { rateLimit, type RateLimitOptions, type RateLimitResult } from './coordination/rate-limit.js';
 import { transaction, update, type Transaction, type UpdateOptions } from './coordination/transaction.js';
-import { clear, deletePrefix, scan, type ScanOptions } from './keys/all-shards.js';
-import type { KeyClient } from './keys/key-client.js';
+import { clear, deletePrefix, scan, type ClearOptions, type ScanOptions } from './keys/all-shards.js';
+import type { KeyClient, Written } from './keys/key-client.js';
 import { KeyOperations } from './keys/key-operations.js';
-import type { Key } from './keys/keys-and-values.js';
+import type { Key, Value } from './keys/keys-and-values.js';
 import type {
   Loader,
   LoadOptions,
@@ -66,14 +66,14 @@ export interface CacheClient extends KeyClient {
    * rejects, some keys may be deleted all the same.
    */
   deletePrefix(prefix: Key, options?: CallOptions): Promise<number>;
-  /** Deletes all keys, by one write in each shard. If it rejects, some shards may be cleared all the same. */
-  clear(options?: CallOptions): Promise<void>;
+  /** Deletes all keys except held locks, unless `locks` is true. If it rejects, some keys may be deleted all the same. */
+  clear(options?: ClearOptions): Promise<void>;
 
   /** Waits for the lock, and renews it until it is released. Rejects with DEADLINE_EXCEEDED after `wait`. */
   lock(key: Key, options?: LockOptions): Promise<Lock>;
   /** The lock, or null if another caller holds it. */
   tryLock(key: Key, options?: TryLockOptions): Promise<Lock | null>;
-  /** Runs `work` under the lock, and releases it. Rejects if the lock was lost before the work had ended. */
+  /** Runs `work` under the lock, and releases it. Rejects with OUTCOME_UNKNOWN if `work` has run and the lock may have been lost. */
   withLock<T>(key: Key, work: (lock: Lock) => Awaitable<T>, options?: LockOptions): Promise<T>;
   /** Counts a request against a limit that all processes share. */
   rateLimit(key: Key, options: RateLimitOptions): Promise<RateLimitResult>;
@@ -131,6 +131,21 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return (client as ConnectedClient).deps;
   }
 
+  override set(key: Key, value: Value, options?: WriteOptions): Promise<Written> {
+    this.onWrite(key);
+    return super.set(key, value, options);
+  }
+
+  override delete(key: Key, options?: CallOptions): Promise<boolean> {
+    this.onWrite(key);
+    return super.delete(key, options);
+  }
+
+  /** Keeps a write behind the calls of `getOrLoad` before it. Their keys are strings. */
+  private onWrite(key: Key): void {
+    if (typeof key === 'string') this.namespaces.withoutPrefix.onWrite(key);
+  }
+
   namespace<T>(name: string, options?: NamespaceOptions<T>): Namespace<T> {
     return this.namespaces.get(name, options);
   }
@@ -159,7 +174,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return deletePrefix(this.deps, prefix, options);
   }
 
-  clear(options?: CallOptions): Promise<void> {
+  clear(options?: ClearOptions): Promise<void> {
     return clear(this.deps, options).finally(() => this.namespaces.dropNearCopies());
   }
 

@@ -18,7 +18,7 @@ export type { Lock, LockOptions, TryLockOptions } from './coordination/lock.js';
 export type { RateLimitOptions, RateLimitResult } from './coordination/rate-limit.js';
 export type { Transaction, UpdateOptions } from './coordination/transaction.js';
 export type { Duration } from './durations.js';
-export type { ScanOptions } from './keys/all-shards.js';
+export type { ClearOptions, ScanOptions } from './keys/all-shards.js';
 export type * from './keys/key-client.js';
 export type { Key, Value } from './keys/keys-and-values.js';
 export type * from './namespaces/namespace.js';

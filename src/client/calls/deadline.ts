@@ -1,6 +1,6 @@
 /** One deadline for a call that takes several steps. */
 import type { ClientDeps } from '../client-deps.js';
-import { readSignal, type CallOptions } from '../client-options.js';
+import { callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
 import { deadlinePassed } from '../dispatch/failures.js';
 
 export interface SharedDeadline extends CallOptions {
@@ -32,4 +32,12 @@ export function beforeDeadline<T>(
 ): Promise<T> {
   const late = (): Error => deadlinePassed(`while waiting for ${what}`, dispatcher.whyUnreachable);
   return waits.within(work, call.deadline, late, call.signal ?? null);
+}
+
+/**
+ * For calls that may take much longer than the client's default deadline. A deadline of their own is for the whole call.
+ * Without one, each step has the default.
+ */
+export function sharedDeadlineIfGiven(deps: ClientDeps, options: CallOptions | undefined): CallOptions {
+  return options?.deadline === undefined ? callOptionsOf(options) : sharedDeadline(deps, options);
 }

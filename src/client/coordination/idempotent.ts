@@ -4,13 +4,15 @@
  */
 import { QuorateError } from '../../base/index.js';
 import type { PlatformSignal } from '../calls/abort-signals.js';
+import { sharedDeadlineIfGiven } from '../calls/deadline.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
-import { callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
+import type { CallOptions } from '../client-options.js';
 import { parseDuration, type Duration } from '../durations.js';
 import { checkFunction, checkOptions } from '../invalid-argument.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
 import { encodeKey, type Key } from '../keys/keys-and-values.js';
+import { isLockValue } from '../keys/lock-values.js';
 import { compareAndSetCall } from '../keys/operations.js';
 import { Lease } from './lease.js';
 import { readLeaseTtl } from './lock.js';
@@ -47,16 +49,16 @@ export async function idempotent<T>(
   const waitMs = parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT);
   const bytes = encodeKey(key).slice();
   const lease = new Lease(deps, bytes, readLeaseTtl('lease', options?.lease));
-  const polling = new Polling(deps, waitMs, readSignal(options?.signal));
-  const call = callOptionsOf(options);
+  const polling = Polling.of(deps, waitMs, options);
+  const call = sharedDeadlineIfGiven(deps, options);
   for (;;) {
     const found = (await lease.read(call)) ?? (await lease.take(call));
     if (found === 'taken') break;
-    if (found !== null && !Lease.isOwner(found.value)) return resultOf(deps, found.value) as T;
+    if (found !== null && !isLockValue(found.value)) return resultOf(deps, found.value) as T;
     if (await polling.next()) continue;
     throw new QuorateError(
       'DEADLINE_EXCEEDED',
-      `the function still runs for another caller after ${waitMs} ms`,
+      `the function still runs for another caller after ${polling.waitMs} ms`,
       {
         waitedFor: 'idempotent',
       },
@@ -87,15 +89,18 @@ function recordOf(
     const message = `the function has run, but its result can not be stored: ${messageOf(cause)}`;
     return {
       value: formats.structured.encode([]),
-      failure: new QuorateError('WRONG_TYPE', message, {}, { cause }),
+      failure: new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause }),
     };
   }
 }
 
 function resultOf({ formats }: ClientDeps, value: Uint8Array): unknown {
-  let record: unknown;
+  let record: unknown[];
   try {
-    record = formats.structured.decode(value);
+    const decoded = formats.structured.decode(value);
+    if (!Array.isArray(decoded) || decoded.length > 1)
+      throw new TypeError('it is not a list of at most one result');
+    record = decoded;
   } catch (cause) {
     throw new QuorateError(
       'WRONG_TYPE',
@@ -104,8 +109,8 @@ function resultOf({ formats }: ClientDeps, value: Uint8Array): unknown {
       { cause },
     );
   }
-  if (Array.isArray(record) && record.length === 1) return record[0];
-  throw new QuorateError('WRONG_TYPE', 'the function has run, but its result could not be stored');
+  if (record.length === 1) return record[0];
+  throw new QuorateError('OUTCOME_UNKNOWN', 'the function has run, but its result could not be stored');
 }
 
 async function keep(

@@ -6,20 +6,21 @@
  * was, and how long it lives, which a rule of the cluster may have shortened. That time is counted from before the read was sent,
  * by this process' monotonic clock. So the owner gives up before the cluster lets anybody else in.
  */
-import { encodeUtf8, equalBytes, QuorateError, toHex, type MonoMs } from '../../base/index.js';
+import { equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import type { PlatformSignal } from '../calls/abort-signals.js';
+import { beforeDeadline, sharedDeadline } from '../calls/deadline.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
 import { clientIsClosed } from '../dispatch/failures.js';
 import type { ValueWithMeta } from '../keys/key-client.js';
+import { drawLockValue } from '../keys/lock-values.js';
 import { compareAndDeleteCall, compareAndSetCall, readBytes, readWithMetaCall } from '../keys/operations.js';
 
 /** The owner counts on this part of the time to live, since clocks differ in speed and timers are late. */
 const TRUSTED_RATIO = 0.9;
 const RENEW_RATIO = 1 / 3;
 const RETRY_MS = 100;
-const OWNER_PREFIX = 'held by ';
 
 export class Lease {
   /** The key's version when it was first seen to be ours. Every later owner has a higher one. */
@@ -40,13 +41,7 @@ export class Lease {
     private readonly key: Uint8Array,
     private readonly ttlMs: number,
   ) {
-    this.owner = encodeUtf8(OWNER_PREFIX + toHex(deps.entropy.bytes(16)));
-  }
-
-  /** Whether the value is that of any lease. */
-  static isOwner(value: Uint8Array): boolean {
-    const prefix = encodeUtf8(OWNER_PREFIX);
-    return equalBytes(value.subarray(0, prefix.length), prefix);
+    this.owner = drawLockValue(deps.entropy);
   }
 
   get isHeld(): boolean {
@@ -54,7 +49,8 @@ export class Lease {
   }
 
   /** Takes the key if it is absent. Returns `'taken'`, or else what the key has now: null if that is nothing again. */
-  async take(options: CallOptions): Promise<'taken' | ValueWithMeta<Uint8Array> | null> {
+  async take(given: CallOptions): Promise<'taken' | ValueWithMeta<Uint8Array> | null> {
+    const options = sharedDeadline(this.deps, given);
     const found = await this.writeAndRead(options).catch((error: unknown) => {
       // The write may have taken effect. Others should not have to wait for its time to live.
       this.giveBack({}).catch(() => undefined);
@@ -77,10 +73,11 @@ export class Lease {
   }
 
   /** Ends the lease, and deletes the key or gives it another value. Returns false if the key was not ours any more. */
-  async end(options: CallOptions, replacement?: { value: Uint8Array; ttlMs: number }): Promise<boolean> {
+  async end(given: CallOptions, replacement?: { value: Uint8Array; ttlMs: number }): Promise<boolean> {
     const { key, deps } = this;
     this.abort(new QuorateError('REFUSED', 'the lock was released'));
-    await this.renewal;
+    const options = sharedDeadline(deps, given);
+    if (this.version !== 0) await beforeDeadline(deps, options, 'a renewal of the lock', this.renewal);
     while (this.version !== 0 && this.clusterId === deps.dispatcher.routes.clusterId) {
       const { applied } = await deps.runner.run('release', options, () =>
         replacement === undefined

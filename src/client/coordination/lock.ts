@@ -1,8 +1,10 @@
 /** Locks that renew themselves, say when they are lost, and have a fencing token. */
 import { QuorateError } from '../../base/index.js';
 import type { PlatformSignal } from '../calls/abort-signals.js';
+import { sharedDeadlineIfGiven } from '../calls/deadline.js';
 import type { ClientDeps } from '../client-deps.js';
-import { callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
+import { messageOf } from '../client-events.js';
+import { callOptionsOf, type CallOptions } from '../client-options.js';
 import { parseDuration, type Duration } from '../durations.js';
 import { checkFunction, checkOptions, invalidArgument } from '../invalid-argument.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
@@ -30,7 +32,7 @@ export interface Lock {
    * lower ones. Nothing else stops a holder whose process stood still.
    */
   readonly token: number;
-  /** Fires when the lock is lost or released, and before anybody else can have it, unless this process stands still. */
+  /** Fires when the lock is released, or before it expires. If its key is deleted, it fires only at the next renewal. */
   readonly signal: PlatformSignal;
   /** Whether the lock is held at this moment, by this process' clock. */
   readonly isHeld: boolean;
@@ -40,15 +42,15 @@ export interface Lock {
 
 export async function tryLock(deps: ClientDeps, key: Key, options?: TryLockOptions): Promise<Lock | null> {
   checkOptions(options, [...CALL_OPTIONS, 'ttl']);
-  return acquire(deps, key, options, 0);
+  return acquire(deps, key, options, Polling.of(deps, 0, options));
 }
 
 export async function lock(deps: ClientDeps, key: Key, options?: LockOptions): Promise<Lock> {
   checkOptions(options, [...CALL_OPTIONS, 'ttl', 'wait']);
-  const waitMs = parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT);
-  const held = await acquire(deps, key, options, waitMs);
+  const polling = Polling.of(deps, parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT), options);
+  const held = await acquire(deps, key, options, polling);
   if (held !== null) return held;
-  throw new QuorateError('DEADLINE_EXCEEDED', `the lock could not be taken within ${waitMs} ms`, {
+  throw new QuorateError('DEADLINE_EXCEEDED', `the lock could not be taken within ${polling.waitMs} ms`, {
     waitedFor: 'lock',
   });
 }
@@ -61,15 +63,26 @@ export async function withLock<T>(
 ): Promise<T> {
   checkFunction('work', work);
   const held = await lock(deps, key, options);
+  let result: T;
   try {
-    const result = await work(held);
-    if (!held.isHeld)
-      throw held.signal.reason ?? new QuorateError('DEADLINE_EXCEEDED', 'the lock has expired');
-    return result;
-  } finally {
-    // The lock ends by itself, and the caller wants the outcome of the work.
+    result = await work(held);
+  } catch (error) {
+    // The lock ends by itself, and the caller wants the error of the work.
     await held.release().catch(() => false);
+    throw error;
   }
+  let cause: unknown =
+    held.signal.reason ??
+    new QuorateError('REFUSED', 'the lock is lost: its key was deleted, or has expired');
+  try {
+    // Only the release proves that the key was ours all the time.
+    if (!held.isHeld) held.release().catch(() => false);
+    else if (await held.release()) return result;
+  } catch (error) {
+    cause = error;
+  }
+  const message = `the function has run, but another caller may have held the lock meanwhile: ${messageOf(cause)}`;
+  throw new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause });
 }
 
 /** Throws INVALID_ARGUMENT. */
@@ -83,11 +96,10 @@ async function acquire(
   deps: ClientDeps,
   key: Key,
   options: TryLockOptions | undefined,
-  waitMs: number,
+  polling: Polling,
 ): Promise<Lock | null> {
   const lease = new Lease(deps, encodeKey(key).slice(), readLeaseTtl('ttl', options?.ttl));
-  const polling = new Polling(deps, waitMs, readSignal(options?.signal));
-  const call = callOptionsOf(options);
+  const call = sharedDeadlineIfGiven(deps, options);
   // Those that wait only read: writes would go through the log.
   for (
     let found = await lease.take(call);

@@ -4,9 +4,10 @@
  */
 import { QuorateError, toHex } from '../../base/index.js';
 import type { Call } from '../calls/call.js';
+import { beforeDeadline, sharedDeadline, type SharedDeadline } from '../calls/deadline.js';
 import type { KeyedQueue } from '../calls/keyed-queue.js';
 import type { ClientDeps } from '../client-deps.js';
-import { callOptionsOf, readSignal, type CallOptions, type ExpiryOptions } from '../client-options.js';
+import { callOptionsOf, type CallOptions, type ExpiryOptions } from '../client-options.js';
 import { checkFunction, checkOptions, readChoice } from '../invalid-argument.js';
 import type { AsBytes, AsJson, AsString, ValueForm, ValueWithMeta } from '../keys/key-client.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
@@ -56,11 +57,12 @@ export async function transaction<T>(
 ): Promise<T> {
   checkFunction('work', work);
   checkOptions(options, CALL_OPTIONS);
-  return untilApplied(deps, options, async () => {
-    const attempt = new Attempt(deps, options);
+  const call = sharedDeadline(deps, options);
+  return untilApplied(deps, call, async () => {
+    const attempt = new Attempt(deps, call);
     let result: T;
     try {
-      result = await work(attempt);
+      result = await beforeDeadline(deps, call, 'the function', Promise.resolve(work(attempt)));
     } catch (error) {
       // The function may have failed because it read two keys at different moments.
       if (await attempt.finish(false).catch(() => true)) throw error;
@@ -84,17 +86,18 @@ export async function update<T>(
   const form = readChoice('as', options.as, ['json', 'string', 'bytes']);
   const hasExpiry = (options.ttl ?? options.expireAt ?? options.keepTtl) !== undefined;
   const expiry = hasExpiry ? options : { keepTtl: true };
+  const call = sharedDeadline(deps, options);
   const attempt = async (): Promise<{ result: T | null } | null> => {
-    const found = await readFound(deps, bytes, options);
+    const found = await readFound(deps, bytes, call);
     const present = (): T | null => (found === null ? null : (decodeValue(found.value, form) as T));
     const { clusterId } = deps.dispatcher.routes;
-    const result = await change(present());
+    const result = await beforeDeadline(deps, call, 'the function', Promise.resolve(change(present())));
     // The version that was read means nothing in another cluster.
     if (deps.dispatcher.routes.clusterId !== clusterId) return null;
     if (result === undefined) return { result: present() };
     if (result === null && found === null) return { result };
     const version = found?.version ?? 0;
-    const { applied } = await deps.runner.run('update', options, () =>
+    const { applied } = await deps.runner.run('update', call, () =>
       result === null
         ? compareAndDeleteCall(bytes, version)
         : compareAndSetCall(
@@ -106,37 +109,25 @@ export async function update<T>(
     );
     return applied ? { result } : null;
   };
-  const id = toHex(bytes);
-  const earlier = queue.endOf(id);
-  const timeoutMs = deps.runner.timeoutOf(options);
-  const late = (): Error =>
-    new QuorateError(
-      'DEADLINE_EXCEEDED',
-      `earlier updates of the key in this process took ${timeoutMs} ms; nothing was written`,
-      {
-        waitedFor: 'update',
-      },
-    );
-  const turn = earlier && deps.waits.within(earlier, timeoutMs, late, readSignal(options.signal));
-  const updated = queue.run(id, async () => {
-    await turn;
-    return untilApplied(deps, options, attempt);
-  });
-  return (await Promise.all([updated, turn]))[0];
+  return queue.run(
+    toHex(bytes),
+    (turn) => beforeDeadline(deps, call, 'earlier updates of the key in this process', turn),
+    () => untilApplied(deps, call, attempt),
+  );
 }
 
 /** Repeats `attempt` while it returns null, which means that another client wrote first. */
-export async function untilApplied<T>(
+async function untilApplied<T>(
   deps: ClientDeps,
-  options: CallOptions | undefined,
+  call: SharedDeadline,
   attempt: () => Promise<{ readonly result: T } | null>,
 ): Promise<T> {
-  const timeoutMs = deps.runner.timeoutOf(options);
-  const polling = new Polling(deps, timeoutMs, readSignal(options?.signal));
+  const timeoutMs = call.deadline;
+  const polling = new Polling(deps, timeoutMs, call.signal);
   do {
     const outcome = await attempt();
     if (outcome !== null) return outcome.result;
-  } while (await polling.next());
+  } while ((await polling.next()) && call.deadline > 1);
   const message = `other clients changed the keys again and again for ${timeoutMs} ms; nothing was written`;
   throw new QuorateError('DEADLINE_EXCEEDED', message, { waitedFor: 'conflict' });
 }

@@ -5,13 +5,16 @@
  * the lowest ones. If more are wanted than it keeps, it reads them all again for the next ones.
  */
 import { EMPTY_BYTES, QuorateError, type Slot } from '../../base/index.js';
+import type { AnswerReader } from '../calls/call.js';
+import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/deadline.js';
 import type { ClientDeps } from '../client-deps.js';
 import { readSignal, type CallOptions } from '../client-options.js';
 import { clusterWasReplaced } from '../dispatch/failures.js';
-import { checkOptions, invalidArgument, readChoice, readInteger } from '../invalid-argument.js';
+import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../invalid-argument.js';
 import { CALL_OPTIONS } from './key-operations.js';
 import { decodeString, encodeKey, type Key } from './keys-and-values.js';
-import { deleteCall } from './operations.js';
+import { isLockValue } from './lock-values.js';
+import { deleteCall, readCall } from './operations.js';
 import { clearCall, scanCall } from './shard-calls.js';
 
 /** Keys that one page looks at. */
@@ -32,6 +35,11 @@ export interface ScanOptions extends CallOptions {
   readonly order?: 'key' | 'none';
   /** The form of the keys. Default `string`. */
   readonly as?: 'string' | 'bytes';
+}
+
+export interface ClearOptions extends CallOptions {
+  /** Deletes held locks too. That takes only one write in each shard, so it is much faster. Default false. */
+  readonly locks?: boolean;
 }
 
 /** The first slot of each shard. Rejects with UNAVAILABLE if no node has sent the shard map by the deadline. */
@@ -92,22 +100,53 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
   const bytes = encodeKey(prefix, 'prefix');
   if (bytes.length === 0)
     throw invalidArgument('prefix', prefix, 'at least one character; clear() deletes all keys');
+  const call = sharedDeadlineIfGiven(deps, options);
   let count = 0;
-  for await (const keys of pagesOf(deps, bytes, options)) {
-    const existed = await deps.runner.runMany('deletePrefix', options, () => ({
-      keys,
-      callOf: (index) => deleteCall(keys[index] as Key),
-    }));
-    count += existed.filter(Boolean).length;
-  }
+  for await (const keys of pagesOf(deps, bytes, call))
+    count += await deleteKeys(deps, 'deletePrefix', keys, call);
   return count;
 }
 
-export async function clear(deps: ClientDeps, options?: CallOptions): Promise<void> {
-  checkOptions(options, CALL_OPTIONS);
-  // An `await` would let the calls behind this one go first.
-  const slots = deps.dispatcher.routes.isKnown ? knownSlots(deps) : await shardSlots(deps, options);
-  await Promise.all(slots.map((slot) => deps.runner.run('clear', options, () => clearCall(slot))));
+/** A shard doesn't know which keys are locks, so this reads each value. */
+export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?: CallOptions): Promise<void> {
+  const call = sharedDeadlineIfGiven(deps, options);
+  const isNoLock: AnswerReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
+    found && !isLockValue(bytes.subarray(valueStart, valueEnd));
+  for await (const keys of pagesOf(deps, encodeKey(prefix, 'prefix'), call)) {
+    const mayGo = await deps.runner.runMany('clear', call, () => ({
+      keys,
+      callOf: (index) => readCall(keys[index] as Key, undefined, isNoLock),
+    }));
+    await deleteKeys(
+      deps,
+      'clear',
+      keys.filter((_, index) => mayGo[index]),
+      call,
+    );
+  }
+}
+
+export async function clear(deps: ClientDeps, options?: ClearOptions): Promise<void> {
+  checkOptions(options, [...CALL_OPTIONS, 'locks']);
+  if (!readFlag('locks', options?.locks, false)) return deleteAllButLocks(deps, EMPTY_BYTES, options);
+  const call = sharedDeadline(deps, options);
+  await inOneCluster(deps, call, (slots) =>
+    Promise.all(slots.map((slot) => deps.runner.run('clear', call, () => clearCall(slot)))),
+  );
+}
+
+/** Returns how many of them existed. */
+async function deleteKeys(
+  deps: ClientDeps,
+  name: string,
+  keys: readonly Key[],
+  options: CallOptions,
+): Promise<number> {
+  const existed = await deps.runner.runMany(name, options, () => ({
+    keys,
+    callOf: (index) => deleteCall(keys[index] as Key),
+  }));
+  return existed.filter(Boolean).length;
 }
 
 /** All keys with the prefix, each once, in lists that are not empty. */

@@ -1,11 +1,12 @@
 /** A namespace as the program sees it: checks arguments, asks the near cache first, and counts. namespace.ts describes it. */
+import { beforeDeadline, sharedDeadline } from '../calls/deadline.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ClientEventMap } from '../client-events.js';
 import { callOptionsOf, type CallOptions } from '../client-options.js';
 import { clientIsClosed } from '../dispatch/failures.js';
 import { checkFunction, checkOptions, invalidArgument } from '../invalid-argument.js';
-import { deletePrefix } from '../keys/all-shards.js';
+import { deleteAllButLocks } from '../keys/all-shards.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
 import { EntryStore, ttlOf } from './entry-store.js';
 import { Loading } from './loading.js';
@@ -30,6 +31,9 @@ import type {
 } from './namespace.js';
 import type { Copy } from './near-cache.js';
 
+/** With a fallback, each call to the cluster gets this part of the deadline: the leader, a replica and the loader need time. */
+const FALLBACK_RATIO = 1 / 3;
+
 type Outcome = ClientEventMap['read']['outcome'];
 
 export class CachedNamespace<T> implements Namespace<T> {
@@ -45,13 +49,13 @@ export class CachedNamespace<T> implements Namespace<T> {
     readonly settings: NamespaceSettings,
     private readonly onClosed: () => void,
   ) {
-    this.store = new EntryStore(deps, name, settings);
+    this.store = new EntryStore(deps, name, settings, (key) => this.onWrite(key));
     this.loading = new Loading(deps, this.store, settings);
   }
 
   get(key: NamespaceKey, options?: GetOptions): Promise<T | undefined> {
     const copy = options === undefined ? this.findNear(key, this.settings.policy, 0) : undefined;
-    if (copy !== undefined) return copy.promise as Promise<T | undefined>;
+    if (copy !== undefined) return copy.value.take() as Promise<T | undefined>;
     return this.getEntry(key, options).then((entry) => entry?.value);
   }
 
@@ -59,8 +63,9 @@ export class CachedNamespace<T> implements Namespace<T> {
     const key = readKey(given);
     const policy = this.policyOf(options, GET_OPTIONS);
     const copy = this.findNear(key, policy, 0);
-    const entry =
-      copy === undefined ? await this.read(key, policy, callOptionsOf(options)) : this.store.entryOf(copy);
+    const entry = await (copy === undefined
+      ? this.read(key, policy, callOptionsOf(options))
+      : this.store.entryOf(copy));
     return entry?.value === undefined ? undefined : (entry as Entry<T>);
   }
 
@@ -89,7 +94,7 @@ export class CachedNamespace<T> implements Namespace<T> {
 
   async clear(options?: CallOptions): Promise<void> {
     this.policyOf(options, CALL_OPTIONS);
-    await deletePrefix(this.deps, this.store.prefix, options).finally(() => this.dropNearCopies());
+    await deleteAllButLocks(this.deps, this.store.prefix, options).finally(() => this.dropNearCopies());
   }
 
   stats(): NamespaceStats {
@@ -123,6 +128,11 @@ export class CachedNamespace<T> implements Namespace<T> {
     this.store.near?.dropAll();
   }
 
+  /** The program has called a write of the key. */
+  onWrite(key: string): void {
+    this.loading.onWrite(key);
+  }
+
   onClusterReplaced(): void {
     this.store.near?.reset();
   }
@@ -130,12 +140,20 @@ export class CachedNamespace<T> implements Namespace<T> {
   private obtain(key: NamespaceKey, loader: Loader<unknown>, policy: Policy): Promise<unknown> {
     // A value that is due for a refresh is read from the cluster, where another process may have refreshed it.
     const copy = this.findNear(key, policy, policy.refreshAheadMs);
-    if (copy !== undefined) return copy.promise as Promise<unknown>;
+    if (copy !== undefined) return copy.value.take();
+    const { deps } = this;
+    const { call, signal } = policy;
+    const whole =
+      call.deadline === undefined ? null : sharedDeadline(deps, { ...call, ...(signal && { signal }) });
+    if (whole !== null && policy.onUnavailable !== 'throw')
+      policy = { ...policy, call: { deadline: Math.ceil(FALLBACK_RATIO * deps.runner.timeoutOf(call)) } };
     const obtained = this.loading.obtain(readKey(key), loader, policy).then(({ value, outcome }) => {
       this.count(outcome);
       return value;
     });
-    return policy.signal === null ? obtained : this.deps.waits.race(obtained, policy.signal);
+    // The load goes on for other callers.
+    if (whole !== null) return beforeDeadline(deps, whole, 'the value', obtained);
+    return signal === null ? obtained : deps.waits.race(obtained, signal);
   }
 
   private findNear(key: NamespaceKey, { maxStaleMs }: Policy, freshMs: number): Copy | undefined {
@@ -145,15 +163,18 @@ export class CachedNamespace<T> implements Namespace<T> {
   }
 
   private async read(key: string, policy: Policy, options: CallOptions): Promise<Entry<unknown> | undefined> {
+    const whole = policy.onUnavailable === 'stale' ? sharedDeadline(this.deps, options) : null;
     try {
-      const { state, value, version, freshMs } = await this.store.read(key, options);
+      // Half of the time is kept for the replicas.
+      const first = whole === null ? options : { ...options, deadline: Math.ceil(whole.deadline / 2) };
+      const { state, value, version, freshMs } = await this.store.read(key, first);
       this.count(state === 'fresh' ? 'hit' : 'miss');
       return state === 'fresh'
-        ? { value, version, ttlMs: ttlOf(freshMs), source: 'cluster', stalenessMs: 0 }
+        ? { value: await value.take(), version, ttlMs: ttlOf(freshMs), source: 'cluster', stalenessMs: 0 }
         : undefined;
     } catch (error) {
       if (policy.onUnavailable === 'throw' || !isUnavailable(error) || this.isClosed) throw error;
-      const entry = policy.onUnavailable === 'stale' ? await this.store.readAnyCopy(key, options) : undefined;
+      const entry = whole === null ? undefined : await this.store.readAnyCopy(key, whole);
       this.count(entry === undefined ? 'miss' : 'stale');
       return entry;
     }

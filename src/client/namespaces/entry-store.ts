@@ -5,6 +5,7 @@
 import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
 import type { Call } from '../calls/call.js';
+import { beforeDeadline, sharedDeadline, type SharedDeadline } from '../calls/deadline.js';
 import { KeyedQueue } from '../calls/keyed-queue.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -23,10 +24,12 @@ import { transactionCall } from '../keys/shard-calls.js';
 import type { NamespaceSettings, Policy } from './namespace-options.js';
 import type { Entry } from './namespace.js';
 import { NearCache, type Copy } from './near-cache.js';
+import { NO_VALUE, type SharedValue } from './shared-value.js';
 import { decodeEntry, encodeEntry, EntryKind, type StoredEntry, type StoredTag } from './stored-entry.js';
 import { checkTag, firstSlotOf, markerKey, takeGenerations } from './tags.js';
 import { ValueCoder, type CodedValue } from './value-coder.js';
 
+const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };
 /** A time to live that is shorter than asked by more than this was cut by a rule of the cluster. */
 const CUT_MS_MIN = 1000;
@@ -40,7 +43,7 @@ export interface Lookup {
   readonly state: 'fresh' | 'stale' | 'soft' | 'missing' | 'loading';
   /** The key's version; 0 if the key is absent. */
   readonly version: number;
-  readonly value: unknown;
+  readonly value: SharedValue;
   /** Time until the value is stale; below 0 once it is. */
   readonly freshMs: number;
   /** Length of the encoded value. */
@@ -60,12 +63,14 @@ export class EntryStore {
   readonly coder: ValueCoder;
   readonly near: NearCache | null;
   /** A write may take several steps. This keeps the calls for one key in their order all the same. */
-  private readonly writes = new KeyedQueue();
+  private readonly calls = new KeyedQueue();
 
   constructor(
     private readonly deps: ClientDeps,
     readonly namespace: string,
     settings: NamespaceSettings,
+    /** Called when the program calls `set` or `delete`. */
+    private readonly onWrite: (key: string) => void,
   ) {
     const prefix = (this.prefix = namespace === '' ? '' : `${namespace}:`);
     const { nearBytesMax: bytesMax, policy } = settings;
@@ -80,29 +85,28 @@ export class EntryStore {
     return encodeKey(this.prefix + key);
   }
 
-  /** Reads the key linearizably, behind this process' earlier writes of it. */
-  async read(key: string, options: CallOptions): Promise<Lookup> {
-    const { near, writes } = this;
-    const earlierWrites = writes.endOf(key);
-    if (earlierWrites !== undefined) await earlierWrites;
-    const fullKey = this.fullKey(key);
-    const copy = writes.endOf(key) === undefined ? (near?.beginRead(key, fullKey) ?? null) : null;
-    let lookup: Lookup | null = null;
-    try {
-      return (lookup = await this.lookUp(key, fullKey, options, copy));
-    } finally {
-      if (copy !== null)
-        near?.endRead(copy, lookup === null ? 'unknown' : lookup.state === 'fresh' ? lookup : 'missing');
-    }
+  /** Reads the key linearizably, after this process' earlier writes of it and before its later ones. */
+  async read(key: string, given: CallOptions): Promise<Lookup> {
+    const options = sharedDeadline(this.deps, given);
+    if (!this.calls.has(key)) return this.readNow(key, options, true);
+    // The next call may begin once the read is sent. If that is a write, the value must not stay in the near cache.
+    const send = async (isLast: boolean) => ({ lookup: this.readNow(key, options, isLast) });
+    return (await this.inTurn(key, options, send)).lookup;
   }
 
   /** For `onUnavailable: 'stale'`: whatever a replica or the near cache still has. */
   async readAnyCopy(key: string, options: CallOptions): Promise<Entry<unknown> | undefined> {
     try {
-      const anyAge = { ...options, consistency: 'stale', maxStaleness: 'any' } as const;
+      const anyAge = Object.assign(sharedDeadline(this.deps, options), ANY_AGE);
       const { state, value, version, freshMs } = await this.lookUp(key, this.fullKey(key), anyAge, null);
       if (state === 'missing' || state === 'loading') return undefined;
-      return { value, version, ttlMs: ttlOf(freshMs), source: 'replica', stalenessMs: Infinity };
+      return {
+        value: await value.take(),
+        version,
+        ttlMs: ttlOf(freshMs),
+        source: 'replica',
+        stalenessMs: Infinity,
+      };
     } catch (error) {
       if (!isUnavailable(error)) throw error;
       const copy = this.near?.find(key, Infinity, 0);
@@ -110,18 +114,27 @@ export class EntryStore {
     }
   }
 
-  entryOf({ value, version, freshUntil, knownAt }: Copy): Entry<unknown> {
+  async entryOf({ value, version, freshUntil, knownAt }: Copy): Promise<Entry<unknown>> {
     const nowMs = this.deps.clock.monoMs();
-    return { value, version, ttlMs: ttlOf(freshUntil - nowMs), source: 'near', stalenessMs: nowMs - knownAt };
+    return {
+      value: await value.take(),
+      version,
+      ttlMs: ttlOf(freshUntil - nowMs),
+      source: 'near',
+      stalenessMs: nowMs - knownAt,
+    };
   }
 
-  set(key: string, value: unknown, policy: Policy, options: CallOptions): Promise<void> {
+  set(key: string, value: unknown, policy: Policy, given: CallOptions): Promise<void> {
+    const options = sharedDeadline(this.deps, given);
     // Without a schema the value is encoded within the call, so that the caller may change it afterwards.
     const encoding = this.coder.hasSchema
-      ? this.coder.validate(value).then((valid) => this.coder.encode(valid))
+      ? beforeDeadline(this.deps, options, 'the schema', this.coder.validate(value)).then((valid) =>
+          this.coder.encode(valid),
+        )
       : Promise.resolve(this.coder.encode(value));
     encoding.catch(() => undefined); // awaited below, perhaps much later
-    return this.change(key, async (fullKey) => {
+    return this.change(key, options, async (fullKey) => {
       const coded = await encoding;
       const { freshMs, staleMs } = this.lifetimeOf(policy);
       const tags = await takeGenerations(this.deps, fullKey, policy.tags, freshMs + staleMs, options);
@@ -131,8 +144,11 @@ export class EntryStore {
     });
   }
 
-  delete(key: string, options: CallOptions): Promise<boolean> {
-    return this.change(key, (fullKey) => this.deps.runner.run('delete', options, () => deleteCall(fullKey)));
+  delete(key: string, given: CallOptions): Promise<boolean> {
+    const options = sharedDeadline(this.deps, given);
+    return this.change(key, options, (fullKey) =>
+      this.deps.runner.run('delete', options, () => deleteCall(fullKey)),
+    );
   }
 
   /** Stores a loaded value if the comparisons hold, and deletes the key of its lease, if it has one. Returns whether they held. */
@@ -162,10 +178,36 @@ export class EntryStore {
     return { freshMs: Math.ceil(ttlMs - cutMs), staleMs: Math.max(revalidateMs, ifErrorMs) };
   }
 
-  private change<T>(key: string, write: (fullKey: Uint8Array) => Promise<T>): Promise<T> {
+  private async readNow(key: string, options: CallOptions, mayKeep: boolean): Promise<Lookup> {
+    const { near } = this;
+    const fullKey = this.fullKey(key);
+    const copy = mayKeep ? (near?.beginRead(key, fullKey) ?? null) : null;
+    let lookup: Lookup | null = null;
+    try {
+      return (lookup = await this.lookUp(key, fullKey, options, copy));
+    } finally {
+      if (copy !== null)
+        near?.endRead(copy, lookup === null ? 'unknown' : lookup.state === 'fresh' ? lookup : 'missing');
+    }
+  }
+
+  private change<T>(
+    key: string,
+    options: SharedDeadline,
+    write: (fullKey: Uint8Array) => Promise<T>,
+  ): Promise<T> {
     const fullKey = this.fullKey(key);
     this.near?.drop(key);
-    return this.writes.run(key, () => write(fullKey).finally(() => this.near?.drop(key)));
+    this.onWrite(key);
+    return this.inTurn(key, options, () => write(fullKey).finally(() => this.near?.drop(key)));
+  }
+
+  private inTurn<T>(key: string, options: SharedDeadline, task: (isLast: boolean) => Promise<T>): Promise<T> {
+    return this.calls.run(
+      key,
+      (turn) => beforeDeadline(this.deps, options, 'an earlier call on the key', turn),
+      task,
+    );
   }
 
   private async store(
@@ -219,16 +261,19 @@ export class EntryStore {
     const missing = {
       state: 'missing',
       version: found?.version ?? 0,
-      value: undefined,
+      value: NO_VALUE,
       freshMs: 0,
       bytes: 0,
     } as const;
     if (found === null) return missing;
     let entry: StoredEntry;
-    let decoded = { value: undefined as unknown, bytes: 0 };
+    let decoded = { value: NO_VALUE, bytes: 0 };
     try {
       entry = decodeEntry(found.value);
-      if (entry.kind === EntryKind.value) decoded = await this.coder.decode(entry);
+      if (entry.kind === EntryKind.value) {
+        const { value, bytes } = await this.coder.decode(entry);
+        decoded = { value: this.coder.share(value, entry), bytes };
+      }
     } catch (error) {
       deps.events.emit('unreadable', { namespace, key, error });
       return missing;

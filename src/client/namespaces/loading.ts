@@ -6,6 +6,9 @@
  *
  * A caller never gets a value that was invalidated before its call. So it takes a flight's value only if the read or the loader that
  * brought it began after the call. Otherwise it reads the key again, which nearly always finds what the flight has stored.
+ *
+ * A call comes before the writes that the process calls after it. Its first read is sent before them. Once such a write is called,
+ * it neither reads again nor takes a lease: it would see that write, or undo it. If it needs a value, it only calls its loader.
  */
 import { QuorateError } from '../../base/index.js';
 import { isFull, isUnavailable } from '../calls/shard-breakers.js';
@@ -17,8 +20,10 @@ import { takeLoadLease, type LoadLease } from './load-lease.js';
 import { LoaderBreaker } from './loader-breaker.js';
 import type { NamespaceSettings, Policy } from './namespace-options.js';
 import type { Loader } from './namespace.js';
+import { NO_VALUE, type SharedValue } from './shared-value.js';
 import type { StoredTag } from './stored-entry.js';
 import { takeGenerations } from './tags.js';
+import type { CodedValue } from './value-coder.js';
 
 /** A lease lasts this much longer than its loader may take, for the calls before and after it. */
 const LEASE_MARGIN_MS = 2000;
@@ -32,19 +37,35 @@ interface Request {
   readonly key: string;
   readonly loader: Loader<unknown>;
   readonly policy: Policy;
+  readonly callers: Callers;
   /** Begins at `LEASE_MARGIN_MS`, and doubles whenever it was used up before the loader could begin. */
   leaseMarginMs: number;
+  hasCalledLoader: boolean;
 }
 
 /** The end of a flight: a value, and the moment at which its read or its loader began. Null if it had no lease to load under. */
-type FlightResult = { readonly value: unknown; readonly beganAt: number } | null;
+type FlightResult = { readonly value: SharedValue; readonly beganAt: number } | null;
+
+interface Flight {
+  readonly owner: Request;
+  readonly result: Promise<FlightResult>;
+}
+
+/** The calls for one key with no write of this process between them. Only these share reads and flights. */
+interface Callers {
+  /** Calls and flights that have not ended. */
+  count: number;
+  /** A write of the key was called after these calls. */
+  isOvertaken: boolean;
+  /** A first read that is not sent yet. */
+  unsent: { readonly deadline: unknown; readonly seen: Promise<Lookup> } | null;
+  flight: Flight | null;
+}
 
 export class Loading {
   loads = 0;
   loadErrors = 0;
-  /** Calls whose first read is not sent yet. Further calls for the key share all that follows. */
-  private readonly unsent = new Map<string, Promise<Obtained>>();
-  private readonly flights = new Map<string, Promise<FlightResult>>();
+  private readonly callers = new Map<string, Callers>();
   /** Counts moments, to tell which of two things began first. */
   private moments = 0;
   private readonly breaker: LoaderBreaker;
@@ -58,24 +79,41 @@ export class Loading {
   }
 
   obtain(key: string, loader: Loader<unknown>, policy: Policy): Promise<Obtained> {
-    let obtained = this.unsent.get(key);
-    if (obtained === undefined) {
-      obtained = Promise.resolve().then(() => {
-        this.unsent.delete(key);
-        return this.readOrLoad({ key, loader, policy, leaseMarginMs: LEASE_MARGIN_MS });
-      });
-      this.unsent.set(key, obtained);
+    const callers = this.callers.get(key) ?? { count: 0, isOvertaken: false, unsent: null, flight: null };
+    this.callers.set(key, callers);
+    const request = { key, loader, policy, callers, leaseMarginMs: LEASE_MARGIN_MS, hasCalledLoader: false };
+    callers.count++;
+    return this.readOrLoad(request).finally(() => this.leave(request));
+  }
+
+  /** The program has called a write of the key. */
+  onWrite(key: string): void {
+    const callers = this.callers.get(key);
+    if (callers === undefined) return;
+    callers.isOvertaken = true;
+    this.callers.delete(key);
+  }
+
+  private leave({ key, callers }: Request): void {
+    if (--callers.count === 0 && !callers.isOvertaken) this.callers.delete(key);
+  }
+
+  /** Reads are sent at the end of the event loop's turn, so one is as good for all calls that come before the next microtask. */
+  private readFirst({ key, policy: { call }, callers }: Request): Promise<Lookup> {
+    if (callers.unsent === null || callers.unsent.deadline !== call.deadline) {
+      callers.unsent = { deadline: call.deadline, seen: this.store.read(key, call) };
+      void Promise.resolve().then(() => (callers.unsent = null));
     }
-    return obtained;
+    return callers.unsent.seen;
   }
 
   private async readOrLoad(request: Request): Promise<Obtained> {
-    const { key, policy } = request;
+    const { key, policy, callers } = request;
     const calledAt = ++this.moments;
-    for (;;) {
+    for (let read = this.readFirst(request); ;) {
       let seen: Lookup;
       try {
-        seen = await this.store.read(key, policy.call);
+        seen = await read;
       } catch (error) {
         return this.withoutCluster(request, calledAt, error);
       }
@@ -84,28 +122,55 @@ export class Loading {
         state === 'fresh' || state === 'soft' || (state === 'stale' && -freshMs < policy.revalidateMs);
       if (isUsable) {
         // Nobody waits for this flight. The event `load` tells if its loader fails.
-        const isDue = state !== 'fresh' || freshMs <= policy.refreshAheadMs;
-        if (isDue) this.joinFlight(key, () => this.refresh(request, seen)).catch(() => undefined);
-        return { value, outcome: state === 'fresh' ? 'hit' : 'stale' };
+        const isDue = (state !== 'fresh' || freshMs <= policy.refreshAheadMs) && !callers.isOvertaken;
+        if (isDue) this.flightOf(request, () => this.refresh(request, seen)).result.catch(() => undefined);
+        return { value: await value.take(), outcome: state === 'fresh' ? 'hit' : 'stale' };
       }
       try {
-        const result = await this.joinFlight(key, () => this.loadOrWait(request, seen));
-        if (result !== null && result.beganAt > calledAt) return { value: result.value, outcome: 'miss' };
+        const result = await this.joinFlight(request, () => this.loadOrWait(request, seen));
+        if (result !== null && result.beganAt > calledAt)
+          return { value: await result.value.take(), outcome: 'miss' };
       } catch (error) {
-        if (state === 'stale' && -freshMs < policy.ifErrorMs) return { value, outcome: 'stale' };
+        if (state === 'stale' && -freshMs < policy.ifErrorMs)
+          return { value: await value.take(), outcome: 'stale' };
         throw error;
       }
+      if (!callers.isOvertaken) read = this.store.read(key, policy.call);
     }
   }
 
-  /** Joins the key's flight, or begins this one. */
-  private joinFlight(key: string, begin: () => Promise<FlightResult>): Promise<FlightResult> {
-    let flight = this.flights.get(key);
-    if (flight === undefined) {
-      flight = begin().finally(() => this.flights.delete(key));
-      this.flights.set(key, flight);
+  /** The key's flight, or this one if it has none. */
+  private flightOf(request: Request, begin: () => Promise<FlightResult>): Flight {
+    const { callers } = request;
+    if (callers.flight !== null) return callers.flight;
+    callers.count++;
+    const result = begin().finally(() => {
+      callers.flight = null;
+      this.leave(request);
+    });
+    return (callers.flight = { owner: request, result });
+  }
+
+  /** Callers share a loader's outcome. But each has its own `wait`, `deadline` and `onUnavailable`. */
+  private async joinFlight(request: Request, begin: () => Promise<FlightResult>): Promise<FlightResult> {
+    const { owner, result } = this.flightOf(request, begin);
+    const [own, other] = [request.policy, owner.policy];
+    const waitMs = waitMsOf(own);
+    if (waitMs < waitMsOf(other)) {
+      const late = waitedTooLong(waitMs);
+      const error = await this.deps.waits.within(result, waitMs, () => late).catch((error: unknown) => error);
+      if (error === late && !owner.hasCalledLoader) throw late;
     }
-    return flight;
+    try {
+      return await result;
+    } catch (error) {
+      const mayGetFurther =
+        waitMs > waitMsOf(other) ||
+        own.call.deadline !== other.call.deadline ||
+        own.onUnavailable !== other.onUnavailable;
+      if (mayGetFurther && !owner.hasCalledLoader) return null;
+      throw error;
+    }
   }
 
   private async refresh(request: Request, seen: Lookup): Promise<FlightResult> {
@@ -118,16 +183,18 @@ export class Loading {
   }
 
   private async loadOrWait(request: Request, seen: Lookup): Promise<FlightResult> {
-    const { key, policy } = request;
-    const waitMs = policy.waitMs || 2 * (policy.loadTimeoutMs + LEASE_MARGIN_MS);
+    const { key, policy, callers } = request;
+    const waitMs = waitMsOf(policy);
     const polling = new Polling(this.deps, waitMs);
     for (;;) {
+      if (callers.isOvertaken) return this.callLoader(request, 0, seen.value);
       if (seen.state !== 'loading') this.breaker.check(this.deps.clock.monoMs());
       let lease: LoadLease | null;
       try {
         lease = await this.takeLease(request, seen);
         if (lease === null) {
           if (!(await polling.next())) break;
+          if (callers.isOvertaken) continue;
           const beganAt = ++this.moments;
           seen = await this.store.read(key, policy.call);
           if (seen.state === 'fresh') return { value: seen.value, beganAt };
@@ -139,9 +206,7 @@ export class Loading {
       }
       return this.loadAndStore(request, seen, lease);
     }
-    throw new QuorateError('DEADLINE_EXCEEDED', `another process has been loading the key for ${waitMs} ms`, {
-      waitedFor: 'loader',
-    });
+    throw waitedTooLong(waitMs);
   }
 
   /** The first read has failed. */
@@ -152,13 +217,15 @@ export class Loading {
       policy.onUnavailable === 'stale' ? await this.store.readAnyCopy(key, policy.call) : undefined;
     if (copy !== undefined) return { value: copy.value, outcome: 'stale' };
     for (;;) {
-      const result = await this.joinFlight(key, () => this.loadOnly(request, undefined, error));
-      if (result !== null && result.beganAt > calledAt) return { value: result.value, outcome: 'miss' };
+      const result = await this.joinFlight(request, () => this.loadOnly(request, NO_VALUE, error));
+      if (result !== null && result.beganAt > calledAt)
+        return { value: await result.value.take(), outcome: 'miss' };
     }
   }
 
   private maySkipCluster({ onUnavailable }: Policy, error: unknown): boolean {
-    return onUnavailable !== 'throw' && isUnavailable(error) && !this.deps.waits.isClosed;
+    const isReadOnly = QuorateError.is(error) && error.code === 'READ_ONLY';
+    return onUnavailable !== 'throw' && (isUnavailable(error) || isReadOnly) && !this.deps.waits.isClosed;
   }
 
   private takeLease({ key, policy, leaseMarginMs }: Request, seen: Lookup): Promise<LoadLease | null> {
@@ -166,7 +233,7 @@ export class Loading {
   }
 
   /** `reason` is why the cluster can't take the value. */
-  private async loadOnly(request: Request, stale: unknown, reason: unknown): Promise<FlightResult> {
+  private async loadOnly(request: Request, stale: SharedValue, reason: unknown): Promise<FlightResult> {
     const result = await this.callLoader(request, 0, stale);
     this.deps.events.emit('notStored', { namespace: this.store.namespace, key: request.key, error: reason });
     return result;
@@ -194,9 +261,8 @@ export class Loading {
         return null;
       }
       const result = await this.callLoader(request, lease.token, seen.value);
-      const { value } = result;
-      const isNegative = (value === undefined || value === null) && policy.negativeTtlMs > 0;
-      const coded = value === undefined ? null : store.coder.encode(value);
+      const { coded, isNothing } = result;
+      const isNegative = isNothing && policy.negativeTtlMs > 0;
       const draft: Draft = {
         coded,
         tags,
@@ -217,19 +283,23 @@ export class Loading {
     }
   }
 
+  /** `coded` is null for undefined. `isNothing`: the value is undefined or null. */
   private async callLoader(
-    { key, loader, policy }: Request,
+    request: Request,
     token: number,
-    stale: unknown,
-  ): Promise<NonNullable<FlightResult>> {
+    stale: SharedValue,
+  ): Promise<NonNullable<FlightResult> & { readonly coded: CodedValue | null; readonly isNothing: boolean }> {
+    const { key, loader, policy } = request;
     const { clock, waits, events, tracer } = this.deps;
     const { namespace, coder } = this.store;
     const startedMs = clock.monoMs();
     this.breaker.onCall(startedMs);
+    request.hasCalledLoader = true;
     const beganAt = ++this.moments;
     const controller = new AbortController();
     const span = tracer?.begin('load') ?? null;
-    const load = async (): Promise<unknown> => loader({ key, signal: controller.signal, token, stale });
+    const load = async (): Promise<unknown> =>
+      loader({ key, signal: controller.signal, token, stale: await stale.take() });
     const late = (): Error =>
       new QuorateError('DEADLINE_EXCEEDED', `the loader did not finish within ${policy.loadTimeoutMs} ms`, {
         waitedFor: 'loader',
@@ -239,12 +309,12 @@ export class Loading {
       events.emit('load', { namespace, key, durationMs: clock.monoMs() - startedMs, error });
     };
     this.loads++;
+    let value: unknown;
     try {
       const loaded = await waits.within(span === null ? load() : span.run(load), policy.loadTimeoutMs, late);
-      const value = loaded === undefined ? undefined : await coder.validate(loaded);
+      value = loaded === undefined ? undefined : await coder.validate(loaded);
       this.breaker.onSuccess();
       end(undefined);
-      return { value, beganAt };
     } catch (error) {
       controller.abort(error);
       this.loadErrors++;
@@ -252,5 +322,18 @@ export class Loading {
       end(error);
       throw error;
     }
+    const coded = value === undefined ? null : coder.encode(value);
+    const shared = coded === null ? NO_VALUE : coder.share(value, coded);
+    return { value: shared, beganAt, coded, isNothing: value === undefined || value === null };
   }
+}
+
+function waitMsOf({ waitMs, loadTimeoutMs }: Policy): number {
+  return waitMs || 2 * (loadTimeoutMs + LEASE_MARGIN_MS);
+}
+
+function waitedTooLong(waitMs: number): QuorateError {
+  return new QuorateError('DEADLINE_EXCEEDED', `another process has been loading the key for ${waitMs} ms`, {
+    waitedFor: 'loader',
+  });
 }

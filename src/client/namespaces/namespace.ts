@@ -48,7 +48,7 @@ export interface LifetimeOptions {
   readonly staleWhileRevalidate?: Duration;
   /** For this long after the `ttl`, `getOrLoad` returns the old value if the loader fails. */
   readonly staleIfError?: Duration;
-  /** `invalidateTag` with any of these invalidates the value. At most 16. */
+  /** `invalidateTag` with any of these invalidates the value. At most 16. Where users have rights by prefix, a tag begins with the user's. */
   readonly tags?: readonly string[];
 }
 
@@ -80,7 +80,7 @@ export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, 
   readonly schema?: StandardSchema<T>;
   /** Values that are larger once encoded are compressed. Default: none are. */
   readonly compressOver?: Size;
-  /** Keeps values that were read in this process, up to 32 MiB or `bytesMax`. Callers share them, so they are frozen. */
+  /** Keeps values that were read in this process, up to 32 MiB or `bytesMax`. Values of plain objects and arrays are frozen. */
   readonly near?: boolean | { readonly bytesMax: Size };
   /** After `failures` loaders (default 5) have failed in a row, none is called for `pause` (default 10 s). Default: off. */
   readonly loaderBreaker?: boolean | { readonly failures?: number; readonly pause?: Duration };
@@ -88,7 +88,7 @@ export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, 
 
 export interface GetOptions extends CallOptions, StalenessOptions {}
 export interface SetOptions extends CallOptions, LifetimeOptions {}
-/** `deadline` is that of each call to the cluster. `signal` ends this caller's wait, and not a load that others share. */
+/** `deadline` and `signal` end this caller's wait, also for a loader. The load itself goes on, since others may share it. */
 export interface LoadOptions extends GetOptions, SetOptions, LoaderOptions {}
 
 export interface LoaderContext<T> {
@@ -140,7 +140,7 @@ export interface Namespace<T> {
   /** A loader that is running for the key stores nothing. Returns whether anything was stored under the key. */
   delete(key: NamespaceKey, options?: CallOptions): Promise<boolean>;
   /**
-   * The value; if it is missing, what the loader returns. One loader runs for a key at a time in the whole cluster, and the
+   * The value; if it is missing, what the loader returns. One loader holds a key's lease at a time in the whole cluster, and the
    * other callers wait for it. Rejects with the loader's error, or with DEADLINE_EXCEEDED after `loadTimeout` or `wait`.
    */
   getOrLoad<Result extends T | undefined = T>(
@@ -148,7 +148,7 @@ export interface Namespace<T> {
     loader: Loader<T, Result>,
     options?: LoadOptions,
   ): Promise<T | Extract<Result, undefined>>;
-  /** Deletes all keys of the namespace, page by page. */
+  /** Deletes all keys of the namespace except held locks, page by page. */
   clear(options?: CallOptions): Promise<void>;
   stats(): NamespaceStats;
   /** Frees the near cache and the name. Closing the client does so, too. */

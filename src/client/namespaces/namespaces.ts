@@ -12,7 +12,7 @@ const RESERVED = /^quorate(:|$)/;
 
 export class Namespaces {
   /** For `cache.getOrLoad`: keys as they are. */
-  readonly withoutPrefix: Namespace<unknown>;
+  readonly withoutPrefix: CachedNamespace<unknown>;
   private readonly byName = new Map<string, CachedNamespace<unknown>>();
 
   constructor(private readonly deps: ClientDeps) {

@@ -11,9 +11,10 @@ import { encodeUtf8, slotOfKey, type GroupId, type MonoMs, type QuorateError } f
 import { EventType, type ShardChangesMessage } from '../../codec/cache/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
-import { decodeString, isPlainObject } from '../keys/keys-and-values.js';
+import { decodeString } from '../keys/keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
-import { MARKER_PREFIX } from './tags.js';
+import { NO_VALUE, type SharedValue } from './shared-value.js';
+import { MARKER_PREFIX, markerScopeOf } from './tags.js';
 
 /** Counted for each copy beside its encoded value and its keys. */
 const COPY_BYTES = 256;
@@ -23,6 +24,8 @@ const PROBE_MS_MIN = 10;
 /** After this time without a read, only the watch's own few probes are sent. */
 const IDLE_MS = 30_000;
 const REWATCH_MS = 10_000;
+/** With more prefixes of tags than this, all markers are watched. */
+const MARKER_SCOPES_MAX = 32;
 
 class WatchedShard {
   /** The number of the watch that tells this shard's changes; 0 while none does. A gap removes the copies instead. */
@@ -36,9 +39,7 @@ class WatchedShard {
 
 /** A value, or at first the read that is to bring it. */
 export class Copy {
-  /** Resolved with `value`: a hit returns it, and allocates nothing. */
-  promise: Promise<unknown> | null = null;
-  value: unknown;
+  value = NO_VALUE;
   /** The value's version; 0 until the read has brought the value. */
   version = 0;
   /** The highest version of a change that concerns the key, as far as the watch told during the read. */
@@ -81,7 +82,8 @@ export class NearCache implements WatchStreamOwner {
   private readonly shards = new Map<GroupId, WatchedShard>();
   private runs = 0;
   private stream: WatchStream | null = null;
-  private watchesMarkers = false;
+  /** The prefixes of the markers that are watched. */
+  private markerScopes: string[] = [];
   private mayWatchAt: MonoMs = -Infinity;
   private isClosed = false;
   private usedAt: MonoMs = 0;
@@ -124,16 +126,17 @@ export class NearCache implements WatchStreamOwner {
     if (this.reads.get(copy.key) !== copy) return;
     copy.markers.push(marker);
     this.byMarker.set(marker, (this.byMarker.get(marker) ?? new Set<Copy>()).add(copy));
-    // Only now: users without tags need no right to read markers.
-    if (this.watchesMarkers) return;
-    this.watchesMarkers = true;
+    // Only now, and only this scope: a user needs no right to read other markers.
+    if (this.markerScopes.some((scope) => marker.startsWith(scope))) return;
+    this.markerScopes.push(markerScopeOf(marker, this.options.prefix));
+    if (this.markerScopes.length > MARKER_SCOPES_MAX) this.markerScopes = [MARKER_PREFIX];
     this.watch();
   }
 
   /** `found` is a fresh value, `missing` if the key has none, or `unknown` if the read failed. */
   endRead(
     copy: Copy,
-    found: { value: unknown; version: number; freshMs: number; bytes: number } | 'missing' | 'unknown',
+    found: { value: SharedValue; version: number; freshMs: number; bytes: number } | 'missing' | 'unknown',
   ): void {
     const { key } = copy;
     if (this.reads.get(key) !== copy) return;
@@ -143,8 +146,8 @@ export class NearCache implements WatchStreamOwner {
     if (copy.bytes > this.options.bytesMax) return this.drop(key);
     this.remove(this.copies.get(key));
     this.reads.delete(key);
-    copy.value = freeze(found.value);
-    copy.promise = Promise.resolve(copy.value);
+    copy.value = found.value;
+    copy.value.freezeIfPossible();
     copy.version = found.version;
     copy.freshUntil = copy.readAt + found.freshMs;
     this.bytes += copy.bytes;
@@ -242,7 +245,7 @@ export class NearCache implements WatchStreamOwner {
 
   private watch(): void {
     this.endWatch();
-    const prefixes = [this.options.prefix, ...(this.watchesMarkers ? [MARKER_PREFIX] : [])].map(encodeUtf8);
+    const prefixes = [this.options.prefix, ...this.markerScopes].map(encodeUtf8);
     const watched = { prefixes, keys: [], withValues: false, fromOldest: false };
     this.stream = new WatchStream(this.deps, watched, new Map(), this);
     this.stream.open();
@@ -272,12 +275,4 @@ export class NearCache implements WatchStreamOwner {
     if (shard === undefined) this.shards.set(id, (shard = new WatchedShard(id)));
     return shard;
   }
-}
-
-/** All callers get the same object, so none may change it. Dates, maps, sets and bytes can't be frozen. */
-function freeze(value: unknown): unknown {
-  if ((Array.isArray(value) || isPlainObject(value)) && !Object.isFrozen(value)) {
-    Object.values(Object.freeze(value)).forEach(freeze);
-  }
-  return value;
 }

@@ -4,10 +4,9 @@
  * marker still has it.
  *
  * A hard invalidation deletes the markers, and a soft one adds 1 to them. A marker that expires or is evicted invalidates its
- * entries, which is never wrong.
+ * entries, which is never wrong. So does one that holds anything else than a number.
  */
-import { encodeUtf8, QuorateError, slotOfKey, type Slot } from '../../base/index.js';
-import { CacheSetCondition } from '../../codec/cache/index.js';
+import { encodeUtf8, slotOfKey, type Slot } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
 import { checkOptions, readFlag } from '../invalid-argument.js';
@@ -17,12 +16,11 @@ import { CALL_OPTIONS } from '../keys/key-operations.js';
 import { sharedDeadline } from '../calls/deadline.js';
 import type { Call } from '../calls/call.js';
 import {
+  compareAndSetCall,
   deleteCall,
   persistCall,
-  readApplied,
   readString,
   readWithMetaCall,
-  setCall,
   touchCall,
 } from '../keys/operations.js';
 import { countCall } from '../keys/shard-calls.js';
@@ -61,6 +59,16 @@ export function markerKey(tag: string, firstSlot: Slot): string {
   return ownKey(MARKER_PREFIX, tag, firstSlot);
 }
 
+/**
+ * The prefix under which a user most likely has the right to watch this marker: that of the namespace if the tag begins with it,
+ * else the tag up to its first colon, else that of all markers.
+ */
+export function markerScopeOf(marker: string, namespacePrefix: string): string {
+  const own = MARKER_PREFIX + namespacePrefix;
+  if (marker.startsWith(own)) return own;
+  return marker.slice(0, marker.indexOf(':', MARKER_PREFIX.length) + 1) || MARKER_PREFIX;
+}
+
 /** The present generations of the tags in the key's shard. Their markers live at least `ttlMs` from now on. */
 export async function takeGenerations(
   deps: ClientDeps,
@@ -79,15 +87,16 @@ export async function takeGenerations(
     const marker = encodeUtf8(markerKey(name, slot));
     for (;;) {
       const found = await run(readWithMetaCall(marker, undefined, readString));
-      if (found !== null) {
+      const present = found && generationOf(found.value);
+      if (found !== null && present !== null) {
         const isShort = (found.ttlMs ?? Infinity) < ttlMs;
         if (isShort)
           await run(expiry.ttl === undefined ? persistCall(marker) : touchCall(marker, expiry.ttl));
-        return { name, generation: generationOf(found.value) };
+        return { name, generation: present };
       }
       const generation = drawGeneration(deps);
       const { applied } = await run(
-        setCall(marker, String(generation), expiry, readApplied, CacheSetCondition.ifAbsent),
+        compareAndSetCall(marker, found?.version ?? 0, String(generation), expiry),
       );
       if (applied) return { name, generation };
     }
@@ -103,8 +112,9 @@ export async function checkTag(
   options: ReadOptions,
 ): Promise<TagState> {
   const found = await runner.run('tag', options, () => readWithMetaCall(marker, options, readString));
-  if (found === null) return { state: 'hard', ttlMs: 0 };
-  const steps = generationOf(found.value) - BigInt(generation);
+  const present = found && generationOf(found.value);
+  if (found === null || present === null) return { state: 'hard', ttlMs: 0 };
+  const steps = present - BigInt(generation);
   const state = steps === 0n ? 'valid' : steps > 0n && steps < SOFT_STEPS_MAX ? 'soft' : 'hard';
   return { state, ttlMs: found.ttlMs ?? Infinity };
 }
@@ -140,10 +150,6 @@ function drawGeneration({ entropy }: ClientDeps): bigint {
   return (BigInt(entropy.u32() >>> 2) << 32n) + BigInt(entropy.u32());
 }
 
-function generationOf(text: string): bigint {
-  if (/^[0-9]{1,19}$/.test(text) && BigInt(text) < 2n ** 63n) return BigInt(text);
-  throw new QuorateError(
-    'WRONG_TYPE',
-    `a key that begins with ${MARKER_PREFIX} has a value that is no marker of a tag`,
-  );
+function generationOf(text: string): bigint | null {
+  return /^[0-9]{1,19}$/.test(text) && BigInt(text) < 2n ** 63n ? BigInt(text) : null;
 }

@@ -4,6 +4,7 @@ import type { ValueFormat, ValueFormats } from '../../ports/index.js';
 import { messageOf } from '../client-events.js';
 import { decodeJson, encodeJson, isPlainObject } from '../keys/keys-and-values.js';
 import type { Codec, CodecName, StandardSchema } from './namespace.js';
+import { SharedValue } from './shared-value.js';
 import type { StoredEntry } from './stored-entry.js';
 
 export type CodedValue = Pick<StoredEntry, 'codec' | 'isCompressed' | 'payload'>;
@@ -14,6 +15,9 @@ export interface ValueCoderOptions {
   /** Infinity: nothing is compressed. */
   readonly compressOverBytes: number;
 }
+
+/** The library changes half of a surrogate pair, and drops a byte order mark. */
+const LOST_IN_MSGPACK = /^\ufeff|\p{Surrogate}/u;
 
 const JSON_FORMAT: ValueFormat = {
   encode: (value) => encodeJson(checked(value, isJsonLeaf)),
@@ -79,6 +83,11 @@ export class ValueCoder {
     return { codec: this.name, isCompressed, payload: isCompressed ? compressed : payload };
   }
 
+  /** `value` is what `coded` decodes to. */
+  share(value: unknown, coded: CodedValue): SharedValue {
+    return new SharedValue(value, async () => (await this.decode(coded)).value);
+  }
+
   /** `bytes` is the length before compression. Rejects for a value of another codec, or one that the schema refuses. */
   async decode({ codec, isCompressed, payload }: CodedValue): Promise<{ value: unknown; bytes: number }> {
     if (codec !== '' && codec !== this.name) {
@@ -88,7 +97,9 @@ export class ValueCoder {
       );
     }
     const bytes = isCompressed ? this.formats.inflate(payload) : payload;
-    const value = (codec === '' ? this.plainFormat : this.format).decode(bytes);
+    // A program's codec may return a view of its input, and the payload may be decoded again for another caller.
+    const input = typeof this.options.codec === 'string' ? bytes : new Uint8Array(bytes);
+    const value = (codec === '' ? this.plainFormat : this.format).decode(input);
     return { value: await this.validate(value), bytes: bytes.length };
   }
 }
@@ -104,7 +115,9 @@ function isJsonLeaf(value: unknown): boolean {
 }
 
 function isMsgpackLeaf(value: unknown): boolean {
-  return isJsonLeaf(value) || typeof value === 'number' || isBytes(value) || kindOf(value) === 'Date';
+  if (typeof value === 'string') return !LOST_IN_MSGPACK.test(value);
+  if (kindOf(value) === 'Date') return !Number.isNaN(Number(value));
+  return isJsonLeaf(value) || typeof value === 'number' || isBytes(value);
 }
 
 /**
@@ -121,6 +134,8 @@ function checked(value: unknown, isLeaf: (value: unknown) => boolean, path = 'va
     );
   }
   for (const [name, part] of isList ? value.entries() : Object.entries(value)) {
+    if (isLeaf === isMsgpackLeaf && (name === '__proto__' || !isLeaf(name)))
+      throw new TypeError(`${path} has a property name that would not come back as it is`);
     if (!isLeaf(part) && (isList || part !== undefined)) checked(part, isLeaf, `${path}.${name}`, depth + 1);
   }
   return value;

@@ -9,6 +9,7 @@ import {
   createGrpcControlClient,
   loadClientCertificates,
 } from '../../../src/adapters/index.js';
+import { readTlsOptions } from '../../../src/client/index.js';
 import type { NodeStatus } from '../../../src/node/api.js';
 import type { ClusterResponse, ControlMethod, ControlMethods } from '../../../src/ports/index.js';
 import type { ConnectOptions } from '../../../src/sdk.js';
@@ -31,7 +32,7 @@ export class RunningCluster {
     readonly endpoints: readonly string[],
     private readonly access: Partial<ConnectOptions>,
   ) {
-    const files = typeof access.tls === 'object' ? access.tls : null;
+    const files = typeof access.tls === 'object' ? readTlsOptions(access.tls) : null;
     const credentials = files && createChannelCredentials(loadClientCertificates(files));
     this.control = createGrpcControlClient(
       () => credentials && { credentials, isOptional: false },

@@ -247,7 +247,7 @@ describe('explain', () => {
   it('tells a cleared key from one that was deleted before', async () => {
     await cache.setMany(['cleared', 'deleted'].map((key) => [key, 'x']));
     await cache.delete('deleted');
-    await cache.clear();
+    await cache.clear({ locks: true });
     const { gone } = await explained('cleared');
     expect([gone?.cause, gone?.existed, gone?.requests?.[0]?.command]).toEqual(['cleared', true, 'flushdb']);
     expect((await explained('deleted')).gone?.cause).toBe('deleted');

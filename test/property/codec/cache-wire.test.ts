@@ -234,7 +234,7 @@ const MESSAGES: readonly [
       from: fc.array(fc.record({ shard: uint32, position }), FEW),
       fromOldest: flag,
       allDatabases: flag,
-      clusterId: text,
+      clusterId: fc.string(),
       probe: uint64,
       probeShards: fc.array(uint32, FEW),
     }),

@@ -51,9 +51,9 @@ test(
 );
 
 test(
-  'a clear takes effect in the order of the calls, and empties the near caches of its process',
+  'a clear with locks takes effect in the order of the calls, and empties the near caches of its process',
   playing(async (cache) => {
-    await Promise.all([cache.set('before', '1'), cache.clear(), cache.set('after', '1')]);
+    await Promise.all([cache.set('before', '1'), cache.clear({ locks: true }), cache.set('after', '1')]);
     expect(await all(cache.scan())).toEqual(['after']);
 
     const rows = cache.namespace('rows', { near: true });

@@ -1,7 +1,7 @@
 /** Locks, limits, idempotent calls, updates and transactions, with several processes on real nodes in simulated time. */
 import { describe, expect, test } from 'vitest';
 import type { CacheClient } from '../../../src/client/index.js';
-import { gate, playing, type CacheWorld } from '../worlds/cache-world.js';
+import { all, gate, playing, type CacheWorld } from '../worlds/cache-world.js';
 
 const PATIENT = { deadline: '60s' } as const;
 
@@ -136,6 +136,38 @@ describe('a lock', () => {
       expect(lock.signal.aborted).toBe(true);
     }),
   );
+
+  test.for(['delete', 'clear', 'pause', 'pause at the release'] as const)(
+    'makes withLock say that its function has run, after a %s',
+    (fault) =>
+      playing(async (cache, world) => {
+        const work = async (): Promise<void> => {
+          if (fault === 'delete') await cache.delete('lock');
+          else if (fault === 'clear') await cache.clear({ locks: true });
+          else for (const machine of world.cluster.machines) world.cluster.pause(machine);
+          if (fault === 'pause') await world.sleep(10_000);
+        };
+        await expect(cache.withLock('lock', work)).rejects.toMatchObject({
+          code: 'OUTCOME_UNKNOWN',
+          message: expect.stringContaining('the function has run'),
+          cause: { code: expect.any(String) },
+        });
+      })(),
+  );
+
+  test(
+    'outlasts a clear of its namespace and of the cluster',
+    playing(async (cache) => {
+      const work = async (): Promise<unknown> => {
+        await cache.set('jobs:note', 'held by nobody', { ttl: '1h' });
+        await cache.namespace('jobs').clear();
+        await cache.set('other', '1');
+        await cache.clear();
+        return all(cache.scan());
+      };
+      expect(await cache.withLock('jobs:lock', work)).toEqual(['jobs:lock']);
+    }),
+  );
 });
 
 describe('a counter', () => {
@@ -209,12 +241,11 @@ describe('an idempotent call', () => {
       world.loop.kill(world.ownerOf(dying));
       expect(await cache.idempotent('b', () => 1)).toBe(1);
 
-      await expect(cache.idempotent('c', () => () => 1)).rejects.toThrow(
-        'has run, but its result can not be stored',
-      );
-      await expect(cache.idempotent('c', () => 1)).rejects.toThrow(
-        'has run, but its result could not be stored',
-      );
+      for (const work of [() => new (class Receipt {})(), () => expect.unreachable()])
+        await expect(cache.idempotent('c', work)).rejects.toMatchObject({
+          code: 'OUTCOME_UNKNOWN',
+          message: expect.stringContaining('has run, but its result'),
+        });
     }),
   );
 });
@@ -223,7 +254,7 @@ describe('an update', () => {
   test(
     'waits for those before it no longer than its deadline, and then writes nothing',
     playing(async (cache, world) => {
-      const outer = cache.update('k', () => cache.update('k', () => 'inner'));
+      const outer = cache.update('k', () => cache.update('k', () => 'inner', { deadline: '1s' }));
       await expect(outer).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
       await world.sleep(1000);
       expect(await cache.has('k')).toBe(false);

@@ -22,7 +22,11 @@ describe('values', () => {
       [new (class Row {})(), () => 1],
     ],
     ['json', PLAIN, [DATE, BYTES, MAP, { n: NaN }, cyclic, [undefined], 1n]],
-    ['msgpack', [...PLAIN, DATE, BYTES, NaN], [MAP, cyclic, 1n]],
+    [
+      'msgpack',
+      [...PLAIN, DATE, BYTES, NaN],
+      [MAP, cyclic, 1n, new Date(NaN), '\ud800', '\ufeff', JSON.parse('{"__proto__":1}')],
+    ],
     ['bytes', [BYTES, new Uint8Array(0)], ['text', {}]],
   ];
 
@@ -210,6 +214,44 @@ describe('a tag', () => {
       await cache.invalidateTag('t');
       await cache.invalidateTag('t', { soft: true });
       expect(await rows.getOrLoad(2, () => 'new')).toBe('new');
+    }),
+  );
+
+  test(
+    'needs only the rights to its own prefix, also in a near cache',
+    playing(async (_, world) => {
+      const rights = ['~auth:*', '~quorate:tag:auth:*', '~quorate:lease:auth:*'];
+      expect(world.ask(['ACL', 'SETUSER', 'default', 'resetkeys', ...rights])[0]).toContain('OK');
+      await world.sleep(1000);
+      const [cache, other] = [await world.connect(), await world.connect()];
+      const failures: unknown[] = [];
+      cache.on('notWatched', ({ error }) => failures.push(error));
+      const sessions = cache.namespace('auth:sessions', { near: true, maxStale: '1m' });
+      await sessions.set('s7', 'ada', { tags: ['auth:user:ada', 'auth:sessions:all'] });
+      await sessions.get('s7');
+      await world.sleep(3000);
+      await other.invalidateTag('auth:user:ada');
+      await world.sleep(100);
+      expect([await sessions.get('s7'), failures]).toEqual([undefined, []]);
+
+      await expect(cache.invalidateTag('shop:cart')).rejects.toMatchObject({ code: 'PERMISSION_DENIED' });
+      await expect(all(cache.scan({ prefix: 'quorate:tag:' }))).rejects.toMatchObject({
+        code: 'PERMISSION_DENIED',
+      });
+    }),
+  );
+
+  test(
+    'whose marker was overwritten counts as invalidated, and can be used again',
+    playing(async (cache) => {
+      const rows = cache.namespace('rows', { tags: ['t'] });
+      await rows.set(1, 'old');
+      for await (const marker of cache.scan({ prefix: 'quorate:tag:' })) await cache.set(marker, 'x');
+      expect([await rows.get(1), await rows.getOrLoad(1, () => 'new'), await rows.get(1)]).toEqual([
+        undefined,
+        'new',
+        'new',
+      ]);
     }),
   );
 

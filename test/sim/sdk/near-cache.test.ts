@@ -21,6 +21,7 @@ describe('a near cache', () => {
         tag: () => other.invalidateTag('t'),
         softTag: () => other.invalidateTag('t', { soft: true }),
         clear: () => other.clear(),
+        clearWithLocks: () => other.clear({ locks: true }),
         redis: () => world.ask(['DEL', 'rows:1']),
       };
       for (const [name, change] of Object.entries(changes)) {

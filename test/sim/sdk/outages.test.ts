@@ -116,6 +116,22 @@ test(
   }),
 );
 
+test.for(['miss', 'stale'] as const)(
+  'with %s a read-only cluster lets a loader run, and stores nothing',
+  (onUnavailable) =>
+    playing(async (cache, world) => {
+      const rows = cache.namespace('rows', { onUnavailable, tags: ['t'] });
+      await rows.set('old', 'old', { ttl: '1s', staleIfError: '1h' });
+      world.set('readOnly', 'maintenance');
+      await world.sleep(3000);
+      const events: unknown[] = [];
+      cache.on('notStored', ({ error }) => events.push(error));
+      for (const key of ['old', 'absent']) expect(await rows.getOrLoad(key, () => 'loaded')).toBe('loaded');
+      expect(events).toMatchObject(Array(2).fill({ code: 'READ_ONLY' }));
+      expect(await cache.has('rows:absent')).toBe(false);
+    })(),
+);
+
 test('a lazy client is there before its cluster, and its calls wait for it', async () => {
   const world = new CacheWorld();
   await world.play(async () => {
@@ -124,7 +140,10 @@ test('a lazy client is there before its cluster, and its calls wait for it', asy
     const events: string[] = [];
     for (const name of ['connected', 'disconnected'] as const) cache.on(name, () => events.push(name));
     const watch = cache.watch({ key: 'k' });
-    await expect(cache.get('k')).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    await expect(cache.get('k')).rejects.toMatchObject({
+      code: 'DEADLINE_EXCEEDED',
+      cause: { message: expect.stringContaining('the stream broke') },
+    });
     await expect(cache.get('k')).rejects.toThrow(/the cluster does not answer \(.*: .+\)/);
     await expect(cache.invalidateTag('t')).rejects.toThrow('no cluster was found');
 

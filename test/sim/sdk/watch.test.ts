@@ -45,7 +45,7 @@ test(
     await cache.set('b', '1', { ttl: '1s' });
     await world.sleep(5000);
     expect((await read()).map(told)).toEqual(['set b', 'expired b']);
-    await cache.clear();
+    await cache.clear({ locks: true });
     expect((await read()).map(told)).toEqual(['cleared', 'cleared', 'cleared', 'cleared']);
   }),
 );

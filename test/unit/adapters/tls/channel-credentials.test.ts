@@ -8,7 +8,7 @@ import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-
 import type { TlsFiles } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor } from '../../../../src/adapters/tls/tls-acceptor.js';
 import { InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
-import { connect } from '../../../../src/sdk.js';
+import { createSdkPorts } from '../../../../src/roots/sdk-ports.js';
 import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 import { GRPC_LIMITS, onlyControl } from '../../../support/clients/rpc-handlers.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -98,15 +98,18 @@ it('E177 a client with TLS falls back to none only while the cluster changes to 
   expect(await ask(`127.0.0.1:${port}`, trusting, true)).toBe('');
 });
 
-it("the SDK takes certificates as bytes, and its calls name the client's expired certificate", async () => {
+it('the SDK takes certificates as bytes, and says when its own has expired', async () => {
   const port = await serve(await authority.issue(['127.0.0.1']), 'require');
   const { ca, cert, key } = await daysAgo(100, () => authority.issue([], 90));
   const tls = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(`Bag Attributes\n${key}`) };
-  const cache = await daysAgo(50, () => connect({ endpoints: [`127.0.0.1:${port}`], tls, lazy: true }));
-  onTestFinished(() => cache.close());
-  await new Promise((resolve) => cache.on('disconnected', resolve));
-  await expect(cache.set('a', '1', { deadline: 1 })).rejects.toMatchObject({
-    code: 'DEADLINE_EXCEEDED',
-    cause: { message: expect.stringContaining("this client's certificate expired at") },
+  const address = `127.0.0.1:${port}`;
+  const { transport } = await daysAgo(50, () => createSdkPorts({ endpoints: [address], tls }));
+  onTestFinished(() => transport.close());
+  const ignore = (): void => undefined;
+  const failure = new Promise((onEnd) =>
+    transport.watchShardMap(address, { onOpen: ignore, onMessage: ignore, onDrain: ignore, onEnd }),
+  );
+  expect(await failure).toMatchObject({
+    message: expect.stringContaining("this client's certificate expired at"),
   });
 });
