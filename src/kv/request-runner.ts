@@ -14,13 +14,7 @@ import { runChanges } from './feed/changes-command.js';
 import { PREFIX_FULL } from './rules/shard-rules.js';
 import type { ShardState } from './state/shard-state.js';
 import { stepsForBytes } from './work/command-costs.js';
-import {
-  BudgetExceededError,
-  REQUEST_MEMORY_BYTES_MAX,
-  REQUEST_STEPS_MAX,
-  type Pausable,
-  type RestOfWork,
-} from './work/work-budget.js';
+import { BudgetExceededError, type Pausable, type RestOfWork } from './work/work-budget.js';
 import type { WorkDebt } from './work/work-debt.js';
 import { WrongShardError, type CommandContext } from './commands/command-context.js';
 import { malformed, readOp } from './commands/operands.js';
@@ -61,7 +55,7 @@ export class RequestRunner {
 
   /** What a paused request has allocated so far; 0 if none is paused. */
   get memoryBytes(): number {
-    return this.rest === null ? 0 : REQUEST_MEMORY_BYTES_MAX - this.state.work.memoryBytesLeft;
+    return this.rest === null ? 0 : this.state.work.allocatedBytes;
   }
 
   /** Drops a paused request without undoing it, and runs the next ones on this state. */
@@ -75,6 +69,7 @@ export class RequestRunner {
    * must then stay as they are until `resume` returns true.
    *
    * @param debt Limits the budget, and is charged for the request. Null for a read outside the log.
+   * @param isSkipped The request gets an error instead of running. Its session keeps that error for a retry.
    */
   start(
     bytes: Uint8Array,
@@ -83,6 +78,7 @@ export class RequestRunner {
     nowMs: number,
     debt: WorkDebt | null,
     out: ByteWriter,
+    isSkipped = false,
   ): boolean {
     const { context, state } = this;
     this.rest = context.sentScripts = null;
@@ -93,11 +89,12 @@ export class RequestRunner {
     this.isInSession = this.isVersioned = false;
     context.nowMs = nowMs;
     context.aheadOfWallMs = context.local?.aheadOfWallMs ?? 0;
-    state.work.reset((this.allowedSteps = debt?.allowance ?? REQUEST_STEPS_MAX));
+    this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
+    state.work.reset(this.allowedSteps, state.limits.requestMemoryBytesMax);
     state.work.beginSlice(this.sliceSteps);
     let rest: RestOfWork = undefined;
     try {
-      rest = this.run(bytes, start, end);
+      rest = this.run(bytes, start, end, isSkipped);
     } catch (error) {
       this.putFailure(error);
     }
@@ -116,7 +113,7 @@ export class RequestRunner {
     return this.proceed(this.rest as Pausable<void>);
   }
 
-  private run(bytes: Uint8Array, start: number, end: number): RestOfWork {
+  private run(bytes: Uint8Array, start: number, end: number, isSkipped: boolean): RestOfWork {
     const { context, state, out } = this;
     const op = readOp(context.reader.reset(bytes, start, end));
     const database = databaseOf(bytes, start);
@@ -126,6 +123,7 @@ export class RequestRunner {
     if (context.isWrite && context.local !== null) throw malformed(`op ${op} is not a read`);
     state.select(database, !context.isWrite);
     if (context.isWrite && hasSession(bytes, start) && !this.admit(start)) return;
+    if (isSkipped) return putError(out, KvError.skipped);
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     if (wantsVersion(bytes, start)) {
       beginVersioned(context, op);
@@ -208,7 +206,7 @@ export class RequestRunner {
 
   private errorFor({ resource }: BudgetExceededError): KvError {
     if (resource === 'memory') return KvError.tooMuchMemory;
-    return this.allowedSteps < REQUEST_STEPS_MAX ? KvError.shardBusy : KvError.tooMuchWork;
+    return this.allowedSteps < this.state.limits.requestStepsMax ? KvError.shardBusy : KvError.tooMuchWork;
   }
 
   private finish(): void {

@@ -17,7 +17,8 @@ import {
   type NodeId,
   type Term,
 } from '../../base/index.js';
-import type { CommandSink } from '../command-sink.js';
+import { MachineFailure } from '../machine.js';
+import { answerInternalError, type CommandSink } from '../command-sink.js';
 
 /** Where a batch gets its read index from (reads/read-index.ts). */
 export const ReadIndexSource = {
@@ -74,6 +75,8 @@ export class ReadBatch {
    * wait behind them.
    */
   isTimeRead = false;
+  /** For time reads: the log time that they wait for. */
+  awaitedMs = 0;
   /** How many of its reads are answered. A batch with large results runs over several turns. */
   answered = 0;
   /** Its next read is long, and has paused. The batch stays the first to run. */
@@ -104,6 +107,14 @@ export class ReadBatch {
 
   startOf(position: number): number {
     return position === 0 ? 0 : (this.ends[position - 1] as number);
+  }
+
+  /** The read at this position threw. It gets an error, and the reads after it may go to another replica. */
+  fail(position: number, cause: unknown): MachineFailure {
+    this.answered = position + 1;
+    answerInternalError(this.sinks[position] as CommandSink, this.tokens[position] as number);
+    this.refuse('UNAVAILABLE', 0);
+    return new MachineFailure(cause, null);
   }
 
   refuse(reason: ErrorReason, leaderNode: NodeId): void {
@@ -219,10 +230,10 @@ export class ReadQueue {
     return this.confirmed[0]?.isPaused === true;
   }
 
-  /** Whether there is a batch whose index is applied. */
-  isRunnable(applied: LogIndex): boolean {
+  /** Whether the index of the next batch is applied, and its id is at most `barrier`. */
+  isRunnable(applied: LogIndex, barrier = Infinity): boolean {
     const first = this.confirmed[0];
-    return first !== undefined && first.index <= applied;
+    return first !== undefined && first.index <= applied && first.id <= barrier;
   }
 
   /** The next batch whose index is applied, or null. */

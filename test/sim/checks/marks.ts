@@ -58,6 +58,10 @@ export const MARKS = [
   'plan_begun',
   'plan_over',
   'removed_node_ended',
+  'work_budget_exceeded',
+  'memory_budget_exceeded',
+  'shard_busy',
+  'script_dropped',
 ] as const;
 export type Mark = (typeof MARKS)[number];
 
@@ -245,6 +249,10 @@ export class MarkingObserver implements ReplicaObserver {
     this.marks.hit('snapshot_installed');
     if (++told.snapshots > 1) this.marks.hit('second_snapshot_in_a_life');
     this.inner.onSnapshot(node, group, replica, index, term, hash);
+  }
+
+  onMachineFailure(node: NodeId, group: GroupId, replica: ReplicaId, error: string): void {
+    this.inner.onMachineFailure?.(node, group, replica, error);
   }
 
   onMap(node: NodeId, map: RoutingMap): void {
