@@ -5,12 +5,16 @@
  * the lowest ones. If more are wanted than it keeps, it reads them all again for the next ones.
  */
 import { EMPTY_BYTES, QuorateError, type Slot } from '../../base/index.js';
+import type { AnswerReader } from '../calls/call.js';
+import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/deadline.js';
 import type { ClientDeps } from '../client-deps.js';
 import { readSignal, type CallOptions } from '../client-options.js';
-import { checkOptions, invalidArgument, readChoice, readInteger } from '../invalid-argument.js';
+import { clusterWasReplaced } from '../dispatch/failures.js';
+import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../invalid-argument.js';
 import { CALL_OPTIONS } from './key-operations.js';
 import { decodeString, encodeKey, type Key } from './keys-and-values.js';
-import { deleteCall } from './operations.js';
+import { isLockValue } from './lock-values.js';
+import { deleteCall, readCall } from './operations.js';
 import { clearCall, scanCall } from './shard-calls.js';
 
 /** Keys that one page looks at. */
@@ -33,6 +37,11 @@ export interface ScanOptions extends CallOptions {
   readonly as?: 'string' | 'bytes';
 }
 
+export interface ClearOptions extends CallOptions {
+  /** Deletes held locks too. That takes only one write in each shard, so it is much faster. Default false. */
+  readonly locks?: boolean;
+}
+
 /** The first slot of each shard. Rejects with UNAVAILABLE if no node has sent the shard map by the deadline. */
 export async function shardSlots(deps: ClientDeps, options: CallOptions | undefined): Promise<Slot[]> {
   const { dispatcher, runner, waits } = deps;
@@ -42,6 +51,21 @@ export async function shardSlots(deps: ClientDeps, options: CallOptions | undefi
     await waits.within(deps.mapIsKnown, runner.timeoutOf(options), late, readSignal(options?.signal));
   }
   return knownSlots(deps);
+}
+
+/** Runs `work` with the first slot of each shard, and again if the cluster was replaced meanwhile: its shards may differ. */
+export async function inOneCluster(
+  deps: ClientDeps,
+  options: CallOptions,
+  work: (slots: readonly Slot[]) => Promise<unknown>,
+): Promise<void> {
+  const { routes } = deps.dispatcher;
+  // Without a map only: an `await` would let the calls behind this one go first.
+  if (!routes.isKnown) await shardSlots(deps, options);
+  for (let clusterId = ''; clusterId !== routes.clusterId;) {
+    ({ clusterId } = routes);
+    await work(knownSlots(deps));
+  }
 }
 
 function knownSlots({ dispatcher }: ClientDeps): Slot[] {
@@ -76,22 +100,53 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
   const bytes = encodeKey(prefix, 'prefix');
   if (bytes.length === 0)
     throw invalidArgument('prefix', prefix, 'at least one character; clear() deletes all keys');
+  const call = sharedDeadlineIfGiven(deps, options);
   let count = 0;
-  for await (const keys of pagesOf(deps, bytes, options)) {
-    const existed = await deps.runner.runMany('deletePrefix', options, () => ({
-      keys,
-      callOf: (index) => deleteCall(keys[index] as Key),
-    }));
-    count += existed.filter(Boolean).length;
-  }
+  for await (const keys of pagesOf(deps, bytes, call))
+    count += await deleteKeys(deps, 'deletePrefix', keys, call);
   return count;
 }
 
-export async function clear(deps: ClientDeps, options?: CallOptions): Promise<void> {
-  checkOptions(options, CALL_OPTIONS);
-  // An `await` would let the calls behind this one go first.
-  const slots = deps.dispatcher.routes.isKnown ? knownSlots(deps) : await shardSlots(deps, options);
-  await Promise.all(slots.map((slot) => deps.runner.run('clear', options, () => clearCall(slot))));
+/** A shard doesn't know which keys are locks, so this reads each value. */
+export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?: CallOptions): Promise<void> {
+  const call = sharedDeadlineIfGiven(deps, options);
+  const isNoLock: AnswerReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
+    found && !isLockValue(bytes.subarray(valueStart, valueEnd));
+  for await (const keys of pagesOf(deps, encodeKey(prefix, 'prefix'), call)) {
+    const mayGo = await deps.runner.runMany('clear', call, () => ({
+      keys,
+      callOf: (index) => readCall(keys[index] as Key, undefined, isNoLock),
+    }));
+    await deleteKeys(
+      deps,
+      'clear',
+      keys.filter((_, index) => mayGo[index]),
+      call,
+    );
+  }
+}
+
+export async function clear(deps: ClientDeps, options?: ClearOptions): Promise<void> {
+  checkOptions(options, [...CALL_OPTIONS, 'locks']);
+  if (!readFlag('locks', options?.locks, false)) return deleteAllButLocks(deps, EMPTY_BYTES, options);
+  const call = sharedDeadline(deps, options);
+  await inOneCluster(deps, call, (slots) =>
+    Promise.all(slots.map((slot) => deps.runner.run('clear', call, () => clearCall(slot)))),
+  );
+}
+
+/** Returns how many of them existed. */
+async function deleteKeys(
+  deps: ClientDeps,
+  name: string,
+  keys: readonly Key[],
+  options: CallOptions,
+): Promise<number> {
+  const existed = await deps.runner.runMany(name, options, () => ({
+    keys,
+    callOf: (index) => deleteCall(keys[index] as Key),
+  }));
+  return existed.filter(Boolean).length;
 }
 
 /** All keys with the prefix, each once, in lists that are not empty. */
@@ -101,6 +156,8 @@ async function* pagesOf(
   options: CallOptions | undefined,
 ): AsyncGenerator<readonly Uint8Array[]> {
   const places = (await shardSlots(deps, options)).map((slot) => ({ slot, cursor: 0 }));
+  const { routes } = deps.dispatcher;
+  const { clusterId } = routes;
   while (places.length > 0) {
     const pages = places.splice(0, SHARDS_AT_ONCE).map(async ({ slot, cursor }) => {
       const page = await deps.runner.run('scan', options, () => scanCall(slot, prefix, cursor, PAGE_KEYS));
@@ -109,6 +166,7 @@ async function* pagesOf(
     });
     const keys = (await Promise.all(pages)).flat();
     if (keys.length > 0) yield keys;
+    if (routes.clusterId !== clusterId) throw clusterWasReplaced();
   }
 }
 

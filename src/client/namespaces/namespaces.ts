@@ -12,12 +12,13 @@ const RESERVED = /^quorate(:|$)/;
 
 export class Namespaces {
   /** For `cache.getOrLoad`: keys as they are. */
-  readonly withoutPrefix: Namespace<unknown>;
+  readonly withoutPrefix: CachedNamespace<unknown>;
   private readonly byName = new Map<string, CachedNamespace<unknown>>();
 
   constructor(private readonly deps: ClientDeps) {
     this.withoutPrefix = this.create('', readNamespaceOptions());
     deps.waits.onClose(() => this.byName.forEach((namespace) => namespace.close()));
+    deps.events.on('resync', () => this.byName.forEach((namespace) => namespace.onClusterReplaced()));
   }
 
   /** Throws INVALID_ARGUMENT. */

@@ -1,5 +1,5 @@
 /** What a gRPC client is told when there is no connection, because the two sides don't agree about TLS. */
-import { beforeAll, expect, it } from 'vitest';
+import { beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { createGrpcControlClient, type CallTls } from '../../../../src/adapters/grpc/control-client.js';
 import { createGrpcServer } from '../../../../src/adapters/grpc/server.js';
@@ -8,6 +8,7 @@ import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-
 import type { TlsFiles } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor } from '../../../../src/adapters/tls/tls-acceptor.js';
 import { InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
+import { createSdkPorts } from '../../../../src/roots/sdk-ports.js';
 import { certificatesOf, daysAgo, selfSigned, TestAuthority } from '../../../support/certificates.js';
 import { GRPC_LIMITS, onlyControl } from '../../../support/clients/rpc-handlers.js';
 import { silentLogger } from '../../../support/silent-logger.js';
@@ -95,4 +96,20 @@ it('E177 a client with TLS falls back to none only while the cluster changes to 
   const trusting = { ca: authority.cert };
   expect(await ask(`127.0.0.1:${port}`, trusting)).toMatch(/it does not speak TLS$/);
   expect(await ask(`127.0.0.1:${port}`, trusting, true)).toBe('');
+});
+
+it('the SDK takes certificates as bytes, and says when its own has expired', async () => {
+  const port = await serve(await authority.issue(['127.0.0.1']), 'require');
+  const { ca, cert, key } = await daysAgo(100, () => authority.issue([], 90));
+  const tls = { ca: Buffer.from(ca), cert: Buffer.from(cert), key: Buffer.from(`Bag Attributes\n${key}`) };
+  const address = `127.0.0.1:${port}`;
+  const { transport } = await daysAgo(50, () => createSdkPorts({ endpoints: [address], tls }));
+  onTestFinished(() => transport.close());
+  const ignore = (): void => undefined;
+  const failure = new Promise((onEnd) =>
+    transport.watchShardMap(address, { onOpen: ignore, onMessage: ignore, onDrain: ignore, onEnd }),
+  );
+  expect(await failure).toMatchObject({
+    message: expect.stringContaining("this client's certificate expired at"),
+  });
 });
