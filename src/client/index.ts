@@ -1,5 +1,12 @@
 /** Level 7: the SDK. `connectWith` makes a client from ports; src/sdk.ts gives it the real ones. No server code. */
-export { BulkClient, type KeyState, type RejectedKey, type ShardSlots } from './bulk/bulk-client.js';
+export { clockOffsetOf } from './bulk/clock-offset.js';
+export {
+  BulkClient,
+  COPIED_VALUE_BYTES_MAX,
+  type KeyState,
+  type RejectedKey,
+  type ShardSlots,
+} from './bulk/bulk-client.js';
 export { BatchError } from './calls/batch-error.js';
 export type { ClientPorts } from './client-deps.js';
 export { readLoginOptions, readTlsOptions } from './client-options.js';

@@ -123,6 +123,10 @@ const TIME_OR_OFF: Pick<Row, 'accepts' | 'read'> = {
   accepts: `milliseconds from 1000 to 2592000000 (30 days), a time such as 5m, or ${OFF}`,
   read: (text) => (text.toLowerCase() === OFF ? OFF : timeBetween(1000, 2_592_000_000)(text)),
 };
+const ONE_LINE: Pick<Row, 'accepts' | 'read'> = {
+  accepts: `one line of text, or ${OFF}`,
+  read: (text) => (text !== '' && text.length <= VALUE_LENGTH_MAX && !/\p{Cc}/u.test(text) ? text : null),
+};
 const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 export const CLUSTER_SETTINGS = {
@@ -256,6 +260,21 @@ export const CLUSTER_SETTINGS = {
     fallback: OFF,
     accepts: `milliseconds since the Unix epoch, or ${OFF}`,
     read: (text) => (text === OFF ? OFF : wholeNumber(1, 10 ** 15)(text)),
+  },
+  'readOnly.problems': {
+    help: 'what a following cluster lacks or could not verify; quorate follow keeps it',
+    fallback: OFF,
+    ...ONE_LINE,
+  },
+  'readOnly.check': {
+    help: 'the request of quorate promote to the follower to verify the copy, and its answer',
+    fallback: OFF,
+    ...ONE_LINE,
+  },
+  'readOnly.followed': {
+    help: 'the source that this cluster follows or has followed; after a promotion, reset it to allow following again',
+    fallback: OFF,
+    ...ONE_LINE,
   },
 } as const satisfies Record<string, Row>;
 

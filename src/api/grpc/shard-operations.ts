@@ -22,17 +22,25 @@ import {
 } from '../../codec/cache/index.js';
 import {
   appendCommand,
+  beginAppend,
   beginCommand,
+  beginCopy,
   beginNestedCommands,
   beginTransaction,
+  CopyFlag,
   DATABASE_COUNT,
+  encodeGetRange,
+  encodeItemProperty,
   encodeKeyCommand,
   encodeScan,
   finishTransaction,
+  ItemProperty,
   KEY_BYTES_MAX,
   KvError,
   Op,
   putDatabase,
+  putKey,
+  putValue,
   putWatchedKey,
   putWriter,
   SCAN_COUNT_MAX,
@@ -95,6 +103,8 @@ export class ShardOperation {
   private readonly steps: Step[] = [];
   /** Each step is followed by a command that reads the expiry of its key. */
   private withExpiryTimes = false;
+  /** Each step reads a range, and two more commands read the length and the version of its key. */
+  private isRangeRead = false;
 
   constructor(
     private readonly kind: OperationKind,
@@ -129,7 +139,7 @@ export class ShardOperation {
     }
     if (tag === Tag.failed || tag === Tag.error) return outcome.read(this.kind, 0, bytes, start, end);
     try {
-      if (this.kind === OperationKind.scan) outcome.succeed(false, pageOf(reader));
+      if (this.kind === OperationKind.scan) outcome.succeed(false, pageOf(reader, this.deps.clock.wallMs()));
       else if (!isTransaction && tag === Tag.ok) outcome.succeed(true, null);
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
       else if (isTransaction && tag === Tag.array) outcome.succeed(true, this.resultsOf(reader));
@@ -173,19 +183,23 @@ export class ShardOperation {
   ): Refusal | null {
     const { guard, deps } = this;
     if (deps.clusterVersion() < TRANSACTIONS_SINCE) return KV_REFUSALS[KvError.notServedYet];
-    const { comparisons, database, writer, isRead, withExpiryTimes, clusterId } =
-      TRANSACTION_COMPARISONS.decode(body);
+    const fields = TRANSACTION_COMPARISONS.decode(body);
+    const { comparisons, database, writer, isRead, withExpiryTimes, clusterId } = fields;
+    const { rangeOffset, rangeLength, isAppend, renameFrom } = fields;
     if (clusterId !== '' && clusterId !== deps.directory.clusterId()) {
       const message = `the node belongs to cluster ${deps.directory.clusterId()} now, and the request was for another one`;
       return { reason: 'WRONG_CLUSTER', message };
     }
     this.withExpiryTimes = isRead && withExpiryTimes;
+    this.isRangeRead = this.withExpiryTimes && rangeLength > 0;
+    const isPrivileged = writer !== 0 || isAppend || renameFrom.length > 0;
     const step = new PipelineRequestReader().reset(body);
     if (comparisons.length + step.count === 0 && writer === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
     const denial =
       this.checkDatabase(database) ??
-      (writer === 0 ? null : (guard.ended ?? guard.checkAct(this.request, ACTS.changeSettings)));
+      (isPrivileged ? (guard.ended ?? guard.checkAct(this.request, ACTS.changeSettings)) : null) ??
+      (renameFrom.length > 0 ? this.checkRenamed(renameFrom, shard, nowMs) : null);
     if (denial !== null) return denial;
 
     const start = w.length;
@@ -200,22 +214,49 @@ export class ShardOperation {
     }
     const commandsAt = beginNestedCommands(w);
     const command = new ByteWriter(256);
-    while (step.next()) {
-      if (this.shardOf(body, step.keyStart, step.keyEnd) !== shard) return OTHER_SHARD;
+    const addCommand = (): void => {
+      putDatabase(command.buffer, 0, database);
+      appendCommand(w, command.buffer, 0, command.length);
       command.reset();
+    };
+    while (step.next()) {
+      const { keyStart, keyEnd } = step;
+      let { kind } = step;
+      let flags = resultFlags(step);
+      if (this.shardOf(body, keyStart, keyEnd) !== shard) return OTHER_SHARD;
       const refusal =
         encodeOperation(command, step, body, body, deps.limits.valueBytesMax, 'nested') ??
         guard.admit(this.request, step, body, nowMs);
       if (refusal !== null) return refusal;
-      putDatabase(command.buffer, 0, database);
-      appendCommand(w, command.buffer, 0, command.length);
-      if (this.withExpiryTimes) {
+      if (kind === OperationKind.get && this.isRangeRead) {
         command.reset();
-        encodeKeyCommand(command, Op.expireTime, body, step.keyStart, step.keyEnd);
-        putDatabase(command.buffer, 0, database);
-        appendCommand(w, command.buffer, 0, command.length);
+        const last = BigInt(rangeOffset + rangeLength - 1);
+        encodeGetRange(command, BigInt(rangeOffset), last, body, keyStart, keyEnd);
+        flags = 0;
+      } else if (kind === OperationKind.set && (isAppend || renameFrom.length > 0)) {
+        command.reset();
+        if (isAppend) beginAppend(command);
+        else {
+          beginCopy(command, CopyFlag.move | CopyFlag.replace | CopyFlag.sourceRequired, database);
+          putKey(command, renameFrom, 0, renameFrom.length);
+        }
+        putKey(command, body, keyStart, keyEnd);
+        if (isAppend) putValue(command, body, step.valueStart, step.valueEnd);
+        // Both commands return a number.
+        kind = OperationKind.increment;
       }
-      this.steps.push({ id: step.id, kind: step.kind, flags: resultFlags(step) | ResultFlag.nested });
+      addCommand();
+      if (this.withExpiryTimes) {
+        encodeKeyCommand(command, Op.expireTime, body, keyStart, keyEnd);
+        addCommand();
+      }
+      if (this.isRangeRead) {
+        encodeKeyCommand(command, Op.strlen, body, keyStart, keyEnd);
+        addCommand();
+        encodeItemProperty(command, ItemProperty.version, body, keyStart, keyEnd);
+        addCommand();
+      }
+      this.steps.push({ id: step.id, kind, flags: flags | ResultFlag.nested });
       this.audit(guard.sample(this.request, step, body));
     }
     if (isRead && (writer !== 0 || this.steps.some(({ kind }) => kind !== OperationKind.get))) return NO_READ;
@@ -224,7 +265,19 @@ export class ShardOperation {
   }
 
   private get commandCount(): number {
-    return this.steps.length * (this.withExpiryTimes ? 2 : 1);
+    return this.steps.length * (this.isRangeRead ? 4 : this.withExpiryTimes ? 2 : 1);
+  }
+
+  /** Renaming a key reads it and deletes it. */
+  private checkRenamed(key: Uint8Array, shard: number, nowMs: MonoMs): Refusal | null {
+    const { guard, request } = this;
+    if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
+    if (this.shardOf(key, 0, key.length) !== shard) return OTHER_SHARD;
+    const deletion = { ...readOf(key), kind: OperationKind.delete };
+    const refusal =
+      guard.admit(request, readOf(key), key, nowMs) ?? guard.admit(request, deletion, key, nowMs);
+    if (refusal === null) this.audit(guard.sample(request, deletion, key));
+    return refusal;
   }
 
   private checkDatabase(database: number): Refusal | null {
@@ -242,11 +295,19 @@ export class ShardOperation {
       const start = reader.position;
       skipResult(reader);
       outcome.read(kind, flags, reader.buffer, start, reader.position);
-      if (this.withExpiryTimes) {
-        const expiry = new ByteReader(reader.buffer, reader.position, reader.end);
+      const nextNumber = (): number => {
+        const result = new ByteReader(reader.buffer, reader.position, reader.end);
         skipResult(reader);
-        if (expiry.u8() === Tag.int) outcome.ttlMs = Math.max(0, Number(expiry.i64()));
-        else outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
+        const tag = result.u8();
+        if (tag === Tag.int) return Math.min(Math.max(0, Number(result.i64())), Number.MAX_SAFE_INTEGER);
+        if (tag !== Tag.nil) outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
+        return 0;
+      };
+      if (this.withExpiryTimes) outcome.ttlMs = nextNumber();
+      if (this.isRangeRead) {
+        outcome.number = nextNumber();
+        outcome.version = nextNumber();
+        outcome.found = outcome.version !== 0;
       }
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
     }
@@ -263,7 +324,7 @@ export class ShardOperation {
 }
 
 /** The reader is behind the first tag of a result of `scan`. Returns a `ScanPage`. */
-function pageOf(reader: ByteReader): Uint8Array {
+function pageOf(reader: ByteReader, nowMs: number): Uint8Array {
   reader.skip(5); // the count of the array, and the tag of the number
   const nextHash = reader.u64();
   reader.skip(1);
@@ -274,5 +335,5 @@ function pageOf(reader: ByteReader): Uint8Array {
     return reader.buffer.subarray(reader.position - length, reader.position);
   });
   const isLast = nextHash === END_OF_HASHES;
-  return SCAN_PAGE.encode({ keys, cursor: isLast ? 0 : nextHash, isLast });
+  return SCAN_PAGE.encode({ keys, cursor: isLast ? 0 : nextHash, isLast, nowMs: Math.floor(nowMs) });
 }

@@ -15,8 +15,8 @@ import { membersFor } from '../commands/debug/each-node.js';
 import { collectBundle } from '../commands/debug/support-bundle.js';
 import { collectFactsFrom, type Facts } from '../commands/doctor/facts.js';
 import { withCache } from '../commands/keys/with-cache.js';
-import { exportChunks } from '../commands/migrate/export-command.js';
-import { entriesOf } from '../commands/migrate/files/file-entries.js';
+import { exportChunks, refuseIfUnfinished } from '../commands/migrate/export-command.js';
+import { entriesOf, reportTo } from '../commands/migrate/files/file-entries.js';
 import { ProgressLine } from '../commands/migrate/progress-line.js';
 import { promote, PROMOTION_MS } from '../commands/migrate/promote-command.js';
 import {
@@ -78,6 +78,7 @@ export function createDataJobs(deps: DataJobsDeps): DataJobs {
     export: (job, query) =>
       runAsJob(job, deps, CALL_TIMEOUT.timeoutMs, (run) =>
         withCache(run, async (cache) => {
+          await refuseIfUnfinished(run);
           for await (const chunk of exportChunks(new BulkClient(cache), query, new Tally()))
             await job.download(chunk);
         }),
@@ -94,7 +95,11 @@ export function createDataJobs(deps: DataJobsDeps): DataJobs {
               checkEntries(entriesOf(IMPORTED, read(), () => undefined, job.valueBytesMax)),
             ),
           copyTo: (target, signal) =>
-            copyEntries(entriesOf(IMPORTED, read(), line.note, job.valueBytesMax), target, signal),
+            copyEntries(
+              entriesOf(IMPORTED, read(), reportTo(line.note, target.tally), job.valueBytesMax),
+              target,
+              signal,
+            ),
         });
         // A dry run reads the body once, and needs no disk.
         if (query.dryRun === true)

@@ -61,6 +61,28 @@ export async function setCopiedUpTo(run: ClusterRun, timeMs: number): Promise<vo
   await run.call('config', { action: 'set', name: PROGRESS, value });
 }
 
+/** The texts that a follower and `promote` keep in the cluster (docs/decisions/0076-verified-copies.md). */
+type CopyNote = 'problems' | 'check' | 'followed';
+
+/** Null: it isn't set. */
+export async function copyNoteOf(run: ClusterRun, note: CopyNote): Promise<string | null> {
+  const { settings } = await run.call('config', { action: 'get', name: `${NAME}.${note}`, value: '' });
+  const value = settings[0]?.value ?? OFF;
+  return value === OFF ? null : value;
+}
+
+/** With `expected`, nothing changes unless the note still has that text. */
+export async function setCopyNote(
+  run: ClusterRun,
+  note: CopyNote,
+  text: string | null,
+  expected?: string,
+): Promise<void> {
+  const value = text?.replace(/[^ -~]/g, '?').replace(/(?<=^.{1000}).+/, '...') ?? OFF;
+  const condition = expected === undefined ? {} : { expected };
+  await run.call('config', { action: 'set', name: `${NAME}.${note}`, value, ...condition });
+}
+
 async function replace(
   run: ClusterRun,
   seen: ReadOnlySetting | null,

@@ -28,6 +28,10 @@ export const TRANSACTION_COMPARISONS = message({
   isRead: [6, BOOL],
   withExpiryTimes: [7, BOOL],
   clusterId: [8, STRING],
+  rangeOffset: [9, UINT32],
+  rangeLength: [10, UINT32],
+  isAppend: [11, BOOL],
+  renameFrom: [12, BYTES],
 });
 
 export const SCAN_OPERATION = message({
@@ -37,5 +41,10 @@ export const SCAN_OPERATION = message({
   database: [4, UINT32],
 });
 
-export const SCAN_PAGE = message({ keys: [1, LIST_OF_BYTES], cursor: [2, UINT32], isLast: [3, BOOL] });
+export const SCAN_PAGE = message({
+  keys: [1, LIST_OF_BYTES],
+  cursor: [2, UINT32],
+  isLast: [3, BOOL],
+  nowMs: [4, UINT64],
+});
 export interface ScanPage extends MessageOf<typeof SCAN_PAGE> {}

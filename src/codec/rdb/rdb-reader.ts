@@ -50,6 +50,7 @@ const Opcode = {
 const HEADER_BYTES = 9;
 const CHECKSUM_BYTES = 8;
 const CHECKSUM_SINCE = 5;
+const AUX_BYTES_MAX = 64;
 const MODULE_NAME_CHARACTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
 const BYTE: Step = { read: (reader) => reader.u8() };
 const EXPIRY_MS: Step = { read: (reader) => readLittleEndian(reader, 8) };
@@ -72,6 +73,12 @@ export class RdbReader {
   hasChecksum = false;
   /** Libraries of functions, which are no keys. */
   functionLibraries = 0;
+  /** Whether the file has records that only a node of a cluster writes. */
+  isOfCluster = false;
+  /** Whether the file is the base of an append-only file, whose later writes are elsewhere. */
+  isAofBase = false;
+  /** The database that is selected where the replication stream continues. */
+  streamDatabase = 0;
 
   /** Bytes that have come, and are not read yet. */
   private readonly pending = new ByteWriter(4096);
@@ -144,7 +151,7 @@ export class RdbReader {
     let [database, expiresAtMs] = [0, 0];
     for (let code = yield BYTE; code !== Opcode.end; code = yield BYTE) {
       if (code === Opcode.select) database = yield LENGTH;
-      else if (code === Opcode.expiryMs) expiresAtMs = Math.max(1, yield EXPIRY_MS);
+      else if (code === Opcode.expiryMs) expiresAtMs = expiryOf(yield EXPIRY_MS);
       else if (code === Opcode.expirySeconds) expiresAtMs = Math.max(1, 1000 * (yield EXPIRY_SECONDS));
       else if (code >= Opcode.keyMetaOrSlotImport) yield* this.operandsOf(code);
       else {
@@ -176,12 +183,14 @@ export class RdbReader {
   }
 
   private *operandsOf(opcode: number): Layout {
-    if (opcode === Opcode.aux) yield* sequence(STRING, STRING);
+    if (opcode === Opcode.aux) yield* this.auxField();
     else if (opcode === Opcode.resize) yield* sequence(LENGTH, LENGTH);
     else if (opcode === Opcode.idleTime) yield LENGTH;
     else if (opcode === Opcode.frequency) yield BYTE;
-    else if (opcode === Opcode.slotInfo) yield* sequence(LENGTH, LENGTH, LENGTH);
-    else if (opcode === Opcode.functions) {
+    else if (opcode === Opcode.slotInfo) {
+      this.isOfCluster = true;
+      yield* sequence(LENGTH, LENGTH, LENGTH);
+    } else if (opcode === Opcode.functions) {
       this.functionLibraries++;
       yield STRING;
     } else if (opcode === Opcode.moduleAux) {
@@ -200,6 +209,19 @@ export class RdbReader {
     }
   }
 
+  private *auxField(): Layout {
+    const texts: string[] = [];
+    while (texts.length < 2) {
+      yield { read: (reader) => this.readWholeString(reader, AUX_BYTES_MAX) };
+      texts.push(String.fromCharCode(...(this.string ?? [])));
+      if (this.string === null) yield STRING;
+    }
+    const [name, value] = texts;
+    if (name === 'slot-info') this.isOfCluster = true;
+    else if (name === 'aof-base' || name === 'aof-preamble') this.isAofBase = value === '1';
+    else if (name === 'repl-stream-db') this.streamDatabase = Math.max(0, Number(value) || 0);
+  }
+
   /** Returns the version. */
   private readHeader(reader: ByteReader): number {
     reader.skip(HEADER_BYTES);
@@ -210,8 +232,8 @@ export class RdbReader {
     return Number(version);
   }
 
-  private readWholeString(reader: ByteReader): number {
-    const string = readString(reader, this.stringBytesMax);
+  private readWholeString(reader: ByteReader, bytesMax = this.stringBytesMax): number {
+    const string = readString(reader, bytesMax);
     this.string = string?.buffer === reader.buffer.buffer ? copyBytes(string) : string;
     return 0;
   }
@@ -226,6 +248,11 @@ export class RdbReader {
     if (this.hasChecksum && !equalBytes(stored, computed)) throw new MalformedRdb('its checksum is wrong');
     return 0;
   }
+}
+
+/** The time is a signed number, and one before the epoch has passed. */
+function expiryOf(unsigned: number): number {
+  return unsigned > 2 ** 63 ? 1 : Math.max(1, unsigned);
 }
 
 /** A module's id is a length of 64 bits: nine characters of 6 bits each, and 10 bits of a version. */

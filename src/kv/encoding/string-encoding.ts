@@ -44,9 +44,16 @@ export const LcsFlag = { length: 1, places: 2, placesWithLengths: 4 } as const;
 /**
  * `encoding`: the name that Redis has for the way in which it would keep the value. `charge`: what the item counts in the
  * shard's budget, in bytes. `frequency`: how often it was used lately, as far as the eviction policy counts that. `references`: how
- * many keys share the value. `idleTime`: an error, since nobody measures it.
+ * many keys share the value. `idleTime`: an error, since nobody measures it. `version`: the key's version.
  */
-export const ItemProperty = { encoding: 0, charge: 1, frequency: 2, references: 3, idleTime: 4 } as const;
+export const ItemProperty = {
+  encoding: 0,
+  charge: 1,
+  frequency: 2,
+  references: 3,
+  idleTime: 4,
+  version: 5,
+} as const;
 
 /** What must hold for the present value, or for its digest (xxh3.ts). */
 export const ValueCondition = { equal: 0, unequal: 1, digestEqual: 2, digestUnequal: 3 } as const;

@@ -48,7 +48,7 @@ export function describeCluster(state: MetaState, seen: Observations): ClusterRe
     plans: state.plans.map((plan) => describePlan(plan, seen.progressOf)),
     backup: backupStatusOf(state, seen.wallMs),
     restore: restoreOf(state) ?? undefined,
-    readOnly: clusterSettingsOf(state).readOnly?.reason ?? '',
+    readOnly: readOnlyReasonOf(state),
     copiedUpToMs: clusterSettingsOf(state).copiedUpToMs,
   };
 }
@@ -153,4 +153,14 @@ function addTo(sums: Map<NodeId, number>, node: NodeId, bytes: number): number {
   const sum = (sums.get(node) ?? 0) + bytes;
   sums.set(node, sum);
   return sum;
+}
+
+/** Includes what a follower has reported as missing from its copy. */
+function readOnlyReasonOf(state: MetaState): string {
+  const { readOnly, copiedUpToMs } = clusterSettingsOf(state);
+  const problems = state.settings.find(({ name }) => name === 'readOnly.problems')?.value ?? 'off';
+  if (readOnly === null) return '';
+  return copiedUpToMs === 0 || problems === 'off'
+    ? readOnly.reason
+    : `${readOnly.reason}; incomplete: ${problems}`;
 }

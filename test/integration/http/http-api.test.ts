@@ -290,7 +290,7 @@ describe('data', () => {
     });
     expect((await other.call('import', { body, merge: true })).body).toMatchObject({ keys: 1, skipped: [] });
     expect(large.equals(await valueOf('data:large'))).toBe(true);
-    expect((await api.call('promote')).body).toEqual({ promoted: false, copiedUpTo: null });
+    expect((await api.call('promote')).body).toEqual({ promoted: false, copiedUpTo: null, problems: null });
   });
 
   it('is deleted by a prefix, but not by an empty one', async () => {

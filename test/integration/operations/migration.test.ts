@@ -4,6 +4,7 @@
  */
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import net from 'node:net';
 import { Cluster, Redis } from 'ioredis';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
@@ -34,13 +35,14 @@ beforeAll(async () => {
     nodes: 1,
     shards: 3,
     deadline: '60s',
-    settings: { limits: { valueBytesMax: VALUE_BYTES_MAX } },
+    settings: { limits: { valueBytesMax: VALUE_BYTES_MAX, grpcMessageBytesMax: 2 ** 20 } },
   });
   bulk = new BulkClient(await cluster.connect({ deadline: '60s' }));
   clients.push((quorate = new Redis(cluster.redisUrl)));
 });
 afterEach(async () => {
   await run('promote --force --yes');
+  await run('config reset readOnly.followed');
   await until(
     () =>
       quorate.flushall().then(
@@ -89,6 +91,22 @@ async function startRedis(...settings: string[]): Promise<{ port: number; url: s
   const redis = new Redis(port, '127.0.0.1');
   clients.push(redis);
   return { port, url: `redis://127.0.0.1:${port}`, redis };
+}
+
+/** A proxy that rewrites the server's replies, as a managed service might. A rewrite must keep the length. */
+async function proxyTo(port: number, rewrite: (replies: string) => string): Promise<string> {
+  const proxy = net.createServer((client) => {
+    const server = net.connect(port, '127.0.0.1');
+    client
+      .pipe(server)
+      .on('data', (bytes: Buffer) => client.write(rewrite(bytes.toString('latin1')), 'latin1'));
+    client.on('error', () => undefined).on('close', () => server.destroy());
+    server.on('error', () => undefined).on('close', () => client.destroy());
+  });
+  const [own = 0] = await freePorts(1);
+  await new Promise<void>((resolve) => proxy.listen(own, '127.0.0.1', resolve));
+  clients.push({ disconnect: () => proxy.close() });
+  return `redis://127.0.0.1:${own}`;
 }
 
 /** The strings of a server, as `keysOfCluster` gives them. */
@@ -147,8 +165,39 @@ describe('files', () => {
     expect(await run(`import ${file}`)).toMatchObject({ code: 3, err: has('--merge adds') });
     expect((await run(`import ${file} --replace --yes`)).code).toBe(0);
     expect(await keysOfCluster(bulk)).toEqual(describeKeys(states));
-    expect((await run(`import ${SAMPLE} --merge --database 3 --to-database 0`)).code).toBe(0);
+    expect(await run(`import ${SAMPLE} --merge --database 3 --to-database 0`)).toMatchObject({
+      code: 1,
+      out: has('1 function library skipped'),
+    });
     expect(await keysOfCluster(bulk)).toEqual({ ...describeKeys(states), '0 text': 'in database 3' });
+  });
+
+  it('a value that APPEND has grown beyond the message limit is exported and imported', async () => {
+    const value = Buffer.alloc(1_500_000, 'a prime number of bytes');
+    for (let at = 0; at < value.length; at += VALUE_BYTES_MAX)
+      await quorate.append('log', value.subarray(at, at + VALUE_BYTES_MAX));
+    await quorate.pexpireat('log', 4_102_444_800_000);
+    const file = sandbox.path('large.jsonl');
+    expect((await run(`export ${file}`)).code).toBe(0);
+    expect((await run(`import ${file} --replace --yes`)).code).toBe(0);
+    const [copy] = await bulk.read(0, [Buffer.from('log')]);
+    expect([value.equals(copy?.value ?? Buffer.of()), copy?.expiresAtMs]).toEqual([true, 4_102_444_800_000]);
+    expect(await quorate.keys('*')).toEqual(['log']);
+  });
+
+  it('keys that the cluster drops during an import are reported', async () => {
+    expect(await run('rules set dropped:* --ttl 1s --yes')).toMatchObject({ code: 0 });
+    await until(
+      async () => (await run('rules list --json')).out.includes('"appliedShards": 3'),
+      'the rule is in force',
+    );
+    const importing = sandbox.start(wordsOf('import -'));
+    importing.process.stdin?.write('{"key":"dropped:{a}","value":"1"}\n{"key":"kept:{a}","value":"1"}\n');
+    await until(async () => (await quorate.exists('kept:{a}')) === 1, 'the keys are imported');
+    await until(async () => (await quorate.exists('dropped:{a}')) === 0, 'the rule has removed one');
+    importing.process.stdin?.end();
+    expect(await importing.ended).toMatchObject({ code: 1, out: has('keys that were read back are gone') });
+    expect((await run('rules remove dropped:* --yes')).code).toBe(0);
   });
 
   it('an export that the disk does not take leaves no file', async () => {
@@ -179,6 +228,7 @@ describe('files', () => {
     await expect(quorate.multi().set('a', '1').exec()).rejects.toThrow('READONLY');
     await expect(quorate.eval("return redis.call('SET', KEYS[1], 1)", 1, 'a')).rejects.toThrow('READONLY');
     expect((await run('status')).out).toContain('read-only: the import of standard input is not complete');
+    expect(await run('export')).toMatchObject({ code: 3, err: has('only some of its keys') });
     const again = sandbox.start(wordsOf('import -'));
     again.process.stdin?.end('{"key":"second","value":"2"}\n');
     expect((await again.ended).code).toBe(0);
@@ -229,6 +279,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     await until(() => killed.err.includes('the copy is complete'), 'the first copy');
     await killed.kill();
     await changeEverything(redis);
+    await redis.del('set', 'k17', 'k18');
     const follower = type(following);
     await until(() => follower.err.includes('the copy is complete'), 'the second start');
     expect(await redis.info('stats')).toMatch(/sync_full:1\r\nsync_partial_ok:1\r/);
@@ -279,12 +330,91 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
       await run('promote --force --yes');
       const { code, err } = await follower.ended;
       expect([code, err]).toEqual([
-        0,
+        1,
         has(method === 'scan' ? 'using SCAN and keyspace notifications' : 'trying again'),
       ]);
       expect(err).toContain('and all keys like it: type set');
     },
   );
+
+  it('with hidden settings and only some notifications is scanned again before the promotion', async () => {
+    const hidden = ['CONFIG', 'PSYNC'].flatMap((name) => ['--rename-command', name, '']);
+    const { url, redis } = await startRedis(...hidden, '--notify-keyspace-events', 'Egx');
+    await fill(redis, 10);
+    const follower = start(`import ${url} --follow`);
+    await until(() => follower.notes.join().includes('the copy is complete'), 'the first copy');
+    await redis.multi().del('k0').mset('k1', 'new', 'added', 'new').exec();
+    expect(await run('promote')).toMatchObject({ code: 0, out: has('it has all writes') });
+    expect(await keysOfCluster(bulk)).toEqual(await keysOfRedis(redis));
+    expect((await follower.ended).code).toBe(0);
+  });
+
+  it('as a replica is followed in the right database, and the promotion names what is missing or in doubt', async () => {
+    const [primary, replica] = await Promise.all([startRedis(), startRedis()]);
+    await replica.redis.replicaof('127.0.0.1', primary.port);
+    await primary.redis.multi().select(2).hset('h', 'f', 1).sadd('gone', 1).exec();
+    await replica.redis.select(2);
+    await until(async () => (await replica.redis.exists('h')) === 1, 'the replica is in sync');
+    // This write makes the replication stream select database 2.
+    await primary.redis.set('a', '1');
+    await until(async () => (await replica.redis.exists('a')) === 1, 'the replica has the key');
+    const follower = start(`import ${replica.url} --follow`);
+    await untilEqual({ '2 a': '1' });
+    await primary.redis.multi().del('gone').set('a', '2').exec();
+    await untilEqual({ '2 a': '2' });
+    const problems = /is a replica of .*; 1 key skipped \(type hash, such as h\)(?!; 1 key)/;
+    expect(await run('promote')).toMatchObject({ code: 3, err: expect.stringMatching(problems) as string });
+    expect((await run('status')).out).toMatch(problems);
+    expect(await run('promote --yes')).toMatchObject({ code: 1, out: has('the copy is not complete') });
+    expect((await follower.ended).code).toBe(1);
+  });
+
+  it.each(['psync', 'scan'])(
+    'with a clock that is behind and no INFO keyspace is imported by %s, with its times to live',
+    async (method) => {
+      const { port, redis } = await startRedis();
+      await redis
+        .multi()
+        .set('a', '1', 'PXAT', 4_102_444_800_000)
+        .set('far', '1', 'PXAT', '9223372036854775807')
+        .select(5)
+        .set('b', '2')
+        .exec();
+      const url = await proxyTo(port, (replies) =>
+        replies
+          .replace(/(?<=\*2\r\n\$10\r\n)\d{10}/g, (seconds) => String(Number(seconds) - 1200))
+          .replace(/db\d:keys=\d/g, '#'.repeat(10)),
+      );
+      expect(await run(`import ${url} --method ${method}`)).toMatchObject({
+        code: 0,
+        out: has('imported 3 keys'),
+      });
+      expect(await quorate.pexpiretime('a')).toBeCloseTo(4_102_444_800_000 + 1_200_000, -5);
+      expect(await keysOfCluster(bulk)).toMatchObject({ '0 far': `1 until ${2 ** 52}`, '5 b': '2' });
+    },
+  );
+
+  it('that shows only a part of its data is never reported as imported', async () => {
+    const { port, redis } = await startRedis('--rename-command', 'TYPE', '');
+    await fill(redis, 3);
+    const dryRun = async (from: string | RegExp, to: string): Promise<string> => {
+      const { code, out, err } = await run(
+        `import ${await proxyTo(port, (text) => text.replace(from, to))} --dry-run`,
+      );
+      return `${code} ${out} ${err}`;
+    };
+    expect(await dryRun(':3\r\n', ':9\r\n')).toMatch(/^1 .*SCAN returned 3 keys, and DBSIZE counts 9/s);
+    expect(await dryRun('role:master\r\nc', 'role:slave\r\n_c')).toMatch(
+      /^5 .*not in sync with its primary/s,
+    );
+    expect(await dryRun('redis_mode:standalone', 'server_mode:sentinel\n')).toMatch(/^2 .*is a sentinel/s);
+    await redis.hset('h', 'f', 1);
+    expect(await dryRun('', '')).toMatch(/^1 .*type unknown +h/s);
+
+    const node = await startRedis('--cluster-enabled', 'yes', '--cluster-require-full-coverage', 'no');
+    await node.redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 8000);
+    expect(await run(`import ${node.url}`)).toMatchObject({ code: 5, err: has('only 8001 of 16384 slots') });
+  });
 
   it('is refused without notifications, and the cluster is left writable', async () => {
     const { url } = await startRedis();
@@ -308,7 +438,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     await redis
       .multi()
       .set('a', '1')
-      .set('huge', 'x'.repeat(VALUE_BYTES_MAX + 1))
+      .set(`long${'-'.repeat(65_536)}`, '1')
       .hset('h', 'f', 1)
       .select(17)
       .set('far', '1')
@@ -322,12 +452,12 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
       const ran = await run(
         `${from} ${login('secret')} --method ${method} --replace --yes --skipped-file ${sandbox.path('skipped')}`,
       );
-      expect(ran).toMatchObject({ code: 1, out: has('limits.valueBytesMax') });
+      expect(ran).toMatchObject({ code: 1, out: has('the key is longer than') });
       expect(
         readFileSync(sandbox.path('skipped'), 'utf8')
           .match(/(?<="key":")\w+/g)
           ?.sort(),
-      ).toEqual(['far', 'h', 'huge']);
+      ).toEqual(['far', 'h', 'long']);
       expect(await keysOfCluster(bulk)).toEqual({ '0 a': '1' });
     }
   });

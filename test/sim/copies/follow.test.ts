@@ -85,7 +85,7 @@ test.each([1, 2])(
         out: expect.stringContaining('was promoted') as string,
       });
       expect((await world.keysOf(target))['0 k1']).toBe('client');
-      const again = await follow(world, `random-${seed}`, ' --replace --yes').ended;
+      const again = await follow(world, `lost-${seed}`, ' --replace --yes').ended;
       expect(again).toMatchObject({
         code: 3,
         err: expect.stringContaining('the cluster was promoted') as string,
@@ -165,6 +165,39 @@ test('I4 without its source a cluster is promoted only by force, and says what i
     await target.set('b', '2');
     expect(await world.keysOf(target)).toEqual({ '0 a': '1', '0 b': '2' });
     expect((await follower.ended).code).toBe(0);
+  });
+});
+
+test('the cluster remembers that it followed, however it became writable, until that is reset', RUN, () => {
+  const world = new FollowingWorld(7);
+  return world.play(async (source, target) => {
+    await source.set('a', 'old');
+    const first = follow(world, 'remembered');
+    await untilComplete(world, first);
+    await world.run('config set readOnly off');
+    await first.ended;
+    await target.set('a', 'new');
+    expect(await follow(world, 'elsewhere', ' --replace --yes').ended).toMatchObject({
+      code: 3,
+      err: expect.stringContaining('config reset readOnly.followed') as string,
+    });
+    expect(await world.keysOf(target)).toEqual({ '0 a': 'new' });
+    await world.run('config reset readOnly.followed');
+    await untilComplete(world, follow(world, 'elsewhere', ' --replace --yes'));
+    expect(await world.keysOf(target)).toEqual({ '0 a': 'old' });
+  });
+});
+
+test("a key keeps its time to live when the source's clock is behind", RUN, () => {
+  const world = new FollowingWorld(8);
+  const aheadMs = 1_200_000;
+  for (const { clock } of world.target.cluster.machines) clock.wallOffsetMs += aheadMs;
+  return world.play(async (source, target) => {
+    const expiresAtMs = new BulkClient(source).wallMs + 600_000;
+    await world.write(source, [stateOf('a', '1', 0, expiresAtMs)]);
+    await untilComplete(world, follow(world, 'skewed'));
+    const [copy] = await new BulkClient(target).read(0, [Buffer.from('a')]);
+    expect(copy?.expiresAtMs).toBeCloseTo(expiresAtMs + aheadMs, -3);
   });
 });
 

@@ -54,11 +54,12 @@ const IMPORTED = object(
       'Keys that were left out, by the reason.',
       object({
         reason: text('Their type, or what is wrong with them.'),
-        rejected: flag('They are strings, so the import is incomplete.'),
+        rejected: flag('They are strings, which the cluster would normally hold.'),
         keys: integer('How many they are.'),
         examples: list('Some of them.', text('A key.')),
       }),
     ),
+    doubts: list('Other reasons why data may be missing.', text('A reason.')),
   },
   {
     durationMs: integer('How long the writing took.'),
@@ -205,7 +206,12 @@ export function dataRoutes(): Route[] {
           },
         ),
         body: 'file',
-        responses: { 200: { description: 'The import has finished. Look at `skipped`.', body: IMPORTED } },
+        responses: {
+          200: {
+            description: 'The import has finished. It is complete if `skipped` and `doubts` are empty.',
+            body: IMPORTED,
+          },
+        },
       },
     ),
     routeOf(
@@ -227,7 +233,10 @@ export function dataRoutes(): Route[] {
             description: 'The cluster is writable.',
             body: object({
               promoted: flag('False if it was writable before.'),
-              copiedUpTo: nullable(text('It has all writes of its source up to this time, in ISO 8601.')),
+              copiedUpTo: nullable(
+                text('The changes of its source were copied up to this time, in ISO 8601.'),
+              ),
+              problems: nullable(text('What the copy lacks, or what could not be verified.')),
             }),
           },
         },

@@ -71,7 +71,7 @@ function summary({
 function describeReadOnly({ readOnly, copiedUpToMs }: ClusterResponse, nowMs: number): string[] {
   if (readOnly === '') return [];
   const lag = `lag ${durationText(Math.max(0, nowMs - copiedUpToMs))}`;
-  const progress = `${lag}: it has all writes up to ${new Date(copiedUpToMs).toISOString()}`;
+  const progress = `${lag}: changes are copied up to ${new Date(copiedUpToMs).toISOString()}`;
   return [`read-only: ${readOnly}`, ...(copiedUpToMs === 0 ? [] : [progress])];
 }
 

@@ -8,13 +8,19 @@ import type { ReadOnlySetting } from '../../../settings/index.js';
 import type { ClusterRun } from '../../runtime/command-run.js';
 import {
   becomeWriter,
+  copyNoteOf,
   drawWriter,
   makeWritable,
   readOnlyOf,
   setCopiedUpTo,
+  setCopyNote,
 } from '../../runtime/read-only.js';
+import { KeySample } from './mirror/key-sample.js';
 import type { Tally } from './tally.js';
 import { DATABASES, Target, type DatabaseChoice } from './target.js';
+
+/** How the reason of every follower begins. */
+export const FOLLOWING = 'it follows ';
 
 export interface ClaimOptions {
   /** What refused clients and `quorate status` are told. A command with the same reason goes on where another has stopped. */
@@ -24,6 +30,8 @@ export interface ClaimOptions {
   readonly mode: 'refuse' | 'replace' | 'merge';
   /** The options that the refusal suggests. */
   readonly advice: string;
+  /** The source's name, if the command keeps following it. */
+  readonly follows?: string;
 }
 
 export class Claim {
@@ -34,6 +42,8 @@ export class Claim {
   private readonly tokens = new Set<number>();
   private target: Target | null = null;
   private writer = 0;
+  private hasMarked = false;
+  private readonly sample = new KeySample();
 
   constructor(
     private readonly run: ClusterRun,
@@ -60,6 +70,7 @@ export class Claim {
   async check(): Promise<void> {
     const { run, options } = this;
     this.former = await readOnlyOf(run);
+    await this.refuseIfPromoted();
     this.wasEmpty = !(await hasKeys(this.bulk));
     if (options.mode !== 'merge' && this.isResumed) return;
     if (this.former !== null && (options.mode !== 'replace' || this.former.writer === 0)) {
@@ -75,9 +86,31 @@ export class Claim {
     await run.confirm(`Cluster ${this.bulk.clusterId} will lose all keys that the source does not have`);
   }
 
+  /** A supervisor may restart a follower after the promotion, with --replace and on any machine. */
+  private async refuseIfPromoted(): Promise<void> {
+    const { former } = this;
+    const isFollowing = former !== null && former.writer !== 0 && former.reason.startsWith(FOLLOWING);
+    if (this.options.follows === undefined || isFollowing) return;
+    const followed = await copyNoteOf(this.run, 'followed');
+    if (followed === null) return;
+    throw new QuorateError(
+      'REFUSED',
+      `the cluster was promoted after following ${followed}, and following again would undo its clients' writes`,
+      { next: 'nothing was changed; to follow again, first run `quorate config reset readOnly.followed`' },
+    );
+  }
+
+  /** Reads back a sample of the written keys, and reports those that the cluster has dropped, for example by eviction. */
+  async checkWritten(tally: Tally): Promise<void> {
+    const { checked, lost } = await this.sample.check(this.bulk);
+    const doubt = `${lost} of ${checked} keys that were read back are gone: check the cluster's memory, eviction policy and rules`;
+    tally.setDoubt('lost keys', lost === 0 ? null : doubt);
+  }
+
   /** Stores a new token, so that no write under an earlier one is applied any more. Rejects as `verify` does. */
   async renew(tally: Tally): Promise<Target> {
     const { run, bulk, options } = this;
+    await bulk.syncClock();
     if (options.mode !== 'merge') {
       const isFirst = this.tokens.size === 0;
       const seen = isFirst ? this.former : await this.verify();
@@ -93,11 +126,17 @@ export class Claim {
           throw new QuorateError('REFUSED', 'clients write to the cluster', { next: options.advice });
         }
       }
+      // Stored before the first write, so that the cluster remembers it however it becomes writable.
+      if (options.follows !== undefined && !this.hasMarked)
+        await setCopyNote(run, 'followed', options.follows);
+      this.hasMarked = options.follows !== undefined;
     }
     return (this.target = new Target(bulk, tally, {
       ...options,
       writer: this.writer,
       isEmpty: this.isUnused,
+      // When merging, clients may delete keys.
+      sample: options.mode === 'merge' ? null : this.sample,
     }));
   }
 
@@ -113,7 +152,10 @@ export class Claim {
 
   /** Makes the cluster writable. */
   async release(): Promise<void> {
-    if (this.tokens.size > 0) await makeWritable(this.run, this.bulk, await this.verify());
+    if (this.tokens.size === 0) return;
+    const setting = await this.verify();
+    if (this.hasMarked) await setCopyNote(this.run, 'followed', null);
+    await makeWritable(this.run, this.bulk, setting);
   }
 
   /** After a failure: releases a cluster that is as it was found, or else adds to the error what state it is in. */
@@ -131,7 +173,10 @@ export class Claim {
         () => error,
       );
     const state = this.writer === 0 ? 'some keys may have been written' : 'the cluster stays read-only';
-    const isFull = error.code === 'PREFIX_FULL' || error.details['lastReason'] === 'OUT_OF_MEMORY';
+    const isFull =
+      error.code === 'PREFIX_FULL' ||
+      error.code === 'OUT_OF_MEMORY' ||
+      error.details['lastReason'] === 'OUT_OF_MEMORY';
     const first = isFull ? 'give the cluster more memory (`quorate doctor`)' : error.details['next'];
     const next = `${first === undefined ? '' : `${first}; `}${state}: repeat the command to finish the copy`;
     return new QuorateError(error.code, error.message, { next });

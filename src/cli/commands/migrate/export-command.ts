@@ -6,8 +6,9 @@ import type { Command } from 'commander';
 import { isError, QuorateError } from '../../../base/errors/index.js';
 import { BulkClient } from '../../../client/index.js';
 import { countBetween } from '../../runtime/arguments.js';
-import type { CommandRun } from '../../runtime/command-run.js';
+import type { ClusterRun, CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
+import { copiedUpToOf, readOnlyOf } from '../../runtime/read-only.js';
 import { usageError, withCache, writeOut } from '../keys/with-cache.js';
 import { ExportWriter } from './files/json-lines.js';
 import { pagesOf } from './mirror/cluster-source.js';
@@ -49,6 +50,7 @@ async function exportKeys(run: CommandRun, file: string | undefined, flags: Expo
   }
   const tally = new Tally();
   await withCache(run, async (cache) => {
+    await refuseIfUnfinished(run);
     const chunks = exportChunks(new BulkClient(cache), flags, tally);
     // Progress would be drawn between the lines.
     const text = (): string => (isToFile || run.deps.tty.width === 0 ? `exported ${tally.sizeText()}` : '');
@@ -63,6 +65,18 @@ async function exportKeys(run: CommandRun, file: string | undefined, flags: Expo
   });
   if (isToFile)
     run.print({ file, keys: tally.keys, bytes: tally.bytes }, [`exported ${tally.sizeText()} to ${file}`]);
+}
+
+/** A cluster that is still being filled has only some of its keys. Users who may not read settings can't be warned. */
+export async function refuseIfUnfinished(run: ClusterRun): Promise<void> {
+  const setting = await readOnlyOf(run).catch((error: unknown) => {
+    if (QuorateError.is(error) && error.code === 'PERMISSION_DENIED') return null;
+    throw error;
+  });
+  if (setting === null || setting.writer === 0 || (await copiedUpToOf(run)) !== 0) return;
+  throw new QuorateError('REFUSED', `the cluster has only some of its keys: ${setting.reason}`, {
+    next: 'let the copy finish, or accept it as it is with `quorate promote --force`',
+  });
 }
 
 /** Each chunk has the keys of one answer. The first line waits for the first answer, so a user without the right gets nothing. */

@@ -36,7 +36,7 @@ export function define(command: Command, { cluster }: CommandSetup): void {
     .addHelpText('after', HELP);
 }
 
-function follow(run: CommandRun, name: string, flags: FollowFlags): Promise<void> {
+function follow(run: CommandRun, name: string, flags: FollowFlags): Promise<number> {
   return withBulk(run, async (bulk) => {
     const client = await connectToSource(run, name, flags);
     try {
@@ -45,7 +45,7 @@ function follow(run: CommandRun, name: string, flags: FollowFlags): Promise<void
         throw usageError('a cluster cannot follow itself', 'name the copy by --context or --endpoint');
       const line = new ProgressLine(run);
       const source = new ClusterSource({ bulk: from, sleep: run.deps.tty.sleep, note: line.note });
-      await followSource(
+      return await followSource(
         run,
         { bulk, source, line, tally: new Tally(undefined, line.note) },
         {

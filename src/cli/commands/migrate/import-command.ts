@@ -8,7 +8,7 @@ import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import { usageError } from '../keys/with-cache.js';
-import { entriesOf } from './files/file-entries.js';
+import { entriesOf, reportTo, type Report } from './files/file-entries.js';
 import { followSource } from './mirror/follow-source.js';
 import { copyOnce } from './mirror/following.js';
 import { ProgressLine } from './progress-line.js';
@@ -40,7 +40,7 @@ const HELP = `
 String keys are copied with their expiries. Keys of other types are counted and named.
 The cluster must be empty, and is read-only until the import is complete; an import that was interrupted is simply repeated.
 With --follow it stays read-only, and gets all changes until \`quorate promote\`. docs/migration.md has the whole recipe.
-The exit code is 1 if a string had to be left out, for example because it is larger than limits.valueBytesMax.`;
+The exit code is 1 if any key was skipped, or if the source may be only a part of the data. The output says why.`;
 
 export function define(command: Command, { cluster }: CommandSetup): void {
   const examples = [
@@ -83,14 +83,11 @@ async function importKeys(run: CommandRun, given: string, flags: ImportFlags): P
   const deps = { sleep: run.deps.tty.sleep, note: line.note };
   const source = url && new RedisSource({ ...url, method, follows, timeoutMs: run.timeoutMs }, deps);
   const skippedFile = openSkippedFile(flags.skippedFile);
-  const tally = new Tally(
-    (text) => void (skippedFile !== null && writeSync(skippedFile, text)),
-    follows ? line.note : undefined,
-  );
+  const tally = new Tally((text) => writeSkipped(skippedFile, text), follows ? line.note : undefined);
   try {
     if (source !== null && follows) {
       await source.verify();
-      await withBulk(run, (bulk) =>
+      return await withBulk(run, (bulk) =>
         followSource(run, { bulk, source, tally, line }, { ...options, stateFile: flags.stateFile }),
       );
     } else {
@@ -100,7 +97,7 @@ async function importKeys(run: CommandRun, given: string, flags: ImportFlags): P
   } finally {
     if (skippedFile !== null) closeSync(skippedFile);
   }
-  return tally.hasRejected ? EXIT.failed : EXIT.done;
+  return tally.isComplete ? EXIT.done : EXIT.failed;
 }
 
 function serverInput(run: CommandRun, source: RedisSource): Input {
@@ -123,16 +120,34 @@ function fileInput(run: CommandRun, file: string, line: ProgressLine): Input {
           .replace(/\p{Cc}/gu, '?')
           .slice(0, 120)
       : 'standard input';
-  const read = (note: (text: string) => void): ReturnType<typeof entriesOf> =>
-    entriesOf(name, piped ?? createReadStream(file, { highWaterMark: 256 * 1024 }), note);
+  const read = (report: Report): ReturnType<typeof entriesOf> =>
+    entriesOf(name, piped ?? createReadStream(file, { highWaterMark: 256 * 1024 }), report);
   return {
     name,
     verify: async () => {
-      if (piped !== null || statSync(file, { throwIfNoEntry: false })?.isFIFO() === true) return;
+      if (piped !== null || isStream(file)) return;
       await checkEntries(read(() => undefined));
     },
-    copyTo: (target, signal) => copyEntries(read(line.note), target, signal),
+    copyTo: (target, signal) => copyEntries(read(reportTo(line.note, target.tally)), target, signal),
   };
+}
+
+/** Whether the file can be read only once, like a named pipe or /dev/stdin. */
+function isStream(file: string): boolean {
+  try {
+    const stats = statSync(file);
+    return !stats.isFile() && !stats.isDirectory();
+  } catch {
+    return false; // reading the file reports the error
+  }
+}
+
+function writeSkipped(file: number | null, text: string): void {
+  try {
+    if (file !== null) writeSync(file, text);
+  } catch (error) {
+    throw usageError(`the list of skipped keys cannot be written: ${String(error)}`, 'check --skipped-file');
+  }
 }
 
 function openSkippedFile(file: string | undefined): number | null {

@@ -4,18 +4,27 @@ import type { Command } from 'commander';
 import { QuorateError } from '../../../base/errors/index.js';
 import type { ClusterRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
+import { EXIT } from '../../runtime/exit-codes.js';
 import { showProgress } from '../../runtime/progress.js';
-import { copiedUpToOf, makeWritable, readOnlyOf, setCopiedUpTo } from '../../runtime/read-only.js';
+import {
+  copiedUpToOf,
+  copyNoteOf,
+  drawWriter,
+  makeWritable,
+  readOnlyOf,
+  setCopiedUpTo,
+  setCopyNote,
+} from '../../runtime/read-only.js';
+import { CHECK } from './mirror/following.js';
 import { withBulk } from './with-bulk.js';
 
 /** How long the follower is waited for, by default. */
 export const PROMOTION_MS = 30_000;
 const POLL_MS = 100;
-/** The first new report may have been under way when the command began; the second was begun after that (mirror/following.ts). */
-const REPORTS_AWAITED = 2;
 
 const HELP = `
 Stop the writes to the source first. Then the cluster has all of them when this command ends.
+If keys were skipped or the copy is in doubt, it says so, asks for confirmation, and exits with 1.
 A follower that still runs can write no more, and ends. The source is not changed.`;
 
 export function define(command: Command, { cluster }: CommandSetup): void {
@@ -30,47 +39,66 @@ export function define(command: Command, { cluster }: CommandSetup): void {
     .addHelpText('after', HELP);
 }
 
-export function promote(run: ClusterRun, { force }: { readonly force?: boolean }): Promise<void> {
+/** Resolves to the exit code. */
+export function promote(run: ClusterRun, { force }: { readonly force?: boolean }): Promise<number> {
   return withBulk(run, async (bulk) => {
     const found = await readOnlyOf(run);
-    if (found === null)
-      return run.print({ isPromoted: false, copiedUpTo: null }, ['the cluster is writable already']);
+    if (found === null) {
+      run.print({ isPromoted: false, copiedUpTo: null, problems: null }, ['the cluster is writable already']);
+      return EXIT.done;
+    }
     const hasWriter = found.writer !== 0;
-    if (hasWriter && force === true) await run.confirm(`Promoting now: ${copyText(await copiedUpToOf(run))}`);
-    else if (hasWriter)
+    if (hasWriter && force !== true)
       await showProgress(
         run,
         untilCaughtUp(run),
         run.deps.tty.monoMs(),
         () => 'waiting for the follower to catch up',
       );
+    const copy = hasWriter ? await copyStateOf(run) : { upToMs: 0, problems: null };
+    if (hasWriter && (force === true || copy.problems !== null))
+      await run.confirm(`Promoting now: ${copyText(copy)}`);
 
-    const upToMs = hasWriter ? await copiedUpToOf(run) : 0;
     // The follower draws a new token after each failure.
     const present = await readOnlyOf(run);
     await makeWritable(run, bulk, present?.reason === found.reason ? present : found);
     await setCopiedUpTo(run, 0);
     await tellAllNodes(run);
-    run.print({ isPromoted: true, copiedUpTo: upToMs === 0 ? null : new Date(upToMs).toISOString() }, [
-      `cluster ${bulk.clusterId} takes writes now${hasWriter ? `; ${copyText(upToMs)}` : ''}`,
+    const copiedUpTo = copy.upToMs === 0 ? null : new Date(copy.upToMs).toISOString();
+    run.print({ isPromoted: true, copiedUpTo, problems: copy.problems }, [
+      `cluster ${bulk.clusterId} takes writes now${hasWriter ? `; ${copyText(copy)}` : ''}`,
     ]);
+    return copy.problems === null ? EXIT.done : EXIT.failed;
   });
+}
+
+interface CopyState {
+  /** 0: the first copy has not finished. */
+  readonly upToMs: number;
+  readonly problems: string | null;
+}
+
+async function copyStateOf(run: ClusterRun): Promise<CopyState> {
+  const upToMs = await copiedUpToOf(run);
+  return { upToMs, problems: upToMs === 0 ? 'any key may be missing' : await copyNoteOf(run, 'problems') };
 }
 
 async function untilCaughtUp(run: ClusterRun): Promise<void> {
   const { tty } = run.deps;
   const endMs = tty.monoMs() + run.timeoutMs;
-  let upToMs = await copiedUpToOf(run);
-  for (let reports = 0; reports < REPORTS_AWAITED;) {
+  const id = drawWriter();
+  await setCopyNote(run, 'check', `${CHECK.requested} ${id}`);
+  while ((await copyNoteOf(run, 'check')) !== `${CHECK.done} ${id}`) {
     if (tty.monoMs() > endMs) {
-      throw new QuorateError('REFUSED', `the follower has not caught up: ${copyText(upToMs)}`, {
-        next: 'nothing was changed; check that it runs and reaches its source, or wait longer with --timeout; `quorate promote --force` does without it',
-      });
+      throw new QuorateError(
+        'REFUSED',
+        `the follower has not caught up: ${copyText(await copyStateOf(run))}`,
+        {
+          next: 'nothing was changed; check that it runs and reaches its source, or wait longer with --timeout (with --method scan it copies all keys again); `quorate promote --force` does without it',
+        },
+      );
     }
     await tty.sleep(POLL_MS);
-    const reportedMs = await copiedUpToOf(run);
-    if (reportedMs !== upToMs && reportedMs !== 0) reports++;
-    upToMs = reportedMs;
   }
 }
 
@@ -84,8 +112,8 @@ async function tellAllNodes(run: ClusterRun): Promise<void> {
   );
 }
 
-function copyText(upToMs: number): string {
-  return upToMs === 0
-    ? 'the copy is not complete, and any key may be missing'
-    : `it has all writes of its source up to ${new Date(upToMs).toISOString()}`;
+function copyText({ upToMs, problems }: CopyState): string {
+  const upTo = new Date(upToMs).toISOString();
+  if (problems === null) return `it has all writes of its source up to ${upTo}`;
+  return `the copy is not complete: ${problems}${upToMs === 0 ? '' : `; other changes are copied up to ${upTo}`}`;
 }

@@ -61,8 +61,10 @@ export function importOnce(
     const text = (): string =>
       `imported ${tally.sizeText()}, ${Math.round((1000 * tally.keys) / (tty.monoMs() - beganMs))} keys/s`;
     try {
-      const copy = async (signal: AbortSignal): Promise<void> =>
-        input.copyTo(await claim.renew(tally), signal);
+      const copy = async (signal: AbortSignal): Promise<void> => {
+        await input.copyTo(await claim.renew(tally), signal);
+        await claim.checkWritten(tally);
+      };
       if (!(await line.during(text, copy)))
         throw new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the import is not complete');
     } catch (error) {
@@ -74,7 +76,7 @@ export function importOnce(
     });
     const durationMs = Math.round(tty.monoMs() - beganMs);
     run.print({ source: input.name, durationMs, ...tally.data() }, [
-      `imported ${tally.sizeText()} from ${input.name} in ${durationText(durationMs)}`,
+      `imported ${tally.sizeText()} from ${input.name} in ${durationText(durationMs)}${tally.isComplete ? '' : ', but the copy is incomplete'}`,
       ...tally.skippedLines(),
     ]);
   });

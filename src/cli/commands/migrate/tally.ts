@@ -1,4 +1,4 @@
-/** Counts the keys that a command copies, and names those that it leaves out. */
+/** Counts the keys that a command copies, and names those that it skips and whatever else may be missing. */
 import type { KeyState } from '../../../client/index.js';
 import { fieldOf, jsonLineOf, lineOf } from '../../output/bytes-text.js';
 import { alignColumns, bytesText, count, indent } from '../../output/text.js';
@@ -13,11 +13,25 @@ const EXAMPLES_MAX = 3;
 /** So many skipped keys are remembered, so that one that changes again and again is counted once. */
 const REMEMBERED_MAX = 100_000;
 const KEY_BYTES_SHOWN_MAX = 60;
+const ID_KEY_BYTES_MAX = 1024;
+
+export type KeyName = Pick<KeyState, 'database' | 'key'>;
+
+/** A key for maps. Null if the key is too long to be kept in one. */
+export function keyIdOf({ database, key }: KeyName): string | null {
+  if (key.length > ID_KEY_BYTES_MAX) return null;
+  return `${database} ${Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')}`;
+}
+
+export function keyOfId(id: string): KeyName {
+  const blank = id.indexOf(' ');
+  return { database: Number(id.slice(0, blank)), key: Buffer.from(id.slice(blank + 1), 'latin1') };
+}
 
 interface Skipped {
   /** The type of the keys, or what is wrong with them. */
   readonly reason: string;
-  /** They are strings, so the user will miss them. */
+  /** They are strings, which the cluster would normally hold. */
   readonly isRejected: boolean;
   keys: number;
   readonly examples: string[];
@@ -30,7 +44,9 @@ export class Tally {
   deleted = 0;
   expired = 0;
   private readonly skipped = new Map<string, Skipped>();
-  private readonly remembered = new Set<string>();
+  private readonly remembered = new Map<string, Skipped>();
+  private readonly announced = new Set<string>();
+  private readonly doubts = new Map<string, string>();
 
   /** `onSkipped` gets a line of JSON for each key that is left out, and `onNewReason` a sentence for the first of each kind. */
   constructor(
@@ -38,8 +54,32 @@ export class Tally {
     private readonly onNewReason: (sentence: string) => void = () => undefined,
   ) {}
 
-  get hasRejected(): boolean {
-    return [...this.skipped.values()].some(({ isRejected }) => isRejected);
+  /** Nothing was skipped, and nothing is in doubt. */
+  get isComplete(): boolean {
+    return this.skipped.size === 0 && this.doubts.size === 0;
+  }
+
+  /** Records why the copy may lack data, or with null that it no longer does. Each topic has one text at a time. */
+  setDoubt(topic: string, text: string | null): void {
+    if (text !== null && !this.doubts.has(topic)) this.onNewReason(text);
+    if (text === null) this.doubts.delete(topic);
+    else this.doubts.set(topic, text);
+  }
+
+  /** The skipped keys that are remembered. */
+  skippedKeys(): KeyName[] {
+    return [...this.remembered.keys()].map(keyOfId);
+  }
+
+  /** The source has deleted the key, or it has been copied after all. */
+  unskip(name: KeyName): void {
+    const id = this.remembered.size === 0 ? '' : (keyIdOf(name) ?? '');
+    const skipped = this.remembered.get(id);
+    if (skipped === undefined) return;
+    this.remembered.delete(id);
+    const example = skipped.examples.indexOf(shownNameOf(name.key));
+    if (example >= 0) skipped.examples.splice(example, 1);
+    if (--skipped.keys === 0) this.skipped.delete(skipped.reason);
   }
 
   add({ key, value }: KeyState): void {
@@ -50,14 +90,17 @@ export class Tally {
     }
   }
 
-  skip({ database, key }: KeyState, reason: string, isRejected: boolean): void {
-    const id = `${database} ${Buffer.from(key.subarray(0, 256)).toString('latin1')} ${key.length}`;
-    if (key.length <= 256 && this.remembered.has(id)) return;
-    if (this.remembered.size < REMEMBERED_MAX) this.remembered.add(id);
+  skip({ database, key }: KeyName, reason: string, isRejected: boolean): void {
+    const id = keyIdOf({ database, key });
+    if (this.remembered.get(id ?? '')?.reason === reason) return;
+    this.unskip({ database, key });
     const skipped = this.skipped.get(reason) ?? { reason, isRejected, keys: 0, examples: [] };
     this.skipped.set(reason, skipped);
-    const name = lineOf(key.subarray(0, KEY_BYTES_SHOWN_MAX));
-    if (skipped.keys++ === 0) this.onNewReason(`skipping ${name}, and all keys like it: ${reason}`);
+    if (id !== null && this.remembered.size < REMEMBERED_MAX) this.remembered.set(id, skipped);
+    const name = shownNameOf(key);
+    skipped.keys++;
+    if (!this.announced.has(reason)) this.onNewReason(`skipping ${name}, and all keys like it: ${reason}`);
+    this.announced.add(reason);
     if (skipped.examples.length < EXAMPLES_MAX) skipped.examples.push(name);
     this.onSkipped(jsonLineOf({ database, ...fieldOf('key', key), reason }));
   }
@@ -65,7 +108,23 @@ export class Tally {
   /** For `--json`. */
   data(): object {
     const { keys, bytes, deleted, expired } = this;
-    return { keys, bytes, deleted, expired, skipped: [...this.skipped.values()] };
+    return {
+      keys,
+      bytes,
+      deleted,
+      expired,
+      skipped: [...this.skipped.values()],
+      doubts: [...this.doubts.values()],
+    };
+  }
+
+  /** Everything that is skipped or in doubt, in one line; null if the copy is complete. */
+  problemsText(): string | null {
+    const skipped = [...this.skipped.values()].map(
+      ({ reason, keys, examples }) =>
+        `${count(keys, 'key')} skipped (${[reason, ...examples.slice(0, 1)].join(', such as ')})`,
+    );
+    return this.isComplete ? null : [...this.doubts.values(), ...skipped].join('; ');
   }
 
   /** `12 keys (3.0 KiB)`. */
@@ -83,6 +142,11 @@ export class Tally {
     return [
       ...(this.expired === 0 ? [] : [`${count(this.expired, 'key')} had expired`]),
       ...(rows.length === 0 ? [] : ['! skipped:', ...indent(alignColumns(rows))]),
+      ...[...this.doubts.values()].map((doubt) => `! ${doubt}`),
     ];
   }
+}
+
+function shownNameOf(key: Uint8Array): string {
+  return lineOf(key.subarray(0, KEY_BYTES_SHOWN_MAX));
 }

@@ -1,7 +1,12 @@
 /** Where a copy goes: sorts out what Quorate can't hold, writes the rest, and counts both. */
 import { SLOT_COUNT, slotOfKey } from '../../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../../client/index.js';
+import { KEY_BYTES_MAX } from '../../../kv/index.js';
+import type { KeySample } from './mirror/key-sample.js';
 import type { SourceEntry, Tally } from './tally.js';
+
+/** The latest expiry time that a cluster accepts, in the year 144,683. Redis accepts later ones. */
+const EXPIRES_AT_MS_MAX = 2 ** 52;
 
 export const DATABASES = Array.from({ length: 16 }, (_, database) => database);
 export const ALL_SLOTS: SlotRange = { firstSlot: 0, lastSlot: SLOT_COUNT - 1 };
@@ -24,7 +29,7 @@ export interface DatabaseChoice {
 }
 
 /** A cluster, or what stands for one in a dry run. */
-export type KeyStore = Pick<BulkClient, 'shards' | 'keysOf' | 'write' | 'wallMs'>;
+export type KeyStore = Pick<BulkClient, 'shards' | 'keysOf' | 'write' | 'clusterMs'>;
 
 export interface TargetOptions {
   /** The token in the setting `readOnly`; 0: the cluster has other writers, whose keys must stay. */
@@ -32,6 +37,8 @@ export interface TargetOptions {
   /** Null: all databases, each into that of its number. */
   readonly choice: DatabaseChoice | null;
   readonly isEmpty: boolean;
+  /** Gets the keys that are written. */
+  readonly sample: KeySample | null;
 }
 
 export class Target {
@@ -40,7 +47,7 @@ export class Target {
 
   constructor(
     private readonly store: KeyStore,
-    private readonly tally: Tally,
+    readonly tally: Tally,
     private readonly options: TargetOptions,
   ) {
     this.isEmpty = options.isEmpty;
@@ -49,6 +56,11 @@ export class Target {
   /** Whether all its keys are the source's, so that those which the source lacks are to be deleted. */
   get isExclusive(): boolean {
     return this.options.writer !== 0;
+  }
+
+  /** The time by the cluster's clock, to which all expiry times that are written here must refer. */
+  get nowMs(): number {
+    return this.store.clusterMs;
   }
 
   /** Whether the keys of this database of the source are wanted. */
@@ -61,7 +73,7 @@ export class Target {
    * these keys stays.
    */
   async write(entries: readonly SourceEntry[], deletes: boolean): Promise<void> {
-    const nowMs = this.store.wallMs;
+    const { nowMs } = this;
     const states: KeyState[] = [];
     for (const entry of entries) {
       const state = this.stateOf(entry, nowMs);
@@ -74,7 +86,12 @@ export class Target {
         states.push(state);
     }
     const rejected = await this.send(states);
-    for (const { state, error } of rejected) this.tally.skip(state, error.message, true);
+    for (const { state, error } of rejected)
+      this.tally.skip(
+        { ...state, database: this.options.choice?.from ?? state.database },
+        error.message,
+        true,
+      );
     // An older value of such a key must not look like the present one.
     if (deletes || this.isExclusive)
       await this.send(rejected.map(({ state }) => ({ ...state, value: null })));
@@ -104,26 +121,44 @@ export class Target {
 
   /** Null: the key has no place in the cluster. */
   private stateOf(entry: SourceEntry, nowMs: number): KeyState | null {
-    const { key, value, type, expiresAtMs } = entry;
+    const { key, value, type } = entry;
+    const expiresAtMs = Math.min(entry.expiresAtMs, EXPIRES_AT_MS_MAX);
     const database = this.options.choice?.to ?? entry.database;
     if (!this.wants(entry.database)) return null;
     const isExpired = expiresAtMs !== 0 && expiresAtMs <= nowMs;
+    const misfit =
+      database >= DATABASES.length
+        ? `the database has a number above ${DATABASES.length - 1}`
+        : key.length > KEY_BYTES_MAX
+          ? `the key is longer than ${KEY_BYTES_MAX} bytes`
+          : null;
     if (isExpired) this.tally.expired++;
-    else if (value === null && type === 'string') this.tally.skip(entry, 'the value is too large', true);
-    else if (value === null && type !== undefined) this.tally.skip(entry, `type ${type}`, false);
-    else if (value !== null && database >= DATABASES.length)
-      this.tally.skip(entry, `the database has a number above ${DATABASES.length - 1}`, true);
-    return database < DATABASES.length
-      ? { database, key, value: isExpired ? null : value, expiresAtMs }
-      : null;
+    if (isExpired || (value === null ? type === undefined : misfit === null)) this.tally.unskip(entry);
+    else if (value !== null) this.tally.skip(entry, misfit ?? '', true);
+    else if (type === 'string') this.tally.skip(entry, 'the value is too large', true);
+    else this.tally.skip(entry, `type ${type}`, false);
+    return misfit === null ? { database, key, value: isExpired ? null : value, expiresAtMs } : null;
   }
 
   private async send(states: readonly KeyState[]): Promise<RejectedKey[]> {
     if (states.length === 0) return [];
     this.isEmpty = false;
+    this.options.sample?.forget(states);
     const rejected = await this.store.write(states, this.options.writer);
     const failed = new Set(rejected.map(({ state }) => state));
-    for (const state of states) if (!failed.has(state)) this.tally.add(state);
+    for (const state of states) {
+      if (failed.has(state)) continue;
+      this.tally.add(state);
+      this.options.sample?.add(state);
+    }
     return rejected;
   }
+}
+
+/** Converts expiry times from a source's clock, which is `aheadMs` ahead of the target's. */
+export function onTargetClock<T extends KeyState>(entries: T[], aheadMs: number): T[] {
+  if (aheadMs === 0) return entries;
+  return entries.map((entry) =>
+    entry.expiresAtMs === 0 ? entry : { ...entry, expiresAtMs: Math.max(1, entry.expiresAtMs - aheadMs) },
+  );
 }

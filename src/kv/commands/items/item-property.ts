@@ -32,6 +32,8 @@ export function runItemProperty(context: CommandContext): void {
       return putInt(out, chargeOf(found.keyEnd - found.keyStart, foundValueLength(context)));
     case ItemProperty.references:
       return putInt(out, 1);
+    case ItemProperty.version:
+      return putInt(out, found.version);
     case ItemProperty.idleTime:
       return putError(out, KvError.idleTimeNotMeasured);
     case ItemProperty.frequency:

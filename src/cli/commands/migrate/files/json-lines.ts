@@ -143,6 +143,7 @@ export class ExportReader {
 
   private bytesOf(fields: Record<string, unknown>, name: string): Buffer {
     const [text, base64] = [fields[name], fields[`${name}Base64`]];
+    if (typeof text === 'string' && /\p{Cs}/u.test(text)) this.refuse(`has an unpaired surrogate in ${name}`);
     if (typeof text === 'string' && base64 === undefined) return Buffer.from(text);
     const bytes = typeof base64 === 'string' && text === undefined ? Buffer.from(base64, 'base64') : null;
     if (bytes !== null && bytes.toString('base64') === base64) return bytes;

@@ -1,7 +1,8 @@
 /** A Quorate cluster as the source of a mirror: its change feed names the keys, and a shard whose changes are missing is copied anew. */
-import type { BulkClient, ShardSlots } from '../../../../client/index.js';
+import { clockOffsetOf, type BulkClient, type ShardSlots } from '../../../../client/index.js';
+import { lineOf } from '../../../output/bytes-text.js';
 import type { SourceEntry } from '../tally.js';
-import { DATABASES, type KeyPage } from '../target.js';
+import { DATABASES, onTargetClock, type KeyPage } from '../target.js';
 import type { Mirror, Progress, Source } from './mirror.js';
 
 const PROBE_MS = 250;
@@ -18,6 +19,10 @@ export interface ClusterSourceDeps {
 
 export class ClusterSource implements Source {
   readonly name: string;
+  private mirror: Mirror | null = null;
+  /** How far the source's clock is ahead of the target's. */
+  private aheadMs = 0;
+  private hasNotedChanging = false;
   private positions: Positions = new Map();
   /** By shard, in milliseconds since the epoch. */
   private completeAtMs = new Map<number, number>();
@@ -30,7 +35,10 @@ export class ClusterSource implements Source {
     const { bulk } = this.deps;
     const positions: Positions = new Map(position as Positions | null);
     const completeAtMs = new Map<number, number>();
-    Object.assign(this, { positions, completeAtMs });
+    Object.assign(this, { positions, completeAtMs, mirror });
+    await bulk.syncClock();
+    signal.throwIfAborted();
+    this.aheadMs = clockOffsetOf(bulk.clusterMs, mirror.target.nowMs, mirror.target.nowMs);
     const copied = new Set(positions.keys());
     let failure: Error | null = null;
     let isPaused = false;
@@ -69,8 +77,17 @@ export class ClusterSource implements Source {
     }
   }
 
-  read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
-    return this.deps.bulk.read(database, keys);
+  async read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
+    const { mirror } = this;
+    const states = await this.deps.bulk.read(database, keys, (key) => {
+      if (!this.hasNotedChanging)
+        this.deps.note(
+          `the large value of ${lineOf(key.subarray(0, 60))} changes faster than it can be read; trying again`,
+        );
+      this.hasNotedChanging = true;
+      mirror?.defer(database, key);
+    });
+    return onTargetClock(states, this.aheadMs);
   }
 
   progress(): Progress | null {

@@ -1,10 +1,10 @@
 /** What `quorate follow` and `quorate import --follow` do once they have their source: from the first check to the last line. */
 import path from 'node:path';
 
-import { QuorateError } from '../../../../base/errors/index.js';
 import type { BulkClient } from '../../../../client/index.js';
 import type { CommandRun } from '../../../runtime/command-run.js';
-import { Claim, type ClaimOptions } from '../claim.js';
+import { EXIT } from '../../../runtime/exit-codes.js';
+import { Claim, FOLLOWING, type ClaimOptions } from '../claim.js';
 import type { ProgressLine } from '../progress-line.js';
 import type { Tally } from '../tally.js';
 import { Following } from './following.js';
@@ -22,7 +22,12 @@ export interface FollowDeps {
   readonly line: ProgressLine;
 }
 
-export async function followSource(run: CommandRun, deps: FollowDeps, options: FollowOptions): Promise<void> {
+/** Resolves to the exit code. */
+export async function followSource(
+  run: CommandRun,
+  deps: FollowDeps,
+  options: FollowOptions,
+): Promise<number> {
   const { bulk, source, tally, line } = deps;
   const { contextsFile } = run.deps;
   const byDefault =
@@ -34,19 +39,10 @@ export async function followSource(run: CommandRun, deps: FollowDeps, options: F
   );
   const claim = new Claim(run, bulk, {
     ...options,
-    reason: `it follows ${source.name} until it is promoted`,
+    reason: `${FOLLOWING}${source.name} until it is promoted`,
+    follows: source.name,
   });
   await claim.check();
-  // A supervisor may start the command again, with --replace, after the promotion.
-  if (claim.former === null && stateFile.exists) {
-    throw new QuorateError(
-      'REFUSED',
-      'the cluster was promoted, and following again would undo the writes of its clients',
-      {
-        next: `nothing was changed; to follow again, first remove ${stateFile.file}`,
-      },
-    );
-  }
 
   const following = new Following({ ...deps, run, claim, stateFile, wallMs: () => bulk.wallMs });
   let isPromoted: boolean;
@@ -62,8 +58,10 @@ export async function followSource(run: CommandRun, deps: FollowDeps, options: F
   }
 
   const upTo = following.completeAtMs === 0 ? null : new Date(following.completeAtMs).toISOString();
-  const copy =
-    upTo === null ? 'the copy is not complete' : `it has all writes of ${source.name} up to ${upTo}`;
+  const copied = tally.isComplete
+    ? `it has all writes of ${source.name}`
+    : `the copy of ${source.name} is incomplete, and has changes`;
+  const copy = upTo === null ? 'the copy is not complete' : `${copied} up to ${upTo}`;
   const stays =
     claim.token === 0
       ? []
@@ -73,4 +71,5 @@ export async function followSource(run: CommandRun, deps: FollowDeps, options: F
     ...(isPromoted ? [] : stays),
     ...tally.skippedLines(),
   ]);
+  return upTo !== null && tally.isComplete ? EXIT.done : EXIT.failed;
 }

@@ -5,13 +5,16 @@
 import { QuorateError, type ErrorReason } from '../../../../base/errors/index.js';
 import { count, durationText } from '../../../output/text.js';
 import type { CommandRun } from '../../../runtime/command-run.js';
-import { setCopiedUpTo } from '../../../runtime/read-only.js';
+import { copyNoteOf, setCopiedUpTo, setCopyNote } from '../../../runtime/read-only.js';
 import { Promoted, type Claim } from '../claim.js';
 import type { ProgressLine } from '../progress-line.js';
 import type { Tally } from '../tally.js';
 import type { Target } from '../target.js';
 import { Mirror, type Source } from './mirror.js';
 import type { StateFile } from './state-file.js';
+
+/** The setting `readOnly.check` is this word and a number, first from `promote` and then from the follower. */
+export const CHECK = { requested: 'requested', done: 'done' } as const;
 
 const LOOK_MS = 50;
 const REPORT_MS = 2000;
@@ -80,6 +83,8 @@ export class Following {
   completeAtMs = 0;
   private position: unknown = null;
   private mirror: Mirror | null = null;
+  /** What the cluster was last told about the copy's problems; undefined before the first report. */
+  private reportedProblems: string | null | undefined;
 
   constructor(private readonly deps: FollowingDeps) {}
 
@@ -117,48 +122,73 @@ export class Following {
   }
 
   private async attempt(signal: AbortSignal): Promise<void> {
-    const { run, source, claim, tally, stateFile } = this.deps;
+    const { run, source, claim, tally } = this.deps;
     const mirror = new Mirror(source, await claim.renew(tally), run.deps.tty.sleep);
     this.mirror = mirror;
-    if (claim.token !== 0) stateFile.store(claim.token, this.position);
+    if (claim.token !== 0) this.storePosition(claim.token, this.position);
     await runMirror(source, mirror, this.position, signal, (ended) => this.report(mirror, ended));
   }
 
+  /** Only this process knows what was skipped. So an incomplete copy keeps no position, and a restart finds it all again. */
+  private storePosition(token: number, position: unknown): void {
+    this.deps.stateFile.store(token, this.deps.tally.isComplete ? position : null);
+  }
+
   /**
-   * Each report is of a time after the one before was stored. So the second new report that `promote` sees covers all writes before
-   * its start, whatever the clocks of the two machines say.
+   * Answers a request of `promote` once the copy is complete up to a time after the request was seen. That covers all writes before
+   * the start of `promote`, whatever the clocks of the two machines say.
    */
   private async report(mirror: Mirror, ended: AbortSignal): Promise<void> {
-    const { run, claim, stateFile, line, source } = this.deps;
+    const { run, claim, line, source, tally } = this.deps;
     const { tty } = run.deps;
     const { token } = claim;
-    let [storedAtMs, dueMs] = [this.deps.wallMs(), 0];
+    let dueMs = 0;
+    let request = null as { readonly text: string; readonly seenAtMs: number } | null;
     for (; !ended.aborted; await tty.sleep(LOOK_MS)) {
       const { applied } = mirror;
       const isFirst = applied !== null && this.completeAtMs === 0;
+      const isCaughtUp: boolean =
+        request !== null && applied !== null && applied.completeAtMs > request.seenAtMs;
+      if (isFirst || isCaughtUp) await claim.checkWritten(tally);
       this.completeAtMs = applied?.completeAtMs ?? this.completeAtMs;
-      if (token !== 0 && (isFirst || tty.monoMs() >= dueMs)) {
+      if (token !== 0 && (isFirst || isCaughtUp || tty.monoMs() >= dueMs)) {
         dueMs = tty.monoMs() + REPORT_MS;
-        if (applied !== null) stateFile.store(token, applied.position);
-        const isNew = applied !== null && applied.completeAtMs > storedAtMs;
-        if (await this.tellCluster(isNew ? applied.completeAtMs : null)) storedAtMs = this.deps.wallMs();
+        if (applied !== null) this.storePosition(token, applied.position);
+        try {
+          await this.tellCluster(applied?.completeAtMs ?? null);
+          if (isCaughtUp && request !== null)
+            await setCopyNote(run, 'check', request.text.replace(CHECK.requested, CHECK.done), request.text);
+          const text = (await copyNoteOf(run, 'check')) ?? '';
+          if (!text.startsWith(CHECK.requested)) request = null;
+          else if (text !== request?.text) {
+            request = { text, seenAtMs: this.deps.wallMs() };
+            source.recheck?.();
+          }
+        } catch (error) {
+          // Copying goes on while the meta group is away.
+          if (!QuorateError.is(error) || FINAL.has(error.code)) throw error;
+        }
       }
-      if (isFirst)
-        line.note(
-          `the copy is complete; following ${source.name} until ${token === 0 ? 'Ctrl-C' : '`quorate promote`'}`,
-        );
+      if (isFirst) {
+        const state = tally.isComplete
+          ? 'the copy is complete'
+          : `the copy is incomplete: ${tally.problemsText()}`;
+        line.note(`${state}; following ${source.name} until ${token === 0 ? 'Ctrl-C' : '`quorate promote`'}`);
+      }
     }
   }
 
-  /** Returns whether the time was stored. Copying goes on while the meta group is away. */
-  private async tellCluster(completeAtMs: number | null): Promise<boolean> {
-    try {
-      await this.deps.claim.verify();
-      if (completeAtMs !== null) await setCopiedUpTo(this.deps.run, completeAtMs);
-      return completeAtMs !== null;
-    } catch (error) {
-      if (!QuorateError.is(error) || FINAL.has(error.code)) throw error;
-      return false;
+  /** The problems are stored first, so the cluster never has a time without them. */
+  private async tellCluster(completeAtMs: number | null): Promise<void> {
+    const { run, claim, tally } = this.deps;
+    await claim.verify();
+    if (completeAtMs === null) return;
+    const problems = tally.problemsText();
+    if (problems !== this.reportedProblems) {
+      this.reportedProblems = undefined;
+      await setCopyNote(run, 'problems', problems);
+      this.reportedProblems = problems;
     }
+    await setCopiedUpTo(run, completeAtMs);
   }
 }

@@ -34,6 +34,8 @@ export interface Source {
   read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]>;
   /** Up to where it has told the mirror of all changes; null while it can't say. */
   progress(): Progress | null;
+  /** From now on, progress must not rest on changes that may have been missed. Sources with a reliable feed omit this. */
+  recheck?(): void;
 }
 
 /** Goes through keys page by page, and returns the size of each page. */
@@ -48,6 +50,8 @@ export class Mirror {
   private readonly scans = new Map<string, Scan>();
   /** Keys may be on their way to the target. */
   private hasRead = false;
+  /** A key was put off in this round, so the round proves no progress. */
+  private hasDeferred = false;
   private batchKeys = BATCH_KEYS_MIN;
   private lastWrite: Promise<void> = Promise.resolve();
 
@@ -74,6 +78,12 @@ export class Mirror {
     this.changedCount += keys.size;
   }
 
+  /** The key could not be read. It is tried again in the next round. */
+  defer(database: number, key: Uint8Array): void {
+    this.hasDeferred = true;
+    this.onChanged(database, key);
+  }
+
   async untilNotFull(signal: AbortSignal): Promise<void> {
     while (this.isFull && !signal.aborted) await this.sleep(IDLE_MS);
   }
@@ -86,6 +96,8 @@ export class Mirror {
   /** Deletes the target's keys in these slots that the source doesn't have. Returns false if the target has keys of others. */
   prune(slots: SlotRange): boolean {
     const { target } = this;
+    // Skipped keys aren't in the target, and may be gone as well.
+    for (const { database, key } of target.tally.skippedKeys()) this.onChanged(database, key);
     if (target.isExclusive && (this.hasRead || !target.isEmpty))
       this.scans.set(`prune ${slots.firstSlot}`, this.scan(target.keysIn(slots), 'prune'));
     return target.isExclusive;
@@ -104,11 +116,12 @@ export class Mirror {
       const progress = this.source.progress();
       this.changed = new Map();
       this.changedCount = 0;
+      this.hasDeferred = false;
       for (const [database, keys] of changed)
         await this.transfer({ database, keys: [...keys].map((key) => Buffer.from(key, 'latin1')) }, 'change');
       await this.advanceScans(changedCount);
       if (this.isScanning) continue;
-      this.applied = progress ?? this.applied;
+      if (!this.hasDeferred) this.applied = progress ?? this.applied;
       if (this.changedCount === 0) await this.sleep(IDLE_MS);
     }
   }

@@ -22,10 +22,6 @@ export class StateFile {
     private readonly choice: DatabaseChoice | null = null,
   ) {}
 
-  get exists(): boolean {
-    return this.file !== null && existsSync(this.file);
-  }
-
   /** The position that this writer has stored; null if there is none. */
   positionOf(writer: number): unknown {
     try {
@@ -56,6 +52,6 @@ export class StateFile {
   }
 
   remove(): void {
-    if (this.file !== null && this.exists) rmSync(this.file);
+    if (this.file !== null && existsSync(this.file)) rmSync(this.file);
   }
 }

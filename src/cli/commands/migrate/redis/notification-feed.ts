@@ -1,6 +1,8 @@
 /**
  * Hears a Redis server's changes through keyspace notifications, where it refuses PSYNC, as most managed services do. They are lost
  * with the connection, so each run scans all keys. FLUSHALL, FLUSHDB and SWAPDB send none: their counters in INFO show them.
+ *
+ * If the server hides its settings or those counters, some changes may go unreported. Then only a full scan counts as progress.
  */
 import { QuorateError } from '../../../../base/errors/index.js';
 import { ErrorReply, listOf, textOf, type RedisConnection, type Reply } from './redis-connection.js';
@@ -8,6 +10,9 @@ import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const SETTING = 'notify-keyspace-events';
 const UNNOTIFIED = ['cmdstat_flushall', 'cmdstat_flushdb', 'cmdstat_swapdb'];
+/** Scans that make up for unverified notifications are at least this far apart, and take at most a tenth of the time. */
+const RESCAN_MS_MIN = 30_000;
+const RESCAN_FACTOR = 10;
 const CHANNEL = /^__key(event|space)@(\d+)__:/;
 
 export class NotificationFeed implements ServerFeed {
@@ -16,28 +21,36 @@ export class NotificationFeed implements ServerFeed {
   /** How often the commands that send no notifications have run. */
   private unnotified = '';
   private isScanDue = true;
-  /** Whether the server is known to send notifications. */
+  /** When the last scan began, and when it was last seen running. */
+  private scan = { beganMs: 0, runningMs: 0 };
+  /** Whether the server is known to send any notifications. */
   private isProven = false;
   /** The server's count of changes at the first poll; null before it. */
   private firstChanges: number | null = null;
   /** The PING whose answer is awaited. All notifications of earlier writes come before that. */
-  private ping: { readonly atMs: number; readonly isAfterWrites: boolean } | null = null;
+  private ping: {
+    readonly atMs: number;
+    readonly isAfterWrites: boolean;
+    readonly isVerified: boolean;
+  } | null = null;
 
   private constructor(
     private readonly deps: ServerFeedDeps,
     private readonly control: RedisConnection,
     private readonly subscriber: RedisConnection,
+    /** The server's notification classes; null if it hides them. */
+    private readonly classes: string | null,
   ) {}
 
   /** Rejects with INVALID_ARGUMENT if the server sends too few notifications. It changes no setting of the server. */
   static async open(deps: ServerFeedDeps): Promise<NotificationFeed> {
     const control = await deps.servers.at(deps.address);
-    const feed = new NotificationFeed(deps, control, await deps.servers.connectTo(deps.address));
-    const [reply] = await control.pipeline([['CONFIG', 'GET', SETTING]]);
-    const classes =
-      reply instanceof ErrorReply || listOf(reply).length === 0 ? null : textOf(listOf(reply)[1]);
+    const classes = await classesOf(control);
+    const feed = new NotificationFeed(deps, control, await deps.servers.connectTo(deps.address), classes);
     if (classes === null)
-      deps.note(`${deps.address} does not show its settings: make sure that ${SETTING} is EA`);
+      deps.note(
+        `${deps.address} does not show whether ${SETTING} is EA, so only full scans prove that the copy is current`,
+      );
     else if (!/[KE]/.test(classes) || !classes.includes('A'))
       throw feed.notNotified(`has ${SETTING} "${classes}"`);
     feed.isProven = classes !== null;
@@ -59,6 +72,8 @@ export class NotificationFeed implements ServerFeed {
   async poll(): Promise<void> {
     if (this.ping !== null) return;
     const atMs = Date.now();
+    if (this.classes !== null && (await classesOf(this.control)) !== this.classes)
+      throw new QuorateError('UNAVAILABLE', `${SETTING} of ${this.deps.address} has changed`);
     const calls = await this.control.info('commandstats');
     const unnotified = UNNOTIFIED.map((name) => calls.get(name)?.split(',')[0]).join();
     if (unnotified !== this.unnotified) [this.isScanDue, this.firstChanges] = [true, null];
@@ -67,8 +82,19 @@ export class NotificationFeed implements ServerFeed {
       ? 0
       : Number((await this.control.info('persistence')).get('rdb_changes_since_last_save'));
     this.firstChanges = Math.min(this.firstChanges ?? changes, changes);
-    this.ping = { atMs, isAfterWrites: changes > this.firstChanges };
+    const isVerified = this.classes !== null && calls.size > 0;
+    const { scan } = this;
+    const { mirror } = this.deps;
+    if (mirror.isScanning) scan.runningMs = atMs;
+    const pauseMs = Math.max(RESCAN_MS_MIN, RESCAN_FACTOR * (scan.runningMs - scan.beganMs));
+    // When merging, another scan would overwrite what clients have written.
+    if (!isVerified && mirror.target.isExclusive && atMs > scan.runningMs + pauseMs) this.recheck();
+    this.ping = { atMs, isAfterWrites: changes > this.firstChanges, isVerified };
     this.subscriber.send([['PING']]);
+  }
+
+  recheck(): void {
+    this.isScanDue = true;
   }
 
   private onReply(reply: Reply): void {
@@ -82,8 +108,10 @@ export class NotificationFeed implements ServerFeed {
       if (this.isScanDue) {
         deps.prune();
         deps.copyAll();
+        this.scan = { beganMs: ping.atMs, runningMs: ping.atMs };
       }
-      [this.isScanDue, this.completeAtMs, this.ping] = [false, ping.atMs, null];
+      if (this.isScanDue || ping.isVerified) this.completeAtMs = ping.atMs;
+      [this.isScanDue, this.ping] = [false, null];
     } else if (channel !== undefined && message !== undefined) {
       const [head, form, database] = CHANNEL.exec(channel.toString('latin1')) ?? [];
       if (head !== undefined)
@@ -101,4 +129,9 @@ export class NotificationFeed implements ServerFeed {
       },
     );
   }
+}
+
+async function classesOf(connection: RedisConnection): Promise<string | null> {
+  const [, classes] = listOf(await connection.callIfAllowed('CONFIG', 'GET', SETTING));
+  return classes === undefined ? null : textOf(classes);
 }

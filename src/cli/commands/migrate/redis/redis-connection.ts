@@ -55,13 +55,7 @@ export class RedisConnection {
     signal: AbortSignal,
   ): Promise<RedisConnection> {
     signal.throwIfAborted();
-    const colon = address.lastIndexOf(':');
-    const host = address.slice(0, colon).replace(/^\[|\]$/g, '');
-    const options = { host, port: Number(address.slice(colon + 1)) };
-    const socket =
-      settings.tls === null
-        ? net.connect(options)
-        : tls.connect({ ...options, ...settings.tls, ...(net.isIP(host) === 0 && { servername: host }) });
+    const socket = socketTo(address, settings);
     socket.setNoDelay(true).setKeepAlive(true, 10_000);
     signal.addEventListener('abort', () => socket.destroy());
     const connection = new RedisConnection(address, socket, settings.timeoutMs);
@@ -113,9 +107,19 @@ export class RedisConnection {
     return reply;
   }
 
-  /** The fields of a section of INFO. */
+  /** For a command that a managed service may have renamed or forbidden; undefined if it has. */
+  async callIfAllowed(...command: RedisCommand): Promise<Reply | undefined> {
+    const [reply = null] = await this.pipeline([command]);
+    if (!(reply instanceof ErrorReply)) return reply;
+    if (TRANSIENT.test(reply.text)) throw this.refusal(String(command[0]), reply);
+    return undefined;
+  }
+
+  /** The fields of a section of INFO. Empty if the server hides it. */
   async info(section: string): Promise<Map<string, string>> {
-    const lines = textOf(await this.call('INFO', section)).split('\r\n');
+    const lines = textOf(await this.callIfAllowed('INFO', section))
+      .split(/\r?\n/)
+      .filter((line) => line.includes(':'));
     return new Map(
       lines.map((line) => [line.slice(0, line.indexOf(':')), line.slice(line.indexOf(':') + 1)]),
     );
@@ -151,7 +155,9 @@ export class RedisConnection {
       while (this.buffer[this.at] === CRLF[1]) this.at++;
       const line = this.parseLine();
       if (line !== INCOMPLETE) return line;
+      this.socket.setTimeout(this.timeoutMs);
       await this.receive();
+      this.socket.setTimeout(0);
     }
   }
 
@@ -223,6 +229,24 @@ export class RedisConnection {
     });
   }
 }
+
+function socketTo(address: string, settings: ConnectionSettings): net.Socket {
+  const colon = address.lastIndexOf(':');
+  const host = address.slice(0, colon).replace(/^\[|\]$/g, '');
+  const options = { host, port: Number(address.slice(colon + 1)) };
+  try {
+    return settings.tls === null
+      ? net.connect(options)
+      : tls.connect({ ...options, ...settings.tls, ...(net.isIP(host) === 0 && { servername: host }) });
+  } catch (error) {
+    throw new QuorateError('INVALID_ARGUMENT', `cannot connect to ${lineOf(address)}: ${String(error)}`, {
+      next: 'check the address, and the files of --source-tls-cert and --source-tls-key',
+    });
+  }
+}
+
+/** Errors that pass: the server allows the command, but not now. */
+export const TRANSIENT = /^(LOADING|NOMASTERLINK|BUSY|TRYAGAIN|MASTERDOWN|CLUSTERDOWN)/;
 
 const NO_RESP = 'it does not speak the protocol of Redis';
 

@@ -5,7 +5,8 @@ import { QuorateError } from '../../../../base/errors/index.js';
 import { lineOf } from '../../../output/bytes-text.js';
 import type { Mirror, Progress, Source } from '../mirror/mirror.js';
 import type { SourceEntry } from '../tally.js';
-import { ALL_SLOTS } from '../target.js';
+import { ALL_SLOTS, type KeyPage } from '../target.js';
+import { scanKeys } from './key-scan.js';
 import { NotificationFeed } from './notification-feed.js';
 import { ErrorReply, type ConnectionSettings } from './redis-connection.js';
 import { RedisServers } from './redis-servers.js';
@@ -13,6 +14,8 @@ import { ReplicationFeed, type ReplicationPosition } from './replication-feed.js
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const POLL_MS = 250;
+/** The name becomes part of the setting `readOnly`, whose length is limited. */
+const ADDRESS_LENGTH_MAX = 150;
 
 export type Method = 'auto' | 'psync' | 'scan';
 
@@ -42,16 +45,15 @@ export class RedisSource implements Source {
     private readonly options: RedisSourceOptions,
     private readonly deps: RedisSourceDeps,
   ) {
-    this.name = `Redis at ${options.address}`;
+    this.name = `Redis at ${options.address.slice(-ADDRESS_LENGTH_MAX)}`;
     this.seeds = [options.address];
   }
 
-  /** Rejects if a server can't be reached, or refuses the login. */
+  /** Rejects if a server can't be reached, refuses the login, or doesn't have all data. */
   async verify(): Promise<void> {
     const ended = new AbortController();
     try {
-      const servers = await this.findServers(ended.signal);
-      await Promise.all(servers.primaries.map((address) => servers.at(address)));
+      await this.findServers(ended.signal, Date.now);
     } finally {
       ended.abort();
     }
@@ -60,8 +62,14 @@ export class RedisSource implements Source {
   async feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never> {
     const feeds = new Map<string, ServerFeed>();
     [this.feeds, this.servers] = [feeds, null];
-    const servers = await this.findServers(signal);
+    const servers = await this.findServers(signal, () => mirror.target.nowMs);
     this.servers = servers;
+    const reportUpstream = (): void => {
+      const { upstream } = servers;
+      const doubt = `the source is a replica of ${upstream}, and may lack the latest writes: follow the primary instead`;
+      mirror.target.tally.setDoubt('replica', upstream !== null && this.options.follows ? doubt : null);
+    };
+    reportUpstream();
     // A primary that is gone may have had changes that were not read.
     const isSameShape = Object.keys(position ?? {}).join() === servers.primaries.join();
     const follow = async (address: string): Promise<never> => {
@@ -72,12 +80,16 @@ export class RedisSource implements Source {
     };
     return Promise.race([
       ...servers.primaries.map(follow),
-      this.repeat(() => servers.checkPrimaries(), POLL_MS, signal),
+      this.repeat(() => servers.check().then(reportUpstream), POLL_MS, signal),
     ]);
   }
 
   read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
     return (this.servers as RedisServers).read(database, keys);
+  }
+
+  recheck(): void {
+    for (const feed of this.feeds.values()) feed.recheck?.();
   }
 
   progress(): Progress | null {
@@ -90,15 +102,11 @@ export class RedisSource implements Source {
     return { position, completeAtMs };
   }
 
-  private async findServers(signal: AbortSignal): Promise<RedisServers> {
+  private async findServers(signal: AbortSignal, nowMs: () => number): Promise<RedisServers> {
     setMaxListeners(0, signal);
     const [seed = this.options.address, ...others] = this.seeds;
     this.seeds = [...others, seed];
-    const servers = await RedisServers.find(seed, this.options, signal);
-    if (servers.primaries.length === 0)
-      throw new QuorateError('UNAVAILABLE', `the cluster at ${seed} serves no slots`, {
-        next: 'check the source',
-      });
+    const servers = await RedisServers.find(seed, this.options, signal, nowMs);
     this.seeds = [...new Set([seed, ...servers.primaries])];
     return servers;
   }
@@ -108,12 +116,14 @@ export class RedisSource implements Source {
     if (method !== 'scan') {
       const feed = await ReplicationFeed.open(deps, from);
       if (!(feed instanceof ErrorReply)) return feed;
-      const refusal = `${deps.address} refuses PSYNC (${lineOf(feed.text)})`;
+      const refusal = `${deps.address} cannot be read with PSYNC (${lineOf(feed.text)})`;
       if (method === 'psync')
         throw new QuorateError('PERMISSION_DENIED', refusal, { next: 'use --method scan' });
       deps.note(`${refusal}: using SCAN${follows ? ' and keyspace notifications' : ''}`);
     }
     if (follows) return NotificationFeed.open(deps);
+    deps.servers.needsStableSlots = true;
+    await deps.servers.check();
     deps.prune();
     deps.copyAll();
     const never = (): Promise<never> => new Promise(() => undefined);
@@ -127,17 +137,16 @@ export class RedisSource implements Source {
     signal: AbortSignal,
   ): ServerFeedDeps {
     const { note } = this.deps;
+    async function* pages(): AsyncGenerator<KeyPage> {
+      yield* scanKeys(await servers.at(address), mirror.target);
+    }
     return {
       ...{ address, servers, mirror, signal, note },
       prune: () => {
         if (!mirror.prune(ALL_SLOTS) && mirror.applied !== null)
           note(`${address} has dropped keys without naming them; with --merge they stay in the cluster`);
       },
-      copyAll: () =>
-        mirror.copy(
-          address,
-          servers.keysAt(address, (database) => mirror.target.wants(database)),
-        ),
+      copyAll: () => mirror.copy(address, pages()),
     };
   }
 

@@ -36,9 +36,17 @@ export function readRedisUrl(text: string, options: SourceOptions): RedisUrl {
   return {
     address: `${url.hostname}:${url.port || 6379}`,
     database: url.pathname.length > 1 ? Number(url.pathname.slice(1)) : undefined,
-    login: sourceLoginOf(options, { user: decodeURIComponent(url.username) || undefined }),
+    login: sourceLoginOf(options, { user: userOf(url) }),
     tls: files && { ca: contentOf(files.ca), cert: contentOf(files.cert), key: contentOf(files.key) },
   };
+}
+
+function userOf({ username }: URL): string | undefined {
+  try {
+    return decodeURIComponent(username) || undefined;
+  } catch {
+    throw usageError('the user in the address of the source is not valid', 'write % as %25');
+  }
 }
 
 function contentOf(file: string | undefined): Buffer | undefined {

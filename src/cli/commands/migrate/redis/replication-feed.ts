@@ -3,18 +3,18 @@
  * the replica's offset, as long as its backlog reaches back to it.
  */
 import { QuorateError } from '../../../../base/errors/index.js';
+import { COPIED_VALUE_BYTES_MAX } from '../../../../client/index.js';
 import { MalformedRdb, RdbReader } from '../../../../codec/rdb/index.js';
-import { notesOf, STRING_BYTES_MAX } from '../files/file-entries.js';
+import { reportSnapshot, reportTo } from '../files/file-entries.js';
+import { onTargetClock } from '../target.js';
 import { changeOf } from './changed-keys.js';
-import { ErrorReply, listOf, type RedisConnection } from './redis-connection.js';
+import { ErrorReply, listOf, TRANSIENT, type RedisConnection } from './redis-connection.js';
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const SLICE_BYTES = 256 * 1024;
 /** A snapshot of unknown length ends with a mark of this length. */
 const END_MARK_BYTES = 40;
 const PROBES_MAX = 64;
-/** Errors that pass: the server allows PSYNC, but not now. */
-const BUSY = /^-(LOADING|NOMASTERLINK|BUSY|TRYAGAIN|MASTERDOWN)/;
 
 export interface ReplicationPosition {
   readonly id: string;
@@ -46,11 +46,14 @@ export class ReplicationFeed implements ServerFeed {
     } = from ?? { id: '?', offset: 0, database: 0 });
   }
 
-  /** Returns the server's error if it doesn't allow PSYNC. */
+  /** Returns an error if the server doesn't allow PSYNC, or hides what is needed to use it. */
   static async open(
     deps: ServerFeedDeps,
     from: ReplicationPosition | null,
   ): Promise<ReplicationFeed | ErrorReply> {
+    if (deps.servers.aheadMsOf(deps.address) === null) return new ErrorReply('it hides its clock');
+    if (!(await (await deps.servers.at(deps.address)).info('replication')).has('master_repl_offset'))
+      return new ErrorReply('it hides its replication offset');
     const connection = await deps.servers.connectTo(deps.address);
     // Without these the server needs its disk for the snapshot, and a new one after each failover.
     await connection.pipeline([['REPLCONF', 'capa', 'eof', 'capa', 'psync2']]);
@@ -58,7 +61,7 @@ export class ReplicationFeed implements ServerFeed {
     await connection.pipeline([['REPLCONF', 'version', '9.1.0']]);
     connection.send([['PSYNC', from?.id ?? '?', String(from === null ? -1 : from.offset + 1)]]);
     const answer = await connection.line();
-    if (BUSY.test(answer)) throw connection.refusal('PSYNC', new ErrorReply(answer.slice(1)));
+    if (TRANSIENT.test(answer.slice(1))) throw connection.refusal('PSYNC', new ErrorReply(answer.slice(1)));
     if (!/^\+(FULLRESYNC|CONTINUE)/.test(answer)) return new ErrorReply(answer.slice(1));
     return new ReplicationFeed(deps, connection, answer.split(' '), from);
   }
@@ -129,14 +132,14 @@ export class ReplicationFeed implements ServerFeed {
     const { connection, deps } = this;
     const head = await connection.line();
     if (!head.startsWith('$')) throw connection.refusal('PSYNC', new ErrorReply(head.slice(1)));
-    const reader = new RdbReader(STRING_BYTES_MAX);
+    const reader = new RdbReader(COPIED_VALUE_BYTES_MAX);
     try {
       // The next entries are read while the last ones are written.
       let writing = Promise.resolve();
       while (!reader.isDone) {
         const entries = reader.push(await connection.bytes(SLICE_BYTES));
         await writing;
-        writing = deps.mirror.load(entries);
+        writing = deps.mirror.load(onTargetClock(entries, deps.servers.aheadMsOf(deps.address) ?? 0));
         writing.catch(() => undefined);
       }
       await writing;
@@ -153,6 +156,11 @@ export class ReplicationFeed implements ServerFeed {
     connection.unread(reader.finish().length);
     for (let left = head.startsWith('$EOF:') ? END_MARK_BYTES : 0; left > 0;)
       left -= (await connection.bytes(left)).length;
-    notesOf(reader).forEach((line) => deps.note(line));
+    // A replica passes on its primary's stream, which doesn't begin with SELECT.
+    this.database = reader.streamDatabase;
+    reportSnapshot(
+      reader,
+      reportTo((line) => deps.note(line), deps.mirror.target.tally),
+    );
   }
 }

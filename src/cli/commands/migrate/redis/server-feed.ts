@@ -23,4 +23,6 @@ export interface ServerFeed {
   run(): Promise<never>;
   /** To be called a few times each second: brings `completeAtMs` forward. */
   poll(): Promise<void>;
+  /** See `Source.recheck`. */
+  recheck?(): void;
 }

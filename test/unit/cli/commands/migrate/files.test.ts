@@ -8,7 +8,9 @@ import { describe, expect, it } from 'vitest';
 import { entriesOf } from '../../../../../src/cli/commands/migrate/files/file-entries.js';
 import { ExportWriter } from '../../../../../src/cli/commands/migrate/files/json-lines.js';
 import { StateFile } from '../../../../../src/cli/commands/migrate/mirror/state-file.js';
+import { checkEntries } from '../../../../../src/cli/commands/migrate/run-import.js';
 import type { SourceEntry } from '../../../../../src/cli/commands/migrate/tally.js';
+import { slotOfKey } from '../../../../../src/base/index.js';
 import { RdbReader } from '../../../../../src/codec/rdb/index.js';
 import { FakeCluster } from '../../../../support/clients/cluster-answers.js';
 import { describeKeys, stateOf } from '../../../../support/clients/cluster-keys.js';
@@ -40,6 +42,8 @@ const GOLDEN = JSON.parse(readFileSync('test/golden/migration-v1.json', 'utf8'))
 };
 
 const sample = (name: string): Buffer => readFileSync(`test/data/rdb/${name}.rdb`);
+
+const rdbOf = (records: string): Buffer => Buffer.from(`REDIS0004${records}\xff`, 'latin1');
 
 async function read(...chunks: Uint8Array[]): Promise<SourceEntry[]> {
   const entries: SourceEntry[] = [];
@@ -122,6 +126,41 @@ describe('an RDB file', () => {
       'append-only',
     );
   });
+
+  it('may end with the marker that a streaming server adds, and with nothing else', async () => {
+    const marker = Buffer.from('0123456789abcdef0123456789abcdef01234567');
+    const entries = await read(sample('redis-7.0'), marker.subarray(0, 7), marker.subarray(7));
+    expect(describeKeys(entries)).toEqual(STRINGS);
+    for (const rest of [marker.subarray(1), Buffer.concat([marker, marker])])
+      expect(await problemOf(Buffer.concat([sample('redis-7.0'), rest]))).toContain('bytes follow its end');
+  });
+
+  it.each([
+    ['a base', rdbOf('\xfa\x08aof-base\xc0\x01')],
+    ['an increment', Buffer.from('*2\r\n$6\r\nSELECT\r\n')],
+    ['a manifest', Buffer.from('file appendonly.aof.1.base.rdb seq 1 type b\n')],
+  ])('is not confused with %s of a multi-part AOF', async (_, bytes) =>
+    expect(await problemOf(bytes)).toContain('append-only'),
+  );
+
+  it('is in doubt if one node of a cluster wrote it', async () => {
+    const keys = Array.from({ length: 3000 }, (_, i) => `key:${i}`);
+    const fileOf = (names: string[]): Buffer =>
+      rdbOf(names.map((key) => `\x00${String.fromCharCode(key.length)}${key}\x01v`).join(''));
+    const isInDoubt = async (bytes: Buffer): Promise<boolean> => {
+      let found = false;
+      await checkEntries(entriesOf('it', Readable.from([bytes]), (_, isDoubt) => (found ||= isDoubt)));
+      return found;
+    };
+    const third = keys.filter((key) => slotOfKey(Buffer.from(key)) <= 5460);
+    const files = [
+      fileOf(keys),
+      fileOf(third),
+      rdbOf('\xf4\x01\x01\x00'),
+      rdbOf('\xfa\x09slot-info\x051,1,0'),
+    ];
+    expect(await Promise.all(files.map(isInDoubt))).toEqual([false, true, true, true]);
+  });
 });
 
 describe('an export', () => {
@@ -183,7 +222,7 @@ describe('without asking a cluster', () => {
 
   it('a dry run tells size, time and what it would skip', async () => {
     const { code, out } = await run('import test/data/rdb/redis-7.0.rdb --dry-run');
-    expect(code).toBe(0);
+    expect(code).toBe(1);
     expect(out).toMatch(/^redis-7.0.rdb has 10 keys \(411 B\) to import.*\nmemory: 571 B.*\ntime: about 1 s/);
     expect(out).toMatch(/\n {2}1 key +type stream +stream\n/);
     expect(
@@ -191,16 +230,24 @@ describe('without asking a cluster', () => {
     ).toMatchObject({ keys: 1, skipped: [] });
   });
 
-  it('a dry run takes a value as large as a node does by default, and skips a larger one', async () => {
+  it('a dry run takes a value above limits.valueBytesMax, and skips a key that is too long', async () => {
     const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-dry-run-'));
     const file = path.join(folder, 'keys.jsonl');
     const lineOf = (key: string, bytes: number): string =>
       `${JSON.stringify({ key, value: 'x'.repeat(bytes) })}\n`;
-    writeFileSync(file, lineOf('fits', 8 * 2 ** 20) + lineOf('too-large', 8 * 2 ** 20 + 1));
+    writeFileSync(file, lineOf('fits', 8 * 2 ** 20 + 1) + lineOf('k'.repeat(65_536), 1));
     const { out } = await run(`import ${file} --dry-run`);
     rmSync(folder, { recursive: true });
-    expect(out).toMatch(/has 1 key .*skipped:.*too-large/s);
+    expect(out).toMatch(/has 1 key .*skipped:.*the key is longer than/s);
   });
+
+  it.each([
+    'redis://100%@127.0.0.1',
+    'package.json/inside',
+    'rediss://127.0.0.1 --source-tls-cert LICENSE --source-tls-key LICENSE',
+  ])('the source %s is a usage error', async (source) =>
+    expect((await run(`import ${source} --dry-run`)).code).toBe(2),
+  );
 
   it('a password in the address is refused, and not repeated', async () => {
     const { code, err } = await run('import redis://:hunter2@127.0.0.1');
