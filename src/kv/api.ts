@@ -1,5 +1,5 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
-import type { ByteWriter, LogIndex, VersionRange } from '../base/index.js';
+import type { ByteWriter, LogIndex, Term, VersionRange } from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
@@ -10,6 +10,7 @@ import type { Item } from './table/item.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseFigures } from './state/databases.js';
 import type { ReadOnlyMode } from './state/read-only.js';
+import type { ShardLimits } from './state/shard-state.js';
 import type { ScriptRunner } from './scripts/script-runner.js';
 import type { ItemRef } from './table/table.js';
 import type { Rule } from './rules/rule.js';
@@ -27,6 +28,8 @@ export interface KvOptions {
   readonly initialClusterVersion?: number;
   /** Cluster versions that this build knows. Only tests set it. */
   readonly versions?: VersionRange;
+  /** Smaller limits for work and stored scripts, equal on every replica. Only tests set it. */
+  readonly limits?: Partial<ShardLimits>;
   /** How much of the change feed is kept; not part of the state. Default: `DEFAULT_FEED`. */
   readonly feed?: FeedLimits;
   /** Runs scripts, on all replicas alike. Every node has it; tests without scripts need none. */
@@ -35,6 +38,11 @@ export interface KvOptions {
   readonly cold?: ColdTierDeps;
   /** Steps after which `apply` and `read` pause, and the caller must continue them. Default: they never pause. */
   readonly sliceSteps?: number;
+  /**
+   * The positions of the requests in an entry that an operator turned into errors. They come from the meta group, and
+   * are the same on every replica (docs/decisions/0073-apply-failures.md).
+   */
+  readonly skippedIn?: (index: LogIndex, term: Term) => readonly number[];
 }
 
 /** `needs_time`: see `Kv.read`. `paused`: call `continueRead`, with the command and `out` unchanged. */
@@ -51,6 +59,8 @@ export interface Kv extends StateMachine, ValueLengths {
   continueApply(): void;
   /** What a paused request or read has allocated, in bytes; 0 if there is none. */
   readonly requestMemoryBytes: number;
+  /** The position in its entry of the request that is being applied; -1 outside of any request. */
+  readonly runningPosition: number;
   figures(): KvFigures;
   /** Figures of each database that has items. */
   databaseFigures(): readonly DatabaseFigures[];
