@@ -9,11 +9,11 @@ import {
   EMPTY_BYTES,
   encodeUtf8,
   QuorateError,
+  reasonFromNumber,
   slotOfKey,
   type GroupId,
   type Slot,
 } from '../../base/index.js';
-import { reasonFromNumber } from '../../base/errors/index.js';
 import {
   CacheExpiryKind,
   OperationKind,

@@ -35,7 +35,7 @@ beforeAll(async () => {
     nodes: 1,
     shards: 3,
     deadline: '60s',
-    settings: { limits: { valueBytesMax: VALUE_BYTES_MAX, grpcMessageBytesMax: 2 ** 20 } },
+    settings: { limits: { valueBytesMax: VALUE_BYTES_MAX, grpcMessageBytesMax: 5 * 2 ** 20 } },
   });
   bulk = new BulkClient(await cluster.connect({ deadline: '60s' }));
   clients.push((quorate = new Redis(cluster.redisUrl)));
@@ -173,7 +173,7 @@ describe('files', () => {
   });
 
   it('a value that APPEND has grown beyond the message limit is exported and imported', async () => {
-    const value = Buffer.alloc(1_500_000, 'a prime number of bytes');
+    const value = Buffer.alloc(8 * 2 ** 20 + 1, 'a prime number of bytes');
     for (let at = 0; at < value.length; at += VALUE_BYTES_MAX)
       await quorate.append('log', value.subarray(at, at + VALUE_BYTES_MAX));
     await quorate.pexpireat('log', 4_102_444_800_000);
