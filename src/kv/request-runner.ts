@@ -34,7 +34,6 @@ export class RequestRunner {
   private mark = 0;
   private debt: WorkDebt | null = null;
   private allowedSteps = 0;
-  private versionBefore = 0;
   private isInSession = false;
   private isVersioned = false;
   // What a paused request needs back, since other code selects databases and looks up keys in between.
@@ -53,9 +52,9 @@ export class RequestRunner {
     return this.rest !== null;
   }
 
-  /** What a paused request has allocated so far; 0 if none is paused. */
+  /** What a paused request has allocated so far, with its result; 0 if none is paused. */
   get memoryBytes(): number {
-    return this.rest === null ? 0 : this.state.work.allocatedBytes;
+    return this.rest === null ? 0 : this.state.work.allocatedBytes + this.out.length - this.mark;
   }
 
   /** Drops a paused request without undoing it, and runs the next ones on this state. */
@@ -85,7 +84,7 @@ export class RequestRunner {
     this.out = context.out = out;
     this.mark = out.length;
     this.debt = debt;
-    this.versionBefore = state.lastVersion;
+    context.versionBefore = state.lastVersion;
     this.isInSession = this.isVersioned = false;
     context.nowMs = nowMs;
     context.aheadOfWallMs = context.local?.aheadOfWallMs ?? 0;
@@ -167,7 +166,8 @@ export class RequestRunner {
       yield* rest;
     } catch (error) {
       this.putFailure(error);
-      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, lastVersion: this.versionBefore });
+      const lastVersion = this.context.versionBefore;
+      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, lastVersion });
     }
     this.context.sentScripts = null;
     while (!state.commit()) yield;
