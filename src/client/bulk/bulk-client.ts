@@ -303,6 +303,10 @@ export class BulkClient {
         converted.push(convert(results, key));
       }
       return converted;
+    }).catch((error: unknown) => {
+      // Large values can exceed the request's work budget.
+      if (isTooLarge(error)) return null;
+      throw error;
     });
   }
 

@@ -63,6 +63,29 @@ describe('a transaction', () => {
     });
   });
 
+  it('builds a value in pieces and reads a range of it, and building needs more than the right to write', () => {
+    const harness = new GrpcHarness();
+    const withFields = (fields: object, operation: object): Result =>
+      run(harness, { key: A, transaction: { operations: [operation], ...fields } });
+    const resultOf = (fields: object, operation: object): Result | undefined =>
+      withFields(fields, operation).transaction?.results[0];
+    resultOf({ isAppend: true }, set(B, 'abc'));
+    expect(resultOf({ isAppend: true }, set(B, 'def'))).toMatchObject({ number: '6' });
+    expect(resultOf({ renameFrom: B }, set(A, ''))).toMatchObject({ applied: true });
+    expect(resultOf({ renameFrom: B }, set(A, ''))?.error).toBeDefined();
+    const range = { isRead: true, withExpiryTimes: true, rangeOffset: 2, rangeLength: 3 };
+    expect(resultOf(range, { key: A, get: {} })).toMatchObject({
+      found: true,
+      value: Buffer.from('cde'),
+      number: '6',
+    });
+    expect(resultOf(range, { key: B, get: {} })).toEqual({});
+    expect(reasonOf(withFields({ renameFrom: utf8('b') }, set(A)))).toBe('INVALID_ARGUMENT');
+    allow(harness, '~*', '+@all', '-config');
+    for (const fields of [{ isAppend: true }, { renameFrom: A }])
+      expect(reasonOf(withFields(fields, set(B)))).toBe('PERMISSION_DENIED');
+  });
+
   it('changes nothing if a comparison fails, or it is refused', () => {
     const harness = new GrpcHarness({ commandBytesMax: 1000, valueBytesMax: 600 });
     expect(run(harness, transaction([set(A)], [{ key: B, version: 1 }]))).toEqual({});
