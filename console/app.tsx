@@ -6,11 +6,12 @@ import { logOut, may, messageOf, session } from './data/api.js';
 import { useCell } from './data/cell.js';
 import { sentence } from './data/format.js';
 import { streamProblem, useFollowed, type Load } from './data/live.js';
+import { useOutage } from './data/outage.js';
 import { goTo, linkTo, usePlace } from './data/place.js';
 import { toggleTheme } from './data/theme.js';
 import { LoginPage } from './pages/login.js';
 import { PAGES, type Page } from './pages/page-list.js';
-import { Facts, Notice } from './parts/basics.js';
+import { Facts, Marked, Notice } from './parts/basics.js';
 import { ask, closeDialog, Overlays } from './parts/dialog.js';
 import { Icon } from './parts/icon.js';
 
@@ -31,6 +32,7 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
   const problem = useCell(streamProblem);
   // Followed on all pages, so that the charts have no gaps and a lost node is noticed.
   const load = useFollowed<Load>(may('quorate|metrics') ? 'load' : null);
+  const outage = useOutage();
   useLayoutEffect(() => listenToKeys(pages), []);
   useLayoutEffect(() => closeDialog, []);
   useLayoutEffect(() => {
@@ -61,7 +63,7 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
         <header>
           <h1>{page.title}</h1>
           {load.data && (
-            <span class={problem ? 'pulse bad' : 'pulse good'}>
+            <span class={problem || outage ? 'pulse bad' : 'pulse good'}>
               {problem ? 'Not connected' : `Live from node ${node}`}
             </span>
           )}
@@ -84,6 +86,14 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
           <Notice tone="bad">
             {sentence(problem)}. This is the last known state. The console keeps trying; any other node shows
             the cluster, too.
+          </Notice>
+        )}
+        {outage && (
+          <Notice tone="bad">
+            <b>{outage.headline}</b>
+            <p>
+              {sentence(outage.effect)}. <Marked text={sentence(outage.next)} />.
+            </p>
           </Notice>
         )}
         <Guarded key={page.id} page={page} />

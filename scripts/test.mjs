@@ -2,7 +2,7 @@
  * The one gate: build, types, lint, format and the tests. Each step besides the tests counts as one test. All steps run
  * even after one failed; the last line is the sum, and the exit code is 0 only when nothing failed.
  *
- * `--short` (`npm test`) leaves out the long tests (test/support/runner/short-run.ts) and the linter, unless further words pick tests
+ * Without `--all` it leaves out the long tests (test/support/runner/short-run.ts) and the linter, unless further words pick tests
  * by path. `npm run check` has all static checks.
  *
  * The static checks need minutes of a processor and the tests with real processes leave one idle half of the time: so
@@ -19,8 +19,8 @@ const bin = (...parts) => [process.execPath, path.join(root, 'node_modules', ...
 
 const words = process.argv.slice(2);
 /** Tests that were picked by their paths. */
-const picked = words.filter((word) => word !== '--short');
-const isShort = picked.length === 0 && words.length > 0;
+const picked = words.filter((word) => word !== '--all');
+const isShort = words.length === 0;
 
 const build = ['build', [process.execPath, path.join(root, 'scripts', 'build.mjs')]];
 /** One after the other. */
@@ -92,7 +92,7 @@ async function runTests(...options) {
 const total = { passed: 0, failed: 0, skipped: 0 };
 const isBuilt = await runStep(build);
 // The libraries that use Redis share a cluster, which would be in the way of the other tests.
-const isWhole = words.length === 0;
+const isWhole = !isShort && picked.length === 0;
 const [checked, tests] = await Promise.all([
   runChecks(),
   isWhole ? runTests('--project', '!libraries') : runTests(),

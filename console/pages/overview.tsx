@@ -1,13 +1,15 @@
-/** The first page: whether the cluster is well, what it serves, and what to do about what is wrong. */
+/** The first page: whether the cluster is healthy, what it serves, and what to do about what is wrong. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
 import type { Finding } from '../../src/cli/commands/doctor/finding.js';
 import { isOver } from '../../src/cli/output/plan-text.js';
-import { findWeakShards, problemsOf } from '../../src/cli/output/problems.js';
+import { problemsOf } from '../../src/cli/output/problems.js';
 import type { ResponseOf } from '../data/api.js';
-import { compact, count, latency, percent, sentence, size, sum } from '../data/format.js';
-import { useCluster, useFollowed, useLoad, type Load } from '../data/live.js';
+import { useCell } from '../data/cell.js';
+import { compact, count, latency, NONE, percent, sentence, size, sum } from '../data/format.js';
+import { streamProblem, useCluster, useFollowed, useLoad, type Load } from '../data/live.js';
+import { useOutage } from '../data/outage.js';
 import { linkTo } from '../data/place.js';
 import { COLORS } from '../data/theme.js';
 import { Badge, Card, Empty, Loaded, Marked, Meter, Notice, type Tone } from '../parts/basics.js';
@@ -60,6 +62,12 @@ export function OverviewPage(): VNode {
       <Loaded from={load}>
         {(data) => (
           <>
+            {data.silent.length > 0 && (
+              <p class="muted">
+                Rates and memory cover only {data.nodes.length} of{' '}
+                {count(data.nodes.length + data.silent.length, 'node')}.
+              </p>
+            )}
             <Figures load={data} />
             <div class="columns">
               {CHARTS.map((look) => (
@@ -79,6 +87,10 @@ export function OverviewPage(): VNode {
 
 function Health(): VNode | null {
   const { data: cluster, error } = useCluster();
+  const outage = useOutage();
+  const silent = useLoad().data?.silent.map(({ id }) => id) ?? [];
+  const isStale = useCell(streamProblem) !== '';
+  if (outage !== null) return null; // the frame of every page reports it
   if (error)
     return (
       <Notice tone="bad">
@@ -86,16 +98,18 @@ function Health(): VNode | null {
       </Notice>
     );
   if (cluster === undefined) return null;
-  const problems = problemsOf(cluster);
-  const { lost, leaderless } = findWeakShards(cluster);
-  const members = cluster.nodes.filter(({ state }) => state !== 'removed');
+  const members = cluster.nodes
+    .filter(({ state }) => state !== 'removed')
+    .map((node) => ({ ...node, isAlive: node.isAlive && !silent.includes(node.id) }));
+  const problems = problemsOf({ ...cluster, nodes: members });
   const plans = cluster.plans.filter((plan) => !isOver(plan));
-  const [tone, headline]: [Tone, string] =
-    lost.length + leaderless.length > 0
-      ? ['bad', 'Some keys are not served']
-      : problems.length > 0
+  const [tone, headline]: [Tone, string] = isStale
+    ? ['warning', 'Last known state']
+    : cluster.restore?.closesCluster === true
+      ? ['bad', 'Unavailable: a restore is unfinished']
+      : problems.length > 0 || cluster.readOnly !== ''
         ? ['warning', 'All keys are served, but the cluster needs attention']
-        : ['good', 'All nodes and shards are well'];
+        : ['good', 'All nodes and shards are healthy'];
   return (
     <Notice tone={tone}>
       <div class="headline">
@@ -119,6 +133,14 @@ function Health(): VNode | null {
 
 function Figures({ load: { samples, nodes, shards } }: { load: Load }): VNode {
   const now = samples.at(-1);
+  const { data: cluster, error } = useCluster();
+  const outage = useOutage();
+  // Only leaders report keys. A sum without some shards would look like lost data.
+  const counted = [...new Map(shards.map((shard) => [shard.shard, shard])).values()];
+  const isComplete =
+    outage === null &&
+    error === undefined &&
+    cluster?.shards.every(({ id }) => id === 0 || counted.some(({ shard }) => shard === id)) === true;
   const limit = nodes.some((node) => node.memoryLimitBytes === 0)
     ? 0
     : sum(nodes, (node) => node.memoryLimitBytes);
@@ -137,8 +159,10 @@ function Figures({ load: { samples, nodes, shards } }: { load: Load }): VNode {
       <Figure name="Latency, p99" value={latency(now?.p99Ms)}>
         p50 is {latency(now?.p50Ms)}
       </Figure>
-      <Figure name="Keys" value={compact(sum(shards, (shard) => shard.items))}>
-        {size(sum(shards, (shard) => shard.bytes))} of data
+      <Figure name="Keys" value={isComplete ? compact(sum(counted, (shard) => shard.items)) : NONE}>
+        {isComplete
+          ? `${size(sum(counted, (shard) => shard.bytes))} of data`
+          : 'unknown: not all shards report'}
       </Figure>
       <Figure name="Memory" value={size(now?.memoryBytes)}>
         {limit === 0 ? (

@@ -43,7 +43,10 @@ export interface NodePorts {
   readonly input: InputBudget;
   readonly openStore: OpenOrderedStore;
   readonly openColdDisk: OpenColdDisk;
+  /** The node's own storage, which is in memory with `--storage memory`. */
   readonly files: Files;
+  /** Reads a file that a setting names, which is on the machine in every storage mode. */
+  readonly readMachineFile: Files['readAll'];
   readonly crc32: Crc32;
   readonly compressor: Compressor;
   readonly peers: PeerNetwork;
@@ -65,6 +68,8 @@ export interface NodePorts {
   readonly examineCluster?: ExamineCluster;
   /** Backups, restores, exports and imports for the HTTP API. Only a server has them. */
   readonly loadDataJobs?: NonNullable<HttpApiDeps['loadDataJobs']>;
+  /** With `--processes`: whether another process of the server has not been ready yet. */
+  readonly isServerStarting?: () => boolean;
   /** Only a server has it. */
   readonly diagnostics?: Diagnostics;
   /** Absent in an embedded node without `tracing.endpoint`. */
@@ -113,6 +118,9 @@ export interface NodeStatus {
   readonly whyDead: string;
   /** Groups that have had no leader that this node reaches for some seconds. */
   readonly unserved: readonly GroupId[];
+  /** Groups whose replica here doesn't count toward a quorum yet after the node's start (start/catch-up.ts). */
+  readonly catchingUp?: readonly GroupId[];
+  readonly isStopping?: boolean;
   readonly replicas: readonly ReplicaStatus[];
   /** The number of plans that are not over; null when this node does not coordinate. */
   readonly openPlans: number | null;

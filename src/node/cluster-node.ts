@@ -52,6 +52,7 @@ import { NodeRegistration } from './cluster/registration.js';
 import { SeedNodes } from './cluster/seed-nodes.js';
 import { SelfDrain } from './cluster/self-drain.js';
 import { createServedGroups, type ServedGroups } from './cluster/served-groups.js';
+import { CatchUp } from './start/catch-up.js';
 import { giveUpMembership } from './start/forgotten-node.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
 import { createCommandPaths } from './listeners/command-paths.js';
@@ -90,6 +91,7 @@ export class ClusterNode {
   readonly users: UserAdministration;
   readonly book: PeerBook;
   readonly served: ServedGroups;
+  readonly catchUp: CatchUp;
   readonly readiness: Readiness;
   readonly events: EventRecorder;
   readonly monitor: Monitor;
@@ -159,7 +161,7 @@ export class ClusterNode {
     this.book = new PeerBook({ node: nodeId, bootNumber, addresses: self.addresses }, peers);
     this.gossip = new Gossip({ ...common, book: this.book, unheard, onHints: () => this.onHints() });
     this.directory = new Directory(common);
-    this.served = createServedGroups({ ...common, liveness });
+    this.served = createServedGroups({ ...common, liveness, blocked: () => this.halted.blockedShards() });
     this.seeds = new SeedNodes({
       ...common,
       book: this.book,
@@ -268,8 +270,9 @@ export class ClusterNode {
     }));
     const listeners = new Listeners(ports.streams, respListeners);
     const fronts = { listeners, resp, cache, forwardServer };
-    this.shutdown = new GracefulShutdown({ ...shared, ...fronts, timeoutMs: settings.shutdown.timeoutMs });
-    this.readiness = new Readiness(this, clock, metrics);
+    this.shutdown = new GracefulShutdown({ ...shared, ...fronts, ...settings.shutdown, unheard });
+    this.catchUp = new CatchUp({ ...common, liveness });
+    this.readiness = new Readiness(this, ports, metrics);
     const isStopping = (node: NodeId): boolean => this.shutdown.isStopping(node);
     this.monitor = new Monitor({ ...common, liveness, resp, isStopping, limits: memoryLimits(settings) });
     this.debug = new DebugService(shared);
@@ -327,7 +330,7 @@ export class ClusterNode {
       new MetaBootstrap(host, options.state),
       this.book,
       this.seeds,
-      new ClusterLoss({ ...common, served: this.served, unheard }),
+      new ClusterLoss({ ...common, served: this.served, unheard, shutdown }),
       registration,
       new SelfDrain({ ...common, liveness, administration: this.administration }),
       new SelfRemoval({ ...common, administration: this.administration }),
@@ -346,6 +349,8 @@ export class ClusterNode {
       this.served,
       this.directory,
       this.gossip,
+      this.catchUp,
+      this.readiness,
     ];
   }
 

@@ -3,9 +3,10 @@
  *
  *   1. Tell all nodes, so that none transfers a leadership to this one.
  *   2. Transfer all leaderships.
- *   3. Close each client's connection when it has no command under way.
- *   4. Send the answers to commands that other nodes forwarded.
- *   5. Write checkpoints that make the next start faster.
+ *   3. Wait while a group would lose its quorum without this node (docs/decisions/0079-safe-rolling-restarts.md).
+ *   4. Close each client's connection when it has no command under way.
+ *   5. Send the answers to commands that other nodes forwarded.
+ *   6. Write checkpoints that make the next start faster.
  *
  * Until the end the node forwards new commands to the new leaders. Each step has a time limit, and all together have
  * `shutdown.timeoutMs`. After that the caller closes what is left.
@@ -15,7 +16,8 @@ import type { CacheServer, ForwardServer, RespServer } from '../api/index.js';
 import { encodeLeaving } from '../codec/index.js';
 import { ShutdownTransfers } from '../coordinator/index.js';
 import type { Host } from '../host/index.js';
-import type { Clock, Logger, PeerNetwork, Timers } from '../ports/index.js';
+import type { Clock, ControlClient, Logger, PeerNetwork, Timers } from '../ports/index.js';
+import { describeRisks, findStopRisks, type StopRisks } from './administration/stop-check.js';
 import type { ClusterView } from './cluster/cluster-view.js';
 import type { Listeners } from './listeners/stream-listeners.js';
 
@@ -28,6 +30,10 @@ const BUSY_MS_MAX = 1000;
 const CHECKPOINTS_MS_MAX = 1000;
 /** The time limit when all other nodes stop as well: without a quorum, commands get no answer. */
 const FORSAKEN_MS_MAX = 500;
+/** Time between two checks of whether the other nodes have a quorum without this one. */
+const QUORUM_CHECK_MS = 250;
+/** The wait for a quorum leaves this much of the timeout for the later steps, but at most half of it. */
+const LATER_STEPS_MS = 5000;
 
 export interface GracefulShutdownDeps {
   readonly nodeId: NodeId;
@@ -41,10 +47,14 @@ export interface GracefulShutdownDeps {
   readonly timers: Timers;
   readonly peers: PeerNetwork;
   readonly logger: Logger;
+  readonly controlClient: ControlClient;
+  /** Members that this node does not hear. */
+  readonly unheard: () => readonly NodeId[];
   readonly timeoutMs: number;
+  readonly waitForQuorum: boolean;
 }
 
-type Step = 'leaderships' | 'clients' | 'peers' | 'checkpoints' | 'nothing';
+type Step = 'leaderships' | 'quorum' | 'clients' | 'peers' | 'checkpoints' | 'nothing';
 
 export class GracefulShutdown {
   isUnderWay = false;
@@ -62,9 +72,21 @@ export class GracefulShutdown {
   /** The callbacks for when all clients are gone; null until their connections are being closed. */
   private closing: (() => void)[] | null = null;
   private areClientsClosed = false;
+  private waitsForQuorum: boolean;
+  /** The result of the latest check; null until there is one. */
+  private risks: StopRisks | null = null;
+  /** Infinite while a check is under way. */
+  private nextCheckMs: MonoMs = 0;
+  private hasWarned = false;
 
   constructor(private readonly deps: GracefulShutdownDeps) {
     this.transfers = new ShutdownTransfers(deps.host);
+    this.waitsForQuorum = deps.waitForQuorum;
+  }
+
+  /** The cluster is lost, so there is no quorum left to protect. */
+  skipQuorumWait(): void {
+    this.waitsForQuorum = false;
   }
 
   /** Whether another node said that it is stopping, and has not come back. */
@@ -124,8 +146,10 @@ export class GracefulShutdown {
       return;
     }
     const { step, tookMs } = this;
-    if (step === 'nothing') logger.info('no client and no other node needs this node any more', { tookMs });
-    else logger.warn('stopping with work unfinished', { waitedFor: step, isLate, tookMs });
+    const reasons = this.risks === null ? [] : describeRisks(this.risks);
+    if (step !== 'nothing') logger.warn('stopping with work unfinished', { waitedFor: step, isLate, tookMs });
+    else if (reasons.length === 0) logger.info('finished handing over', { tookMs });
+    else logger.warn('some groups have no quorum until this node or others are back', { reasons, tookMs });
     done();
   }
 
@@ -140,6 +164,10 @@ export class GracefulShutdown {
     const sinceMs = nowMs - this.stepBegunMs;
     if (this.step === 'leaderships') {
       if (!leadsNothing && sinceMs < HAND_OVER_MS_MAX) return;
+      this.enter('quorum', nowMs);
+    }
+    if (this.step === 'quorum') {
+      if (this.holdsLastQuorum(nowMs)) return;
       this.enter('clients', nowMs);
       listeners.close();
       resp.closeWhenIdle();
@@ -152,6 +180,30 @@ export class GracefulShutdown {
       this.enter('checkpoints', nowMs);
       this.writeCheckpoints();
     } else if (this.checkpointsLeft === 0 || sinceMs >= CHECKPOINTS_MS_MAX) this.enter('nothing', nowMs);
+  }
+
+  /** Whether to keep waiting. If this node is needed only because there are too few replicas, waiting would not help. */
+  private holdsLastQuorum(nowMs: MonoMs): boolean {
+    const { nodeId, timeoutMs, clock, logger, unheard, view } = this.deps;
+    const leftMs = this.begunMs + timeoutMs - Math.min(LATER_STEPS_MS, timeoutMs / 2) - nowMs;
+    if (!this.waitsForQuorum || leftMs <= 0) return false;
+    if (view.state.nodes.every(({ id, state }) => id === nodeId || state === 'removed')) return false;
+    if (this.risks?.lastQuorum.length === 0) return false;
+    if (this.risks !== null && !this.hasWarned) {
+      this.hasWarned = true;
+      logger.warn('this node holds the last quorum, and waits for other replicas before it stops', {
+        reasons: describeRisks(this.risks),
+        waitMsMax: Math.round(leftMs),
+        next: `start node ${this.risks.waitingFor.join(', ')}, or send a second signal to stop now`,
+      });
+    }
+    if (nowMs < this.nextCheckMs) return true;
+    this.nextCheckMs = Infinity;
+    findStopRisks(this.deps, [nodeId], [nodeId, ...this.stopping, ...unheard()], (risks) => {
+      this.risks = risks;
+      this.nextCheckMs = clock.monoMs() + QUORUM_CHECK_MS;
+    });
+    return true;
   }
 
   private writeCheckpoints(): void {

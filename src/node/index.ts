@@ -3,3 +3,4 @@ export type { CreateNode, Node, NodePorts, CreateNodeOptions, NodeStatus, Replic
 export { createNode } from './create-node.js';
 export { recoverMeta, type MetaRecovery } from './start/recover-meta.js';
 export { advertisedAddress } from './cluster/advertised-address.js';
+export { OTHER_PROCESSES_START } from './readiness.js';

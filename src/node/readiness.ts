@@ -2,15 +2,18 @@
  * Decides whether clients should be sent to this node, and names what is missing if not
  * (docs/decisions/0031-ready-to-serve.md). Health checks ask several times a second.
  *
- * A node that starts becomes ready once every shard has a leader, except shards that have lost their majority. After that it
- * stays ready while most shards have a leader.
+ * A node that starts becomes ready once every shard has a leader and the node counts toward its quorums again
+ * (start/catch-up.ts), except for shards that have lost their majority. After that it stays ready while most shards have a
+ * leader.
  *
  * It also decides whether the node is alive. Only what a restart may mend counts against that, so no loss of other nodes does.
  */
-import { META_GROUP, type GroupId, type MetricsRegistry, type MonoMs } from '../base/index.js';
+import { isInMemory, META_GROUP, type GroupId, type MetricsRegistry, type MonoMs } from '../base/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { Clock } from '../ports/index.js';
+import type { NodePorts } from './api.js';
 import type { ServedGroups } from './cluster/served-groups.js';
+import type { CatchUp } from './start/catch-up.js';
 
 /**
  * After a start, links to other nodes come up one after the other. Until then no shard counts as one that has lost its
@@ -21,13 +24,17 @@ const NAMES_MAX = 16;
 /** Far longer than any disk that works takes for a write. */
 const LOG_WRITE_MS_MAX = 120_000;
 
+/** The only reason left when this process is ready itself. */
+export const OTHER_PROCESSES_START = 'other processes of this server are still starting';
+
 export interface ReadinessDeps {
   /** Replicas are being loaded from disk. */
   readonly isLoading: boolean;
   readonly shutdown: { readonly isUnderWay: boolean };
   readonly host: { readonly logWriteMs: number };
   readonly view: { readonly state: MetaState };
-  readonly served: Pick<ServedGroups, 'leaderless' | 'unserved' | 'hasMajority'>;
+  readonly served: Pick<ServedGroups, 'leaderless' | 'unserved' | 'hasMajority' | 'isBlocked'>;
+  readonly catchUp: Pick<CatchUp, 'behind' | 'predecessors' | 'isDamaged' | 'stop'>;
 }
 
 export class Readiness {
@@ -36,15 +43,20 @@ export class Readiness {
 
   constructor(
     private readonly deps: ReadinessDeps,
-    private readonly clock: Pick<Clock, 'monoMs'>,
+    private readonly ports: { readonly clock: Pick<Clock, 'monoMs'> } & Pick<NodePorts, 'isServerStarting'>,
     metrics: MetricsRegistry,
   ) {
-    this.startedAtMs = clock.monoMs();
+    this.startedAtMs = ports.clock.monoMs();
     metrics.gauge(
       'shard_unserved',
       '1 for each shard of which this node has reached no leader with a majority for some seconds; 0 is the meta group',
       () => this.unserved().map((group) => ({ labels: { shard: String(group) }, value: 1 })),
     );
+  }
+
+  /** A start ends at the same time whether or not a health check asks. */
+  poll(): void {
+    if (this.isStarting) this.missing();
   }
 
   /** Groups that this node can't serve. It may be ready all the same. */
@@ -67,14 +79,35 @@ export class Readiness {
     if (this.whyDead() !== '') return [this.whyDead()];
     if (isLoading) return ['replicas are being loaded from disk'];
     if (this.isStarting) {
-      const isSure = this.clock.monoMs() - this.startedAtMs >= FIRST_LOOK_MS;
-      const leaderless = served.leaderless().filter((group) => !isSure || served.hasMajority(group));
-      if (leaderless.length > 0) return [describeMissing(leaderless)];
+      const missing = this.missingAtStart();
+      if (missing.length > 0) return missing;
       this.isStarting = false;
+      this.deps.catchUp.stop();
     }
     const unserved = served.unserved();
     const shards = unserved.filter((group) => group !== META_GROUP).length;
-    return shards > 0 && 2 * shards >= view.state.shards.length ? [describeMissing(unserved)] : [];
+    if (shards > 0 && 2 * shards >= view.state.shards.length) return [describeMissing(unserved)];
+    return this.ports.isServerStarting?.() === true ? [OTHER_PROCESSES_START] : [];
+  }
+
+  private missingAtStart(): string[] {
+    const { served, catchUp, view } = this.deps;
+    const isSure = this.ports.clock.monoMs() - this.startedAtMs >= FIRST_LOOK_MS;
+    const leaderless = served.leaderless();
+    const electing = leaderless
+      .filter((group) => !served.isBlocked(group))
+      .filter((group) => !isSure || (served.hasMajority(group) && !catchUp.isDamaged(group)));
+    if (electing.length > 0) return [describeMissing(electing)];
+    // Nothing catches up without a leader, and one lost shard must not keep the node from serving the others.
+    const naming = (groups: readonly GroupId[], sentence: (names: string) => string): string[] => {
+      const led = groups.filter((group) => !leaderless.includes(group));
+      return led.length === 0 ? [] : [sentence(nameGroups(led).join(', '))];
+    };
+    const rebuilding = catchUp.predecessors().flatMap(({ node, groups }) => {
+      const next = isInMemory(view.state.clusterId) ? '' : ` (quorate node remove ${node} starts that)`;
+      return naming(groups, (names) => `node ${node}'s replicas of ${names} are not rebuilt yet${next}`);
+    });
+    return [...rebuilding, ...naming(catchUp.behind(), (names) => `replicas of ${names} are catching up`)];
   }
 }
 

@@ -38,6 +38,8 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
     missing,
     whyDead: clusterNode.readiness.whyDead(),
     unserved: clusterNode.readiness.unserved(),
+    catchingUp: clusterNode.catchUp.behind(),
+    isStopping: clusterNode.shutdown.isUnderWay,
     replicas: replicas.map((replica): ReplicaStatus => ({
       group: replica.group,
       replica: replica.id,

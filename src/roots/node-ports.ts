@@ -132,6 +132,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
           openColdDisk: levelColdDisks(openFiles.storeFilesMax / 2),
           files: nodeFiles,
         }),
+    readMachineFile: (path, done) => nodeFiles.readAll(path, done),
     crc32,
     compressor: lz4Compressor,
     peers: createTcpPeers({

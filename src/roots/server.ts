@@ -38,7 +38,7 @@ import {
 import type { DataJobs } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
 import type { ServerRequest } from '../cli/index.js';
-import { createNode, recoverMeta } from '../node/index.js';
+import { OTHER_PROCESSES_START, createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
 import { examineCluster, loadDataJobs } from '../cli/index.js';
 import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
@@ -210,13 +210,14 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     tls,
   });
   const ofServer = { examineCluster, diagnostics, loadDataJobs: () => dataJobsOf(settings) };
-  const node = createNode({ ...ports, ...ofServer }, settings, {
+  const isServerStarting = (): boolean => supervised?.channel.isServerStarting ?? false;
+  const node = createNode({ ...ports, ...ofServer, isServerStarting }, settings, {
     onClusterLost,
     isLeaving: supervised?.order.isLeaving ?? false,
   });
   let cancelTelling: CancelTimer | undefined;
   const tell = (channel: SupervisorChannel): void => {
-    const { ready } = node.status();
+    const ready = node.status().missing.every((reason) => reason === OTHER_PROCESSES_START);
     channel.tell(ready ? 'ready' : 'listening');
     cancelTelling = systemTimers.after(ready ? TELL_READY_MS : TELL_STARTING_MS, () => tell(channel));
   };

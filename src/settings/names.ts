@@ -220,6 +220,11 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'MS',
     'time limit for stopping in order: leader transfers and open requests',
   ),
+  'shutdown.waitForQuorum': tuning(
+    'boolean',
+    'true|false',
+    'delay a shutdown, within its timeout, while a shard would lose its quorum',
+  ),
   'limits.valueBytesMax': tuning('integer', 'BYTES', 'largest value'),
   'limits.commandBytesMax': tuning('integer', 'BYTES', 'all arguments of one command'),
   'limits.connectionsMax': tuning('integer', 'COUNT', 'client connections'),

@@ -267,6 +267,7 @@ export const nodeSettingsSchema = z.strictObject({
        * anyway.
        */
       timeoutMs: z.int().min(0).max(3_600_000).default(30_000),
+      waitForQuorum: z.boolean().default(true),
     })
     .prefault({}),
   limits: z

@@ -231,12 +231,12 @@ async function hurt(
   }
 }
 
-/** In order, one after the other. */
+/** All together: stopped one after the other, the node with the last quorum would wait for the others. */
 async function stopAndRead(cluster: ChaosCluster, { nodes }: ClusterResponse): Promise<DiskContents[]> {
+  await Promise.all(cluster.dataFolders().map((_, i) => cluster.stop(i + 1, 'SIGTERM')));
   const disks: DiskContents[] = [];
   for (const [i, folder] of cluster.dataFolders().entries()) {
     const node = nodes.find(({ addresses }) => addresses.grpc === cluster.grpcAddresses[i])?.id ?? 0;
-    await cluster.stop(i + 1, 'SIGTERM');
     disks.push(await readDisk(node, folder));
   }
   return disks;

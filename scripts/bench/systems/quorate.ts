@@ -116,7 +116,7 @@ async function startNodes(
       return pages.map((page) => Number(/^quorate_raft_led_groups (\d+)$/m.exec(page)?.[1] ?? 0));
     },
     stop: async () => {
-      for (const child of [...children].reverse()) await child.stop();
+      await Promise.all(children.map((child) => child.stop()));
     },
   };
 }

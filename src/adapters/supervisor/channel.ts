@@ -19,9 +19,12 @@ export interface ProcessOrder {
 export type ProcessState = 'starting' | 'listening' | 'ready';
 
 /** A connection comes with its socket, and names the process's own listener that is to serve it. */
-export type ToProcess = { readonly order: ProcessOrder } | { readonly connectionFor: string };
+export type ToProcess =
+  { readonly order: ProcessOrder } | { readonly connectionFor: string } | { readonly isServerReady: true };
 
 export class SupervisorChannel {
+  /** Until every process of the server has been ready. */
+  isServerStarting = true;
   private told: ProcessState | null = null;
 
   /** Null in a process that no supervisor started. */
@@ -35,6 +38,7 @@ export class SupervisorChannel {
     return new Promise((resolve) => {
       process.on('message', (message: ToProcess, socket) => {
         if ('order' in message) resolve(message.order);
+        else if ('isServerReady' in message) this.isServerStarting = false;
         // The client may have gone while the connection was passed on.
         else if (socket !== undefined) adoptConnection(message.connectionFor, socket as Socket);
       });

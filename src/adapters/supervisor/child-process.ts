@@ -22,6 +22,8 @@ export interface SupervisedProcess {
   readonly backlog: number;
   /** `listener`: its place in `clientAddresses`. */
   pass(socket: Socket, listener: number): void;
+  /** Every process of the server has been ready. */
+  tellServerReady(): void;
   signal(signal: NodeJS.Signals): void;
 }
 
@@ -74,6 +76,10 @@ export class ForkedProcess implements SupervisedProcess {
       this.passing.delete(socket);
       socket.destroy(); // the process has its own descriptor, unless the sending failed
     });
+  }
+
+  tellServerReady(): void {
+    this.child.send({ isServerReady: true } satisfies ToProcess, () => undefined);
   }
 
   signal(signal: NodeJS.Signals): void {

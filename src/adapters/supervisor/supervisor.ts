@@ -45,6 +45,7 @@ interface Slot {
   readonly number: number;
   running: SupervisedProcess | null;
   hasListened: boolean;
+  wasReady: boolean;
   waitMs: number;
   cancelStart: CancelTimer | null;
 }
@@ -62,6 +63,7 @@ export class Supervisor {
       number,
       running: null,
       hasListened: false,
+      wasReady: false,
       waitMs: RESTART_MS_MIN,
       cancelStart: null,
     }));
@@ -104,6 +106,7 @@ export class Supervisor {
     slot.running = fork(order, {
       onState: () => {
         slot.hasListened = true;
+        slot.wasReady ||= order.isLeaving || slot.running?.state === 'ready';
         this.advance();
       },
       onEnd: (code, why) => {
@@ -149,6 +152,9 @@ export class Supervisor {
 
   private advance(): void {
     const { slots, deps } = this;
+    // One process answers `/readyz` for the whole server, so none reports ready before all have caught up.
+    if (slots.every(({ wasReady }) => wasReady))
+      for (const { running } of slots) if (running?.state === 'ready') running.tellServerReady();
     if (slots.length === 0 || (this.phase === 'stopping' && slots.every(({ running }) => running === null))) {
       deps.onEnded(this.exitCode);
     } else if (

@@ -2,6 +2,7 @@
  * What is wrong with a cluster or needs an administrator, each with the command that helps, where there is one.
  */
 import type { ClusterResponse, NodeInfo, RestoreState, ShardInfo } from '../../ports/index.js';
+import { outageOf, type Outage } from './outage.js';
 import { count, rangesText } from './text.js';
 
 /** Groups that do not work as they should, each in the worst list that applies. The meta group is shard 0. */
@@ -25,6 +26,21 @@ export function findWeakShards({ nodes, shards, replicas }: ClusterResponse): We
     else if (shard.id !== 0 && alive < Math.min(replicas, members.length)) weak.short.push(shard);
   }
   return weak;
+}
+
+/** `silent`: nodes that the caller can't reach. The coordinator takes some seconds to notice that. */
+export function outageOfCluster(
+  { nodes, shards }: ClusterResponse,
+  silent: readonly number[] = [],
+): Outage | null {
+  const down = nodes.filter(
+    ({ id, state, isAlive }) => state !== 'removed' && (!isAlive || silent.includes(id)),
+  );
+  const unserved = shards.filter(({ leader }) => leader === 0).map(({ id }) => id);
+  return outageOf(
+    { nodes, shards, unserved },
+    down.map(({ id }) => id),
+  );
 }
 
 /** `the meta group and shards 1-2`; null: there are none. */

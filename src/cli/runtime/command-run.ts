@@ -263,7 +263,7 @@ const NOTHING_CHANGED = 'nothing was changed; check that node, or name others: -
 function isReadOnly(method: ControlMethod, request: object): boolean {
   const { action = '' } = request as { action?: string };
   return (
-    ['status', 'cluster', 'verify', 'traceKey'].includes(method) ||
+    ['status', 'cluster', 'canStop', 'verify', 'traceKey'].includes(method) ||
     ['events', 'topKeys', 'slowCommands', 'clients', 'advice', 'traceClient', 'nodeReport'].includes(
       method,
     ) ||

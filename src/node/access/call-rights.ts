@@ -23,6 +23,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     hello: () => null,
     status: () => toRead(ACTS.status),
     cluster: () => toRead(ACTS.status),
+    canStop: () => toRead(ACTS.status),
     events: () => toRead(ACTS.events),
     // hidden-keys.ts takes the names of keys out of the answers to these.
     topKeys: () => toRead(ACTS.metrics),

@@ -55,7 +55,7 @@ export class NodeAccess {
     if (state !== null) return done(this.join(state));
     const onlyJoins = settings.join.length > 0 && !settings.single && settings.storage === 'disk';
     if (file === '') return done(onlyJoins ? null : this.refusalToFound());
-    ports.files.readAll(file, (error, bytes) => {
+    ports.readMachineFile(file, (error, bytes) => {
       const password = bytes === null ? '' : decodeUtf8(bytes).replace(/\r?\n$/, '');
       const problem = error?.message ?? (bytes === null ? `there is no file ${file}` : `${file} is empty`);
       if (password === '') return done(new QuorateError('REFUSED', `auth.adminPasswordFile: ${problem}`));

@@ -8,6 +8,7 @@ import type { ControlFailure, ControlMethod, ControlMethods, Instance } from '..
 import { isLabels } from '../../settings/index.js';
 import { answerConfig } from './cluster-config.js';
 import { answerUpgrade } from './cluster-upgrade.js';
+import { answerCanStop } from './stop-check.js';
 import { answerTransfer } from './leader-transfer.js';
 import { leadingMetaReplica } from '../cluster/meta-history.js';
 import { isPassedOn, noLeaderOf } from '../cluster/node-calls.js';
@@ -61,6 +62,9 @@ export class ControlService {
       traceClient: this.byMember(({ debug }, request, reply) => debug.traceClient(request, reply)),
       profile: this.byMember(({ debug }, request, reply) => debug.profile(request, reply)),
       nodeReport: this.byMember(({ debug }, request, reply) => debug.nodeReport(request, reply)),
+      canStop: this.byMember(({ view, options }, { node }, reply) =>
+        answerCanStop({ view, controlClient: options.ports.controlClient }, node, reply),
+      ),
       traceKey: this.byMember(traceKey),
       verify: this.byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
       nodeLoad: this.byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),

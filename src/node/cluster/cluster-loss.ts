@@ -24,6 +24,7 @@ export interface ClusterLossDeps {
   readonly served: Pick<ServedGroups, 'leaderless' | 'unserved'>;
   readonly controlClient: ControlClient;
   readonly logger: Logger;
+  readonly shutdown: { skipQuorumWait(): void };
   /** Members that this node does not hear. */
   readonly unheard: () => readonly NodeId[];
   /** Called once, with a sentence that says why. */
@@ -51,6 +52,7 @@ export class ClusterLoss {
     this.isOver = true;
     const why = `most replicas of ${nameOf(lost)} were in the memory of processes that have ended`;
     logger.warn('the cluster is lost: this node drops its data, and begins anew', { why });
+    this.deps.shutdown.skipQuorumWait();
     onClusterLost(why);
   }
 

@@ -20,6 +20,7 @@ import { Tag } from '../../kv/index.js';
 import {
   decodeMetaState,
   EMPTY_REPORT,
+  encodeBootstrap,
   encodeRaise,
   encodeRegister,
   encodeReport,
@@ -140,8 +141,12 @@ export class MetaClient {
     const { calls, view, self } = this.deps;
     const replica = this.leadingReplica();
     if (replica !== null) {
-      if (stateOf(replica).clusterId !== '') proposeToMeta(replica, command, done);
-      else done({ code: 'UNAVAILABLE', message: 'the cluster is being founded' }, null);
+      if (stateOf(replica).clusterId !== '') return proposeToMeta(replica, command, done);
+      // The cluster is new, and the command has to follow its first state in the log. A second copy of that is ignored.
+      proposeToMeta(replica, encodeBootstrap(view.state), (failure) => {
+        if (failure === null) this.change(command, method, request, done, fallback);
+        else done({ code: 'UNAVAILABLE', message: 'the cluster is being founded' }, null);
+      });
       return;
     }
     const answered: Answered<M> = (failure, response) => {

@@ -28,6 +28,8 @@ export interface ServedGroupsDeps {
   readonly view: Pick<ClusterView, 'state' | 'hints' | 'reachability' | 'replicasOf'>;
   /** Whether any frame came from the node within the last seconds. */
   readonly isAlive: (node: NodeId) => boolean;
+  /** Shards in which every replica that answers has halted. */
+  readonly blocked?: () => readonly GroupId[];
   readonly nowMs: () => MonoMs;
   /** A group that has had no leader for a shorter time is in an ordinary election. */
   readonly patienceMs: number;
@@ -38,7 +40,7 @@ export function createServedGroups({
   clock,
   settings: { raft },
   ...deps
-}: Pick<ServedGroupsDeps, 'nodeId' | 'host' | 'view'> & {
+}: Pick<ServedGroupsDeps, 'nodeId' | 'host' | 'view' | 'blocked'> & {
   readonly liveness: MemberLiveness;
   readonly clock: Clock;
   readonly settings: Pick<NodeSettings, 'raft'>;
@@ -55,6 +57,7 @@ export class ServedGroups {
   /** Groups without a leader that this node reaches, and since when. */
   private readonly leaderlessSince = new Map<GroupId, MonoMs>();
   private reached: ReadonlySet<NodeId> = new Set();
+  private blocked: readonly GroupId[] = [];
   private isOutOfDate = true;
 
   constructor(private readonly deps: ServedGroupsDeps) {}
@@ -81,7 +84,8 @@ export class ServedGroups {
     const reached = this.findReached();
     const isSame = reached.size === this.reached.size && [...reached].every((node) => this.reached.has(node));
     this.reached = reached;
-    if (!isSame || this.leaderlessSince.size > 0) this.isOutOfDate = true;
+    this.blocked = this.deps.blocked?.() ?? [];
+    if (!isSame || this.leaderlessSince.size > 0 || this.blocked.length > 0) this.isOutOfDate = true;
     this.look();
   }
 
@@ -100,6 +104,10 @@ export class ServedGroups {
     return groups.filter((group) => isLong(this.leaderlessSince.get(group) ?? nowMs));
   }
 
+  isBlocked(group: GroupId): boolean {
+    return this.blocked.includes(group);
+  }
+
   /** Whether this node reaches a majority of the group's voters, so that one of them can lead. */
   hasMajority(group: GroupId): boolean {
     const voters = this.deps.view.replicasOf(group).filter(({ isLearner }) => !isLearner);
@@ -115,7 +123,7 @@ export class ServedGroups {
   }
 
   private note(group: GroupId, nowMs: MonoMs): void {
-    if (this.isServed(group)) this.leaderlessSince.delete(group);
+    if (!this.isBlocked(group) && this.isServed(group)) this.leaderlessSince.delete(group);
     else if (!this.leaderlessSince.has(group)) this.leaderlessSince.set(group, nowMs);
   }
 

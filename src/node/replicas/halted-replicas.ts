@@ -59,6 +59,8 @@ interface HaltRecord {
   state: HaltReport['state'];
   /** The replica threw although the request was skipped already, so a reload won't help. */
   readonly wasSkipped: boolean;
+  /** The last survey found no replica that applied the entry. */
+  blocksShard?: boolean;
 }
 
 export class HaltedReplicas {
@@ -95,6 +97,11 @@ export class HaltedReplicas {
     return replica.halt === null || record === undefined
       ? undefined
       : { ...record.halt, state: record.state };
+  }
+
+  /** Shards that serve no client, although a halted replica may lead them. */
+  blockedShards(): GroupId[] {
+    return this.halted().flatMap(([{ group }, { blocksShard }]) => (blocksShard === true ? [group] : []));
   }
 
   /** The state machine threw. `halt` is null if it was running a read. */
@@ -192,7 +199,8 @@ export class HaltedReplicas {
     const { index } = record.halt;
     const others = statuses.flatMap(({ replicas }) => replicas.filter((other) => other.group === group));
     const healthy = others.filter((other) => isHealthy(other, index));
-    if (healthy.length === 0) return;
+    record.blocksShard = healthy.length === 0;
+    if (record.blocksShard) return;
     if (replica.raft.role === 'leader') {
       const except = replica.configuration.voters.filter(
         (voter) => !healthy.some((h) => h.replica === voter),

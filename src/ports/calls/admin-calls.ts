@@ -330,7 +330,18 @@ const USERS_RESPONSE = message({
 });
 export interface UsersResponse extends MessageOf<typeof USERS_RESPONSE> {}
 
+const CAN_STOP_RESPONSE = message({
+  node: [1, NODE_ID],
+  canStop: [2, BOOL],
+  /** Why not, one sentence each. */
+  reasons: [3, LIST_OF_STRING],
+  /** Nodes whose replicas have to come back or catch up first. */
+  waitingFor: [4, NODE_IDS],
+});
+
 export const ADMIN_CALLS = {
+  /** Whether every group keeps its quorum if the node stops. Any member answers, also without a coordinator. */
+  canStop: { request: message({ node: [1, NODE_ID] }), response: CAN_STOP_RESPONSE },
   /** Lists or changes users, roles and tokens; answered with all of them when the change is committed. */
   users: { request: USERS_REQUEST, response: USERS_RESPONSE },
   /** From node to node: has the meta group store a table of users, if the one of `version` is still in force. */

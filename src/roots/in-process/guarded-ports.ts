@@ -29,6 +29,7 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
     ...ports,
     timers: life.timers,
     files: guardFiles(ports.files, life),
+    readMachineFile: (path, done) => life.work(done, (then) => ports.readMachineFile(path, then)),
     openStore: (path, done) =>
       life.work(done, (opened) =>
         ports.openStore(path, (error, store) => opened(error, store && guardStore(store, life))),

@@ -23,6 +23,7 @@ const DEFAULT_SETTINGS = {
   log: { sync: false },
   raft: { diskStallMs: 60_000 }, // all nodes have the same disk, so another leader would not help
   memory: { max: '256mb' },
+  shutdown: { waitForQuorum: false }, // tests stop a majority on purpose
   disk: { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 },
 };
 /** Settings that the cluster chooses for each node. */

@@ -131,7 +131,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     }
     await page.setViewportSize({ width: 1280, height: 800 });
     await page.keyboard.type('got');
-    await see('All nodes and shards are well');
+    await see('All nodes and shards are healthy');
     expect(await page.evaluate('document.documentElement.style.colorScheme')).toBe('dark');
   });
 
@@ -228,6 +228,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       .filter({ hasText: nodes[1]?.grpc ?? '' })
       .filter({ hasText: /down|silent/ })
       .waitFor();
+    await see('Partly unavailable: 1 of 2 nodes is down');
+    await open('Overview');
+    await see('unknown: not all shards report');
+    expect(await page.getByText('are healthy').count()).toBe(0);
+    await open('Nodes');
     await nodes[0]?.kill();
     await see(/The node does not answer. This is the last known state/);
     expect(await count('tbody tr')).toBe(2);

@@ -31,7 +31,7 @@ it('a request that throws on every replica stops only its shard, until the comma
   const program = makeEditedBuild(sandbox.path('planted'), edit);
   const nodes = await createNodes(sandbox, 3);
   for (const node of nodes) node.program = program;
-  await startCluster(sandbox, nodes, 2);
+  await startCluster(sandbox, nodes, 3);
   const [first, , third] = nodes as [ServerNode, ServerNode, ServerNode];
   const client = await RespClient.connect(first.resp);
   expect(await client.call('SET', '{b}old', 'kept')).toBe('OK');

@@ -179,7 +179,7 @@ describe('three processes', () => {
   });
 
   it('stop in order when asked, and start again from their directories alone', async () => {
-    for (const node of nodes) expect((await node.kill('SIGTERM')).code).toBe(0);
+    for (const { code } of await Promise.all(nodes.map((node) => node.kill('SIGTERM')))) expect(code).toBe(0);
     for (const node of nodes) node.start();
     await allReady();
     await expectAll(nodes[1] as ServerNode, new Map([['by:1', '1']]));

@@ -1,5 +1,5 @@
 /** `--storage memory` with real sockets: in servers, in a test cluster, and in an embedded node. */
-import { readdirSync } from 'node:fs';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
 
 import { startNode } from '../../../src/roots/embedded.js';
@@ -50,6 +50,19 @@ it('a node of a test cluster comes back under another id, and no key is lost', a
   expect(cluster.nodes.map(({ id }) => id)).toEqual([1, 4, 3]);
   await cluster.kill(1);
   expect(await cache.get('key', AS_STRING)).toBe('value');
+});
+
+it("a server in memory reads the administrator's password from a real file", async () => {
+  const sandbox = new Sandbox();
+  onTestFinished(() => sandbox.close());
+  const file = sandbox.path('password');
+  writeFileSync(file, 'a long enough password\n');
+  const flags = ['--storage', 'memory', '--single', '--shards', '1', '--auth-admin-password-file', file];
+  const [node] = (await createNodes(sandbox, 1, flags)) as [ServerNode];
+  node.start();
+  await untilReady(node, 'it starts');
+  const login = ['--user', 'admin', '--password-file', file];
+  expect(await sandbox.run('status', '--endpoint', node.grpc, ...login)).toMatchObject({ code: 0 });
 });
 
 it('an embedded node needs no directory', async () => {

@@ -46,7 +46,10 @@ it(
     const page = (path: string): Promise<string> => readPage(last.ports.http, path);
     const client = new GrpcClient(last.grpc);
     expect(await client.health('')).toBe('SERVING');
+    const canStop = async (): Promise<unknown> => JSON.parse(await page('/v1/admin/can-stop?node=1'));
+    expect(await canStop()).toMatchObject({ node: 1, canStop: true });
     for (const node of others) await node.kill();
+    expect(await canStop()).toMatchObject({ node: 1, canStop: false });
 
     await until(async () => !(await saysReady(last)), 'the node that is left is not ready');
     // One shard after the other has been without a leader for long enough.
@@ -61,7 +64,10 @@ it(
     for (const shard of [0, 1, 2, 3, 4])
       expect(metrics).toContain(`quorate_shard_unserved{shard="${shard}"} 1\n`);
     const status = await sandbox.run('status', '--endpoint', last.grpc);
-    expect([status.code, status.out]).toEqual([1, expect.stringContaining('no leader for the meta group')]);
+    expect([status.code, status.out]).toEqual([
+      1,
+      expect.stringMatching(/^Unavailable: 2 of 3 nodes are down\n/),
+    ]);
 
     others[0]?.start();
     await untilReady(last, 'ready with a majority');

@@ -1,11 +1,11 @@
-/** The recipes of README.md and docs/sdk.md: each is run as it stands there, against a cluster like that of `npm start`. */
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+/** README.md from top to bottom, the way a reader follows it, and then the recipes of docs/sdk.md. */
 import { spawn, spawnSync } from 'node:child_process';
+import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { freePorts } from '../../../scripts/own-ports.js';
-import { Running, Sandbox } from '../../support/processes/process-cluster.js';
+import { Running, Sandbox, until } from '../../support/processes/process-cluster.js';
 
 const NODES = 3;
 /** The first port of each kind that README.md names, and the flag that moves it. */
@@ -16,73 +16,123 @@ const BASES = {
   '--base-moved': 7479,
   '--base-http': 7700,
 };
-
 /** The port of the recipes' own web server. */
 const WEB_SERVER = '3000';
-
-const readme = readFileSync('README.md', 'utf8');
-const pages = [readme, readFileSync('docs/sdk.md', 'utf8')].map((page) =>
-  [...page.matchAll(/^### (.+)\n[^]*?^```js\n([^]*?)^```$/gm)].map(
-    ([, title = '', program = '']) => [title, program] as const,
-  ),
-);
-
-const sandbox = new Sandbox();
-/** A recipe may use these packages; those of `test/libraries` need not be installed. */
+/** These stand in for the reader's `npm install --no-save`. Those of `test/libraries` need not be installed. */
 const PACKAGES = 'test/libraries/node_modules';
 const RECIPE_PACKAGES = ['express', 'express-rate-limit', 'ioredis', 'rate-limit-redis', 'redlock'];
+const BLOCK_END = 'end of block';
 
+const sandbox = new Sandbox();
 /** Ports of README.md, and those that stand for them here. */
 const ports = new Map<string, string>();
+/** Each leads a process group, as a job in a terminal does. */
+const jobs: Running[] = [];
+let flags: string[];
 
 beforeAll(async () => {
   const free = await freePorts(NODES * Object.keys(BASES).length + 1);
   ports.set(WEB_SERVER, `${free.at(-1)}`);
-  const flags = Object.entries(BASES).flatMap(([flag, base], kind) => {
+  flags = Object.entries(BASES).flatMap(([flag, base], kind) => {
     for (let i = 0; i < NODES; i++) ports.set(`${base + i}`, `${free[kind * NODES + i]}`);
     return [flag, `${free[kind * NODES]}`];
   });
+  // A clone that is already installed and built. test/unit/setup-script.test.ts covers the installation.
+  copyFileSync('package.json', sandbox.path('package.json'));
+  for (const name of ['scripts', 'dist']) symlinkSync(path.resolve(name), sandbox.path(name));
   mkdirSync(sandbox.path('node_modules'));
-  symlinkSync(path.resolve('.'), sandbox.path('node_modules', 'quorate'));
   for (const name of RECIPE_PACKAGES) {
     const folder = existsSync(PACKAGES) ? PACKAGES : 'node_modules';
     symlinkSync(path.resolve(folder, name), sandbox.path('node_modules', name));
   }
-  await sandbox.start(['dev', ...flags]).untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
 });
-afterAll(() => sandbox.close());
+afterAll(async () => {
+  for (const job of jobs) if (!job.isEnded) process.kill(-job.pid, 'SIGKILL');
+  await Promise.all(jobs.map(({ ended }) => ended));
+  await sandbox.close();
+});
+
+function startJob(command: string, ...words: string[]): Running {
+  const job = new Running(spawn(command, words, { cwd: sandbox.folder, detached: true }));
+  jobs.push(job);
+  return job;
+}
+
+async function npmStart(): Promise<Running> {
+  const cluster = startJob('npm', 'start', '--', ...flags);
+  await cluster.untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
+  return cluster;
+}
 
 function withOwnPorts(text: string): string {
   return text.replaceAll(/\b(7\d{3}|3000)\b/g, (port) => ports.get(port) ?? port);
 }
 
-it('all are found', () => expect(pages.map(({ length }) => length)).toEqual([5, 7]));
+function printedBy(code: string): string {
+  return [...code.matchAll(/(?:\/\/|#) prints: (.*)$/gm)].map(([, line]) => `${line}\n`).join('');
+}
 
-it.for(pages.flat())('%s', async ([, program], context) => {
-  const missing = [...program.matchAll(/^import .* from '([\w-]+)';$/gm)].filter(
-    ([, name = '']) => !existsSync(sandbox.path('node_modules', name)),
-  );
-  if (missing.length > 0)
-    context.skip('its packages are not installed (npm run test:libraries installs them)');
-  const expected = [...program.matchAll(/\/\/ prints: (.*)$/gm)].map(([, line]) => `${line}\n`).join('');
-  expect(expected).not.toBe('');
-  const file = sandbox.path('recipe.mjs');
-  writeFileSync(file, withOwnPorts(program));
-  const child = new Running(spawn(process.execPath, [file], { cwd: sandbox.folder }));
-  expect(await child.ended).toEqual({ code: 0, out: expected, err: '' });
+/** What a block needs and this machine lacks; undefined if nothing. */
+function missingFor(code: string): string | undefined {
+  if (/^redis-cli/m.test(code) && spawnSync('redis-cli', ['--version']).status !== 0) return 'redis-cli';
+  return [...code.matchAll(/^import .* from '([\w-]+)';$/gm)]
+    .map(([, name = '']) => name)
+    .find((name) => !existsSync(sandbox.path('node_modules', name)));
+}
+
+async function runRecipe(program: string): Promise<void> {
+  expect(printedBy(program)).not.toBe('');
+  writeFileSync(sandbox.path('recipe.mjs'), withOwnPorts(program));
+  const { ended } = startJob(process.execPath, 'recipe.mjs');
+  expect(await ended, program).toEqual({ code: 0, out: printedBy(program), err: '' });
+}
+
+async function type(shell: Running, commands: string): Promise<void> {
+  shell.out = '';
+  shell.process.stdin?.write(`${withOwnPorts(commands)}echo ${BLOCK_END}\n`);
+  await shell.untilPrinted(`${BLOCK_END}\n`);
+  expect(shell.out, commands).toContain(printedBy(commands).trimEnd());
+}
+
+it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async () => {
+  const [first, second, ...blocks] = [
+    ...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm),
+  ];
+  // The second one is what runs this test.
+  expect([first?.[2], second?.[2]]).toEqual(['npm start\n', 'npm test\n']);
+  expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(5);
+  const cluster = await npmStart();
+  const shell = startJob('bash', '-e', '-O', 'expand_aliases');
+  for (const [, language, code = ''] of blocks) {
+    const missing = missingFor(code);
+    if (missing !== undefined) console.warn(`README.md: skipped a block, since ${missing} is not installed`);
+    else await (language === 'js' ? runRecipe(code) : type(shell, code));
+  }
+
+  const restarted = withOwnPorts('http://127.0.0.1:7701/readyz');
+  const isReady = (): Promise<boolean> =>
+    fetch(restarted).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  await until(isReady, 'the node that the reader restarted is ready');
+  process.kill(-cluster.pid, 'SIGINT');
+  await cluster.ended;
+  await npmStart();
+  await type(shell, 'quorate get greeting # prints: hello\n');
 });
 
-// Last, since it kills a node.
-it.skipIf(spawnSync('redis-cli', ['--version']).status !== 0)(
-  'the first minute (skipped where redis-cli is not installed)',
-  () => {
-    const section = readme.slice(readme.indexOf('## The first minute'), readme.indexOf('## Recipes'));
-    const commands = [...section.matchAll(/^(?:redis-cli|kill) -.*$/gm)].map(([line]) => line);
-    expect(commands).toHaveLength(4);
-    const { stdout } = spawnSync('bash', ['-c', withOwnPorts(commands.join('\n'))], {
-      cwd: sandbox.folder,
-      encoding: 'utf8',
-    });
-    expect(stdout).toBe('OK\nhello\nhello\n');
-  },
-);
+describe('the recipes of docs/sdk.md', () => {
+  const recipes = [
+    ...readFileSync('docs/sdk.md', 'utf8').matchAll(/^### (.+)\n[^]*?^```js\n([^]*?)^```$/gm),
+  ].map(([, title = '', program = '']) => [title, program] as const);
+
+  it('are all found', () => expect(recipes).toHaveLength(7));
+
+  it.for(recipes)('%s', async ([, program], context) => {
+    if (missingFor(program) !== undefined)
+      context.skip('its packages are not installed (npm run test:libraries installs them)');
+    if (!existsSync(sandbox.path('data/dev/dev.json'))) await npmStart();
+    await runRecipe(program);
+  });
+});

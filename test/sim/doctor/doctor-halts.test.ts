@@ -23,7 +23,7 @@ beforeEach(() => void (bug = new PoisonedKey()));
 afterEach(() => bug.remove());
 
 test('finding replicas_halted: no replica can apply a request, and it is skipped', RUN, async () => {
-  const world = start(bug, 1);
+  const world = start(bug, 1, 3, 3); // a node that can't serve half of the shards is not ready
   bug.plantOn(...world.three);
   const [, failed] = sendPoisonedEntry(world);
   expect(failed).toMatch(INTERNAL);
@@ -40,6 +40,11 @@ test('finding replicas_halted: no replica can apply a request, and it is skipped
     ]);
   }
   expect(askRedis(world, world.three[0], ['GET', '{b}old'])).toMatch(/^(CLUSTERDOWN|TRYAGAIN)/);
+  world.run(5_000);
+  for (const machine of world.three)
+    expect(world.cluster.status(machine)).toMatchObject({ ready: true, unserved: [1] });
+  const status = await world.type(`quorate status --endpoint ${world.three[0].settings.grpc}`);
+  expect(status.out).toMatch(/^Partly unavailable: no working leader for 1 of 3 shards/);
 
   const finding = await world.find('replicas_halted');
   expect(finding.what).toContain(`shard 1: applying entry ${index} failed on node 1, 2, 3`);

@@ -47,6 +47,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
   return {
     hello: [{ from, clusterId }],
     join: [{ from, clusterId }],
+    canStop: [{ node: 1 }],
     traceKey: [{ key: Uint8Array.of(1), shard: 1 }],
     events: [{ afterId: 1, sinceMs: 0, limit: 5, kinds: ['election'], forwarded: false }],
     recordEvents: [{ batch: encodeEventBatch({ sender: 1, bootNumber: 0, sequence: 1, events: [event] }) }],

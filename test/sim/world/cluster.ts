@@ -221,6 +221,7 @@ export class SimCluster {
         openColdDisk: () =>
           new SimColdDisk(timers, this.prng.stream(`cold ${machine.name} ${machine.lives}`)),
         files: machine.disk.files(owner),
+        readMachineFile: (path, done) => machine.disk.files(owner).readAll(path, done),
         crc32,
         compressor: plainCompressor,
         peers: network.peers(owner),

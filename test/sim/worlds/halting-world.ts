@@ -13,8 +13,8 @@ export const SHARD = 1;
 export const POISON = '{b}poison';
 export const INTERNAL = /internal error.*hit a bug/;
 
-export function start(bug: PoisonedKey, seed: number, nodes = 3): DoctorWorld {
-  const world = new DoctorWorld(2, seed, { createNode: bug.createNode, nodes });
+export function start(bug: PoisonedKey, seed: number, nodes = 3, shards = 2): DoctorWorld {
+  const world = new DoctorWorld(shards, seed, { createNode: bug.createNode, nodes });
   world.checkers.allowsMachineFailures = true;
   world.run(5_000);
   expect(world.ask(['SET', '{b}old', 'kept']).join()).toContain('OK');

@@ -1,5 +1,5 @@
 /**
- * What `npm test` leaves to `npm run test:all`, so that it takes less than three minutes: most tests of whole nodes, simulated and
+ * What `npm test` leaves to `npm test -- --all`, so that it takes less than three minutes: most tests of whole nodes, simulated and
  * real, and most seeds of the campaigns, which are the tests that play many. Any other run (`npx vitest run PATH`, too) plays
  * everything whole.
  */

@@ -11,23 +11,33 @@ let leaderless: number[];
 let unserved: number[];
 /** Groups that have lost their majority. */
 let lost: number[];
+let behind: number[];
+let isServerStarting: boolean;
 let facts: { isLoading: boolean; shutdown: { isUnderWay: boolean }; host: { logWriteMs: number } };
 let metrics: MetricsRegistry;
 let readiness: Readiness;
 
 beforeEach(() => {
   nowMs = 0;
-  leaderless = unserved = lost = [];
+  leaderless = unserved = lost = behind = [];
+  isServerStarting = false;
   facts = { isLoading: false, shutdown: { isUnderWay: false }, host: { logWriteMs: 0 } };
   metrics = new MetricsRegistry();
   const served = {
     leaderless: () => leaderless,
     unserved: () => unserved,
     hasMajority: (group: number) => !lost.includes(group),
+    isBlocked: () => false,
+  };
+  const catchUp = {
+    behind: () => behind,
+    predecessors: () => [],
+    isDamaged: () => false,
+    stop: () => undefined,
   };
   readiness = new Readiness(
-    Object.assign(facts, { served, view: { state: makeState(3, 8) } }),
-    { monoMs: () => nowMs },
+    Object.assign(facts, { served, catchUp, view: { state: makeState(3, 8) } }),
+    { clock: { monoMs: () => nowMs }, isServerStarting: () => isServerStarting },
     metrics,
   );
 });
@@ -42,6 +52,18 @@ it('a node that starts waits for every group, at first also for groups that seem
   leaderless = [3];
   expect(readiness.missing()).toEqual(['no leader for shard 3']);
   nowMs = SURE_MS;
+  expect(readiness.missing()).toEqual([]);
+});
+
+it('a node that starts waits for its replicas in groups that have a leader, and then for the other processes', () => {
+  nowMs = SURE_MS;
+  behind = [2, 3];
+  leaderless = lost = [3];
+  isServerStarting = true;
+  expect(readiness.missing()).toEqual(['replicas of shard 2 are catching up']);
+  behind = [3];
+  expect(readiness.missing()).toEqual(['other processes of this server are still starting']);
+  isServerStarting = false;
   expect(readiness.missing()).toEqual([]);
 });
 

@@ -3,6 +3,7 @@
 /** By the path behind /v1/admin/. */
 export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   advice: 'Read what would give more hits, and when disks will be full',
+  'can-stop': 'Check whether every shard keeps its quorum if a node stops',
   checkpoint: 'Have every replica of a shard write a checkpoint',
   clients: 'List the clients of all nodes',
   cluster: 'List all nodes, shards and plans',

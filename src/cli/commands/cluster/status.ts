@@ -5,12 +5,16 @@ import { QuorateError, type ErrorReason } from '../../../base/errors/index.js';
 import { isInMemory } from '../../../base/index.js';
 import type { ClusterResponse } from '../../../ports/index.js';
 import { describeNodes, describeShards } from '../../output/cluster-text.js';
-import { describeStatus } from '../../output/node-status.js';
+import { describeStatus, parseStatus } from '../../output/node-status.js';
+import { describeOutage, outageOf } from '../../output/outage.js';
 import { isOver, planData, progressLine } from '../../output/plan-text.js';
-import { problemsOf } from '../../output/problems.js';
-import { count, durationText, indent } from '../../output/text.js';
+import { outageOfCluster, problemsOf } from '../../output/problems.js';
+import { alignColumns, count, durationText, indent } from '../../output/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
+import { EXIT } from '../../runtime/exit-codes.js';
+import { isAccessError } from '../../runtime/failures.js';
+import { membersKnownTo } from '../doctor/facts.js';
 
 export function define(status: Command, { cluster }: CommandSetup): void {
   cluster
@@ -23,35 +27,73 @@ export function define(status: Command, { cluster }: CommandSetup): void {
 
 /** With more shards than this the table is left out. */
 const SHARDS_SHOWN = 32;
+/** How long a node may take to show that it is up. */
+const PROBE_MS = 3_000;
 
 /** Failures of a cluster without a coordinator. */
 const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
   'NOT_INITIALISED',
   'SHARD_LEADER_UNKNOWN',
   'UNAVAILABLE',
+  'DEADLINE_EXCEEDED',
+  'OUTCOME_UNKNOWN',
 ]);
 
-async function showStatus(run: CommandRun): Promise<void> {
-  const answer = await askCoordinator(run);
+async function showStatus(run: CommandRun): Promise<number> {
+  let answer: ClusterResponse;
+  try {
+    answer = await run.call('cluster', { forwarded: false });
+  } catch (error) {
+    if (!QuorateError.is(error) || !NO_COORDINATOR.has(error.code)) throw error;
+    return showWithoutCoordinator(run, error);
+  }
+  const outage = outageOfCluster(answer);
   const problems = problemsOf(answer);
   const storage = isInMemory(answer.clusterId) ? 'memory' : 'disk';
   run.print({ ...answer, storage, plans: answer.plans.map(planData), troubles: problems }, [
+    ...(outage === null ? [] : describeOutage(outage)),
     summary(answer),
     ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
     ...describeReadOnly(answer, Date.now()),
     ...problems.map((problem) => `! ${problem}`),
     ...describeCluster(answer, run.deps.tty.width),
   ]);
+  return EXIT.done;
 }
 
-/** Without a coordinator the user sees at least the status of the asked node. */
-async function askCoordinator(run: CommandRun): Promise<ClusterResponse> {
-  try {
-    return await run.call('cluster', { forwarded: false });
-  } catch (error) {
-    const showsNode = QuorateError.is(error) && NO_COORDINATOR.has(error.code) && run.options.json !== true;
-    if (showsNode) run.printLines(describeStatus(await run.call('status', {})));
+/** Asks each node whether it is up. If that shows no outage, the user sees the status of the asked node, and the error. */
+async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Promise<number> {
+  const status = await run.call('status', {}, PROBE_MS).catch(() => Promise.reject(error));
+  const nodes = await Promise.all(
+    membersKnownTo(status).map(async ({ id, grpc }) => ({
+      id,
+      address: grpc,
+      isAlive: id === status.nodeId || (await answers(run, id, grpc)),
+    })),
+  );
+  const down = nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id);
+  const outage = outageOf(parseStatus(status), down);
+  if (outage === null) {
+    run.printLines(describeStatus(status));
     throw error;
+  }
+  const rows = nodes.map(({ id, isAlive, address }) => [String(id), isAlive ? 'yes' : 'NO', address]);
+  run.print({ error: { code: error.code, message: outage.headline, next: outage.next }, nodes }, [
+    ...describeOutage(outage),
+    '',
+    `cluster ${status.clusterId}: no coordinator; as seen by node ${status.nodeId}`,
+    '',
+    ...alignColumns([['node', 'alive', 'address'], ...rows]),
+  ]);
+  return EXIT.failed;
+}
+
+async function answers(run: CommandRun, id: number, address: string): Promise<boolean> {
+  try {
+    return (await run.at(address).call('status', {}, PROBE_MS)).nodeId === id;
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    return isAccessError(error);
   }
 }
 

@@ -14,7 +14,7 @@ import { must } from '../../../base/index.js';
 import type { PlannedNode } from './plan.js';
 
 /** With the default `shutdown.timeoutMs` a node stops in less time. */
-const STOP_MS_MAX = 40_000;
+export const STOP_MS_MAX = 40_000;
 
 export interface Ending {
   readonly code: number | null;

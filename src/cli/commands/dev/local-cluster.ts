@@ -31,6 +31,7 @@ import { watchForEnd } from './end-of-run.js';
 import { checkPorts, decideShape, planNodes } from './plan.js';
 import type { ClusterShape, DevOptions, PlannedNode, Refusal } from './plan.js';
 import { findPortInUse } from './ports-in-use.js';
+import { findServers, signalServers, stopServers } from './restarted-nodes.js';
 import { isAccessError } from '../../runtime/failures.js';
 
 const POLL_MS = 100;
@@ -97,6 +98,7 @@ async function prepare(options: DevOptions): Promise<Prepared> {
 class LocalCluster {
   private children: readonly NodeProcess[] = [];
   private phase: 'starting' | 'ready' | 'stopping' = 'starting';
+  private wasReady = false;
   private exitCode = 0;
   private lastProgress = '';
   private progressAtMs = performance.now() + PROGRESS_MS;
@@ -119,7 +121,10 @@ class LocalCluster {
         this.printNote(`${why}: stopping the nodes in order (Ctrl-C again ends them at once)`);
         this.finish();
       },
-      onEndNow: () => this.children.forEach((child) => child.kill()),
+      onEndNow: () => {
+        signalServers(this.vacatedFolders(), 'SIGKILL');
+        this.children.forEach((child) => child.kill());
+      },
     });
     this.printNote(
       `starting ${count(this.shape.nodes, 'node')} ` +
@@ -176,6 +181,7 @@ class LocalCluster {
     const ready = await this.waitForAll('to be ready', (status) => status.ready);
     if (!ready || this.phase !== 'starting') return;
     this.phase = 'ready';
+    this.wasReady = true;
     writeRunning(
       this.options.data,
       this.children.map(({ node, pid }, i) => ({
@@ -256,7 +262,7 @@ class LocalCluster {
     this.deps.printError(
       `  ${this.isInMemory ? commandLine(self, child.words) : restartCommand(self, child.node)}`,
     );
-    if (this.children.every((other) => other.ending)) {
+    if (this.children.every((other) => other.ending) && findServers(this.vacatedFolders()).length === 0) {
       this.deps.printError('quorate: every node has ended');
       this.deps.printError('  next: repeat the command to start them again; --fresh would wipe their data');
       this.exitCode = EXIT.failed;
@@ -275,9 +281,15 @@ class LocalCluster {
 
   /** All at the same time, so that none tries to transfer its leaderships to another one. */
   private async stopAll(): Promise<void> {
-    await Promise.all(this.children.map((child) => child.stop()));
+    const restarted = this.vacatedFolders();
+    await Promise.all([stopServers(restarted), ...this.children.map((child) => child.stop())]);
     forgetRunning(this.options.data);
     this.printNote('all nodes have ended');
+  }
+
+  /** The data directories of children that have exited. The user may have restarted those nodes by hand. */
+  private vacatedFolders(): string[] {
+    return this.wasReady ? this.children.filter(({ ending }) => ending).map(({ node }) => node.folder) : [];
   }
 
   /** The cluster counts each process as a node. */

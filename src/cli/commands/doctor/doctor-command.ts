@@ -1,6 +1,9 @@
 /** `quorate doctor`: prints everything that is wrong, the worst first, with the commands that fix it. */
 import type { Command } from 'commander';
 
+import { parseStatus } from '../../output/node-status.js';
+import { outageOf, type Outage } from '../../output/outage.js';
+import { outageOfCluster } from '../../output/problems.js';
 import { count } from '../../output/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
@@ -13,6 +16,7 @@ import { findCoordinators } from './coordinator-findings.js';
 import { collectFacts, type Facts } from './facts.js';
 import type { Finding } from './finding.js';
 import { findInNodes } from './node-findings.js';
+import { isItself } from './node-reports.js';
 import { findFullPrefixes } from './rule-findings.js';
 
 const HELP = `
@@ -60,11 +64,20 @@ async function examine(run: CommandRun): Promise<number> {
   }));
   const isWell = findings.every(({ severity }) => severity !== 'wrong');
   const looked = `looked at ${count(facts.nodes.length, 'node')} of cluster ${facts.clusterId}`;
+  const outage = findOutage(facts);
   run.print({ clusterId: facts.clusterId, well: isWell, findings }, [
+    ...(outage === null ? [] : [`${outage.headline}: ${outage.effect}`, '']),
     ...findings.flatMap(describe),
     `${looked}: ${verdictOf(isWell, findings.length)}`,
   ]);
   return isWell ? EXIT.done : EXIT.failed;
+}
+
+function findOutage({ cluster, clusterId, nodes }: Facts): Outage | null {
+  if (cluster !== null) return outageOfCluster(cluster);
+  const status = nodes.find((node) => isItself(node, clusterId))?.status ?? null;
+  const down = nodes.filter((node) => !isItself(node, clusterId)).map(({ id }) => id);
+  return status === null ? null : outageOf(parseStatus(status), down);
 }
 
 function verdictOf(isWell: boolean, findings: number): string {

@@ -12,7 +12,7 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
     (shard) => !lost.includes(shard) && (leaderless.includes(shard) || isUnserved(shard, nodes)),
   );
   const damaged = silent.filter((shard) => isDamaged(shard, nodes));
-  const passing = silent.filter((shard) => !damaged.includes(shard));
+  const passing = silent.filter((shard) => !damaged.includes(shard) && findHalted(shard, nodes).length === 0);
   const found = cluster.shards.flatMap((shard) => findHalted(shard, nodes));
   if (lost.length > 0) found.push(withoutMajority(lost, cluster, nodes));
   if (damaged.length > 0) {

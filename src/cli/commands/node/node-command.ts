@@ -7,6 +7,7 @@ import { describeStatus, parseStatus, wholeStatus } from '../../output/node-stat
 import { idNumber } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
+import { EXIT } from '../../runtime/exit-codes.js';
 import { requestPlan } from '../../runtime/plans/request-plan.js';
 
 const HELP = `
@@ -34,6 +35,15 @@ export function define(node: Command, { cluster }: CommandSetup): void {
       watches: true,
     })
     .argument('[NODE]', 'number of the node (default: the node at the endpoint)', idNumber);
+  cluster
+    .define(node.command('can-stop').description('check that a node can stop without an outage'), canStop, {
+      examples: ['quorate node can-stop 3 && kill -TERM PID'],
+    })
+    .argument('<NODE>', 'number of the node', idNumber)
+    .addHelpText(
+      'after',
+      '\nExit codes: 0 every shard keeps its quorum without the node; 1 some shard does not.',
+    );
   const takeIn = (name: string, summary: string, action: 'admit' | 'undrain'): Command =>
     cluster
       .define(
@@ -63,6 +73,19 @@ export function define(node: Command, { cluster }: CommandSetup): void {
   empty('drain', 'move leaders and replicas off a node');
   takeIn('undrain', 'take a drained node back', 'undrain');
   empty('remove', 'drain a node and end its membership, for good');
+}
+
+async function canStop(run: CommandRun, node: number): Promise<number> {
+  const answer = await run.call('canStop', { node });
+  const { reasons, waitingFor } = answer;
+  run.print(answer, [
+    answer.canStop
+      ? `node ${node} can stop: every shard keeps its quorum`
+      : `node ${node} can't stop without an outage`,
+    ...reasons.map((reason) => `! ${reason}`),
+    ...(waitingFor.length === 0 ? [] : [`next: wait until node ${waitingFor.join(', ')} is up and ready`]),
+  ]);
+  return answer.canStop ? EXIT.done : EXIT.failed;
 }
 
 /** The node is found without the coordinator, so that this works while there is none. */

@@ -158,6 +158,10 @@ const SAMPLES: {
     },
     response: { keys: 5 },
   },
+  canStop: {
+    request: { node: 2 },
+    response: { node: 2, canStop: true, reasons: ['why'], waitingFor: [3] },
+  },
   traceKey: {
     request: { key: Uint8Array.of(0, 255), shard: 3 },
     response: {

@@ -24,6 +24,8 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
   /** What the supervisor did, since it was last asked. */
   const acts: string[] = [];
   const running = new Map<number, { process: { state: ProcessState }; events: ProcessEvents }>();
+  /** The processes that know that the whole server is ready. */
+  const told = new Set<number>();
   const supervisor = new Supervisor({
     numbers,
     count,
@@ -41,6 +43,7 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
         backlog: 0,
         pass: () => note('pass'),
         signal: note,
+        tellServerReady: () => void told.add(order.number),
       };
       running.set(order.number, { process, events });
       note('start');
@@ -57,6 +60,7 @@ function supervise(numbers: number[], count = numbers.length, leaving = new Set(
   const socket = { destroy: () => acts.push('refuse') } as unknown as Socket;
   return {
     supervisor,
+    told,
     after(ms = 0): string {
       world.run(ms);
       return acts.splice(0).join(', ');
@@ -91,6 +95,15 @@ describe('a supervisor', () => {
     server.after();
     server.connect(1, 2, 2, 0, 0);
     expect(server.after()).toBe('pass 2, pass 3, pass 2, pass 2, pass 2');
+  });
+
+  it('lets no process report ready before all have been ready', () => {
+    const server = supervise([1, 2, 3]);
+    server.become('ready', 1, 2);
+    server.become('listening', 3);
+    expect([...server.told]).toEqual([]);
+    server.become('ready', 3);
+    expect([...server.told]).toEqual([1, 2, 3]);
   });
 
   it('starts a process again after a wait that grows, and not while it stops', () => {

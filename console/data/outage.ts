@@ -1,0 +1,14 @@
+/** Whether clients are being served. It also works without a coordinator, when `cluster` has no answer or an old one. */
+import { outageOf, type KnownCluster, type Outage } from '../../src/cli/output/outage.js';
+import { outageOfCluster } from '../../src/cli/output/problems.js';
+import { may, type ResponseOf } from './api.js';
+import { useFollowed, type Load } from './live.js';
+
+export function useOutage(): Outage | null {
+  const { data: cluster, error } = useFollowed<ResponseOf<'cluster'>>(may('quorate|status') ? 'cluster' : null);
+  const { data: load } = useFollowed<Load>(may('quorate|metrics') ? 'load' : null);
+  const { data: status } = useFollowed<{ json: KnownCluster }>(error === undefined ? null : 'status');
+  const silent = load?.silent.map(({ id }) => id) ?? [];
+  if (error !== undefined && status !== undefined) return outageOf(status.json, silent);
+  return cluster === undefined ? null : outageOfCluster(cluster, silent);
+}

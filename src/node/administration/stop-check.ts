@@ -1,0 +1,117 @@
+/**
+ * Finds the groups that would be without a quorum if a node stopped (docs/decisions/0079-safe-rolling-restarts.md). It asks the
+ * nodes themselves, so it needs no coordinator. `quorate node can-stop` and a graceful shutdown both use it.
+ */
+import { machineOf, META_GROUP, type GroupId, type NodeId, type ReplicaId } from '../../base/index.js';
+import type { ControlClient } from '../../ports/index.js';
+import type { Configuration } from '../../raft/index.js';
+import type { NodeStatus } from '../api.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import type { Answered } from '../cluster/node-calls.js';
+import { askStatuses } from '../cluster/replica-survey.js';
+import { nameGroups } from '../readiness.js';
+
+export interface StopRisks {
+  /** Groups that have a quorum only with the node, until other replicas are back. */
+  readonly lastQuorum: readonly GroupId[];
+  /** Groups with one or two voters, which can never spare one. */
+  readonly unreplicated: readonly GroupId[];
+  /** Groups that have no quorum even with the node. */
+  readonly unavailable: readonly GroupId[];
+  /** Other nodes whose replicas of these groups are down, stopping, damaged or catching up. */
+  readonly waitingFor: readonly NodeId[];
+}
+
+export interface StopCheckDeps {
+  readonly view: Pick<ClusterView, 'state' | 'replicasOf'>;
+  readonly controlClient: ControlClient;
+}
+
+/** Answers the control call `canStop`. The processes of one server stop together, so they are checked together. */
+export function answerCanStop(deps: StopCheckDeps, node: NodeId, reply: Answered<'canStop'>): void {
+  const { nodes, profiles } = deps.view.state;
+  const members = nodes.filter(({ state }) => state !== 'removed').map(({ id }) => id);
+  if (!members.includes(node)) {
+    const message = `there is no node ${node}; known: ${members.join(', ')}`;
+    return reply({ code: 'INVALID_ARGUMENT', message }, null);
+  }
+  const machine = (id: NodeId): string | NodeId =>
+    machineOf(profiles.find((profile) => profile.node === id)?.labels, id);
+  const stopping = members.filter((id) => machine(id) === machine(node));
+  findStopRisks(deps, stopping, [], (risks) => {
+    const reasons = describeRisks(risks);
+    reply(null, { node, canStop: reasons.length === 0, reasons, waitingFor: risks.waitingFor });
+  });
+}
+
+/** `absent`: nodes that are known to be down or stopping, and are not asked. */
+export function findStopRisks(
+  { view, controlClient }: StopCheckDeps,
+  stopping: readonly NodeId[],
+  absent: readonly NodeId[],
+  done: (risks: StopRisks) => void,
+): void {
+  const { nodes, shards, clusterId } = view.state;
+  const homesOf = (group: GroupId): NodeId[] => view.replicasOf(group).map(({ node }) => node);
+  const groups = [META_GROUP, ...shards.map(({ id }) => id)].filter((group) =>
+    homesOf(group).some((node) => stopping.includes(node)),
+  );
+  const homes = new Set(groups.flatMap(homesOf));
+  const asked = nodes.filter(({ id }) => homes.has(id) && !absent.includes(id));
+  const inMap = (group: GroupId): Voters => {
+    const replicas = view.replicasOf(group);
+    const voters = replicas.filter(({ isLearner }) => !isLearner).map(({ replica }) => replica);
+    return { version: 0, voters, outgoing: [], homes: replicas };
+  };
+  askStatuses(controlClient, asked, (answers) => {
+    const statuses = answers.filter((status) => status.clusterId === clusterId);
+    done(risksOf(new Map(groups.map((group) => [group, inMap(group)])), stopping, statuses));
+  });
+}
+
+export function describeRisks({ lastQuorum, unreplicated, unavailable, waitingFor }: StopRisks): string[] {
+  const reason = (groups: readonly GroupId[], text: string): string[] =>
+    groups.length === 0 ? [] : [`${text}: ${nameGroups(groups).join(', ')}`];
+  const others = `node ${waitingFor.join(', ')}`;
+  return [
+    ...reason(lastQuorum, `it holds the last quorum while replicas on ${others} are unavailable`),
+    ...reason(unreplicated, 'there are too few replicas to lose one'),
+    ...reason(unavailable, 'there is no quorum even with it'),
+  ];
+}
+
+type Voters = Pick<Configuration, 'version' | 'voters' | 'outgoing' | 'homes'>;
+
+function risksOf(
+  groups: Map<GroupId, Voters>,
+  stopping: readonly NodeId[],
+  statuses: readonly NodeStatus[],
+): StopRisks {
+  const healthy = new Set<string>();
+  for (const { nodeId, replicas, isStopping, whyDead, catchingUp = [] } of statuses) {
+    for (const { group, replica, configuration, suspect, halt, snapshotIn } of replicas) {
+      // The map trails a group's own configuration during a move.
+      if (configuration.version > (groups.get(group)?.version ?? Infinity)) groups.set(group, configuration);
+      const isBehind = snapshotIn !== null || catchingUp.includes(group);
+      const isLeaving = isStopping === true && !stopping.includes(nodeId);
+      if (suspect === null && halt === undefined && whyDead === '' && !isBehind && !isLeaving)
+        healthy.add(`${group}/${replica}`);
+    }
+  }
+  const risks = { lastQuorum: [] as GroupId[], unreplicated: [] as GroupId[], unavailable: [] as GroupId[] };
+  const waitingFor = new Set<NodeId>();
+  for (const [group, { voters, outgoing, homes }] of groups) {
+    const nodeOf = (id: ReplicaId): NodeId => homes.find(({ replica }) => replica === id)?.node ?? 0;
+    const stays = (id: ReplicaId): boolean => !stopping.includes(nodeOf(id));
+    const isHealthy = (id: ReplicaId): boolean => healthy.has(`${group}/${id}`);
+    const hasQuorum = (counts: (id: ReplicaId) => boolean): boolean =>
+      [voters, outgoing].every((set) => set.length === 0 || 2 * set.filter(counts).length > set.length);
+    const all = [...voters, ...outgoing];
+    if (all.every(stays) || hasQuorum((id) => stays(id) && isHealthy(id))) continue;
+    if (!hasQuorum(stays)) risks.unreplicated.push(group);
+    else if (hasQuorum((id) => !stays(id) || isHealthy(id))) risks.lastQuorum.push(group);
+    else risks.unavailable.push(group);
+    for (const id of all) if (stays(id) && !isHealthy(id)) waitingFor.add(nodeOf(id));
+  }
+  return { ...risks, waitingFor: [...waitingFor].sort((a, b) => a - b) };
+}

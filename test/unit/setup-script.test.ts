@@ -1,0 +1,37 @@
+/** `npm start` and `npm test` install the dependencies themselves, and only when that is needed. */
+import { spawnSync } from 'node:child_process';
+import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+
+const FAKE_NPM = `#!/bin/sh
+echo "npm $1"
+mkdir -p node_modules && cp package-lock.json node_modules/.package-lock.json
+`;
+
+it('a fresh clone is set up once, and again when the lock file changes', () => {
+  const clone = mkdtempSync(path.join(os.tmpdir(), 'quorate-setup-'));
+  onTestFinished(() => rmSync(clone, { recursive: true }));
+  mkdirSync(path.join(clone, 'scripts'));
+  copyFileSync('scripts/setup.mjs', path.join(clone, 'scripts/setup.mjs'));
+  writeFileSync(path.join(clone, 'npm'), FAKE_NPM, { mode: 0o755 });
+  const installs = ['1.0.0', '1.0.0', '1.0.1'].map((version) => {
+    const lock = { packages: { '': {}, 'node_modules/library': { version } } };
+    writeFileSync(path.join(clone, 'package-lock.json'), JSON.stringify(lock));
+    const env = { PATH: `${clone}:${process.env['PATH']}` };
+    const { status, stdout, stderr } = spawnSync(process.execPath, ['scripts/setup.mjs'], {
+      cwd: clone,
+      env,
+    });
+    expect([status, String(stdout)]).toEqual([0, '']);
+    return /^npm ci$/m.test(String(stderr));
+  });
+  expect(installs).toEqual([true, false, true]);
+});
+
+it("the README's two commands begin with the set-up, and CI runs its test command", () => {
+  const { scripts } = JSON.parse(readFileSync('package.json', 'utf8')) as { scripts: Record<string, string> };
+  for (const name of ['start', 'test']) expect(scripts[name]).toMatch(/^node scripts\/setup\.mjs && /);
+  expect(readFileSync('.ci/run', 'utf8')).toMatch(/^npm test -- --all$/m);
+});
