@@ -41,7 +41,6 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   'disk.reserveBytes': '536870912',
   'disk.ballastBytes': '16777216',
   'shutdown.timeoutMs': '30000',
-  'shutdown.waitForQuorum': 'true',
   'limits.valueBytesMax': '8388608',
   'limits.commandBytesMax': '67108864',
   'limits.connectionsMax': '10000',

@@ -159,8 +159,9 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   });
 
   it('stays small with a thousand nodes, and finds the one that is down', async () => {
-    await simulate(thousandNodes());
     await open('Nodes');
+    await simulate(thousandNodes());
+    await page.reload();
     await see('1 to 50 of 1,000');
     expect([await count('.squares a'), await count('.squares .bad')]).toEqual([1000, 1]);
     expect(await count('main *')).toBeLessThan(3000);
