@@ -13,6 +13,8 @@ import type { WorkBudget } from './work-budget.js';
 export const NESTED_COMMAND_STEPS = 50;
 /** Replacing a table by an empty one. */
 export const CLEAR_STEPS = 2000;
+/** Keeping the old table for an undo, so that the new one needs fresh memory. */
+export const DETACH_STEPS = 5000;
 /** Updating one rule by key prefix for a database that is emptied or swapped. */
 export const RULE_STEPS = 30;
 /** Starting a scan, which sorts a page of the index. */
@@ -33,10 +35,14 @@ export function stepsForKey(keyBytes: number): number {
   return (keyBytes + 3) >>> 2;
 }
 
-/** Looking up a key. `found` is null if the key is absent. */
-export function stepsForLookup(keyBytes: number, found: StoredItem | null): number {
-  const steps = LOOKUP_STEPS + 2 * stepsForKey(keyBytes);
-  return found?.isCold === true ? steps + DISK_STEPS + stepsForBytes(contentBytes(found)) : steps;
+/** Looking up a key, without reading a cold value. */
+export function stepsForLookup(keyBytes: number, isCold: boolean): number {
+  return LOOKUP_STEPS + 2 * stepsForKey(keyBytes) + (isCold ? DISK_STEPS : 0);
+}
+
+/** Reading the value of a cold item. */
+export function stepsForLoad(item: StoredItem): number {
+  return stepsForBytes(contentBytes(item));
 }
 
 export function stepsForScannedItem(item: StoredItem): number {
@@ -60,12 +66,17 @@ export class EditCosts {
   private versionBeforeEntry = 0;
   /** Bytes of the large values that this entry has written or edited. */
   private changedBytes = 0;
+  /** The item that was edited last, after the edit. Hashes alone won't do: SCAN shows them, so clients can find collisions. */
   private lastEditedHash = -1;
+  private lastEditedVersion = 0;
+  /** Hashes of the keys that this entry has edited. Their versions don't tell, since a rollback restores those. */
+  private readonly editedHashes = new Set<number>();
 
   beginEntry(lastVersion: number): void {
     this.versionBeforeEntry = lastVersion;
     this.changedBytes = 0;
     this.lastEditedHash = -1;
+    if (this.editedHashes.size > 0) this.editedHashes.clear();
   }
 
   onLargeValueWritten(item: StoredItem): void {
@@ -73,11 +84,17 @@ export class EditCosts {
   }
 
   /** @throws BudgetExceededError before the edit. */
-  charge(work: WorkBudget, item: StoredItem, writtenBytes: number, addedBytes: number): void {
+  charge(
+    work: WorkBudget,
+    item: StoredItem,
+    newVersion: number,
+    writtenBytes: number,
+    addedBytes: number,
+  ): void {
     const wholeSteps = stepsForBytes(contentBytes(item));
-    const isFirstEdit = item.version <= this.versionBeforeEntry;
-    const isHashedAgain =
-      !isFirstEdit && item.hash !== this.lastEditedHash && this.changedBytes > DEFERRED_DIGEST_BYTES_MAX;
+    const isFirstEdit = item.version <= this.versionBeforeEntry && !this.editedHashes.has(item.hash);
+    const isLastEdited = item.hash === this.lastEditedHash && item.version === this.lastEditedVersion;
+    const isHashedAgain = !isFirstEdit && !isLastEdited && this.changedBytes > DEFERRED_DIGEST_BYTES_MAX;
     // Growing costs more, since the value is moved whenever its spare space is used up.
     work.charge(
       WRITE_STEPS + stepsForBytes(writtenBytes + 4 * addedBytes) + (isHashedAgain ? wholeSteps : 0),
@@ -86,6 +103,8 @@ export class EditCosts {
     work.shortenSlice(wholeSteps >>> 4);
     this.changedBytes += addedBytes + (isFirstEdit ? contentBytes(item) : 0);
     this.lastEditedHash = item.hash;
+    this.lastEditedVersion = newVersion;
+    this.editedHashes.add(item.hash);
   }
 }
 
