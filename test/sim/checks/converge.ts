@@ -21,7 +21,8 @@ export function whatIsMissing(cluster: SimCluster): string | null {
     if (machine.isLeftOut) continue;
     const status = cluster.status(machine);
     if (status === null) return `${machine.name} is down`;
-    if (!status.ready) return `${machine.name} is not ready: ${status.missing.join(', ')}`;
+    const reasons = status.missing.filter((reason) => !awaitsOperator(cluster, reason));
+    if (reasons.length > 0) return `${machine.name} is not ready: ${reasons.join(', ')}`;
     for (const replica of status.replicas) {
       const list = groups.get(replica.group);
       if (list) list.push({ machine, replica });
@@ -40,6 +41,12 @@ export function whatIsMissing(cluster: SimCluster): string | null {
     if (missing !== null) return `group ${group}: ${missing}`;
   }
   return null;
+}
+
+/** A node that replaced a lost one stays unready until an operator removes that one, which no run does (decision 0079). */
+function awaitsOperator(cluster: SimCluster, reason: string): boolean {
+  const node = /quorate node remove (\d+)/.exec(reason)?.[1];
+  return node !== undefined && cluster.isGone(Number(node));
 }
 
 function missingInGroup(cluster: SimCluster, found: readonly Found[], isMeta: boolean): string | null {
