@@ -59,9 +59,9 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a write that comes again in its session is applied once',
     edits: [
       {
-        file: 'kv/kv.js',
-        from: 'const inSession = writesAllowed && isWriteOp(op) && hasSession(bytes, start);',
-        to: 'const inSession = false;',
+        file: 'kv/request-runner.js',
+        from: 'context.isWrite && hasSession(bytes, start)',
+        to: 'false',
       },
     ],
     faults: ['kill', 'partition', 'coordinator'],
