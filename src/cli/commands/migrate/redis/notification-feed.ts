@@ -21,6 +21,8 @@ export class NotificationFeed implements ServerFeed {
   /** How often the commands that send no notifications have run. */
   private unnotified = '';
   private isScanDue = true;
+  /** When `recheck` was last called. Only a scan that is dated later satisfies it. */
+  private recheckedAtMs = 0;
   /** When the last scan began, and when it was last seen running. */
   private scan = { beganMs: 0, runningMs: 0 };
   /** Whether the server is known to send any notifications. */
@@ -88,13 +90,14 @@ export class NotificationFeed implements ServerFeed {
     if (mirror.isScanning) scan.runningMs = atMs;
     const pauseMs = Math.max(RESCAN_MS_MIN, RESCAN_FACTOR * (scan.runningMs - scan.beganMs));
     // When merging, another scan would overwrite what clients have written.
-    if (!isVerified && mirror.target.isExclusive && atMs > scan.runningMs + pauseMs) this.recheck();
+    if (!isVerified && mirror.target.isExclusive && atMs > scan.runningMs + pauseMs) this.isScanDue = true;
     this.ping = { atMs, isAfterWrites: changes > this.firstChanges, isVerified };
     this.subscriber.send([['PING']]);
   }
 
   recheck(): void {
     this.isScanDue = true;
+    this.recheckedAtMs = Date.now();
   }
 
   private onReply(reply: Reply): void {
@@ -111,7 +114,8 @@ export class NotificationFeed implements ServerFeed {
         this.scan = { beganMs: ping.atMs, runningMs: ping.atMs };
       }
       if (this.isScanDue || ping.isVerified) this.completeAtMs = ping.atMs;
-      [this.isScanDue, this.ping] = [false, null];
+      this.isScanDue &&= ping.atMs <= this.recheckedAtMs;
+      this.ping = null;
     } else if (channel !== undefined && message !== undefined) {
       const [head, form, database] = CHANNEL.exec(channel.toString('latin1')) ?? [];
       if (head !== undefined)

@@ -1,0 +1,64 @@
+/** The scans that stand in for keyspace notifications on a server that hides its settings. */
+import { afterEach, expect, test, vi } from 'vitest';
+
+import { NotificationFeed } from '../../../../../src/cli/commands/migrate/redis/notification-feed.js';
+import type { ServerFeedDeps } from '../../../../../src/cli/commands/migrate/redis/server-feed.js';
+
+afterEach(() => void vi.useRealTimers());
+
+/** `pong` answers the pending PING, and resolves when the feed waits for more. */
+async function openFeed(): Promise<{ feed: NotificationFeed; pong: () => Promise<void>; scans: number[] }> {
+  const replies: Buffer[][] = [];
+  const scans: number[] = [];
+  let wake = (): void => undefined;
+  let onWaiting = (): void => undefined;
+  const connection = {
+    call: () => Promise.resolve([]),
+    callIfAllowed: () => Promise.resolve([]),
+    info: () => Promise.resolve(new Map()),
+    send: () => undefined,
+    nextReply: () => replies.shift(),
+    receive: () =>
+      new Promise<void>((resolve) => {
+        wake = resolve;
+        onWaiting();
+      }),
+  };
+  const deps = {
+    address: 'redis:6379',
+    servers: { at: () => Promise.resolve(connection), connectTo: () => Promise.resolve(connection) },
+    mirror: { isScanning: false, target: { isExclusive: true }, untilNotFull: () => Promise.resolve() },
+    note: () => undefined,
+    prune: () => undefined,
+    copyAll: () => scans.push(Date.now()),
+  };
+  const feed = await NotificationFeed.open(deps as unknown as ServerFeedDeps);
+  const untilWaiting = (): Promise<void> => new Promise((resolve) => (onWaiting = resolve));
+  void feed.run();
+  await untilWaiting();
+  const pong = (): Promise<void> => {
+    replies.push([Buffer.from('pong')]);
+    wake();
+    return untilWaiting();
+  };
+  return { feed, pong, scans };
+}
+
+test('a recheck that arrives during a PING still gets a scan that is dated after it', async () => {
+  vi.useFakeTimers({ toFake: ['Date'], now: 1000 });
+  const { feed, pong, scans } = await openFeed();
+  await feed.poll().then(pong);
+
+  vi.setSystemTime(1250);
+  await feed.poll();
+  vi.setSystemTime(1260);
+  feed.recheck();
+  await pong();
+
+  for (const nowMs of [1500, 1750]) {
+    vi.setSystemTime(nowMs);
+    await feed.poll().then(pong);
+  }
+  expect(feed.completeAtMs).toBe(1500);
+  expect(scans.at(-1)).toBe(1500);
+});
