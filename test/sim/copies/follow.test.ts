@@ -1,4 +1,5 @@
 /** `quorate follow` and `quorate promote` between two simulated clusters. */
+import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -198,6 +199,35 @@ test("a key keeps its time to live when the source's clock is behind", RUN, () =
     await untilComplete(world, follow(world, 'skewed'));
     const [copy] = await new BulkClient(target).read(0, [Buffer.from('a')]);
     expect(copy?.expiresAtMs).toBeCloseTo(expiresAtMs + aheadMs, -3);
+  });
+});
+
+test('a value that grows beyond one write, and then beyond one message, is copied whole', RUN, () => {
+  const world = new FollowingWorld(9);
+  const digestOf = async (client: CacheClient): Promise<object> => {
+    const [state] = await new BulkClient(client).read(0, [Buffer.from('large')]);
+    const value = state?.value ?? Buffer.alloc(0);
+    const hash = createHash('sha256').update(value).digest('hex');
+    return { bytes: value.length, hash, expiresAtMs: state?.expiresAtMs };
+  };
+  return world.play(async (source, target) => {
+    await source.set('large', 'small');
+    await untilComplete(world, follow(world, 'large'));
+    for (const mebibytes of [9, 17]) {
+      // The pattern's length divides no piece size, so a misplaced piece changes the hash.
+      const value = Buffer.alloc(mebibytes * 1024 * 1024, 'pattern');
+      await world.write(source, [{ ...stateOf('large', null, 0, YEAR_2100_MS), value }]);
+      await source.set('after', String(mebibytes));
+      await world.until(async () => (await target.get('after', { as: 'string' })) === String(mebibytes));
+    }
+    expect(await world.run('promote')).toMatchObject({ code: 0 });
+    expect(await digestOf(target)).toEqual({ ...(await digestOf(source)), bytes: 17 * 1024 * 1024 });
+    const bulk = new BulkClient(target);
+    const names: string[] = [];
+    for (const shard of bulk.shards)
+      for await (const keys of bulk.keysOf(shard, 0))
+        names.push(...keys.map((key) => Buffer.from(key).toString()));
+    expect(names.sort()).toEqual(['after', 'large']);
   });
 });
 
