@@ -30,7 +30,7 @@ export class FollowingWorld {
   }
 
   /** Runs a command on the target. */
-  start(line: string): SimulatedCommand {
+  start(line: string, deps: Partial<CliDeps> = {}): SimulatedCommand {
     const { source, target } = this;
     const owner = target.loop.owner();
     const kills = [(): void => target.loop.kill(owner)];
@@ -55,7 +55,11 @@ export class FollowingWorld {
     const notes: string[] = [];
     const endpoints = target.cluster.machines.map(({ settings }) => settings.grpc).join();
     const words = [...line.split(' '), '--endpoint', endpoints];
-    const ended = runCommand(words, control, tty, { connect, printError: (note) => void notes.push(note) });
+    const ended = runCommand(words, control, tty, {
+      connect,
+      printError: (note) => void notes.push(note),
+      ...deps,
+    });
     void ended.catch(() => undefined).then(() => this.loading.delete(control));
     return {
       ended: ended.then((ran) => ({ ...ran, err: notes.join('\n') })),

@@ -23,7 +23,7 @@ import { DATABASES, Target, type DatabaseChoice } from './target.js';
 export const FOLLOWING = 'it follows ';
 
 export interface ClaimOptions {
-  /** What refused clients and `quorate status` are told. A command with the same reason goes on where another has stopped. */
+  /** What refused clients and `quorate status` are told. A command with the same reason and choice resumes an earlier one. */
   readonly reason: string;
   readonly choice: DatabaseChoice | null;
   /** What to do with a cluster that has keys: leave it alone, delete them, or add to them while clients go on writing. */
@@ -53,7 +53,13 @@ export class Claim {
 
   /** Whether an earlier run of the same command has left the cluster read-only. */
   get isResumed(): boolean {
-    return this.former !== null && this.former.writer !== 0 && this.former.reason === this.options.reason;
+    return this.former !== null && this.former.writer !== 0 && this.former.reason === this.reason;
+  }
+
+  /** Includes the databases, because a resumed command deletes keys in them without asking again. */
+  private get reason(): string {
+    const { reason, choice } = this.options;
+    return choice === null ? reason : `${reason} (database ${choice.from} into ${choice.to})`;
   }
 
   /** The present token; 0 when merging. */
@@ -117,7 +123,7 @@ export class Claim {
       if (isFirst && !this.isResumed) await setCopiedUpTo(run, 0);
       this.writer = drawWriter();
       this.tokens.add(this.writer);
-      await becomeWriter(run, bulk, seen, { reason: options.reason, writer: this.writer });
+      await becomeWriter(run, bulk, seen, { reason: this.reason, writer: this.writer });
       // A client may have written since the check.
       if (isFirst && this.wasEmpty) {
         this.wasEmpty = !(await hasKeys(bulk));

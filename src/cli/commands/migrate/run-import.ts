@@ -87,24 +87,31 @@ export async function checkEntries(file: AsyncIterable<readonly SourceEntry[]>):
   for await (const entries of file) void entries;
 }
 
-/** The next entries are read while the last ones are written. */
+/**
+ * The next entries are read while the last ones are written. Existing keys are deleted only once the input has produced a key or
+ * ended properly, so a pipe from a failed command deletes nothing.
+ */
 export async function copyEntries(
   file: AsyncIterable<readonly SourceEntry[]>,
   target: Target,
   signal: AbortSignal,
 ): Promise<void> {
-  if (target.isExclusive && !target.isEmpty) await target.clear();
+  let isClearDue = target.isExclusive && !target.isEmpty;
   let writing = Promise.resolve();
   try {
     for await (const entries of file) {
       await writing;
       signal.throwIfAborted();
+      if (entries.length === 0) continue;
+      if (isClearDue) await target.clear();
+      isClearDue = false;
       writing = target.write(entries, false);
       writing.catch(() => undefined);
     }
   } finally {
     await writing;
   }
+  if (isClearDue) await target.clear();
 }
 
 /** `from` is the only database of the source that is imported. */

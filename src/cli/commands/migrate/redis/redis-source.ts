@@ -15,7 +15,7 @@ import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const POLL_MS = 250;
 /** The name becomes part of the setting `readOnly`, whose length is limited. */
-const ADDRESS_LENGTH_MAX = 150;
+const ADDRESS_LENGTH_MAX = 120;
 
 export type Method = 'auto' | 'psync' | 'scan';
 

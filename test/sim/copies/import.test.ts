@@ -1,0 +1,56 @@
+/** `quorate import` from standard input deletes only what the user has agreed to replace. */
+import { Readable } from 'node:stream';
+import { expect, test } from 'vitest';
+
+import { ExportWriter } from '../../../src/cli/commands/migrate/files/json-lines.js';
+import type { KeyState } from '../../../src/client/index.js';
+import { stateOf } from '../../support/clients/cluster-keys.js';
+import type { RanCommand } from '../../support/clients/command-line.js';
+import { FollowingWorld } from '../worlds/following-world.js';
+
+const RUN = { timeout: 300_000 };
+
+function exportOf(states: readonly KeyState[]): Buffer[] {
+  const writer = new ExportWriter();
+  return [writer.head('source', 0), writer.lines(states), writer.end()];
+}
+
+function pipe(world: FollowingWorld, chunks: readonly Buffer[], flags = ''): Promise<RanCommand> {
+  return world.start(`import -${flags}`, { input: () => Readable.from(chunks) }).ended;
+}
+
+test(
+  '--replace deletes nothing if the pipe is empty or unreadable, but does for an empty export',
+  RUN,
+  () => {
+    const world = new FollowingWorld(1);
+    return world.play(async (_source, target) => {
+      await target.set('old', '1');
+      for (const chunks of [[], [Buffer.from('Could not connect\n')]]) {
+        expect((await pipe(world, chunks, ' --replace --yes')).err).toContain('cannot be imported');
+        expect(await world.keysOf(target)).toEqual({ '0 old': '1' });
+      }
+      expect((await pipe(world, exportOf([stateOf('new', '2')]), ' --replace --yes')).code).toBe(0);
+      expect(await world.keysOf(target)).toEqual({ '0 new': '2' });
+      expect((await pipe(world, exportOf([]), ' --replace --yes')).code).toBe(0);
+      expect(await world.keysOf(target)).toEqual({});
+    });
+  },
+);
+
+test('an interrupted import of one database does not let the next one empty the others', RUN, () => {
+  const world = new FollowingWorld(2);
+  return world.play(async (_source, target) => {
+    await target.set('kept', '1');
+    const chunks = exportOf([stateOf('new', '2', 3)]);
+    const cutOff = await pipe(world, chunks.slice(0, -1), ' --database 3 --replace --yes');
+    expect(cutOff.err).toContain('stays read-only');
+    for (const flags of ['', ' --database 3 --to-database 0'])
+      expect(await pipe(world, chunks, flags)).toMatchObject({
+        code: 3,
+        err: expect.stringContaining('(database 3 into 3)') as string,
+      });
+    expect((await pipe(world, chunks, ' --database 3')).code).toBe(0);
+    expect(await world.keysOf(target)).toEqual({ '0 kept': '1', '3 new': '2' });
+  });
+});
