@@ -2,7 +2,7 @@
  * Computes how many bytes and items a shard will have once everything that its leader proposed is applied. The
  * leader compares that with the shard's budget before it appends a write (writes/write-admission.ts).
  */
-import type { Budget } from '../../kv/index.js';
+import { Op, type Budget } from '../../kv/index.js';
 import type { Machine, MachineMemory } from '../machine.js';
 
 /**
@@ -16,6 +16,8 @@ export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
  */
 const PINNED_SHARE = 1 / 16;
 const PINNED_BYTES_FREE = 4 * 1024 * 1024;
+/** The share of the budget by which overwrites may exceed it when the values that they replace may be gone. */
+const OVERWRITE_SHARE = 1 / 16;
 
 /** The memory that one batch in the log will need, and free. */
 export interface MemoryReservation {
@@ -27,6 +29,8 @@ export interface MemoryReservation {
   /** What its `evict` command frees. */
   freedBytes: number;
   freedItems: number;
+  /** Its commands that may take a value from its key without freeing that memory. */
+  moves: number;
 }
 
 export class MemoryReservations {
@@ -35,6 +39,7 @@ export class MemoryReservations {
   private items = 0;
   private freedBytes = 0;
   private freedItems = 0;
+  private moves = 0;
   evictionsInFlight = 0;
 
   constructor(private readonly machine: Machine) {}
@@ -43,11 +48,11 @@ export class MemoryReservations {
   restart(): void {
     this.leadership++;
     this.bytes = this.items = this.freedBytes = this.freedItems = 0;
-    this.evictionsInFlight = 0;
+    this.evictionsInFlight = this.moves = 0;
   }
 
   create(): MemoryReservation {
-    return { leadership: this.leadership, bytes: 0, items: 0, freedBytes: 0, freedItems: 0 };
+    return { leadership: this.leadership, bytes: 0, items: 0, freedBytes: 0, freedItems: 0, moves: 0 };
   }
 
   add(reservation: MemoryReservation, bytes: number, items: number): void {
@@ -55,6 +60,13 @@ export class MemoryReservations {
     reservation.items += items;
     this.bytes += bytes;
     this.items += items;
+  }
+
+  /** The batch has a command with this op. */
+  noteOp(reservation: MemoryReservation, op: number | undefined): void {
+    if (op !== Op.copy && op !== Op.swapDatabases && op !== Op.eval && op !== Op.transaction) return;
+    reservation.moves++;
+    this.moves++;
   }
 
   addFreed(reservation: MemoryReservation, bytes: number, items: number): void {
@@ -72,6 +84,7 @@ export class MemoryReservations {
     this.items -= reservation.items;
     this.freedBytes -= reservation.freedBytes;
     this.freedItems -= reservation.freedItems;
+    this.moves -= reservation.moves;
     if (reservation.freedItems > 0) this.evictionsInFlight--;
     return true;
   }
@@ -97,6 +110,19 @@ export class MemoryReservations {
     if (pinnedBytes === 0) return false;
     return (
       this.bytesWith(more) + pinnedBytes > shardBytesMax(budget) * (1 + PINNED_SHARE) + PINNED_BYTES_FREE
+    );
+  }
+
+  /**
+   * Whether a write may pass that adds nothing to the applied state. A rename, a script or an eviction in flight may take away
+   * the value that it replaces and leave the memory in use. The write then adds its whole size, so that case has a limit.
+   */
+  mayOverwrite(bytes: number): boolean {
+    if (this.moves === 0 && this.evictionsInFlight === 0) return true;
+    const { budget } = this.memory;
+    return (
+      this.excessBytes(bytes) <= OVERWRITE_SHARE * budget.bytesMax &&
+      this.excessItems(1) <= OVERWRITE_SHARE * budget.itemsMax
     );
   }
 

@@ -18,7 +18,7 @@
  * Invariants: commands of a connection keep their order, so a write that waits holds up the commands behind
  * it; commands that need no memory are never refused here; such a command is `urgent` if it is the only one of
  * its connection, and overtakes the waiting commands; as far as this leader knows, applied items and writes in
- * flight stay within the budget.
+ * flight stay within the budget, except as `MemoryReservations.mayOverwrite` allows.
  */
 import {
   ByteReader,
@@ -184,7 +184,10 @@ export class WriteAdmission implements CommandSink {
     item.offset = ENTRY_HEADER_BYTES;
     this.waitingCount -= taken.count;
     this.waitingBytes -= taken.data.length - ENTRY_HEADER_BYTES;
-    admitted.push(withReservation(taken, stampMs, this.reservations.create()));
+    const reservation = this.reservations.create();
+    for (let at = ENTRY_HEADER_BYTES; at < taken.data.length; at += 4 + readU32(taken.data, at))
+      this.reservations.noteOp(reservation, taken.data[at + 4]);
+    admitted.push(withReservation(taken, stampMs, reservation));
     if (others.length > 0) return true;
     this.waitingBytes -= ENTRY_HEADER_BYTES;
     return false;
@@ -268,6 +271,7 @@ export class WriteAdmission implements CommandSink {
       // A script that frees memory must run while there is none.
       if (verdict === 'admitted' || isExempt || growth.isEstimate) {
         reservations.add(reservation, growth.bytes, growth.items);
+        reservations.noteOp(reservation, batch.data[start]);
       } else {
         (refused ??= []).push(item.next);
         this.refuse(batch, item.next, verdict, start, end);
@@ -317,7 +321,9 @@ export class WriteAdmission implements CommandSink {
   private mayPassWhileFull(bytes: Uint8Array, start: number, end: number): boolean {
     const memory = this.memory as MachineMemory;
     if (memory.mayWriteToDisk(bytes, start, end)) return true;
-    return this.isSettled && !this.reservations.isPinnedExcess(0) && memory.addsNothing(bytes, start, end);
+    const { reservations } = this;
+    if (!this.isSettled || reservations.isPinnedExcess(0)) return false;
+    return reservations.mayOverwrite(growth.bytes) && memory.addsNothing(bytes, start, end);
   }
 
   private refuse(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {

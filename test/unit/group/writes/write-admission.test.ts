@@ -4,8 +4,16 @@
  */
 import { CommandFlag } from '../../../../src/group/index.js';
 import { describe, expect, it, test } from 'vitest';
-import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
-import { encodeSetBudget, Op, type EvictionPolicy } from '../../../../src/kv/index.js';
+import { ByteReader, ByteWriter, encodeUtf8, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
+import {
+  beginCopy,
+  CopyFlag,
+  encodeSetBudget,
+  encodeSwapDatabases,
+  Op,
+  putKey,
+  type EvictionPolicy,
+} from '../../../../src/kv/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/kv/table/segment-store.js';
 import { SHARD_BYTES_MAX } from '../../../../src/group/writes/memory-reservations.js';
 import { ADMISSION_WAIT_MS, EVICT_COUNT_MAX } from '../../../../src/group/writes/write-admission.js';
@@ -186,6 +194,48 @@ describe('a shard at its budget', () => {
     shard.tickFor(100);
     expect(shard.t.kv.itemCount).toBe(20);
     expect(shard.t.replica.quiescence.ticking).toBe(false);
+  });
+});
+
+describe('an overwrite in a full shard', () => {
+  function swapCommand(): Uint8Array {
+    const w = new ByteWriter();
+    encodeSwapDatabases(w, 0, 1);
+    return w.take();
+  }
+
+  function renameCommand(from: string, to: string): Uint8Array {
+    const w = new ByteWriter();
+    beginCopy(w, CopyFlag.move, 0);
+    for (const name of [from, to]) putKey(w, encodeUtf8(name), 0, name.length);
+    return w.take();
+  }
+
+  it.each([
+    ['a swap of databases', 32 * ITEM_BYTES, 0],
+    ['a swap of databases', 0, 32],
+    ['renames', 40 * ITEM_BYTES, 0],
+  ])('exceeds the budget by at most a sixteenth behind %s (%i bytes, %i items)', (moves, bytes, items) => {
+    const shard = new Shard(bytes, 'none', items);
+    shard.fill(32);
+    if (moves !== 'renames') shard.write(0, swapCommand());
+    else for (let i = 0; i < 32; i++) shard.write(0, renameCommand(key(i), key(100 + i)));
+    for (let i = 0; i < 32; i++) shard.set(1, key(i));
+    shard.settle();
+    expect(shard.t.kv.itemCount).toBeGreaterThan(32);
+    expect(shard.t.kv.charge).toBeLessThanOrEqual(((bytes || items * ITEM_BYTES) * 17) / 16);
+  });
+
+  it('passes far above the budget once such commands are applied', () => {
+    const shard = new Shard(32 * ITEM_BYTES, 'none');
+    shard.fill(32);
+    shard.budget(4 * ITEM_BYTES);
+    for (let i = 0; i < 2; i++) shard.write(0, swapCommand());
+    shard.settle();
+    shard.sink.take();
+    shard.set(1, key(0));
+    shard.settle();
+    expect(shard.told()).toEqual(['1: ok']);
   });
 });
 
