@@ -5,6 +5,7 @@
  * the lowest ones. If more are wanted than it keeps, it reads them all again for the next ones.
  */
 import { EMPTY_BYTES, QuorateError, type Slot } from '../../base/index.js';
+import { BatchError } from '../calls/batch-error.js';
 import type { AnswerReader } from '../calls/call.js';
 import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/deadline.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -113,10 +114,12 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
   const isNoLock: AnswerReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
     found && !isLockValue(bytes.subarray(valueStart, valueEnd));
   for await (const keys of pagesOf(deps, encodeKey(prefix, 'prefix'), call)) {
-    const mayGo = await deps.runner.runMany('clear', call, () => ({
-      keys,
-      callOf: (index) => readCall(keys[index] as Key, undefined, isNoLock),
-    }));
+    const mayGo = await deps.runner
+      .runMany('clear', call, () => ({
+        keys,
+        callOf: (index) => readCall(keys[index] as Key, undefined, isNoLock),
+      }))
+      .catch(allowTooLarge);
     await deleteKeys(
       deps,
       'clear',
@@ -124,6 +127,15 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
       call,
     );
   }
+}
+
+/** A value that is too large to be read is no lock. Any other failure is thrown again. */
+function allowTooLarge(error: unknown): boolean[] {
+  if (!(error instanceof BatchError)) throw error;
+  return error.results.map((result) => {
+    if (!result.ok && result.error.code !== 'TOO_LARGE') throw error;
+    return !result.ok || result.value === true;
+  });
 }
 
 export async function clear(deps: ClientDeps, options?: ClearOptions): Promise<void> {

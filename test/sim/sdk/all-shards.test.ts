@@ -63,3 +63,18 @@ test(
     expect(await rows.get(1)).toBeUndefined();
   }),
 );
+
+test(
+  'a clear deletes a value that is too large to be read',
+  playing(
+    async (cache, world) => {
+      for (let i = 0; i < 17; i++) world.ask(['APPEND', 'large', 'x'.repeat(1024 * 1024)]);
+      await expect(cache.get('large')).rejects.toMatchObject({ code: 'TOO_LARGE' });
+      await cache.set('small', '1');
+      await cache.lock('lock');
+      await cache.clear();
+      expect(await all(cache.scan())).toEqual(['lock']);
+    },
+    { shards: 1 },
+  ),
+);
