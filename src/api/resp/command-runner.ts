@@ -170,8 +170,9 @@ export class CommandRunner
   /** Runs the command whose arguments the parser holds, or puts it back when it has to wait; then `isBlocked` is true. */
   run(): void {
     const { args, server, client, replies } = this;
-    if (client.wantedReplies !== 'on' && !this.isPutBack && !this.isPaused) client.endSkip();
-    this.isPutBack = this.isPaused = false;
+    const wasPrepared = this.isPrepared;
+    if (client.wantedReplies !== 'on' && !this.isPutBack && !this.isPaused && !wasPrepared) client.endSkip();
+    this.isPutBack = this.isPaused = this.isPrepared = false;
     this.row = server.commands.find(args.bytes, args.start(0), args.end(0));
     const spec = server.commands.rows[this.row];
     const mayWrite = client.transaction.mayWrite && spec?.runsCommands === true;
@@ -201,7 +202,7 @@ export class CommandRunner
       const redirect = this.routing.redirectOf(spec.keys, args, anyReplica);
       if (redirect !== '') return this.refuse(redirect);
     }
-    if (spec.prepare !== undefined && !this.prepare(spec)) return;
+    if (spec.prepare !== undefined && !wasPrepared && !this.prepare(spec)) return;
     const isQueued = client.transaction.isOpen && !spec.runsInTransaction;
     if (!isQueued && this.mustWait && server.commands.accessOf(this.row) === ShardAccess.once) {
       args.putBack();
@@ -232,14 +233,12 @@ export class CommandRunner
 
   /** Whether the command can run now. If not, it is put back until it can. */
   private prepare(spec: CommandSpec): boolean {
-    const wasPrepared = this.isPrepared;
-    this.isPrepared = false;
     const done = (): void => {
       this.isPreparing = false;
       this.isPrepared = true;
       if (!this.isClosed) this.source.onReply();
     };
-    if (wasPrepared || spec.prepare?.(this.server, this.args, done)) return true;
+    if (spec.prepare?.(this.server, this.args, done)) return true;
     this.args.putBack();
     this.isPreparing = true;
     return false;
@@ -293,6 +292,7 @@ export class CommandRunner
     const { size, length } = this.client.transaction.commands;
     // The reply takes its place first, so that invalidations of tracked keys wait behind it.
     const sequence = this.addCommand(length, size);
+    this.replies.markNotResendable(sequence);
     builder.begin(this);
     if (builder.build()) return this.sendTransaction(builder, sequence);
     server.transactions = new TransactionBuilder(server);
@@ -511,7 +511,6 @@ export class CommandRunner
       if (this.isClosed) return;
       if (result.length > 0) return this.onResult(sequence, result, 0, result.length);
       this.replies.endWithoutReply(sequence);
-      this.spans?.end(sequence, result, 0);
       this.source.onReply();
     };
     if (mustWait) this.deferred.push({ sequence, start: () => start(answer) });

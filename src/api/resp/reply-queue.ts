@@ -10,6 +10,7 @@
 import {
   assert,
   ByteReader,
+  EMPTY_BYTES,
   reasonFromNumber,
   type ByteWriter,
   type ErrorReason,
@@ -205,6 +206,7 @@ export class ReplyQueue {
   /** A command gets no reply: it only held back those behind it. */
   endWithoutReply(sequence: number): void {
     const { pending } = this;
+    this.listener.onReply(sequence, EMPTY_BYTES, 0);
     if (!pending.isFirst(sequence)) {
       pending.beginEarlyReply(sequence);
       return pending.endEarlyReply(sequence);
@@ -234,10 +236,14 @@ export class ReplyQueue {
     return this.parts.addPart();
   }
 
-  /** The transaction is sent in parts; `addPart` gives the token of each. */
+  /** For a command that is sent in a later turn: no read before it may be postponed meanwhile, or it would see that command. */
+  markNotResendable(sequence: number): void {
+    this.pending.markNotResendable(sequence);
+  }
+
+  /** After `markNotResendable`: the transaction is sent in parts; `addPart` gives the token of each. */
   beginTransaction(sequence: number, reply: TransactionReply, isBlocking: boolean): void {
     reply.sequence = sequence;
-    this.pending.markNotResendable(sequence);
     this.parts.beginParts(reply, isBlocking);
   }
 

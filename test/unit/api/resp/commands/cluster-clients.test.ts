@@ -97,6 +97,13 @@ it('MONITOR shows the commands of all nodes, and on a moved listener those of on
   expect(w.buses.sent).toHaveLength(sentCount);
 });
 
+it('MONITOR is in the audit trail as soon as the other nodes know of it', () => {
+  const { w, ask } = connected();
+  expect(ask(1, 'MONITOR')).toBe('+OK\r\n');
+  w.advance(1_000);
+  expect(w.node(1).auditFiles.lines.admin).toMatchObject([{ act: 'monitor', result: 'ok' }]);
+});
+
 describe('CLIENT TRACKING with REDIRECT to a client of another node', () => {
   const message = (keys: string): string => `*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n${keys}`;
 
@@ -118,6 +125,11 @@ describe('CLIENT TRACKING with REDIRECT to a client of another node', () => {
     ask(1, 'FLUSHALL');
     w.advance(20);
     expect(news()).toBe(message('$-1\r\n'));
+  });
+
+  it('obeys CLIENT REPLY SKIP although it has to ask the other node', () => {
+    const { ask, idAt } = connected();
+    expect(ask(2, `CLIENT REPLY SKIP\r\nCLIENT TRACKING on REDIRECT ${idAt(3)}\r\nPING`)).toBe('+PONG\r\n');
   });
 
   it('reports that the target has gone, and rejects it from then on', () => {

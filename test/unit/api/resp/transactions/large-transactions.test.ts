@@ -86,6 +86,21 @@ describe('a large transaction', () => {
     expect(harness.gateway.submitted).toBe(0);
   });
 
+  it("doesn't overtake reads whose replies find no room while it is built", () => {
+    const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
+    const value = 'v'.repeat(150_000);
+    harness.ask(harness.connect(), multibulk('SET', 'a', value));
+    const client = harness.connect();
+    const large = multibulk('SET', 'b', 'x'.repeat(600_000));
+    harness.send(client, `${'GET a\r\n'.repeat(4)}MULTI\r\n${large}${large}DEL a\r\n`);
+    while (client.paused) harness.time.runTurn();
+    harness.send(client, 'EXEC\r\n');
+    expect(harness.gateway.waiting).toHaveLength(4);
+    harness.settle();
+    expect(client.text.endsWith('*3\r\n+OK\r\n+OK\r\n:1\r\n')).toBe(true);
+    expect(client.text.match(/\$(150000|-1)/g)).toEqual(Array(4).fill('$150000'));
+  });
+
   it('is answered before a tracked key that changed while it was built is invalidated', () => {
     const harness = new RespHarness();
     const client = queued(
