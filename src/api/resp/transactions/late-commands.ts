@@ -6,6 +6,7 @@
  */
 import { ByteWriter } from '../../../base/index.js';
 import { Outcome } from '../../front-end-metrics.js';
+import { Verdict } from '../access/command-rights.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { SINGLE_REPLY_SHARE } from '../limits.js';
@@ -13,6 +14,9 @@ import type { RespVersion } from '../protocol/reply-writer.js';
 import { QueuedContext, type TransactionCaller, type TransactionServer } from './queued-context.js';
 import type { TransactionReply } from './transaction-reply.js';
 import { FinishedReply } from './transaction-steps.js';
+
+const NO_LONGER_ALLOWED =
+  "NOPERM the user's permissions changed during EXEC, and no longer allow this command";
 
 interface LateCommand {
   readonly spec: CommandSpec;
@@ -79,13 +83,23 @@ export class LateCommands extends QueuedContext implements CommandContext {
   private runCommand(command: LateCommand): void {
     const { args, server } = this;
     this.running = command;
-    args.moveTo(command.position);
+    const row = args.moveTo(command.position);
     const bytes = args.end(args.count - 1) - command.position;
     server.scratch.reset();
-    command.spec.run(this);
+    if (this.isStillAllowed(row)) command.spec.run(this);
+    else this.replyError(NO_LONGER_ALLOWED);
     if (this.finished !== null) this.keep(command.index, this.finished);
     this.finished = null;
     server.turns.addStep(bytes);
+  }
+
+  /** The user may have been changed or disabled since EXEC began. A change of rules marks the transaction as failed. */
+  private isStillAllowed(row: number): boolean {
+    const { args } = this;
+    const { user, transaction } = this.client;
+    if (user === null) return false;
+    if (!transaction.isFailed) return true;
+    return this.server.commands.rightsOf(row).resolve(args).check(user.permissions, args) === Verdict.allowed;
   }
 
   private keep(index: number, step: FinishedReply): void {

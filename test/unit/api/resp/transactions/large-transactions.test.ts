@@ -145,3 +145,29 @@ describe('a large transaction', () => {
     expect(client.destroyed).toBe(true);
   });
 });
+
+describe('commands of a transaction that run after the shards have answered', () => {
+  /** The user gets `rule` while the shard has the transaction. Returns the reply to EXEC. */
+  function execWith(rule: string, commands: string): string {
+    const harness = new RespHarness();
+    harness.ask(harness.connect(), 'ACL SETUSER app on nopass +@all ~* &*\r\n');
+    const client = harness.connect();
+    harness.askAndWait(client, 'AUTH app x\r\n');
+    harness.ask(client, `MULTI\r\nINCR n\r\n${commands}`);
+    client.writes = [];
+    harness.send(client, 'EXEC\r\n');
+    harness.node.changeUsers({ action: 'setUser', name: 'app', rules: [rule] }, () => undefined);
+    harness.settle();
+    return client.text;
+  }
+
+  it('need the permissions that the user has by then', () => {
+    expect(execWith('resetchannels', 'SUBSCRIBE secret\r\nPING\r\n')).toMatch(
+      /^\*3\r\n:1\r\n-NOPERM .*\r\n\+PONG\r\n$/,
+    );
+  });
+
+  it("don't run once the user is disabled", () => {
+    expect(execWith('off', 'ACL SETUSER app on\r\n')).toMatch(/^\*2\r\n:1\r\n-NOPERM .*\r\n$/);
+  });
+});
