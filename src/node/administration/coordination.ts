@@ -3,7 +3,14 @@
  * that group, and its orders to the nodes that lead the other groups. While another node leads the meta group, the coordinator here
  * rests.
  */
-import { FENCED_HELP, META_GROUP, type GroupId, type NodeId, type Term } from '../../base/index.js';
+import {
+  FENCED_HELP,
+  META_GROUP,
+  REPLICA_CHECKS_SINCE,
+  type GroupId,
+  type NodeId,
+  type Term,
+} from '../../base/index.js';
 import {
   Coordinator,
   type CoordinatorPorts,
@@ -25,6 +32,9 @@ import { Orders, type OrdersDeps } from './orders.js';
 
 /** Longer than the leader of a group takes to execute an order. */
 const ORDER_MS = 5_000;
+/** How long a learner may take to apply what its leader has applied. The change that follows must still fit into `ORDER_MS`. */
+const APPLY_MS = 1_000;
+const APPLY_CALL_MS = 1_500;
 /** Answers that come within this time cause one poll together. */
 const WAKE_MS = 5;
 
@@ -60,6 +70,7 @@ export class Coordination {
     this.orders = new Orders({
       ...rest,
       metaTerm: () => this.metaTerm,
+      awaitApplied: (leader, learner, done) => this.awaitApplied(leader, learner, done),
       clock,
       timers,
       logger,
@@ -149,6 +160,16 @@ export class Coordination {
     else if (node === 0)
       calls.askLeader({ group, method: 'order', request, deadlineMs: ORDER_MS, here: null }, done);
     else calls.ask(node, 'order', request, ORDER_MS, done);
+  }
+
+  private awaitApplied(...[leader, learner, done]: Parameters<OrdersDeps['awaitApplied']>): void {
+    const { calls, host, view } = this.deps;
+    if (view.state.clusterVersion < REPLICA_CHECKS_SINCE) return done(null);
+    const { group, appliedIndex: index } = leader;
+    const request = { group, replica: learner, index, waitMs: APPLY_MS, mode: 'hash' } as const;
+    calls.ask(host.nodeOf(group, learner), 'audit', request, APPLY_CALL_MS, (failure) =>
+      done(failure?.message ?? null),
+    );
   }
 
   private wake(): void {

@@ -13,6 +13,7 @@ import {
   type Term,
   isImplausibleId,
   isImplausible,
+  META_GROUP,
 } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
@@ -52,6 +53,12 @@ export interface OrdersDeps {
   readonly metaTerm: () => Term;
   /** Whether a node said that it is stopping, and has not come back. */
   readonly isStopping: (node: NodeId) => boolean;
+  /** Waits briefly until a learner has applied what its leader has applied now. `problem` is null if it has. */
+  readonly awaitApplied: (
+    leader: Replica,
+    learner: ReplicaId,
+    done: (problem: string | null) => void,
+  ) => void;
   /** See `Lifecycle.succeed`. */
   readonly succeed: (replica: Replica, successor: Successor, done: (isMade: boolean) => void) => void;
   /** Counts orders that were refused because of the cluster, the term or the configuration version in them. */
@@ -130,8 +137,7 @@ export class Orders {
         return;
       case 'change': {
         const absent = order.promote.find((id) => this.isAbsent(replica, id));
-        if (absent === undefined)
-          this.change(replica, order, { promote: order.promote, remove: order.remove }, reply);
+        if (absent === undefined) this.exchange(replica, order, reply);
         else {
           // The replica that would be removed in exchange may be one of the last that answer.
           const message = `${nameOf(order.group)}: the node of replica ${absent} is stopping or down`;
@@ -141,6 +147,32 @@ export class Orders {
       }
       case 'hand_over':
         this.transferLeader(replica, order, reply);
+    }
+  }
+
+  /**
+   * A learner that has halted still acknowledges entries (docs/decisions/0073-apply-failures.md). As a voter it can be rebuilt
+   * only if this leader stays and the group can spare a voter. Otherwise it must first show that it applies the log.
+   */
+  private exchange(replica: Replica, order: OrderRequest, reply: Reply): void {
+    const { promote, remove } = order;
+    const { group, id, configuration } = replica;
+    const change = (): void => this.change(replica, order, { promote, remove }, reply);
+    const staying = configuration.voters.filter((voter) => !remove.includes(voter));
+    const canRebuild = staying.includes(id) && staying.length + promote.length >= 3;
+    if (group === META_GROUP || promote.length === 0 || remove.length === 0 || canRebuild) return change();
+    let left = promote.length;
+    let refusal: ControlFailure | null = null;
+    for (const learner of promote) {
+      this.deps.awaitApplied(replica, learner, (problem) => {
+        if (problem !== null)
+          refusal = { code: 'TARGET_TOO_SLOW', message: `${nameOf(group)}, replica ${learner}: ${problem}` };
+        if (--left > 0) return;
+        if (order.coordinatorTerm < this.highestTerm)
+          refusal = { code: 'STALE_COORDINATOR', message: 'another coordinator has taken over' };
+        if (refusal === null) change();
+        else reply(refusal, null);
+      });
     }
   }
 

@@ -122,6 +122,31 @@ test('a restart with a fixed build applies the entry, and the others are rebuilt
   expect(askRedis(world, fixed, ['MGET', '{b}before', '{b}half', '{b}after'])).toBe('[1 1 1]');
 });
 
+test('a move keeps the only replica until the new one has applied the log', RUN, () => {
+  const world = start(bug, 19);
+  world.set('rebalance', 'manual');
+  world.set('replicas', '1');
+  const holders = (): Machine[] => world.three.filter((machine) => replicaOn(world, machine) !== undefined);
+  const untilPlansEnd = (): number =>
+    world.until('moved', WAIT_MS, () =>
+      holders().length === 1 && world.look()?.plans.every(({ state }) => state === 'done') === true
+        ? null
+        : 'not yet',
+    );
+  untilPlansEnd();
+  const from = must(holders()[0], 'a replica');
+  const to = must(followersOf(world)[0], 'another machine');
+  expect(askRedis(world, from, ['INCR', POISON])).toBe('1');
+  bug.plantOn(to);
+  const move = { action: 'migrate', group: SHARD, from: from.nodeId, to: to.nodeId } as const;
+  expect(world.manage(move)).toMatchObject({ plan: { state: 'running' } });
+  untilPlansEnd();
+  untilHealthy(world, [to]);
+  expect(bug.hits).toBe(1);
+  bug.plantOn();
+  expect(askRedis(world, to, ['GET', POISON])).toBe('1');
+});
+
 test('a single node skips two requests of one entry, one after the other', RUN, () => {
   const world = start(bug, 7, 1);
   const [machine] = world.three;

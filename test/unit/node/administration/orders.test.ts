@@ -33,6 +33,7 @@ class World {
   readonly replica: { serves: boolean; refusal: ChangeRefusal };
   /** How the transfer of the group's leadership ends. */
   readonly transfer = { to: 4, hasPaused: false };
+  awaitApplied = (done: (problem: string | null) => void): void => done(null);
 
   constructor(fence?: number) {
     if (fence !== undefined) this.values.set(VALUE_FENCE, encodeNumber(fence));
@@ -40,7 +41,7 @@ class World {
       id: 9,
       group: 3,
       serves: false,
-      configuration: { version: 0, highestId: 9 },
+      configuration: { version: 0, highestId: 9, voters: [7, 8, 9] },
       leaderNode: 0,
       refusal: 'invalid' as ChangeRefusal,
       changeMembers: () => ({ kind: 'refused', reason: replica.refusal, problem: 'asked' }),
@@ -69,6 +70,7 @@ class World {
       logger: quietLogger,
       metaTerm: () => 7,
       isStopping: (node) => node === 5,
+      awaitApplied: (_leader, _learner, done) => this.awaitApplied(done),
       succeed: () => undefined,
       fenced: (kind) => this.metrics.counter('fenced_total', '', { kind }),
     });
@@ -122,6 +124,19 @@ it('no replica becomes a voter on a node that is stopping or down, since the rep
   const promote = (id: number): unknown => world.ask({ action: 'change', promote: [id] });
   expect([promote(5), promote(6)]).toEqual(['TARGET_TOO_SLOW', 'TARGET_TOO_SLOW']);
   expect(promote(4)).toBe('REFUSED'); // refused by the Raft core, which was asked
+});
+
+it('the leader is exchanged only for a learner that applies the log, and only for the current coordinator', () => {
+  const world = new World(7);
+  world.replica.serves = true;
+  const exchange = (id: number): unknown => world.ask({ action: 'change', promote: [4], remove: [id] });
+  world.awaitApplied = (done) => done('the replica halted at entry 5');
+  expect([exchange(9), exchange(8)]).toEqual(['TARGET_TOO_SLOW', 'REFUSED']); // the Raft core got the second
+  world.awaitApplied = (done) => {
+    world.ask({ coordinatorTerm: 8 });
+    done(null);
+  };
+  expect(exchange(9)).toBe('STALE_COORDINATOR');
 });
 
 it('a change that expects another configuration is counted as fenced, other refusals are not', () => {
