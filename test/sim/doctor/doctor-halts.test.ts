@@ -55,6 +55,20 @@ test('finding replicas_halted: no replica can apply a request, and it is skipped
   await world.untilGone('replicas_halted');
 });
 
+test('finding replicas_halted: one of two replicas needs a restart with a fixed build', RUN, async () => {
+  const world = start(bug, 2, 2);
+  const failing = must(followersOf(world)[0], 'a follower');
+  bug.plantOn(failing);
+  sendPoisonedEntry(world);
+  untilHalted(world, [failing]);
+  const finding = await world.find('replicas_halted');
+  expect(finding.next).toContain(`restart node ${failing.nodeId} with a fixed build`);
+
+  bug.plantOn();
+  world.restart(failing);
+  untilHealthy(world);
+});
+
 test('finding fencing_stopped: a replica that keeps failing is rebuilt only three times', RUN, async () => {
   const world = start(bug, 9);
   const failing = must(followersOf(world).at(-1), 'a follower');

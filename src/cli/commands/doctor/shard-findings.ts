@@ -45,9 +45,16 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
   const where = nodesText(halts.filter((halt) => halt.index === index).map(({ node }) => node));
   const what = `shard ${id}: applying entry ${index} failed on ${where}`;
   const report = 'This is a bug: report the log line "apply threw"';
-  if (replicas.some(({ halt, applied }) => halt === undefined && applied >= index)) {
-    const next = `${report}. Another replica applied the entry, and the halted ones are rebuilt from it while a majority is up`;
-    return [wrong('replicas_halted', what, next)];
+  const healthy = replicas.find(({ halt, applied }) => halt === undefined && applied >= index);
+  if (healthy !== undefined) {
+    const { voters } = healthy.configuration;
+    const isStuck =
+      voters.length === 2 &&
+      replicas.some(({ halt, replica }) => halt !== undefined && voters.includes(replica));
+    const remedy = isStuck
+      ? `but a shard with two replicas can't rebuild one: restart ${where} with a fixed build`
+      : 'and the halted ones are rebuilt from it while a majority is up';
+    return [wrong('replicas_halted', what, `${report}. Another replica applied the entry, ${remedy}`)];
   }
   const down = `${what}, and the shard is unavailable`;
   const next = `${report}. If it began with an upgrade, go back to the old build`;
