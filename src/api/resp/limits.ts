@@ -1,6 +1,8 @@
 /**
  * Limits of the RESP front end that are not settings: Redis' own, and those that guard memory and the event loop
  * whatever the settings say. Those on unread replies and pending commands are in stream-flow-control.ts.
+ *
+ * The limits on a command's keys and arguments also apply to `redis.call`, so changing them needs a new cluster version.
  */
 
 // What a client sends.
