@@ -310,7 +310,7 @@ class Server implements RespServer, ConnectionDeps {
     const latestMs = this.clock.monoMs() - LOGIN_MS_MAX;
     for (const connection of this.connections.values()) {
       const { client, connectedMs } = connection;
-      if (client.user === null && !client.isLoggingIn && connectedMs < latestMs) connection.quit();
+      if ((client.user ?? client.previousUser) === null && connectedMs < latestMs) connection.quit();
     }
   }
 

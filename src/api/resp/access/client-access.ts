@@ -74,11 +74,11 @@ export class ClientAccess implements Client, ConnectionLogin {
   logIn(credentials: Credentials, done: (error: string) => void): void {
     const { access } = this.deps;
     const previous = this.login;
-    this.owner.client.isLoggingIn = previous !== null;
+    this.owner.client.previousUser = previous?.principal ?? null;
     // The present login must not count against the quota of connections for the new one.
     this.logOut();
     access.logIn(this, credentials, (outcome) => {
-      this.owner.client.isLoggingIn = false;
+      this.owner.client.previousUser = null;
       this.take('code' in outcome && previous !== null ? access.resume(previous) : outcome);
       if (!('code' in outcome)) return done('');
       if (outcome.code === 'QUOTA_EXCEEDED') return done(`TRYAGAIN ${outcome.message}`);

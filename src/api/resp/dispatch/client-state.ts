@@ -25,8 +25,8 @@ export class ClientState {
   readOnly = false;
   /** Null while the client is not logged in. access/client-access.ts sets it. */
   user: Principal | null = null;
-  /** The client was logged in, and its next password is being checked. */
-  isLoggingIn = false;
+  /** While another password is being checked: the user that the client keeps if it is wrong. Otherwise null. */
+  previousUser: Principal | null = null;
   /** From SELECT. */
   database = 0;
   /** The queued commands and watched keys. */
@@ -75,7 +75,7 @@ export class ClientState {
 
   /** Redis shows `default` for a client that is not logged in. */
   get userName(): string {
-    return this.user?.name ?? DEFAULT_USER;
+    return (this.user ?? this.previousUser)?.name ?? DEFAULT_USER;
   }
 
   reset(): void {

@@ -52,6 +52,13 @@ describe('logins', () => {
     expect(client.text).toBe(before + WRONGPASS + NOAUTH);
   });
 
+  it('CLIENT KILL USER finds a connection whose next password is being checked', () => {
+    const server = new Server();
+    const client = server.app('role=writer');
+    server.ask(client, 'AUTH app wrong\r\n');
+    expect(server.say(server.admin, 'CLIENT KILL USER app')).toBe(':1\r\n');
+  });
+
   it('no command runs behind a first login that fails', () => {
     const server = new Server();
     server.say(server.admin, 'ACL SETUSER app on >secret role=writer', 'CONFIG SET requirepass other');
