@@ -160,7 +160,9 @@ export function callNode<M extends ControlMethod>(
   done: Answered<M>,
 ): void {
   const authenticated = authenticatedClient(client, node);
-  const isForClients = node.versions.max < NODE_PORT_SINCE || method === 'hello' || method === 'status';
+  const { max } = node.versions;
+  const isForClients =
+    max < NODE_PORT_SINCE || method === 'hello' || (method === 'status' && max < CLUSTER_SECRET_SINCE);
   const address = authenticated === undefined && isForClients ? node.addresses.grpc : node.addresses.peer;
   if (isAddress(address)) (authenticated ?? client).call(address, method, request, deadlineMs, done);
   else done({ code: 'UNAVAILABLE', message: 'a node has an address that is not HOST:PORT' }, null);

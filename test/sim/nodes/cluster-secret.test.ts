@@ -56,7 +56,9 @@ function beginUpgrade(seed: number) {
   const begun = begin(seed, false, new GuardedNetwork(null, true));
   begun.network.startsOlderBuild = false;
   for (const machine of begun.world.three) begun.world.restart(machine);
-  begun.world.run(2_000);
+  begun.world.until('the new builds are registered', 30_000, () =>
+    begun.world.look()?.nodes.every(({ versions }) => versions.max === KNOWN_VERSIONS.max) ? null : 'not yet',
+  );
   return begun;
 }
 
