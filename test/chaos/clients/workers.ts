@@ -193,7 +193,9 @@ export class RespWorker extends Worker {
 function callFor(connection: RespConnection, asked: Asked, isScript: boolean): Promise<Reply> {
   if (workloadOf(asked.key) !== 'transaction') {
     const words = wordsOf(asked);
-    return connection.call(...(isScript ? asScript(asked.op, words) : words));
+    // A scripted read returns its value in an error, and error messages are cut at 64 KiB.
+    const op = asked.op === 'get' && workloadOf(asked.key) === 'large' ? 'plain' : asked.op;
+    return connection.call(...(isScript ? asScript(op, words) : words));
   }
   const twin = { ...asked, key: twinOf(asked.key) };
   const replies = [['MULTI'], wordsOf(asked), wordsOf(twin), ['EXEC']].map((words) =>

@@ -252,7 +252,7 @@ it('a node that other machines could reach does not start without users, or with
   const open = await sandbox.run(...exposed);
   expect(open.out + open.err).toMatch(/the cluster has no users; .*auth.adminPasswordFile.*--insecure/);
   const missing = await sandbox.run(...exposed, '--auth-admin-password-file', 'nowhere');
-  expect(missing.out + missing.err).toContain('auth.adminPasswordFile: there is no file nowhere');
+  expect(missing.out + missing.err).toMatch(/auth.adminPasswordFile: there is no file \/\S+\/nowhere/);
 });
 
 it('the set-up in ten lines runs as it stands in docs/security.md, at other addresses', async (context) => {
