@@ -115,7 +115,8 @@ export class RespWriter implements Job {
       this.writeValue(walk.next());
     }
     this.checkSize(0);
-    this.budget.allocate(out.length - before);
+    // The buffer doubles when it is full, so it can take twice the memory of its content.
+    this.budget.allocate(2 * (out.length - before));
     return false;
   }
 
