@@ -12,11 +12,13 @@ const LEVELS = {
   meta: 1,
   topology: 1,
   codec: 2,
+  access: 2,
   storage: 3,
   adapters: 3,
   group: 4,
   host: 5,
   coordinator: 6,
+  gateway: 6,
   api: 7,
   client: 7,
   node: 8,
@@ -41,7 +43,7 @@ const PACKAGES = { settings: ['zod', 'yaml'], cli: ['commander'] };
 
 /** Entries besides a folder's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =
-  '^src/(api/access|base/(addresses|errors|protobuf)|codec/(cache|rdb)|adapters/(disk/backup|certificates|sdk|start)|settings/(flags|rules))/index\\.ts$';
+  '^src/(base/(addresses|errors|protobuf)|codec/(cache|rdb)|adapters/(disk/backup|certificates|sdk|start)|settings/(flags|rules))/index\\.ts$';
 
 const folders = Object.keys(LEVELS);
 const anyOf = (names) => `^src/(${names.join('|')})/`;

@@ -16,7 +16,7 @@
  */
 import type { MonoMs } from '../base/index.js';
 import type { Clock } from '../ports/index.js';
-import type { CommandGateway } from './gateway-port.js';
+import type { CommandGateway } from '../gateway/index.js';
 import type { StreamTurns, TurnTaker } from './stream-turns.js';
 
 /** Commands of one stream without a reply; at this number reading stops. */

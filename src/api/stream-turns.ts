@@ -7,7 +7,7 @@
  */
 import type { MonoMs } from '../base/index.js';
 import type { Clock, Timers } from '../ports/index.js';
-import type { CommandGateway } from './gateway-port.js';
+import type { CommandGateway } from '../gateway/index.js';
 
 /**
  * Work that all streams together may do between two turns: a command counts with its bytes and the second figure. That

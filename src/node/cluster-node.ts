@@ -12,18 +12,15 @@ import {
   type GroupId,
   type NodeId,
 } from '../base/index.js';
+import { createCacheServer, createRespServer, ScriptStore, type CacheServer } from '../api/index.js';
 import {
   ClusterBus,
-  createCacheServer,
-  createRespServer,
-  ScriptStore,
   Interests,
   KeyChanges,
   KeyChangeStreams,
-  type CacheServer,
   type ForwardServer,
   type Gateway,
-} from '../api/index.js';
+} from '../gateway/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import type { Replica } from '../group/index.js';
 import { Host } from '../host/index.js';

@@ -12,7 +12,8 @@
  * `shutdown.timeoutMs`. After that the caller closes what is left.
  */
 import { ByteWriter, type MonoMs, type NodeId } from '../base/index.js';
-import type { CacheServer, ForwardServer, RespServer } from '../api/index.js';
+import type { CacheServer, RespServer } from '../api/index.js';
+import type { ForwardServer } from '../gateway/index.js';
 import { encodeLeaving } from '../codec/index.js';
 import { ShutdownTransfers } from '../coordinator/index.js';
 import type { Host } from '../host/index.js';

@@ -6,7 +6,7 @@
  * one message: values that do not fit are answered with `TOO_LARGE`, one by one.
  */
 import type { Span } from '../../ports/index.js';
-import type { AuditEvent } from '../access/index.js';
+import type { AuditEvent } from '../../access/index.js';
 import {
   ByteReader,
   ByteWriter,
@@ -23,8 +23,7 @@ import {
   type RequestHeader,
 } from '../../codec/cache/index.js';
 import { beginMany, encodeKeyCommand, KEY_BYTES_MAX, Op, putKey, skipResult, Tag } from '../../kv/index.js';
-import type { ResultSink } from '../gateway-port.js';
-import { PendingCounts } from '../pending-counts.js';
+import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';
 import { BATCH_OPERATIONS_MAX, MESSAGE_MARGIN_BYTES } from './limits.js';
 import {

@@ -1,5 +1,12 @@
 /** Checks the operations of one login of a gRPC client: rights, then quotas. It also records them in the audit trail. */
-import { ACTS, KeyUse, type AccessControl, type Act, type AuditEvent, type Login } from '../access/index.js';
+import {
+  ACTS,
+  KeyUse,
+  type AccessControl,
+  type Act,
+  type AuditEvent,
+  type Login,
+} from '../../access/index.js';
 import {
   decodeUtf8,
   EMPTY_BYTES,

@@ -31,10 +31,8 @@ import {
   SetFlag,
   type SessionFieldsSlot,
 } from '../../kv/index.js';
-import { EXPIRY_MS_MAX } from '../limits.js';
-import { SESSION_LIFETIME_MS } from '../session-grants.js';
+import { EXPIRY_MS_MAX, SESSION_LIFETIME_MS, type ClusterDirectory } from '../../gateway/index.js';
 import { STALENESS_MS_DEFAULT } from './limits.js';
-import type { ClusterDirectory } from '../gateway-port.js';
 
 /** One operation. Its key and value are positions in bytes that the caller has; `PipelineRequestReader` has this form. */
 export interface OperationFields {

@@ -5,7 +5,7 @@
 import { ERROR_REASONS, type ErrorReason, type NodeId } from '../../base/index.js';
 import { encodeError, type PipelineResponseWriter } from '../../codec/cache/index.js';
 import type { CacheFailure } from '../../ports/index.js';
-import type { ClusterDirectory } from '../gateway-port.js';
+import type { ClusterDirectory } from '../../gateway/index.js';
 import type { OperationOutcome } from './operation-outcome.js';
 
 /** Where waiting helps, but the usual time would be too short. */

@@ -13,7 +13,7 @@
  * no answer, too many results are unread, or the gateway has no space (stream-flow-control.ts), and resumes by itself. A closed
  * stream holds no memory.
  */
-import type { AuditEvent } from '../access/index.js';
+import type { AuditEvent } from '../../access/index.js';
 import { assert, copyBytes, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
 import {
   isShardKind,
@@ -24,8 +24,7 @@ import {
 } from '../../codec/cache/index.js';
 import type { SessionGrant } from '../../kv/index.js';
 import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
-import type { ResultSink } from '../gateway-port.js';
-import { PendingCounts } from '../pending-counts.js';
+import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { StreamFlowControl, UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
 import type { StreamTurns, TurnTaker } from '../stream-turns.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';

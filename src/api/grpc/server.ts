@@ -13,9 +13,12 @@ import type {
   Timers,
   Tracer,
 } from '../../ports/index.js';
-import type { ClusterDirectory, CommandGateway } from '../gateway-port.js';
-import { SCRATCH_BYTES_KEPT_MAX } from '../limits.js';
-import type { SessionGrants } from '../session-grants.js';
+import {
+  SCRATCH_BYTES_KEPT_MAX,
+  type ClusterDirectory,
+  type CommandGateway,
+  type SessionGrants,
+} from '../../gateway/index.js';
 import { StreamTurns } from '../stream-turns.js';
 import { BatchCall } from './batch-call.js';
 import type { GrpcLimits, SlowOperationLog } from './call-deps.js';

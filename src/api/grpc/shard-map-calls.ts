@@ -6,7 +6,7 @@
  */
 import { encodeMapMessage, MalformedMessage, UNARY_REQUESTS } from '../../codec/cache/index.js';
 import type { CacheFailure, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
-import type { ClusterDirectory } from '../gateway-port.js';
+import type { ClusterDirectory } from '../../gateway/index.js';
 import { MAP_CHANGE_DELAY_MS, MAP_RETRY_MS } from './limits.js';
 import type { OutcomeEncoder } from './outcome-encoder.js';
 

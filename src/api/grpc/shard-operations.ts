@@ -2,7 +2,7 @@
  * The operations of a stream that concern more than one key of a shard: transactions, pages of a scan, and clearing. This
  * file checks them, encodes their commands, and turns the results into the messages that clients get.
  */
-import { ACTS, KeyUse, type AuditEvent } from '../access/index.js';
+import { ACTS, KeyUse, type AuditEvent } from '../../access/index.js';
 import {
   ByteReader,
   ByteWriter,

@@ -5,7 +5,7 @@
  * Invariants. A shard has one read under way at most, so its events leave in their order. A probe is returned only with a
  * read that was submitted after the probe came. Nothing is read while the client leaves responses unread.
  */
-import { ACTS, KeyUse } from '../access/index.js';
+import { ACTS, KeyUse } from '../../access/index.js';
 import {
   ByteWriter,
   copyBytes,
@@ -38,8 +38,7 @@ import {
   type FeedPosition,
 } from '../../kv/index.js';
 import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
-import type { ResultSink } from '../gateway-port.js';
-import { PendingCounts } from '../pending-counts.js';
+import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
 import { KV_REFUSALS } from './operation-outcome.js';

@@ -5,7 +5,7 @@
 import type { GroupId, MetricsRegistry, Term } from '../../base/index.js';
 import { EventKind } from '../../kv/index.js';
 import type { CancelTimer, MessageStream, Timers } from '../../ports/index.js';
-import type { KeyChangeListener, KeyChanges } from '../forwarding/key-changes.js';
+import type { KeyChangeListener, KeyChanges } from '../../gateway/index.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
 import type { Refusal } from './operation.js';

@@ -1,5 +1,5 @@
 /** What the HTTP API gets from its node. */
-import type { Act, Login } from '../access/index.js';
+import type { Act, Login } from '../../access/index.js';
 import type { NodeId } from '../../base/index.js';
 import type {
   CacheHandler,

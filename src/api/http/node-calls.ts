@@ -18,7 +18,7 @@ import type {
   MessageStreamHandler,
   Timers,
 } from '../../ports/index.js';
-import type { Act } from '../access/index.js';
+import type { Act } from '../../access/index.js';
 import type { ApiSession } from './deps.js';
 import type { RouteCall } from './route.js';
 

@@ -2,7 +2,7 @@
  * Decides which requests may reach the API at all (docs/decisions/0062-http-api.md). The HTTP port is often open for monitoring,
  * and a browser calls it for any page that asks. Each function returns why a request is refused, or ''. Pure.
  */
-import type { Login } from '../access/index.js';
+import type { Login } from '../../access/index.js';
 import type { HttpRequest } from '../../ports/index.js';
 import { isLoopback, splitAddress } from '../../settings/index.js';
 import type { ApiExposure } from './deps.js';

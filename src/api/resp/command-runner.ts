@@ -19,8 +19,7 @@ import {
 import { readFlags } from '../../group/index.js';
 import { Op, putDatabase, Tag } from '../../kv/index.js';
 import { Outcome } from '../front-end-metrics.js';
-import type { ResultSink } from '../gateway-port.js';
-import { PendingCounts } from '../pending-counts.js';
+import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { ClientAccess } from './access/client-access.js';
 import { CommandObserver } from './statistics/command-observer.js';
 import { RequestSpans } from './statistics/request-spans.js';

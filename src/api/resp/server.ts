@@ -1,5 +1,5 @@
 /** The RESP front end of a node: accepts streams, and holds what their connections share. */
-import type { AccessControl } from '../access/index.js';
+import type { AccessControl } from '../../access/index.js';
 import {
   assert,
   ByteWriter,
@@ -10,11 +10,14 @@ import {
 } from '../../base/index.js';
 import type { ByteStream, Clock, Entropy, Logger, StreamHandler, Timers, Tracer } from '../../ports/index.js';
 import { RESP_ROUTINGS, type RespRouting } from '../../settings/index.js';
-import type { ClusterDirectory, CommandGateway } from '../gateway-port.js';
-import type { MessageBus } from '../forwarding/cluster-bus.js';
-import type { Interests } from '../forwarding/interests.js';
-import type { KeyChanges } from '../forwarding/key-changes.js';
-import { SCRATCH_BYTES_KEPT_MAX } from '../limits.js';
+import {
+  SCRATCH_BYTES_KEPT_MAX,
+  type ClusterDirectory,
+  type CommandGateway,
+  type Interests,
+  type KeyChanges,
+  type MessageBus,
+} from '../../gateway/index.js';
 import { StreamTurns } from '../stream-turns.js';
 import { AclLog } from './access/acl-log.js';
 import { clientTypeOf } from './commands/client-list.js';

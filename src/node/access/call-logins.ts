@@ -10,7 +10,7 @@ import {
   type Client,
   type Login,
   type LoginRefusal,
-} from '../../api/access/index.js';
+} from '../../access/index.js';
 import {
   OperationGuard,
   refuseCalls,

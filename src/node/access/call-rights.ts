@@ -1,5 +1,5 @@
 /** Which right each control call needs at the port for clients, and how the audit trail names it. A missing row does not compile. */
-import { ACTS, auditedRule, type Act } from '../../api/access/index.js';
+import { ACTS, auditedRule, type Act } from '../../access/index.js';
 import type { ControlMethod, ControlMethods } from '../../ports/index.js';
 
 export interface CallRight {

@@ -1,5 +1,5 @@
 /** Takes the names of keys that a user may not read out of the answer to a control call. The figures stay. Pure. */
-import { ACTS, KeyUse, type Permissions } from '../../api/access/index.js';
+import { ACTS, KeyUse, type Permissions } from '../../access/index.js';
 import { EMPTY_BYTES } from '../../base/index.js';
 import type { BigKey, ControlMethod, ControlMethods, HotKey } from '../../ports/index.js';
 

@@ -2,7 +2,7 @@
  * Keeps what a node enforces up to date with the cluster's state: users, allow lists, and the rules of the audit trail. It exists
  * before the node listens, and before it is a member.
  */
-import { AccessControl, AuditTrail, firstTable, USER_TABLE } from '../../api/access/index.js';
+import { AccessControl, AuditTrail, firstTable, USER_TABLE } from '../../access/index.js';
 import { isRedisName } from '../../api/index.js';
 import { decodeUtf8, QuorateError, type CorrelationIds } from '../../base/index.js';
 import type { MetaState } from '../../meta/index.js';

@@ -9,8 +9,9 @@ import {
   NO_USERS,
   USER_TABLE,
   usersOf,
-} from '../../api/access/index.js';
-import type { UserChange, UserTable } from '../../api/access/index.js';
+  type UserChange,
+  type UserTable,
+} from '../../access/index.js';
 import { isRedisName } from '../../api/index.js';
 import { QuorateError, USERS_SINCE } from '../../base/index.js';
 import { MalformedMessage } from '../../base/protobuf/index.js';

@@ -2,7 +2,7 @@
  * Keeps the record of a restore in the meta group, and says whether clients are refused because of it
  * (docs/decisions/0056-restores.md).
  */
-import { USER_TABLE, type UserTable } from '../../api/access/index.js';
+import { USER_TABLE, type UserTable } from '../../access/index.js';
 import { META_GROUP, RESTORES_SINCE, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import { SETTING_VALUE_MAX, USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
 import type { ControlFailure, ControlMethods, RestoreState } from '../../ports/index.js';

@@ -7,7 +7,7 @@
  * counts as a leader only once its replica serves, so clients are not sent to a node that has to refuse them.
  */
 import type { GroupId, NodeId, Term } from '../../base/index.js';
-import type { ClusterDirectory } from '../../api/index.js';
+import type { ClusterDirectory } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';

@@ -6,7 +6,7 @@ import {
   type NodeId,
   REQUEST_CONTEXT_SINCE,
 } from '../../base/index.js';
-import { createGatewayMetrics, ForwardServer, Gateway, Relays, SessionGrants } from '../../api/index.js';
+import { createGatewayMetrics, ForwardServer, Gateway, Relays, SessionGrants } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
 import { clusterSettingsOf, memoryPlan } from '../../settings/index.js';
 import type { ClusterNodeOptions } from '../cluster-node-options.js';

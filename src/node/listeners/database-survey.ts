@@ -3,7 +3,8 @@
  *
  * The figures are for people and graphs: a node that doesn't answer at once is left out.
  */
-import { BusTopic, type BusListener, type DatabaseFacts, type MessageBus } from '../../api/index.js';
+import type { DatabaseFacts } from '../../api/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../gateway/index.js';
 import { ByteReader, ByteWriter, EMPTY_BYTES, type NodeId } from '../../base/index.js';
 import type { CancelTimer, Timers } from '../../ports/index.js';
 

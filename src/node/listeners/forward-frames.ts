@@ -1,10 +1,10 @@
 /**
  * Reads the frames of the `forward` channel: commands that another node forwards, answers to forwarded commands, and gossip.
- * Commands and answers may come through a third node (api/forwarding/relays.ts). A malformed frame is logged, and read only up
+ * Commands and answers may come through a third node (gateway/forwarding/relays.ts). A malformed frame is logged, and read only up
  * to the fault: the commands and answers before that take effect.
  */
 import { copyBytes, type NodeId } from '../../base/index.js';
-import type { ClusterBus, ForwardServer, Gateway, Relays } from '../../api/index.js';
+import type { ClusterBus, ForwardServer, Gateway, Relays } from '../../gateway/index.js';
 import {
   decodeForwardFrame,
   carriesCommands,

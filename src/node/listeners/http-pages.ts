@@ -2,7 +2,7 @@
  * The HTTP pages of a node: `/healthz`, `/readyz`, `/metrics`. Supervisors ask for the first two, and need no login. All other
  * paths belong to the API and the console.
  */
-import { ACTS } from '../../api/access/index.js';
+import { ACTS } from '../../access/index.js';
 import { isOwnHost, refusalOfHost, type HttpApi } from '../../api/index.js';
 import type { HttpRequest, HttpResponse } from '../../ports/index.js';
 import type { NodeStatus } from '../api.js';

@@ -3,11 +3,11 @@ import {
   OUTPUT_SOFT_MS,
   type ConfigRow,
   type DatabaseFacts,
-  type MessageBus,
   type NodeFacts,
   type NodeOperations,
   type OperationDone,
 } from '../../api/index.js';
+import type { MessageBus } from '../../gateway/index.js';
 import { META_GROUP, VERSION, type MetricsRegistry, type MonoMs, type WallMs } from '../../base/index.js';
 import type { NodeLimits } from '../../coordinator/index.js';
 import type { Replica } from '../../group/index.js';

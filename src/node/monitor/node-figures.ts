@@ -1,5 +1,5 @@
 /** What this node alone answers to the calls of ports/calls/monitor-calls.ts. Key names are hidden later, for each user. */
-import type { AccessControl } from '../../api/access/index.js';
+import type { AccessControl } from '../../access/index.js';
 import type { RespServer } from '../../api/index.js';
 import type { NodeId, WallMs } from '../../base/index.js';
 import type { NodeLimits } from '../../coordinator/index.js';

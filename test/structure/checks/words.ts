@@ -13,7 +13,7 @@ import { folderOf, sourceFiles } from './tree.js';
 /** They touch the outside; the roots of the program and of the SDK have no folder. */
 const EDGES = ['adapters', 'cli', 'roots', ''];
 /** They may speak in promises as well. */
-const MAY_PROMISE = [...EDGES, 'api', 'client'];
+const MAY_PROMISE = [...EDGES, 'access', 'api', 'client'];
 /** Replicated state and the rules it follows. */
 const DETERMINISTIC = ['base', 'raft', 'kv', 'meta', 'topology'];
 

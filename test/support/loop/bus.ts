@@ -1,5 +1,5 @@
 /** For tests of the cluster bus and what uses it: some nodes with nothing but a bus, over links in memory. */
-import { ClusterBus } from '../../../src/api/index.js';
+import { ClusterBus } from '../../../src/gateway/index.js';
 import { MetricsRegistry, type NodeId } from '../../../src/base/index.js';
 import { decodeForwardFrame, type ForwardVisitor } from '../../../src/codec/index.js';
 import { MemoryPeers } from './peers.js';

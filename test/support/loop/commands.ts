@@ -6,8 +6,8 @@ import {
   reasonFromNumber,
   type ErrorReason,
 } from '../../../src/base/index.js';
-import type { ResultSink } from '../../../src/api/gateway-port.js';
-import { PendingCounts } from '../../../src/api/pending-counts.js';
+import type { ResultSink } from '../../../src/gateway/gateway-port.js';
+import { PendingCounts } from '../../../src/gateway/pending-counts.js';
 import {
   SessionFieldsSlot,
   beginMany,

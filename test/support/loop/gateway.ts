@@ -9,7 +9,7 @@ import {
   Gateway,
   Relays,
   SessionGrants,
-} from '../../../src/api/index.js';
+} from '../../../src/gateway/index.js';
 import {
   CommandFlag,
   consistencyOf,

@@ -1,7 +1,7 @@
 /** Runs the jobs of the HTTP API, and logs them. At each node, a user has one job that moves data at a time. */
 import { QuorateError } from '../../../base/index.js';
 import type { HttpResponse } from '../../../ports/index.js';
-import type { Act } from '../../access/index.js';
+import type { Act } from '../../../access/index.js';
 import { demand, type Caller } from '../node-calls.js';
 import { jsonResponse } from '../responses.js';
 import type { DataJobs } from './data-jobs.js';

@@ -11,7 +11,7 @@ import {
   type ControlMethod,
   type ControlMethods,
 } from '../../../ports/index.js';
-import type { Act } from '../../access/index.js';
+import type { Act } from '../../../access/index.js';
 import type { HttpApiDeps } from '../deps.js';
 import { callControl, type Caller } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';

@@ -1,6 +1,6 @@
 /** Routes that watch the whole cluster: its load, and one stream with everything that the console shows. */
 import { QuorateError } from '../../../base/index.js';
-import { ACTS } from '../../access/index.js';
+import { ACTS } from '../../../access/index.js';
 import { ClusterLoad, LOAD_SCHEMA } from '../cluster-load.js';
 import type { HttpApiDeps } from '../deps.js';
 import { EventStream } from '../event-stream.js';

@@ -1,7 +1,7 @@
 /** Backups, restores, exports, imports, and the other jobs (jobs/data-jobs.ts). Their data is the body of the request or of the response. */
 import { DATABASE_COUNT } from '../../../kv/index.js';
 import { BACKUP_STATUS } from '../../../ports/index.js';
-import { ACTS } from '../../access/index.js';
+import { ACTS } from '../../../access/index.js';
 import { JobRunner, type JobKind } from '../jobs/job-runner.js';
 import { callControl } from '../node-calls.js';
 import { jsonResponse } from '../responses.js';

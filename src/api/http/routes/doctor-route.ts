@@ -1,6 +1,6 @@
 /** What `quorate doctor` finds, as this node sees the cluster. */
 import { QuorateError, type MonoMs } from '../../../base/index.js';
-import { ACTS, type Permissions } from '../../access/index.js';
+import { ACTS, type Permissions } from '../../../access/index.js';
 import { callControl, demand, type Caller } from '../node-calls.js';
 import { jsonResponse, orFailure } from '../responses.js';
 import { list, object, oneOf, text, type Route } from '../route.js';

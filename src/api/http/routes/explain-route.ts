@@ -2,7 +2,7 @@
 import { encodeUtf8, equalBytes, must, QuorateError, slotOfKey } from '../../../base/index.js';
 import { EventType, WATCH_REQUEST, WATCH_RESPONSE, type EventMessage } from '../../../codec/cache/index.js';
 import { RULE_SETTING } from '../../../settings/rules/index.js';
-import { ACTS, type Act } from '../../access/index.js';
+import { ACTS, type Act } from '../../../access/index.js';
 import { askEach, CacheStream, callControl, shardMap } from '../node-calls.js';
 import { jsonResponse, orFailure } from '../responses.js';
 import { integer, list, nullable, object, oneOf, text, type Route, type RouteCall } from '../route.js';

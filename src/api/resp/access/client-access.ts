@@ -4,15 +4,16 @@
  * A connection is closed when its login ends, as in Redis: libraries then connect and log in again. It is also closed when it
  * gets messages that its user may no longer have.
  */
-import { KeyUse, type Principal } from '../../access/index.js';
-import type {
-  AccessControl,
-  Client,
-  Credentials,
-  Login,
-  LoginRefusal,
-  Permissions,
-} from '../../access/index.js';
+import {
+  KeyUse,
+  type AccessControl,
+  type Client,
+  type Credentials,
+  type Login,
+  type LoginRefusal,
+  type Permissions,
+  type Principal,
+} from '../../../access/index.js';
 import { encodeUtf8, MatchBudget, type MonoMs } from '../../../base/index.js';
 import type { Clock } from '../../../ports/index.js';
 import type { CommandTable } from '../commands/command-table.js';

@@ -5,7 +5,7 @@ import {
   type AuditEvent,
   type AuditTrail,
   type Login,
-} from '../../access/index.js';
+} from '../../../access/index.js';
 import { decodeUtf8, type CorrelationIds } from '../../../base/index.js';
 import type { AuditFileName, Span } from '../../../ports/index.js';
 import { isWord } from '../dispatch/arguments.js';

@@ -4,7 +4,7 @@
  *
  * Redis lets every user list and flush all keys who may run these commands. Here the patterns of keys hold for them, too.
  */
-import { KeyUse, type Act, type Grant, type Permissions } from '../../access/index.js';
+import { KeyUse, type Act, type Grant, type Permissions } from '../../../access/index.js';
 import { MatchBudget } from '../../../base/index.js';
 import {
   factsOf,

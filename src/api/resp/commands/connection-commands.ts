@@ -1,5 +1,5 @@
 /** Commands about the connection itself: PING, ECHO, HELLO, AUTH, SELECT, RESET, QUIT. */
-import { DEFAULT_USER, TOKEN_PREFIX } from '../../access/index.js';
+import { DEFAULT_USER, TOKEN_PREFIX } from '../../../access/index.js';
 import { TRANSACTIONS_SINCE, type ByteWriter } from '../../../base/index.js';
 import { Outcome } from '../../front-end-metrics.js';
 import {

@@ -1,6 +1,6 @@
 /** Commands on keys of any type: DEL, EXISTS, EXPIRE, TTL and the like. Those on all keys are in keyspace-commands.ts. */
 import { encodeExpire, ExpireFlag, ExpiryKind, Op } from '../../../kv/index.js';
-import { EXPIRY_MS_MAX } from '../../limits.js';
+import { EXPIRY_MS_MAX } from '../../../gateway/index.js';
 import { checkKey, isWord, NOT_AN_INTEGER, textOf } from '../dispatch/arguments.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';

@@ -9,7 +9,7 @@ import {
 } from '../../../base/index.js';
 import { encodeRandomKey, encodeSwapDatabases, Op, Tag } from '../../../kv/index.js';
 import { Outcome } from '../../front-end-metrics.js';
-import type { ShardRange } from '../../gateway-port.js';
+import type { ShardRange } from '../../../gateway/index.js';
 import {
   checkPattern,
   databaseAt,

@@ -6,7 +6,7 @@
  */
 import { ByteWriter, SLOT_COUNT, type Slot } from '../../../base/index.js';
 import { Outcome } from '../../front-end-metrics.js';
-import type { ShardRange } from '../../gateway-port.js';
+import type { ShardRange } from '../../../gateway/index.js';
 import { checkPattern, isWord, NOT_AN_INTEGER, patternOf, SYNTAX_ERROR } from '../dispatch/arguments.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';

@@ -12,7 +12,7 @@ import {
   putValue,
   SetFlag,
 } from '../../../kv/index.js';
-import { EXPIRY_MS_MAX } from '../../limits.js';
+import { EXPIRY_MS_MAX } from '../../../gateway/index.js';
 import { checkKey, checkValue, isWord, NOT_AN_INTEGER, SYNTAX_ERROR } from '../dispatch/arguments.js';
 import type { CommandContext } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';

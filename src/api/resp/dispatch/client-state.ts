@@ -2,7 +2,7 @@
  * What a connection remembers between commands: everything that HELLO, AUTH, SELECT, MULTI, READONLY and CLIENT SETNAME
  * set, and that RESET sets back.
  */
-import { DEFAULT_USER, type Principal } from '../../access/index.js';
+import { DEFAULT_USER, type Principal } from '../../../access/index.js';
 import { isMuted, replyForm, versionIn, type ReplyForm } from '../protocol/reply-form.js';
 import type { ClientSubscriptions } from '../pubsub/subscriptions.js';
 import type { TrackingClient } from '../pubsub/tracking-client.js';

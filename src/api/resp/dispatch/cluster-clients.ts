@@ -7,7 +7,7 @@
  */
 import { ByteReader, ByteWriter, encodeUtf8, type NodeId } from '../../../base/index.js';
 import type { CancelTimer, Clock, Timers } from '../../../ports/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../../gateway/index.js';
 import { describeClient, matcherOf, type ClientFilter } from '../commands/client-list.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
 import { JobQueue, type Job } from '../pubsub/sliced-work.js';

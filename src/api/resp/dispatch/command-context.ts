@@ -5,12 +5,12 @@
  * A command function ends in exactly one of: `beginReply` … `endReply`, one of the `reply…` shorthands, `submit`,
  * `startScan`, or `beginScatterGather` and as many `submitPart` as it has parts.
  */
-import type { AccessControl, Credentials } from '../../access/index.js';
+import type { AccessControl, Credentials } from '../../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../../base/index.js';
 import type { Script } from '../../../kv/index.js';
 import type { Clock, Entropy } from '../../../ports/index.js';
 import type { Outcome } from '../../front-end-metrics.js';
-import type { ClusterDirectory, CommandGateway } from '../../gateway-port.js';
+import type { ClusterDirectory, CommandGateway } from '../../../gateway/index.js';
 import type { AclLog } from '../access/acl-log.js';
 import type { KeySplitter } from '../multi-shard/key-splitter.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';

@@ -10,7 +10,7 @@
  */
 import { slotOfKey, type NodeId } from '../../../base/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../../settings/index.js';
-import type { ClusterDirectory, CommandGateway, ShardRange } from '../../gateway-port.js';
+import type { ClusterDirectory, CommandGateway, ShardRange } from '../../../gateway/index.js';
 import type { Arguments, KeyPositions } from '../protocol/parser.js';
 
 const CROSSSLOT_TEXT = "CROSSSLOT Keys in request don't hash to the same slot";

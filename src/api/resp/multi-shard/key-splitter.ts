@@ -3,7 +3,7 @@
  * serves all connections: it holds the parts of the command that was split last, in arrays that are used again.
  */
 import { assert, slotOfKey, type Slot } from '../../../base/index.js';
-import type { CommandGateway } from '../../gateway-port.js';
+import type { CommandGateway } from '../../../gateway/index.js';
 import type { Arguments } from '../protocol/parser.js';
 
 const KEYS_INITIAL = 64;

@@ -20,9 +20,14 @@ import {
   type NodeId,
 } from '../../../base/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
-import { Interest, type Interests } from '../../forwarding/interests.js';
-import { SCRATCH_BYTES_KEPT_MAX } from '../../limits.js';
+import {
+  BusTopic,
+  Interest,
+  SCRATCH_BYTES_KEPT_MAX,
+  type BusListener,
+  type Interests,
+  type MessageBus,
+} from '../../../gateway/index.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
 import type { ClientState } from '../dispatch/client-state.js';
 import type { Scope } from '../dispatch/listener-routing.js';

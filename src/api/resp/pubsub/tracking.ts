@@ -9,7 +9,7 @@
 import { ByteWriter, type MetricsRegistry } from '../../../base/index.js';
 import { EventKind } from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
-import type { KeyChangeListener, KeyChanges } from '../../forwarding/key-changes.js';
+import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
 import { MAPPED_NAME_BYTES_MAX, TRACKED_KEYS_BYTES_MAX } from '../limits.js';
 import type { Arguments, KeyPositions } from '../protocol/parser.js';
 import { TurnBudget, unitsToSend } from './sliced-work.js';

@@ -18,7 +18,7 @@ import {
   type ScriptCall,
   type ScriptArguments,
 } from '../../../kv/index.js';
-import type { ClusterDirectory, CommandGateway, ShardRange } from '../../gateway-port.js';
+import type { ClusterDirectory, CommandGateway, ShardRange } from '../../../gateway/index.js';
 import { ClientState } from '../dispatch/client-state.js';
 import type { CommandContext, CommandServer } from '../dispatch/command-context.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';

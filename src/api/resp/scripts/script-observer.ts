@@ -3,7 +3,7 @@
  * anything that a script can see or is charged for.
  */
 import type { ScriptArguments, ScriptCall } from '../../../kv/index.js';
-import type { ClusterDirectory } from '../../gateway-port.js';
+import type { ClusterDirectory } from '../../../gateway/index.js';
 import type { MonitorFeed } from '../statistics/monitor-feed.js';
 import { quotedArguments } from '../statistics/shown-arguments.js';
 

@@ -4,7 +4,7 @@
  * Which commands a script may call, and the texts of errors, are part of what replicas must agree on: see
  * docs/decisions/0041-scripts.md before you change them.
  */
-import { Permissions } from '../../access/index.js';
+import { Permissions } from '../../../access/index.js';
 import { decodeUtf8, equalBytes, type ByteWriter } from '../../../base/index.js';
 import {
   runScript,

@@ -9,7 +9,7 @@
 import { copyBytes, EMPTY_BYTES, encodeUtf8, fromHex, hashBytes, type NodeId } from '../../../base/index.js';
 import { SCRIPT_BYTES_MAX, sha1Hex, type Script } from '../../../kv/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../../gateway/index.js';
 import type { CompiledScripts } from './compiled-scripts.js';
 import { readScriptOptions } from './shebang.js';
 

@@ -16,8 +16,7 @@ import {
 } from '../../../base/index.js';
 import { encodeStoreScript, SCRIPT_KEPT_MS, Tag, type Script } from '../../../kv/index.js';
 import type { Clock } from '../../../ports/index.js';
-import type { ClusterDirectory, CommandGateway } from '../../gateway-port.js';
-import { PendingCounts } from '../../pending-counts.js';
+import { PendingCounts, type ClusterDirectory, type CommandGateway } from '../../../gateway/index.js';
 
 /** How long a confirmation is trusted. The rest of `SCRIPT_KEPT_MS` covers delays and differences between clocks. */
 const TRUSTED_MS = SCRIPT_KEPT_MS / 5;

@@ -6,9 +6,14 @@
  */
 import { decodeUtf8, encodeUtf8, type NodeId } from '../../../base/index.js';
 import type { Clock, Timers } from '../../../ports/index.js';
-import { TokenBucket } from '../../access/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../forwarding/cluster-bus.js';
-import { Interest, type Interests } from '../../forwarding/interests.js';
+import { TokenBucket } from '../../../access/index.js';
+import {
+  BusTopic,
+  Interest,
+  type BusListener,
+  type Interests,
+  type MessageBus,
+} from '../../../gateway/index.js';
 import type { Scope } from '../dispatch/listener-routing.js';
 
 const MICROSECOND_DIGITS = 6;

@@ -1,7 +1,7 @@
 /** All that a server counts about its clients' commands, for INFO, SLOWLOG and LATENCY; and CONFIG RESETSTAT. */
 import type { MonoMs } from '../../../base/index.js';
 import type { Clock } from '../../../ports/index.js';
-import type { Login } from '../../access/index.js';
+import type { Login } from '../../../access/index.js';
 import type { RuntimeSettings } from '../dispatch/runtime-settings.js';
 import { CommandStatistics, type CommandCounters, type CountedCommand } from './command-statistics.js';
 import { ErrorCounts } from './error-counts.js';

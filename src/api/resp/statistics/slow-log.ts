@@ -10,7 +10,7 @@
  */
 import type { MonoMs, WallMs } from '../../../base/index.js';
 import { textOfBytes } from '../../../kv/index.js';
-import { TokenBucket } from '../../access/index.js';
+import { TokenBucket } from '../../../access/index.js';
 
 /** How long arguments are remembered after a slow command. */
 const REMEMBERING_MS = 10_000;

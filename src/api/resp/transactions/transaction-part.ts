@@ -7,7 +7,7 @@ import {
   isWriteOp,
   type Script,
 } from '../../../kv/index.js';
-import { SCRATCH_BYTES_KEPT_MAX } from '../../limits.js';
+import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
 import type { WatchedKeys } from './watched-keys.js';
 
 const BUFFER_INITIAL = 256;

@@ -60,13 +60,13 @@ export async function rulesOf({
     ...channel.map((name) => `&${name}`),
   ];
   if (patterns.length === 0) return [...rules];
-  const { DATA_COMMANDS } = await import('../../../api/access/index.js');
+  const { DATA_COMMANDS } = await import('../../../access/index.js');
   return ['resetkeys', 'resetchannels', '-@all', ...patterns, ...DATA_COMMANDS, ...rules];
 }
 
 /** A line for each user or role: without the words that allow nothing, and with one name for the usual commands. */
 export async function linesOf(all: readonly { name: string; rules: readonly string[] }[]): Promise<string[]> {
-  const { DATA_COMMANDS } = await import('../../../api/access/index.js');
+  const { DATA_COMMANDS } = await import('../../../access/index.js');
   const describe = (rules: readonly string[]): string =>
     rules
       .filter((rule) => rule !== 'resetchannels' && rule !== '-@all')

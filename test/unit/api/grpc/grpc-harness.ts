@@ -1,5 +1,5 @@
 /** A gRPC server for tests, over real state machines. Its streams record what is written, and the test runs each turn. */
-import { SessionGrants } from '../../../../src/api/index.js';
+import { SessionGrants } from '../../../../src/gateway/index.js';
 import {
   createCacheServer,
   OperationGuard,
@@ -30,7 +30,7 @@ import type {
 import { FakeDirectory } from '../resp/fake-directory.js';
 import { KvGateway } from '../resp/kv-gateway.js';
 import { ManualTime } from '../resp/resp-harness.js';
-import type { AccessControl, Login } from '../../../../src/api/access/index.js';
+import type { AccessControl, Login } from '../../../../src/access/index.js';
 import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
 
 export const LIMITS: GrpcLimits = {

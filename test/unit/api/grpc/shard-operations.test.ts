@@ -1,7 +1,7 @@
 /** Transactions, scans and clearing on a stream. Requests and results are written and read by protobufjs, from the proto. */
 import { describe, expect, it } from 'vitest';
 
-import { OPEN_DEFAULT_USER } from '../../../../src/api/access/user-table.js';
+import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
 import { reasonFromNumber, TRANSACTIONS_SINCE } from '../../../../src/base/index.js';
 import { theirs } from '../../../property/codec/cache-wire-support.js';
 import { GrpcHarness, utf8 } from './grpc-harness.js';

@@ -1,7 +1,7 @@
 /** The call `Watch` at one node. test/sim/sdk has it over whole clusters. */
 import { expect, it } from 'vitest';
 
-import { OPEN_DEFAULT_USER } from '../../../../src/api/access/user-table.js';
+import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
 import { TRANSACTIONS_SINCE } from '../../../../src/base/index.js';
 import {
   UNARY_REQUESTS,

@@ -1,6 +1,6 @@
 /** gRPC calls and streams share the work allowance of a turn. */
 import { expect, it } from 'vitest';
-import { OPEN_DEFAULT_USER } from '../../../../src/api/access/user-table.js';
+import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
 import { UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
 import { batch, GrpcHarness, readResponses, utf8 } from './grpc-harness.js';
 

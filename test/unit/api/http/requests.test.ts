@@ -2,7 +2,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
-import type { Login } from '../../../../src/api/access/index.js';
+import type { Login } from '../../../../src/access/index.js';
 import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../src/api/http/bytes-text.js';
 import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
 import type { ApiExposure, ExamineCluster, HttpApiDeps } from '../../../../src/api/http/index.js';

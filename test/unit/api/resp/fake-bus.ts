@@ -1,5 +1,5 @@
 /** A cluster bus for tests of the front end: messages between harnesses of several nodes, delivered when the test says so. */
-import type { BusListener, MessageBus } from '../../../../src/api/index.js';
+import type { BusListener, MessageBus } from '../../../../src/gateway/index.js';
 import { copyBytes, type NodeId } from '../../../../src/base/index.js';
 
 export class FakeBuses {

@@ -28,13 +28,13 @@ import {
   type RespServer,
 } from '../../../../src/api/resp/index.js';
 import { clientIdOf } from '../../../../src/api/resp/dispatch/client-connection.js';
-import { Interests, KeyChanges, KeyChangeStreams } from '../../../../src/api/index.js';
+import { Interests, KeyChanges, KeyChangeStreams } from '../../../../src/gateway/index.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { compiledScripts } from '../../../support/script-engine.js';
 import { FakeBuses, type FakeBus } from './fake-bus.js';
 import { FakeDirectory } from './fake-directory.js';
 import { KvGateway } from './kv-gateway.js';
-import { changeTable, type AccessControl } from '../../../../src/api/access/index.js';
+import { changeTable, type AccessControl } from '../../../../src/access/index.js';
 import { createAccess, MemoryAuditFiles } from '../../../support/access.js';
 
 export class ManualTime implements Clock, Timers {

@@ -7,7 +7,7 @@ import {
   isKeyRule,
   otherGrantsOf,
   usersOf,
-} from '../../../access/index.js';
+} from '../../../../access/index.js';
 import { decodeUtf8, toHex, type ByteWriter, type QuorateError } from '../../../../base/index.js';
 import { Outcome } from '../../../front-end-metrics.js';
 import { ACL_TOO_MUCH_WORK, Verdict, type CommandRights } from '../../access/command-rights.js';

@@ -1,5 +1,5 @@
 /** CONFIG: shows settings by Redis' names, and changes those that can be changed while the node runs. */
-import { ACTS } from '../../../access/index.js';
+import { ACTS } from '../../../../access/index.js';
 import { encodeUtf8, Glob, MatchBudget } from '../../../../base/index.js';
 import { Outcome } from '../../../front-end-metrics.js';
 import { SYNTAX_ERROR, textOf } from '../../dispatch/arguments.js';

@@ -7,7 +7,7 @@
  *
  * All others are fixed: only the value that they have is accepted.
  */
-import { DEFAULT_USER } from '../../../access/index.js';
+import { DEFAULT_USER } from '../../../../access/index.js';
 import { readKeyspaceEvents } from '../../../../settings/index.js';
 import type { CommandServer } from '../../dispatch/command-context.js';
 import type { OperationDone } from '../../dispatch/node-operations.js';

@@ -1,6 +1,6 @@
 /** DUMP and RESTORE: a value with its type and a checksum, in the form of Redis' own files. */
 import { beginSet, ExpiryKind, Op, putKey, putValue, SetFlag } from '../../../../kv/index.js';
-import { EXPIRY_MS_MAX } from '../../../limits.js';
+import { EXPIRY_MS_MAX } from '../../../../gateway/index.js';
 import { checkKey, isWord, NOT_AN_INTEGER, SYNTAX_ERROR } from '../../dispatch/arguments.js';
 import type { CommandContext } from '../../dispatch/command-context.js';
 import type { CommandSpec } from '../../dispatch/command-spec.js';

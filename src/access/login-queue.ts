@@ -6,8 +6,8 @@
  *
  * Invariants: every attempt is answered once. Hosts and attempts that wait are bounded.
  */
-import type { MonoMs } from '../../base/index.js';
-import type { Clock, Timers } from '../../ports/index.js';
+import type { MonoMs } from '../base/index.js';
+import type { Clock, Timers } from '../ports/index.js';
 
 const FIRST_DELAY_MS = 100;
 const DELAY_MS_MAX = 1_000;

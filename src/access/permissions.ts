@@ -5,7 +5,7 @@
  *
  * Replicas use this for the commands of scripts. So what a rule means belongs to the cluster version.
  */
-import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../../base/index.js';
+import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../base/index.js';
 import type { Act } from './acts.js';
 import { isChannelRule, isCommandRule, isKeyRule } from './rules.js';
 

@@ -1,5 +1,5 @@
 /** Reads the header `authorization` of HTTP and gRPC: `Bearer TOKEN`, or `Basic` with USER:PASSWORD in Base64. */
-import { ByteWriter, decodeUtf8, encodeUtf8 } from '../../base/index.js';
+import { ByteWriter, decodeUtf8, encodeUtf8 } from '../base/index.js';
 import type { Credentials } from './access-control.js';
 import { DEFAULT_USER } from './user-table.js';
 

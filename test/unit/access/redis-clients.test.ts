@@ -1,12 +1,12 @@
 /** Users as Redis clients meet them: logins, rights, quotas, the ACL commands and the audit trail. */
 import { describe, expect, it } from 'vitest';
 
-import { ACTS, DATA_COMMANDS } from '../../../../src/api/access/index.js';
-import { passwordHasher } from '../../../../src/adapters/index.js';
-import { firstKeyAt, lastKeyAt } from '../../../../src/api/resp/access/command-rights.js';
-import { CommandTable } from '../../../../src/api/resp/commands/command-table.js';
-import { redisFactsOf } from '../../../../src/api/resp/commands/server/command-facts.js';
-import { multibulk, RespHarness, type FakeStream } from '../resp/resp-harness.js';
+import { ACTS, DATA_COMMANDS } from '../../../src/access/index.js';
+import { passwordHasher } from '../../../src/adapters/index.js';
+import { firstKeyAt, lastKeyAt } from '../../../src/api/resp/access/command-rights.js';
+import { CommandTable } from '../../../src/api/resp/commands/command-table.js';
+import { redisFactsOf } from '../../../src/api/resp/commands/server/command-facts.js';
+import { multibulk, RespHarness, type FakeStream } from '../api/resp/resp-harness.js';
 
 const OK = '+OK\r\n';
 const NO_KEY = '-NOPERM this user has no permissions to access one of the keys used as arguments\r\n';

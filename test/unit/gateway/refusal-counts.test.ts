@@ -2,15 +2,14 @@
  * Commands that find no room, and forwarded ones that get no answer in time, are counted one by one: each figure is as high as
  * the answers that clients got, whoever refused.
  */
-import { Consistency } from '../../../src/base/index.js';
+import { Consistency, type Counter, type MetricsRegistry } from '../../../src/base/index.js';
 import { expect, test } from 'vitest';
-import type { Counter, MetricsRegistry } from '../../../src/base/index.js';
 import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
 import { Tag } from '../../../src/kv/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
-import { GrpcHarness, utf8 } from './grpc/grpc-harness.js';
+import { GrpcHarness, utf8 } from '../api/grpc/grpc-harness.js';
 
 const MIB = 1024 * 1024;
 /** Commands that a gateway can remember. */

@@ -3,12 +3,12 @@
  * changes are all that a receiver has for that.
  */
 import { beforeEach, expect, test } from 'vitest';
-import { BusTopic, Interests, KeyChanges } from '../../../../src/api/index.js';
+import { BusTopic, Interests, KeyChanges } from '../../../../src/gateway/index.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { EventKind } from '../../../../src/kv/index.js';
 import { LoopWorld } from '../../../support/loop/world.js';
-import { FakeBuses } from '../resp/fake-bus.js';
-import { FakeDirectory } from '../resp/fake-directory.js';
+import { FakeBuses } from '../../api/resp/fake-bus.js';
+import { FakeDirectory } from '../../api/resp/fake-directory.js';
 
 const SHARD = 1;
 

@@ -9,6 +9,14 @@ export { BUILT_IN_ROLES, DATA_COMMANDS } from './roles.js';
 export { isChannelRule, isCommandRule, isKeyRule, RuleError } from './rules.js';
 export { changeTable, firstTable, type UserChange } from './table-changes.js';
 export { auditedRule, describeUser } from './user-rules.js';
-export { DEFAULT_USER, NO_USERS, otherGrantsOf, TOKEN_PREFIX, USER_TABLE, usersOf } from './user-table.js';
-export type { User, UserTable } from './user-table.js';
+export {
+  DEFAULT_USER,
+  NO_USERS,
+  otherGrantsOf,
+  TOKEN_PREFIX,
+  USER_TABLE,
+  usersOf,
+  type User,
+  type UserTable,
+} from './user-table.js';
 export { TokenBucket } from './token-bucket.js';

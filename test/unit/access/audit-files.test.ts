@@ -4,10 +4,10 @@ import os from 'node:os';
 import path from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { AuditTrail } from '../../../../src/api/access/index.js';
-import { createAuditFiles } from '../../../../src/adapters/index.js';
-import { MetricsRegistry } from '../../../../src/base/index.js';
-import { silentLogger } from '../../../support/silent-logger.js';
+import { AuditTrail } from '../../../src/access/index.js';
+import { createAuditFiles } from '../../../src/adapters/index.js';
+import { MetricsRegistry } from '../../../src/base/index.js';
+import { silentLogger } from '../../support/silent-logger.js';
 
 const EVENT = {
   user: 'ann',

@@ -2,15 +2,22 @@
  * Makes the next table of users from the present one and an administrator's request. A request takes effect as a whole or not
  * at all, and never leaves the cluster without a user who can change users.
  */
-import { encodeUtf8, QuorateError, toHex } from '../../base/index.js';
-import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../../ports/index.js';
+import { encodeUtf8, QuorateError, toHex } from '../base/index.js';
+import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../ports/index.js';
 import { ACTS } from './acts.js';
 import { ADMIN_DETAILS_LENGTH_MAX } from './audit-trail.js';
 import { BUILT_IN_ROLES } from './roles.js';
 import { RuleError, withRule, type IsRedisName } from './rules.js';
 import { hideSecret, isPasswordWord, joinSelectors, LIST_LENGTH_MAX, withUserRule } from './user-rules.js';
-import { blankUser, DEFAULT_USER, permissionsOf, TOKEN_PREFIX, usersOf } from './user-table.js';
-import type { User, UserTable } from './user-table.js';
+import {
+  blankUser,
+  DEFAULT_USER,
+  permissionsOf,
+  TOKEN_PREFIX,
+  usersOf,
+  type User,
+  type UserTable,
+} from './user-table.js';
 
 const NAME = /^[\w.@+-]{1,64}$/;
 const SALT_BYTES = 16;

@@ -8,7 +8,7 @@ import {
   ROUNDED64,
   STRING,
   type MessageOf,
-} from '../../base/protobuf/index.js';
+} from '../base/protobuf/index.js';
 import { Permissions } from './permissions.js';
 import { BUILT_IN_ROLES } from './roles.js';
 

@@ -2,7 +2,7 @@
  * A token bucket that holds what one second brings, or `burstSeconds`. It may be overdrawn, since the size of a reply is known only afterwards, and
  * a request may be larger than the bucket. Then it is empty for longer.
  */
-import type { MonoMs } from '../../base/index.js';
+import type { MonoMs } from '../base/index.js';
 
 export class TokenBucket {
   private perSecond = 0;

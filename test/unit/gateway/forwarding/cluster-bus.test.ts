@@ -1,6 +1,6 @@
 /** Messages between nodes: in order, at most once, and a node that has missed one is told so. */
 import { expect, test } from 'vitest';
-import { BusTopic, type ClusterBus } from '../../../../src/api/index.js';
+import { BusTopic, type ClusterBus } from '../../../../src/gateway/index.js';
 import { BusWorld } from '../../../support/loop/bus.js';
 
 const TOPIC = BusTopic.interests;

@@ -5,9 +5,9 @@
  * flood of refusals is summed up. No command waits for the
  * trail. Lines that find no room, or can't be written, are counted, and the next line that can be written says how many they were.
  */
-import { encodeUtf8, equalBytes, type Counter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
-import type { AuditFileName, AuditFiles, AuditLine, Clock, Logger } from '../../ports/index.js';
-import { splitAddress, type AuditRule } from '../../settings/index.js';
+import { encodeUtf8, equalBytes, type Counter, type MetricsRegistry, type MonoMs } from '../base/index.js';
+import type { AuditFileName, AuditFiles, AuditLine, Clock, Logger } from '../ports/index.js';
+import { splitAddress, type AuditRule } from '../settings/index.js';
 import type { Client } from './principal.js';
 
 /** Lines of one file that wait to be written. */

@@ -4,8 +4,8 @@
  *
  * A request is added when it is admitted. Whether it deleted anything is not known here.
  */
-import { hashBytes, type MonoMs } from '../../base/index.js';
-import type { DeletionRequest } from '../../ports/index.js';
+import { hashBytes, type MonoMs } from '../base/index.js';
+import type { DeletionRequest } from '../ports/index.js';
 import type { Login } from './principal.js';
 
 export const RECENT_DELETIONS_MAX = 8192;

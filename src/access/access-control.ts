@@ -11,9 +11,9 @@ import {
   type Counter,
   type MetricsRegistry,
   type MonoMs,
-} from '../../base/index.js';
-import type { Clock, PasswordHasher, Timers } from '../../ports/index.js';
-import { isLoopback, splitAddress } from '../../settings/index.js';
+} from '../base/index.js';
+import type { Clock, PasswordHasher, Timers } from '../ports/index.js';
+import { isLoopback, splitAddress } from '../settings/index.js';
 import type { AuditTrail } from './audit-trail.js';
 import { LoginQueue } from './login-queue.js';
 import { Principal, type Client, type Login, type Proof } from './principal.js';
@@ -26,8 +26,8 @@ import {
   permissionsOf,
   TOKEN_PREFIX,
   usersOf,
+  type UserTable,
 } from './user-table.js';
-import type { UserTable } from './user-table.js';
 
 /** A password that was right needs no scrypt for this long after its last use. */
 const REMEMBER_MS = 10 * 60_000;

@@ -2,19 +2,19 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-import { passwordHasher } from '../../../../src/adapters/index.js';
-import { USER_TABLE, type User } from '../../../../src/api/access/index.js';
-import { encodeUtf8, toHex } from '../../../../src/base/index.js';
+import { passwordHasher } from '../../../src/adapters/index.js';
+import { USER_TABLE, type User } from '../../../src/access/index.js';
+import { encodeUtf8, toHex } from '../../../src/base/index.js';
 import {
   applyMetaCommand,
   decodeMetaState,
   EMPTY_META,
   encodeMetaState,
   encodeStoreUsers,
-} from '../../../../src/meta/index.js';
+} from '../../../src/meta/index.js';
 
 const golden = JSON.parse(
-  readFileSync(new URL('../../../golden/users-v1.json', import.meta.url), 'utf8'),
+  readFileSync(new URL('../../golden/users-v1.json', import.meta.url), 'utf8'),
 ) as Record<string, string>;
 
 const USER: User = {

@@ -1,13 +1,13 @@
 /** A node remembers who asked it to delete: which requests count at both front ends, and how long. */
 import { expect, it } from 'vitest';
 
-import { ACTS, type AccessControl, type Login } from '../../../../src/api/access/index.js';
-import { RECENT_DELETIONS_MAX, RecentDeletions } from '../../../../src/api/access/recent-deletions.js';
-import { OPEN_DEFAULT_USER } from '../../../../src/api/access/user-table.js';
-import { UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
-import { rightFor } from '../../../../src/node/access/call-rights.js';
-import { GrpcHarness, utf8 } from '../grpc/grpc-harness.js';
-import { multibulk, RespHarness } from '../resp/resp-harness.js';
+import { ACTS, type AccessControl, type Login } from '../../../src/access/index.js';
+import { RECENT_DELETIONS_MAX, RecentDeletions } from '../../../src/access/recent-deletions.js';
+import { OPEN_DEFAULT_USER } from '../../../src/access/user-table.js';
+import { UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
+import { rightFor } from '../../../src/node/access/call-rights.js';
+import { GrpcHarness, utf8 } from '../api/grpc/grpc-harness.js';
+import { multibulk, RespHarness } from '../api/resp/resp-harness.js';
 
 const commandsFor = ({ deletions }: AccessControl, key: string): string[] =>
   deletions.find(utf8(key), 0).map(({ command, protocol }) => `${protocol} ${command}`);

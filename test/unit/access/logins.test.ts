@@ -1,26 +1,20 @@
 /** Logins, whatever the listener: tokens, certificates, who needs no password, and what guessing costs. */
 import { expect, it } from 'vitest';
 
-import {
-  ACTS,
-  changeTable,
-  credentialsOf,
-  NO_USERS,
-  type UserChange,
-} from '../../../../src/api/access/index.js';
-import { authorizationOf } from '../../../../src/adapters/index.js';
-import { isRedisName, type CacheServer, type OperationGuard } from '../../../../src/api/index.js';
-import { encodeUtf8, MetricsRegistry } from '../../../../src/base/index.js';
-import { CallLogins, LOGINS_MAX } from '../../../../src/node/access/call-logins.js';
-import type { CallHandlers } from '../../../../src/ports/index.js';
+import { ACTS, changeTable, credentialsOf, NO_USERS, type UserChange } from '../../../src/access/index.js';
+import { authorizationOf } from '../../../src/adapters/index.js';
+import { isRedisName, type CacheServer, type OperationGuard } from '../../../src/api/index.js';
+import { encodeUtf8, MetricsRegistry } from '../../../src/base/index.js';
+import { CallLogins, LOGINS_MAX } from '../../../src/node/access/call-logins.js';
+import type { CallHandlers } from '../../../src/ports/index.js';
 import {
   createAccess,
   FakeCaller,
   MemoryAuditFiles,
   SCRYPT_MS,
   type FakeHasher,
-} from '../../../support/access.js';
-import { ManualTime, PrngEntropy } from '../resp/resp-harness.js';
+} from '../../support/access.js';
+import { ManualTime, PrngEntropy } from '../api/resp/resp-harness.js';
 
 class Logins {
   readonly time = new ManualTime();

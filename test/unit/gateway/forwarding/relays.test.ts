@@ -1,6 +1,6 @@
 /** Commands for a node that this one has no link to: the way around, and what keeps it in order. */
 import { expect, test } from 'vitest';
-import { createGatewayMetrics, Relays } from '../../../../src/api/index.js';
+import { createGatewayMetrics, Relays } from '../../../../src/gateway/index.js';
 import { ByteWriter, MetricsRegistry } from '../../../../src/base/index.js';
 import { encodeRelayed, ForwardRequestWriter } from '../../../../src/codec/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';

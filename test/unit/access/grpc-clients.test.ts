@@ -1,10 +1,10 @@
 /** Rights, quotas and the audit trail hold for single calls, batches and streams of gRPC alike. */
 import { expect, it } from 'vitest';
 
-import { OPEN_DEFAULT_USER, type User } from '../../../../src/api/access/user-table.js';
-import { traceParentFor } from '../../../../src/base/index.js';
-import { CacheExpiryKind, UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
-import { batch, GrpcHarness, readResponses, utf8 } from '../grpc/grpc-harness.js';
+import { OPEN_DEFAULT_USER, type User } from '../../../src/access/user-table.js';
+import { traceParentFor } from '../../../src/base/index.js';
+import { CacheExpiryKind, UNARY_REQUESTS } from '../../../src/codec/cache/index.js';
+import { batch, GrpcHarness, readResponses, utf8 } from '../api/grpc/grpc-harness.js';
 
 const KEYS = ['own', 'other', 'own', 'own'].map(utf8);
 const WRITES = batch((w) =>
