@@ -9,7 +9,7 @@ import type { Clock, Timers } from '../ports/index.js';
 import type { LeaderHints } from '../topology/index.js';
 import type { CommandAnswers } from './command-answers.js';
 import type { CommandSpans } from './forwarding/command-spans.js';
-import type { Forwarder } from './forwarding/forwarder.js';
+import type { ShardForwarder } from './forwarding/shard-forwarder.js';
 import { encodeHops } from './forwarding/hop-flags.js';
 import type { Relays } from './forwarding/relays.js';
 import type { SessionForwards } from './forwarding/session-forwards.js';
@@ -28,7 +28,7 @@ export interface CommandRouterDeps {
   readonly table: PendingTable;
   readonly answers: CommandAnswers;
   readonly spans: CommandSpans | null;
-  readonly forwarder: Forwarder;
+  readonly forwarder: ShardForwarder;
   readonly sessionForwards: SessionForwards;
   /** Gets the results of the replicas here. */
   readonly sink: CommandSink;

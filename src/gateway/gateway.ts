@@ -26,7 +26,7 @@ import type { LeaderHints, ShardMap } from '../topology/index.js';
 import { CommandAnswers } from './command-answers.js';
 import { CommandRouter } from './command-router.js';
 import { CommandSpans, shardAttributes } from './forwarding/command-spans.js';
-import { Forwarder, isSessionRefusal } from './forwarding/forwarder.js';
+import { ShardForwarder, isSessionRefusal } from './forwarding/shard-forwarder.js';
 import { NodeSession } from './forwarding/node-session.js';
 import type { Relays } from './forwarding/relays.js';
 import { SessionForwards } from './forwarding/session-forwards.js';
@@ -68,7 +68,7 @@ export interface GatewayDeps {
 export class Gateway implements CommandGateway, CommandSink {
   private readonly table = new PendingTable();
   private readonly answers: CommandAnswers;
-  private readonly forwarder: Forwarder;
+  private readonly forwarder: ShardForwarder;
   private readonly sessionForwards: SessionForwards;
   private readonly router: CommandRouter;
   private readonly spans: CommandSpans | null;
@@ -89,7 +89,7 @@ export class Gateway implements CommandGateway, CommandSink {
       pendingBytesMax: deps.inflightBytesMax,
       release: (row) => this.release(row),
     });
-    this.forwarder = new Forwarder({
+    this.forwarder = new ShardForwarder({
       relays: deps.relays,
       timers,
       mapVersion: () => deps.map().version,

@@ -10,7 +10,7 @@
  */
 import { ByteWriter, type Counter, type MonoMs, type NodeId } from '../../base/index.js';
 import { appendWithoutSession, hasSession } from '../../kv/index.js';
-import type { Forwarder } from './forwarder.js';
+import type { ShardForwarder } from './shard-forwarder.js';
 import type { NodeSession } from './node-session.js';
 import { PendingState, type PendingTable } from '../pending-table.js';
 
@@ -19,7 +19,7 @@ const COMMAND_BYTES_MIN = 4;
 
 export interface SessionForwardsDeps {
   readonly table: PendingTable;
-  readonly forwarder: Forwarder;
+  readonly forwarder: ShardForwarder;
   readonly session: NodeSession;
   readonly repeated: Counter;
   readonly now: () => MonoMs;

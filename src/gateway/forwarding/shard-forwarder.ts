@@ -55,7 +55,7 @@ interface Outbox {
   batch: Batch | null;
 }
 
-export interface ForwarderDeps {
+export interface ShardForwarderDeps {
   readonly relays: Relays;
   readonly timers: Timers;
   readonly mapVersion: () => number;
@@ -82,7 +82,7 @@ export interface ForwarderDeps {
   ) => boolean;
 }
 
-export class Forwarder {
+export class ShardForwarder {
   private readonly outboxes = new Map<NodeId, Outbox>();
   private readonly batches = new Map<number, Batch>();
   private nextNumber: number;
@@ -90,7 +90,7 @@ export class Forwarder {
   private readonly reader = new ByteReader(new Uint8Array(0));
   stopped = false;
 
-  constructor(private readonly deps: ForwarderDeps) {
+  constructor(private readonly deps: ShardForwarderDeps) {
     this.nextNumber = deps.firstBatch % BATCH_NUMBERS;
   }
 
