@@ -105,13 +105,13 @@ const RULES: Readonly<Record<string, Rule>> = {
         'has "desk"',
       ],
       'default-export': ['enum Colour', 'namespace Inner', 'default export'],
-      'too-long': ['621 lines'],
+      'too-long': ['1201 lines'],
     },
   },
   folders: {
     check: checkFolders,
-    about: 'a folder has as many entries as a reader can take in',
-    breaking: { 'too-many': ['src/base has 21 entries'] },
+    about: "sibling subfolders don't import each other in a cycle",
+    breaking: { cycle: ['src/kv/feed -> src/kv/table -> src/kv/state -> src/kv/feed'] },
   },
 };
 

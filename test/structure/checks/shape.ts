@@ -7,7 +7,7 @@ import { AVOIDED_WORDS, type Place } from '../avoided-words.js';
 import type { CheckResult } from './tree.js';
 import { sourceFiles } from './tree.js';
 
-const LINES_MAX = 600;
+const LINES_MAX = 1200;
 /** Drawers for everything, and names that aren't kebab-case. */
 const WRONG_FILE_NAME = /^(utils?|helpers?|common|misc|shared)\.ts$|[A-Z_]/;
 

@@ -1,621 +1,1201 @@
-/** Breaks the rule: two things in one file. */
-export const n1 = 1;
-export const n2 = 2;
-export const n3 = 3;
-export const n4 = 4;
-export const n5 = 5;
-export const n6 = 6;
-export const n7 = 7;
-export const n8 = 8;
-export const n9 = 9;
-export const n10 = 10;
-export const n11 = 11;
-export const n12 = 12;
-export const n13 = 13;
-export const n14 = 14;
-export const n15 = 15;
-export const n16 = 16;
-export const n17 = 17;
-export const n18 = 18;
-export const n19 = 19;
-export const n20 = 20;
-export const n21 = 21;
-export const n22 = 22;
-export const n23 = 23;
-export const n24 = 24;
-export const n25 = 25;
-export const n26 = 26;
-export const n27 = 27;
-export const n28 = 28;
-export const n29 = 29;
-export const n30 = 30;
-export const n31 = 31;
-export const n32 = 32;
-export const n33 = 33;
-export const n34 = 34;
-export const n35 = 35;
-export const n36 = 36;
-export const n37 = 37;
-export const n38 = 38;
-export const n39 = 39;
-export const n40 = 40;
-export const n41 = 41;
-export const n42 = 42;
-export const n43 = 43;
-export const n44 = 44;
-export const n45 = 45;
-export const n46 = 46;
-export const n47 = 47;
-export const n48 = 48;
-export const n49 = 49;
-export const n50 = 50;
-export const n51 = 51;
-export const n52 = 52;
-export const n53 = 53;
-export const n54 = 54;
-export const n55 = 55;
-export const n56 = 56;
-export const n57 = 57;
-export const n58 = 58;
-export const n59 = 59;
-export const n60 = 60;
-export const n61 = 61;
-export const n62 = 62;
-export const n63 = 63;
-export const n64 = 64;
-export const n65 = 65;
-export const n66 = 66;
-export const n67 = 67;
-export const n68 = 68;
-export const n69 = 69;
-export const n70 = 70;
-export const n71 = 71;
-export const n72 = 72;
-export const n73 = 73;
-export const n74 = 74;
-export const n75 = 75;
-export const n76 = 76;
-export const n77 = 77;
-export const n78 = 78;
-export const n79 = 79;
-export const n80 = 80;
-export const n81 = 81;
-export const n82 = 82;
-export const n83 = 83;
-export const n84 = 84;
-export const n85 = 85;
-export const n86 = 86;
-export const n87 = 87;
-export const n88 = 88;
-export const n89 = 89;
-export const n90 = 90;
-export const n91 = 91;
-export const n92 = 92;
-export const n93 = 93;
-export const n94 = 94;
-export const n95 = 95;
-export const n96 = 96;
-export const n97 = 97;
-export const n98 = 98;
-export const n99 = 99;
-export const n100 = 100;
-export const n101 = 101;
-export const n102 = 102;
-export const n103 = 103;
-export const n104 = 104;
-export const n105 = 105;
-export const n106 = 106;
-export const n107 = 107;
-export const n108 = 108;
-export const n109 = 109;
-export const n110 = 110;
-export const n111 = 111;
-export const n112 = 112;
-export const n113 = 113;
-export const n114 = 114;
-export const n115 = 115;
-export const n116 = 116;
-export const n117 = 117;
-export const n118 = 118;
-export const n119 = 119;
-export const n120 = 120;
-export const n121 = 121;
-export const n122 = 122;
-export const n123 = 123;
-export const n124 = 124;
-export const n125 = 125;
-export const n126 = 126;
-export const n127 = 127;
-export const n128 = 128;
-export const n129 = 129;
-export const n130 = 130;
-export const n131 = 131;
-export const n132 = 132;
-export const n133 = 133;
-export const n134 = 134;
-export const n135 = 135;
-export const n136 = 136;
-export const n137 = 137;
-export const n138 = 138;
-export const n139 = 139;
-export const n140 = 140;
-export const n141 = 141;
-export const n142 = 142;
-export const n143 = 143;
-export const n144 = 144;
-export const n145 = 145;
-export const n146 = 146;
-export const n147 = 147;
-export const n148 = 148;
-export const n149 = 149;
-export const n150 = 150;
-export const n151 = 151;
-export const n152 = 152;
-export const n153 = 153;
-export const n154 = 154;
-export const n155 = 155;
-export const n156 = 156;
-export const n157 = 157;
-export const n158 = 158;
-export const n159 = 159;
-export const n160 = 160;
-export const n161 = 161;
-export const n162 = 162;
-export const n163 = 163;
-export const n164 = 164;
-export const n165 = 165;
-export const n166 = 166;
-export const n167 = 167;
-export const n168 = 168;
-export const n169 = 169;
-export const n170 = 170;
-export const n171 = 171;
-export const n172 = 172;
-export const n173 = 173;
-export const n174 = 174;
-export const n175 = 175;
-export const n176 = 176;
-export const n177 = 177;
-export const n178 = 178;
-export const n179 = 179;
-export const n180 = 180;
-export const n181 = 181;
-export const n182 = 182;
-export const n183 = 183;
-export const n184 = 184;
-export const n185 = 185;
-export const n186 = 186;
-export const n187 = 187;
-export const n188 = 188;
-export const n189 = 189;
-export const n190 = 190;
-export const n191 = 191;
-export const n192 = 192;
-export const n193 = 193;
-export const n194 = 194;
-export const n195 = 195;
-export const n196 = 196;
-export const n197 = 197;
-export const n198 = 198;
-export const n199 = 199;
-export const n200 = 200;
-export const n201 = 201;
-export const n202 = 202;
-export const n203 = 203;
-export const n204 = 204;
-export const n205 = 205;
-export const n206 = 206;
-export const n207 = 207;
-export const n208 = 208;
-export const n209 = 209;
-export const n210 = 210;
-export const n211 = 211;
-export const n212 = 212;
-export const n213 = 213;
-export const n214 = 214;
-export const n215 = 215;
-export const n216 = 216;
-export const n217 = 217;
-export const n218 = 218;
-export const n219 = 219;
-export const n220 = 220;
-export const n221 = 221;
-export const n222 = 222;
-export const n223 = 223;
-export const n224 = 224;
-export const n225 = 225;
-export const n226 = 226;
-export const n227 = 227;
-export const n228 = 228;
-export const n229 = 229;
-export const n230 = 230;
-export const n231 = 231;
-export const n232 = 232;
-export const n233 = 233;
-export const n234 = 234;
-export const n235 = 235;
-export const n236 = 236;
-export const n237 = 237;
-export const n238 = 238;
-export const n239 = 239;
-export const n240 = 240;
-export const n241 = 241;
-export const n242 = 242;
-export const n243 = 243;
-export const n244 = 244;
-export const n245 = 245;
-export const n246 = 246;
-export const n247 = 247;
-export const n248 = 248;
-export const n249 = 249;
-export const n250 = 250;
-export const n251 = 251;
-export const n252 = 252;
-export const n253 = 253;
-export const n254 = 254;
-export const n255 = 255;
-export const n256 = 256;
-export const n257 = 257;
-export const n258 = 258;
-export const n259 = 259;
-export const n260 = 260;
-export const n261 = 261;
-export const n262 = 262;
-export const n263 = 263;
-export const n264 = 264;
-export const n265 = 265;
-export const n266 = 266;
-export const n267 = 267;
-export const n268 = 268;
-export const n269 = 269;
-export const n270 = 270;
-export const n271 = 271;
-export const n272 = 272;
-export const n273 = 273;
-export const n274 = 274;
-export const n275 = 275;
-export const n276 = 276;
-export const n277 = 277;
-export const n278 = 278;
-export const n279 = 279;
-export const n280 = 280;
-export const n281 = 281;
-export const n282 = 282;
-export const n283 = 283;
-export const n284 = 284;
-export const n285 = 285;
-export const n286 = 286;
-export const n287 = 287;
-export const n288 = 288;
-export const n289 = 289;
-export const n290 = 290;
-export const n291 = 291;
-export const n292 = 292;
-export const n293 = 293;
-export const n294 = 294;
-export const n295 = 295;
-export const n296 = 296;
-export const n297 = 297;
-export const n298 = 298;
-export const n299 = 299;
-export const n300 = 300;
-export const n301 = 301;
-export const n302 = 302;
-export const n303 = 303;
-export const n304 = 304;
-export const n305 = 305;
-export const n306 = 306;
-export const n307 = 307;
-export const n308 = 308;
-export const n309 = 309;
-export const n310 = 310;
-export const n311 = 311;
-export const n312 = 312;
-export const n313 = 313;
-export const n314 = 314;
-export const n315 = 315;
-export const n316 = 316;
-export const n317 = 317;
-export const n318 = 318;
-export const n319 = 319;
-export const n320 = 320;
-export const n321 = 321;
-export const n322 = 322;
-export const n323 = 323;
-export const n324 = 324;
-export const n325 = 325;
-export const n326 = 326;
-export const n327 = 327;
-export const n328 = 328;
-export const n329 = 329;
-export const n330 = 330;
-export const n331 = 331;
-export const n332 = 332;
-export const n333 = 333;
-export const n334 = 334;
-export const n335 = 335;
-export const n336 = 336;
-export const n337 = 337;
-export const n338 = 338;
-export const n339 = 339;
-export const n340 = 340;
-export const n341 = 341;
-export const n342 = 342;
-export const n343 = 343;
-export const n344 = 344;
-export const n345 = 345;
-export const n346 = 346;
-export const n347 = 347;
-export const n348 = 348;
-export const n349 = 349;
-export const n350 = 350;
-export const n351 = 351;
-export const n352 = 352;
-export const n353 = 353;
-export const n354 = 354;
-export const n355 = 355;
-export const n356 = 356;
-export const n357 = 357;
-export const n358 = 358;
-export const n359 = 359;
-export const n360 = 360;
-export const n361 = 361;
-export const n362 = 362;
-export const n363 = 363;
-export const n364 = 364;
-export const n365 = 365;
-export const n366 = 366;
-export const n367 = 367;
-export const n368 = 368;
-export const n369 = 369;
-export const n370 = 370;
-export const n371 = 371;
-export const n372 = 372;
-export const n373 = 373;
-export const n374 = 374;
-export const n375 = 375;
-export const n376 = 376;
-export const n377 = 377;
-export const n378 = 378;
-export const n379 = 379;
-export const n380 = 380;
-export const n381 = 381;
-export const n382 = 382;
-export const n383 = 383;
-export const n384 = 384;
-export const n385 = 385;
-export const n386 = 386;
-export const n387 = 387;
-export const n388 = 388;
-export const n389 = 389;
-export const n390 = 390;
-export const n391 = 391;
-export const n392 = 392;
-export const n393 = 393;
-export const n394 = 394;
-export const n395 = 395;
-export const n396 = 396;
-export const n397 = 397;
-export const n398 = 398;
-export const n399 = 399;
-export const n400 = 400;
-export const n401 = 401;
-export const n402 = 402;
-export const n403 = 403;
-export const n404 = 404;
-export const n405 = 405;
-export const n406 = 406;
-export const n407 = 407;
-export const n408 = 408;
-export const n409 = 409;
-export const n410 = 410;
-export const n411 = 411;
-export const n412 = 412;
-export const n413 = 413;
-export const n414 = 414;
-export const n415 = 415;
-export const n416 = 416;
-export const n417 = 417;
-export const n418 = 418;
-export const n419 = 419;
-export const n420 = 420;
-export const n421 = 421;
-export const n422 = 422;
-export const n423 = 423;
-export const n424 = 424;
-export const n425 = 425;
-export const n426 = 426;
-export const n427 = 427;
-export const n428 = 428;
-export const n429 = 429;
-export const n430 = 430;
-export const n431 = 431;
-export const n432 = 432;
-export const n433 = 433;
-export const n434 = 434;
-export const n435 = 435;
-export const n436 = 436;
-export const n437 = 437;
-export const n438 = 438;
-export const n439 = 439;
-export const n440 = 440;
-export const n441 = 441;
-export const n442 = 442;
-export const n443 = 443;
-export const n444 = 444;
-export const n445 = 445;
-export const n446 = 446;
-export const n447 = 447;
-export const n448 = 448;
-export const n449 = 449;
-export const n450 = 450;
-export const n451 = 451;
-export const n452 = 452;
-export const n453 = 453;
-export const n454 = 454;
-export const n455 = 455;
-export const n456 = 456;
-export const n457 = 457;
-export const n458 = 458;
-export const n459 = 459;
-export const n460 = 460;
-export const n461 = 461;
-export const n462 = 462;
-export const n463 = 463;
-export const n464 = 464;
-export const n465 = 465;
-export const n466 = 466;
-export const n467 = 467;
-export const n468 = 468;
-export const n469 = 469;
-export const n470 = 470;
-export const n471 = 471;
-export const n472 = 472;
-export const n473 = 473;
-export const n474 = 474;
-export const n475 = 475;
-export const n476 = 476;
-export const n477 = 477;
-export const n478 = 478;
-export const n479 = 479;
-export const n480 = 480;
-export const n481 = 481;
-export const n482 = 482;
-export const n483 = 483;
-export const n484 = 484;
-export const n485 = 485;
-export const n486 = 486;
-export const n487 = 487;
-export const n488 = 488;
-export const n489 = 489;
-export const n490 = 490;
-export const n491 = 491;
-export const n492 = 492;
-export const n493 = 493;
-export const n494 = 494;
-export const n495 = 495;
-export const n496 = 496;
-export const n497 = 497;
-export const n498 = 498;
-export const n499 = 499;
-export const n500 = 500;
-export const n501 = 501;
-export const n502 = 502;
-export const n503 = 503;
-export const n504 = 504;
-export const n505 = 505;
-export const n506 = 506;
-export const n507 = 507;
-export const n508 = 508;
-export const n509 = 509;
-export const n510 = 510;
-export const n511 = 511;
-export const n512 = 512;
-export const n513 = 513;
-export const n514 = 514;
-export const n515 = 515;
-export const n516 = 516;
-export const n517 = 517;
-export const n518 = 518;
-export const n519 = 519;
-export const n520 = 520;
-export const n521 = 521;
-export const n522 = 522;
-export const n523 = 523;
-export const n524 = 524;
-export const n525 = 525;
-export const n526 = 526;
-export const n527 = 527;
-export const n528 = 528;
-export const n529 = 529;
-export const n530 = 530;
-export const n531 = 531;
-export const n532 = 532;
-export const n533 = 533;
-export const n534 = 534;
-export const n535 = 535;
-export const n536 = 536;
-export const n537 = 537;
-export const n538 = 538;
-export const n539 = 539;
-export const n540 = 540;
-export const n541 = 541;
-export const n542 = 542;
-export const n543 = 543;
-export const n544 = 544;
-export const n545 = 545;
-export const n546 = 546;
-export const n547 = 547;
-export const n548 = 548;
-export const n549 = 549;
-export const n550 = 550;
-export const n551 = 551;
-export const n552 = 552;
-export const n553 = 553;
-export const n554 = 554;
-export const n555 = 555;
-export const n556 = 556;
-export const n557 = 557;
-export const n558 = 558;
-export const n559 = 559;
-export const n560 = 560;
-export const n561 = 561;
-export const n562 = 562;
-export const n563 = 563;
-export const n564 = 564;
-export const n565 = 565;
-export const n566 = 566;
-export const n567 = 567;
-export const n568 = 568;
-export const n569 = 569;
-export const n570 = 570;
-export const n571 = 571;
-export const n572 = 572;
-export const n573 = 573;
-export const n574 = 574;
-export const n575 = 575;
-export const n576 = 576;
-export const n577 = 577;
-export const n578 = 578;
-export const n579 = 579;
-export const n580 = 580;
-export const n581 = 581;
-export const n582 = 582;
-export const n583 = 583;
-export const n584 = 584;
-export const n585 = 585;
-export const n586 = 586;
-export const n587 = 587;
-export const n588 = 588;
-export const n589 = 589;
-export const n590 = 590;
-export const n591 = 591;
-export const n592 = 592;
-export const n593 = 593;
-export const n594 = 594;
-export const n595 = 595;
-export const n596 = 596;
-export const n597 = 597;
-export const n598 = 598;
-export const n599 = 599;
-export const n600 = 600;
-export const n601 = 601;
-export const n602 = 602;
-export const n603 = 603;
-export const n604 = 604;
-export const n605 = 605;
-export const n606 = 606;
-export const n607 = 607;
-export const n608 = 608;
-export const n609 = 609;
-export const n610 = 610;
-export const n611 = 611;
-export const n612 = 612;
-export const n613 = 613;
-export const n614 = 614;
-export const n615 = 615;
-export const n616 = 616;
-export const n617 = 617;
-export const n618 = 618;
-export const n619 = 619;
-export const n620 = 620;
+/** Breaks the rule: more than 1,200 lines. */
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//
+//

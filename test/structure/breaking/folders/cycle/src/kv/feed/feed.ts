@@ -1,0 +1,1 @@
+export { item as feed } from '../table/item.js';

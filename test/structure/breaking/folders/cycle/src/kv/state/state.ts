@@ -1,0 +1,1 @@
+export { feed as state } from '../feed/feed.js';

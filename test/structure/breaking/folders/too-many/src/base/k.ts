@@ -1,2 +1,0 @@
-/** One of too many. */
-export const k = 10;
