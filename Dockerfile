@@ -4,14 +4,12 @@ WORKDIR /quorate
 COPY package.json package-lock.json ./
 RUN npm ci
 COPY tsconfig.json tsconfig.build.json ./
-COPY scripts/build.mjs scripts/own-ports.ts scripts/
-COPY scripts/bench/processes/parse-metrics.ts scripts/bench/processes/
+COPY scripts/build.mjs scripts/
 COPY scripts/packages scripts/packages
 COPY scripts/dependencies scripts/dependencies
 COPY src src
 COPY console console
-COPY test/chaos test/chaos
-COPY test/support test/support
+COPY chaos chaos
 RUN node scripts/build.mjs && npm run sbom && npm prune --omit=dev
 
 FROM node:20-bookworm-slim

@@ -33,8 +33,7 @@ const stamp = path.join(root, 'dist', '.built');
 const inputs = [
   'src',
   'console',
-  'test/chaos',
-  'test/support',
+  'chaos',
   'scripts/packages/entries.mjs',
   'package.json',
   'tsconfig.json',
@@ -129,7 +128,7 @@ function buildConsole(folder) {
 function buildChaos(folder) {
   buildSync({
     absWorkingDir: root,
-    entryPoints: { harness: 'test/chaos/command.ts', preload: 'test/chaos/preload/main.ts' },
+    entryPoints: { harness: 'chaos/command.ts', preload: 'chaos/preload/main.ts' },
     outdir: folder,
     bundle: true,
     platform: 'node',
@@ -138,7 +137,7 @@ function buildChaos(folder) {
     packages: 'external', // all are dependencies of the package
     logLevel: 'warning',
   });
-  copyFileSync(path.join(root, 'test/chaos/report/timeline.html'), path.join(folder, 'timeline.html'));
+  copyFileSync(path.join(root, 'chaos/report/timeline.html'), path.join(folder, 'timeline.html'));
 }
 
 function build() {

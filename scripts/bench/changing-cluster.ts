@@ -10,7 +10,7 @@ import { pathToFileURL } from 'node:url';
 
 import { createGrpcControlClient } from '../../src/adapters/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, AdminRequest } from '../../src/ports/index.js';
-import { freePorts } from '../own-ports.js';
+import { freePorts } from '../../chaos/processes/own-ports.js';
 import { Children, until, type Child } from './processes/children.js';
 import type { CounterClient } from './load/checked-load.js';
 

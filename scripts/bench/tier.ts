@@ -10,7 +10,7 @@ import { keyName } from './load/random.js';
 import type { RespLoadConfig } from './load/resp-load.js';
 import { until } from './processes/children.js';
 import { fillResp, runGenerator } from './processes/drivers.js';
-import { sumOfMetric } from './processes/parse-metrics.js';
+import { sumOfMetric } from '../../chaos/processes/parse-metrics.js';
 import { startCluster, type RunningQuorate } from './systems/quorate.js';
 
 const HELP = `npm run bench:tier -- [options]

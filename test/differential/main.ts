@@ -5,7 +5,7 @@
 import { parseArgs } from 'node:util';
 import fc from 'fast-check';
 
-import { Sandbox } from '../support/processes/process-cluster.js';
+import { Sandbox } from '../../chaos/processes/process-cluster.js';
 import { startServers } from './servers.js';
 
 const { values } = parseArgs({

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 
-import type { Reply, RespClient } from '../support/clients/resp-client.js';
+import type { Reply, RespClient } from '../../chaos/clients/resp-client.js';
 import { SCRIPTS } from './scripts.js';
 
 /** An argument, or a group of arguments. */

@@ -2,16 +2,14 @@
 import { spawn, spawnSync } from 'node:child_process';
 import type fc from 'fast-check';
 
-import { freePorts } from '../../scripts/own-ports.js';
-import { RespClient } from '../support/clients/resp-client.js';
-import type { Sandbox } from '../support/processes/process-cluster.js';
-import { createNodes, Running, untilReady } from '../support/processes/process-cluster.js';
+import { freePorts } from '../../chaos/processes/own-ports.js';
+import { RespClient } from '../../chaos/clients/resp-client.js';
+import { createNodes, Running, untilReady, type Sandbox } from '../../chaos/processes/process-cluster.js';
 import { AllowedDifferences } from './allowed-differences.js';
 import { Comparison } from './comparison.js';
 import type { Command } from './raw-client.js';
 import { readSyntax } from './redis-syntax.js';
-import type { Stream } from './streams.js';
-import { streamsOf } from './streams.js';
+import { streamsOf, type Stream } from './streams.js';
 
 /**
  * The program of Redis' server is also that of `redis-check-rdb`, and its name decides what it does. So Debian's

@@ -4,8 +4,8 @@ import { get } from 'node:http';
 import { isDeepStrictEqual } from 'node:util';
 
 import { GrpcClient } from '../support/clients/grpc-client.js';
-import type { RespClient } from '../support/clients/resp-client.js';
-import { until, type ServerNode } from '../support/processes/process-cluster.js';
+import type { RespClient } from '../../chaos/clients/resp-client.js';
+import { until, type ServerNode } from '../../chaos/processes/process-cluster.js';
 import { basicLogin, connectAs } from './logins.js';
 
 export const MIB = 1024 * 1024;

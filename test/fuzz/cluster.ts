@@ -1,7 +1,12 @@
 /** The real nodes that are fuzzed, with the recorder before their ports. */
 import { writeFileSync } from 'node:fs';
 
-import { createNodes, Sandbox, startCluster, type ServerNode } from '../support/processes/process-cluster.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  type ServerNode,
+} from '../../chaos/processes/process-cluster.js';
 import { addUsers, PASSWORD } from './logins.js';
 import { Recorder, RECORDER_HOST } from './recorder.js';
 

@@ -1,5 +1,5 @@
 /** The users of the fuzzed cluster. Clients without a login may do nothing there. */
-import { RespClient } from '../support/clients/resp-client.js';
+import { RespClient } from '../../chaos/clients/resp-client.js';
 
 export const PASSWORD = 'password-of-the-fuzzer';
 

@@ -13,7 +13,7 @@ import { ForwardKind } from '../../src/codec/peer/forward-kind.js';
 import { PIECE_HEADER_BYTES, putPiece } from '../../src/codec/peer/framing.js';
 import { connect } from '../../src/sdk.js';
 import { decodeSecretFile } from '../../src/storage/secret-file.js';
-import { until, type ServerNode } from '../support/processes/process-cluster.js';
+import { until, type ServerNode } from '../../chaos/processes/process-cluster.js';
 import { authenticatorOf } from '../unit/adapters/node-auth/authenticators.js';
 import type { FuzzedCluster } from './cluster.js';
 import { callsIn, drawCalls, isHttp2 } from './grpc-calls.js';

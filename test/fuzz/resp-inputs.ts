@@ -2,7 +2,7 @@
 import { Redis } from 'ioredis';
 
 import type { Prng } from '../../src/base/index.js';
-import type { ServerNode } from '../support/processes/process-cluster.js';
+import type { ServerNode } from '../../chaos/processes/process-cluster.js';
 import { loadRecordings, words } from '../unit/api/resp/recordings.js';
 import { multibulk } from '../unit/api/resp/resp-harness.js';
 import type { FuzzedCluster } from './cluster.js';

@@ -5,7 +5,7 @@ import { redisBusDriver, redisDriver } from 'bentocache/drivers/redis';
 import { Redis } from 'ioredis';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 
-import { until } from '../support/processes/process-cluster.js';
+import { until } from '../../chaos/processes/process-cluster.js';
 
 const caches = inject('nodes').map(
   (connection) =>

@@ -7,7 +7,7 @@
  */
 import type { TestProject } from 'vitest/node';
 
-import { createNodes, Sandbox, startCluster } from '../support/processes/process-cluster.js';
+import { createNodes, Sandbox, startCluster } from '../../chaos/processes/process-cluster.js';
 
 declare module 'vitest' {
   export interface ProvidedContext {

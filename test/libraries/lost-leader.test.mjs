@@ -25,7 +25,7 @@ import Redlock from 'redlock';
 import { Server } from 'socket.io';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { createNodes, Sandbox, startCluster, until } from '../support/processes/process-cluster.js';
+import { createNodes, Sandbox, startCluster, until } from '../../chaos/processes/process-cluster.js';
 
 /** What each program does before the node is killed, and again after it. */
 const ROUNDS = 15;

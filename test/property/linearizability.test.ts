@@ -11,16 +11,16 @@ import {
   stepKey,
   type ExpiryBounds,
   type KeyState,
-} from '../support/history/check-key-model.js';
-import { checkKey } from '../support/history/check-linearizability.js';
-import { KeyFacts } from '../support/history/linearization-facts.js';
-import { toOperation } from '../support/history/evictions.js';
+} from '../../chaos/history/check-key-model.js';
+import { checkKey } from '../../chaos/history/check-linearizability.js';
+import { KeyFacts } from '../../chaos/history/linearization-facts.js';
+import { toOperation } from '../../chaos/history/evictions.js';
 import {
   toHistoryLine,
   type HistoryLine,
   type HistoryOp,
   type HistoryValue,
-} from '../support/history/history-record.js';
+} from '../../chaos/history/history-record.js';
 
 const MS = 1e6;
 const ROUNDS = 2_000;

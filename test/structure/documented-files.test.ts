@@ -5,6 +5,7 @@ import { expect, it } from 'vitest';
 const FOLDERS = [
   'src',
   'console',
+  'chaos',
   'test',
   'docs',
   'examples',

@@ -9,7 +9,7 @@ import { openSocket } from '../load/open-socket.js';
 import { Dice, keyName } from '../load/random.js';
 import { ReplyScanner } from '../load/reply-scanner.js';
 import { cpuSecondsOf } from '../processes/children.js';
-import { electionsOf, valuesOf } from '../processes/parse-metrics.js';
+import { electionsOf, valuesOf } from '../../../chaos/processes/parse-metrics.js';
 import { quantile } from '../results/statistics.js';
 import { startCluster } from '../systems/quorate.js';
 

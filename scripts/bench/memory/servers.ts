@@ -4,7 +4,7 @@ import net from 'node:net';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { freePorts } from '../../own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 import type { BenchContext } from '../bench-context.js';
 import { until } from '../processes/children.js';
 import { isListening } from '../systems/listening.js';

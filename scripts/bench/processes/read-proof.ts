@@ -8,7 +8,7 @@
  *   1. at least R - L reads were confirmed by a round;
  *   2. there were at least (R - L) / W rounds: a round covers only reads that were waiting for it, which are at most W.
  */
-import { sumOfMetric } from './parse-metrics.js';
+import { sumOfMetric } from '../../../chaos/processes/parse-metrics.js';
 
 const READS_CONFIRMED = 'quorate_raft_read_index_total';
 const IN_LOG = 'quorate_raft_reads_in_log_total';

@@ -9,7 +9,7 @@ import path from 'node:path';
 
 import type { BenchContext } from '../bench-context.js';
 import { cpuSecondsOf } from '../processes/children.js';
-import { sumOfMetric } from '../processes/parse-metrics.js';
+import { sumOfMetric } from '../../../chaos/processes/parse-metrics.js';
 import { parseProcStat } from '../processes/parse-output.js';
 import type { Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';

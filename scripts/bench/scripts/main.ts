@@ -10,7 +10,7 @@ import type { BenchContext } from '../bench-context.js';
 import { buildCommit } from '../guard/base-build.js';
 import { LIMITER } from '../load/resp-connection.js';
 import { cpuSecondsOf } from '../processes/children.js';
-import { electionsOf } from '../processes/parse-metrics.js';
+import { electionsOf } from '../../../chaos/processes/parse-metrics.js';
 import { rotate } from '../results/rows.js';
 import { spreadOf } from '../results/statistics.js';
 import { startCluster, type RunningQuorate } from '../systems/quorate.js';

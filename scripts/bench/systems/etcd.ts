@@ -3,9 +3,8 @@ import { mkdirSync, existsSync, statSync } from 'node:fs';
 import path from 'node:path';
 
 import type { BenchContext, RunningSystem } from '../bench-context.js';
-import { freePorts } from '../../own-ports.js';
-import { hasTool, until } from '../processes/children.js';
-import type { Children } from '../processes/children.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
+import { hasTool, until, type Children } from '../processes/children.js';
 
 export interface RunningEtcd extends RunningSystem {
   readonly endpoints: readonly string[];

@@ -2,7 +2,7 @@
 import os from 'node:os';
 import path from 'node:path';
 
-import { freePorts } from '../../own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 import type { BenchContext, RunningSystem } from '../bench-context.js';
 import { memcachedDialect } from '../load/dialects.js';
 import { openSocket } from '../load/open-socket.js';

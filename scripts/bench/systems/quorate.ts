@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 
-import { freePorts } from '../../own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 import type { BenchContext, RunningSystem } from '../bench-context.js';
 import { until } from '../processes/children.js';
 

@@ -1,7 +1,7 @@
 /** Peers that are one process: Redis with every write made durable, and a bare RESP server in Node. */
 import path from 'node:path';
 
-import { freePorts } from '../../own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 import type { BenchContext, RunningSystem } from '../bench-context.js';
 import { REDIS_SERVER, until } from '../processes/children.js';
 import { isListening } from './listening.js';

@@ -9,7 +9,7 @@ import { parseArgs } from 'node:util';
 import type { Browser, Page } from 'playwright-core';
 
 import { openBrowser } from '../../../test/support/clients/browser.js';
-import { createNodes, isReady, Sandbox, until, type ServerNode } from '../../../test/support/processes/process-cluster.js';
+import { createNodes, isReady, Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';
 import { ShopLoad } from './shop-load.js';
 
 const ZONES = ['berlin', 'lyon', 'oslo'];

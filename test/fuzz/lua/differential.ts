@@ -1,7 +1,7 @@
 /** The differential mode: runs each program in a Redis server and in Quorate, and compares the replies and the data. */
 import { elementsOf, RawClient, type Command } from '../../differential/raw-client.js';
 import { startRedis } from '../../differential/servers.js';
-import type { Sandbox } from '../../support/processes/process-cluster.js';
+import type { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { KvGateway } from '../../unit/api/resp/kv-gateway.js';
 import { multibulk, RespHarness } from '../../unit/api/resp/resp-harness.js';
 import { printable, type Mode } from './mode.js';

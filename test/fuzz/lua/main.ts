@@ -5,7 +5,7 @@ import path from 'node:path';
 import { Command, InvalidArgumentError, Option } from 'commander';
 
 import { hasRedis } from '../../differential/servers.js';
-import { Sandbox } from '../../support/processes/process-cluster.js';
+import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { DifferentialMode, inProcessQuorate, redisIn } from './differential.js';
 import { HostileMode } from './hostile.js';
 import { shrink, type Mode } from './mode.js';

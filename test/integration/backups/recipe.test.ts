@@ -3,14 +3,14 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
 
-import { RespClient } from '../../support/clients/resp-client.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
   Sandbox,
   startCluster,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 const KEYS = Array.from({ length: 2000 }, (_, i) => `${i % 2 === 0 ? 'cart' : 'user'}:${i}`);
 const valueOf = (key: string): string => key.padEnd(200, '.');

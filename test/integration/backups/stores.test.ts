@@ -7,19 +7,19 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 
-import { freePorts } from '../../../scripts/own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { openStore } from '../../../src/adapters/disk/backup/index.js';
 import { asChunks, joinChunks } from '../../../src/cli/commands/backup/format/chunk-reader.js';
 import { asTargetError } from '../../../src/cli/commands/backup/format/errors.js';
 import type { BackupStore } from '../../../src/cli/index.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
   Sandbox,
   until,
   untilReady,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 const HAS_SERVER = spawnSync('weed', ['version']).error === undefined;
 const MIB = 1024 * 1024;

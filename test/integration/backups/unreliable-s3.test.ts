@@ -8,7 +8,7 @@ import { afterAll, afterEach, expect, it, onTestFinished, vi } from 'vitest';
 
 import { openStore } from '../../../src/adapters/disk/backup/index.js';
 import { asChunks, joinChunks } from '../../../src/cli/commands/backup/format/chunk-reader.js';
-import { Sandbox } from '../../support/processes/process-cluster.js';
+import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 const MIB = 1024 * 1024;
 const sandbox = new Sandbox();

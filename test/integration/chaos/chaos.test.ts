@@ -1,12 +1,12 @@
 /** A short chaos run (npm run chaos), from the start of five real nodes to the verdict, with every kind of fault to draw from. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { readCommandLine, type CommandLine } from '../../chaos/options.js';
-import { reportOf } from '../../chaos/report/report.js';
-import { summaryOf } from '../../chaos/report/summary.js';
-import { runChaos } from '../../chaos/run.js';
-import { judge } from '../../chaos/verdict/judge.js';
-import { Sandbox } from '../../support/processes/process-cluster.js';
+import { readCommandLine, type CommandLine } from '../../../chaos/options.js';
+import { reportOf } from '../../../chaos/report/report.js';
+import { summaryOf } from '../../../chaos/report/summary.js';
+import { runChaos } from '../../../chaos/run.js';
+import { judge } from '../../../chaos/verdict/judge.js';
+import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 let sandbox: Sandbox;
 beforeEach(() => {

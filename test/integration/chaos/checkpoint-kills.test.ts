@@ -1,8 +1,8 @@
 /** A node killed in the middle of checkpoints loses nothing; a hundred times: `npm run kill:checkpoints`. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { killDuringCheckpoints } from '../../support/processes/checkpoint-kills.js';
-import { Sandbox } from '../../support/processes/process-cluster.js';
+import { killDuringCheckpoints } from '../../../chaos/processes/checkpoint-kills.js';
+import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 const ROUNDS = 5;
 

@@ -2,9 +2,15 @@
 import { existsSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import type { Check } from '../../chaos/verdict/check.js';
-import { createNodes, Sandbox, until, untilReady } from '../../support/processes/process-cluster.js';
-import type { Finished, ServerNode } from '../../support/processes/process-cluster.js';
+import type { Check } from '../../../chaos/verdict/check.js';
+import {
+  createNodes,
+  Sandbox,
+  until,
+  untilReady,
+  type Finished,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const FOREIGN_KEY = 'register:0:1';
 let sandbox: Sandbox;

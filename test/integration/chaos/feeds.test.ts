@@ -3,16 +3,16 @@ import net from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
-import { doorOf, type FeedResponse } from '../../chaos/feeds/feed-calls.js';
-import { makeFeedBuild } from '../../chaos/feeds/feed-build.js';
-import { FeedReaderOfShard, FeedReaders } from '../../chaos/feeds/feed-readers.js';
+import { doorOf, type FeedResponse } from '../../../chaos/feeds/feed-calls.js';
+import { makeFeedBuild } from '../../../chaos/feeds/feed-build.js';
+import { FeedReaderOfShard, FeedReaders } from '../../../chaos/feeds/feed-readers.js';
 import {
   createNodes,
   Sandbox,
   type ServerNode,
   untilReady,
-} from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const WRITES = 200;
 

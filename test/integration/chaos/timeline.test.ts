@@ -4,8 +4,8 @@ import { writeFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { timelineOf } from '../../chaos/report/timeline.js';
-import { hasTool, Sandbox } from '../../support/processes/process-cluster.js';
+import { timelineOf } from '../../../chaos/report/timeline.js';
+import { hasTool, Sandbox } from '../../../chaos/processes/process-cluster.js';
 import { madeUpReport } from '../../unit/chaos/made-up-report.js';
 
 const NO_BROWSER = 'no chromium on the PATH (Debian: apt-get install chromium)';

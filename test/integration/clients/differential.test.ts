@@ -6,7 +6,7 @@ import fc from 'fast-check';
 import { afterEach, expect, it } from 'vitest';
 
 import { hasRedis, startServers } from '../../differential/servers.js';
-import { Sandbox } from '../../support/processes/process-cluster.js';
+import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 const SEED = 1;
 const STREAMS = 200;

@@ -2,9 +2,13 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { figureOf, untilServing } from '../../support/processes/live-node.js';
-import { createNodes, Sandbox, startCluster } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { ReplyError, RespClient } from '../../support/clients/resp-client.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 4;
 const CONNECTIONS = 24;

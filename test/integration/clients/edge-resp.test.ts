@@ -8,9 +8,8 @@ import {
   residentBytes,
   startSingle,
 } from '../../support/processes/live-node.js';
-import { Sandbox, until } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient, type Reply } from '../../support/clients/resp-client.js';
+import { Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';
+import { RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
 
 const MIB = 1024 * 1024;
 const CONNECTIONS_MAX = 300;

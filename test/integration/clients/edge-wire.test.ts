@@ -11,8 +11,13 @@ import {
   residentBytes,
   startSingle,
 } from '../../support/processes/live-node.js';
-import { isAlive, Sandbox, statusOf, until } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+import {
+  isAlive,
+  Sandbox,
+  statusOf,
+  until,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 import {
   FrameFlag,
   FrameType,
@@ -21,7 +26,7 @@ import {
   http2Frame,
   RawHttp2,
 } from '../../support/clients/raw-http2.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const MIB = 1024 * 1024;
 const STATUS_PATH = '/quorate.v1.Control/Status';

@@ -12,8 +12,8 @@ import {
   Sandbox,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 8;
 /** The machine may be busy with other things: how long processes may take to come up. */

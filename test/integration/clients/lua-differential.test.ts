@@ -4,7 +4,7 @@ import { afterEach, expect, it } from 'vitest';
 import { hasRedis } from '../../differential/servers.js';
 import { DifferentialMode, inProcessQuorate, redisIn, type Server } from '../../fuzz/lua/differential.js';
 import { shrink } from '../../fuzz/lua/mode.js';
-import { Sandbox } from '../../support/processes/process-cluster.js';
+import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 const PROGRAMS = 400;
 

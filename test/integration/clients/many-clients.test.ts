@@ -3,9 +3,8 @@ import net from 'node:net';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { figureOf, startSingle } from '../../support/processes/live-node.js';
-import { until, Sandbox } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import { Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const OPEN_FILES_MAX = 300;
 const VALUE = 'v'.repeat(64 * 1024);

@@ -6,8 +6,13 @@ import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { createNodes, Sandbox, startCluster, until } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  until,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 let sandbox: Sandbox;
 let nodes: ServerNode[] = [];

@@ -8,12 +8,12 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import {
   createNodes,
+  isReady,
   Sandbox,
   startCluster,
   until,
-  isReady,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 let sandbox: Sandbox;
 let nodes: ServerNode[] = [];

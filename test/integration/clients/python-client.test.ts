@@ -9,7 +9,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { startSingle } from '../../support/processes/live-node.js';
-import { Sandbox, type ServerNode } from '../../support/processes/process-cluster.js';
+import { Sandbox, type ServerNode } from '../../../chaos/processes/process-cluster.js';
 
 const PYTHON = '/usr/bin/python3';
 const PLUGIN = '/usr/bin/grpc_python_plugin';

@@ -6,9 +6,14 @@ import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { createNodes, Sandbox, startCluster, until } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  until,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 8;
 /** Acknowledged by each client before the kill, and again after it. */

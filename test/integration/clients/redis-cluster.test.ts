@@ -10,14 +10,14 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import {
   createNodes,
-  nodePorts,
   hasTool,
+  nodePorts,
   Sandbox,
   startCluster,
   until,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const HAS_TOOLS = hasTool('redis-cli') && hasTool('redis-benchmark');
 const KEYS = 200;

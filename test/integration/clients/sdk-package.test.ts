@@ -21,7 +21,7 @@ import { build } from 'esbuild';
 import { afterAll, beforeAll, describe, expect, it, type TestContext } from 'vitest';
 
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
-import { Running } from '../../support/processes/process-cluster.js';
+import { Running } from '../../../chaos/processes/process-cluster.js';
 
 interface Manifest {
   readonly version: string;
@@ -117,8 +117,7 @@ beforeAll(async () => {
     ...[
       'src',
       'console',
-      'test/chaos',
-      'test/support',
+      'chaos',
       'scripts',
       'package.json',
       'package-lock.json',

@@ -3,16 +3,15 @@
  * every call is settled in time, and an increment of unknown outcome is counted once or not at all.
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { BatchError, connect, QuorateError } from '../../../src/sdk.js';
-import type { CacheClient } from '../../../src/sdk.js';
+import { BatchError, connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
 import {
   createNodes,
   isReady,
   Sandbox,
   startCluster,
   until,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const SHARDS = 8;
 const WORKERS = 16;

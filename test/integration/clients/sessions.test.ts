@@ -3,16 +3,15 @@
  * the SDK repeats what it lost, so that the sums are those of the acknowledged increments, exactly where none is unknown.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { connect, QuorateError } from '../../../src/sdk.js';
-import type { CacheClient } from '../../../src/sdk.js';
+import { connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
 import {
   createNodes,
   isReady,
   Sandbox,
   startCluster,
   until,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const SHARDS = 4;
 const COUNTERS = 8;

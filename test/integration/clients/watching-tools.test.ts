@@ -13,8 +13,8 @@ import {
   Sandbox,
   startCluster,
   until,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const KEYS = 300;
 const EXPORTER = 'prometheus-redis-exporter';

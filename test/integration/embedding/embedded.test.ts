@@ -4,10 +4,14 @@ import os from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 
-import { freePorts } from '../../../scripts/own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { TurnLoop } from '../../../src/host/turn-loop.js';
-import { startNode } from '../../../src/roots/embedded.js';
-import type { EmbeddedNode, LogEntry, StartNodeOptions } from '../../../src/roots/embedded.js';
+import {
+  startNode,
+  type EmbeddedNode,
+  type LogEntry,
+  type StartNodeOptions,
+} from '../../../src/roots/embedded.js';
 
 const AS_STRING = { as: 'string' } as const;
 

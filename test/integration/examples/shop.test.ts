@@ -6,7 +6,7 @@ import path from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
-import { hasTool, Running, until } from '../../support/processes/process-cluster.js';
+import { hasTool, Running, until } from '../../../chaos/processes/process-cluster.js';
 import { Customers } from './customers.js';
 import { dueCents, findWrongPages, type Exchange } from './wrong-pages.js';
 

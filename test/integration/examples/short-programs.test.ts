@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
-import { Running } from '../../support/processes/process-cluster.js';
+import { Running } from '../../../chaos/processes/process-cluster.js';
 
 let cluster: TestCluster;
 beforeAll(async () => {

@@ -12,7 +12,7 @@ import {
   startCluster,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 import { dayOfSamples, thousandNodes } from './simulated-stream.js';
 
 const SCRIPT = '<img src=x onerror="document.title=1"><script>document.title=1</script>';

@@ -14,7 +14,7 @@ import {
   startCluster,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 const VALUE_BYTES_MAX = 8 * 1024 * 1024;
 type Events = AsyncGenerator<ServerEvent>;

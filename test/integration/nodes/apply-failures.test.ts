@@ -2,8 +2,8 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { RespClient } from '../../support/clients/resp-client.js';
-import { makeEditedBuild } from '../../support/processes/edited-build.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { makeEditedBuild } from '../../../chaos/processes/edited-build.js';
 import {
   createNodes,
   Sandbox,
@@ -12,7 +12,7 @@ import {
   until,
   untilReady,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 const LOOKUP = 'const signedHash = this.hasher.hash32(bytes, start, end);';
 const BUG = `if (!this.isReading && Buffer.from(bytes.subarray(start, end)).includes('poison')) throw new TypeError('planted');`;

@@ -7,8 +7,8 @@ import {
   Sandbox,
   startCluster,
   untilReady,
-} from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 let sandbox: Sandbox;
 beforeEach(() => {

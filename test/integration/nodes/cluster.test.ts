@@ -4,10 +4,15 @@
  */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { createNodes, isReady, Sandbox, statusOf, until } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { ReplyError, RespClient } from '../../support/clients/resp-client.js';
-import type { Reply } from '../../support/clients/resp-client.js';
+import {
+  createNodes,
+  isReady,
+  Sandbox,
+  statusOf,
+  until,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { ReplyError, RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 8;
 /** One key for each of these lands in every shard with near certainty. */

@@ -5,9 +5,15 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { createNodes, hasTool, isReady, Sandbox, until } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import {
+  createNodes,
+  hasTool,
+  isReady,
+  Sandbox,
+  until,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 /** Far enough apart that the fsync of one write can't be taken for that of the next. */
 const SINGLE_WRITES = { count: 5, pauseMs: 300 };

@@ -11,8 +11,9 @@ import {
   Sandbox,
   startCluster,
   until,
-} from '../../support/processes/process-cluster.js';
-import type { Finished, ServerNode } from '../../support/processes/process-cluster.js';
+  type Finished,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const REFUSED = 78;
 const END_MS = 60_000;

@@ -10,7 +10,7 @@ import {
   until,
   untilReady,
   type Ports,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 const sandbox = new Sandbox();
 afterAll(() => sandbox.close());

@@ -11,9 +11,10 @@ import {
   statusOf,
   until,
   untilReady,
-} from '../../support/processes/process-cluster.js';
-import type { Ports, ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+  type Ports,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const KEYS = 60;
 

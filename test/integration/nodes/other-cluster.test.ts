@@ -1,8 +1,14 @@
 /** E48, E66: a data directory of another cluster is refused by name, and clusters that meet do not mix. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { createNodes, isReady, Sandbox, statusOf, until } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+import {
+  createNodes,
+  isReady,
+  Sandbox,
+  statusOf,
+  until,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 /** Long enough for the other cluster to be asked. */
 const REFUSED_MS = 15_000;

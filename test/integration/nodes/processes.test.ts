@@ -3,11 +3,17 @@ import { readdirSync } from 'node:fs';
 import { Cluster } from 'ioredis';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
-import { freePorts } from '../../../scripts/own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { connect } from '../../../src/sdk.js';
-import { RespClient } from '../../support/clients/resp-client.js';
-import { createNodes, isAlive, Sandbox, until, untilReady } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
+import {
+  createNodes,
+  isAlive,
+  Sandbox,
+  until,
+  untilReady,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const KEYS = Array.from({ length: 30 }, (_, i) => `key-${i}`);
 

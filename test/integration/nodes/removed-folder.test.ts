@@ -2,7 +2,7 @@
 import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { startSingle } from '../../support/processes/live-node.js';
-import { Sandbox, until, type ServerNode } from '../../support/processes/process-cluster.js';
+import { Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';
 
 const DISK = 74;
 const END_MS = 30_000;

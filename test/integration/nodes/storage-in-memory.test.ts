@@ -5,8 +5,13 @@ import { expect, it, onTestFinished } from 'vitest';
 import { startNode } from '../../../src/roots/embedded.js';
 import { testCluster } from '../../../src/roots/testing.js';
 import { connect } from '../../../src/sdk.js';
-import { createNodes, Sandbox, until, untilReady } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+import {
+  createNodes,
+  Sandbox,
+  until,
+  untilReady,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const PATIENT = { deadline: '90s', breaker: false } as const;
 const AS_STRING = { as: 'string' } as const;

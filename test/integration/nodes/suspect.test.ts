@@ -12,9 +12,9 @@ import {
   startCluster,
   statusOf,
   until,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 4;
 const KEYS = 400;

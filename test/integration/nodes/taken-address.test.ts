@@ -9,8 +9,8 @@ import {
   until,
   type ServerNode,
   untilReady,
-} from '../../support/processes/process-cluster.js';
-import { RespClient, type ReplyError } from '../../support/clients/resp-client.js';
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient, type ReplyError } from '../../../chaos/clients/resp-client.js';
 
 let sandbox: Sandbox;
 beforeEach(() => {

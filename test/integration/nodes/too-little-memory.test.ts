@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { Sandbox } from '../../support/processes/process-cluster.js';
+import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 it('exits before it creates a data directory, and names the minimum', async () => {
   const sandbox = new Sandbox();

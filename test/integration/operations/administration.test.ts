@@ -10,8 +10,8 @@ import {
   startCluster,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SLOW_MS = 180_000;
 const REFUSED = 3;

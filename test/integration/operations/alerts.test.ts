@@ -11,7 +11,7 @@ import { describe, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 
 import { NODE_ALERTS } from '../../../src/node/monitor/events/alert-events.js';
-import { hasTool } from '../../support/processes/process-cluster.js';
+import { hasTool } from '../../../chaos/processes/process-cluster.js';
 
 const RULES = path.resolve('deploy/prometheus/alerts.yml');
 const STEP_S = 15;

@@ -5,9 +5,15 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { CLUSTER_SETTING_NAMES } from '../../../src/settings/index.js';
-import { createNodes, Sandbox, startCluster, until } from '../../support/processes/process-cluster.js';
-import type { Finished, ServerNode } from '../../support/processes/process-cluster.js';
-import { ReplyError, RespClient } from '../../support/clients/resp-client.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  until,
+  type Finished,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
 
 const USAGE = 2;
 const REFUSED = 3;

@@ -9,9 +9,15 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
 
 import { loadSettings } from '../../../src/settings/index.js';
-import { nodePorts, hasTool, Sandbox, until } from '../../support/processes/process-cluster.js';
-import type { Ports, Running } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import {
+  hasTool,
+  nodePorts,
+  Sandbox,
+  until,
+  type Ports,
+  type Running,
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 interface Service {
   readonly command?: readonly string[];

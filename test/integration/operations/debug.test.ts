@@ -4,7 +4,7 @@ import { gunzipSync } from 'node:zlib';
 import { parseTar } from 'nanotar';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
-import { RespClient } from '../../support/clients/resp-client.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
   Sandbox,
@@ -12,7 +12,7 @@ import {
   until,
   type Finished,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 let sandbox: Sandbox;
 let nodes: ServerNode[];

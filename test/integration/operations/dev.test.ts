@@ -3,9 +3,9 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import net from 'node:net';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-import { freePorts } from '../../../scripts/own-ports.js';
-import { nodePorts, isAlive, Sandbox, until } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
+import { nodePorts, isAlive, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 interface DevJson {
   readonly nodes: readonly {

@@ -12,9 +12,9 @@ import {
   startCluster,
   until,
   untilReady,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const RUN_MS_MAX = 240_000;
 const DISK_MIB = 48;

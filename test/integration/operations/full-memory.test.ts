@@ -1,9 +1,8 @@
 /** Memory that is full, with the settings that a new cluster has: what was acknowledged stays, and new rows are refused. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { figureOf, startSingle } from '../../support/processes/live-node.js';
-import { Sandbox, until } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { ReplyError, RespClient } from '../../support/clients/resp-client.js';
+import { Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';
+import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
 
 const MEMORY_BYTES_MAX = 8 * 1024 * 1024;
 const ROWS = 20_000;

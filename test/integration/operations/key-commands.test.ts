@@ -12,7 +12,7 @@ import type { Tty } from '../../../src/cli/index.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
 import { connect, type CacheClient } from '../../../src/sdk.js';
 import { runCommand } from '../../support/clients/command-line.js';
-import { Sandbox, until } from '../../support/processes/process-cluster.js';
+import { Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 
 const PATIENT = { deadline: '60s' } as const;
 const EVENTS_MAX = 2000;

@@ -9,8 +9,8 @@ import {
   startCluster,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 /** Many commands, one after the other. */
 const RUN_MS_MAX = 240_000;

@@ -8,7 +8,7 @@ import net from 'node:net';
 import { Cluster, Redis } from 'ioredis';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
-import { freePorts } from '../../../scripts/own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
 import { ttyOfProcess } from '../../../src/cli/index.js';
 import { BulkClient } from '../../../src/client/index.js';
@@ -18,7 +18,7 @@ import { AS_SERVER, hasRedis, PROGRAM } from '../../differential/servers.js';
 import { TestAuthority } from '../../support/certificates.js';
 import { describeKeys, keysOfCluster, stateOf } from '../../support/clients/cluster-keys.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
-import { Running, Sandbox, until } from '../../support/processes/process-cluster.js';
+import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 
 const VALUE_BYTES_MAX = 200_000;
 const SAMPLE = 'test/data/rdb/redis-7.0.rdb';

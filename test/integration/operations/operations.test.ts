@@ -13,8 +13,8 @@ import {
   until,
   ServerNode,
   untilReady,
-} from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const RUN_MS_MAX = 240_000;
 const KEYS = 50;

@@ -3,9 +3,14 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { metricsCatalogue } from '../../../scripts/docs/metrics-catalogue.js';
 import { connect } from '../../../src/sdk.js';
-import { createNodes, Sandbox, until, untilReady } from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import {
+  createNodes,
+  Sandbox,
+  until,
+  untilReady,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SETS = 30;
 const HITS = 20;

@@ -12,8 +12,8 @@ import {
   startCluster,
   until,
   untilReady,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const RUN_MS_MAX = 240_000;
 

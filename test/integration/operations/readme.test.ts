@@ -4,8 +4,8 @@ import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFi
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { freePorts } from '../../../scripts/own-ports.js';
-import { Running, Sandbox, until } from '../../support/processes/process-cluster.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
+import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 
 const NODES = 3;
 /** The first port of each kind that README.md names, and the flag that moves it. */

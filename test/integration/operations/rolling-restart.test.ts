@@ -3,18 +3,17 @@
  * No count is refused, lost or made twice. The longest pause is printed; no limit is held to it on a busy machine.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { connect } from '../../../src/sdk.js';
-import type { CacheClient } from '../../../src/sdk.js';
+import { connect, type CacheClient } from '../../../src/sdk.js';
 import {
   createNodes,
   isReady,
   Sandbox,
   startCluster,
   until,
-} from '../../support/processes/process-cluster.js';
-import type { ServerNode } from '../../support/processes/process-cluster.js';
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 import { Counter } from '../../support/clients/counter.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 
 const SHARDS = 8;
 const START_MS_MAX = 120_000;

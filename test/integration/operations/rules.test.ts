@@ -2,14 +2,14 @@
 import { expect, it, onTestFinished } from 'vitest';
 
 import { connect } from '../../../src/sdk.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
   Sandbox,
   startCluster,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 it('a full prefix refuses writes of every client until keys are deleted', async () => {
   const sandbox = new Sandbox();

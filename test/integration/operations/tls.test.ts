@@ -10,7 +10,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { connect, type CacheClient, type ConnectOptions } from '../../../src/sdk.js';
 import { Counter } from '../../support/clients/counter.js';
-import { RespClient } from '../../support/clients/resp-client.js';
+import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
   hasTool,
@@ -19,7 +19,7 @@ import {
   startCluster,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 const SHARDS = 4;
 const COUNTS = 20;

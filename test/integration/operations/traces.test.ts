@@ -16,7 +16,7 @@ import { connect } from '../../../src/sdk.js';
 import { loadSettings } from '../../../src/settings/index.js';
 import { OtlpReceiver } from '../../support/clients/otlp-receiver.js';
 import { startSingle } from '../../support/processes/live-node.js';
-import { Sandbox, until, type ServerNode } from '../../support/processes/process-cluster.js';
+import { Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';
 
 const WRITE = 'route(apply, batch, commit, fsync)';
 const SECRET = Buffer.from('secret');

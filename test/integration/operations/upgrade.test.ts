@@ -17,7 +17,7 @@ import {
   until,
   type Finished,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 const SHARDS = 4;
 const COUNTERS = 8;

@@ -19,7 +19,7 @@ import {
   Sandbox,
   until,
   type ServerNode,
-} from '../../support/processes/process-cluster.js';
+} from '../../../chaos/processes/process-cluster.js';
 
 const PYTHON = '/usr/bin/python3';
 const ADMIN = 'the-secret-of-admin';

@@ -17,7 +17,7 @@ import {
   type FeedPosition,
   type Kv,
 } from '../../../src/kv/index.js';
-import { FeedCopy, itemsIn, type Items } from '../../support/clients/feed-copy.js';
+import { FeedCopy, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
 import { chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, Op } from '../../unit/kv/kv-driver.js';
 
 interface LoggedEntry {

@@ -1,5 +1,5 @@
 /**
- * Keeps a record of every item that a simulated cluster evicts, for the check of the history (test/support/history/evictions.ts).
+ * Keeps a record of every item that a simulated cluster evicts, for the check of the history (chaos/history/evictions.ts).
  *
  * It reads the evictions in each entry right before a replica applies it, and looks the named items up in that replica's own
  * table. An item that the table lacks by then, or that was over by the log's time, was not evicted. So a bug that drops
@@ -8,8 +8,8 @@
 import { assert, ByteReader, decodeUtf8 } from '../../../src/base/index.js';
 import { Item, Op, type Kv } from '../../../src/kv/index.js';
 import { COMMAND_HEADER_BYTES } from '../../../src/kv/encoding/session-fields.js';
-import { toOperation } from '../../support/history/evictions.js';
-import type { History, RecordedOperation } from '../../support/history/history-record.js';
+import { toOperation } from '../../../chaos/history/evictions.js';
+import type { History, RecordedOperation } from '../../../chaos/history/history-record.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';
 import { nowNs } from '../clients/clients.js';
 import { nameOf } from '../clients/workload.js';

@@ -13,7 +13,7 @@ import type {
   HistoryStatus,
   HistoryValue,
   OpenOperation,
-} from '../../support/history/history-record.js';
+} from '../../../chaos/history/history-record.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import { encodeRequest, RespReplies, type RespReply } from './resp-replies.js';
 import type { Owner, SimLoop } from '../world/loop.js';

@@ -9,7 +9,7 @@
 import { must, type GroupId, type Prng } from '../../../src/base/index.js';
 import type { ChangeSubscriptions } from '../../../src/group/index.js';
 import type { Node } from '../../../src/node/api.js';
-import { FeedViolation } from '../../support/clients/feed-copy.js';
+import { FeedViolation } from '../../../chaos/clients/feed-copy.js';
 import { FeedFollower } from '../../support/clients/feed-follower.js';
 import type { Marks } from '../checks/marks.js';
 import type { SimCluster } from '../world/cluster.js';

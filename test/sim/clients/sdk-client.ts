@@ -11,8 +11,7 @@
  * - a version that a comparison expected is not given again;
  * - no failure that faults do not explain.
  */
-import type { QuorateError } from '../../../src/base/index.js';
-import { must, type Prng } from '../../../src/base/index.js';
+import { must, type Prng, type QuorateError } from '../../../src/base/index.js';
 import { Consistency } from '../../../src/codec/cache/index.js';
 import type {
   RequestDispatcherOptions,
@@ -20,7 +19,7 @@ import type {
   ClientOperation,
 } from '../../../src/client/index.js';
 import type { ClientTransport } from '../../../src/ports/index.js';
-import type { History, HistoryStatus, OpenOperation } from '../../support/history/history-record.js';
+import type { History, HistoryStatus, OpenOperation } from '../../../chaos/history/history-record.js';
 import type { SafetyCheckers } from '../checks/checkers.js';
 import { nowNs } from './clients.js';
 import {

@@ -19,7 +19,7 @@ import {
   CacheSetCondition,
   OperationKind,
 } from '../../../src/codec/cache/index.js';
-import type { HistoryOp, HistoryStatus, HistoryValue } from '../../support/history/history-record.js';
+import type { HistoryOp, HistoryStatus, HistoryValue } from '../../../chaos/history/history-record.js';
 import { uniqueValue } from '../checks/checkers.js';
 import { COUNTERS, EXPIRING, HOT, PADDING_BYTES_MAX, REGISTERS } from './workload.js';
 

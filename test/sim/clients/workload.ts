@@ -5,8 +5,8 @@
  * `x*` values that expire. Every value written is unique, so that a read tells which write it saw.
  */
 import { slotOfKey, type Prng } from '../../../src/base/index.js';
-import type { HistoryOp, HistoryStatus, HistoryValue } from '../../support/history/history-record.js';
-import { asScript, valueInError } from '../../support/clients/scripted-requests.js';
+import type { HistoryOp, HistoryStatus, HistoryValue } from '../../../chaos/history/history-record.js';
+import { asScript, valueInError } from '../../../chaos/clients/scripted-requests.js';
 import { slotRanges } from '../../../src/topology/index.js';
 import { uniqueValue } from '../checks/checkers.js';
 import type { RespReply } from './resp-replies.js';

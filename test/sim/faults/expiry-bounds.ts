@@ -7,7 +7,7 @@
  * ahead stays until true time has caught up, at the latest. Hence nothing comes earlier or later than jumps forward
  * and back are apart. That a majority's word is heeded is a test of its own (E106).
  */
-import type { ExpiryBounds } from '../../support/history/check-key-model.js';
+import type { ExpiryBounds } from '../../../chaos/history/check-key-model.js';
 import type { FaultKind } from './fault-plan.js';
 import { CLOCK_OFFSET_MS_MAX } from './fault-world.js';
 

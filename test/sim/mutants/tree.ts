@@ -13,7 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { plant, type Edit } from './mutant.js';
 
-const FOLDERS = ['src', 'test/sim', 'test/support', 'test/unit/storage'];
+const FOLDERS = ['src', 'chaos', 'test/sim', 'test/support', 'test/unit/storage'];
 const FILES = ['package.json', 'tsconfig.json'];
 
 /** Returns the folder; whoever asked removes it. */

@@ -1,7 +1,7 @@
 /** Leaders are lost while clients send transactions: each one takes effect as a whole, once, or not at all. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
-import { History } from '../../support/history/history-record.js';
+import { History } from '../../../chaos/history/history-record.js';
 import { SimTransactionClient, TransactionTally } from '../clients/transaction-client.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 

@@ -6,13 +6,13 @@
  */
 import { Prng } from '../../../src/base/index.js';
 import { RequestDispatcher } from '../../../src/client/index.js';
-import { checkHistory } from '../../support/history/check-history.js';
+import { checkHistory } from '../../../chaos/history/check-history.js';
 import {
   encodeHistory,
   History,
   toHistoryLine,
   type RecordedOperation,
-} from '../../support/history/history-record.js';
+} from '../../../chaos/history/history-record.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import { SimConnection } from '../clients/clients.js';
 import { whatIsAwake, whatIsMissing, whatIsPlanned } from '../checks/converge.js';

@@ -6,7 +6,7 @@ import { ByteWriter } from '../../../src/base/index.js';
 import type { ChangeSubscriptions, FeedReader, FeedReply } from '../../../src/group/index.js';
 import type { FeedPosition } from '../../../src/kv/index.js';
 import type { SnapshotSource } from '../../../src/ports/index.js';
-import { FeedCopy, FeedViolation, itemsIn, type Items } from './feed-copy.js';
+import { FeedCopy, FeedViolation, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
 
 const CHUNK_BYTES = 65_536;
 

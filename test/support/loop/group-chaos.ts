@@ -12,8 +12,8 @@
 import { Consistency, encodeUtf8, Prng } from '../../../src/base/index.js';
 import { CommandFlag } from '../../../src/group/index.js';
 import type { MembershipChange } from '../../../src/raft/index.js';
-import { checkHistory } from '../history/check-history.js';
-import { History, type OpenOperation } from '../history/history-record.js';
+import { checkHistory } from '../../../chaos/history/check-history.js';
+import { History, type OpenOperation } from '../../../chaos/history/history-record.js';
 import { getCommand, RecordingSink, setCommand } from './commands.js';
 import { ELECTION_MS, TestHosts, type TestNode } from './hosts.js';
 

@@ -1,8 +1,13 @@
 /** What tests read off a live node from outside: the memory of its process, and its figures. */
 import { readFileSync } from 'node:fs';
 
-import { isReady, createNodes, until } from './process-cluster.js';
-import type { Sandbox, ServerNode } from './process-cluster.js';
+import {
+  createNodes,
+  isReady,
+  until,
+  type Sandbox,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
 
 const KIB = 1024;
 

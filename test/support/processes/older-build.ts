@@ -4,7 +4,7 @@
  * where clients call.
  */
 import { CLUSTER_SECRET_SINCE, KNOWN_VERSIONS, NODE_PORT_SINCE } from '../../../src/base/index.js';
-import { makeEditedBuild } from './edited-build.js';
+import { makeEditedBuild } from '../../../chaos/processes/edited-build.js';
 
 /** Makes it in a folder; returns the script to run. */
 export function makeOlderBuild(folder: string): string {

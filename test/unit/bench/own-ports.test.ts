@@ -6,9 +6,9 @@ import { promisify } from 'node:util';
 
 import { expect, it } from 'vitest';
 
-import { freePorts } from '../../../scripts/own-ports.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
 
-const MODULE = path.resolve('scripts/own-ports.ts');
+const MODULE = path.resolve('chaos/processes/own-ports.ts');
 
 it('gives each process ports of its own, even while nobody listens on them', async () => {
   const mine = new Set(await freePorts(400));

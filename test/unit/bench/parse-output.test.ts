@@ -1,7 +1,7 @@
 /** What the load generators print, read as figures; and whatever they print instead, refused. */
 import { describe, expect, it } from 'vitest';
 
-import { sumOfMetric } from '../../../scripts/bench/processes/parse-metrics.js';
+import { sumOfMetric } from '../../../chaos/processes/parse-metrics.js';
 import {
   parseEtcdLoad,
   parseFailover,

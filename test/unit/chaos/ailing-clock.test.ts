@@ -1,8 +1,8 @@
 /** The wall clock that a server of the chaos harness sees. */
 import { describe, expect, it } from 'vitest';
 
-import { WELL, type Ailments } from '../../chaos/cluster/ailments.js';
-import { ailingDate, ailingTime } from '../../chaos/preload/ailing-clock.js';
+import { WELL, type Ailments } from '../../../chaos/cluster/ailments.js';
+import { ailingDate, ailingTime } from '../../../chaos/preload/ailing-clock.js';
 
 describe('an ailing clock', () => {
   it('jumps, and runs fast or slow from a moment on', () => {

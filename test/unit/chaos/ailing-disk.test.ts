@@ -5,9 +5,9 @@ import path from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 
-import { WELL, type Ailments } from '../../chaos/cluster/ailments.js';
-import { cutPower, DurableNotes, storeLogs } from '../../chaos/cluster/durable-notes.js';
-import { AilingDisk, type Level } from '../../chaos/preload/ailing-disk.js';
+import { WELL, type Ailments } from '../../../chaos/cluster/ailments.js';
+import { cutPower, DurableNotes, storeLogs } from '../../../chaos/cluster/durable-notes.js';
+import { AilingDisk, type Level } from '../../../chaos/preload/ailing-disk.js';
 
 const { O_CREAT, O_RDWR, O_TRUNC } = nodeFs.constants;
 

@@ -5,7 +5,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
-import { flipBit, oldEnoughLogs } from '../../chaos/cluster/bit-flips.js';
+import { flipBit, oldEnoughLogs } from '../../../chaos/cluster/bit-flips.js';
 
 let data: string;
 

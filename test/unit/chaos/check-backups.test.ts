@@ -1,9 +1,9 @@
 /** The check of restored backups passes what a key held during a backup, and nothing else. */
 import { expect, test } from 'vitest';
 
-import { twinOf } from '../../chaos/clients/workloads.js';
-import { checkBackups } from '../../chaos/verdict/check-backups.js';
-import type { RecordedOperation } from '../../support/history/history-record.js';
+import { twinOf } from '../../../chaos/clients/workloads.js';
+import { checkBackups } from '../../../chaos/verdict/check-backups.js';
+import type { RecordedOperation } from '../../../chaos/history/history-record.js';
 
 const KEY = 'register:0:0';
 

@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 
-import { cutPower, DurableNotes } from '../../chaos/cluster/durable-notes.js';
+import { cutPower, DurableNotes } from '../../../chaos/cluster/durable-notes.js';
 
 let folder: string;
 let data: string;

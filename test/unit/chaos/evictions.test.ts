@@ -9,8 +9,8 @@ import {
   firstNotes,
   readEvictions,
   type NotedEviction,
-} from '../../chaos/cluster/evictions.js';
-import { evictionNotes, type EvictingCommand } from '../../chaos/preload/eviction-notes.js';
+} from '../../../chaos/cluster/evictions.js';
+import { evictionNotes, type EvictingCommand } from '../../../chaos/preload/eviction-notes.js';
 import { ByteReader, ByteWriter, encodeUtf8 } from '../../../src/base/index.js';
 import type { Item } from '../../../src/kv/index.js';
 

@@ -1,7 +1,7 @@
 /** How early a key may go in a chaos run. */
 import { expect, it } from 'vitest';
 
-import { expiryBounds, type Disturbance } from '../../chaos/expiry-bounds.js';
+import { expiryBounds, type Disturbance } from '../../../chaos/expiry-bounds.js';
 
 /** Of a key that lived for two seconds from `fromMs` on. */
 function earlyMs(fromMs: number, ...played: readonly Disturbance[]): number {

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { callerAddress, Links, PROXY_HOST } from '../../chaos/cluster/links.js';
-import { callFrom } from '../../chaos/preload/own-address.js';
+import { callerAddress, Links, PROXY_HOST } from '../../../chaos/cluster/links.js';
+import { callFrom } from '../../../chaos/preload/own-address.js';
 
 let links: Links;
 let node: net.Server;

@@ -1,5 +1,5 @@
 /** A small report with something of everything, for tests of what is made of reports. */
-import type { Report } from '../../chaos/report/report.js';
+import type { Report } from '../../../chaos/report/report.js';
 
 const SHARDS = 4;
 const SECONDS = 30;

@@ -1,7 +1,7 @@
 /** The command line of the chaos harness: what it takes, what it refuses and in which words. */
 import { expect, test } from 'vitest';
 
-import { readCommandLine, repeatLine, UsageError, type CommandLine } from '../../chaos/options.js';
+import { readCommandLine, repeatLine, UsageError, type CommandLine } from '../../../chaos/options.js';
 
 const read = (line: string): CommandLine | null =>
   readCommandLine(line === '' ? [] : line.split(' '), () => 5);

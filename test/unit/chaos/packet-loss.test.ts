@@ -4,7 +4,7 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { losePackets, whyNoPacketLoss } from '../../chaos/cluster/packet-loss.js';
+import { losePackets, whyNoPacketLoss } from '../../../chaos/cluster/packet-loss.js';
 
 it('packets are lost while that is asked, and only then', async (context) => {
   const reason = whyNoPacketLoss();

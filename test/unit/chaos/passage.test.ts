@@ -3,7 +3,7 @@ import net from 'node:net';
 import { once } from 'node:events';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { Passage, type Slowness } from '../../chaos/cluster/passage.js';
+import { Passage, type Slowness } from '../../../chaos/cluster/passage.js';
 
 const FAST: Slowness = { delayMs: 0, bytesPerSecond: Infinity };
 const sockets: net.Socket[] = [];

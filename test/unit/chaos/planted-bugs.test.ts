@@ -1,9 +1,9 @@
 /** The places that planted bugs edit are there, each once: a build that is as good as the usual one would prove nothing. */
 import { expect, it } from 'vitest';
 
-import { BUGS, PLANTED_BUGS } from '../../chaos/bugs/planted-bugs.js';
-import { TELL_EVICTIONS } from '../../chaos/cluster/evictions.js';
-import { edited } from '../../support/processes/edited-build.js';
+import { BUGS, PLANTED_BUGS } from '../../../chaos/bugs/planted-bugs.js';
+import { TELL_EVICTIONS } from '../../../chaos/cluster/evictions.js';
+import { edited } from '../../../chaos/processes/edited-build.js';
 
 it.each(BUGS)('%s', (bug) => {
   for (const edit of PLANTED_BUGS[bug].edits) expect(edited(edit)).toContain(edit.to);

@@ -1,14 +1,14 @@
 /** What a report makes of histories and looks, and the summary that a person reads. */
 import { expect, test } from 'vitest';
 
-import { shardOfKey, tagsOf } from '../../chaos/clients/pulse.js';
-import { availabilityOf, during, hurtAtOnce, lengthOf } from '../../chaos/report/outages.js';
-import { hasPassed } from '../../chaos/report/report.js';
-import { secondsOf } from '../../chaos/report/seconds.js';
-import { homesOf, plansOf, reignsOf } from '../../chaos/report/story.js';
-import { pausesOf, summaryOf } from '../../chaos/report/summary.js';
+import { shardOfKey, tagsOf } from '../../../chaos/clients/pulse.js';
+import { availabilityOf, during, hurtAtOnce, lengthOf } from '../../../chaos/report/outages.js';
+import { hasPassed } from '../../../chaos/report/report.js';
+import { secondsOf } from '../../../chaos/report/seconds.js';
+import { homesOf, plansOf, reignsOf } from '../../../chaos/report/story.js';
+import { pausesOf, summaryOf } from '../../../chaos/report/summary.js';
 import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-answers.js';
-import type { HistoryOp, HistoryStatus, RecordedOperation } from '../../support/history/history-record.js';
+import type { HistoryOp, HistoryStatus, RecordedOperation } from '../../../chaos/history/history-record.js';
 import { madeUpReport } from './made-up-report.js';
 
 function told(

@@ -3,10 +3,10 @@ import { expect, test } from 'vitest';
 
 import { Prng, slotOfKey } from '../../../src/base/index.js';
 import type { ClusterResponse, ManageRequest } from '../../../src/ports/index.js';
-import { twinOf } from '../../chaos/clients/workloads.js';
-import { OutsideFaults, type Stage } from '../../chaos/running/outside-faults.js';
-import { OwnKeys } from '../../chaos/running/own-keys.js';
-import { asScript } from '../../support/clients/scripted-requests.js';
+import { twinOf } from '../../../chaos/clients/workloads.js';
+import { OutsideFaults, type Stage } from '../../../chaos/running/outside-faults.js';
+import { OwnKeys } from '../../../chaos/running/own-keys.js';
+import { asScript } from '../../../chaos/clients/scripted-requests.js';
 
 const keys = new OwnKeys('run:');
 

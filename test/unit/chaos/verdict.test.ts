@@ -1,24 +1,24 @@
 /** Each checker of a chaos run on a small run that is right, and on ones that each break one rule: those it must refuse. */
 import { expect, test } from 'vitest';
 
-import { checkDisks, type DiskContents } from '../../chaos/verdict/check-disks.js';
-import { checkFeeds } from '../../chaos/verdict/check-feeds.js';
-import { checkKeys } from '../../chaos/verdict/check-keys.js';
-import { checkNear } from '../../chaos/verdict/check-near.js';
-import { checkWatch } from '../../chaos/verdict/check-watch.js';
-import { checkHandles, checkMemory, residentBytesMax } from '../../chaos/verdict/check-resources.js';
-import { checkSets } from '../../chaos/verdict/check-sets.js';
-import { findZombies } from '../../chaos/verdict/check-zombies.js';
-import { checkAvailability, longestOfOneFault } from '../../chaos/verdict/check-availability.js';
-import { checkEnough } from '../../chaos/verdict/check-enough.js';
-import { checkTier } from '../../chaos/verdict/check-tier.js';
-import { checkCourse, checkEvictions, checkPlans } from '../../chaos/verdict/judge.js';
+import { checkDisks, type DiskContents } from '../../../chaos/verdict/check-disks.js';
+import { checkFeeds } from '../../../chaos/verdict/check-feeds.js';
+import { checkKeys } from '../../../chaos/verdict/check-keys.js';
+import { checkNear } from '../../../chaos/verdict/check-near.js';
+import { checkWatch } from '../../../chaos/verdict/check-watch.js';
+import { checkHandles, checkMemory, residentBytesMax } from '../../../chaos/verdict/check-resources.js';
+import { checkSets } from '../../../chaos/verdict/check-sets.js';
+import { findZombies } from '../../../chaos/verdict/check-zombies.js';
+import { checkAvailability, longestOfOneFault } from '../../../chaos/verdict/check-availability.js';
+import { checkEnough } from '../../../chaos/verdict/check-enough.js';
+import { checkTier } from '../../../chaos/verdict/check-tier.js';
+import { checkCourse, checkEvictions, checkPlans } from '../../../chaos/verdict/judge.js';
 import {
   History,
   type HistoryOp,
   type HistoryStatus,
   type HistoryValue,
-} from '../../support/history/history-record.js';
+} from '../../../chaos/history/history-record.js';
 import { makePlan } from '../../support/clients/cluster-answers.js';
 
 const EXPIRY = { earlyMs: 600, lateMs: 10_000 };

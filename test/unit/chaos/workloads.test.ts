@@ -2,9 +2,9 @@
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
-import { drawConsistency } from '../../chaos/clients/read-consistency.js';
-import { largeValue, toldValue, VALUE_BYTES_MAX } from '../../chaos/clients/values.js';
-import { draw, type Asked } from '../../chaos/clients/workloads.js';
+import { drawConsistency } from '../../../chaos/clients/read-consistency.js';
+import { largeValue, toldValue, VALUE_BYTES_MAX } from '../../../chaos/clients/values.js';
+import { draw, type Asked } from '../../../chaos/clients/workloads.js';
 
 test('every level of consistency is asked for, and stale reads with several bounds', () => {
   const prng = new Prng(1);

@@ -1,8 +1,8 @@
 /** A key may be gone without a client's doing where its eviction is on record, and nowhere else. */
 import { expect, test } from 'vitest';
-import { checkHistory } from '../../support/history/check-history.js';
-import { toOperation } from '../../support/history/evictions.js';
-import { History, type HistoryOp, type HistoryValue } from '../../support/history/history-record.js';
+import { checkHistory } from '../../../chaos/history/check-history.js';
+import { toOperation } from '../../../chaos/history/evictions.js';
+import { History, type HistoryOp, type HistoryValue } from '../../../chaos/history/history-record.js';
 
 interface Told {
   readonly value?: HistoryValue;

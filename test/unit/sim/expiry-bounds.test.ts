@@ -2,8 +2,8 @@
 import { expect, test } from 'vitest';
 import { LogClock } from '../../../src/group/log-clock.js';
 import { expiryBounds } from '../../sim/faults/expiry-bounds.js';
-import { checkKey } from '../../support/history/check-linearizability.js';
-import type { HistoryLine } from '../../support/history/history-record.js';
+import { checkKey } from '../../../chaos/history/check-linearizability.js';
+import type { HistoryLine } from '../../../chaos/history/history-record.js';
 
 const TTL_MS = 870;
 const HOUR_MS = 3_600_000;

@@ -4,15 +4,15 @@
  */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
-import { checkHistory } from '../../support/history/check-history.js';
+import { checkHistory } from '../../../chaos/history/check-history.js';
 import {
   ABSENT,
   fade,
   NO_EXPIRY_SLACK,
   stepKey,
   type KeyState,
-} from '../../support/history/check-key-model.js';
-import { checkKey } from '../../support/history/check-linearizability.js';
+} from '../../../chaos/history/check-key-model.js';
+import { checkKey } from '../../../chaos/history/check-linearizability.js';
 import {
   decodeHistory,
   encodeHistory,
@@ -20,7 +20,7 @@ import {
   type HistoryLine,
   type HistoryOp,
   type HistoryValue,
-} from '../../support/history/history-record.js';
+} from '../../../chaos/history/history-record.js';
 
 const MS = 1e6;
 

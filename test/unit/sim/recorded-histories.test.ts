@@ -4,8 +4,8 @@
  */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { checkKey } from '../../support/history/check-linearizability.js';
-import { decodeHistory, type HistoryLine } from '../../support/history/history-record.js';
+import { checkKey } from '../../../chaos/history/check-linearizability.js';
+import { decodeHistory, type HistoryLine } from '../../../chaos/history/history-record.js';
 
 const STEPS_MAX = 20_000;
 /** Clocks were off by this much when these were recorded. */

@@ -1,0 +1,96 @@
+/**
+ * `npm run chaos:bugs`: whether chaos runs find what they are for. Each build with a rule broken on purpose
+ * (planted-bugs.ts) is hurt for a while, and a checker that knows the rule has to refuse the run; the build as it ships has to
+ * pass under all those faults.
+ */
+import { parseArgs } from 'node:util';
+
+import { Sandbox } from '../processes/process-cluster.js';
+import { CLIENT_WORKLOADS } from '../clients/workloads.js';
+import type { ChaosOptions } from '../evidence.js';
+import { runChaos } from '../run.js';
+import { judge } from '../verdict/judge.js';
+import { BUGS, PLANTED_BUGS, type BugName } from './planted-bugs.js';
+
+const HELP = `npm run chaos:bugs -- [options]
+  --only BUG     one of ${BUGS.join(', ')}; may be repeated (default: all, then the build as it ships)
+  --seconds N    of faults for each (default 30)
+  --seed N       of the first run for each (default 1); more follow, until it is found, for up to two minutes
+  --help
+Exit code 0 only if each was found by a checker of its rule, and the build as it ships passed.`;
+const NODES = 5;
+/** No further run begins behind it. */
+const HUNT_MS_MAX = 120_000;
+
+const { values } = parseArgs({
+  options: {
+    only: { type: 'string', multiple: true },
+    seconds: { type: 'string', default: '30' },
+    seed: { type: 'string', default: '1' },
+    help: { type: 'boolean', default: false },
+  },
+});
+
+/** The names of the checks that refused the run. */
+async function refusals(
+  chosen: Pick<ChaosOptions, 'bug' | 'faults' | 'workloads' | 'evicts'>,
+  seed: number,
+): Promise<string[]> {
+  const sandbox = new Sandbox();
+  try {
+    const seconds = Number(values.seconds);
+    const run = await runChaos(sandbox, { nodes: NODES, seconds, seed, note: () => undefined, ...chosen });
+    return judge(run)
+      .filter(({ problems }) => problems.length > 0)
+      .map(({ name }) => name);
+  } finally {
+    await sandbox.close();
+  }
+}
+
+/** Run after run, until one finds it or the time is over: what faults meet is up to the machine. */
+async function hunt(name: BugName): Promise<boolean> {
+  const { rule, faults, workloads, seenBy, evicts = false } = PLANTED_BUGS[name];
+  const beganMs = performance.now();
+  let witnesses: string[] = [];
+  for (let seed = Number(values.seed); witnesses.length === 0; seed++) {
+    if (performance.now() - beganMs > HUNT_MS_MAX) break;
+    const refused = await refusals({ bug: name, faults, workloads, evicts }, seed);
+    witnesses = refused.filter((check) => seenBy.includes(check));
+  }
+  const seconds = ((performance.now() - beganMs) / 1000).toFixed(0);
+  const verdict = witnesses.length > 0 ? `found by ${witnesses.join(', ')}` : 'NOT FOUND';
+  process.stdout.write(`${name.padEnd(21)} ${verdict.padEnd(32)} ${seconds.padStart(4)} s  ${rule}\n`);
+  return witnesses.length > 0;
+}
+
+/** Once as clusters are by default, and once where they evict. */
+async function passesUnbroken(): Promise<boolean> {
+  const faults = [...new Set(BUGS.flatMap((name) => PLANTED_BUGS[name].faults))];
+  let hasPassed = true;
+  for (const evicts of [false, true]) {
+    const chosen = { bug: null, faults, workloads: CLIENT_WORKLOADS, evicts };
+    const refused = await refusals(chosen, Number(values.seed));
+    const name = evicts ? 'as it ships, evicting' : 'as it ships';
+    const verdict = refused.length === 0 ? 'passed' : `REFUSED by ${refused.join(', ')}`;
+    process.stdout.write(`${name.padEnd(21)} ${verdict}\n`);
+    hasPassed &&= refused.length === 0;
+  }
+  return hasPassed;
+}
+
+if (values.help) {
+  process.stdout.write(`${HELP}\n`);
+} else {
+  const unknown = values.only?.find((name) => !BUGS.some((bug) => bug === name));
+  if (unknown !== undefined) {
+    process.stderr.write(`chaos:bugs: there is no "${unknown}": there are ${BUGS.join(', ')}\n`);
+    process.exit(2);
+  }
+  const chosen = BUGS.filter((name) => values.only?.includes(name) ?? true);
+  let missed = 0;
+  for (const name of chosen) if (!(await hunt(name))) missed++;
+  const isWhole = values.only !== undefined || (await passesUnbroken());
+  process.stdout.write(`${chosen.length - missed} bugs found, ${missed} missed\n`);
+  process.exitCode = missed === 0 && isWhole ? 0 : 1;
+}

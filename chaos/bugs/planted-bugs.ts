@@ -1,0 +1,154 @@
+/**
+ * Builds of the server with one rule broken on purpose, to prove that a chaos run would see it. Each is what is built with
+ * a place or two edited (chaos/processes/edited-build.ts): the released package has no switch for any of it. With a bug go the
+ * faults that give it its moment and the clients that it hurts.
+ */
+import type { Edit } from '../processes/edited-build.js';
+import type { WorkloadName } from '../clients/workloads.js';
+import type { FaultName } from '../faults.js';
+
+export const BUGS = [
+  'no-fsync',
+  'read-without-quorum',
+  'sessions-off',
+  'fence-ignored',
+  'local-expiry',
+  'stale-for-ever',
+  'evicts-others',
+  'probe-unread',
+  'position-ignored',
+] as const;
+export type BugName = (typeof BUGS)[number];
+
+export interface PlantedBug {
+  /** The rule that holds without it. */
+  readonly rule: string;
+  readonly edits: readonly Edit[];
+  readonly faults: readonly FaultName[];
+  readonly workloads: readonly WorkloadName[];
+  /** It shows where the cluster evicts. */
+  readonly evicts?: true;
+  /** The checkers of whom at least one has to see it; who else complains doesn't count. */
+  readonly seenBy: readonly string[];
+}
+
+export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
+  'no-fsync': {
+    rule: 'what is acknowledged outlives a power cut of all nodes',
+    edits: [{ file: 'node/create-node.js', from: 'sync: settings.log.sync,', to: 'sync: false,' }],
+    faults: ['blackout'],
+    workloads: ['set', 'register'],
+    seenBy: ['linearizable', 'sets'],
+  },
+  'read-without-quorum': {
+    rule: 'a leader answers reads only once a quorum says that it still leads',
+    edits: [
+      {
+        file: 'raft/reads/read-index.js',
+        from: 'state.reads.add(context);',
+        to: "state.outbox.reads.push({ kind: 'confirmed', context, index: state.log.commit });",
+      },
+      // Else it would lead on for a second at most, and hardly ever meet a reader in that time.
+      { file: 'raft/tick.js', from: 'state.options.checkQuorum && !hearsQuorum(state)', to: 'false' },
+    ],
+    faults: ['partition', 'pause'],
+    workloads: ['register'],
+    seenBy: ['linearizable'],
+  },
+  'sessions-off': {
+    rule: 'a write that comes again in its session is applied once',
+    edits: [
+      {
+        file: 'kv/request-runner.js',
+        from: 'context.isWrite && hasSession(bytes, start)',
+        to: 'false',
+      },
+    ],
+    faults: ['kill', 'partition', 'coordinator'],
+    workloads: ['counter', 'set'],
+    seenBy: ['linearizable', 'sets'],
+  },
+  'fence-ignored': {
+    rule: 'a replica that its group went without stops and is deleted',
+    edits: [
+      {
+        file: 'node/replicas/lifecycle.js',
+        from: 'onRemoved(replica, version) {',
+        to: 'onRemoved(replica, version) {\n        return;',
+      },
+    ],
+    faults: ['migrate'],
+    workloads: ['register'],
+    seenBy: ['disks'],
+  },
+  'local-expiry': {
+    rule: 'keys expire by the time in the log, whatever a node takes for the time',
+    edits: [
+      {
+        file: 'kv/state/shard-state.js',
+        from: 'if (expiryMs <= this.timestampMs)',
+        to: 'if (expiryMs <= Date.now())',
+      },
+    ],
+    faults: ['clock'],
+    workloads: ['ttl'],
+    seenBy: ['linearizable', 'replicas'],
+  },
+  'stale-for-ever': {
+    rule: 'a stale read shows nothing older than its bound',
+    edits: [
+      {
+        file: 'group/reads/read-index.js',
+        from: 'if (ageMs > boundMs)',
+        to: 'if (ageMs === Infinity)',
+      },
+    ],
+    faults: ['partition', 'one-way'],
+    workloads: ['register', 'steady'],
+    seenBy: ['linearizable'],
+  },
+  'evicts-others': {
+    rule: 'an eviction drops the version of an item that the leader chose, and no other item',
+    edits: [
+      {
+        file: 'kv/commands/internal-commands.js',
+        from: 'if (!state.findVersion(hash, version))',
+        to: `let isThere = false;
+        state.table.scan(hash, found, () => {
+            isThere = true;
+            return false;
+        });
+        if (!isThere)`,
+      },
+    ],
+    faults: ['coordinator'],
+    workloads: ['register', 'set'],
+    evicts: true,
+    seenBy: ['linearizable', 'sets'],
+  },
+  'probe-unread': {
+    rule: 'a node returns the probe of a watch only after it has read the shard',
+    edits: [
+      {
+        file: 'api/grpc/watch-call.js',
+        from: 'this.wake(id);\n        }\n    }\n    onDrain() {',
+        to: `this.wake(id);
+            if (shard?.isAnnounced)
+                this.response.push({ shard: id, events: [], position: shard.position, resync: false, probe: request.probe });
+        }
+    }
+    onDrain() {`,
+      },
+    ],
+    faults: ['partition', 'one-way'],
+    workloads: ['register'],
+    seenBy: ['near'],
+  },
+  'position-ignored': {
+    rule: 'a watch that is opened again goes on at its positions',
+    edits: [{ file: 'api/grpc/watch-call.js', from: 'positions.get(id) ?? ', to: '' }],
+    faults: ['kill', 'partition'],
+    workloads: ['register'],
+    seenBy: ['watch'],
+  },
+};

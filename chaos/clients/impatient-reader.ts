@@ -1,0 +1,46 @@
+/**
+ * Reads what the pulse (pulse.ts) writes, at one node, five times a second, whether or not that node answered before. A
+ * client that waits for its answers asks nothing while its node stands still, and so never sees what a leader says that slept
+ * through its own deposition.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import type { Prng } from '../../src/base/index.js';
+import { pulseKey, PULSE_MS } from './pulse.js';
+import { record, type Floor, type RespConnection } from './workers.js';
+import type { Answer } from './workloads.js';
+
+/** Each time. */
+const READS = 4;
+const FAILED: Answer = { status: 'fail', output: null };
+
+export class ImpatientReader {
+  private connection: RespConnection | null = null;
+
+  constructor(
+    private readonly floor: Floor,
+    private readonly tags: readonly string[],
+    private readonly prng: Prng,
+    /** Of its node, by place from 0 on. */
+    private readonly node: number,
+  ) {}
+
+  async run(): Promise<void> {
+    const { floor, tags, prng } = this;
+    while (!floor.isOver) {
+      this.connection ??= await floor.connectResp(floor.addresses()[this.node] as string).catch(() => null);
+      for (let i = 0; i < READS && this.connection !== null; i++)
+        void this.read(this.connection, pulseKey(prng.pick(tags), floor.nowNs()));
+      await sleep(PULSE_MS);
+    }
+    this.connection?.close();
+  }
+
+  private async read(connection: RespConnection, key: string): Promise<void> {
+    await record(this.floor, this.floor.history.freshClient(), { op: 'get', key }, async () => {
+      const reply = await connection.call('GET', key).catch(() => undefined);
+      if (reply === undefined && this.connection === connection) this.connection = null;
+      return typeof reply === 'string' || reply === null ? { status: 'ok', output: reply } : FAILED;
+    });
+  }
+}

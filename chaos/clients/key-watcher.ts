@@ -1,0 +1,118 @@
+/**
+ * A watch of one prefix, and writers of such keys, for chaos/verdict/check-watch.ts. Every few seconds the watch is closed, and a new one
+ * goes on from its position, as after a restart of its program.
+ */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+
+import type { Prng } from '../../src/base/index.js';
+import type { Watch } from '../../src/client/index.js';
+import { until } from '../processes/process-cluster.js';
+import { shardOfKey, type ShardSlots } from './pulse.js';
+import { askSdk } from './sdk-calls.js';
+import { record, rest, type Floor } from './workers.js';
+
+const PREFIX = 'watched:';
+const KEYS = 24;
+/** Then there are new keys, so that each has a short history. */
+const EPOCH_MS = 4_000;
+const WRITERS = 4;
+const WRITE_PAUSE_MS_MAX = 300;
+const WATCH_MS_MAX = 8_000;
+
+export interface WatchedChange {
+  readonly shard: number;
+  readonly version: number;
+  /** Null for `resync`. */
+  readonly key: string | null;
+}
+
+export interface WatchFindings {
+  /** Writes that were acknowledged after the watch had begun. */
+  readonly writes: readonly WatchedChange[];
+  /** In the order in which they came. */
+  readonly events: readonly WatchedChange[];
+}
+
+export class KeyWatcher {
+  private readonly writes: WatchedChange[] = [];
+  private readonly events: WatchedChange[] = [];
+  private isEnding = false;
+  private following = Promise.resolve();
+
+  /** `watch` is one of `beginWatch`. */
+  constructor(
+    private readonly floor: Floor,
+    private watch: Watch,
+    private readonly shards: readonly ShardSlots[],
+    private readonly prng: Prng,
+  ) {}
+
+  /** Writes until the run is over. */
+  async run(): Promise<void> {
+    this.following = this.follow();
+    this.following.catch(() => undefined); // `finish` tells of it
+    await Promise.all(Array.from({ length: WRITERS }, (_, i) => this.write(this.prng.stream(`writer ${i}`))));
+  }
+
+  /** Waits until the watch says that it has told every acknowledged change. */
+  async finish(): Promise<WatchFindings> {
+    this.isEnding = true;
+    await Promise.race([untilReady(this.watch), this.following]);
+    while (this.watch.pendingCount > 0) await nextTurn();
+    this.watch.close();
+    await this.following;
+    return { writes: this.writes, events: this.events };
+  }
+
+  /** Ends the watch without waiting. Call it before the client is closed: else the watch would be opened again without end. */
+  abandon(): void {
+    this.isEnding = true;
+    this.watch.close();
+  }
+
+  private async follow(): Promise<void> {
+    const prng = this.prng.stream('watch');
+    for (;;) {
+      const { watch } = this;
+      const timer = setTimeout(() => this.isEnding || watch.close(), prng.below(WATCH_MS_MAX)).unref();
+      for await (const event of watch)
+        this.events.push({
+          shard: event.shard,
+          version: event.version,
+          key: 'key' in event ? event.key : null,
+        });
+      clearTimeout(timer);
+      if (this.isEnding) return;
+      this.watch = this.floor.sdk.watch({ prefix: PREFIX, from: watch.position });
+    }
+  }
+
+  private async write(prng: Prng): Promise<void> {
+    const { floor } = this;
+    while (!floor.isOver) {
+      const key = `${PREFIX}${Math.floor(floor.nowNs() / 1e6 / EPOCH_MS)}:${prng.below(KEYS)}`;
+      const client = floor.history.freshClient();
+      const { version } = await record(floor, client, { op: 'put', key, value: String(client) }, (asked) =>
+        askSdk(floor.sdk, asked),
+      );
+      if (version !== undefined) this.writes.push({ shard: shardOfKey(this.shards, key), version, key });
+      await rest(floor, prng.below(WRITE_PAUSE_MS_MAX));
+    }
+  }
+}
+
+/** Resolves once it has begun in all shards. */
+export async function beginWatch(sdk: Floor['sdk']): Promise<Watch> {
+  const watch = sdk.watch({ prefix: PREFIX });
+  await untilReady(watch);
+  return watch;
+}
+
+function untilReady(watch: Watch): Promise<void> {
+  const isReady = (): Promise<boolean> =>
+    watch.ready().then(
+      () => true,
+      () => false,
+    );
+  return until(isReady, 'the watch has all changes');
+}

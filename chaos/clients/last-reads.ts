@@ -1,0 +1,58 @@
+/**
+ * What is read when everything is healed: every key that anybody wrote to, so that what was lost late is missed, too. The
+ * reads are part of the history; all members that the cluster lists are for check-sets.ts.
+ */
+import type { HistoryStatus } from '../history/history-record.js';
+import { askSdk } from './sdk-calls.js';
+import { record, type Floor } from './workers.js';
+import { isMember, MEMBERS } from './workloads.js';
+
+const AT_ONCE = 500;
+
+export interface LastReads {
+  /** Members by key: what its client was told when it was added. */
+  readonly added: ReadonlyMap<string, HistoryStatus>;
+  /** Members that are there, with their counts. */
+  readonly found: ReadonlyMap<string, string>;
+}
+
+export async function readLastly(floor: Floor, listMembers = list): Promise<LastReads> {
+  const added = new Map<string, HistoryStatus>();
+  const others = new Set<string>();
+  for (const { asked, status } of floor.history.operations) {
+    if (isMember(asked.key)) added.set(asked.key, status);
+    else others.add(asked.key);
+  }
+  await read(floor, [...others]);
+  const listed = await listMembers(floor);
+  return { added, found: await read(floor, [...new Set([...added.keys(), ...listed])]) };
+}
+
+async function read(floor: Floor, keys: readonly string[]): Promise<Map<string, string>> {
+  const found = new Map<string, string>();
+  for (let from = 0; from < keys.length; from += AT_ONCE) {
+    const page = keys.slice(from, from + AT_ONCE).map(async (key) => {
+      const client = floor.history.freshClient();
+      const told = await record(floor, client, { op: 'get', key }, (asked) => askSdk(floor.sdk, asked));
+      if (told.status !== 'ok') throw new Error(`${key} can't be read, although nothing is broken any more`);
+      if (told.output !== null) found.set(key, String(told.output));
+    });
+    await Promise.all(page);
+  }
+  return found;
+}
+
+/** As SCAN tells them at one node. */
+async function list({ addresses, connectResp }: Floor): Promise<Set<string>> {
+  const client = await connectResp(addresses()[0] as string);
+  const keys = new Set<string>();
+  let cursor = '0';
+  do {
+    const reply = await client.call('SCAN', cursor, 'MATCH', `${MEMBERS}*`, 'COUNT', AT_ONCE);
+    if (!Array.isArray(reply) || !Array.isArray(reply[1])) throw new Error(`SCAN: ${JSON.stringify(reply)}`);
+    cursor = String(reply[0]);
+    for (const key of reply[1]) keys.add(String(key));
+  } while (cursor !== '0');
+  client.close();
+  return keys;
+}

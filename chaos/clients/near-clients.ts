@@ -1,0 +1,110 @@
+/**
+ * Clients with near caches. A writer counts rows of a database up, and then sets the cached value, deletes it, or invalidates its
+ * tag. Readers, each with a client of its own, call `getOrLoad` all the time. All share one clock, so chaos/verdict/check-near.ts can
+ * tell how old each answer was.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { QuorateError, type Prng } from '../../src/base/index.js';
+import type { CacheClient } from '../../src/client/index.js';
+import { rest, type Floor } from './workers.js';
+
+/** The default. A shorter one needs more probes, and the nodes have enough to do. */
+export const MAX_STALE_MS = 1_000;
+const NAMESPACE = 'near';
+const WAYS = ['set', 'delete', 'tag'] as const;
+const KEYS = WAYS.flatMap((way) => [1, 2].map((number) => ({ way, key: `${way}-${number}` })));
+/** Most copies get older than their bound before they are replaced. */
+const WRITE_PAUSE_MS_MAX = 4_000;
+const READ_PAUSE_MS_MAX = 100;
+const LOAD_MS_MAX = 40;
+
+export interface NearWrite {
+  readonly key: string;
+  readonly count: number;
+  readonly way: (typeof WAYS)[number];
+  /** When it was acknowledged; null if it was not. */
+  readonly returnMs: number | null;
+}
+
+export interface NearRead {
+  readonly key: string;
+  readonly count: number;
+  readonly callMs: number;
+  /** A near hit on a copy that was read longer ago than the bound: only the watch can have vouched for it. */
+  readonly reliesOnWatch: boolean;
+}
+
+export interface NearFindings {
+  /** Those of a key are in their order. */
+  readonly writes: readonly NearWrite[];
+  readonly reads: readonly NearRead[];
+}
+
+export class NearClients implements NearFindings {
+  readonly writes: NearWrite[] = [];
+  readonly reads: NearRead[] = [];
+  private readonly database = new Map<string, number>();
+
+  /** The readers are closed when the run is over. */
+  constructor(
+    private readonly floor: Floor,
+    private readonly readers: readonly CacheClient[],
+    private readonly prng: Prng,
+  ) {}
+
+  async run(): Promise<void> {
+    const { floor, readers } = this;
+    const closing = rest(floor, Infinity).then(() => Promise.all(readers.map((reader) => reader.close())));
+    const loops = KEYS.flatMap((row) => [
+      this.write(row),
+      ...readers.map((reader) => this.read(reader, row)),
+    ]);
+    await Promise.all([closing, ...loops]);
+  }
+
+  private async write({ way, key }: (typeof KEYS)[number]): Promise<void> {
+    const { floor } = this;
+    const prng = this.prng.stream(key);
+    const rows = floor.sdk.namespace<number>(NAMESPACE);
+    for (let count = 1; !floor.isOver; count++) {
+      this.database.set(key, count);
+      const change = {
+        set: () => rows.set(key, count),
+        delete: () => rows.delete(key),
+        tag: () => floor.sdk.invalidateTag(key),
+      }[way];
+      const returnMs = await change().then(() => floor.nowNs() / 1e6, nullIfRefused);
+      this.writes.push({ key, count, way, returnMs });
+      await rest(floor, prng.below(WRITE_PAUSE_MS_MAX));
+    }
+  }
+
+  private async read(reader: CacheClient, { way, key }: (typeof KEYS)[number]): Promise<void> {
+    const { floor } = this;
+    const prng = this.prng.stream(`${key} of reader ${this.readers.indexOf(reader)}`);
+    const rows = reader.namespace<number>(NAMESPACE, {
+      near: true,
+      maxStale: MAX_STALE_MS,
+      loadTimeout: '1s',
+    });
+    const options = { tags: way === 'tag' ? [key] : [] };
+    const load = (): Promise<number> => sleep(prng.below(LOAD_MS_MAX), this.database.get(key) ?? 0);
+    let fetchedMs = Infinity;
+    while (!floor.isOver) {
+      const [callMs, hitsBefore] = [floor.nowNs() / 1e6, rows.stats().nearHits];
+      const answer = rows.getOrLoad(key, load, options);
+      const isNear = rows.stats().nearHits > hitsBefore;
+      const count = await answer.catch(nullIfRefused);
+      if (!isNear) fetchedMs = floor.nowNs() / 1e6;
+      if (count !== null)
+        this.reads.push({ key, count, callMs, reliesOnWatch: callMs - fetchedMs > MAX_STALE_MS });
+      await sleep(prng.below(READ_PAUSE_MS_MAX));
+    }
+  }
+}
+
+function nullIfRefused(error: unknown): null {
+  if (QuorateError.is(error)) return null;
+  throw error;
+}

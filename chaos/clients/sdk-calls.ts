@@ -1,0 +1,49 @@
+/** One operation of a history as a call of the SDK, and the SDK's answer as the history tells it. */
+import { QuorateError } from '../../src/base/index.js';
+import type { CacheClient, CallOptions } from '../../src/client/index.js';
+import { toldValue } from './values.js';
+import type { Answer, Asked } from './workloads.js';
+
+/** By the SDK's promise, all else was certainly not applied. */
+const MAY_BE_APPLIED: readonly string[] = ['OUTCOME_UNKNOWN', 'INTERNAL'];
+
+export async function askSdk(sdk: CacheClient, asked: Asked, options: CallOptions = {}): Promise<Answer> {
+  try {
+    return { status: 'ok', ...(await call(sdk, asked, options)) };
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    const isUnknown = asked.op !== 'get' && MAY_BE_APPLIED.includes(error.code);
+    return { status: isUnknown ? 'unknown' : 'fail', output: null };
+  }
+}
+
+async function call(sdk: CacheClient, asked: Asked, options: CallOptions): Promise<Omit<Answer, 'status'>> {
+  const { op, key } = asked;
+  const value = asked.text ?? String(asked.value);
+  const write = asked.ttlMs === undefined ? options : { ...options, ttl: asked.ttlMs };
+  switch (op) {
+    case 'get': {
+      const { consistency = 'linearizable', maxStalenessMs } = asked;
+      const bound = maxStalenessMs === undefined ? {} : { maxStaleness: maxStalenessMs };
+      const found = await sdk.getWithMeta(key, { ...options, consistency, ...bound, as: 'string' });
+      if (found === null) return { output: null, version: 0 };
+      return { output: toldValue(found.value), version: found.version };
+    }
+    case 'put':
+      return { output: null, version: (await sdk.set(key, value, write)).version };
+    case 'put_if_absent': {
+      const { applied, version } = await sdk.setIfAbsent(key, value, write);
+      return { output: applied ? 1 : 0, version };
+    }
+    case 'cas': {
+      const { applied, version } = await sdk.compareAndSet(key, asked.expectedVersion ?? 0, value, write);
+      return { output: applied ? 1 : 0, version };
+    }
+    case 'del':
+      return { output: (await sdk.delete(key, options)) ? 1 : 0 };
+    case 'incr':
+      return { output: Number(await sdk.increment(key, 1, options)) };
+    default:
+      throw new Error(`${op} is not asked for through the SDK`);
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * How the clients of a chaos run reach its cluster. With `--secure` that is by TLS and as users: the harness is `admin`, and the
+ * workers are a user with rules, so that each of their commands and scripts is checked. Only health checks stay plain.
+ */
+import { writeFileSync } from 'node:fs';
+
+import { issueCertificate, makeAuthority } from '../../src/adapters/certificates/index.js';
+import {
+  authorizationOf,
+  createChannelCredentials,
+  createGrpcControlClient,
+  loadClientCertificates,
+} from '../../src/adapters/index.js';
+import type { UsersRequest } from '../../src/ports/index.js';
+import type { ConnectOptions } from '../../src/sdk.js';
+import { RespClient } from '../clients/resp-client.js';
+import type { Sandbox } from '../processes/process-cluster.js';
+import { PROXY_HOST } from './links.js';
+
+const ADMIN = { user: 'admin', password: 'password of the harness' };
+const WORKER = { user: 'worker', password: 'password of the workers' };
+const DAYS = 30;
+
+export interface ClusterAccess {
+  readonly serverFlags: readonly string[];
+  /** For `quorate init`. */
+  readonly commandFlags: readonly string[];
+  /** Users to add before the clients begin. */
+  readonly users: readonly UsersRequest[];
+  /** The headers with which the harness asks for a node's metrics. */
+  readonly httpHeaders: Readonly<Record<string, string>>;
+  readonly sdkOptions: Partial<ConnectOptions>;
+  readonly createControl: () => ReturnType<typeof createGrpcControlClient>;
+  readonly connectResp: (address: string) => Promise<RespClient>;
+}
+
+export const OPEN_ACCESS: ClusterAccess = {
+  serverFlags: [],
+  commandFlags: [],
+  users: [],
+  httpHeaders: {},
+  sdkOptions: {},
+  createControl: () => createGrpcControlClient(),
+  connectResp: (address) => RespClient.connect(address),
+};
+
+export async function secureAccess(sandbox: Sandbox): Promise<ClusterAccess> {
+  const authority = await makeAuthority('chaos', DAYS);
+  const ca = authority.cert;
+  const node = await issueCertificate(authority, {
+    name: 'node',
+    hosts: ['127.0.0.1', PROXY_HOST],
+    days: DAYS,
+  });
+  for (const [name, text] of Object.entries({ ...node, ca, password: ADMIN.password }))
+    writeFileSync(sandbox.path(name), text);
+  const credentials = createChannelCredentials(loadClientCertificates({ ca }));
+  const rules = ['on', `>${WORKER.password}`, 'role=writer'];
+  return {
+    serverFlags:
+      '--tls-cert cert --tls-key key --tls-ca ca --tls-http off --auth-admin-password-file password'.split(
+        ' ',
+      ),
+    commandFlags: '--tls-ca ca --user admin --password-file password'.split(' '),
+    users: [{ action: 'setUser', name: WORKER.user, rules, tokenName: '', lifetimeMs: 0 }],
+    httpHeaders: { authorization: `Basic ${btoa(`${ADMIN.user}:${ADMIN.password}`)}` },
+    sdkOptions: { tls: { ca }, ...WORKER },
+    createControl: () =>
+      createGrpcControlClient(() => ({ credentials, isOptional: false }), authorizationOf(ADMIN)),
+    async connectResp(address) {
+      const client = await RespClient.connect(address, ca);
+      // As libraries do, it doesn't wait. If the login fails, so do the commands behind it.
+      client.call('AUTH', WORKER.user, WORKER.password).catch(() => undefined);
+      return client;
+    },
+  };
+}

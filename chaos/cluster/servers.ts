@@ -1,0 +1,41 @@
+/** What the servers of a chaos run are: which build, with how much memory, and how they answer linearizable reads. */
+import type { Sandbox } from '../processes/process-cluster.js';
+import { makeEditedBuild } from '../processes/edited-build.js';
+import { PLANTED_BUGS } from '../bugs/planted-bugs.js';
+import type { ClusterAccess } from './access.js';
+import type { ServerKind } from './cluster.js';
+import { TELL_EVICTIONS } from './evictions.js';
+import { makeFeedBuild } from '../feeds/feed-build.js';
+import type { ChaosOptions } from '../evidence.js';
+
+type Chosen = Pick<ChaosOptions, 'workloads' | 'bug' | 'evicts' | 'seed'>;
+
+/** Of each node. The first is far more than the clients write. */
+const MEMORY_MAX_BYTES = 256 * 1024 * 1024;
+const LITTLE_MEMORY_BYTES = 96 * 1024 * 1024;
+/** Less than the new keys of some seconds, also on a busy machine. */
+const FEW_ITEMS = 500;
+
+/** What bounds the process of a node, too (chaos/verdict/check-resources.ts). */
+export function memoryMaxBytes({ evicts }: Pick<Chosen, 'evicts'>): number {
+  return evicts ? LITTLE_MEMORY_BYTES : MEMORY_MAX_BYTES;
+}
+
+export function serversFor(sandbox: Sandbox, chosen: Chosen, access: ClusterAccess): ServerKind {
+  const settings = ['--memory-max', String(memoryMaxBytes(chosen)), '--reads', readsOf(chosen)];
+  if (chosen.evicts) settings.push('--memory-max-items', String(FEW_ITEMS));
+  return { program: programFor(sandbox, chosen), settings: [...settings, ...access.serverFlags], access };
+}
+
+/** Every other seed relies on leases. A planted bug has its rule with `quorum`. */
+function readsOf({ seed, bug }: Chosen): 'quorum' | 'lease' {
+  return bug === null && seed % 2 === 1 ? 'lease' : 'quorum';
+}
+
+/** What is built, unless something of it has to be seen from outside, or a bug to be found. */
+function programFor(sandbox: Sandbox, { workloads, bug, evicts }: Chosen): string {
+  const edits = [...(bug === null ? [] : PLANTED_BUGS[bug].edits), ...(evicts ? [TELL_EVICTIONS] : [])];
+  const folder = sandbox.path('edited-build');
+  if (workloads.includes('feed')) return makeFeedBuild(folder, ...edits);
+  return edits.length === 0 ? sandbox.program : makeEditedBuild(folder, ...edits);
+}

@@ -1,0 +1,60 @@
+/**
+ * The harness as `quorate chaos` calls it. The build joins this module and what it imports into dist/chaos/harness.js, which no other
+ * command loads (docs/decisions/0068-chaos-in-the-package.md).
+ */
+import type { ChaosFlags, ChaosOutcome, ChaosRequest } from '../src/cli/runtime/cli-deps.js';
+import type { ConnectOptions } from '../src/sdk.js';
+import { readCommandLine, UsageError, type CommandLine } from './options.js';
+import { play } from './play.js';
+import { hasPassed, type Report } from './report/report.js';
+import { playOnRunning, readRunningOptions } from './running/play-on-running.js';
+
+/** `program` is the script of `quorate`; `access` has the certificates and the login for a running cluster. */
+export async function runChaosCommand(
+  { flags, endpoints, command, print }: ChaosRequest,
+  program: string,
+  access: Partial<ConnectOptions>,
+): Promise<ChaosOutcome> {
+  try {
+    if (endpoints === null) {
+      const line = ownCommandLine(flags);
+      // The nodes and commands that it starts must not take the user's settings, addresses or login.
+      for (const name of Object.keys(process.env))
+        if (name.startsWith('QUORATE_')) Reflect.deleteProperty(process.env, name);
+      return judged(await play(line, { program, command, print }), line.folder);
+    }
+    const options = readRunningOptions(flags, drawSeed);
+    const report = await playOnRunning(options, { endpoints, access, command, print });
+    return report === null ? { kind: 'interrupted' } : judged(report, options.folder);
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    return { kind: error instanceof UsageError ? 'usage' : 'failed', problem: error.message };
+  }
+}
+
+function drawSeed(): number {
+  return Math.floor(Math.random() * 1e6);
+}
+
+function ownCommandLine(flags: ChaosFlags): CommandLine {
+  if (process.platform !== 'linux')
+    throw new UsageError('a cluster of its own needs Linux; elsewhere use a running one: --running');
+  const words = [
+    ...(['nodes', 'minutes', 'seed', 'faults', 'workload', 'report'] as const).flatMap((name) =>
+      flags[name] === undefined ? [] : [`--${name}=${flags[name]}`],
+    ),
+    ...(['tier', 'secure'] as const).flatMap((name) => (flags[name] === true ? [`--${name}`] : [])),
+  ];
+  const { options, folder } = readCommandLine(words, drawSeed) as CommandLine;
+  if (options.workloads.includes('feed'))
+    throw new UsageError('--workload feed needs an edited build: use npm run chaos in the repository');
+  // The machine's firewall is changed only on request.
+  const faults = options.faults.filter((name) => name !== 'loss' || flags.faults !== undefined);
+  return { options: { ...options, faults }, folder };
+}
+
+function judged(report: Report, folder: string): ChaosOutcome {
+  const { seed, checks, unchecked = [], faults, repeat } = report;
+  const result = { passed: hasPassed(report), seed, checks, unchecked, faults, repeat, report: folder };
+  return { kind: 'judged', result };
+}

@@ -1,0 +1,69 @@
+/**
+ * Runs inside the server processes of a chaos run with the workload `feed` (feed-build.ts puts it there), since the product
+ * has no way yet to read a change feed from outside: a local socket at which the harness reads what readers in the
+ * process would.
+ */
+import { rmSync } from 'node:fs';
+import net from 'node:net';
+
+import { ByteWriter } from '../../src/base/index.js';
+import { EventKind, FeedEvents, Item } from '../../src/kv/index.js';
+import type { FeedReader } from '../../src/group/index.js';
+import type { Node } from '../../src/node/index.js';
+import { doorOf, onLine, type FeedRequest, type FeedResponse, type ToldItem } from './feed-calls.js';
+
+const CHUNK_BYTES = 65_536;
+const ELSEWHERE: FeedResponse = { kind: 'elsewhere' };
+
+export function openFeedDoor(node: Pick<Node, 'feed'>, dataFolder: string): void {
+  const file = doorOf(dataFolder);
+  rmSync(file, { force: true }); // of a life that was killed
+  const server = net.createServer((socket) => {
+    socket.on('error', () => undefined); // the harness went elsewhere
+    onLine(socket, (line) => {
+      socket.end(`${JSON.stringify(answer(node, JSON.parse(line) as FeedRequest))}\n`);
+    });
+  });
+  server.listen(file);
+}
+
+function answer(node: Pick<Node, 'feed'>, request: FeedRequest): FeedResponse {
+  const reader = node.feed(request.group)?.open(() => undefined) ?? null;
+  if (reader === null) return ELSEWHERE;
+  try {
+    return request.from === null ? takeState(reader) : read(reader, request);
+  } finally {
+    reader.close();
+  }
+}
+
+function takeState(reader: FeedReader): FeedResponse {
+  const taken = reader.takeState();
+  if (taken === null) return ELSEWHERE;
+  const chunks: string[] = [];
+  for (let chunk = taken.state.next(CHUNK_BYTES); chunk !== null; chunk = taken.state.next(CHUNK_BYTES))
+    chunks.push(base64(chunk, 0, chunk.length));
+  taken.state.release();
+  return { kind: 'state', position: taken.position, chunks };
+}
+
+function read(reader: FeedReader, { from, bytesMax }: FeedRequest & { readonly from: object }): FeedResponse {
+  const out = new ByteWriter(4096);
+  const reply = reader.read(from, bytesMax, out);
+  const items: ToldItem[] = [];
+  const events = new FeedEvents().reset(out.buffer, 0, out.length);
+  const item = new Item();
+  while (events.next()) {
+    const { kind, hash, version } = events;
+    if (kind !== EventKind.set && kind !== EventKind.expiry) continue;
+    if (!reader.itemOf(hash, version, item)) continue;
+    const key = base64(item.keyBytes, item.keyStart, item.keyEnd);
+    const value = base64(item.valueBytes, item.valueStart, item.valueEnd);
+    items.push({ hash, version, expiryMs: item.expiryMs, key, value });
+  }
+  return { kind: 'events', reply, events: base64(out.buffer, 0, out.length), items };
+}
+
+function base64(bytes: Uint8Array, start: number, end: number): string {
+  return Buffer.from(bytes.subarray(start, end)).toString('base64');
+}

@@ -1,0 +1,165 @@
+/**
+ * A reader of each shard's change feed, with one position that it takes from node to node as they live and die. It keeps a
+ * copy by the events alone (chaos/clients/feed-copy.ts refuses a gap, a repetition, what comes out of order), takes a state only
+ * when it is told that it is too late, and in the end compares its copy with every replica.
+ */
+import net from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import type { Prng } from '../../src/base/index.js';
+import { FeedCopy, FeedViolation, itemsIn } from '../clients/feed-copy.js';
+import { doorOf, onLine, type FeedRequest, type FeedResponse } from './feed-calls.js';
+
+const EVERY_MS = 100;
+const ANSWER_MS_MAX = 2_000;
+const BYTES_MAX = [100, 1_000, 100_000];
+/** So often a reader goes to another node although its own answers. */
+const MOVE_CHANCE = 0.05;
+
+export interface FeedFindings {
+  readonly events: number;
+  readonly moves: number;
+  /** Times that a reader was too late, and took a state. */
+  readonly resyncs: number;
+  /** Replicas whose state was compared with a copy in the end. */
+  readonly compared: number;
+  /** Shards of which there was none. */
+  readonly uncompared: readonly number[];
+  readonly violations: readonly string[];
+}
+
+/** null: nobody is there, the node ended, or it stands still. */
+function ask(dataFolder: string, request: FeedRequest): Promise<FeedResponse | null> {
+  return new Promise((resolve) => {
+    const socket = net.connect(doorOf(dataFolder));
+    const timer = setTimeout(() => socket.destroy(), ANSWER_MS_MAX);
+    socket.on('error', () => undefined); // `close` follows
+    socket.on('close', () => {
+      clearTimeout(timer);
+      resolve(null); // says nothing where the answer came before
+    });
+    onLine(socket, (line) => {
+      resolve(JSON.parse(line) as FeedResponse);
+      socket.destroy();
+    });
+    socket.write(`${JSON.stringify(request)}\n`);
+  });
+}
+
+export class FeedReaderOfShard {
+  readonly copy = new FeedCopy();
+  moves = 0;
+  resyncs = 0;
+  compared = 0;
+  violation: string | null = null;
+  private folder: string;
+
+  constructor(
+    private readonly group: number,
+    /** Of the nodes that there are at the moment. */
+    private readonly folders: () => readonly string[],
+    private readonly prng: Prng,
+  ) {
+    this.folder = prng.pick(folders());
+  }
+
+  async run(isOver: () => boolean): Promise<void> {
+    while (!isOver() && this.violation === null) {
+      const kind = await this.step();
+      if (kind === 'elsewhere' || this.prng.chance(MOVE_CHANCE)) this.move();
+      if (kind !== 'changes') await sleep(EVERY_MS);
+    }
+  }
+
+  /** Reads to the end at each node that has a replica, and compares. Nobody writes any more. */
+  async compare(): Promise<void> {
+    for (const folder of this.folders()) {
+      this.folder = folder;
+      let kind = await this.step();
+      while (kind === 'changes' || kind === 'too_old') kind = await this.step();
+      if (kind !== 'end' || this.violation !== null) continue;
+      const state = await ask(folder, { group: this.group, from: null });
+      if (state?.kind !== 'state' || state.position.version !== this.copy.position.version) continue;
+      this.compared++;
+      const difference = this.copy.differenceFrom(itemsIn(state.chunks.map(bytesOf)));
+      if (difference !== null) this.violation = `at event ${state.position.version}: ${difference}`;
+    }
+  }
+
+  private move(): void {
+    this.folder = this.prng.pick(this.folders());
+    this.moves++;
+  }
+
+  private async step(): Promise<string> {
+    const { copy, group, folder } = this;
+    const bytesMax = this.prng.pick(BYTES_MAX);
+    const response = await ask(folder, { group, from: copy.position, bytesMax });
+    if (response?.kind !== 'events') return 'elsewhere';
+    const { reply } = response;
+    try {
+      if (reply.kind === 'other_history')
+        throw new FeedViolation('a position of this shard is none, it says');
+      if (reply.kind === 'unavailable') return 'elsewhere';
+      if (reply.kind === 'too_old') return await this.resync();
+      const items = new Map(response.items.map((item) => [item.version, item]));
+      const events = bytesOf(response.events);
+      copy.take(reply, events, 0, events.length, (_, version, into) => {
+        const item = items.get(version);
+        if (item === undefined) return false;
+        const [key, value] = [bytesOf(item.key), bytesOf(item.value)];
+        into.version = version;
+        into.expiryMs = item.expiryMs;
+        into.setKey(key, 0, key.length);
+        into.setValue(value, 0, value.length);
+        return true;
+      });
+    } catch (error) {
+      if (!(error instanceof FeedViolation)) throw error;
+      this.violation = `at event ${copy.position.version}: ${error.message}`;
+    }
+    return reply.kind;
+  }
+
+  private async resync(): Promise<string> {
+    const state = await ask(this.folder, { group: this.group, from: null });
+    if (state?.kind !== 'state') return 'elsewhere';
+    this.copy.restart(state.position, itemsIn(state.chunks.map(bytesOf)));
+    this.resyncs++;
+    return 'too_old';
+  }
+}
+
+export class FeedReaders {
+  private readonly readers: readonly FeedReaderOfShard[];
+  private readonly groups: readonly number[];
+
+  constructor(groups: readonly number[], folders: () => readonly string[], prng: Prng) {
+    this.groups = groups;
+    this.readers = groups.map((group) => new FeedReaderOfShard(group, folders, prng.stream(`feed ${group}`)));
+  }
+
+  async run(isOver: () => boolean): Promise<void> {
+    await Promise.all(this.readers.map((reader) => reader.run(isOver)));
+  }
+
+  async compare(): Promise<FeedFindings> {
+    for (const reader of this.readers) await reader.compare();
+    const sum = (figure: (reader: FeedReaderOfShard) => number): number =>
+      this.readers.reduce((total, reader) => total + figure(reader), 0);
+    return {
+      events: sum(({ copy }) => copy.events),
+      moves: sum(({ moves }) => moves),
+      resyncs: sum(({ resyncs }) => resyncs),
+      compared: sum(({ compared }) => compared),
+      uncompared: this.groups.filter((_, i) => this.readers[i]?.compared === 0),
+      violations: this.readers.flatMap(({ violation }, i) =>
+        violation === null ? [] : [`shard ${this.groups[i]}: ${violation}`],
+      ),
+    };
+  }
+}
+
+function bytesOf(base64: string): Uint8Array {
+  return Buffer.from(base64, 'base64');
+}

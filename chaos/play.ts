@@ -1,0 +1,56 @@
+/** One chaos run from its command line to the report in its folder. */
+import { Sandbox } from './processes/process-cluster.js';
+import type { Evidence } from './evidence.js';
+import { repeatLine, type CommandLine } from './options.js';
+import { reportOf, type Report } from './report/report.js';
+import { summaryOf } from './report/summary.js';
+import { writeReport } from './report/write-report.js';
+import { runChaos } from './run.js';
+import { checkAvailability } from './verdict/check-availability.js';
+import { judge } from './verdict/judge.js';
+
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const INTERRUPTED = 130;
+
+/** Who runs the harness; by default `npm run chaos` in the repository. */
+export interface Caller {
+  readonly program?: string;
+  /** How the line begins that repeats the run. */
+  readonly command?: string;
+  readonly print?: (line: string) => void;
+}
+
+export function note(line: string): void {
+  process.stderr.write(`chaos: ${line}\n`);
+}
+
+/** Writes the report, and prints its summary. */
+export function publish(folder: string, run: Evidence, report: Report, print: (line: string) => void): void {
+  writeReport(folder, run, report);
+  for (const line of [...summaryOf(report), `report: ${folder}`]) print(line);
+}
+
+/** Prints the summary; what goes on meanwhile goes to standard error. */
+export async function play({ options, folder }: CommandLine, caller: Caller = {}): Promise<Report> {
+  const { program, command, print = (line: string): void => void process.stdout.write(`${line}\n`) } = caller;
+  print(`seed: ${options.seed}`);
+  const sandbox = new Sandbox(program);
+  // Paused nodes would not end by a Ctrl-C, and data would stay in the temporary folder.
+  const interrupt = (): void => {
+    note('interrupted: nodes end, there is no report');
+    void sandbox.close().finally(() => process.exit(INTERRUPTED));
+  };
+  for (const signal of SIGNALS) process.once(signal, interrupt);
+  try {
+    const run = await runChaos(sandbox, { ...options, note });
+    note(`checking ${run.history.operations.length} operations`);
+    const story = reportOf(run, judge(run));
+    const checks = [...story.checks, checkAvailability(story.shards)];
+    const report = { ...story, checks, repeat: repeatLine(options, command) };
+    publish(folder, run, report, print);
+    return report;
+  } finally {
+    for (const signal of SIGNALS) process.off(signal, interrupt);
+    await sandbox.close();
+  }
+}

@@ -1,0 +1,44 @@
+/** What clients were told in each second of a run, and how long it took. */
+import type { RecordedOperation } from '../history/history-record.js';
+
+export interface Second {
+  acknowledged: number;
+  refused: number;
+  /** By the time of the call: an unknown outcome has no other. */
+  unknown: number;
+  /** Of acknowledged operations; null when there were none. */
+  p50Ms: number | null;
+  p99Ms: number | null;
+}
+
+export function secondsOf(operations: readonly RecordedOperation[], count: number): Second[] {
+  const latencies = Array.from({ length: count }, (): number[] => []);
+  const seconds = latencies.map((): Second => ({
+    acknowledged: 0,
+    refused: 0,
+    unknown: 0,
+    p50Ms: null,
+    p99Ms: null,
+  }));
+  for (const { asked, status, returnNs } of operations) {
+    const at = Math.floor((returnNs ?? asked.callNs) / 1e9);
+    const second = seconds[at];
+    if (second === undefined) continue; // reads after the run
+    if (status === 'ok') {
+      second.acknowledged++;
+      latencies[at]?.push(((returnNs as number) - asked.callNs) / 1e6);
+    } else if (status === 'fail') second.refused++;
+    else second.unknown++;
+  }
+  for (const [i, second] of seconds.entries()) {
+    const sorted = (latencies[i] as number[]).sort((a, b) => a - b);
+    second.p50Ms = quantile(sorted, 0.5);
+    second.p99Ms = quantile(sorted, 0.99);
+  }
+  return seconds;
+}
+
+function quantile(sorted: readonly number[], part: number): number | null {
+  const value = sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))];
+  return value === undefined ? null : Math.round(value * 10) / 10;
+}

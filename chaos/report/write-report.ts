@@ -1,0 +1,53 @@
+/** The folder that a run leaves: what each file is for stands in docs/chaos.md. */
+import {
+  copyFileSync,
+  mkdirSync,
+  openSync,
+  closeSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs';
+import path from 'node:path';
+
+import { encodeHistory, toHistoryLine } from '../history/history-record.js';
+import type { Evidence } from '../evidence.js';
+import type { Report } from './report.js';
+import { pausesOf, summaryOf } from './summary.js';
+import { timelineOf } from './timeline.js';
+
+const LINES_AT_ONCE = 10_000;
+
+export function writeReport(folder: string, run: Evidence, report: Report): void {
+  const inFolder = (name: string): string => path.join(folder, name);
+  mkdirSync(inFolder('logs'), { recursive: true });
+  // An earlier run may have had more nodes. Other files there are the user's.
+  for (const name of readdirSync(inFolder('logs')))
+    if (/^node-\d+\.log$/.test(name)) rmSync(inFolder(`logs/${name}`));
+  const details = report.checks.flatMap(({ name, problems }) =>
+    problems.filter((problem) => problem.includes('\n')).map((problem) => `\n${name}: ${problem}`),
+  );
+  writeFileSync(
+    inFolder('summary.txt'),
+    `${[...summaryOf(report), '', ...pausesOf(report), ...details].join('\n')}\n`,
+  );
+  writeFileSync(inFolder('timeline.html'), timelineOf(report));
+  writeFileSync(inFolder('faults.json'), `${JSON.stringify(report.faults, null, 2)}\n`);
+  writeHistory(inFolder('history.jsonl'), run);
+  for (const [i, file] of run.logFiles.entries()) copyFileSync(file, inFolder(`logs/node-${i + 1}.log`));
+}
+
+/** In pieces: the history of a long run is longer than a string may be. */
+function writeHistory(file: string, { history, evictions }: Evidence): void {
+  const operations = [...history.operations, ...evictions];
+  const fd = openSync(file, 'w');
+  try {
+    for (let from = 0; from < operations.length; from += LINES_AT_ONCE) {
+      const page = operations.slice(from, from + LINES_AT_ONCE);
+      writeSync(fd, encodeHistory(page.map((operation) => toHistoryLine(operation))));
+    }
+  } finally {
+    closeSync(fd);
+  }
+}

@@ -1,0 +1,263 @@
+/**
+ * One chaos run: a real cluster, clients that record all that they are told, faults; then everything is healed, read once
+ * more, stopped in order, and judged (chaos/verdict/judge.ts).
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { Prng } from '../src/base/index.js';
+import type { ClusterResponse } from '../src/ports/index.js';
+import type { CacheClient } from '../src/client/index.js';
+import { connect, QuorateError, type ConnectOptions } from '../src/sdk.js';
+import { toOperation } from './history/evictions.js';
+import { History } from './history/history-record.js';
+import { until, type Sandbox } from './processes/process-cluster.js';
+import { Attempts } from './attempts.js';
+import { Backups } from './backups.js';
+import { readLastly } from './clients/last-reads.js';
+import { ImpatientReader } from './clients/impatient-reader.js';
+import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
+import { NearClients } from './clients/near-clients.js';
+import { pulse, tagsOf, warmUp } from './clients/pulse.js';
+import {
+  LARGE_DUTY,
+  RespWorker,
+  sdkDuty,
+  SdkWorker,
+  usualDuty,
+  type Floor,
+  type Worker,
+} from './clients/workers.js';
+import { clientWorkloads } from './clients/workloads.js';
+import { OPEN_ACCESS, secureAccess } from './cluster/access.js';
+import { ChaosCluster } from './cluster/cluster.js';
+import type { ChaosOptions, Evidence } from './evidence.js';
+import { readEvictions } from './cluster/evictions.js';
+import { FeedReaders } from './feeds/feed-readers.js';
+import { Nemesis } from './faults.js';
+import { isEnded } from './report/story.js';
+import { serversFor } from './cluster/servers.js';
+import type { DiskContents } from './verdict/check-disks.js';
+import { TIER_RULE } from './verdict/check-tier.js';
+import { readDisk } from './verdict/read-disks.js';
+import { socketsOf, Watch } from './watch.js';
+
+/** Many, since each waits for whatever shard is away, and slow ones: else the rest would keep the processors busy. */
+const RESP_WORKERS = 40;
+const SDK_WORKERS = 24;
+/** Each begins at another node. They have breakers, as clients do by default. */
+const NEAR_READERS = 2;
+/** After the healing, nobody may believe for longer what is no longer true. */
+const ZOMBIE_MS = 10_000;
+/** Between two faults, at most. */
+const FAULT_MS_MAX = 3_000;
+export const OPERATIONS_MAX = 5_000_000;
+/** A cluster that began no plan for so long has come to rest: what was moved away is gone, too. */
+const REST_MS = 10_000;
+const REST_MS_MAX = 180_000;
+/** A build that is broken on purpose may never get there, and needn't. */
+const BROKEN_REST_MS_MAX = 30_000;
+/** For each look at a cluster after it was healed, and at one that could not be. */
+const LOOK_MS = 240_000;
+const HOPELESS_MS = 15_000;
+
+export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise<Evidence> {
+  const { note } = options;
+  const readsFeeds = options.workloads.includes('feed');
+  const access = options.isSecure === true ? await secureAccess(sandbox) : OPEN_ACCESS;
+  const cluster = await ChaosCluster.begin(
+    sandbox,
+    options.nodes,
+    note,
+    serversFor(sandbox, options, access),
+  );
+  if (options.evicts) await cluster.configure('eviction.policy', 'lfu');
+  if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);
+  const shards = (await clusterOf(cluster)).shards.filter(({ id }) => id > 0);
+  const socketsBefore = cluster.pids().map(socketsOf);
+  // Without breakers every call is really tried: what fails then says something of the cluster, and not of the client.
+  const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions, breaker: false });
+  const [watched, nearReaders] = await Promise.all([
+    beginWatch(sdk),
+    Promise.all(
+      cluster.grpcAddresses
+        .slice(-NEAR_READERS)
+        .map((address) => connected({ endpoints: [address], ...access.sdkOptions })),
+    ),
+    warmUp(sdk, shards),
+  ]);
+
+  const beganNs = process.hrtime.bigint();
+  const beganMs = performance.now();
+  const nowMs = (): number => performance.now() - beganMs;
+  const floor: Floor = {
+    history: new History(OPERATIONS_MAX),
+    sdk,
+    connectResp: access.connectResp,
+    addresses: () => cluster.respAddresses,
+    nowNs: () => Math.round(nowMs() * 1e6),
+    isOver: false,
+  };
+  const attempts = new Attempts();
+  const prng = new Prng(options.seed);
+  const ids = shards.map(({ id }) => id);
+  const feeds = readsFeeds ? new FeedReaders(ids, () => cluster.dataFolders(), prng) : null;
+  const watch = new Watch(
+    { addresses: () => cluster.grpcAddresses, pids: () => cluster.pids(), nowMs },
+    access.createControl(),
+  );
+  const watching = attempts.run('watching', watch.run());
+  const near = new NearClients(floor, nearReaders, prng.stream('near'));
+  const watcher = new KeyWatcher(floor, watched, shards, prng.stream('watcher'));
+  const backupFlags = (): string[] => ['--endpoint', cluster.grpcAddresses.join(','), ...access.commandFlags];
+  const backups = options.workloads.includes('backup')
+    ? new Backups(sandbox, floor, backupFlags, prng.stream('backups'))
+    : null;
+  const backingUp = backups && attempts.run('making backups', backups.run());
+  const clients = [
+    near.run(),
+    watcher.run(),
+    ...workersOf(floor, prng, options).map((worker) => worker.run()),
+    pulse(floor, shards),
+    ...cluster.respAddresses.map((_, node) =>
+      new ImpatientReader(floor, tagsOf(shards), prng.stream(`reader ${node}`), node).run(),
+    ),
+    ...(feeds === null ? [] : [feeds.run(() => floor.isOver)]),
+  ].map((client) => attempts.run('a client', client));
+
+  const nemesis = new Nemesis(cluster, prng.stream('faults'), options.faults, nowMs);
+  await hurt(nemesis, options, prng.stream('times'), nowMs);
+  note('healing');
+  await nemesis.heal();
+  attempts.mishaps.push(...nemesis.failures);
+  const isHealed = await attempts.run(
+    'healing',
+    cluster.settle().then(() => true),
+  );
+  floor.isOver = true;
+  await Promise.all(clients);
+  const durationMs = nowMs();
+  watch.end();
+  await watching;
+  await backingUp;
+
+  // What did not come back is not waited for again and again.
+  const lookMs = isHealed === null ? HOPELESS_MS : LOOK_MS;
+  const look = <T>(what: string, work: Promise<T>): Promise<T | null> => attempts.run(what, work, lookMs);
+  const zombies = await look('looking for zombies', cluster.zombies(ZOMBIE_MS));
+  note('reading once more');
+  const lastReads = await look('the last reads', readLastly(floor));
+  const keyWatch = await look('catching up with the watch', watcher.finish());
+  const metrics =
+    options.hasTier === true ? await look('reading metrics', cluster.metrics(access.httpHeaders)) : null;
+  await look('closing the client', sdk.close());
+  const differences = await look('comparing replicas', cluster.verify());
+  note('waiting until the cluster is at rest');
+  const restMsMax = options.bug === null ? REST_MS_MAX : BROKEN_REST_MS_MAX;
+  const last = await look('coming to rest', atRest(cluster, nowMs, isHealed === null ? 0 : restMsMax));
+  const found = feeds === null ? null : await look('comparing feeds', feeds.compare());
+  const sockets = cluster.pids().map((pid, i) => {
+    return { node: i + 1, before: socketsBefore[i] ?? 0, after: socketsOf(pid) };
+  });
+  note('stopping the nodes');
+  const disks = last === null ? null : await look('reading the disks', stopAndRead(cluster, last));
+  cluster.close();
+  const restored = backups && (await look('restoring backups', backups.restore()));
+  const asked = new Set(floor.history.operations.map((operation) => operation.asked.key));
+  const evictions = readEvictions(cluster.allDataFolders(), beganNs).filter(({ key }) => asked.has(key));
+  const mishaps = [...cluster.mishaps, ...cluster.machineFailures(), ...attempts.mishaps];
+  return {
+    evictions: evictions.map((eviction) => toOperation(eviction, floor.history)),
+    ...{ options, history: floor.history, shards, faults: nemesis.played, watch, durationMs, lastReads },
+    ...{
+      near,
+      keyWatch,
+      metrics,
+      feeds: found,
+      backups: restored,
+      cluster: last,
+      zombies,
+      differences,
+      sockets,
+      disks,
+      mishaps,
+      logFiles: cluster.logFiles(),
+    },
+  };
+}
+
+/** On a busy machine nodes may be ready, and yet not answer in time. */
+async function connected(options: ConnectOptions): Promise<CacheClient> {
+  let sdk: CacheClient | null = null;
+  const isThere = async (): Promise<boolean> => {
+    sdk = await connect(options).catch((error: unknown) => {
+      if (QuorateError.is(error) && error.code === 'UNAVAILABLE') return null;
+      throw error;
+    });
+    return sdk !== null;
+  };
+  await until(isThere, 'a client is connected');
+  return sdk as unknown as CacheClient;
+}
+
+export function workersOf(floor: Floor, prng: Prng, options: ChaosOptions): readonly Worker[] {
+  const workloads = clientWorkloads(options.workloads);
+  const duty = usualDuty(workloads);
+  const ofSdk = sdkDuty(workloads);
+  const resp = Array.from(
+    { length: RESP_WORKERS },
+    (_, i) => new RespWorker(floor, prng.stream(`resp ${i}`), duty),
+  );
+  const sdk = Array.from(
+    { length: ofSdk.workloads.length > 0 ? SDK_WORKERS : 0 },
+    (_, i) => new SdkWorker(floor, prng.stream(`sdk ${i}`), ofSdk),
+  );
+  const large = [
+    new RespWorker(floor, prng.stream('large resp'), LARGE_DUTY),
+    new SdkWorker(floor, prng.stream('large sdk'), LARGE_DUTY),
+  ];
+  return [...resp, ...sdk, ...(workloads.includes('large') ? large : [])];
+}
+
+async function hurt(
+  nemesis: Nemesis,
+  { seconds, faults }: ChaosOptions,
+  times: Prng,
+  nowMs: () => number,
+): Promise<void> {
+  const lasted = (): boolean => nowMs() < seconds * 1000;
+  while (lasted()) {
+    await sleep(times.between(200, FAULT_MS_MAX));
+    if (faults.length > 0 && lasted()) nemesis.strike();
+  }
+}
+
+/** All together: stopped one after the other, the node with the last quorum would wait for the others. */
+async function stopAndRead(cluster: ChaosCluster, { nodes }: ClusterResponse): Promise<DiskContents[]> {
+  await Promise.all(cluster.dataFolders().map((_, i) => cluster.stop(i + 1, 'SIGTERM')));
+  const disks: DiskContents[] = [];
+  for (const [i, folder] of cluster.dataFolders().entries()) {
+    const node = nodes.find(({ addresses }) => addresses.grpc === cluster.grpcAddresses[i])?.id ?? 0;
+    disks.push(await readDisk(node, folder));
+  }
+  return disks;
+}
+
+/** As it is then; or when the time for it is over, and a plan still open. */
+async function atRest(
+  cluster: ChaosCluster,
+  nowMs: () => number,
+  withinMs: number,
+): Promise<ClusterResponse> {
+  const endMs = nowMs() + withinMs;
+  for (let sinceMs = nowMs(); ; await sleep(500)) {
+    const seen = await clusterOf(cluster);
+    if (!seen.plans.every(isEnded)) sinceMs = nowMs();
+    if (nowMs() - sinceMs >= REST_MS || nowMs() > endMs) return seen;
+  }
+}
+
+async function clusterOf(cluster: ChaosCluster): Promise<ClusterResponse> {
+  let seen: ClusterResponse | null = null;
+  await until(async () => (seen = await cluster.look()) !== null, 'a node tells of the cluster');
+  return seen as unknown as ClusterResponse;
+}

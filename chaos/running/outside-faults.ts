@@ -1,0 +1,147 @@
+/** The faults that can be caused through a cluster's API. One that moves replicas undoes itself, also when the run ends early. */
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import type { Prng } from '../../src/base/index.js';
+import type { AdminRequest, ClusterResponse, ManageResponse } from '../../src/ports/index.js';
+import type { ReportedFault } from '../report/reported-outages.js';
+import { isEnded } from '../report/story.js';
+import type { RunningCluster } from './running-cluster.js';
+
+/** Faults of one group are played one after the other, and the two groups at the same time. */
+const GROUPS = [
+  ['transfer', 'checkpoint', 'disconnect'],
+  ['migrate', 'membership'],
+] as const;
+export const OUTSIDE_FAULTS = GROUPS.flat();
+export type OutsideFault = (typeof OUTSIDE_FAULTS)[number];
+
+const PAUSE_MS = [200, 3_000] as const;
+const LOOK_AGAIN_MS = 250;
+const CHECKPOINT_MS = 10_000;
+/** A move or a drain that takes longer is ended half-way. */
+const MOVE_MS = 40_000;
+const UNDO_MS = 120_000;
+
+export interface Stage {
+  readonly cluster: Pick<RunningCluster, 'ask' | 'look' | 'disconnect' | 'lastFailure' | 'endpoints'>;
+  readonly nowMs: () => number;
+  readonly isOver: () => boolean;
+  readonly note: (line: string) => void;
+}
+
+export class OutsideFaults {
+  readonly played: ReportedFault[] = [];
+  /** What is not undone yet, as the commands that would undo it. */
+  readonly owed = new Set<string>();
+  /** By kind, why it could not be played the last time. */
+  readonly obstacles = new Map<OutsideFault, string>();
+
+  constructor(private readonly stage: Stage) {}
+
+  /** Resolves when the run is over, and all is undone that could be. */
+  async run(kinds: readonly OutsideFault[], prng: Prng): Promise<void> {
+    const groups = GROUPS.map((group) => kinds.filter((kind) => group.some((name) => name === kind)));
+    await Promise.all(groups.map((group, i) => this.playInTurn(group, prng.stream(`group ${i}`))));
+  }
+
+  private async playInTurn(kinds: readonly OutsideFault[], prng: Prng): Promise<void> {
+    const { cluster, nowMs, isOver, note } = this.stage;
+    for (let turn = prng.below(OUTSIDE_FAULTS.length); kinds.length > 0 && !isOver(); turn++) {
+      await sleep(prng.between(...PAUSE_MS));
+      const seen = await cluster.look();
+      if (seen === null || isOver()) continue;
+      const kind = kinds[turn % kinds.length] as OutsideFault;
+      const fromMs = nowMs();
+      const outcome = await this.play(kind, seen, prng);
+      if (typeof outcome === 'string') {
+        this.obstacles.set(kind, outcome);
+        continue;
+      }
+      const address = seen.nodes.find(({ id }) => id === outcome)?.addresses.grpc ?? '';
+      this.played.push({ kind, node: cluster.endpoints.indexOf(address) + 1, fromMs, untilMs: nowMs() });
+      note(`${Math.round(fromMs / 1000)} s: ${kind}${outcome === 0 ? '' : ` at ${address}`}`);
+    }
+  }
+
+  /** Returns the id of the node that it was about (0: none), or why it was not played. */
+  async play(kind: OutsideFault, seen: ClusterResponse, prng: Prng): Promise<number | string> {
+    const { cluster } = this.stage;
+    const shard = prng.pick(seen.shards.filter(({ id }) => id > 0));
+    const [group, holders] = [shard.id, shard.replicas.map(({ node }) => node)];
+    if (kind === 'disconnect') return cluster.disconnect() > 0 ? 0 : "no client uses Redis' protocol";
+    if (kind === 'transfer') {
+      const answer = await cluster.ask('transfer', { group, node: 0, forwarded: false });
+      return answer === null ? cluster.lastFailure : shard.leader;
+    }
+    if (kind === 'checkpoint') {
+      const answer = await cluster.ask('checkpoint', { group, timeoutMs: CHECKPOINT_MS }, 2 * CHECKPOINT_MS);
+      return answer === null ? cluster.lastFailure : 0;
+    }
+    // Undoing must not meet what an administrator or a repair has begun.
+    const members = seen.nodes.filter(({ state }) => state !== 'removed');
+    if (!seen.plans.every(isEnded) || members.some(({ isAlive }) => !isAlive))
+      return 'a plan was under way, or a node was down';
+    const well = members.filter(({ state }) => state === 'up').map(({ id }) => id);
+    const spare = well.filter((id) => !holders.includes(id));
+    if (spare.length === 0) return 'there are no more nodes than replicas of a shard';
+    if (kind === 'membership') return this.drainAndReturn(prng.pick(well));
+    return this.moveAndReturn(group, prng.pick(holders), prng.pick(spare));
+  }
+
+  private async drainAndReturn(node: number): Promise<number | string> {
+    const stateIn = ({ nodes }: ClusterResponse): string => nodes.find(({ id }) => id === node)?.state ?? '';
+    const undo = `quorate node undrain ${node}`;
+    this.owed.add(undo);
+    const answer = await this.manage({ action: 'drain', node });
+    const outcome = answer === null ? this.stage.cluster.lastFailure : node;
+    if (answer !== null)
+      await this.until((seen) => this.stage.isOver() || stateIn(seen) === 'drained', MOVE_MS);
+    // A request without an answer may have been carried out, too.
+    const isUndone = await this.until(async (seen) => {
+      if (!['draining', 'drained'].includes(stateIn(seen))) return true;
+      await this.manage({ action: 'undrain', node });
+      return false;
+    }, UNDO_MS);
+    if (isUndone) this.owed.delete(undo);
+    return outcome;
+  }
+
+  private async moveAndReturn(group: number, from: number, to: number): Promise<number | string> {
+    const isAtRest = ({ plans }: ClusterResponse): boolean =>
+      plans.every((plan) => isEnded(plan) || plan.moves.every((move) => move.group !== group));
+    const undo = `quorate shard migrate ${group} --from ${to} --to ${from}`;
+    this.owed.add(undo);
+    const plan = (await this.manage({ action: 'migrate', group, from, to }))?.plan ?? null;
+    const outcome = plan === null ? this.stage.cluster.lastFailure : from;
+    if (plan !== null) {
+      await this.until((seen) => this.stage.isOver() || isAtRest(seen), MOVE_MS);
+      await this.manage({ action: 'abort', plan: plan.id }); // refused if it has ended
+    }
+    const isUndone = await this.until(async (seen) => {
+      if (!isAtRest(seen)) return false;
+      const holders = seen.shards.find(({ id }) => id === group)?.replicas.map(({ node }) => node) ?? [];
+      if (holders.includes(from) || !holders.includes(to)) return true;
+      await this.manage({ action: 'migrate', group, from: to, to: from });
+      return false;
+    }, UNDO_MS);
+    if (isUndone) this.owed.delete(undo);
+    return outcome;
+  }
+
+  private manage(request: AdminRequest): Promise<ManageResponse | null> {
+    return this.stage.cluster.ask('manage', { ...request, dryRun: false, forwarded: false });
+  }
+
+  /** False: it did not come true in time. */
+  private async until(
+    isTrue: (seen: ClusterResponse) => boolean | Promise<boolean>,
+    withinMs: number,
+  ): Promise<boolean> {
+    const { cluster, nowMs } = this.stage;
+    for (const endMs = nowMs() + withinMs; nowMs() < endMs; await sleep(LOOK_AGAIN_MS)) {
+      const seen = await cluster.look();
+      if (seen !== null && (await isTrue(seen))) return true;
+    }
+    return false;
+  }
+}

@@ -1,0 +1,298 @@
+/** A chaos run against a cluster that somebody else runs and has marked for it: its options, its course, and the cleaning up. */
+import { randomBytes } from 'node:crypto';
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { Prng } from '../../src/base/index.js';
+import type { ChaosFlags } from '../../src/cli/runtime/cli-deps.js';
+import type { CacheClient } from '../../src/client/index.js';
+import type { ClusterResponse } from '../../src/ports/index.js';
+import { connect, type ConnectOptions } from '../../src/sdk.js';
+import { History } from '../history/history-record.js';
+import { until } from '../processes/process-cluster.js';
+import { Attempts } from '../attempts.js';
+import { ImpatientReader } from '../clients/impatient-reader.js';
+import { beginWatch, KeyWatcher } from '../clients/key-watcher.js';
+import { readLastly } from '../clients/last-reads.js';
+import { pulse, tagsOf, warmUp } from '../clients/pulse.js';
+import { SdkWorker, type Floor } from '../clients/workers.js';
+import { CLIENT_WORKLOADS, MEMBERS, type ClientWorkload } from '../clients/workloads.js';
+import type { Evidence } from '../evidence.js';
+import { listOf, NONE, numberOf, UsageError, wholeOf } from '../options.js';
+import { note, publish } from '../play.js';
+import { reportOf, type Report } from '../report/report.js';
+import { isEnded } from '../report/story.js';
+import { OPERATIONS_MAX, workersOf } from '../run.js';
+import { checkAvailability } from '../verdict/check-availability.js';
+import { judgeFromOutside, UNCHECKED_FROM_OUTSIDE } from '../verdict/judge.js';
+import { Watch } from '../watch.js';
+import { OUTSIDE_FAULTS, OutsideFaults, type OutsideFault } from './outside-faults.js';
+import { OwnKeys } from './own-keys.js';
+import { RunningCluster } from './running-cluster.js';
+
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const INTERRUPTED = 130;
+const LOOK_AGAIN_MS = 500;
+const LOOK_MS = 240_000;
+const ZOMBIE_MS = 10_000;
+
+export interface RunningOptions {
+  readonly seconds: number;
+  readonly seed: number;
+  readonly faults: readonly OutsideFault[];
+  readonly workloads: readonly ClientWorkload[];
+  readonly folder: string;
+}
+
+export interface Target {
+  /** The gRPC addresses of all nodes. The report numbers the nodes in this order. */
+  readonly endpoints: readonly string[];
+  readonly access: Partial<ConnectOptions>;
+  /** How the line begins that repeats the run. */
+  readonly command: string;
+  readonly print: (line: string) => void;
+}
+
+export function readRunningOptions(flags: ChaosFlags, drawSeed: () => number): RunningOptions {
+  for (const name of ['nodes', 'tier', 'secure'] as const)
+    if (flags[name] !== undefined) throw new UsageError(`--${name} is not for a running cluster`);
+  return {
+    seconds: 60 * numberOf(flags.minutes ?? '5', 0.1, 600, 'minutes'),
+    seed: flags.seed === undefined ? drawSeed() : wholeOf(flags.seed, 0, 2 ** 32 - 1, 'seed'),
+    faults: flags.faults === NONE ? [] : listOf(flags.faults, OUTSIDE_FAULTS, 'faults', OUTSIDE_FAULTS),
+    workloads: listOf(flags.workload, CLIENT_WORKLOADS, 'workload', CLIENT_WORKLOADS),
+    folder: path.resolve(flags.report ?? 'data/chaos'),
+  };
+}
+
+/** Prints the summary. Null: it was interrupted, and there is no report. */
+export async function playOnRunning(options: RunningOptions, target: Target): Promise<Report | null> {
+  const sdk = await connect({ endpoints: target.endpoints, ...target.access, breaker: false });
+  const run = new RunOnRunning(options, new RunningCluster(target.endpoints, target.access), sdk);
+  const interrupt = (): void => {
+    if (run.isInterrupted) {
+      run.tellWhatIsLeft();
+      process.exit(INTERRUPTED);
+    }
+    run.isInterrupted = true;
+    note('interrupted: undoing the faults and deleting the keys; another Ctrl-C ends at once');
+  };
+  for (const signal of SIGNALS) process.on(signal, interrupt);
+  target.print(`seed: ${options.seed}`);
+  let evidence: Evidence | null;
+  try {
+    evidence = await run.play();
+  } finally {
+    await run.cleanUp();
+    for (const signal of SIGNALS) process.off(signal, interrupt);
+  }
+  if (evidence === null || run.isInterrupted) return null;
+  note(`checking ${evidence.history.operations.length} operations`);
+  const mishaps = [...evidence.mishaps, ...run.leftOver.map((command) => `not undone: ${command}`)];
+  const story = reportOf(evidence, judgeFromOutside({ ...evidence, mishaps }));
+  const { seconds, seed, faults, workloads, folder } = options;
+  const availability = faults.length === 0 ? [] : [checkAvailability(story.shards)];
+  const report = {
+    ...story,
+    checks: [...story.checks, ...availability],
+    unchecked: run.unchecked,
+    repeat: `${target.command} --minutes ${seconds / 60} --seed ${seed} --faults ${faults.join(',') || NONE} --workload ${workloads.join(',')}`,
+  };
+  publish(folder, evidence, report, target.print);
+  return report;
+}
+
+class RunOnRunning {
+  isInterrupted = false;
+  readonly unchecked = [...UNCHECKED_FROM_OUTSIDE];
+  private readonly keys = new OwnKeys(`quorate-chaos:${randomBytes(4).toString('hex')}:`);
+  private readonly attempts = new Attempts();
+  private readonly faults: OutsideFaults;
+  private beganMs = performance.now();
+  private readonly nowMs = (): number => performance.now() - this.beganMs;
+  private isOver = false;
+  private hasKeys = true;
+  private watcher: KeyWatcher | null = null;
+
+  constructor(
+    private readonly options: RunningOptions,
+    private readonly cluster: RunningCluster,
+    private readonly sdk: CacheClient,
+  ) {
+    const isOver = (): boolean => this.isOver || this.isInterrupted;
+    this.faults = new OutsideFaults({ cluster, nowMs: this.nowMs, isOver, note });
+  }
+
+  /** The commands that would undo what is not undone yet. */
+  get leftOver(): string[] {
+    return [...this.faults.owed, ...(this.hasKeys ? [`quorate del --prefix ${this.keys.prefix}`] : [])];
+  }
+
+  tellWhatIsLeft(): void {
+    for (const command of this.leftOver) note(`left for you to undo: ${command}`);
+  }
+
+  /** Null: it was interrupted. */
+  async play(): Promise<Evidence | null> {
+    const { cluster, keys, attempts, nowMs } = this;
+    const first = await cluster.look();
+    if (first === null) throw new Error(`no node tells of the cluster: ${cluster.lastFailure}`);
+    note(`cluster ${first.clusterId}; all keys of this run begin with ${keys.prefix}`);
+    const shards = first.shards.filter(({ id }) => id > 0);
+    const addresses = await this.respAddresses(first);
+    const workloads = this.options.workloads.filter((name) => name !== 'transaction' || addresses.length > 0);
+    const kinds = await this.possibleFaults();
+    const sdk = keys.confineSdk(this.sdk);
+    // Says at once why this user may not write, where warming up would try for long.
+    await sdk.set('warm', '');
+    const [watched] = await Promise.all([beginWatch(sdk), warmUp(sdk, shards)]);
+
+    this.beganMs = performance.now();
+    const floor: Floor = {
+      history: new History(OPERATIONS_MAX),
+      sdk,
+      connectResp: async (address) => keys.confineResp(await cluster.connectResp(address)),
+      addresses: () => addresses,
+      nowNs: () => Math.round(nowMs() * 1e6),
+      isOver: false,
+    };
+    const { seconds, seed } = this.options;
+    const nodes = cluster.endpoints.length;
+    const options = { nodes, seconds, seed, faults: [], workloads, evicts: false, bug: null, note };
+    const prng = new Prng(seed);
+    const watch = new Watch({ addresses: () => cluster.endpoints, pids: () => [], nowMs }, cluster.control);
+    const watcher = new KeyWatcher(floor, watched, shards, prng.stream('watcher'));
+    this.watcher = watcher;
+    const clients = [
+      watch.run(),
+      watcher.run(),
+      pulse(floor, shards),
+      ...workersOf(floor, prng, options)
+        .filter((worker) => addresses.length > 0 || worker instanceof SdkWorker)
+        .map((worker) => worker.run()),
+      ...addresses.map((_, i) =>
+        new ImpatientReader(floor, tagsOf(shards), prng.stream(`reader ${i}`), i).run(),
+      ),
+    ].map((client) => attempts.run('a client', client));
+    const playing = attempts.run('playing faults', this.faults.run(kinds, prng.stream('faults')));
+    if (kinds.length === 0)
+      note(`clients are at work for ${seconds} s: do your damage, and mend it before the end`);
+
+    await this.untilOver();
+    if (this.isInterrupted) floor.isOver = true;
+    await playing;
+    floor.isOver = true;
+    watch.end();
+    // A node that stands still would keep some clients waiting for ever.
+    if ((await attempts.run('ending the clients', Promise.all(clients), LOOK_MS)) === null)
+      cluster.disconnect();
+    const durationMs = nowMs();
+    for (const kind of kinds)
+      if (!this.faults.played.some((fault) => fault.kind === kind))
+        this.unchecked.push(`fault ${kind}: ${this.faults.obstacles.get(kind) ?? 'its turn did not come'}`);
+    if (this.isInterrupted) return null;
+
+    note('waiting until the cluster is at rest, and reading once more');
+    const last = await this.look('coming to rest', () => this.atRest(first));
+    const lastReads = await this.look('the last reads', () => readLastly(floor, () => this.members()));
+    const told = await this.look('catching up with the watch', () => watcher.finish());
+    const events = told?.events.map((event) => ({ ...event, key: event.key && keys.plain(event.key) })) ?? [];
+    return {
+      ...{
+        options,
+        history: floor.history,
+        shards,
+        faults: this.faults.played,
+        watch,
+        durationMs,
+        lastReads,
+      },
+      keyWatch: told && { writes: told.writes, events },
+      cluster: last,
+      zombies: await this.look('looking for zombies', () => this.zombies()),
+      differences: await this.look('comparing replicas', () => cluster.verify(shards.map(({ id }) => id))),
+      mishaps: attempts.mishaps,
+      ...{ evictions: [], near: { writes: [], reads: [] }, feeds: null, backups: null },
+      ...{ sockets: [], disks: null, logFiles: [] },
+    };
+  }
+
+  async cleanUp(): Promise<void> {
+    this.watcher?.abandon();
+    const deleteKeys = async (): Promise<boolean> => {
+      note(`deleted ${await this.sdk.deletePrefix(this.keys.prefix, { deadline: '30s' })} keys`);
+      return true;
+    };
+    this.hasKeys = (await this.attempts.run('deleting the keys', deleteKeys())) === null;
+    this.tellWhatIsLeft();
+    this.cluster.close();
+    await this.sdk.close();
+  }
+
+  private async look<T>(what: string, work: () => Promise<T>): Promise<T | null> {
+    return this.isInterrupted ? null : this.attempts.run(what, work(), LOOK_MS);
+  }
+
+  /** An administrator who takes the mark away ends the run as Ctrl-C does. */
+  private async untilOver(): Promise<void> {
+    while (this.nowMs() < this.options.seconds * 1000 && !this.isInterrupted) {
+      await sleep(LOOK_AGAIN_MS);
+      if ((await this.cluster.setting('chaos.allowed')) !== 'off') continue;
+      note('the cluster is not marked any more: undoing the faults and deleting the keys');
+      this.isInterrupted = true;
+    }
+    this.isOver = true;
+  }
+
+  private async possibleFaults(): Promise<readonly OutsideFault[]> {
+    const { cluster, unchecked } = this;
+    const { faults } = this.options;
+    if ((await cluster.setting('eviction.policy')) !== 'none')
+      note('this cluster may evict: if its memory gets full, an evicted key looks like a lost write');
+    if (faults.length === 0) unchecked.push('availability: the harness does not know what you damaged');
+    if (!faults.includes('membership') || (await cluster.setting('rebalance')) === 'auto') return faults;
+    unchecked.push('fault membership: rebalance is manual, so a drained node would stay empty');
+    return faults.filter((kind) => kind !== 'membership');
+  }
+
+  private async respAddresses({ nodes }: ClusterResponse): Promise<string[]> {
+    const members = nodes.filter(({ state, addresses }) => state !== 'removed' && addresses.resp !== '');
+    const tried = await Promise.allSettled(
+      members.map(async ({ addresses }) => (await this.cluster.connectResp(addresses.resp)).close()),
+    );
+    const open = members.filter((_, i) => tried[i]?.status === 'fulfilled');
+    if (open.length === 0)
+      this.unchecked.push("Redis' protocol and transactions: no node lets the harness in by it");
+    return open.map(({ addresses }) => addresses.resp);
+  }
+
+  private async members(): Promise<Set<string>> {
+    const found = new Set<string>();
+    for await (const key of this.sdk.scan({ prefix: this.keys.storedStart(MEMBERS) }))
+      found.add(this.keys.plain(key));
+    return found;
+  }
+
+  /** The cluster, without the plans that it had before the run. */
+  private async atRest(first: ClusterResponse): Promise<ClusterResponse> {
+    let last = first;
+    const isAtRest = async (): Promise<boolean> => {
+      const seen = await this.cluster.look();
+      if (seen === null) return this.isInterrupted;
+      last = { ...seen, plans: seen.plans.filter(({ id }) => !first.plans.some((old) => old.id === id)) };
+      return this.isInterrupted || last.plans.every(isEnded);
+    };
+    await until(isAtRest, 'every plan has ended', LOOK_MS);
+    return last;
+  }
+
+  /** What is still so after a while; a rebalance after a drain may begin late, and is waited for. */
+  private async zombies(): Promise<string[]> {
+    for (let endMs = this.nowMs() + ZOMBIE_MS; ; await sleep(LOOK_AGAIN_MS)) {
+      const found = await this.cluster.zombies();
+      if (found.length === 0 || this.isInterrupted || this.nowMs() > endMs) return found;
+      if ((await this.cluster.look())?.plans.some(({ state }) => state === 'running'))
+        endMs = this.nowMs() + ZOMBIE_MS;
+    }
+  }
+}

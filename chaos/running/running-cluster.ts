@@ -1,0 +1,155 @@
+/** A cluster that somebody else runs, as the harness reaches it: by the calls of an administrator, and by Redis' protocol. */
+import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { ConnectionOptions } from 'node:tls';
+
+import {
+  authorizationOf,
+  createChannelCredentials,
+  createGrpcControlClient,
+  loadClientCertificates,
+} from '../../src/adapters/index.js';
+import { readTlsOptions } from '../../src/client/index.js';
+import type { NodeStatus } from '../../src/node/api.js';
+import type { ClusterResponse, ControlMethod, ControlMethods } from '../../src/ports/index.js';
+import type { ConnectOptions } from '../../src/sdk.js';
+import { RespClient } from '../clients/resp-client.js';
+import type { RespConnection } from '../clients/workers.js';
+import { findZombies } from '../verdict/check-zombies.js';
+
+const CALL_MS = 5_000;
+const VERIFY_MS = 20_000;
+
+export class RunningCluster {
+  readonly control: ReturnType<typeof createGrpcControlClient>;
+  /** Why the last call that failed did so. */
+  lastFailure = '';
+  private readonly respTls: ConnectionOptions | undefined;
+  private readonly connections = new Set<RespClient>();
+  private askedPlace = 0;
+
+  constructor(
+    readonly endpoints: readonly string[],
+    private readonly access: Partial<ConnectOptions>,
+  ) {
+    const files = typeof access.tls === 'object' ? readTlsOptions(access.tls) : null;
+    const credentials = files && createChannelCredentials(loadClientCertificates(files));
+    this.control = createGrpcControlClient(
+      () => credentials && { credentials, isOptional: false },
+      authorizationOf(access),
+    );
+    const read = (file?: string): Buffer | undefined => (file === undefined ? undefined : readFileSync(file));
+    this.respTls = files ? { ca: read(files.ca), cert: read(files.cert), key: read(files.key) } : undefined;
+  }
+
+  /** Asks one node, once; after a failure the next call goes to another. Null: it was refused, or not answered. */
+  async ask<M extends ControlMethod>(
+    method: M,
+    request: ControlMethods[M]['request'],
+    deadlineMs = CALL_MS,
+  ): Promise<ControlMethods[M]['response'] | null> {
+    const place = this.askedPlace;
+    const answer = await this.askAt(this.endpoints[place] as string, method, request, deadlineMs);
+    if (answer === null) this.askedPlace = (place + 1) % this.endpoints.length;
+    return answer;
+  }
+
+  /** As `ask`, for a call that may be repeated: each node gets its turn. */
+  async askAny<M extends ControlMethod>(
+    method: M,
+    request: ControlMethods[M]['request'],
+    deadlineMs = CALL_MS,
+  ): Promise<ControlMethods[M]['response'] | null> {
+    for (let left = this.endpoints.length; left > 0; left--) {
+      const answer = await this.ask(method, request, deadlineMs);
+      if (answer !== null) return answer;
+    }
+    return null;
+  }
+
+  look(): Promise<ClusterResponse | null> {
+    return this.askAny('cluster', { forwarded: false });
+  }
+
+  /** Null: no node answers. */
+  async setting(name: string): Promise<string | null> {
+    return (await this.askAny('config', { action: 'get', name, value: '' }))?.settings[0]?.value ?? null;
+  }
+
+  /** Shards whose replicas differ, in words. */
+  async verify(shards: readonly number[]): Promise<string[]> {
+    const problems: string[] = [];
+    for (const group of shards) {
+      const answer = await this.askAny('verify', { group, timeoutMs: VERIFY_MS }, VERIFY_MS + CALL_MS);
+      if (answer === null) problems.push(`shard ${group}: not verified: ${this.lastFailure}`);
+      for (const { node, verdict, detail } of answer?.replicas ?? [])
+        if (verdict !== 'equal') problems.push(`shard ${group} on node ${node}: ${verdict} ${detail}`);
+    }
+    return problems;
+  }
+
+  /** What nodes wrongly believe at this moment, in words. */
+  async zombies(): Promise<string[]> {
+    const seen = await this.look();
+    if (seen === null) return ['no node tells of the cluster'];
+    const nodes: NodeStatus[] = [];
+    for (const { id, state, addresses } of seen.nodes) {
+      if (state === 'removed') continue;
+      const answer = await this.askAt(addresses.grpc, 'status', {}, CALL_MS);
+      if (answer === null) return [`node ${id} does not answer`];
+      nodes.push(JSON.parse(answer.json) as NodeStatus);
+    }
+    return findZombies(nodes, seen.shards);
+  }
+
+  /** It has the TLS and the login of the command. Rejects if the node does not accept them in time. */
+  async connectResp(address: string): Promise<RespConnection> {
+    const { user, password, token } = this.access;
+    const secret = token ?? password;
+    const connecting = RespClient.connect(address, this.respTls);
+    const greeting = connecting.then((client) =>
+      secret === undefined ? client.call('PING') : client.call('AUTH', ...(user ? [user] : []), secret),
+    );
+    const reply = await Promise.race([greeting, sleep(CALL_MS, null, { ref: false })]);
+    if (typeof reply !== 'string') {
+      connecting.then((client) => client.close()).catch(() => undefined);
+      throw new Error(`${address} does not let the harness in`);
+    }
+    const client = await connecting;
+    this.connections.add(client);
+    return {
+      call: (...words) => client.call(...words),
+      close: () => {
+        this.connections.delete(client);
+        client.close();
+      },
+    };
+  }
+
+  /** Breaks the harness's own connections of Redis' protocol, whatever is under way on them. Returns how many there were. */
+  disconnect(): number {
+    const count = this.connections.size;
+    for (const client of this.connections) client.close();
+    this.connections.clear();
+    return count;
+  }
+
+  close(): void {
+    this.disconnect();
+    this.control.close();
+  }
+
+  private askAt<M extends ControlMethod>(
+    address: string,
+    method: M,
+    request: ControlMethods[M]['request'],
+    deadlineMs: number,
+  ): Promise<ControlMethods[M]['response'] | null> {
+    return new Promise((resolve) =>
+      this.control.call(address, method, request, deadlineMs, (failure, response) => {
+        if (failure) this.lastFailure = failure.message;
+        resolve(response);
+      }),
+    );
+  }
+}

@@ -1,0 +1,49 @@
+/**
+ * What is left on the disks of nodes that were stopped: replicas that the cluster knows to be there, with their
+ * checkpoints, and nothing half written.
+ */
+import type { ClusterResponse } from '../../src/ports/index.js';
+import { firstFew, type Check } from './check.js';
+
+export interface DiskContents {
+  readonly node: number;
+  /** In the log. */
+  readonly replicas: readonly { readonly group: number; readonly replica: number }[];
+  /** Below `checkpoints`, as `gGROUP/NAME`. */
+  readonly files: readonly string[];
+}
+
+export function checkDisks(
+  shards: readonly Pick<ClusterResponse['shards'][number], 'id' | 'replicas'>[],
+  disks: readonly DiskContents[],
+): Check {
+  const homes = new Set(
+    shards.flatMap(({ id, replicas }) => replicas.map(({ node, replica }) => `${node}/${id}/${replica}`)),
+  );
+  const problems: string[] = [];
+  let replicaCount = 0;
+  for (const { node, replicas, files } of disks) {
+    replicaCount += replicas.length;
+    const groups = new Set<string>();
+    for (const { group, replica } of replicas) {
+      groups.add(`g${group}`);
+      if (!homes.delete(`${node}/${group}/${replica}`))
+        problems.push(`node ${node} keeps replica ${replica} of shard ${group}, which is no member there`);
+    }
+    for (const file of files) {
+      const [folder = '', name = ''] = file.split('/');
+      if (!groups.has(folder))
+        problems.push(`node ${node} keeps checkpoints/${file}, of a replica that it has not`);
+      else if (name.startsWith('tmp-')) problems.push(`node ${node} left checkpoints/${file} half written`);
+    }
+  }
+  for (const home of homes) {
+    const [node, group, replica] = home.split('/');
+    problems.push(`replica ${replica} of shard ${group} is not on the disk of node ${node}`);
+  }
+  return {
+    name: 'disks',
+    holds: `the nodes keep the ${replicaCount} replicas that the cluster knows, and nothing half written`,
+    problems: firstFew(problems),
+  };
+}

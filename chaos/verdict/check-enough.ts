@@ -1,0 +1,72 @@
+/**
+ * Whether clients got enough done for the run to say something. What the harness asks on its own account (chaos/clients/pulse.ts,
+ * chaos/clients/impatient-reader.ts) doesn't count, and each workload has to have its share: one that is always refused proves nothing.
+ */
+import type { RecordedOperation } from '../history/history-record.js';
+import { workloadOf, type ClientWorkload } from '../clients/workloads.js';
+import type { Evidence } from '../evidence.js';
+import type { Check } from './check.js';
+
+const PER_SECOND_MIN = 100;
+/** Of each workload. */
+const SHARE_MIN = 5;
+/** Of large values, which are asked for seldom. */
+const LARGE_SHARE_MIN = 0.05;
+
+/** Each second. */
+const NEAR_HITS_MIN = 10;
+const WATCH_EVENTS_MIN = 1;
+
+export interface WatchedCounts {
+  /** Those that relied on the watch; null: the run has no near caches. */
+  readonly nearHits: number | null;
+  /** Without `resync`. */
+  readonly events: number;
+}
+
+export function watchedCounts({ near, keyWatch }: Pick<Evidence, 'near' | 'keyWatch'>): WatchedCounts {
+  return {
+    nearHits: near.reads.filter(({ reliesOnWatch }) => reliesOnWatch).length,
+    events: keyWatch?.events.filter(({ key }) => key !== null).length ?? 0,
+  };
+}
+
+/** Acknowledged operations a second, by workload. */
+function ratesOf(
+  operations: readonly RecordedOperation[],
+  workloads: readonly ClientWorkload[],
+  durationMs: number,
+): Map<ClientWorkload, number> {
+  const counts = new Map(workloads.map((name): [ClientWorkload, number] => [name, 0]));
+  for (const { asked, status, returnNs } of operations) {
+    const workload = workloadOf(asked.key);
+    if (status !== 'ok' || workload === null || (returnNs ?? Infinity) / 1e6 > durationMs) continue;
+    counts.set(workload, (counts.get(workload) ?? 0) + 1);
+  }
+  return new Map([...counts].map(([name, count]) => [name, count / (durationMs / 1000)]));
+}
+
+export function checkEnough(
+  operations: readonly RecordedOperation[],
+  workloads: readonly ClientWorkload[],
+  durationMs: number,
+  { nearHits, events }: WatchedCounts,
+): Check {
+  const rates = ratesOf(operations, workloads, durationMs);
+  const perSecond = Math.floor([...rates.values()].reduce((sum, rate) => sum + rate, 0));
+  const problems = [...rates]
+    .filter(([name, rate]) => rate < (name === 'large' ? LARGE_SHARE_MIN : SHARE_MIN))
+    .map(([name, rate]) => `only ${rate.toFixed(1)} operations a second of "${name}" were acknowledged`);
+  if (nearHits !== null && nearHits < (NEAR_HITS_MIN * durationMs) / 1000)
+    problems.push(`only ${nearHits} near hits relied on the watch`);
+  if (events < (WATCH_EVENTS_MIN * durationMs) / 1000) problems.push(`the watch told only ${events} changes`);
+  if (perSecond < PER_SECOND_MIN)
+    problems.unshift(
+      `only ${perSecond} operations a second were acknowledged: below ${PER_SECOND_MIN} a run proves nothing`,
+    );
+  return {
+    name: 'enough',
+    holds: `clients were acknowledged ${perSecond} operations a second, and some of each workload`,
+    problems,
+  };
+}

@@ -1,0 +1,36 @@
+/**
+ * Every key's history, by the checker of the simulator, and how many acknowledged operations that covers: those of a key
+ * whose search gave up count as not checked.
+ */
+import { checkHistory } from '../history/check-history.js';
+import type { ExpiryBounds } from '../history/check-key-model.js';
+import type { History, RecordedOperation } from '../history/history-record.js';
+import { firstFew, type Check } from './check.js';
+
+export function checkKeys(
+  history: Pick<History, 'operations' | 'acknowledged'>,
+  bounds: ExpiryBounds,
+  stepsMax?: number,
+): Check {
+  const keys = new Map<string, RecordedOperation[]>();
+  for (const operation of history.operations) {
+    const list = keys.get(operation.asked.key);
+    if (list) list.push(operation);
+    else keys.set(operation.asked.key, [operation]);
+  }
+  const problems: string[] = [];
+  let checked = 0;
+  for (const [key, operations] of keys) {
+    const failure = checkHistory({ operations }, bounds, stepsMax);
+    if (failure !== null) problems.push(`key ${key}: ${failure.what}\n${failure.lines}`);
+    if (failure?.isUndecided === true) continue;
+    checked += operations.filter(({ status }) => status === 'ok').length;
+  }
+  const unchecked = history.acknowledged - checked;
+  if (unchecked !== 0) problems.push(`${unchecked} acknowledged operations were not checked`);
+  return {
+    name: 'linearizable',
+    holds: `each of ${keys.size} keys has one order that explains all ${checked} acknowledged operations`,
+    problems: firstFew(problems),
+  };
+}

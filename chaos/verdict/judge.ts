@@ -1,0 +1,137 @@
+/** All that a chaos run has to prove, each by a checker of its own. */
+import type { PlanInfo } from '../../src/ports/index.js';
+import type { Evidence } from '../evidence.js';
+import { expiryBounds } from '../expiry-bounds.js';
+import { isEnded } from '../report/story.js';
+import { memoryMaxBytes } from '../cluster/servers.js';
+import { firstFew, type Check } from './check.js';
+import { clientWorkloads } from '../clients/workloads.js';
+import { checkBackups } from './check-backups.js';
+import { checkDisks } from './check-disks.js';
+import { checkEnough, watchedCounts } from './check-enough.js';
+import { checkFeeds } from './check-feeds.js';
+import { checkKeys } from './check-keys.js';
+import { checkNear } from './check-near.js';
+import { checkHandles, checkMemory } from './check-resources.js';
+import { checkSets } from './check-sets.js';
+import { checkTier } from './check-tier.js';
+import { checkWatch } from './check-watch.js';
+
+/** What could not be looked at has no check of its own; `course` says why, and fails. */
+export function judge(run: Evidence): Check[] {
+  const { history, durationMs, lastReads, feeds, zombies, differences, cluster, disks, watch, options } = run;
+  const checks = [
+    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, watchedCounts(run)),
+    checkKeys(withEvictions(run), expiryBounds(run.faults)),
+    checkNear(run.near),
+  ];
+  if (run.keyWatch !== null) checks.push(checkWatch(run.keyWatch));
+  if (lastReads !== null && options.workloads.includes('set'))
+    checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
+  if (options.evicts) checks.push(checkEvictions(run));
+  if (run.metrics) checks.push(checkTier(run.metrics));
+  if (feeds !== null) checks.push(checkFeeds(feeds));
+  if (run.backups !== null) checks.push(checkBackups(withEvictions(run).operations, run.backups));
+  if (zombies !== null) checks.push(checkZombies(zombies));
+  if (differences !== null) checks.push(checkReplicas(differences));
+  if (cluster !== null) checks.push(checkPlans(cluster.plans));
+  if (cluster !== null && disks !== null) checks.push(checkDisks(cluster.shards, disks));
+  checks.push(
+    checkMemory(watch.usage, memoryMaxBytes(options)),
+    checkHandles(watch.usage, run.sockets),
+    checkCourse(run),
+  );
+  return checks;
+}
+
+export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
+  "disks, memory, handles: they need the nodes' folders and processes",
+  "near: tags of near caches are kept outside the run's key prefix",
+  'backups, tier, evictions, feeds: they need a cluster that is set up for them',
+];
+
+/** The clocks of other machines may differ, and the user may be changing them. */
+const OUTSIDE_EXPIRY = { ...expiryBounds([]), earlyMs: (): number => 1_000 };
+
+/** The checks that can be made of a cluster that somebody else runs. */
+export function judgeFromOutside(run: Evidence): Check[] {
+  const { history, durationMs, lastReads, zombies, differences, cluster, options } = run;
+  const counts = { ...watchedCounts(run), nearHits: null };
+  const checks = [
+    checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, counts),
+    checkKeys(history, OUTSIDE_EXPIRY),
+  ];
+  if (run.keyWatch !== null) checks.push(checkWatch(run.keyWatch));
+  if (lastReads !== null && options.workloads.includes('set'))
+    checks.push(checkSets(lastReads.added, lastReads.found));
+  if (zombies !== null) checks.push(checkZombies(zombies));
+  if (differences !== null) checks.push(checkReplicas(differences));
+  if (cluster !== null) checks.push(checkPlans(cluster.plans));
+  const holds = `all ${run.faults.length} faults ended, and the run's keys are deleted`;
+  return [...checks, { ...checkCourse(run), holds }];
+}
+
+/** An eviction is checked as an acknowledged deletion is. */
+function withEvictions({
+  history,
+  evictions,
+}: Pick<Evidence, 'history' | 'evictions'>): Pick<Evidence['history'], 'operations' | 'acknowledged'> {
+  return {
+    operations: [...history.operations, ...evictions],
+    acknowledged: history.acknowledged + evictions.length,
+  };
+}
+
+/** What was evicted wrongly shows in the histories of keys. A run without evictions says nothing of them. */
+export function checkEvictions({ evictions }: Pick<Evidence, 'evictions'>): Check {
+  return {
+    name: 'evictions',
+    holds: `the nodes evicted ${evictions.length} items that clients had written`,
+    problems: evictions.length === 0 ? ['nothing was evicted'] : [],
+  };
+}
+
+function evictedKeys({ evictions }: Pick<Evidence, 'evictions'>): ReadonlySet<string> {
+  return new Set(evictions.map(({ asked }) => asked.key));
+}
+
+function checkZombies(zombies: readonly string[]): Check {
+  return {
+    name: 'zombies',
+    holds:
+      'soon after the healing each shard has one leader, no node runs a removed replica, and the meta group agrees',
+    problems: firstFew(zombies),
+  };
+}
+
+function checkReplicas(differences: readonly string[]): Check {
+  return {
+    name: 'replicas',
+    holds: 'all replicas of each shard hold the same',
+    problems: firstFew(differences),
+  };
+}
+
+export function checkPlans(plans: readonly PlanInfo[]): Check {
+  const open = plans.filter((plan) => !isEnded(plan));
+  return {
+    name: 'plans',
+    holds: 'every plan of the coordinator has ended',
+    problems: firstFew(open.map(({ id, kind, state, note }) => `plan ${id} (${kind}) is ${state}: ${note}`)),
+  };
+}
+
+/** A fault that failed half-way has no end: a node that did not come back, for example. */
+export function checkCourse({ faults, mishaps }: Pick<Evidence, 'faults' | 'mishaps'>): Check {
+  const endless = faults.filter(({ untilMs }) => untilMs === 0);
+  return {
+    name: 'course',
+    holds: `all ${faults.length} faults ended, and every node came back`,
+    problems: firstFew([
+      ...endless.map(
+        ({ kind, node, fromMs }) => `${kind} of node ${node}, ${Math.round(fromMs / 1000)} s in, never ended`,
+      ),
+      ...mishaps,
+    ]),
+  };
+}

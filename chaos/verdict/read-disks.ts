@@ -1,0 +1,51 @@
+/** Reads the data folder of a node that was stopped, as its next start would: which replicas the log has, and the checkpoints. */
+import { existsSync, readdirSync } from 'node:fs';
+import path from 'node:path';
+
+import { crc32, levelStores, nodeFiles, systemClock, systemTimers } from '../../src/adapters/index.js';
+import { MetricsRegistry } from '../../src/base/index.js';
+import { STORE_BUFFER_BYTES, type Logger } from '../../src/ports/index.js';
+import { openLogStore, type LogStore } from '../../src/storage/index.js';
+import type { DiskContents } from './check-disks.js';
+
+const SILENT: Logger = {
+  debug: () => undefined,
+  info: () => undefined,
+  warn: () => undefined,
+  error: () => undefined,
+  child: () => SILENT,
+};
+
+export async function readDisk(node: number, folder: string): Promise<DiskContents> {
+  const store = await open(folder);
+  const replicas = store.recovered.groups.map(({ group, replica }) => ({ group, replica }));
+  await new Promise<void>((resolve, reject) =>
+    store.close((error) => (error === null ? resolve() : reject(error))),
+  );
+  const root = path.join(folder, 'checkpoints');
+  const groups = existsSync(root) ? readdirSync(root) : [];
+  const files = groups.flatMap((group) =>
+    readdirSync(path.join(root, group)).map((name) => `${group}/${name}`),
+  );
+  return { node, replicas, files };
+}
+
+function open(folder: string): Promise<LogStore> {
+  return new Promise((resolve, reject) =>
+    openLogStore(
+      {
+        folder,
+        storePath: path.join(folder, 'log'),
+        openStore: levelStores(STORE_BUFFER_BYTES),
+        files: nodeFiles,
+        crc32,
+        clock: systemClock,
+        timers: systemTimers,
+        logger: SILENT,
+        metrics: new MetricsRegistry(),
+        sync: true,
+      },
+      (error, store) => (store === null ? reject(error ?? new Error('nothing was opened')) : resolve(store)),
+    ),
+  );
+}
