@@ -2,6 +2,7 @@
 export { ClientSockets } from './tcp/client-sockets.js';
 export { systemClock } from './clock.js';
 export { crc32 } from './disk/crc32.js';
+export { createSha1 } from './sha1.js';
 export { createSystemEntropy } from './entropy.js';
 export { createGrpcControlClient } from './grpc/control-client.js';
 export type { ClosableControlClient } from './grpc/control-client.js';

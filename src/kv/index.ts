@@ -81,4 +81,3 @@ export {
   STRING_BYTES_MAX,
   type CompiledScript,
 } from './scripts/lua/engine.js';
-export { sha1Hex } from './scripts/sha1.js';

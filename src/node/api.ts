@@ -7,6 +7,7 @@ import type {
   Compressor,
   ControlClient,
   Crc32,
+  CreateSha1,
   Diagnostics,
   Entropy,
   Files,
@@ -48,6 +49,7 @@ export interface NodePorts {
   /** Reads a file that a setting names, which is on the machine in every storage mode. */
   readonly readMachineFile: Files['readAll'];
   readonly crc32: Crc32;
+  readonly createSha1: CreateSha1;
   readonly compressor: Compressor;
   readonly peers: PeerNetwork;
   /** Null on a network that only nodes can reach, as the simulated one. */

@@ -105,7 +105,7 @@ class QuorateNode implements Node {
   /** The callbacks of all callers of `stop`; null once the node has stopped. */
   private stopWaiters: (() => void)[] | null = [];
   private readonly versions: VersionRange;
-  private readonly compiledScripts = new CompiledScripts();
+  private readonly compiledScripts: CompiledScripts;
   /** The addresses where the node listens. The system has replaced port 0 by a free port. */
   private bound = { grpc: '', http: '' };
 
@@ -115,6 +115,7 @@ class QuorateNode implements Node {
     private readonly options: CreateNodeOptions,
   ) {
     this.versions = options.versions ?? KNOWN_VERSIONS;
+    this.compiledScripts = new CompiledScripts(ports.createSha1);
     const clients = settings.resp.map(({ address }) => address);
     this.reservation = new PortReservation(ports.streams, clients);
     this.addressProblems = new AddressProblems(ports.clock, ports.logger);

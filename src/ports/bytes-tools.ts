@@ -1,6 +1,15 @@
 /** CRC-32 of the bytes (IEEE 802.3, as in zlib), continued from `seed`. */
 export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 
+/** An incremental SHA-1 hash. Redis names scripts by it; don't use it where security matters. */
+export interface Sha1 {
+  update(bytes: Uint8Array): Sha1;
+  /** Ends the hash, and returns 40 lowercase hexadecimal digits. */
+  digest(encoding: 'hex'): string;
+}
+
+export type CreateSha1 = () => Sha1;
+
 /**
  * LZ4 frames, as the `lz4` tool reads them. `decompress` throws on malformed input, and does not verify
  * checksums. Each result is valid until the next call of the same function.

@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import {
   ClientSockets,
   crc32,
+  createSha1,
   createAuditFiles,
   createGrpcNodeServer,
   createGrpcServer,
@@ -129,6 +130,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
         }),
     readMachineFile: (path, done) => nodeFiles.readAll(path, done),
     crc32,
+    createSha1,
     compressor: lz4Compressor,
     peers: createTcpPeers({
       crc32,

@@ -1,14 +1,15 @@
+import { createSha1 } from '../../src/adapters/sha1.js';
 import { CompiledScripts, createScriptRunner } from '../../src/api/index.js';
 import { ByteWriter, fromHex } from '../../src/base/index.js';
-import { beginScript, putValue, sha1Hex, type Script } from '../../src/kv/index.js';
+import { beginScript, putValue, type Script } from '../../src/kv/index.js';
 
 /** One for the whole process: no script sees what others left. */
-export const compiledScripts = new CompiledScripts();
+export const compiledScripts = new CompiledScripts(createSha1);
 export const scriptRunner = createScriptRunner(compiledScripts);
 
 export function scriptOf(source: string): Script {
   const text = Buffer.from(source);
-  return { digest: String.fromCharCode(...fromHex(sha1Hex(text))), text };
+  return { digest: String.fromCharCode(...fromHex(createSha1().update(text).digest('hex'))), text };
 }
 
 /** The state machine's command for a script. */

@@ -1,5 +1,6 @@
 /** The interface between the Lua interpreter and the code that runs scripts for a shard. */
 import type { ByteWriter } from '../../base/index.js';
+import type { CreateSha1 } from '../../ports/index.js';
 import type { Pausable, WorkBudget } from '../work/work-budget.js';
 
 /** Arguments of a command that a script calls: positions in `bytes`, valid during the call. */
@@ -22,6 +23,8 @@ export interface ScriptInput {
 
 /** What a script can reach. */
 export interface ScriptHost {
+  /** For `redis.sha1hex`. */
+  readonly createSha1: CreateSha1;
   /**
    * Runs a command and appends its reply in that version of RESP. Returns null when the reply is complete, or else the
    * rest of the work. Charges the budget for the command, but not for converting arguments and reply.

@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import v8 from 'node:v8';
 import vm from 'node:vm';
 
+import { createSha1 } from '../../../src/adapters/sha1.js';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
 import { compileScript, runScript, type CompiledScript } from '../../../src/kv/scripts/lua/engine.js';
 import type { ScriptHost } from '../../../src/kv/scripts/script-engine.js';
@@ -47,6 +48,7 @@ function fakeHost(budget: WorkBudget): ScriptHost {
     reply.utf8(':1\r\n');
   }
   return {
+    createSha1,
     isAllowed: () => true,
     call(args, version, reply) {
       const word = (i: number): Buffer => Buffer.from(args.bytes.subarray(args.start(i), args.end(i)));

@@ -6,6 +6,7 @@
  * A `fatal` of a node ends its life, as it ends a process. Without an injected disk fault it also fails the run, and
  * a broken invariant (an exception out of an event) always does. A machine whose disk was damaged may end for good.
  */
+import { createSha1 } from '../../../src/adapters/sha1.js';
 import { crc32 } from '../../../src/adapters/disk/crc32.js';
 import {
   InputBudget,
@@ -224,6 +225,7 @@ export class SimCluster {
         files: machine.disk.files(owner),
         readMachineFile: (path, done) => machine.disk.files(owner).readAll(path, done),
         crc32,
+        createSha1,
         compressor: plainCompressor,
         peers: network.peers(owner),
         streams: network.streams(owner),

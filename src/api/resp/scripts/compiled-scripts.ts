@@ -3,6 +3,7 @@
  */
 import { copyBytes, equalBytes, toHex } from '../../../base/index.js';
 import { compileScript, type CompiledScript, type Script } from '../../../kv/index.js';
+import type { CreateSha1 } from '../../../ports/index.js';
 
 const CACHE_BYTES_MAX = 64 * 1024 * 1024;
 /** What an entry takes besides its text and its code. */
@@ -23,6 +24,8 @@ export class CompiledScripts {
   /** By digest, the oldest first. */
   private readonly entries = new Map<string, Entry>();
   private bytes = 0;
+
+  constructor(readonly createSha1: CreateSha1) {}
 
   /** The compiled script, or the text of the error if it does not compile. */
   get(script: Script): CompiledScript | string {

@@ -17,6 +17,7 @@ import {
   type ScriptHost,
   type ScriptRunner,
 } from '../../../kv/index.js';
+import type { CreateSha1 } from '../../../ports/index.js';
 import { Verdict } from '../access/command-rights.js';
 import { CommandTable } from '../commands/command-table.js';
 import { fitsArity, isWord, textOf } from '../dispatch/arguments.js';
@@ -24,7 +25,7 @@ import { sizeRefusalOf } from '../dispatch/command-check.js';
 import type { CommandSpec } from '../dispatch/command-spec.js';
 import { isRedisCommand, notServedText } from '../dispatch/redis-command-names.js';
 import { writeError, writeErrorBytes, type RespVersion } from '../protocol/reply-writer.js';
-import { CompiledScripts } from './compiled-scripts.js';
+import type { CompiledScripts } from './compiled-scripts.js';
 import { ScriptContext } from './script-context.js';
 import { writeScriptInfo } from './script-info.js';
 import { needsOtherShards, otherShardsText } from './script-keyspace.js';
@@ -64,7 +65,7 @@ export interface ObservedScriptRunner extends ScriptRunner {
   observer: ScriptObserver | null;
 }
 
-export function createScriptRunner(compiled = new CompiledScripts()): ObservedScriptRunner {
+export function createScriptRunner(compiled: CompiledScripts): ObservedScriptRunner {
   return new RedisScriptRunner(compiled);
 }
 
@@ -89,7 +90,8 @@ class RedisScriptRunner implements ObservedScriptRunner {
       return false;
     }
     call.budget.charge(call.rulesEnd - call.rulesStart);
-    const host = this.idleHost ?? new RedisScriptHost(this.commands, this.uses, this);
+    const host =
+      this.idleHost ?? new RedisScriptHost(this.commands, this.uses, this, this.compiled.createSha1);
     this.idleHost = null;
     host.begin(call, call.rulesStart === call.rulesEnd ? null : this.permissionsOf(call));
     const succeeded = yield* runScript(compiled, call, host, reply);
@@ -140,6 +142,7 @@ class RedisScriptHost implements ScriptHost {
     private readonly commands: CommandTable,
     private readonly uses: readonly Use[],
     private readonly runner: ObservedScriptRunner,
+    readonly createSha1: CreateSha1,
   ) {}
 
   begin(call: ScriptCall, permissions: Permissions | null): void {

@@ -7,8 +7,8 @@
  * asked.
  */
 import { copyBytes, EMPTY_BYTES, encodeUtf8, fromHex, hashBytes, type NodeId } from '../../../base/index.js';
-import { SCRIPT_BYTES_MAX, sha1Hex, type Script } from '../../../kv/index.js';
-import type { CancelTimer, Timers } from '../../../ports/index.js';
+import { SCRIPT_BYTES_MAX, type Script } from '../../../kv/index.js';
+import type { CancelTimer, CreateSha1, Timers } from '../../../ports/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../../gateway/index.js';
 import type { CompiledScripts } from './compiled-scripts.js';
 import { readScriptOptions } from './shebang.js';
@@ -115,7 +115,7 @@ export class ScriptStore implements BusListener {
     if (topic === BusTopic.scriptsFlushed) return this.clear();
     if (topic === BusTopic.script) {
       // The sender has checked that it compiles. A node that never runs it needn't pay for that.
-      const script = scriptOf(copyBytes(bytes, start, end));
+      const script = scriptOf(copyBytes(bytes, start, end), this.deps.compiled.createSha1);
       this.add(script, hashBytes(bytes, start, end));
       return this.endSearch(script.name);
     }
@@ -145,7 +145,7 @@ export class ScriptStore implements BusListener {
   }
 
   private compile(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
-    const script = scriptOf(copyBytes(bytes, start, end));
+    const script = scriptOf(copyBytes(bytes, start, end), this.deps.compiled.createSha1);
     const { error } = readScriptOptions(firstLineOf(script.text));
     const compiled = error === '' ? this.deps.compiled.get(script) : error;
     this.error = typeof compiled === 'string' ? compiled : '';
@@ -182,9 +182,9 @@ export class ScriptStore implements BusListener {
   }
 }
 
-function scriptOf(text: Uint8Array): StoredScript {
+function scriptOf(text: Uint8Array, createSha1: CreateSha1): StoredScript {
   const { writesNothing, isDeclared } = readScriptOptions(firstLineOf(text));
-  const name = sha1Hex(text);
+  const name = createSha1().update(text).digest('hex');
   const digest = String.fromCharCode(...fromHex(name));
   return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing };
 }

@@ -1,5 +1,6 @@
 /** Requests that would do much more work, or keep much more memory, than their commands suggest. */
 import { describe, expect, test } from 'vitest';
+import { createSha1 } from '../../../../src/adapters/sha1.js';
 import { CompiledScripts, createScriptRunner } from '../../../../src/api/index.js';
 import { writeCrc64 } from '../../../../src/codec/rdb/index.js';
 import { decompressLzf } from '../../../../src/codec/rdb/lzf.js';
@@ -133,10 +134,10 @@ test('a transaction compiles each script once, whatever the cache drops', () => 
   class EmptyCache extends CompiledScripts {
     override get(script: Script) {
       this.missCount++;
-      return new CompiledScripts().get(script);
+      return new CompiledScripts(createSha1).get(script);
     }
   }
-  const cache = new EmptyCache();
+  const cache = new EmptyCache(createSha1);
   const d = new KvDriver({ scripts: createScriptRunner(cache) });
   const source = `return 1 -- ${'x'.repeat(1000)}`;
   const byDigest = evalCommand(source, [], [], { withText: false });

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { writeScriptReply } from '../../../../src/api/resp/protocol/script-reply.js';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { sha1Hex } from '../../../../src/kv/index.js';
+import { createSha1 } from '../../../../src/adapters/sha1.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/script-engine.js';
 import { DIGEST, evalLua, runLua, startLua } from './run-lua.js';
 
@@ -23,6 +23,7 @@ const SLOW_ECHO: ScriptHost = {
     const last = args.bytes.subarray(args.start(args.count - 1), args.end(args.count - 1));
     reply.bytes(Buffer.from(bulk(Buffer.from(last).toString('latin1')), 'latin1'));
   },
+  createSha1,
   isAllowed: (args) => [undefined, true, false][args.count - 1],
 };
 
@@ -134,6 +135,5 @@ describe('the redis library', () => {
     const bytes = Buffer.from(Array.from({ length }, (_, i) => i * 7));
     const digest = createHash('sha1').update(bytes).digest('hex');
     expect(evalLua('return redis.sha1hex(ARGV[1])', { argv: [bytes.toString('latin1')] })).toBe(digest);
-    expect(sha1Hex(Buffer.concat([Buffer.of(1), bytes, Buffer.of(2)]), 1, length + 1)).toBe(digest);
   });
 });

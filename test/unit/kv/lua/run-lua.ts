@@ -1,4 +1,5 @@
 /** Runs a Lua script for a test. All strings are byte strings, with one code unit per byte. */
+import { createSha1 } from '../../../../src/adapters/sha1.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { compileScript, runScript, type CompiledScript } from '../../../../src/kv/scripts/lua/engine.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/script-engine.js';
@@ -57,6 +58,7 @@ function hostOf(call: NonNullable<LuaOptions['call']>): ScriptHost {
       reply.bytes(Buffer.from(call(words, version), 'latin1'));
       return null;
     },
+    createSha1,
     isAllowed: () => true,
   };
 }

@@ -1,8 +1,8 @@
 /** The `redis` library of Redis 7.0, and the conversion of a script's arguments and result. */
 import { ByteWriter } from '../../../../base/index.js';
+import type { Sha1 } from '../../../../ports/index.js';
 import type { Pausable, WorkBudget } from '../../../work/work-budget.js';
 import type { ScriptArguments, ScriptHost } from '../../script-engine.js';
-import { Sha1, SHA1_BLOCK_BYTES } from '../../sha1.js';
 import {
   chargeScan,
   finishJob,
@@ -38,6 +38,7 @@ const CALL_STEPS = 8;
 const ARGUMENT_STEPS = 2;
 const SHA1_STEPS = 100;
 const SHA1_BLOCK_STEPS = 50;
+const SHA1_BLOCK_BYTES = 64;
 const SHA1_HEX_BYTES = 40;
 const LOG_WARNING = 3;
 const REPL_ALL = 3;
@@ -218,11 +219,10 @@ function* checkPermission(runtime: Runtime, args: LuaValue[]): Task {
 const sha1Piece = new ByteWriter(PIECE_BYTES);
 
 class Sha1Job implements FunctionJob {
-  private readonly sha1 = new Sha1();
   private at = 0;
-  private digest = '';
 
   constructor(
+    private readonly sha1: Sha1,
     private readonly text: string,
     private readonly budget: WorkBudget,
   ) {}
@@ -233,13 +233,12 @@ class Sha1Job implements FunctionJob {
     sha1Piece.reset();
     writeString(sha1Piece, this.text, this.at, end);
     this.at = end;
-    if (end < this.text.length) this.sha1.update(sha1Piece.buffer, 0, sha1Piece.length);
-    else this.digest = this.sha1.finish(sha1Piece.buffer, 0, sha1Piece.length);
+    this.sha1.update(sha1Piece.view());
     return end === this.text.length;
   }
 
   results(): string {
-    return this.digest;
+    return this.sha1.digest('hex');
   }
 }
 
@@ -249,7 +248,8 @@ function sha1hex(runtime: Runtime, args: LuaValue[]): Results | Task {
   const value = typeof args[0] === 'number' ? numberToString(args[0], budget) : args[0];
   budget.charge(SHA1_STEPS);
   allocateString(budget, SHA1_HEX_BYTES);
-  return runJob(new Sha1Job(typeof value === 'string' ? value : '', budget), budget);
+  const sha1 = (runtime.state(RedisSession).host as ScriptHost).createSha1();
+  return runJob(new Sha1Job(sha1, typeof value === 'string' ? value : '', budget), budget);
 }
 
 /** The first word of the message is the error code. A message of one word gets the code `ERR`. */
