@@ -27,7 +27,7 @@ import type { ColdTier } from './cold/cold-tier.js';
 import { mayWriteToDisk } from './cold/disk-fallback.js';
 import type { Budget } from './eviction/budget.js';
 import { isWriteOp } from './encoding/command-encoding.js';
-import { Digest } from './table/digest.js';
+import { Digest } from './table/hashing.js';
 import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evictor.js';
 import { addsNothing } from './eviction/overwrite.js';
 import type { FeedLimits } from './feed/feed-window.js';

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { CompactTable } from '../../../dist/src/kv/table/compact-table.js';
 import { Item } from '../../../dist/src/kv/table/item.js';
-import { KeyHasher } from '../../../dist/src/kv/table/key-hash.js';
+import { KeyHasher } from '../../../dist/src/kv/table/hashing.js';
 
 // As in cases.ts, which this process must not load.
 const KEY_BYTES = 16;

@@ -4,7 +4,7 @@
  *
  *   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       to the meta group's leader
  *                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items)…
- *   access stats  u32 group | u32 count | u32 word…                        from a shard's leader (kv/eviction/access-stats.ts)
+ *   access stats  u32 group | u32 count | u32 word…                        from a shard's leader (kv/eviction/evictor.ts)
  *   leaving       u32 node                                                 the node is stopping, and takes no leadership
  *   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
  *   addresses     u32 count                                                (docs/decisions/0028-changed-addresses.md)

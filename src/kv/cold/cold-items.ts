@@ -4,7 +4,7 @@
  */
 import { equalBytes } from '../../base/index.js';
 import type { ColdStore } from '../../ports/index.js';
-import { Digest } from '../table/digest.js';
+import { Digest } from '../table/hashing.js';
 import type { Item } from '../table/item.js';
 import type { FrozenItems, ItemRef } from '../table/table.js';
 import { ColdRecords, NO_ITEMS } from './cold-records.js';

@@ -9,14 +9,12 @@
  * It takes memory only once it is first asked to choose, or learns another replica's access stats: then about 4 bytes
  * for each item. The work of each call is bounded.
  */
+import { Item } from '../table/item.js';
+import type { ItemRef } from '../table/table.js';
 import { chargeOfItem } from './budget.js';
 import { FrequencyRanking } from './frequency-ranking.js';
-import { Item } from '../table/item.js';
-import type { Ranking } from './ranking.js';
+import { HOTNESS_MAX, SCORE_LIMIT, type Ranking } from './ranking.js';
 import { RecencyRanking } from './recency-ranking.js';
-import { SCORE_LIMIT, ScoreHistogram } from './score-histogram.js';
-import type { ItemRef } from '../table/table.js';
-import { learnAccessStats, AccessStats, type SweepSource } from './access-stats.js';
 
 /** With `none` nothing is evicted, and writes that don't fit are refused. `volatile` is `lru` among the items with an expiry. */
 export type EvictionPolicy = 'none' | 'lru' | 'lfu' | 'volatile';
@@ -34,7 +32,7 @@ export interface Evictor {
    * expected to evict these items: they are not chosen again soon.
    */
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
-  /** Access stats for the other replicas, at most `countMax` words (`access-stats.ts`); empty while there are none. */
+  /** Access stats for the other replicas, at most `countMax` words (`AccessStats`); empty while there are none. */
   takeAccessStats(countMax: number): Uint32Array;
   /** Takes the access stats of the shard's leader. */
   onAccessStats(words: Uint32Array): void;
@@ -271,5 +269,122 @@ class RecentVictims {
 
   clear(): void {
     this.versions.fill(0);
+  }
+}
+
+const STEPS = 16;
+const BINS = SCORE_LIMIT * STEPS;
+/** All counts are halved when there are more scores than this: about 60 pages. */
+const SCORES_MAX = 2500;
+
+/**
+ * A histogram of the scores of the items that were visited lately; older ones count less. It tells which scores are
+ * among the lowest of the shard.
+ */
+class ScoreHistogram {
+  private readonly bins = new Float64Array(BINS);
+  private total = 0;
+
+  /** Result of `findLowest`: all items with a score below this are among the lowest. */
+  below = 0;
+  /**
+   * Only the share `part` of the items with a score from `below` to below `upTo` is among the lowest, because many
+   * items may have the same score.
+   */
+  upTo = 0;
+  /** See `upTo`. */
+  part = 0;
+
+  add(score: number): void {
+    const bin = Math.min(BINS - 1, Math.floor(score * STEPS));
+    this.bins[bin] = (this.bins[bin] as number) + 1;
+    if (++this.total > SCORES_MAX) this.decay();
+  }
+
+  /** Finds the lowest `share` of the items; sets `below`, `upTo` and `part`. */
+  findLowest(share: number): void {
+    const wanted = this.total * share;
+    let sum = 0;
+    for (let bin = 0; bin < BINS; bin++) {
+      const count = this.bins[bin] as number;
+      if (count > 0 && sum + count >= wanted) {
+        this.below = bin / STEPS;
+        this.upTo = (bin + 1) / STEPS;
+        this.part = (wanted - sum) / count;
+        return;
+      }
+      sum += count;
+    }
+    this.below = this.upTo = 0;
+    this.part = 0;
+  }
+
+  private decay(): void {
+    for (let bin = 0; bin < BINS; bin++) this.bins[bin] = (this.bins[bin] as number) / 2;
+    this.total /= 2;
+  }
+}
+
+/** Number of hits that are remembered; a power of two. */
+const RECENT_COUNT = 512;
+/** Pages of the table visited for one frame: bounds the work. */
+const FRAME_PAGES_MAX = 64;
+
+export interface SweepSource {
+  readonly itemCount: number;
+  sweep(cursor: number, into: Item, visit: () => void): number;
+}
+
+/**
+ * Statistics of reads that a shard's leader sends to the other replicas, so that a new leader doesn't evict hot
+ * items. There is one word for each key: its hash, with the lowest four bits replaced by the key's hotness (0 to 15;
+ * the sketches ignore these bits of a hash). The first word is the number of reads since the last frame.
+ *
+ * Half of a frame is for keys that were read last, so the hottest keys are sent first. The other half goes round the
+ * table, so that in the end all keys are sent.
+ */
+class AccessStats {
+  private readonly recent = new Uint32Array(RECENT_COUNT);
+  private hits = 0;
+  private reads = 0;
+  private cursor = 0;
+  private readonly item = new Item();
+
+  constructor(private readonly source: SweepSource) {}
+
+  onRead(hash: number, hit: boolean): void {
+    this.reads++;
+    if (hit) this.recent[this.hits++ & (RECENT_COUNT - 1)] = hash;
+  }
+
+  take(countMax: number, ranking: Ranking): Uint32Array {
+    if (countMax < 2) return new Uint32Array(0);
+    const words = new Uint32Array(countMax);
+    let count = 1;
+    words[0] = Math.min(this.reads, 0xffffffff);
+    const add = (hash: number): void => {
+      const hotness = ranking.hotness(hash);
+      if (hotness > 0 && count < countMax) words[count++] = ((hash & ~HOTNESS_MAX) | hotness) >>> 0;
+    };
+    const recentCount = Math.min(this.hits, RECENT_COUNT, countMax >>> 1);
+    for (let i = 1; i <= recentCount; i++) {
+      add(this.recent[(this.hits - i) & (RECENT_COUNT - 1)] as number);
+    }
+    this.reads = this.hits = 0;
+    const { item, source } = this;
+    for (let pages = 0; pages < FRAME_PAGES_MAX && count < countMax && source.itemCount > 0; pages++) {
+      this.cursor = source.sweep(this.cursor, item, () => add(item.hash));
+      if (this.cursor === 0) break;
+    }
+    return words.subarray(0, count);
+  }
+}
+
+function learnAccessStats(words: Uint32Array, ranking: Ranking): void {
+  if (words.length === 0) return;
+  ranking.onRemoteReads(words[0] as number);
+  for (let i = 1; i < words.length; i++) {
+    const word = words[i] as number;
+    if ((word & HOTNESS_MAX) !== 0) ranking.learn((word & ~HOTNESS_MAX) >>> 0, word & HOTNESS_MAX);
   }
 }

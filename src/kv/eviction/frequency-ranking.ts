@@ -3,19 +3,19 @@
  * key that is written again keeps its count. An item that was not read since it was created scores one lower, because
  * its own first write doesn't show that it will be read.
  *
- * How fast counts decay, and which of several equal items is evicted, depends on the load (`adaptive-policy.ts`).
+ * How fast counts decay, and which of several equal items is evicted, depends on the load (`AdaptivePolicy`).
  * With the long window the youngest of equals is evicted. So a part of the keys stays when a client loops over more
  * keys than fit, where evicting the oldest would never give a hit.
  */
-import { COUNT_MAX, FrequencySketch } from './frequency-sketch.js';
 import type { Item } from '../table/item.js';
-import { AdaptivePolicy } from './adaptive-policy.js';
 import { refit, type Ranking } from './ranking.js';
+import { SketchBuckets } from './sketch-buckets.js';
 
 /** A power of two. */
 const MISSED_SLOTS = 512;
 /** Youth decides only between items with equal counts. */
 const AGE_WEIGHT = 0.999;
+const NONE = -1;
 
 export class FrequencyRanking implements Ranking {
   private readonly sketch: FrequencySketch;
@@ -93,4 +93,393 @@ export class FrequencyRanking implements Ranking {
   private get window(): number {
     return this.size * this.adaptive.parameters.windowPerItem;
   }
+}
+
+/**
+ * In a small cache the least used items that are worth keeping are read once in about ten times as many reads as it
+ * has items.
+ */
+export const LONG_WINDOW: RankingParameters = { windowPerItem: 100, readBonus: 1, evictsOldest: false };
+export const SHORT_WINDOW: RankingParameters = { windowPerItem: 2, readBonus: 0, evictsOldest: true };
+
+/** Items in a shadow cache: at most this many, and at most one in four keys. */
+const CAPACITY_MAX = 512;
+const SHIFT_MIN = 2;
+const CAPACITY_MIN = 16;
+/**
+ * A round ends after this many sampled reads for each item of a shadow cache. The weight of earlier rounds then falls
+ * by `DECAY`.
+ */
+const ROUND_READS_PER_SLOT = 4;
+const DECAY = 0.85;
+/** Rounds before the first choice: the shadow caches have to fill up first. */
+const ROUNDS_MIN = 6;
+/** The difference in hits, as a share of the reads, that is needed for a change. */
+const LEAD_MIN = 0.005;
+
+/**
+ * Chooses between two sets of ranking parameters by what hits more often with the present load. Two shadow caches
+ * (`ShadowCache`) simulate them on the same sample of keys, and the one that had clearly more hits lately wins.
+ * LONG_WINDOW suits keys that are read again and again over a long time, beside scans or loops. SHORT_WINDOW suits a
+ * set of hot keys that changes.
+ */
+export class AdaptivePolicy {
+  private readonly longWindow: ShadowCache;
+  private readonly shortWindow: ShadowCache;
+  private readonly sampleMask: number;
+  private readonly roundReads: number;
+  private reads = 0;
+  private rounds = 0;
+  /** Decaying sums over the rounds: the difference in hits, and the reads. */
+  private lead = 0;
+  private weight = 0;
+
+  /** `itemCount` is that of the shard. `parameters` are used until there is a first choice. */
+  constructor(
+    itemCount: number,
+    seed: number,
+    public parameters: RankingParameters = LONG_WINDOW,
+  ) {
+    const shift = Math.max(SHIFT_MIN, Math.ceil(Math.log2(itemCount / CAPACITY_MAX)));
+    const capacity = Math.max(CAPACITY_MIN, Math.round(itemCount / 2 ** shift));
+    this.sampleMask = 2 ** shift - 1;
+    this.roundReads = capacity * ROUND_READS_PER_SLOT;
+    this.longWindow = new ShadowCache(capacity, LONG_WINDOW, seed);
+    this.shortWindow = new ShadowCache(capacity, SHORT_WINDOW, seed);
+  }
+
+  get memoryBytes(): number {
+    return this.longWindow.memoryBytes + this.shortWindow.memoryBytes;
+  }
+
+  /** Returns true when `parameters` changed. */
+  onRead(hash: number): boolean {
+    if ((hash & this.sampleMask) !== 0) return false;
+    this.longWindow.onRead(hash);
+    this.shortWindow.onRead(hash);
+    return ++this.reads >= this.roundReads && this.endRound();
+  }
+
+  onWrite(hash: number): void {
+    if ((hash & this.sampleMask) !== 0) return;
+    this.longWindow.onWrite(hash);
+    this.shortWindow.onWrite(hash);
+  }
+
+  private endRound(): boolean {
+    const { longWindow, shortWindow } = this;
+    this.lead = this.lead * DECAY + shortWindow.hits - longWindow.hits;
+    this.weight = this.weight * DECAY + this.reads;
+    longWindow.hits = shortWindow.hits = this.reads = 0;
+    if (++this.rounds < ROUNDS_MIN) return false;
+    const share = this.lead / this.weight;
+    const before = this.parameters;
+    if (share > LEAD_MIN) this.parameters = SHORT_WINDOW;
+    else if (share < -LEAD_MIN) this.parameters = LONG_WINDOW;
+    return this.parameters !== before;
+  }
+}
+
+/** Parameters of the frequency ranking. */
+export interface RankingParameters {
+  /** Number of reads after which all counts are halved, for each item. */
+  readonly windowPerItem: number;
+  /** Added to the score of an item that was read since it was created. */
+  readonly readBonus: number;
+  /** Among items with equal scores: evict the oldest (true), or the youngest. */
+  readonly evictsOldest: boolean;
+}
+
+/** Items drawn at random for each eviction. */
+const SAMPLE_SIZE = 16;
+
+/**
+ * A small simulated cache, without values, that measures how often a set of ranking parameters would hit. It gets the
+ * reads of a sample of keys, and has room for the same share of the shard's items. It evicts the lowest of some items
+ * drawn at random. Keys are known by their 32-bit hashes: two keys with the same hash count as one.
+ */
+export class ShadowCache {
+  /** Hits since the caller last reset it. */
+  hits = 0;
+  private readonly sketch: FrequencySketch;
+  /** Fields of the items, by slot. */
+  private readonly hashes: Uint32Array;
+  private readonly versions: Float64Array;
+  private readonly wasRead: Uint8Array;
+  private readonly next: Int16Array;
+  /** A hash table with chains: the first slot of each chain, by the hash's leading bits. */
+  private readonly heads: Int16Array;
+  private readonly headShift: number;
+  private count = 0;
+  private version = 0;
+  private random: number;
+
+  /** `capacity` is the number of items, below 32,768. */
+  constructor(
+    private readonly capacity: number,
+    private readonly parameters: RankingParameters,
+    seed: number,
+  ) {
+    this.sketch = new FrequencySketch(capacity, capacity * parameters.windowPerItem, seed);
+    this.hashes = new Uint32Array(capacity);
+    this.versions = new Float64Array(capacity);
+    this.wasRead = new Uint8Array(capacity);
+    this.next = new Int16Array(capacity);
+    const bits = Math.max(1, Math.ceil(Math.log2(capacity)));
+    this.heads = new Int16Array(1 << bits).fill(NONE);
+    this.headShift = 32 - bits;
+    this.random = seed | 1;
+  }
+
+  get memoryBytes(): number {
+    return this.sketch.memoryBytes + this.capacity * 15 + this.heads.byteLength;
+  }
+
+  /** After a miss the key is inserted, as the client of a cache would do. */
+  onRead(hash: number): void {
+    this.sketch.add(hash);
+    this.sketch.advance(1);
+    const slot = this.find(hash);
+    if (slot === NONE) {
+      this.insert(hash);
+      return;
+    }
+    this.hits++;
+    this.wasRead[slot] = 1;
+  }
+
+  /** Does nothing for a key that is present: most likely it was just read, and counted then. */
+  onWrite(hash: number): void {
+    if (this.find(hash) !== NONE) return;
+    this.sketch.add(hash);
+    this.insert(hash);
+  }
+
+  private find(hash: number): number {
+    let slot = this.heads[hash >>> this.headShift] as number;
+    while (slot !== NONE && this.hashes[slot] !== hash) slot = this.next[slot] as number;
+    return slot;
+  }
+
+  private insert(hash: number): void {
+    const slot = this.count < this.capacity ? this.count++ : this.evict();
+    this.hashes[slot] = hash;
+    this.versions[slot] = ++this.version;
+    this.wasRead[slot] = 0;
+    const head = hash >>> this.headShift;
+    this.next[slot] = this.heads[head] as number;
+    this.heads[head] = slot;
+  }
+
+  private evict(): number {
+    const { readBonus, evictsOldest } = this.parameters;
+    let lowest = 0;
+    let lowestScore = Infinity;
+    let lowestVersion = 0;
+    for (let i = 0; i < SAMPLE_SIZE; i++) {
+      this.random = (Math.imul(this.random, 1664525) + 1013904223) | 0;
+      const slot = Math.floor(((this.random >>> 8) / 0x1000000) * this.capacity);
+      const score =
+        this.sketch.estimate(this.hashes[slot] as number) + (this.wasRead[slot] as number) * readBonus;
+      const version = this.versions[slot] as number;
+      const isLower =
+        score < lowestScore || (score === lowestScore && version < lowestVersion === evictsOldest);
+      if (!isLower) continue;
+      lowest = slot;
+      lowestScore = score;
+      lowestVersion = version;
+    }
+    this.unlink(lowest);
+    return lowest;
+  }
+
+  private unlink(slot: number): void {
+    const head = (this.hashes[slot] as number) >>> this.headShift;
+    const after = this.next[slot] as number;
+    let before = this.heads[head] as number;
+    if (before === slot) {
+      this.heads[head] = after;
+      return;
+    }
+    while (this.next[before] !== slot) before = this.next[before] as number;
+    this.next[before] = after;
+  }
+}
+
+const BUCKET_CELLS = 8;
+const COUNT_BITS = 4;
+const COUNT_MAX = 15;
+/** Counters for each item, of 2 bytes each. */
+const CELLS_PER_ITEM = 2;
+const CONTEST_MASK = 3;
+/** Buckets halved with each use while a halving lasts. */
+const SLICE_BUCKETS = 8;
+/** The same for one call that reports many reads. */
+const HALVED_BUCKETS_MAX = 8192;
+/** Steps of a resize that such a call may do. */
+const MOVES_MAX = 512;
+const TAG_FACTOR = 0x9e3779b1;
+
+/**
+ * Estimates how often keys were used lately, including keys that are not in the shard. It has counters of 0 to 15,
+ * each with 12 bits of its key's hash as a tag, in buckets of eight. A bucket has 16 bytes and is chosen by the
+ * leading bits of the hash, so the counters for one page of the table are in a few cache lines.
+ *
+ * A key without a counter competes with the lowest counter of its bucket: that counter is decremented with a
+ * probability of 1/4, and when it reaches 0 the new key takes its place. So keys that are used once hardly affect the
+ * sketch, while they would fill a count-min sketch of the same size (docs/decisions/0010-eviction.md).
+ *
+ * All counters are halved after a window of reads, and moved when the sketch is resized, in small steps with each
+ * use. Two keys in a bucket with the same tag share a counter, so an estimate may rarely be too high.
+ */
+export class FrequencySketch {
+  /** Number of buckets halved; tests measure work by it. */
+  halvedBuckets = 0;
+  /** Each cell has 12 bits of tag and 4 of count; a cell with count 0 is free. */
+  private readonly buckets: SketchBuckets;
+  /** The next bucket to be halved; `NONE` while no halving lasts. */
+  private halving = NONE;
+  private reads = 0;
+  private random: number;
+
+  /** `window` is the number of reads between two halvings; the caller may change it. */
+  constructor(
+    itemCount: number,
+    public window: number,
+    seed: number,
+  ) {
+    this.buckets = new SketchBuckets(bucketsFor(itemCount), BUCKET_CELLS);
+    this.random = seed | 1;
+  }
+
+  get memoryBytes(): number {
+    return this.buckets.memoryBytes;
+  }
+
+  /** Number of buckets moved by resizing. */
+  get movedBuckets(): number {
+    return this.buckets.movedBuckets;
+  }
+
+  /** A resize has begun and not finished. Another one has to wait. */
+  get isMoving(): boolean {
+    return this.buckets.isMoving;
+  }
+
+  /**
+   * Resizes the sketch and keeps its counters. Ends a halving that is under way, which leaves the rest of the
+   * counters as they are.
+   */
+  resize(itemCount: number): void {
+    if (this.buckets.resize(bucketsFor(itemCount))) this.halving = NONE;
+  }
+
+  estimate(hash: number): number {
+    const cell = this.find(hash);
+    return cell < 0 ? 0 : (this.buckets.cells[cell] as number) & COUNT_MAX;
+  }
+
+  /** Counts one use; returns the estimate before it. */
+  add(hash: number): number {
+    const { buckets } = this;
+    if (buckets.isMoving) buckets.moveSlice();
+    else if (this.halving !== NONE) this.halveSlice(SLICE_BUCKETS);
+    const cell = this.find(hash);
+    const { cells } = buckets;
+    if (cell >= 0) {
+      const count = (cells[cell] as number) & COUNT_MAX;
+      if (count < COUNT_MAX) cells[cell] = (cells[cell] as number) + 1;
+      return count;
+    }
+    this.contest(hash);
+    return 0;
+  }
+
+  /** Sets the key's estimate, if it has a counter, or there is one in its bucket with a lower count. */
+  learn(hash: number, count: number): void {
+    let cell = this.find(hash);
+    const { cells } = this.buckets;
+    if (cell < 0) {
+      cell = this.lowest();
+      if (((cells[cell] as number) & COUNT_MAX) >= count) return;
+    }
+    cells[cell] = tagOf(hash) | count;
+  }
+
+  /**
+   * Advances time by this many reads. When there are many, because another replica reports them, it also does more
+   * steps of a resize or halving. A new halving begins only after those have finished.
+   */
+  advance(reads: number): void {
+    this.reads += reads;
+    const { buckets } = this;
+    for (let left = Math.min(reads - 1, MOVES_MAX); left > 0 && buckets.isMoving; left--) buckets.moveSlice();
+    if (buckets.isMoving) return;
+    if (this.halving !== NONE) {
+      if (reads > 1) this.halveSlice(Math.min(reads * SLICE_BUCKETS, HALVED_BUCKETS_MAX));
+    } else if (this.reads >= this.window) {
+      this.reads = 0;
+      this.halving = 0;
+    }
+  }
+
+  private halveSlice(bucketsMax: number): void {
+    const { all: cells, count } = this.buckets;
+    const end = Math.min(this.halving + bucketsMax, count);
+    for (let i = this.halving * BUCKET_CELLS; i < end * BUCKET_CELLS; i++) {
+      const cell = cells[i] as number;
+      cells[i] = (cell & ~COUNT_MAX) | ((cell & COUNT_MAX) >>> 1);
+    }
+    this.halvedBuckets += end - this.halving;
+    this.halving = end === count ? NONE : end;
+  }
+
+  /** Opens the hash's bucket; returns the index of the hash's cell, or -1. */
+  private find(hash: number): number {
+    const { buckets } = this;
+    const tag = tagOf(hash);
+    buckets.open(hash);
+    const { cells, first } = buckets;
+    for (let i = first; i < first + BUCKET_CELLS; i++) {
+      const cell = cells[i] as number;
+      if ((cell & ~COUNT_MAX) === tag && (cell & COUNT_MAX) !== 0) return i;
+    }
+    return -1;
+  }
+
+  /** The cell with the lowest count in the open bucket. */
+  private lowest(): number {
+    const { cells, first } = this.buckets;
+    let lowest = first;
+    for (let i = first + 1; i < first + BUCKET_CELLS; i++) {
+      if (((cells[i] as number) & COUNT_MAX) < ((cells[lowest] as number) & COUNT_MAX)) lowest = i;
+    }
+    return lowest;
+  }
+
+  /** Lets a key without a counter compete for the lowest cell of the open bucket, which must be the key's. */
+  private contest(hash: number): void {
+    const { cells } = this.buckets;
+    const cell = this.lowest();
+    const count = (cells[cell] as number) & COUNT_MAX;
+    if (count > 0) {
+      this.random = (Math.imul(this.random, 1664525) + 1013904223) | 0;
+      if (((this.random >>> 24) & CONTEST_MASK) !== 0) return;
+    }
+    if (count <= 1) cells[cell] = tagOf(hash) | 1;
+    else cells[cell] = (cells[cell] as number) - 1;
+  }
+}
+
+/**
+ * The tag comes from all bits of the hash except the lowest four, which access stats use for the hotness. It is
+ * stored above the count.
+ */
+function tagOf(hash: number): number {
+  const mixed = Math.imul(hash >>> 4, TAG_FACTOR);
+  return ((mixed >>> 20) << COUNT_BITS) & 0xfff0;
+}
+
+function bucketsFor(itemCount: number): number {
+  return Math.max(1, Math.ceil((itemCount * CELLS_PER_ITEM) / BUCKET_CELLS));
 }

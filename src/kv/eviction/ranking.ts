@@ -1,6 +1,8 @@
 /** An eviction policy's ranking of keys. `evictor.ts` chooses among the keys with the lowest scores. */
 import type { Item } from '../table/item.js';
 
+/** Scores are from 0 to below this. */
+export const SCORE_LIMIT = 32;
 /** The highest hotness; 0 means that there is nothing worth sending. */
 export const HOTNESS_MAX = 15;
 

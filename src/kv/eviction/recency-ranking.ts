@@ -3,9 +3,8 @@
  * the reason for evictions. A tick is 1/64 of the shard's number of items, which is fine enough to order its items.
  */
 import type { Item } from '../table/item.js';
-import { HOTNESS_MAX, refit, type Ranking } from './ranking.js';
-import { AGE_MAX, RecencySketch } from './recency-sketch.js';
-import { SCORE_LIMIT } from './score-histogram.js';
+import { HOTNESS_MAX, refit, SCORE_LIMIT, type Ranking } from './ranking.js';
+import { SketchBuckets } from './sketch-buckets.js';
 
 const TICKS_PER_TURNOVER = 64;
 /** Age in ticks for one step of hotness. */
@@ -62,4 +61,126 @@ export class RecencyRanking implements Ranking {
   onRemoteReads(): void {
     // Time is measured in new items, which every replica sees.
   }
+}
+
+const BUCKET_CELLS = 8;
+const CELLS_PER_ITEM = 2;
+/** Ages are below this. Older cells are freed long before their 8 bits of time would wrap around. */
+const AGE_MAX = 128;
+/** Buckets checked for old cells with each new item: all of them within a fraction of AGE_MAX ticks. */
+const SWEPT_BUCKETS = 2;
+const TAG_FACTOR = 0x9e3779b1;
+
+/**
+ * Remembers when keys were used last, in ticks. Each cell has 8 bits of time and 8 bits of the key's hash as a tag;
+ * cells are in buckets of eight, chosen by the leading bits of the hash. A new key replaces the one in its bucket
+ * whose last use is the longest ago. Two keys in a bucket with the same tag share a cell: about one key in 30 seems
+ * younger than it is.
+ */
+export class RecencySketch {
+  /** Number of buckets checked; tests measure work by it. */
+  sweptBuckets = 0;
+  /** Each cell has 8 bits of tag and 8 of time (1 to 255); 0 marks a free cell. */
+  private readonly buckets: SketchBuckets;
+  private now = 1;
+  /** The next bucket to be checked. */
+  private sweeping = 0;
+
+  constructor(itemCount: number) {
+    this.buckets = new SketchBuckets(bucketsFor(itemCount), BUCKET_CELLS);
+  }
+
+  get memoryBytes(): number {
+    return this.buckets.memoryBytes;
+  }
+
+  /** Number of buckets moved by resizing. */
+  get movedBuckets(): number {
+    return this.buckets.movedBuckets;
+  }
+
+  /** A resize has begun and not finished. Another one has to wait. */
+  get isMoving(): boolean {
+    return this.buckets.isMoving;
+  }
+
+  resize(itemCount: number): void {
+    this.buckets.resize(bucketsFor(itemCount));
+  }
+
+  /** Ticks since the key was used last; AGE_MAX when that is not known. */
+  age(hash: number): number {
+    const { buckets } = this;
+    const tag = tagOf(hash);
+    buckets.open(hash);
+    const { cells, first } = buckets;
+    for (let i = first; i < first + BUCKET_CELLS; i++) {
+      const cell = cells[i] as number;
+      if (cell !== 0 && (cell & 0xff00) === tag) return this.ageOf(cell);
+    }
+    return AGE_MAX;
+  }
+
+  /** Records that the key was used `age` ticks ago, unless a later use is known. */
+  touch(hash: number, age = 0): void {
+    const { buckets } = this;
+    if (buckets.isMoving) buckets.moveSlice();
+    const tag = tagOf(hash);
+    buckets.open(hash);
+    const { cells, first } = buckets;
+    let oldest = first;
+    let oldestAge = -1;
+    for (let i = first; i < first + BUCKET_CELLS; i++) {
+      const cell = cells[i] as number;
+      const cellAge = cell === 0 ? AGE_MAX : this.ageOf(cell);
+      if (cell !== 0 && (cell & 0xff00) === tag) {
+        if (age < cellAge) cells[i] = tag | this.timeOf(age);
+        return;
+      }
+      if (cellAge > oldestAge) {
+        oldest = i;
+        oldestAge = cellAge;
+      }
+    }
+    if (age < oldestAge) cells[oldest] = tag | this.timeOf(age);
+  }
+
+  tick(): void {
+    this.now = (this.now % 255) + 1;
+  }
+
+  /** Frees cells that are too old, in a few buckets. To be called for each new item. */
+  sweep(): void {
+    const { buckets } = this;
+    if (buckets.isMoving) return;
+    const { all: cells, count } = buckets;
+    if (this.sweeping >= count) this.sweeping = 0;
+    const end = Math.min(count, this.sweeping + SWEPT_BUCKETS);
+    for (let i = this.sweeping * BUCKET_CELLS; i < end * BUCKET_CELLS; i++) {
+      const cell = cells[i] as number;
+      if (cell !== 0 && this.ageOf(cell) >= AGE_MAX) cells[i] = 0;
+    }
+    this.sweptBuckets += end - this.sweeping;
+    this.sweeping = end;
+  }
+
+  private ageOf(cell: number): number {
+    return (this.now - (cell & 0xff) + 255) % 255;
+  }
+
+  private timeOf(age: number): number {
+    return ((this.now - 1 - age + 255) % 255) + 1;
+  }
+}
+
+/**
+ * The tag comes from all bits of the hash except the lowest four, which access stats use for the hotness. It is
+ * stored above the time.
+ */
+function tagOf(hash: number): number {
+  return (Math.imul(hash >>> 4, TAG_FACTOR) >>> 16) & 0xff00;
+}
+
+function bucketsFor(itemCount: number): number {
+  return Math.max(1, Math.ceil((itemCount * CELLS_PER_ITEM) / BUCKET_CELLS));
 }

@@ -12,7 +12,7 @@ import { encodeEvictForRules } from '../commands/internal-commands.js';
 import { expectEnd } from '../commands/operands.js';
 import { beginCommand, DATABASE_COUNT, Op } from '../encoding/command-encoding.js';
 import { putInt } from '../encoding/result.js';
-import type { SweepSource } from '../eviction/access-stats.js';
+import type { SweepSource } from '../eviction/evictor.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';

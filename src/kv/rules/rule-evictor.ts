@@ -5,7 +5,7 @@
  *
  * It is not part of the replicated state. The work of each call is bounded.
  */
-import type { SweepSource } from '../eviction/access-stats.js';
+import type { SweepSource } from '../eviction/evictor.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import { FrequencyRanking } from '../eviction/frequency-ranking.js';
 import type { Ranking } from '../eviction/ranking.js';

@@ -6,7 +6,7 @@
 import { ByteWriter, type ByteReader } from '../../base/index.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import type { EvictionPolicy } from '../eviction/evictor.js';
-import { Digest } from '../table/digest.js';
+import { Digest } from '../table/hashing.js';
 import { Item, type StoredItem } from '../table/item.js';
 import type { Table } from '../table/table.js';
 import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-encoding.js';

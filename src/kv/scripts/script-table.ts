@@ -10,7 +10,7 @@
 import { ByteWriter, copyBytes, equalBytes, type ByteReader } from '../../base/index.js';
 import { putValue } from '../encoding/command-encoding.js';
 import { putDigest, readDigest, type Script } from '../encoding/script-encoding.js';
-import { Digest } from '../table/digest.js';
+import { Digest } from '../table/hashing.js';
 
 export const SCRIPT_KEPT_MS = 300_000;
 export const STORED_SCRIPTS_MAX = 1024;

@@ -5,7 +5,7 @@
  *
  * Invariants: at most `SESSION_WINDOW` replies; none below `lowest`; `lowest` never goes back.
  */
-import type { Digest } from '../table/digest.js';
+import type { Digest } from '../table/hashing.js';
 import { KvError, Tag } from '../encoding/result.js';
 import type { SessionGrant } from '../encoding/session-fields.js';
 

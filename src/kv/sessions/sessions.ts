@@ -13,7 +13,7 @@
  * before the sweep drops it. The numbers of sessions and replies are bounded, and a write beyond them changes nothing.
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
-import { Digest } from '../table/digest.js';
+import { Digest } from '../table/hashing.js';
 import { KvError, putError } from '../encoding/result.js';
 import { Session, SESSION_WINDOW } from './session.js';
 import { SessionFieldsSlot } from '../encoding/session-fields.js';

@@ -10,11 +10,10 @@ import type { ColdItems } from '../cold/cold-items.js';
 import type { ColdTier } from '../cold/cold-tier.js';
 import { TieredTable } from '../cold/tiered-table.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
-import type { SweepSource } from '../eviction/access-stats.js';
+import type { SweepSource } from '../eviction/evictor.js';
 import { CompactTable } from '../table/compact-table.js';
-import { Digest } from '../table/digest.js';
+import { Digest, type KeyHasher } from '../table/hashing.js';
 import type { Item } from '../table/item.js';
-import type { KeyHasher } from '../table/key-hash.js';
 import type { ItemRef, Table } from '../table/table.js';
 import { FrozenDatabases, type FrozenPart } from './frozen-databases.js';
 

@@ -6,7 +6,7 @@
  * other work run in between.
  */
 import type { StateRehash } from '../../ports/index.js';
-import { Digest } from '../table/digest.js';
+import { Digest } from '../table/hashing.js';
 import { Item } from '../table/item.js';
 import type { ShardState } from './shard-state.js';
 import type { FrozenItems } from '../table/table.js';

@@ -36,7 +36,7 @@ import type { SnapshotLoader, SnapshotSource } from '../../ports/index.js';
 import type { ColdTierDeps } from '../cold/cold-tier.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import { ShardRules } from '../rules/shard-rules.js';
-import { Digest } from '../table/digest.js';
+import { Digest } from '../table/hashing.js';
 import { Item } from '../table/item.js';
 import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions/session-chunks.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';

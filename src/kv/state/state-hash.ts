@@ -1,5 +1,5 @@
 /** The hash of a shard's whole state, by which replicas are compared. Parts that a shard never had don't count. */
-import type { Digest } from '../table/digest.js';
+import type { Digest } from '../table/hashing.js';
 import type { ShardState } from './shard-state.js';
 
 /** Leaves the hash in the digest's two lanes. It takes constant time: the digests of items and sessions are kept as sums. */

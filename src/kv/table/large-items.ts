@@ -11,14 +11,13 @@
  * deferred digest, and the copy of a borrowed value.
  */
 import { assert } from '../../base/index.js';
-import type { BorrowedValue } from './borrowed-value.js';
-import type { Digest } from './digest.js';
+import { Digest } from './hashing.js';
 import type { Item } from './item.js';
 
 const PART_BITS = 8;
 const PART_ITEMS = 2 ** PART_BITS;
 /** Numbers are below this. */
-export const LARGE_ITEMS_MAX = 2 ** 28;
+const LARGE_ITEMS_MAX = 2 ** 28;
 
 /** Spare space behind an extended value, as a share of its length. */
 const SPARE_RATIO = 1 / 8;
@@ -243,4 +242,83 @@ export function viewLarge(large: LargeItem, into: Item): void {
   into.setKey(large.bytes, 0, large.keyLength);
   if (large.borrowed === null) into.setValue(large.bytes, large.keyLength, large.bytes.length);
   else into.setValue(large.borrowed.bytes, 0, large.borrowed.bytes.length);
+}
+
+/** One step copies and hashes this much, in some tenths of a millisecond. A multiple of four, since values are hashed in words. */
+const PIECE_BYTES = 256 * 1024;
+
+/** A value of a single piece is copied at once. */
+export function isWorthBorrowing(item: Item): boolean {
+  return item.isValueLasting && item.valueEnd - item.valueStart > PIECE_BYTES;
+}
+
+/**
+ * A large value that the table shows from the bytes that it came in, usually a log entry, until it has a copy of its own. The
+ * copy and the item's digest are made a piece at a time, so that no step takes long, however large the value is.
+ */
+export class BorrowedValue {
+  readonly bytes: Uint8Array;
+  /** The item's digest, once all pieces are copied. */
+  readonly digest = new Digest();
+  private copiedBytes = 0;
+
+  constructor(item: Item) {
+    this.bytes = item.valueBytes.subarray(item.valueStart, item.valueEnd);
+    this.digest.beginItem(item);
+  }
+
+  /** Copies the next piece to the value that begins at `valueStart` of `target`. Returns true when that was the last one. */
+  copyPiece(target: Uint8Array, valueStart: number): boolean {
+    const { bytes, digest, copiedBytes: from } = this;
+    const to = (this.copiedBytes = Math.min(bytes.length, from + PIECE_BYTES));
+    const wordsEnd = to - (to & 3);
+    target.set(bytes.subarray(from, to), valueStart + from);
+    digest.wholeWords(bytes, from, wordsEnd);
+    if (to < bytes.length) return false;
+    digest.tail(bytes, wordsEnd, to);
+    digest.end();
+    return true;
+  }
+}
+
+/** About 10 ms of hashing. A larger value is then the only one. */
+export const DEFERRED_DIGEST_BYTES_MAX = 16 * 1024 * 1024;
+
+/**
+ * Large items that were edited and whose digests are not computed yet. Otherwise each byte that is written to a value of
+ * 8 MiB would cost a pass over all of it. Their total size is bounded, so that computing the table's sum takes bounded
+ * time.
+ */
+export class DeferredDigests {
+  private bytes = 0;
+  /** Length by position, the oldest first. */
+  private readonly lengths = new Map<number, number>();
+
+  get count(): number {
+    return this.lengths.size;
+  }
+
+  get isFull(): boolean {
+    return this.bytes > DEFERRED_DIGEST_BYTES_MAX && this.count > 1;
+  }
+
+  /** Position of the oldest item; there must be one. */
+  get oldest(): number {
+    return this.lengths.keys().next().value as number;
+  }
+
+  add(position: number, length: number): void {
+    this.lengths.set(position, length);
+    this.bytes += length;
+  }
+
+  delete(position: number): void {
+    this.bytes -= this.lengths.get(position) ?? 0;
+    this.lengths.delete(position);
+  }
+
+  clear(): void {
+    this.lengths.clear();
+    this.bytes = 0;
+  }
 }

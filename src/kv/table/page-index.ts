@@ -1,14 +1,12 @@
 /**
  * The index of a table. For each item it has a position of 32 bits and a tag, which is the last 8 bits of the key's hash.
  * Items are in pages of about 48, in no order, and a page is searched by comparing four tags at a time. The index grows by
- * splitting one page, and shrinks by merging two (`page-directory.ts`).
+ * splitting one page, and shrinks by merging two (`PageDirectory`).
  *
  * Most methods work on the page that was opened last. The index doesn't know keys: a split asks the table for hashes.
  */
 import { assert } from '../../base/index.js';
-import { CAPACITIES, capacityOfSingle, classFor, PageBlocks, SINGLE, tagWords } from './page-blocks.js';
-import { countIn, PageDirectory, PAGES_MAX, sizeIn } from './page-directory.js';
-import type { FramePool } from './page-frames.js';
+import { FRAME_BYTES, FRAME_WORDS, type FrameOwner, type FramePool, type FrameSlot } from './arenas.js';
 
 /** Average number of items in a page: pages then have 32 to 64. Fewer cost more memory for pages, more cost search time. */
 const PAGE_ITEMS = 48;
@@ -297,5 +295,402 @@ export class PageIndex {
     }
     assert(items === this.itemCount, `${items} items in pages, ${this.itemCount} counted`);
     this.blocks.check();
+  }
+}
+
+/** Per-page data is stored in parts of 512 pages. */
+const PART_BITS = 9;
+const PART_PAGES = 2 ** PART_BITS;
+/** Initial size of the first part, which is doubled until it has `PART_PAGES`. */
+const FIRST_PAGES = 8;
+/** Classes of blocks are below this. */
+const CLASS_BITS = 6;
+/** With more pages than 2^24 all items of a page would have the same tag, which is the last 8 bits of the hash. */
+const PAGES_MAX = 2 ** 24;
+
+/**
+ * Linear hashing: maps a hash to its page, and a page to its block. The leading bits of the hash, in reverse order, are the
+ * page number. With P pages and 2^L <= P < 2^(L+1) these are the first L bits, or L + 1 for pages that were split already.
+ * So each page has a range of hashes, and pages are added and removed at the end, one at a time.
+ *
+ * An entry has two words: the address of the block, and item count and size class. Entries are stored in parts of 512, so
+ * that the directory grows without copying all of it.
+ */
+class PageDirectory {
+  /** 2^level <= pageCount < 2^(level+1). */
+  pageCount = 1;
+  private level = 0;
+  private readonly parts: Int32Array[] = [new Int32Array(FIRST_PAGES * 2)];
+
+  /** Number of the page of this hash, signed or not. */
+  pageOf(hash: number): number {
+    const bits = reverseBits(hash);
+    const page = bits & ((1 << this.level) - 1);
+    return page < this.pageCount - (1 << this.level) ? bits & ((2 << this.level) - 1) : page;
+  }
+
+  /** How many leading bits of the hash a page's items share. */
+  levelOf(page: number): number {
+    const half = 1 << this.level;
+    return page >= half || page < this.pageCount - half ? this.level + 1 : this.level;
+  }
+
+  addressOf(page: number): number {
+    return (this.parts[page >>> PART_BITS] as Int32Array)[(page & (PART_PAGES - 1)) * 2] as number;
+  }
+
+  setAddress(page: number, address: number): void {
+    (this.parts[page >>> PART_BITS] as Int32Array)[(page & (PART_PAGES - 1)) * 2] = address;
+  }
+
+  /** Item count and size class in one word: see `countIn` and `sizeIn`. */
+  shapeOf(page: number): number {
+    return (this.parts[page >>> PART_BITS] as Int32Array)[(page & (PART_PAGES - 1)) * 2 + 1] as number;
+  }
+
+  setShape(page: number, count: number, size: number): void {
+    (this.parts[page >>> PART_BITS] as Int32Array)[(page & (PART_PAGES - 1)) * 2 + 1] =
+      (count << CLASS_BITS) | size;
+  }
+
+  /** The page that is split next. After `removeLast` it is the one that the last page is merged into. */
+  get splitPage(): number {
+    return this.pageCount - (1 << this.level);
+  }
+
+  /** Items of `splitPage` whose hash has this bit move to the new page. */
+  get splitBit(): number {
+    return 1 << (31 - this.level);
+  }
+
+  /** Adds a page, without a block, for the upper half of the hashes of `splitPage`; returns its number. */
+  add(): number {
+    const page = this.pageCount++;
+    assert(page < PAGES_MAX, 'too many pages');
+    const part = page >>> PART_BITS;
+    if (part === this.parts.length) this.parts.push(new Int32Array(PART_PAGES * 2));
+    const words = this.parts[part] as Int32Array;
+    if ((page & (PART_PAGES - 1)) * 2 >= words.length) {
+      const larger = new Int32Array(words.length * 2);
+      larger.set(words);
+      this.parts[part] = larger;
+    }
+    this.setAddress(page, 0);
+    this.setShape(page, 0, 0);
+    if (this.pageCount === 2 << this.level) this.level++;
+    return page;
+  }
+
+  /** Removes the last page. Its hashes then belong to the page that is `splitPage` after the call. */
+  removeLast(): void {
+    assert(this.pageCount > 1, 'the last page stays');
+    this.pageCount--;
+    if (this.pageCount < 1 << this.level) this.level--;
+    const parts = Math.ceil(this.pageCount / PART_PAGES);
+    if (this.parts.length > parts) this.parts.pop();
+  }
+
+  get memoryBytes(): number {
+    const whole = this.parts.length - 1;
+    return whole * PART_PAGES * 8 + (this.parts[whole] as Int32Array).byteLength;
+  }
+}
+
+function countIn(shape: number): number {
+  return shape >>> CLASS_BITS;
+}
+
+function sizeIn(shape: number): number {
+  return shape & ((1 << CLASS_BITS) - 1);
+}
+
+function reverseBits(hash: number): number {
+  let x = hash;
+  x = ((x >>> 1) & 0x55555555) | ((x & 0x55555555) << 1);
+  x = ((x >>> 2) & 0x33333333) | ((x & 0x33333333) << 2);
+  x = ((x >>> 4) & 0x0f0f0f0f) | ((x & 0x0f0f0f0f) << 4);
+  x = ((x >>> 8) & 0x00ff00ff) | ((x & 0x00ff00ff) << 8);
+  return (x >>> 16) | (x << 16);
+}
+
+/** Classes differ by at least this many items, so that a growing page doesn't move to another block too often. */
+const CLASS_STEP_MIN = 3;
+/** Block sizes in items, by class; class 0 is a page without a block. */
+const CAPACITIES = capacities();
+const SINGLE = CAPACITIES.length;
+const CAPACITY_MAX = CAPACITIES[SINGLE - 1] as number;
+const SLOT_BITS = 14;
+const SLOT_MASK = 2 ** SLOT_BITS - 1;
+
+/** Number of words for the tags of a block. */
+function tagWords(capacity: number): number {
+  return (capacity + 3) >> 2;
+}
+
+function blockWords(capacity: number): number {
+  return 1 + tagWords(capacity) + capacity;
+}
+
+/** The smallest class for this many items. */
+function classFor(count: number): number {
+  if (count > CAPACITY_MAX) return SINGLE;
+  let size = 0;
+  while ((CAPACITIES[size] as number) < count) size++;
+  return size;
+}
+
+/**
+ * The memory of the index: one block for each page that has items.
+ *
+ *   block: page number | tags, four in a word | positions, one in a word
+ *
+ * There are about thirty size classes, each about an eighth larger than the one before, chosen so that a whole number of
+ * blocks fills a frame. Blocks of a class fill frames of their own without gaps: when one is freed, the last of its class
+ * moves into its place. So at most one frame for each class is partly empty. Pages of more than 800 items, which only
+ * equal hashes can cause, have an array of their own (class `SINGLE`).
+ *
+ * An address is the index of a word over all slots, as a signed 32-bit integer. It is invalid after any call that frees a
+ * block.
+ */
+class PageBlocks implements FrameOwner {
+  private readonly frames: number[][] = CAPACITIES.map(() => []);
+  /** Number of blocks in each class. */
+  private readonly counts = CAPACITIES.map(() => 0);
+  private readonly singles: (Int32Array | null)[] = [];
+  private readonly freeSingles: number[] = [];
+  private frameCount = 0;
+  private singleBytes = 0;
+
+  constructor(
+    private readonly pool: FramePool,
+    /** The block of a page was moved to this address. */
+    private readonly onMoved: (page: number, address: number) => void,
+  ) {}
+
+  /** The array that holds the block at this address; the block begins at `offsetOf`. */
+  wordsOf(size: number, address: number): Int32Array {
+    if (size === SINGLE) return this.singles[address] as Int32Array;
+    return (this.pool.slots[address >>> SLOT_BITS] as FrameSlot).words;
+  }
+
+  offsetOf(size: number, address: number): number {
+    return size === SINGLE ? 0 : address & SLOT_MASK;
+  }
+
+  /** Returns the address of a new block for `page`, of class `size`. `count` matters for class `SINGLE` alone. Not zeroed. */
+  allocate(size: number, count: number, page: number): number {
+    if (size === SINGLE) return this.allocateSingle(count, page);
+    const frames = this.frames[size] as number[];
+    const index = this.counts[size] as number;
+    this.counts[size] = index + 1;
+    const perFrame = blocksPerFrame(size);
+    const frame = Math.floor(index / perFrame);
+    if (frame === frames.length) {
+      frames.push(this.pool.allocate(this));
+      this.frameCount++;
+    }
+    const address = this.addressOf(size, index);
+    this.wordsOf(size, address)[this.offsetOf(size, address)] = page;
+    return address;
+  }
+
+  release(size: number, address: number): void {
+    if (size === SINGLE) {
+      this.singleBytes -= (this.singles[address] as Int32Array).length * 4;
+      this.singles[address] = null;
+      this.freeSingles.push(address);
+      return;
+    }
+    const index = (this.counts[size] as number) - 1;
+    this.counts[size] = index;
+    const last = this.addressOf(size, index);
+    if (last !== address) {
+      const from = this.wordsOf(size, last);
+      const at = this.offsetOf(size, last);
+      const to = this.wordsOf(size, address);
+      const target = this.offsetOf(size, address);
+      const words = blockWords(CAPACITIES[size] as number);
+      for (let i = 0; i < words; i++) to[target + i] = from[at + i] as number;
+      this.onMoved(to[target] as number, address);
+    }
+    const frames = this.frames[size] as number[];
+    if (index % blocksPerFrame(size) === 0) {
+      this.pool.free(frames.pop() as number);
+      this.frameCount--;
+    }
+  }
+
+  /** Gives all frames back, in steps later on. The blocks must not be used again. */
+  retire(): void {
+    for (const frames of this.frames) this.pool.retire(frames);
+  }
+
+  /** Called by the pool when it wants the frame back: moves its blocks to another frame. */
+  moveFrame(frame: number): void {
+    const size = this.frames.findIndex((frames) => frames.includes(frame));
+    const frames = this.frames[size];
+    assert(frames, `frame ${frame} is another's`);
+    const index = frames.indexOf(frame);
+    const from = this.pool.wordsOf(frame);
+    const start = (frame * FRAME_WORDS) & SLOT_MASK;
+    const to = this.pool.allocate(this);
+    this.pool.wordsOf(to).set(from.subarray(start, start + FRAME_WORDS), (to * FRAME_WORDS) & SLOT_MASK);
+    frames[index] = to;
+    const first = index * blocksPerFrame(size);
+    const end = Math.min(this.counts[size] as number, first + blocksPerFrame(size));
+    for (let at = first; at < end; at++) {
+      const address = this.addressOf(size, at);
+      this.onMoved(this.wordsOf(size, address)[this.offsetOf(size, address)] as number, address);
+    }
+    this.pool.free(frame);
+  }
+
+  get memoryBytes(): number {
+    return this.frameCount * FRAME_BYTES + this.singleBytes;
+  }
+
+  /** Checks that there are exactly as many frames as the blocks need. For tests. */
+  check(): void {
+    for (const [size, frames] of this.frames.entries()) {
+      const needed = size === 0 ? 0 : Math.ceil((this.counts[size] as number) / blocksPerFrame(size));
+      assert(frames.length === needed, `${frames.length} frames of class ${size} instead of ${needed}`);
+    }
+  }
+
+  private addressOf(size: number, index: number): number {
+    const perFrame = blocksPerFrame(size);
+    const frame = Math.floor(index / perFrame);
+    const place = (index - frame * perFrame) * blockWords(CAPACITIES[size] as number);
+    return (((this.frames[size] as number[])[frame] as number) * FRAME_WORDS + place) | 0;
+  }
+
+  private allocateSingle(count: number, page: number): number {
+    const capacity = Math.ceil((count * 9) / 32) * 4;
+    const words = new Int32Array(blockWords(capacity));
+    words[0] = page;
+    this.singleBytes += words.length * 4;
+    const address = this.freeSingles.pop() ?? this.singles.length;
+    this.singles[address] = words;
+    return address;
+  }
+}
+
+/** How many items an array of class `SINGLE` has room for: a multiple of 4. */
+function capacityOfSingle(words: Int32Array): number {
+  return ((words.length - 1) * 4) / 5;
+}
+
+const PER_FRAME = CAPACITIES.map((capacity) => Math.floor(FRAME_WORDS / blockWords(capacity)));
+
+function blocksPerFrame(size: number): number {
+  return PER_FRAME[size] as number;
+}
+
+function capacities(): number[] {
+  const list = [0];
+  for (let perFrame = Math.floor(FRAME_WORDS / blockWords(4)); perFrame >= 1; perFrame--) {
+    const words = Math.floor(FRAME_WORDS / perFrame);
+    // The largest capacity that fits: one word of every five is for tags.
+    let capacity = Math.floor(((words - 1) * 4) / 5);
+    while (blockWords(capacity + 1) <= words) capacity++;
+    while (blockWords(capacity) > words) capacity--;
+    if (capacity >= (list.at(-1) as number) + CLASS_STEP_MIN) list.push(capacity);
+  }
+  return list;
+}
+
+/**
+ * Finds the pages of the index that have expired items. It keeps a lower bound of the earliest expiry in each page, and the
+ * least of these for each part of 512 pages. A bound is made exact when its page is visited. A part without expiries takes
+ * no memory.
+ */
+export class DuePages {
+  /** By part; null while none of its pages has an item with an expiry. */
+  private readonly parts: (Float64Array | null)[] = [];
+  /** The least in each part. */
+  private readonly leasts: number[] = [];
+  private least = Infinity;
+  /** Whether `least` may be too low or too high. */
+  private isStale = false;
+
+  /** An item with this expiry was added to the page. */
+  lower(page: number, expiryMs: number): void {
+    const part = page >>> PART_BITS;
+    while (this.parts.length <= part) {
+      this.parts.push(null);
+      this.leasts.push(Infinity);
+    }
+    const bounds = (this.parts[part] ??= new Float64Array(PART_PAGES).fill(Infinity));
+    const at = page & (PART_PAGES - 1);
+    if (expiryMs < (bounds[at] as number)) bounds[at] = expiryMs;
+    if (expiryMs < (this.leasts[part] as number)) this.leasts[part] = expiryMs;
+    if (expiryMs < this.least) this.least = expiryMs;
+  }
+
+  /** The earliest expiry in the page is this; Infinity when it has none. */
+  set(page: number, earliestMs: number): void {
+    const part = page >>> PART_BITS;
+    const bounds = this.parts[part] ?? null;
+    if (bounds === null) {
+      if (earliestMs !== Infinity) this.lower(page, earliestMs);
+      return;
+    }
+    const at = page & (PART_PAGES - 1);
+    const before = bounds[at] as number;
+    if (before === earliestMs) return;
+    bounds[at] = earliestMs;
+    if (earliestMs < before) this.lower(page, earliestMs);
+    else if (before === this.leasts[part]) this.recompute(part, bounds);
+  }
+
+  /** Whether the page is in a part that has bounds at all. */
+  has(page: number): boolean {
+    return (this.parts[page >>> PART_BITS] ?? null) !== null;
+  }
+
+  /** Checks that the bound of the page is not above the expiry of an item there; for tests. */
+  check(page: number, expiryMs: number): void {
+    const bound = this.parts[page >>> PART_BITS]?.[page & (PART_PAGES - 1)] ?? Infinity;
+    assert(bound <= expiryMs, `the bound ${bound} of page ${page} is above ${expiryMs}`);
+    assert((this.leasts[page >>> PART_BITS] as number) <= bound, `the part of page ${page} is due later`);
+    assert(this.leastMs <= bound, `page ${page} is due before all`);
+  }
+
+  /** The first page from `from` on whose bound is at or before `nowMs`; -1 when there is none. */
+  nextPage(from: number, nowMs: number): number {
+    for (
+      let part = from >>> PART_BITS, at = from & (PART_PAGES - 1);
+      part < this.parts.length;
+      part++, at = 0
+    ) {
+      if ((this.leasts[part] as number) > nowMs) continue;
+      const bounds = this.parts[part] as Float64Array;
+      for (; at < PART_PAGES; at++) if ((bounds[at] as number) <= nowMs) return part * PART_PAGES + at;
+    }
+    return -1;
+  }
+
+  /** No item expires before this. */
+  get leastMs(): number {
+    if (this.isStale) {
+      this.isStale = false;
+      this.least = Infinity;
+      for (const each of this.leasts) if (each < this.least) this.least = each;
+    }
+    return this.least;
+  }
+
+  get memoryBytes(): number {
+    let bytes = 0;
+    for (const part of this.parts) if (part !== null) bytes += part.byteLength;
+    return bytes;
+  }
+
+  private recompute(part: number, bounds: Float64Array): void {
+    let least = Infinity;
+    for (const each of bounds) if (each < least) least = each;
+    this.leasts[part] = least;
+    this.isStale = true;
+    if (least === Infinity) this.parts[part] = null;
   }
 }

@@ -5,7 +5,7 @@
  * A cost may depend only on replicated state, never on a replica's memory layout, caches or checkpoints. `npm run
  * bench:scripts` shows how long a step really takes.
  */
-import { DEFERRED_DIGEST_BYTES_MAX } from '../table/deferred-digests.js';
+import { DEFERRED_DIGEST_BYTES_MAX } from '../table/large-items.js';
 import type { StoredItem } from '../table/item.js';
 import type { WorkBudget } from './work-budget.js';
 

@@ -13,7 +13,7 @@ import {
   SetFlag,
   type FeedPosition,
 } from '../../../src/kv/index.js';
-import { KeyHasher } from '../../../src/kv/table/key-hash.js';
+import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { CountingStore } from '../../unit/kv/cold/counting-store.js';
 import { cmd, DEFAULTS, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';

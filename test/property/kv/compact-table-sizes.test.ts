@@ -8,8 +8,8 @@ import { Prng } from '../../../src/base/index.js';
 import { KEY_BYTES_MAX } from '../../../src/kv/encoding/command-encoding.js';
 import { CompactTable } from '../../../src/kv/table/compact-table.js';
 import { Item } from '../../../src/kv/table/item.js';
-import { KeyHasher } from '../../../src/kv/table/key-hash.js';
-import { SEGMENT_BYTES } from '../../../src/kv/table/segment-arenas.js';
+import { KeyHasher } from '../../../src/kv/table/hashing.js';
+import { SEGMENT_BYTES } from '../../../src/kv/table/arenas.js';
 import { LARGE_FROM } from '../../../src/kv/table/segment-store.js';
 import type { FrozenItems } from '../../../src/kv/table/table.js';
 

@@ -8,10 +8,10 @@ import { describe, expect, it } from 'vitest';
 import { equalBytes, Prng } from '../../../src/base/index.js';
 import { CompactTable } from '../../../src/kv/table/compact-table.js';
 import { Item } from '../../../src/kv/table/item.js';
-import { KeyHasher } from '../../../src/kv/table/key-hash.js';
+import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import type { FrozenItems } from '../../../src/kv/table/table.js';
 
-/** What one write may move at most: the bound of `compaction.ts`. */
+/** What one write may move at most: the bound of `compact-table.ts`. */
 const STEP_ITEMS_MAX = 64;
 const SEGMENT_BYTES = 65_536;
 

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { equalBytes, Prng } from '../../../src/base/index.js';
 import { Item } from '../../../src/kv/table/item.js';
-import { KeyHasher } from '../../../src/kv/table/key-hash.js';
+import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import { CompactTable } from '../../../src/kv/table/compact-table.js';
 import type { FrozenItems } from '../../../src/kv/table/table.js';
 

@@ -4,12 +4,11 @@
  */
 import { describe, expect, test } from 'vitest';
 import { CompactTable } from '../../../src/kv/table/compact-table.js';
-import { FrequencySketch } from '../../../src/kv/eviction/frequency-sketch.js';
+import { FrequencySketch } from '../../../src/kv/eviction/frequency-ranking.js';
 import { Item } from '../../../src/kv/table/item.js';
-import { KeyHasher } from '../../../src/kv/table/key-hash.js';
-import { FramePool } from '../../../src/kv/table/page-frames.js';
-import { RecencySketch } from '../../../src/kv/eviction/recency-sketch.js';
-import { SegmentArenas } from '../../../src/kv/table/segment-arenas.js';
+import { KeyHasher } from '../../../src/kv/table/hashing.js';
+import { FramePool, SegmentArenas } from '../../../src/kv/table/arenas.js';
+import { RecencySketch } from '../../../src/kv/eviction/recency-ranking.js';
 import { SegmentStore } from '../../../src/kv/table/segment-store.js';
 import { MOVED_BUCKETS } from '../../../src/kv/eviction/sketch-buckets.js';
 

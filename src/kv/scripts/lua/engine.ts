@@ -3,7 +3,7 @@ import type { ByteWriter } from '../../../base/index.js';
 import type { Pausable } from '../../work/work-budget.js';
 import type { ScriptHost, ScriptInput } from '../script-engine.js';
 import type { Chunk } from './compiler/bytecode.js';
-import { compile, SCRIPT_BYTES_MAX } from './compiler/compile.js';
+import { compile, SCRIPT_BYTES_MAX } from './compiler/parser.js';
 import { getGlobal, RunGlobals } from './globals.js';
 import { readArguments, RedisSession, writeErrorReply, writeReply } from './libraries/redis.js';
 import { STRING_BYTES_MAX, stringFromBytes } from './strings.js';

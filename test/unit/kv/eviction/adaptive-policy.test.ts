@@ -1,8 +1,12 @@
 /** Which ranking parameters the adaptive policy chooses under which load, and how much memory that takes. */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
-import { AdaptivePolicy, SHORT_WINDOW, LONG_WINDOW } from '../../../../src/kv/eviction/adaptive-policy.js';
-import { ShadowCache } from '../../../../src/kv/eviction/shadow-cache.js';
+import {
+  AdaptivePolicy,
+  LONG_WINDOW,
+  ShadowCache,
+  SHORT_WINDOW,
+} from '../../../../src/kv/eviction/frequency-ranking.js';
 
 function mix(key: number): number {
   let x = Math.imul(key ^ (key >>> 16), 0x21f0aaad);

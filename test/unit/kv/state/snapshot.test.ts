@@ -3,7 +3,7 @@ import { copyBytes, KNOWN_VERSIONS } from '../../../../src/base/index.js';
 import { CompactTable } from '../../../../src/kv/table/compact-table.js';
 import { createKv } from '../../../../src/kv/index.js';
 import { Item } from '../../../../src/kv/table/item.js';
-import { SEGMENT_BYTES, SegmentArenas, SHARED_ARENAS } from '../../../../src/kv/table/segment-arenas.js';
+import { SEGMENT_BYTES, SegmentArenas, SHARED_ARENAS } from '../../../../src/kv/table/arenas.js';
 import { KvSnapshotLoader, KvSnapshotSource } from '../../../../src/kv/state/snapshot.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
 import {

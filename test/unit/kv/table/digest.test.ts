@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Digest } from '../../../../src/kv/table/digest.js';
+import { Digest } from '../../../../src/kv/table/hashing.js';
 
 function digestOf(bytes: Uint8Array, start = 0, end = bytes.length): string {
   const digest = new Digest();

@@ -1,8 +1,8 @@
 /** A table without free segments stores small items as large ones, and moves them back later. */
 import { expect, test } from 'vitest';
-import { Digest } from '../../../../src/kv/table/digest.js';
+import { Digest } from '../../../../src/kv/table/hashing.js';
 import { Item } from '../../../../src/kv/table/item.js';
-import { SegmentArenas } from '../../../../src/kv/table/segment-arenas.js';
+import { SegmentArenas } from '../../../../src/kv/table/arenas.js';
 import { LARGE_FROM, SegmentStore } from '../../../../src/kv/table/segment-store.js';
 
 /** Of which new items may take three: the rest is compaction's. */

@@ -4,11 +4,9 @@
  */
 import { describe, expect, test } from 'vitest';
 import { CompactTable } from '../../../../src/kv/table/compact-table.js';
-import { Digest } from '../../../../src/kv/table/digest.js';
+import { Digest, KeyHasher } from '../../../../src/kv/table/hashing.js';
 import { Item } from '../../../../src/kv/table/item.js';
-import { KeyHasher } from '../../../../src/kv/table/key-hash.js';
-import { FramePool, SHARED_FRAMES, type FrameOwner } from '../../../../src/kv/table/page-frames.js';
-import { SegmentArenas } from '../../../../src/kv/table/segment-arenas.js';
+import { FramePool, SegmentArenas, SHARED_FRAMES, type FrameOwner } from '../../../../src/kv/table/arenas.js';
 import { SegmentStore } from '../../../../src/kv/table/segment-store.js';
 
 /** Free frames that the pool keeps: two slots' worth. */

@@ -2,11 +2,60 @@
  * Parses Lua 5.1 by recursive descent, and compiles it in the same pass. This is the only part of the engine that recurses
  * on V8's stack, and it does so only for nested constructs: lists and left-associative chains are loops.
  */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import { BudgetExceededError, WorkBudget } from '../../../work/work-budget.js';
 import { DEPTH_MAX, DepthCost } from '../values.js';
 import { ALL, Op, Origin, originBits, REGISTER_MASK, type Chunk } from './bytecode.js';
 import { CodeBuilder, Expression, FALSE, NIL, NO_JUMP, TRUE } from './code-builder.js';
 import { CompileError, Lexer, Name, type Token } from './lexer.js';
+
+/** The longest source text. */
+export const SCRIPT_BYTES_MAX = 1024 * 1024;
+/** Ordinary code takes about 2.5 steps per byte. Denser code reaches this limit before `SCRIPT_BYTES_MAX`. */
+const COMPILE_STEPS_MAX = 3_000_000;
+const COMPILE_MEMORY_BYTES_MAX = 64 * 1024 * 1024;
+const SETUP_STEPS = 200;
+const CHUNK_BYTES = 1024;
+/** Throwing an exception is slow. */
+const ERROR_STEPS = 500;
+
+export interface Compilation {
+  /** The code, or else an error message without the chunk's name, such as `:1: unexpected symbol near '+'`. */
+  readonly result: Chunk | string;
+  readonly steps: number;
+  /** An upper estimate of what the chunk retains. */
+  readonly memoryBytes: number;
+}
+
+/**
+ * Compiles Lua source text. This can't pause, so it has a small budget of its own.
+ *
+ * @param depth The current value of the depth counter.
+ */
+export function compile(source: string, chunkName: string, depth: number): Compilation {
+  if (source.length > SCRIPT_BYTES_MAX)
+    return {
+      result: `: script is longer than ${SCRIPT_BYTES_MAX} bytes`,
+      steps: SETUP_STEPS,
+      memoryBytes: 0,
+    };
+  const budget = new WorkBudget(COMPILE_STEPS_MAX, COMPILE_MEMORY_BYTES_MAX);
+  let result: Chunk | string;
+  try {
+    // Constants are slices of the source, which keep it alive.
+    budget.allocate(CHUNK_BYTES + source.length);
+    result = new Parser(source, budget, depth).parse(chunkName);
+  } catch (error) {
+    if (error instanceof CompileError) result = `:${error.line}: ${error.message}`;
+    else if (error instanceof BudgetExceededError) result = ': script is too complex';
+    else throw error;
+  }
+  return {
+    result,
+    steps:
+      COMPILE_STEPS_MAX - budget.stepsLeft + SETUP_STEPS + (typeof result === 'string' ? ERROR_STEPS : 0),
+    memoryBytes: COMPILE_MEMORY_BYTES_MAX - budget.memoryBytesLeft,
+  };
+}
 
 interface BinaryOperator {
   readonly op: Op;
@@ -46,7 +95,7 @@ const LOOP_REGISTERS = 3;
 /** For unwinding V8's stack by one level of nesting after an error. */
 const LEVEL_STEPS = 100;
 
-export class Parser {
+class Parser {
   private readonly lexer: Lexer;
   private readonly code: CodeBuilder;
   /** For locals that the source can't refer to. */

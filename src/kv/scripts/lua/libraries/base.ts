@@ -1,5 +1,5 @@
 /** Lua's basic functions, as far as Redis offers them. */
-import { compile, SCRIPT_BYTES_MAX } from '../compiler/compile.js';
+import { compile, SCRIPT_BYTES_MAX } from '../compiler/parser.js';
 import { numberToString } from '../numbers.js';
 import { allocateString, StringBuilder } from '../strings.js';
 import { LuaTable } from '../table.js';
@@ -20,10 +20,9 @@ import {
   type Runtime,
   type Task,
 } from '../values.js';
-import { NEXT, NEXT_ELEMENT } from '../vm/iterators.js';
+import { metamethod, metatableOf, NEXT, NEXT_ELEMENT, rawEqual, toNumber } from '../vm/operators.js';
 import { machineOf } from '../vm/machine.js';
-import { metamethod, metatableOf, rawEqual, toNumber } from '../vm/operators.js';
-import { checkAny, checkFunction, checkInteger, checkString, checkTable, RESULTS_MAX } from './library.js';
+import { checkAny, checkFunction, checkInteger, checkString, checkTable, RESULTS_MAX } from '../library.js';
 
 /** How much of a chunk's name is shown in runtime errors and in syntax errors, as in Lua 5.1. */
 const RUNTIME_NAME_BYTES = 59;

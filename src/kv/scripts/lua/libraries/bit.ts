@@ -1,7 +1,7 @@
 /** The `bit` library: operations on 32 bits, whose results are signed. */
 import { allocateString } from '../strings.js';
 import type { LuaValue, NativeBody, Runtime, Task } from '../values.js';
-import { checkNumber, defineLibrary } from './library.js';
+import { checkNumber, defineLibrary } from '../library.js';
 
 /** 2^52 + 2^51. Adding it rounds a number to an integer, which ends up in the low bits of the sum. */
 const ROUNDING_OFFSET = 6755399441055744;

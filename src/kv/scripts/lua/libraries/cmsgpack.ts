@@ -6,7 +6,7 @@ import { TableWalk } from '../codecs/table-walk.js';
 import { StringBuilder, substring } from '../strings.js';
 import { LuaTable, newTable } from '../table.js';
 import { DepthCost, type LuaValue, type Results, type Runtime, type Task } from '../values.js';
-import { checkInteger, checkString, defineLibrary, RESULTS_MAX } from './library.js';
+import { checkInteger, checkString, defineLibrary, RESULTS_MAX } from '../library.js';
 
 /** A table that is nested more deeply is packed as nil. This also ends cycles. */
 const NESTING_MAX = 16;

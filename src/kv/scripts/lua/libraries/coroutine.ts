@@ -1,8 +1,7 @@
 /** Lua's `coroutine` library. The interpreter does the switching, when a task yields `Resume` or `Suspend`. */
 import { LuaError, NativeFunction, type LuaValue, type Runtime, type Task } from '../values.js';
-import { machineOf } from '../vm/machine.js';
-import { Closure, Resume, Suspend, Thread } from '../vm/thread.js';
-import { defineLibrary } from './library.js';
+import { Closure, machineOf, Resume, Suspend, Thread } from '../vm/machine.js';
+import { defineLibrary } from '../library.js';
 
 /** An upper estimate of V8's memory for the function that `wrap` returns. */
 const WRAPPER_BYTES = 192;

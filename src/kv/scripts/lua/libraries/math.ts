@@ -1,11 +1,26 @@
-/** Lua's `math` library. Every result is the same on all CPUs and Node versions; see ../math/double-double.ts. */
+/** Lua's `math` library. Every result is the same on all CPUs and Node versions; see ../portable-math.ts. */
 import { Prng } from '../../../../base/index.js';
-import { binaryExponent, scale } from '../math/binary.js';
-import { cosh, exp, log, log10, sinh, tanh } from '../math/exponential.js';
-import { acos, asin, atan, atan2, cos, HUGE_ANGLE, sin, tan } from '../math/trigonometric.js';
+import {
+  acos,
+  asin,
+  atan,
+  atan2,
+  binaryExponent,
+  cos,
+  cosh,
+  exp,
+  HUGE_ANGLE,
+  log,
+  log10,
+  scale,
+  sin,
+  sinh,
+  tan,
+  tanh,
+} from '../portable-math.js';
 import { power } from '../numbers.js';
 import { NO_RESULTS, type LuaValue, type NativeBody, type Results, type Runtime } from '../values.js';
-import { checkInteger, checkNumber, defineLibrary, withManyNumbers } from './library.js';
+import { checkInteger, checkNumber, defineLibrary, withManyNumbers } from '../library.js';
 
 const SERIES_STEPS = 30;
 const HUGE_ANGLE_STEPS = 300;

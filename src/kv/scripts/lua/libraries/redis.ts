@@ -25,7 +25,7 @@ import { numberToString, stringToNumber } from '../numbers.js';
 import { allocateString, writeString } from '../strings.js';
 import type { LuaTable } from '../table.js';
 import { LuaError, NO_RESULTS, type LuaValue, type Results, type Runtime, type Task } from '../values.js';
-import { defineLibrary } from './library.js';
+import { defineLibrary } from '../library.js';
 
 export { readArguments } from '../codecs/resp-reader.js';
 export { writeErrorReply } from '../codecs/resp-writer.js';

@@ -10,7 +10,7 @@ import { runJob, SETUP_STEPS, type FunctionJob } from '../codecs/job.js';
 import { stringToNumber } from '../numbers.js';
 import { StringBuilder, substring } from '../strings.js';
 import type { LuaError, LuaValue, Results, Runtime } from '../values.js';
-import { checkInteger, checkNumber, checkString, defineLibrary, RESULTS_MAX } from './library.js';
+import { checkInteger, checkNumber, checkString, defineLibrary, RESULTS_MAX } from '../library.js';
 
 const OPTION_STEPS = 3;
 const NUMBER_STEPS = 4;

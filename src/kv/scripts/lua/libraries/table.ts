@@ -13,7 +13,7 @@ import {
   type Runtime,
   type Task,
 } from '../values.js';
-import { checkFunction, checkInteger, checkString, checkTable, defineLibrary } from './library.js';
+import { checkFunction, checkInteger, checkString, checkTable, defineLibrary } from '../library.js';
 
 /** Elements that are moved without a pause. */
 const MOVE_ELEMENTS_MAX = 16_384;

@@ -1,10 +1,29 @@
 /** The loop that runs a script. It advances the top frame, which is a Lua function or a task, and unwinds after errors. */
-import { ALL } from '../compiler/bytecode.js';
-import { LuaError, type Call, type LuaValue, type Results, type Task } from '../values.js';
-import { runInstructions } from './instructions.js';
-import type { Machine } from './machine.js';
-import { UNNAMED } from './operators.js';
-import { Resume, Suspend, type Frame, type Thread } from './thread.js';
+import { ALL, INSTRUCTION_WORDS, Op, OP_MASK, REGISTER_MASK, type Ops } from '../compiler/bytecode.js';
+import { LuaTable, newTable } from '../table.js';
+import { Call, LuaError, type LuaValue, type Results, type Task } from '../values.js';
+import {
+  Resume,
+  Suspend,
+  type Closure,
+  type Frame,
+  type Machine,
+  type Thread,
+  type Upvalue,
+} from './machine.js';
+import {
+  arithmetic,
+  concat,
+  equal,
+  getIndex,
+  iterateDirectly,
+  less,
+  modulo,
+  operandError,
+  setIndex,
+  toNumber,
+  UNNAMED,
+} from './operators.js';
 
 /** Throwing an exception is slow in V8. Charged each time that an error reaches this loop. */
 const THROW_STEPS = 400;
@@ -117,4 +136,238 @@ export class Interpreter {
     while (frame !== null && frame.closure === null) frame = frame.caller;
     return frame?.line ?? 0;
   }
+}
+
+/** What finding a key in a table costs, in addition to the instruction's step. */
+const LOOKUP_STEPS = 1;
+/** Mostly the garbage collector's work, if the table survives. */
+const NEW_TABLE_STEPS = 10;
+const FOR_VALUE_NAMES = ['initial value', 'limit', 'step'];
+
+function read(
+  operand: number,
+  stack: readonly LuaValue[],
+  base: number,
+  constants: readonly LuaValue[],
+): LuaValue {
+  return operand < 0 ? constants[~operand] : stack[base + (operand & REGISTER_MASK)];
+}
+
+/**
+ * Executes the instructions of a Lua function. See bytecode.ts for what each one does.
+ *
+ * Runs until another frame becomes the running one, or the slice is over.
+ */
+function runInstructions(machine: Machine, frame: Frame, closure: Closure): void {
+  const { budget, thread } = machine;
+  const { stack } = thread;
+  const { code, constants } = closure.chunk;
+  const { base } = frame;
+  let { pc } = frame;
+
+  // A slice also ends when the budget is exceeded, so the caller can check for that.
+  while (budget.stepsLeft >= budget.sliceEnd) {
+    budget.stepsLeft--;
+    const op = (code[pc] as number) & OP_MASK;
+    const a = code[pc + 1] as number;
+    const b = code[pc + 2] as number;
+    const c = code[pc + 3] as number;
+    frame.pc = pc += INSTRUCTION_WORDS;
+    // Instructions that may need a metamethod leave the switch with their result. The others continue the loop.
+    let result: LuaValue | Call;
+
+    // V8 builds a jump table only if the cases are literals.
+    switch (op) {
+      case 0 satisfies Ops['move']:
+        stack[base + a] = read(b, stack, base, constants);
+        continue;
+      case 1 satisfies Ops['getUpvalue']: {
+        const upvalue = closure.upvalues[b] as Upvalue;
+        stack[base + a] = upvalue.stack === null ? upvalue.value : upvalue.stack[upvalue.slot];
+        continue;
+      }
+      case 2 satisfies Ops['setUpvalue']: {
+        const upvalue = closure.upvalues[a] as Upvalue;
+        const value = read(b, stack, base, constants);
+        if (upvalue.stack === null) upvalue.value = value;
+        else upvalue.stack[upvalue.slot] = value;
+        continue;
+      }
+      case 3 satisfies Ops['getGlobal']:
+        stack[base + a] = machine.getGlobal(machine, constants[b] as string);
+        continue;
+      case 4 satisfies Ops['setGlobal']:
+        throw machine.error('Attempt to modify a readonly table');
+      case 5 satisfies Ops['getIndex']:
+      case 7 satisfies Ops['getMethod']: {
+        const object = read(b, stack, base, constants);
+        if (op === Op.getMethod) stack[base + a + 1] = object;
+        budget.charge(LOOKUP_STEPS);
+        result = getIndex(machine, object, read(c, stack, base, constants), b);
+        break;
+      }
+      case 6 satisfies Ops['setIndex']: {
+        const object = read(a, stack, base, constants);
+        budget.charge(LOOKUP_STEPS);
+        const call = setIndex(
+          machine,
+          object,
+          read(b, stack, base, constants),
+          read(c, stack, base, constants),
+          a,
+        );
+        if (call === undefined) continue;
+        return machine.callNested(call, base + closure.prototype.registerCount, base, 0);
+      }
+      case 8 satisfies Ops['newTable']:
+        budget.charge(NEW_TABLE_STEPS);
+        stack[base + a] = newTable(machine);
+        continue;
+      case 9 satisfies Ops['setList']:
+        setList(machine, base + a, b === ALL ? thread.top - base - a - 1 : b, c);
+        continue;
+      case 10 satisfies Ops['add']:
+      case 11 satisfies Ops['subtract']:
+      case 12 satisfies Ops['multiply']:
+      case 13 satisfies Ops['divide']:
+      case 14 satisfies Ops['modulo']:
+      case 15 satisfies Ops['power']:
+      case 22 satisfies Ops['negate']: {
+        const x = read(b, stack, base, constants);
+        const y = read(c, stack, base, constants);
+        if (typeof x !== 'number' || typeof y !== 'number' || op === Op.power) {
+          result = arithmetic(machine, op, x, y, b, c);
+          break;
+        }
+        if (op === Op.add) stack[base + a] = x + y;
+        else if (op === Op.subtract) stack[base + a] = x - y;
+        else if (op === Op.multiply) stack[base + a] = x * y;
+        else if (op === Op.divide) stack[base + a] = x / y;
+        else stack[base + a] = op === Op.modulo ? modulo(x, y) : -x;
+        continue;
+      }
+      case 16 satisfies Ops['concat']:
+      case 17 satisfies Ops['concatTail']: {
+        const x = read(b, stack, base, constants);
+        result = concat(machine, op === Op.concatTail, x, read(c, stack, base, constants), b, c);
+        break;
+      }
+      case 18 satisfies Ops['equal']:
+      case 19 satisfies Ops['notEqual']:
+        result = equal(
+          read(b, stack, base, constants),
+          read(c, stack, base, constants),
+          op === Op.equal,
+          budget,
+        );
+        break;
+      case 20 satisfies Ops['less']:
+      case 21 satisfies Ops['lessOrEqual']:
+        result = less(
+          machine,
+          read(b, stack, base, constants),
+          read(c, stack, base, constants),
+          op !== Op.less,
+        );
+        break;
+      case 23 satisfies Ops['not']: {
+        const value = read(b, stack, base, constants);
+        stack[base + a] = value === undefined || value === false;
+        continue;
+      }
+      case 24 satisfies Ops['length']: {
+        const value = read(b, stack, base, constants);
+        if (typeof value === 'string') stack[base + a] = value.length;
+        else if (value instanceof LuaTable) stack[base + a] = value.length;
+        else throw operandError(machine, 'get length of', value, b);
+        continue;
+      }
+      case 25 satisfies Ops['jump']:
+        frame.pc = pc = a;
+        continue;
+      case 26 satisfies Ops['jumpIfFalse']:
+      case 27 satisfies Ops['jumpIfTrue']: {
+        const value = read(b, stack, base, constants);
+        if ((value === undefined || value === false) === (op === Op.jumpIfFalse)) frame.pc = pc = a;
+        continue;
+      }
+      case 28 satisfies Ops['forPrepare']:
+        prepareFor(machine, base + b);
+        frame.pc = pc = a;
+        continue;
+      case 29 satisfies Ops['forLoop']: {
+        const slot = base + b;
+        const limit = stack[slot + 1] as number;
+        const step = stack[slot + 2] as number;
+        const counter = (stack[slot] as number) + step;
+        if (step > 0 ? counter <= limit : counter >= limit) {
+          stack[slot] = stack[slot + 3] = counter;
+          frame.pc = pc = a;
+        }
+        continue;
+      }
+      case 30 satisfies Ops['iteratorCall']: {
+        if (iterateDirectly(stack, base + b, c, budget)) continue;
+        const slot = base + b + 3;
+        machine.copyValues(stack, base + b, 3, slot, ALL);
+        machine.call(slot, 2, slot, c, true, UNNAMED);
+        if (thread.frame !== frame) return;
+        continue;
+      }
+      case 31 satisfies Ops['iteratorLoop']:
+        if ((stack[base + b + 2] = stack[base + b + 3]) !== undefined) frame.pc = pc = a;
+        continue;
+      case 32 satisfies Ops['call']: {
+        const slot = base + (b & REGISTER_MASK);
+        machine.call(slot, c === ALL ? thread.top - slot - 1 : c, slot, a, false, b);
+        if (thread.frame !== frame) return;
+        continue;
+      }
+      case 33 satisfies Ops['tailCall']: {
+        const slot = base + (b & REGISTER_MASK);
+        return machine.tailCall(frame, slot, c === ALL ? thread.top - slot - 1 : c, b);
+      }
+      case 34 satisfies Ops['return']: {
+        const count = c === ALL ? thread.top - base - b : c;
+        machine.popFrame(frame);
+        return machine.copyValues(stack, base + b, count, frame.resultSlot, frame.resultCount);
+      }
+      case 35 satisfies Ops['vararg']:
+        machine.copyValues(stack, base - frame.varargCount, frame.varargCount, base + a, c);
+        continue;
+      case 36 satisfies Ops['closure']:
+        stack[base + a] = machine.newClosure(frame, b);
+        continue;
+      case 37 satisfies Ops['close']:
+        machine.closeUpvalues(frame, base + a);
+        continue;
+    }
+
+    if (result instanceof Call)
+      return machine.callNested(result, base + closure.prototype.registerCount, base + a, 1);
+    stack[base + a] = result;
+  }
+}
+
+function setList(machine: Machine, slot: number, count: number, firstIndex: number): void {
+  const { budget } = machine;
+  const { stack } = machine.thread;
+  const table = stack[slot] as LuaTable;
+  for (let i = 0; i < count; i++) {
+    // Unlike `put`, `push` keeps a nil in the array part, so that `#{1, nil, 3}` is 3.
+    if (firstIndex + i > table.array.length) table.push(stack[slot + 1 + i], budget);
+    else table.put(firstIndex + i, stack[slot + 1 + i], budget);
+  }
+}
+
+function prepareFor(machine: Machine, slot: number): void {
+  const { stack } = machine.thread;
+  machine.budget.charge(1);
+  for (let i = 0; i < FOR_VALUE_NAMES.length; i++) {
+    const number = toNumber(stack[slot + i], machine.budget);
+    if (number === undefined) throw machine.error(`'for' ${FOR_VALUE_NAMES[i]} must be a number`);
+    stack[slot + i] = number;
+  }
+  // The loop begins by adding the step.
+  stack[slot] = (stack[slot] as number) - (stack[slot + 2] as number);
 }

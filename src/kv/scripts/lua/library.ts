@@ -1,7 +1,7 @@
 /** What library functions have in common: checking their arguments, and the read-only tables that hold them. */
-import { WorkBudget } from '../../../work/work-budget.js';
-import { numberToString, stringToNumber } from '../numbers.js';
-import { LuaTable } from '../table.js';
+import { WorkBudget } from '../../work/work-budget.js';
+import { numberToString, stringToNumber } from './numbers.js';
+import { LuaTable } from './table.js';
 import {
   LuaFunction,
   NativeFunction,
@@ -12,7 +12,7 @@ import {
   type Results,
   type Runtime,
   type Task,
-} from '../values.js';
+} from './values.js';
 
 /** The most values that a function may return, as in `unpack` or `string.byte`. Redis has the same limit. */
 export const RESULTS_MAX = 8000;
