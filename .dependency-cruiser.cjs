@@ -43,7 +43,7 @@ const PACKAGES = { settings: ['zod', 'yaml'], cli: ['commander'] };
 
 /** Entries besides a folder's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =
-  '^src/(base/(addresses|errors|protobuf)|codec/(cache|rdb)|adapters/(disk/backup|certificates|sdk|start)|settings/(flags|rules))/index\\.ts$';
+  '^src/(base/(addresses|errors|protobuf|rdb)|kv/acl|codec/cache|adapters/(disk/backup|certificates|sdk|start)|settings/(flags|rules))/index\\.ts$';
 
 const folders = Object.keys(LEVELS);
 const anyOf = (names) => `^src/(${names.join('|')})/`;

@@ -11,7 +11,7 @@ import path from 'node:path';
 import { parseArgs, promisify } from 'node:util';
 
 import { ByteWriter } from '../../src/base/index.js';
-import { putLength, STRING_TYPE, writeCrc64 } from '../../src/codec/rdb/index.js';
+import { putLength, STRING_TYPE, writeCrc64 } from '../../src/base/rdb/index.js';
 import { ChangingCluster } from './changing-cluster.js';
 
 const HELP = `npm run bench:import -- [options]

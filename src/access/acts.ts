@@ -2,12 +2,7 @@
  * What clients do by gRPC and HTTP, in the terms of rules: as the Redis command that does the same, or else as a subcommand of
  * `quorate`.
  */
-
-/** Something that a rule can allow: a command, or a subcommand as `command|name`, with its ACL categories. */
-export interface Act {
-  readonly name: string;
-  readonly categories: readonly string[];
-}
+import type { Act } from '../kv/acl/index.js';
 
 const administrative = (name: string): Act => ({ name, categories: ['admin', 'slow', 'dangerous'] });
 

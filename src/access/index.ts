@@ -1,12 +1,20 @@
 /** Who a client is, what it may do, and the record of what it did (docs/decisions/0045-users.md). */
 export { AccessControl, type Credentials, type LoginRefusal } from './access-control.js';
-export { ACTS, type Act } from './acts.js';
+export { ACTS } from './acts.js';
 export { ADMIN_DETAILS_LENGTH_MAX, AuditTrail, type AuditEvent } from './audit-trail.js';
 export { credentialsOf } from './authorization-header.js';
-export { KeyUse, Permissions, type Grant } from './permissions.js';
+export {
+  isChannelRule,
+  isCommandRule,
+  isKeyRule,
+  KeyUse,
+  Permissions,
+  type Act,
+  type Grant,
+} from '../kv/acl/index.js';
 export type { Client, Login, Principal } from './principal.js';
 export { BUILT_IN_ROLES, DATA_COMMANDS } from './roles.js';
-export { isChannelRule, isCommandRule, isKeyRule, RuleError } from './rules.js';
+export { RuleError } from './rules.js';
 export { changeTable, firstTable, type UserChange } from './table-changes.js';
 export { auditedRule, describeUser } from './user-rules.js';
 export {

@@ -1,6 +1,6 @@
 /** A user as one node knows it while it runs, and the logins of that user's connections. */
 import type { MonoMs } from '../base/index.js';
-import type { Permissions } from './permissions.js';
+import type { Permissions } from '../kv/acl/index.js';
 import { TokenBucket } from './token-bucket.js';
 import type { User } from './user-table.js';
 

@@ -5,6 +5,7 @@
  *   ~a:*  %R~a:*  %W~a:*         keys that may be read and written, only read, only written
  *   &news:*                      channels
  */
+import { isChannelRule, isCommandRule, isKeyRule } from '../kv/acl/index.js';
 import { ACTS } from './acts.js';
 
 const RULE_LENGTH_MAX = 256;
@@ -28,10 +29,6 @@ export class RuleError extends Error {
 
 /** Whether Redis has such a command, `command|subcommand` or `@category`. */
 export type IsRedisName = (name: string) => boolean;
-
-export const isCommandRule = (rule: string): boolean => /^[+-]/.test(rule);
-export const isKeyRule = (rule: string): boolean => /^(%[RW]+)?~/i.test(rule);
-export const isChannelRule = (rule: string): boolean => rule.startsWith('&');
 
 /** The rules after one more word. Throws `RuleError`. */
 export function withRule(

@@ -1,6 +1,7 @@
 /** The words of `ACL SETUSER`, by which every change of a user is said: Redis' own, and ours for roles, subjects and quotas. */
 import { parseByteSize } from '../settings/index.js';
-import { isChannelRule, isCommandRule, isKeyRule, RuleError, withRule, type IsRedisName } from './rules.js';
+import { isChannelRule, isCommandRule, isKeyRule } from '../kv/acl/index.js';
+import { RuleError, withRule, type IsRedisName } from './rules.js';
 import { blankUser, rulesOfRole, type User, type UserTable } from './user-table.js';
 
 /** Passwords, subjects, selectors or roles of one user. */

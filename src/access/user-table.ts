@@ -9,7 +9,7 @@ import {
   STRING,
   type MessageOf,
 } from '../base/protobuf/index.js';
-import { Permissions } from './permissions.js';
+import { Permissions } from '../kv/acl/index.js';
 import { BUILT_IN_ROLES } from './roles.js';
 
 /** The user of clients that don't log in. */

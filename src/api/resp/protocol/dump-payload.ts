@@ -3,7 +3,7 @@
  *
  *   u8 type (0: string) | string | u16 version | u64 CRC-64 of all before it     numbers of the footer: lowest byte first
  *
- * codec/rdb/rdb-strings.ts has the forms of a string.
+ * base/rdb/rdb-strings.ts has the forms of a string.
  */
 import { ByteReader, ShortBytesError, type ByteWriter } from '../../../base/index.js';
 import {
@@ -15,7 +15,7 @@ import {
   StringEncoding,
   typeNameOf,
   writeCrc64,
-} from '../../../codec/rdb/index.js';
+} from '../../../base/rdb/index.js';
 import { parseInteger } from './integers.js';
 
 const RDB_VERSION = 10;

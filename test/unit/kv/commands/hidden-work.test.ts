@@ -2,8 +2,8 @@
 import { describe, expect, test } from 'vitest';
 import { createSha1 } from '../../../../src/adapters/sha1.js';
 import { CompiledScripts, createScriptRunner } from '../../../../src/api/index.js';
-import { writeCrc64 } from '../../../../src/codec/rdb/index.js';
-import { decompressLzf } from '../../../../src/codec/rdb/lzf.js';
+import { writeCrc64 } from '../../../../src/base/rdb/index.js';
+import { decompressLzf } from '../../../../src/base/rdb/lzf.js';
 import { LcsFlag, Op, type Script } from '../../../../src/kv/index.js';
 import { CompactTable } from '../../../../src/kv/table/compact-table.js';
 import { Item } from '../../../../src/kv/table/item.js';

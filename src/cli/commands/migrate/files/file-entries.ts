@@ -2,7 +2,7 @@
 import { isError, QuorateError } from '../../../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../../../base/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../../../client/index.js';
-import { MalformedRdb, RdbReader } from '../../../../codec/rdb/index.js';
+import { MalformedRdb, RdbReader } from '../../../../base/rdb/index.js';
 import { count } from '../../../output/text.js';
 import type { SourceEntry, Tally } from '../tally.js';
 import { ExportReader, MalformedExport } from './json-lines.js';

@@ -10,7 +10,7 @@
 import { isUtf8 } from 'node:buffer';
 
 import type { KeyState } from '../../../../client/index.js';
-import { Crc64 } from '../../../../codec/rdb/index.js';
+import { Crc64 } from '../../../../base/rdb/index.js';
 import { fieldOf, jsonLineOf } from '../../../output/bytes-text.js';
 
 const FORMAT = 'quorate-export';

@@ -4,7 +4,7 @@
  */
 import { QuorateError } from '../../../../base/errors/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../../../client/index.js';
-import { MalformedRdb, RdbReader } from '../../../../codec/rdb/index.js';
+import { MalformedRdb, RdbReader } from '../../../../base/rdb/index.js';
 import { reportSnapshot, reportTo } from '../files/file-entries.js';
 import { onTargetClock } from '../target.js';
 import { changeOf } from './changed-keys.js';

@@ -1,7 +1,7 @@
 /** EXEC builds a large transaction, runs its late commands and encodes its reply over many turns. */
 import { describe, expect, it } from 'vitest';
 import { ByteWriter } from '../../../../../src/base/index.js';
-import { putLength, StringEncoding, writeCrc64 } from '../../../../../src/codec/rdb/index.js';
+import { putLength, StringEncoding, writeCrc64 } from '../../../../../src/base/rdb/index.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 

@@ -11,7 +11,7 @@ import { StateFile } from '../../../../../src/cli/commands/migrate/mirror/state-
 import { checkEntries } from '../../../../../src/cli/commands/migrate/run-import.js';
 import type { SourceEntry } from '../../../../../src/cli/commands/migrate/tally.js';
 import { slotOfKey } from '../../../../../src/base/index.js';
-import { RdbReader } from '../../../../../src/codec/rdb/index.js';
+import { RdbReader } from '../../../../../src/base/rdb/index.js';
 import { FakeCluster } from '../../../../support/clients/cluster-answers.js';
 import { describeKeys, stateOf } from '../../../../support/clients/cluster-keys.js';
 import { runCommand } from '../../../../support/clients/command-line.js';

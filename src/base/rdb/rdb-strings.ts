@@ -10,7 +10,7 @@
  *
  * The readers throw `ShortBytesError` where more bytes would help, and `MalformedRdb` where they would not.
  */
-import { encodeUtf8, type ByteReader, type ByteWriter } from '../../base/index.js';
+import { encodeUtf8, type ByteReader, type ByteWriter } from '../bytes.js';
 import { decompressLzf } from './lzf.js';
 
 const SIX_BITS = 64;

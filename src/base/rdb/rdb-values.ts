@@ -5,7 +5,7 @@
  * A value may be larger than memory. So a layout is a generator of small steps, and the reader (rdb-reader.ts) runs each as soon as
  * its bytes have come.
  */
-import type { ByteReader } from '../../base/index.js';
+import type { ByteReader } from '../bytes.js';
 import { MalformedRdb, readLength, readStringHead } from './rdb-strings.js';
 
 /** Reads a few bytes and returns a number, which the layout gets. With `skips` that is a number of bytes to skip. */

@@ -1,13 +1,22 @@
 /**
- * What a user may do: its rules (rules.ts), compiled so that a check allocates nothing.
+ * What a user may do: its ACL rules (access/rules.ts), compiled so that a check allocates nothing.
  *
  * Checks are charged to the `MatchBudget` of their request, and deny everything once it is spent.
  *
- * Replicas use this for the commands of scripts. So what a rule means belongs to the cluster version.
+ * Replicas check the commands of scripts with this, so changing what a rule means needs a new cluster version. This file
+ * is an entry of its own, so that the command line can use it without loading the state machine.
  */
-import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../base/index.js';
-import type { Act } from './acts.js';
-import { isChannelRule, isCommandRule, isKeyRule } from './rules.js';
+import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../../base/index.js';
+
+/** Something that a rule can allow: a command, or a subcommand as `command|name`, with its ACL categories. */
+export interface Act {
+  readonly name: string;
+  readonly categories: readonly string[];
+}
+
+export const isCommandRule = (rule: string): boolean => /^[+-]/.test(rule);
+export const isKeyRule = (rule: string): boolean => /^(%[RW]+)?~/i.test(rule);
+export const isChannelRule = (rule: string): boolean => rule.startsWith('&');
 
 /** Bits for what a command does with a key. With `none` it only learns about the key, which any pattern allows. */
 export const KeyUse = { none: 0, read: 1, write: 2, both: 3 } as const;

@@ -1,4 +1,4 @@
-/** Redis' format for files and for DUMP, called RDB. It is an entry of its own, so that the command line loads nothing else of codec. */
+/** Redis' format for files and for DUMP, called RDB. It is an entry of its own, since few parts need it. */
 export { Crc64, writeCrc64 } from './crc64.js';
 export { RdbReader, type RdbEntry } from './rdb-reader.js';
 export { MalformedRdb, putLength, readLength, readString, StringEncoding } from './rdb-strings.js';

@@ -6,14 +6,7 @@
  * A newer version is read as far as its types are known. The checksum is compared at the end, so entries may come before the
  * file turns out to be damaged.
  */
-import {
-  ByteReader,
-  ByteWriter,
-  copyBytes,
-  EMPTY_BYTES,
-  equalBytes,
-  ShortBytesError,
-} from '../../base/index.js';
+import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES, equalBytes, ShortBytesError } from '../bytes.js';
 import { Crc64 } from './crc64.js';
 import { MalformedRdb, readLittleEndian, readString } from './rdb-strings.js';
 import {
