@@ -1,6 +1,9 @@
-/** What every part of a run needs: where things are, who was started, and which limits hold. */
-import type { Children } from './processes/children.js';
+/** What the benchmark suites share: the context of a run, temporary folders, and option parsing. */
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import path from 'node:path';
+
 import type { Options } from './options.js';
+import type { Children } from './processes/children.js';
 
 export interface BenchContext {
   readonly options: Options;
@@ -23,4 +26,41 @@ export interface BenchContext {
 export interface RunningSystem {
   readonly pids: readonly number[];
   stop(): Promise<void>;
+}
+
+/** What the commands beside `npm run bench` share: a temporary folder, processes that all end, and exit codes. */
+/** A module in `suites/`. */
+export interface Suite {
+  readonly HELP: string;
+  /** Returns the exit code. Throws `UsageError`, or an error of `parseArgs`, if the command line is wrong. */
+  run(context: BenchContext, args: string[]): Promise<number>;
+}
+
+/** The command line is wrong. The message names the option. */
+export class UsageError extends Error {}
+
+export function say(line: string): void {
+  process.stdout.write(`${line}\n`);
+}
+
+/** The value of an option as a number. Throws `UsageError`. */
+export function numberOption(name: string, text: string, min: number, max: number): number {
+  const value = Number(text);
+  if (value >= min && value <= max) return value;
+  throw new UsageError(`--${name}: expected a number from ${min} to ${max}, got "${text}"`);
+}
+
+/** Calls `use` with an empty folder, which is removed afterwards. */
+export async function inFolder<T>(context: BenchContext, use: (folder: string) => Promise<T>): Promise<T> {
+  mkdirSync(context.scratch, { recursive: true });
+  const folder = mkdtempSync(path.join(context.scratch, 'turn-'));
+  try {
+    return await use(folder);
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+export function loopbackAddresses(ports: readonly number[]): string[] {
+  return ports.map((port) => `127.0.0.1:${port}`);
 }

@@ -1,4 +1,4 @@
-/** The command line of the benchmark: words in, options or a problem out. Pure. */
+/** The command line of the suites `compare` and `profile`: words in, options or a problem out. Pure. */
 
 export interface Options {
   readonly rounds: number;
@@ -13,8 +13,6 @@ export interface Options {
   /** Measure the rows of the table in docs/benchmarks.md, and write it. */
   readonly docs: boolean;
   readonly list: boolean;
-  readonly help: boolean;
-  readonly profile: boolean;
   /** Empty: none is written. */
   readonly jsonFile: string;
   /** quorate.js of the build that is measured; empty: this checkout's. */
@@ -24,7 +22,7 @@ export interface Options {
 export type ParsedOptions =
   { readonly ok: true; readonly options: Options } | { readonly ok: false; readonly problem: string };
 
-export const HELP = `npm run bench -- [options]
+export const HELP = `npm run bench -- [compare] [options]
 
 Measures Quorate beside etcd, Redis and memcached, in turn, on this machine, and prints medians, spreads, ratios and CPU.
 
@@ -40,12 +38,24 @@ Measures Quorate beside etcd, Redis and memcached, in turn, on this machine, and
   --keys N          keys that are written and read (default 100000)
   --value-bytes N   size of a value (default 128)
   --program FILE    quorate.js to measure, instead of this checkout's build
-  --profile         print what a SET and a GET cost in each stage, with 1, 64 and 256 clients and with 64 x 16.
-                    --only chooses other rows; of a single row the modules and functions are printed, too
-  --help            this text
 
 etcd needs Debian's etcd-server; it and grpc need golang and golang-etcd-server-dev; Redis and most loads need
 redis-tools. What is missing is named, and the rest is measured. Exit codes: 0 measured; 1 nothing was; 2 usage.`;
+
+export const DEFAULT_OPTIONS: Options = {
+  rounds: 5,
+  seconds: 3,
+  warmSeconds: 12,
+  keys: 100_000,
+  valueBytes: 128,
+  quick: false,
+  only: [],
+  docs: false,
+  list: false,
+  jsonFile: '',
+  program: '',
+};
+const QUICK = { rounds: 2, seconds: 0.7, warmSeconds: 0 };
 
 const COUNTS = {
   '--rounds': { name: 'rounds', min: 1, max: 100 },
@@ -59,9 +69,6 @@ const FLAGS = {
   '--quick': 'quick',
   '--docs': 'docs',
   '--list': 'list',
-  '--help': 'help',
-  '-h': 'help',
-  '--profile': 'profile',
 } as const;
 const TEXTS = { '--json': 'jsonFile', '--program': 'program' } as const;
 
@@ -75,7 +82,7 @@ export function parseOptions(words: readonly string[]): ParsedOptions {
     }
     const value = words[++i];
     if (!(word in COUNTS) && !(word in TEXTS) && word !== '--only') {
-      return { ok: false, problem: `${word}: no such option; --help shows all` };
+      return { ok: false, problem: `${word}: no such option` };
     }
     if (value === undefined || value === '' || value.startsWith('--')) {
       return { ok: false, problem: `${word}: expected a value` };
@@ -95,20 +102,5 @@ export function parseOptions(words: readonly string[]): ParsedOptions {
   const quick = given.quick ?? false;
   if (given.docs === true && (quick || given.only !== undefined))
     return { ok: false, problem: '--docs: measures rows of its own, without --quick and --only' };
-  const defaults: Options = {
-    rounds: quick ? 2 : 5,
-    seconds: quick ? 0.7 : 3,
-    warmSeconds: quick ? 0 : 12,
-    keys: 100_000,
-    valueBytes: 128,
-    quick,
-    only: [],
-    docs: false,
-    list: false,
-    help: false,
-    profile: false,
-    jsonFile: '',
-    program: '',
-  };
-  return { ok: true, options: { ...defaults, ...given } };
+  return { ok: true, options: { ...DEFAULT_OPTIONS, ...(quick ? QUICK : null), ...given } };
 }

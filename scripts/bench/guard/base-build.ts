@@ -2,8 +2,7 @@
 import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import path from 'node:path';
 
-import { say, UsageError } from '../bench-command.js';
-import type { BenchContext } from '../bench-context.js';
+import { say, UsageError, type BenchContext } from '../bench-context.js';
 
 const STEP_MS_MAX = 600_000;
 

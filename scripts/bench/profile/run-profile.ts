@@ -1,5 +1,5 @@
 /**
- * `--profile`: what one command costs in each stage, on a cluster whose nodes write CPU profiles.
+ * The suite `profile`: what one command costs in each stage, on a cluster whose nodes write CPU profiles.
  *
  * A profile counts the time in which a thread waited for a processor, too. So it gives only the shares of the stages, and the
  * time that is shared out is the processor time that the system has counted.

@@ -1,6 +1,5 @@
 /** Measures what a SET and a GET cost while one thing grows: the keys, the shards, or the size of the values. */
-import { inFolder, loopbackAddresses, say } from '../bench-command.js';
-import type { BenchContext } from '../bench-context.js';
+import { inFolder, loopbackAddresses, say, type BenchContext } from '../bench-context.js';
 import { openSocket } from '../load/open-socket.js';
 import { keyName } from '../load/random.js';
 import { ReplyScanner } from '../load/reply-scanner.js';

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
-import type { BenchContext, RunningSystem } from '../bench-context.js';
+import { inFolder, type BenchContext, type RunningSystem } from '../bench-context.js';
 import { until } from '../processes/children.js';
 
 export interface RunningQuorate extends RunningSystem {
@@ -56,6 +56,19 @@ export async function startCluster(
   await until(() => allAnswer(nodes.httpPorts, '/readyz'), 'the nodes are ready', START_MS_MAX);
   await untilLeadersStay(nodes);
   return nodes;
+}
+
+/** Calls `use` with a new cluster, which is stopped and deleted afterwards. */
+export function withCluster<T>(
+  context: BenchContext,
+  use: (cluster: RunningQuorate) => Promise<T>,
+  shards = 16,
+  more: readonly string[] = [],
+): Promise<T> {
+  return inFolder(context, async (folder) => {
+    const cluster = await startCluster(context, folder, shards, more);
+    return use(cluster).finally(() => cluster.stop());
+  });
 }
 
 export async function startSingle(

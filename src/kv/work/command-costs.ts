@@ -3,7 +3,7 @@
  * command, so a command only charges for computation of its own.
  *
  * A cost may depend only on replicated state, never on a replica's memory layout, caches or checkpoints. `npm run
- * bench:scripts` shows how long a step really takes.
+ * bench -- scripts` shows how long a step really takes.
  */
 import { DEFERRED_DIGEST_BYTES_MAX } from '../table/large-items.js';
 import type { StoredItem } from '../table/item.js';

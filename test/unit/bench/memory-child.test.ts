@@ -1,4 +1,4 @@
-/** The measured process of `npm run bench:memory` is plain JavaScript, so no compiler notices when the table changes its names. */
+/** The measured process of `npm run bench -- memory` is plain JavaScript, so no compiler notices when the table changes its names. */
 import { execFileSync } from 'node:child_process';
 import { expect, it } from 'vitest';
 

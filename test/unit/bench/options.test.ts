@@ -58,7 +58,6 @@ describe('options', () => {
       'keys',
       'value-bytes',
       'program',
-      'profile',
     ])
       expect(HELP).toContain(`--${name} `);
   });

@@ -1,19 +1,18 @@
-/** `npm run bench:large`: what large values do to a cluster of three nodes, and to its other clients. */
+/** `npm run bench -- large`: what large values do to a cluster of three nodes, and to its other clients. */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { inFolder, loopbackAddresses, numberOption, runBenchCommand, say } from '../bench-command.js';
-import type { BenchContext } from '../bench-context.js';
+import { loopbackAddresses, numberOption, say, type BenchContext } from '../bench-context.js';
 import { openSocket } from '../load/open-socket.js';
 import { Dice, keyName } from '../load/random.js';
 import { ReplyScanner } from '../load/reply-scanner.js';
 import { cpuSecondsOf } from '../processes/children.js';
 import { electionsOf, valuesOf } from '../../../chaos/processes/parse-metrics.js';
 import { quantile } from '../results/statistics.js';
-import { startCluster } from '../systems/quorate.js';
+import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 
-const HELP = `npm run bench:large -- [options]
+export const HELP = `npm run bench -- large [options]
 
 Clients write and read large values as fast as three nodes take them, while one more client writes small values.
 For each size it prints what the large values cost, what the small writes waited, the longest delay of an event
@@ -36,8 +35,9 @@ interface Tally {
   readonly errors: string[];
 }
 
-await runBenchCommand('bench:large', async (defaults) => {
+export async function run(defaults: BenchContext, args: string[]): Promise<number> {
   const { values } = parseArgs({
+    args,
     options: {
       mib: { type: 'string', default: '1,4,8' },
       clients: { type: 'string', default: '6' },
@@ -45,13 +45,8 @@ await runBenchCommand('bench:large', async (defaults) => {
       profiles: { type: 'string' },
       program: { type: 'string', default: defaults.program },
       json: { type: 'boolean', default: false },
-      help: { type: 'boolean', short: 'h', default: false },
     },
   });
-  if (values.help) {
-    say(HELP);
-    return 0;
-  }
   const sizes = values.mib.split(',').map((text) => numberOption('mib', text, 0.01, 63));
   const clients = numberOption('clients', values.clients, 1, 256);
   const seconds = numberOption('seconds', values.seconds, 1, 600);
@@ -59,12 +54,17 @@ await runBenchCommand('bench:large', async (defaults) => {
   const context = { ...defaults, nodeWords, program: path.resolve(values.program) };
   let hasPassed = true;
   for (const mib of sizes) {
-    const figures = await inFolder(context, (folder) => measure(context, folder, mib, clients, seconds));
+    const value = randomBytes(Math.round(mib * MIB));
+    const limit = ['--limits-value-bytes-max', String(value.length)];
+    const figures = {
+      mib,
+      ...(await withCluster(context, (cluster) => measure(cluster, value, clients, seconds), 16, limit)),
+    };
     say(values.json ? JSON.stringify(figures) : describe(figures));
     hasPassed &&= figures.elections === 0 && figures.errors === 0;
   }
   return hasPassed ? 0 : 1;
-});
+}
 
 interface Figures {
   readonly mib: number;
@@ -80,42 +80,34 @@ interface Figures {
 }
 
 async function measure(
-  context: BenchContext,
-  folder: string,
-  mib: number,
+  cluster: RunningQuorate,
+  value: Buffer,
   clients: number,
   seconds: number,
-): Promise<Figures> {
-  const value = randomBytes(Math.round(mib * MIB));
-  const cluster = await startCluster(context, folder, 16, ['--limits-value-bytes-max', String(value.length)]);
-  try {
-    const addresses = loopbackAddresses(cluster.forwardPorts);
-    const large: Tally = { latenciesMs: [], errors: [] };
-    const small: Tally = { latenciesMs: [], errors: [] };
-    const electionsBefore = electionsOf(await cluster.metrics());
-    const cpuBefore = cpuSecondsOf(cluster.pids);
-    const endMs = performance.now() + seconds * 1000;
-    await Promise.all([
-      runClient(addresses[0] ?? '', clients, value.subarray(0, 16), endMs, small),
-      ...Array.from({ length: clients }, (_, i) => runClient(addresses[i % 3] ?? '', i, value, endMs, large)),
-    ]);
-    const cpuSeconds = cpuSecondsOf(cluster.pids) - cpuBefore;
-    const pages = await cluster.metrics();
-    const errors = [...large.errors, ...small.errors];
-    return {
-      mib,
-      perSecond: large.latenciesMs.length / seconds,
-      cpuMs: (1000 * cpuSeconds) / large.latenciesMs.length,
-      smallP50Ms: quantile(small.latenciesMs, 0.5),
-      smallMaxMs: quantile(small.latenciesMs, 1),
-      loopDelayMaxMs: 1000 * Math.max(...valuesOf(pages, 'event_loop_delay_seconds')),
-      elections: electionsOf(pages) - electionsBefore,
-      errors: errors.length,
-      firstError: errors[0] ?? '',
-    };
-  } finally {
-    await cluster.stop();
-  }
+): Promise<Omit<Figures, 'mib'>> {
+  const addresses = loopbackAddresses(cluster.forwardPorts);
+  const large: Tally = { latenciesMs: [], errors: [] };
+  const small: Tally = { latenciesMs: [], errors: [] };
+  const electionsBefore = electionsOf(await cluster.metrics());
+  const cpuBefore = cpuSecondsOf(cluster.pids);
+  const endMs = performance.now() + seconds * 1000;
+  await Promise.all([
+    runClient(addresses[0] ?? '', clients, value.subarray(0, 16), endMs, small),
+    ...Array.from({ length: clients }, (_, i) => runClient(addresses[i % 3] ?? '', i, value, endMs, large)),
+  ]);
+  const cpuSeconds = cpuSecondsOf(cluster.pids) - cpuBefore;
+  const pages = await cluster.metrics();
+  const errors = [...large.errors, ...small.errors];
+  return {
+    perSecond: large.latenciesMs.length / seconds,
+    cpuMs: (1000 * cpuSeconds) / large.latenciesMs.length,
+    smallP50Ms: quantile(small.latenciesMs, 0.5),
+    smallMaxMs: quantile(small.latenciesMs, 1),
+    loopDelayMaxMs: 1000 * Math.max(...valuesOf(pages, 'event_loop_delay_seconds')),
+    elections: electionsOf(pages) - electionsBefore,
+    errors: errors.length,
+    firstError: errors[0] ?? '',
+  };
 }
 
 /** One command after the other until `endMs`. Values of different sizes have different keys. */

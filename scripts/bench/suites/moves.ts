@@ -1,5 +1,5 @@
 /**
- * `npm run bench:moves`: a cluster that grows, shrinks and moves shards while clients write, with the coordinator killed in
+ * `npm run bench -- moves`: a cluster that grows, shrinks and moves shards while clients write, with the coordinator killed in
  * the middle of each. Three nodes under a steady, checked load; two more join; one of the first is drained and removed; the
  * shard that holds most is moved by hand. For each: how long it took, latencies beside those of a quiet stretch, the longest
  * time without an acknowledged write, errors. Each change is compared with a quiet stretch of the same nodes before it, and
@@ -9,21 +9,26 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
-import { slotOfKey } from '../../src/base/index.js';
-import type { ClusterResponse } from '../../src/ports/index.js';
-import { ChangingCluster, type SdkClient } from './changing-cluster.js';
-import { CheckedLoad } from './load/checked-load.js';
-import { Stretches, summarize, type Stretch } from './results/stretches.js';
+import { slotOfKey } from '../../../src/base/index.js';
+import type { ClusterResponse } from '../../../src/ports/index.js';
+import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { ChangingCluster, type SdkClient } from '../systems/changing-cluster.js';
+import { CheckedLoad } from '../load/checked-load.js';
+import { Stretches, summarize, type Stretch } from '../results/stretches.js';
 
-const HELP = `npm run bench:moves -- [options]
+export const HELP = `npm run bench -- moves [options]
+
+Under a checked load, two nodes join, one is removed, and a shard is moved. The coordinator is killed in the middle of each.
+
   --rate N      operations a second (default 5000)
   --megabytes N of the shard that is moved by hand (default 100)
   --only WORD   one of the changes alone: join, remove or migrate (default: one after the other)
   --no-kills    leave the coordinator alone
   --runs N      so many times, each with a cluster of its own, and the medians (default 1)
   --json        last line: everything as JSON
-  --help`;
-const SHARDS = 16;
+
+Exit codes: 0 nothing was lost, repeated or read stale; 1 otherwise; 2 usage.`;
+
 /** After a change: plans have ended, and what they left behind (checkpoints, compactions) goes on for a while. */
 const CALM_MS = 5_000;
 const QUIET_MS = 10_000;
@@ -33,43 +38,55 @@ const BIG_SLOT = slotOfKey(Buffer.from('{big}'));
 /** For a plan to get to its middle. */
 const MIDDLE_MS_MAX = 300_000;
 
-const { values } = parseArgs({
-  options: {
-    rate: { type: 'string', default: '5000' },
-    megabytes: { type: 'string', default: '100' },
-    only: { type: 'string' },
-    'no-kills': { type: 'boolean', default: false },
-    runs: { type: 'string', default: '1' },
-    json: { type: 'boolean', default: false },
-    help: { type: 'boolean', default: false },
-  },
-});
-if (values.help) {
-  console.log(HELP);
-  process.exit(0);
-}
-if (!/^[1-9]\d*$/u.test(values.runs)) {
-  console.error(`--runs: "${values.runs}" is no number from 1 on`);
-  process.exit(2);
-}
-if (values.only !== undefined && !['join', 'remove', 'migrate'].includes(values.only)) {
-  console.error(`--only: "${values.only}" is none of join, remove, migrate`);
-  process.exit(2);
-}
-const does = (change: string): boolean => values.only === undefined || values.only === change;
+const CHANGES = ['join', 'remove', 'migrate'];
 
-let cluster = new ChangingCluster();
-const runs: (readonly Stretch[])[] = [];
+function readOptions(args: string[]) {
+  const { values } = parseArgs({
+    args,
+    options: {
+      rate: { type: 'string', default: '5000' },
+      megabytes: { type: 'string', default: '100' },
+      only: { type: 'string' },
+      'no-kills': { type: 'boolean', default: false },
+      runs: { type: 'string', default: '1' },
+      json: { type: 'boolean', default: false },
+    },
+  });
+  if (values.only !== undefined && !CHANGES.includes(values.only))
+    throw new UsageError(`--only: "${values.only}" is none of ${CHANGES.join(', ')}`);
+  return {
+    ...values,
+    rate: numberOption('rate', values.rate, 1, 1_000_000),
+    megabytes: numberOption('megabytes', values.megabytes, 0, 100_000),
+    runs: numberOption('runs', values.runs, 1, 100),
+  };
+}
+
+export async function run(context: BenchContext, args: string[]): Promise<number> {
+  const options = readOptions(args);
+  const runs: (readonly Stretch[])[] = [];
+  let hasPassed = true;
+  while (runs.length < options.runs) {
+    const { rows, isGood } = await ChangingCluster.run(context, (cluster) => measure(cluster, options));
+    runs.push(rows);
+    hasPassed &&= isGood;
+  }
+  if (runs.length > 1) for (const line of summarize(runs)) say(line);
+  return hasPassed ? 0 : 1;
+}
 
 /** The node comes back at once, as a supervisor would see to it. */
-async function killCoordinator({ coordinator, nodes }: ClusterResponse): Promise<void> {
+async function killCoordinator(
+  cluster: ChangingCluster,
+  { coordinator, nodes }: ClusterResponse,
+): Promise<void> {
   const address = nodes.find(({ id }) => id === coordinator)?.addresses.grpc;
   const node = cluster.nodes.find(({ grpc }) => grpc === address);
   if (node !== undefined) await cluster.restart(node, 'SIGKILL');
 }
 
 /** A while after the plan began. */
-async function killInTheMiddle(): Promise<void> {
+async function killInTheMiddle(cluster: ChangingCluster): Promise<void> {
   const endMs = performance.now() + MIDDLE_MS_MAX;
   while (performance.now() < endMs) {
     const now = await cluster.look();
@@ -77,7 +94,7 @@ async function killInTheMiddle(): Promise<void> {
       ({ state, moves }) =>
         state === 'running' && moves.some(({ phase }) => phase === 'catching_up' || phase === 'switching'),
     );
-    if (isMoving) return killCoordinator(now);
+    if (isMoving) return killCoordinator(cluster, now);
     await sleep(20);
   }
 }
@@ -92,21 +109,21 @@ async function fill(client: SdkClient, megabytes: number): Promise<void> {
   }
 }
 
-async function run(): Promise<boolean> {
-  await cluster.found(SHARDS);
+async function measure(cluster: ChangingCluster, options: ReturnType<typeof readOptions>) {
+  const does = (change: string): boolean => options.only === undefined || options.only === change;
   const client = await cluster.connect();
-  await fill(client, Number(values.megabytes));
-  const load = new CheckedLoad(client, Number(values.rate), COUNTERS);
+  await fill(client, options.megabytes);
+  const load = new CheckedLoad(client, options.rate, COUNTERS);
   const stretches = new Stretches(load);
-  const hurt = values['no-kills'] ? (): Promise<void> => Promise.resolve() : killInTheMiddle;
-  const also = values['no-kills'] ? '' : ', coordinator killed';
+  const hurt = (): Promise<void> => (options['no-kills'] ? Promise.resolve() : killInTheMiddle(cluster));
+  const also = options['no-kills'] ? '' : ', coordinator killed';
   /** What a change is compared with: the same load on the same nodes, just before it. */
   const quiet = async (nodes: number): Promise<void> => {
     await sleep(CALM_MS);
     await stretches.measureQuiet(`quiet, ${nodes} nodes`, () => sleep(QUIET_MS));
-    if (values['no-kills']) return;
+    if (options['no-kills']) return;
     await stretches.measure('coordinator killed, nothing else', async () => {
-      await killCoordinator(await cluster.look());
+      await killCoordinator(cluster, await cluster.look());
       await sleep(QUIET_MS);
     });
     await sleep(CALM_MS);
@@ -135,8 +152,8 @@ async function run(): Promise<boolean> {
     });
   }
   if (does('migrate')) {
-    await quiet(values.only === undefined ? 4 : cluster.nodes.length);
-    await stretches.measure(`shard of ${values.megabytes} MB moved${also}`, async () => {
+    await quiet(options.only === undefined ? 4 : cluster.nodes.length);
+    await stretches.measure(`shard of ${options.megabytes} MB moved${also}`, async () => {
       const { nodes, shards } = await cluster.look();
       const big = shards.find(
         ({ id, firstSlot, lastSlot }) => id > 0 && firstSlot <= BIG_SLOT && BIG_SLOT <= lastSlot,
@@ -150,19 +167,6 @@ async function run(): Promise<boolean> {
   }
   const isGood = await stretches.close();
   await client.close();
-  runs.push(stretches.rows);
-  if (values.json) console.log(JSON.stringify({ rows: stretches.rows, violations: load.violations.length }));
-  return isGood;
+  if (options.json) say(JSON.stringify({ rows: stretches.rows, violations: load.violations.length }));
+  return { rows: stretches.rows, isGood };
 }
-
-let isGood = true;
-for (let left = Number(values.runs); left > 0; left--) {
-  try {
-    isGood = (await run()) && isGood;
-  } finally {
-    await cluster.end();
-  }
-  if (left > 1) cluster = new ChangingCluster();
-}
-if (runs.length > 1) for (const line of summarize(runs)) console.log(line);
-process.exitCode = isGood ? 0 : 1;

@@ -1,75 +1,70 @@
-/** `npm run bench:memory`: what the table costs in memory, beside others. See `options.ts` for what is measured. */
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
+/** `npm run bench -- memory`: how much memory the table needs per key, next to a Map and Redis. */
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
 
-import type { BenchContext } from '../bench-context.js';
-import { Children, hasTool } from '../processes/children.js';
-import { longInAll } from './cases.js';
-import type { Case, MemoryFigures, SpeedFigures, StepFigures, StepRun } from './cases.js';
-import { HELP, parseMemoryOptions } from './options.js';
-import type { MemoryOptions } from './options.js';
-import { measureNode, measureRedis } from './servers.js';
+import { inFolder, numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { longInAll } from '../memory/cases.js';
+import type { Case, MemoryFigures, SpeedFigures, StepFigures, StepRun } from '../memory/cases.js';
+import { measureNode, measureRedis } from '../memory/servers.js';
+import { hasTool } from '../processes/children.js';
 
+export const HELP = `npm run bench -- memory [options]
+
+Bytes that the table takes for each key besides key (16 bytes) and value (32), versions included: resident memory
+after, less before, less keys and values, in a fresh process each; fresh, and after as many overwrites as keys, a fifth
+deleted, and an idle time. Beside a Map<string, Buffer>, redis-server and a whole node. Then get and set beside the Map
+(CPU time), and the longest single steps.
+
+  --keys N     keys (default 1000000)
+  --only WORDS memory, servers, speed, steps; separated by commas (default all)
+  --json       the last line is {"overhead_bytes_per_key":…,"with_expiry":…,"live_node":…}; null for what wasn't measured
+
+redis-server is Debian's; where it is missing its row says so. Exit codes: 0 measured; 1 failed; 2 usage.`;
+
+const PARTS = ['memory', 'servers', 'speed', 'steps'];
 const CASE_MS_MAX = 600_000;
 /** Processes for each row of memory, of which the middle one counts. */
 const RUNS = 3;
-const root = fileURLToPath(new URL('../../..', import.meta.url));
-const say = (line: string): void => void process.stdout.write(`${line}\n`);
-const children = new Children();
 
-process.exitCode = await main();
-
-async function main(): Promise<number> {
-  const options = parseMemoryOptions(process.argv.slice(2));
-  if (typeof options === 'string') {
-    process.stderr.write(`${options}\n`);
-    return 2;
-  }
-  if (options.help) {
-    say(HELP);
-    return 0;
-  }
-  const scratch = mkdtempSync(path.join(os.tmpdir(), 'quorate-memory-'));
-  try {
-    await measure(options, scratch);
-    return 0;
-  } catch (error) {
-    process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n`);
-    return 1;
-  } finally {
-    await children.endAll();
-    rmSync(scratch, { recursive: true, force: true });
-  }
-}
-
-async function measure(options: MemoryOptions, scratch: string): Promise<void> {
-  const { keys, parts } = options;
+export async function run(context: BenchContext, args: string[]): Promise<number> {
+  const { values } = parseArgs({
+    args,
+    options: {
+      keys: { type: 'string', default: '1000000' },
+      only: { type: 'string', default: PARTS.join() },
+      json: { type: 'boolean', default: false },
+    },
+  });
+  const keys = Math.floor(numberOption('keys', values.keys, 1000, 50_000_000));
+  const parts = values.only.split(',');
+  const unknown = parts.find((part) => !PARTS.includes(part));
+  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is none of ${PARTS.join(', ')}`);
   let overhead: number | null = null;
   let withExpiry: number | null = null;
   let liveNode: number | null = null;
   say(`${keys} keys; bytes a key besides key and value: resident (counted by the table itself)`);
   if (parts.includes('memory')) {
-    const one = await memoryRow('table, 1 shard', 'table', keys, 1, false);
-    const sixteen = await memoryRow('table, 16 shards', 'table', keys, 16, false);
+    const one = await memoryRow(context, 'table, 1 shard', 'table', keys, 1, false);
+    const sixteen = await memoryRow(context, 'table, 16 shards', 'table', keys, 16, false);
     overhead = Math.max(one, sixteen);
-    const oneDue = await memoryRow('with expiry, 1 shard', 'table', keys, 1, true);
-    const sixteenDue = await memoryRow('with expiry, 16 shards', 'table', keys, 16, true);
+    const oneDue = await memoryRow(context, 'with expiry, 1 shard', 'table', keys, 1, true);
+    const sixteenDue = await memoryRow(context, 'with expiry, 16 shards', 'table', keys, 16, true);
     withExpiry = Math.max(oneDue, sixteenDue);
-    await memoryRow('Map<string, Buffer>', 'map', keys, 1, false);
+    await memoryRow(context, 'Map<string, Buffer>', 'map', keys, 1, false);
   }
-  if (parts.includes('servers')) liveNode = await serverRows(keys, scratch);
-  if (parts.includes('speed')) await speedRows(keys);
-  if (parts.includes('steps')) await stepRows(keys);
-  if (options.json) {
+  if (parts.includes('servers')) liveNode = await serverRows(context, keys);
+  if (parts.includes('speed')) await speedRows(context, keys);
+  if (parts.includes('steps')) await stepRows(context, keys);
+  if (values.json) {
     const figures = { overhead_bytes_per_key: overhead, with_expiry: withExpiry, live_node: liveNode };
     say(JSON.stringify(figures, (_, value: unknown) => (typeof value === 'number' ? round(value) : value)));
   }
+  return 0;
 }
 
 /** Prints a row; returns the larger of its figures fresh and used. */
 async function memoryRow(
+  context: BenchContext,
   name: string,
   kind: Case,
   keys: number,
@@ -77,7 +72,8 @@ async function memoryRow(
   expiry: boolean,
 ): Promise<number> {
   const runs: MemoryFigures[] = [];
-  for (let run = 0; run < RUNS; run++) runs.push(await inProcess<MemoryFigures>(kind, keys, shards, expiry));
+  for (let run = 0; run < RUNS; run++)
+    runs.push(await inProcess<MemoryFigures>(context, kind, keys, shards, expiry));
   const middle = (of: (figures: MemoryFigures) => number): number =>
     runs.map(of).sort((a, b) => a - b)[RUNS >> 1] as number;
   const figures: MemoryFigures = {
@@ -95,36 +91,21 @@ async function memoryRow(
   return Math.max(figures.freshBytes, figures.usedBytes);
 }
 
-async function serverRows(keys: number, scratch: string): Promise<number | null> {
-  const program = path.join(root, 'dist', 'src', 'quorate.js');
-  const context = {
-    children,
-    scratch,
-    root,
-    program,
-    nodeWords: [],
-    hasMoved: false,
-  } as unknown as BenchContext;
-  const folder = (name: string): string => {
-    const path_ = path.join(scratch, name);
-    mkdirSync(path_);
-    return path_;
-  };
-  let node: number | null = null;
-  if (existsSync(program)) {
-    node = await measureNode(context, folder('node'), keys);
-    say(`  ${'one node, 16 shards'.padEnd(24)} fresh ${node.toFixed(1)}`);
-  } else say('  one node: not built (npm run build)');
+async function serverRows(context: BenchContext, keys: number): Promise<number> {
+  const node = await inFolder(context, (folder) =>
+    measureNode({ ...context, hasMoved: false }, folder, keys),
+  );
+  say(`  ${'one node, 16 shards'.padEnd(24)} fresh ${node.toFixed(1)}`);
   if (hasTool('redis-server')) {
-    const redis = await measureRedis(context, folder('redis'), keys);
+    const redis = await inFolder(context, (folder) => measureRedis(context, folder, keys));
     say(`  ${'redis-server'.padEnd(24)} fresh ${redis.toFixed(1)}`);
   } else say('  redis-server: not installed, not measured');
   return node;
 }
 
-async function speedRows(keys: number): Promise<void> {
-  const table = await inProcess<SpeedFigures>('table-speed', keys, 1, false);
-  const map = await inProcess<SpeedFigures>('map-speed', keys, 1, false);
+async function speedRows(context: BenchContext, keys: number): Promise<void> {
+  const table = await inProcess<SpeedFigures>(context, 'table-speed', keys, 1, false);
+  const map = await inProcess<SpeedFigures>(context, 'map-speed', keys, 1, false);
   say('CPU nanoseconds an operation: table, Map<string, Buffer>, ratio (below 1: the table is faster)');
   const row = (name: string, ours: number, theirs: number): void =>
     say(
@@ -135,9 +116,10 @@ async function speedRows(keys: number): Promise<void> {
   row('set, overwrites', table.setNs, map.setNs);
 }
 
-async function stepRows(keys: number): Promise<void> {
+async function stepRows(context: BenchContext, keys: number): Promise<void> {
   const runs: StepFigures[] = [];
-  for (let run = 0; run < RUNS; run++) runs.push(await inProcess<StepFigures>('table-steps', keys, 1, true));
+  for (let run = 0; run < RUNS; run++)
+    runs.push(await inProcess<StepFigures>(context, 'table-steps', keys, 1, true));
   say(
     `longest single steps, ms: each step's least of ${RUNS} runs; in the run where it took longest; with a collection`,
   );
@@ -156,6 +138,7 @@ async function stepRows(keys: number): Promise<void> {
 }
 
 async function inProcess<Figures>(
+  { children, root }: BenchContext,
   kind: Case,
   keys: number,
   shards: number,

@@ -1,22 +1,21 @@
-/** `npm run bench:scripts`: what a script call costs, and how long the longest requests hold the event loop. */
+/** `npm run bench -- scripts`: what a script call costs, and how long the longest requests hold the event loop. */
 import { createHash } from 'node:crypto';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Redis } from 'ioredis';
 
-import { inFolder, numberOption, runBenchCommand, say, UsageError } from '../bench-command.js';
-import type { BenchContext } from '../bench-context.js';
+import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
 import { buildCommit } from '../guard/base-build.js';
 import { LIMITER } from '../load/resp-connection.js';
 import { cpuSecondsOf } from '../processes/children.js';
 import { electionsOf } from '../../../chaos/processes/parse-metrics.js';
 import { rotate } from '../results/rows.js';
 import { spreadOf } from '../results/statistics.js';
-import { startCluster, type RunningQuorate } from '../systems/quorate.js';
-import { LONG_REQUESTS, type Command, type LongRequest } from './requests.js';
+import { withCluster, type RunningQuorate } from '../systems/quorate.js';
+import { LONG_REQUESTS, type Command, type LongRequest } from '../load/long-requests.js';
 
-const HELP = `npm run bench:scripts -- [options]
+export const HELP = `npm run bench -- scripts [options]
 
 Measures on clusters of three nodes:
   calls   the nodes' CPU time for an EVALSHA of a rate limiter, with and without 40 KB of extra text
@@ -34,20 +33,16 @@ const CALLS_IN_FLIGHT = 500;
 const PING_PAUSE_MS = 5;
 const TEXTS = { short: LIMITER, long: `-- ${'x'.repeat(40_000)}\n${LIMITER}` };
 
-await runBenchCommand('bench:scripts', async (context) => {
+export async function run(context: BenchContext, args: string[]): Promise<number> {
   const { values } = parseArgs({
+    args,
     options: {
       only: { type: 'string' },
       base: { type: 'string' },
       'base-program': { type: 'string' },
       rounds: { type: 'string', default: '7' },
-      help: { type: 'boolean', short: 'h', default: false },
     },
   });
-  if (values.help) {
-    say(HELP);
-    return 0;
-  }
   const { only, base, 'base-program': given } = values;
   if (only !== undefined && only !== 'calls' && only !== 'long')
     throw new UsageError('--only: expected calls or long');
@@ -55,31 +50,22 @@ await runBenchCommand('bench:scripts', async (context) => {
   if (only !== 'long') {
     const baseProgram =
       given === undefined ? base && (await buildCommit(context, base)) : path.resolve(given);
-    await withCluster(context, 16, (ours) =>
+    await withCluster(context, (ours) =>
       baseProgram === undefined
         ? compareCalls(ours, null, rounds)
-        : withCluster({ ...context, program: baseProgram }, 16, (theirs) =>
-            compareCalls(ours, theirs, rounds),
-          ),
+        : withCluster({ ...context, program: baseProgram }, (theirs) => compareCalls(ours, theirs, rounds)),
     );
   }
   if (only === 'calls') return 0;
-  return withCluster(context, 2, async (cluster) => {
-    let elections = 0;
-    for (const request of LONG_REQUESTS) elections += await measureLong(cluster, request);
-    return elections === 0 ? 0 : 1;
-  });
-});
-
-function withCluster<T>(
-  context: BenchContext,
-  shards: number,
-  use: (cluster: RunningQuorate) => Promise<T>,
-): Promise<T> {
-  return inFolder(context, async (folder) => {
-    const cluster = await startCluster(context, folder, shards);
-    return use(cluster).finally(() => cluster.stop());
-  });
+  return withCluster(
+    context,
+    async (cluster) => {
+      let elections = 0;
+      for (const request of LONG_REQUESTS) elections += await measureLong(cluster, request);
+      return elections === 0 ? 0 : 1;
+    },
+    2,
+  );
 }
 
 async function compareCalls(

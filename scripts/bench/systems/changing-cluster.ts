@@ -1,20 +1,22 @@
-/**
- * A cluster of server processes whose nodes come, go and are started again while a benchmark looks on. Everything is in one
- * temporary folder; `end` stops the processes and removes it, also where a step failed.
- */
-import { mkdtempSync, rmSync } from 'node:fs';
-import os from 'node:os';
+/** A cluster of server processes whose nodes join, leave and restart during a benchmark. */
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 
-import { createGrpcControlClient } from '../../src/adapters/index.js';
-import type { ClusterResponse, ControlMethod, ControlMethods, AdminRequest } from '../../src/ports/index.js';
-import { freePorts } from '../../chaos/processes/own-ports.js';
-import { Children, until, type Child } from './processes/children.js';
-import type { CounterClient } from './load/checked-load.js';
+import { createGrpcControlClient } from '../../../src/adapters/index.js';
+import type {
+  ClusterResponse,
+  ControlMethod,
+  ControlMethods,
+  AdminRequest,
+} from '../../../src/ports/index.js';
+import { freePorts } from '../../../chaos/processes/own-ports.js';
+import { inFolder, type BenchContext } from '../bench-context.js';
+import { until, type Child, type Children } from '../processes/children.js';
+import type { CounterClient } from '../load/checked-load.js';
 
 const PROGRAM = path.resolve('dist/bin/quorate.js');
+const SHARDS = 16;
 const CALL_MS = 10_000;
 const STEP_MS_MAX = 300_000;
 const LOOK_MS = 200;
@@ -39,18 +41,31 @@ export type SdkClient = CounterClient & { set(key: string, value: Uint8Array): P
 
 export class ChangingCluster {
   readonly nodes: Node[] = [];
-  private readonly scratch = mkdtempSync(path.join(os.tmpdir(), 'quorate-changing-'));
-  private readonly children = new Children();
   private readonly control = createGrpcControlClient();
 
-  constructor() {
-    for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => this.children.killAll());
+  private constructor(
+    private readonly children: Children,
+    private readonly scratch: string,
+  ) {}
+
+  /** Calls `use` with a new cluster of three nodes, which is stopped and deleted afterwards. */
+  static run<T>(context: BenchContext, use: (cluster: ChangingCluster) => Promise<T>): Promise<T> {
+    return inFolder(context, async (folder) => {
+      const cluster = new ChangingCluster(context.children, folder);
+      try {
+        await cluster.create();
+        return await use(cluster);
+      } finally {
+        cluster.control.close();
+        await Promise.all(cluster.nodes.map(({ child }) => child.stop()));
+      }
+    });
   }
 
   /** Three nodes that serve, each shard on all of them. */
-  async found(shards: number): Promise<void> {
+  private async create(): Promise<void> {
     for (let i = 0; i < 3; i++) await this.start();
-    await this.ask('init', { shards, replicas: 3, waitMs: 30_000, allowFewer: false });
+    await this.ask('init', { shards: SHARDS, replicas: 3, waitMs: 30_000, allowFewer: false });
     await this.settled((cluster) => cluster.shards.every(({ leader }) => leader > 0));
   }
 
@@ -163,12 +178,6 @@ export class ChangingCluster {
       await sleep(LOOK_MS);
     }
     throw new Error(`not settled in time: ${JSON.stringify((await this.look()).plans.at(-1))}`);
-  }
-
-  async end(): Promise<void> {
-    this.control.close();
-    await this.children.endAll();
-    rmSync(this.scratch, { recursive: true, force: true });
   }
 
   private spawn(words: readonly string[], log: string): Child {

@@ -1,14 +1,14 @@
-/** `npm run bench:scaling`: what a command costs as the work grows, as figures and as a picture. */
+/** `npm run bench -- scaling`: what a command costs as the work grows, as figures and as a picture. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { numberOption, runBenchCommand, say, UsageError } from '../bench-command.js';
+import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
 import { describeConditions, readConditions } from '../processes/machine.js';
-import { measureCurve, SIZES } from './curves.js';
-import { AXES, drawScaling, type Axis, type Scaling } from './picture.js';
+import { measureCurve, SIZES } from '../scaling/curves.js';
+import { AXES, drawScaling, type Axis, type Scaling } from '../scaling/picture.js';
 
-const HELP = `npm run bench:scaling -- [options]
+export const HELP = `npm run bench -- scaling [options]
 
 Measures the processor time of the servers for one SET and one GET with 10,000 to 10,000,000 keys, 1 to 1,024 shards,
 and values of 16 bytes to 1 MiB. Writes data/scaling.json and draws data/scaling.svg.
@@ -19,19 +19,15 @@ and values of 16 bytes to 1 MiB. Writes data/scaling.json and draws data/scaling
 
 Exit codes: 0 measured; 1 failed; 2 usage.`;
 
-await runBenchCommand('bench:scaling', async (defaults) => {
+export async function run(defaults: BenchContext, args: string[]): Promise<number> {
   const { values } = parseArgs({
+    args,
     options: {
       only: { type: 'string', default: AXES.join() },
       seconds: { type: 'string', default: '2' },
       docs: { type: 'boolean', default: false },
-      help: { type: 'boolean', short: 'h', default: false },
     },
   });
-  if (values.help) {
-    say(HELP);
-    return 0;
-  }
   const axes = values.only.split(',').map(axisNamed);
   const options = { ...defaults.options, seconds: numberOption('seconds', values.seconds, 0.1, 600) };
   const folder = path.join(defaults.root, values.docs ? 'docs/benchmarks' : 'data');
@@ -51,7 +47,7 @@ await runBenchCommand('bench:scaling', async (defaults) => {
     `\n${path.relative(process.cwd(), picture)} is drawn, after ${Math.round(performance.now() / 1000)} s.`,
   );
   return 0;
-});
+}
 
 function axisNamed(name: string): Axis {
   const axis = AXES.find((known) => known === name);

@@ -1,22 +1,21 @@
-/** `npm run bench:observing`: what it costs that a cluster observes itself while nobody looks. */
+/** `npm run bench -- observing`: what it costs that a cluster observes itself while nobody looks. */
 import { once } from 'node:events';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
-import { inFolder, numberOption, runBenchCommand, say } from './bench-command.js';
-import type { BenchContext } from './bench-context.js';
-import { openSocket } from './load/open-socket.js';
-import { cpuSecondsOf } from './processes/children.js';
-import { startCluster, type RunningQuorate } from './systems/quorate.js';
+import { numberOption, say, type BenchContext } from '../bench-context.js';
+import { openSocket } from '../load/open-socket.js';
+import { cpuSecondsOf } from '../processes/children.js';
+import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 
-const HELP = `npm run bench:observing -- [options]
+export const HELP = `npm run bench -- observing [options]
 
 Two clusters of three nodes get the same load from redis-benchmark at the same time, so that whatever disturbs the machine disturbs both. One has
 the default settings, and the other has the sampling of keys and the slow log switched off. Every two seconds they change places, so that
 it doesn't matter which cluster is the faster one. Each such pair of stretches gives one ratio.
 
-What has no switch (events, the history of the load, traces that are off) is part of the stage "observe" of npm run bench:profile.
+What has no switch (events, the history of the load, traces that are off) is part of the stage "observe" of npm run bench -- profile.
 
   --pairs N     for each load (default 40); a pair takes four seconds
   --json        one line of JSON for each load
@@ -46,18 +45,14 @@ interface Estimate {
   readonly high: number;
 }
 
-await runBenchCommand('bench:observing', async (context) => {
+export async function run(context: BenchContext, args: string[]): Promise<number> {
   const { values } = parseArgs({
+    args,
     options: {
       pairs: { type: 'string', default: '40' },
       json: { type: 'boolean', default: false },
-      help: { type: 'boolean', short: 'h', default: false },
     },
   });
-  if (values.help) {
-    say(HELP);
-    return 0;
-  }
   const pairs = numberOption('pairs', values.pairs, 2, 1000);
   return withCluster(context, (first) =>
     withCluster(context, async (second) => {
@@ -72,17 +67,6 @@ await runBenchCommand('bench:observing', async (context) => {
       return hasPassed ? 0 : 1;
     }),
   );
-});
-
-function withCluster<T>(context: BenchContext, use: (cluster: RunningQuorate) => Promise<T>): Promise<T> {
-  return inFolder(context, async (folder) => {
-    const cluster = await startCluster(context, folder);
-    try {
-      return await use(cluster);
-    } finally {
-      await cluster.stop();
-    }
-  });
 }
 
 /** The ratios are those of the cluster that observes to the one that doesn't. */

@@ -1,19 +1,18 @@
-/** `npm run bench:tier`: reads on a Zipf load with all keys in memory, and then with most of them in the cold tier. */
+/** `npm run bench -- tier`: reads on a Zipf load with all keys in memory, and then with most of them in the cold tier. */
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { chargeOf } from '../../src/kv/index.js';
-import { inFolder, loopbackAddresses, numberOption, runBenchCommand, say } from './bench-command.js';
-import type { BenchContext } from './bench-context.js';
-import type { LoadResult } from './load/meter.js';
-import { keyName } from './load/random.js';
-import type { RespLoadConfig } from './load/resp-load.js';
-import { until } from './processes/children.js';
-import { fillResp, runGenerator } from './processes/drivers.js';
-import { sumOfMetric } from '../../chaos/processes/parse-metrics.js';
-import { startCluster, type RunningQuorate } from './systems/quorate.js';
+import { chargeOf } from '../../../src/kv/index.js';
+import { loopbackAddresses, numberOption, say, type BenchContext } from '../bench-context.js';
+import type { LoadResult } from '../load/meter.js';
+import { keyName } from '../load/random.js';
+import type { RespLoadConfig } from '../load/resp-load.js';
+import { until } from '../processes/children.js';
+import { fillResp, runGenerator } from '../processes/drivers.js';
+import { sumOfMetric } from '../../../chaos/processes/parse-metrics.js';
+import { withCluster, type RunningQuorate } from '../systems/quorate.js';
 
-const HELP = `npm run bench:tier -- [options]
+export const HELP = `npm run bench -- tier [options]
 
 Three nodes get keys, and clients read them by a Zipf distribution, each at the node that leads its keys. Then a rule leaves
 memory for a part of the keys, the others go to disk, and the clients read again. The files of the cold tier are in the
@@ -41,8 +40,9 @@ interface Shape {
   readonly pipeline: number;
 }
 
-await runBenchCommand('bench:tier', async (defaults) => {
+export async function run(defaults: BenchContext, args: string[]): Promise<number> {
   const { values } = parseArgs({
+    args,
     options: {
       keys: { type: 'string', default: '1000000' },
       'value-bytes': { type: 'string', default: '100' },
@@ -52,13 +52,8 @@ await runBenchCommand('bench:tier', async (defaults) => {
       seconds: { type: 'string', default: '15' },
       profiles: { type: 'string' },
       json: { type: 'boolean', default: false },
-      help: { type: 'boolean', short: 'h', default: false },
     },
   });
-  if (values.help) {
-    say(HELP);
-    return 0;
-  }
   const options = {
     ...defaults.options,
     keys: numberOption('keys', values.keys, 10_000, 50_000_000),
@@ -72,14 +67,11 @@ await runBenchCommand('bench:tier', async (defaults) => {
   };
   const nodeWords = values.profiles ? ['--cpu-prof', '--cpu-prof-dir', path.resolve(values.profiles)] : [];
   const context = { ...defaults, options, nodeWords };
-  const figures = await inFolder(context, async (folder) => {
-    const cluster = await startCluster(context, folder);
-    return measure(context, cluster, shape).finally(() => cluster.stop());
-  });
+  const figures = await withCluster(context, (cluster) => measure(context, cluster, shape));
   say(values.json ? JSON.stringify(figures) : describe(figures));
   const { ratio, inMemory, tiered, keys } = figures;
   return ratio >= RATIO_MIN && inMemory.errors + tiered.errors === 0 && keys === options.keys ? 0 : 1;
-});
+}
 
 async function measure(
   context: BenchContext,

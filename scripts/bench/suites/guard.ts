@@ -1,15 +1,14 @@
-/** `npm run bench:guard`: fails if this checkout is slower than another commit. */
+/** `npm run bench -- guard`: fails if this checkout is slower than another commit. */
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { inFolder, numberOption, runBenchCommand, say, UsageError } from '../bench-command.js';
-import type { BenchContext } from '../bench-context.js';
+import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
 import { rotate, ROWS, selectRows, type Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';
-import { startCluster } from '../systems/quorate.js';
+import { withCluster } from '../systems/quorate.js';
 import { measureCluster } from '../turns.js';
-import { buildCommit } from './base-build.js';
-import { describeVerdicts, exitCodeOf, judgeRow } from './verdict.js';
+import { buildCommit } from '../guard/base-build.js';
+import { describeVerdicts, exitCodeOf, judgeRow } from '../guard/verdict.js';
 
 const OPTIONS = {
   base: { type: 'string', default: 'HEAD~1' },
@@ -20,10 +19,9 @@ const OPTIONS = {
   seconds: { type: 'string', default: '3' },
   only: { type: 'string', default: 'spread,writes,reads' },
   json: { type: 'boolean', default: false },
-  help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
-const HELP = `npm run bench:guard -- [options]
+export const HELP = `npm run bench -- guard [options]
 
 Builds another commit, and measures it and this checkout in turns, each on a new cluster of three nodes that was warmed
 up. For each row the median of the ratios within rounds has to be within both bounds. It takes a quarter of an hour or more.
@@ -34,20 +32,16 @@ up. For each row the median of the ratios within rounds has to be within both bo
   --rate-min RATIO      commands a second, to those of the base (default ${OPTIONS['rate-min'].default})
   --rounds N            (default ${OPTIONS.rounds.default})
   --seconds N           for each row (default ${OPTIONS.seconds.default})
-  --only WORDS          rows of the cluster, as for npm run bench (default ${OPTIONS.only.default})
+  --only WORDS          rows of the cluster, as for the suite compare (default ${OPTIONS.only.default})
   --json                the last line has the verdicts as JSON
 
-  npm run bench:guard -- --base main
-  npm run bench:guard -- --base HEAD --only sdk.mix.64x16     # what uncommitted changes do to the SDK
+  npm run bench -- guard --base main
+  npm run bench -- guard --base HEAD --only sdk.mix.64x16     # what uncommitted changes do to the SDK
 
 Exit codes: 0 within the bounds; 1 past one, or not measured; 2 usage.`;
 
-await runBenchCommand('bench:guard', async (defaults) => {
-  const { values } = parseArgs({ options: OPTIONS });
-  if (values.help) {
-    say(HELP);
-    return 0;
-  }
+export async function run(defaults: BenchContext, args: string[]): Promise<number> {
+  const { values } = parseArgs({ args, options: OPTIONS });
   const bounds = {
     cpuRatioMax: numberOption('cpu-max', values['cpu-max'], 0.1, 10),
     rateRatioMin: numberOption('rate-min', values['rate-min'], 0, 10),
@@ -75,7 +69,7 @@ await runBenchCommand('bench:guard', async (defaults) => {
   );
   if (values.json) say(JSON.stringify({ bounds, verdicts }));
   return exitCodeOf(verdicts);
-});
+}
 
 /** All rows run twice. The first time warms the nodes up, which would else be measured while they compile. */
 function measure(
@@ -84,14 +78,9 @@ function measure(
   number: number,
   results: Results,
 ): Promise<void> {
-  return inFolder(context, async (folder) => {
-    const cluster = await startCluster(context, folder);
-    const round = { context, number, hasTime: () => true };
-    try {
-      await measureCluster({ ...round, results: new Results(), say: () => undefined }, rows, cluster);
-      await measureCluster({ ...round, results, say: (line) => say(`  ${line}`) }, rows, cluster);
-    } finally {
-      await cluster.stop();
-    }
+  const round = { context, number, hasTime: () => true };
+  return withCluster(context, async (cluster) => {
+    await measureCluster({ ...round, results: new Results(), say: () => undefined }, rows, cluster);
+    await measureCluster({ ...round, results, say: (line) => say(`  ${line}`) }, rows, cluster);
   });
 }

@@ -1,0 +1,79 @@
+/** The suites of `npm run bench`. Each is a module in `suites/` that is loaded only when it runs. */
+import type { Suite } from './bench-context.js';
+
+export const DEFAULT_SUITE = 'compare';
+
+export const SUITES: readonly { name: string; summary: string; load(): Promise<Suite> }[] = [
+  {
+    name: 'compare',
+    summary: 'throughput, latency and CPU time next to etcd, Redis and memcached',
+    load: () => import('./suites/compare.js'),
+  },
+  {
+    name: 'guard',
+    summary: 'fails if this checkout is slower than another commit',
+    load: () => import('./suites/guard.js'),
+  },
+  {
+    name: 'profile',
+    summary: 'the CPU time of a SET and a GET, by stage',
+    load: () => import('./suites/profile.js'),
+  },
+  {
+    name: 'scaling',
+    summary: 'CPU time per command as keys, shards and values grow, as a chart',
+    load: () => import('./suites/scaling.js'),
+  },
+  {
+    name: 'memory',
+    summary: 'memory per key, next to a Map and Redis',
+    load: () => import('./suites/memory.js'),
+  },
+  {
+    name: 'large',
+    summary: 'values of 1, 4 and 8 MiB: stalls, elections, and the latency of small commands',
+    load: () => import('./suites/large.js'),
+  },
+  {
+    name: 'scripts',
+    summary: 'the cost of a script call, and how long the longest requests block a node',
+    load: () => import('./suites/scripts.js'),
+  },
+  {
+    name: 'tier',
+    summary: 'Zipf reads with 90 % of the keys in the cold tier',
+    load: () => import('./suites/tier.js'),
+  },
+  {
+    name: 'observing',
+    summary: 'the overhead of key sampling and the slow log',
+    load: () => import('./suites/observing.js'),
+  },
+  {
+    name: 'moves',
+    summary: 'what clients notice when nodes join or leave and shards move',
+    load: () => import('./suites/moves.js'),
+  },
+  {
+    name: 'backup',
+    summary: 'p99 latency during a backup, and the time to restore a million keys',
+    load: () => import('./suites/backup.js'),
+  },
+  {
+    name: 'import',
+    summary: 'the speed of import, export, and the first copy of follow',
+    load: () => import('./suites/import.js'),
+  },
+];
+
+export function overview(): string {
+  return `npm run bench -- [SUITE] [options]
+
+${SUITES.map(({ name, summary }) => `  ${name.padEnd(11)}${summary}`).join('\n')}
+
+The default suite is ${DEFAULT_SUITE}. Run benchmarks on a quiet machine; docs/benchmarks.md explains the method.
+
+  npm run bench -- --quick               a rough comparison in about a minute
+  npm run bench -- guard --base main     compare this checkout with main
+  npm run bench -- SUITE --help          the options of a suite`;
+}

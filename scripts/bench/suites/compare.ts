@@ -1,0 +1,168 @@
+/**
+ * `npm run bench -- compare`: Quorate beside etcd and Redis on this machine. Systems take turns, never two at once; a round gives
+ * each system one turn, and the order moves by one from round to round. What is printed at the end are medians over the
+ * rounds and ratios within rounds. docs/benchmarks.md tells the method.
+ */
+import { existsSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+
+import { say, UsageError, type BenchContext } from '../bench-context.js';
+import { hasTool, REDIS_PROGRAM } from '../processes/children.js';
+import { describeConditions, readConditions } from '../processes/machine.js';
+import { parseOptions, type Options } from '../options.js';
+import { docsRows, keepResults } from '../results/docs-table.js';
+import { rowTable, systemsText, verdictTable } from '../results/report.js';
+import { rotate, ROWS, selectRows, TURNS, type Row } from '../results/rows.js';
+import { Results } from '../results/samples.js';
+import { buildEtcdLoad } from '../systems/etcd.js';
+import { hasMovedListeners } from '../systems/quorate.js';
+import { judgeAll } from '../results/targets.js';
+import { runTurn } from '../turns.js';
+
+export { HELP } from '../options.js';
+
+/** `--quick` promises less than 90 s: what has not begun by then is left out. */
+const QUICK_MS_MAX = 75_000;
+const ROUNDS_FOR_FIGURES = 5;
+
+const startedMs = performance.now();
+
+export function run(defaults: BenchContext, args: string[]): Promise<number> {
+  return withRows(defaults, args, async (context, rows, conditions) => {
+    const { options, root, children } = context;
+    const results = new Results();
+    for (let round = 0; round < options.rounds; round++) await runRound(context, rows, round, results);
+    if (children.isClosed) return 1; // interrupted
+    say(reportOf(options, rows, results));
+    if (options.docs) keepResults(root, conditions, results);
+    if (options.jsonFile !== '') writeJson(options, conditions, rows, results);
+    return rows.some((row) => results.of(row.id).length > 0) ? 0 : 1;
+  });
+}
+
+/** Reads the command line, and calls `measure` with the selected rows that this machine has the tools for. */
+export async function withRows(
+  defaults: BenchContext,
+  args: readonly string[],
+  measure: (
+    context: BenchContext,
+    rows: readonly Row[],
+    conditions: ReturnType<typeof readConditions>,
+  ) => Promise<number>,
+): Promise<number> {
+  const parsed = parseOptions(args);
+  if (!parsed.ok) throw new UsageError(parsed.problem);
+  const { options } = parsed;
+  const selection = selectRows(rowsOf(options), options.only);
+  if (!selection.ok) throw new UsageError(selection.problem);
+  if (options.list) {
+    say(selection.rows.map((row) => row.id).join('\n'));
+    say(`\n${systemsText(selection.rows)}`);
+    return 0;
+  }
+  const program = path.resolve(options.program || defaults.program);
+  if (!existsSync(program)) throw new UsageError(`${program} does not exist`);
+  const { rows, etcdload } = await withoutWhatIsMissing(selection.rows, defaults);
+  const conditions = readConditions(defaults.scratch, defaults.root);
+  say(`${describeConditions(conditions)}\n`);
+  return measure(
+    { ...defaults, options, program, etcdload, hasMoved: hasMovedListeners(program) },
+    rows,
+    conditions,
+  );
+}
+
+/** What `--only` chooses from. */
+function rowsOf({ docs, quick, only }: Options): readonly Row[] {
+  if (docs) return docsRows();
+  return quick && only.length === 0 ? ROWS.filter((row) => row.quick) : ROWS;
+}
+
+async function runRound(
+  context: BenchContext,
+  rows: readonly Row[],
+  round: number,
+  results: Results,
+): Promise<void> {
+  const { rounds, quick } = context.options;
+  say(
+    `round ${round + 1} of ${rounds}, ${Math.round((performance.now() - startedMs) / 1000)} s after the start`,
+  );
+  const hasTime = (): boolean =>
+    !context.children.isClosed && (!quick || performance.now() - startedMs < QUICK_MS_MAX);
+  for (const turn of rotate(TURNS, round)) {
+    const ofTurn = rows.filter((row) => row.turn === turn && (round === 0 || !row.once));
+    if (ofTurn.length === 0) continue;
+    if (!hasTime()) {
+      for (const row of ofTurn) results.refuse(row.id, `round ${round + 1} left out: the time was over`);
+      continue;
+    }
+    await runTurn(
+      { context, number: round, results, say: (line) => say(`  ${line}`), hasTime },
+      turn,
+      ofTurn,
+    );
+  }
+}
+
+/** Rows whose peer isn't installed are named and left out. */
+async function withoutWhatIsMissing(
+  asked: readonly Row[],
+  { root, children }: BenchContext,
+): Promise<{ readonly rows: readonly Row[]; readonly etcdload: string | null }> {
+  let rows = asked;
+  const leaveOut = (why: string, isOut: (row: Row) => boolean): void => {
+    if (!rows.some(isOut)) return;
+    say(`left out: ${[...new Set(rows.filter(isOut).map((row) => row.system))].join(', ')}: ${why}`);
+    rows = rows.filter((row) => !isOut(row));
+  };
+  let etcdload: string | null = null;
+  if (!hasTool('etcd'))
+    leaveOut('etcd is not installed (Debian: etcd-server)', (row) => row.system === 'etcd');
+  const needsGo = (row: Row): boolean => row.system === 'etcd' || row.system === 'grpc';
+  if (rows.some(needsGo)) {
+    const built = await buildEtcdLoad(root, children);
+    if ('file' in built) etcdload = built.file;
+    else leaveOut(built.problem, needsGo);
+  }
+  if (!hasTool(REDIS_PROGRAM))
+    leaveOut('Redis is not installed (Debian: redis-tools)', (row) => row.turn === 'redis');
+  if (!hasTool('memcached'))
+    leaveOut('memcached is not installed (Debian: memcached)', (row) => row.turn === 'memcached');
+  if (!hasTool('redis-benchmark')) {
+    const driven = ['redis', 'single', 'bare', 'map', 'node'];
+    leaveOut('redis-benchmark is not installed (Debian: redis-tools)', (row) => driven.includes(row.system));
+  }
+  return { rows, etcdload };
+}
+
+function reportOf(options: Options, rows: readonly Row[], results: Results): string {
+  const rough =
+    options.rounds < ROUNDS_FOR_FIGURES || options.quick
+      ? `\nROUGH: ${options.rounds} rounds of ${options.seconds} s a row; figures to quote come from 5 rounds or more.`
+      : '';
+  return [
+    '',
+    systemsText(rows),
+    '',
+    rowTable(rows, results),
+    '',
+    verdictTable(judgeAll(results)),
+    `${rough}\nRatios are medians of the ratios within rounds. ${Math.round((performance.now() - startedMs) / 1000)} s in all.`,
+  ].join('\n');
+}
+
+function writeJson(
+  options: Options,
+  conditions: ReturnType<typeof readConditions>,
+  rows: readonly Row[],
+  results: Results,
+): void {
+  const measured = rows.map((row) => ({
+    ...row,
+    samples: [...results.rounds(row.id)].map(([round, sample]) => ({ round, ...sample })),
+    refused: results.whyNot(row.id),
+  }));
+  const whole = { conditions, options, rows: measured, verdicts: judgeAll(results) };
+  writeFileSync(options.jsonFile, `${JSON.stringify(whole, null, 2)}\n`);
+}

@@ -1,0 +1,96 @@
+/**
+ * `npm run bench -- import`: how long `quorate import` takes for an RDB file, `quorate follow` for its first copy, and `quorate export`.
+ * Each cluster has three nodes on this machine, with fsync.
+ */
+import { execFile, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { parseArgs, promisify } from 'node:util';
+
+import { ByteWriter } from '../../../src/base/index.js';
+import { putLength, STRING_TYPE, writeCrc64 } from '../../../src/base/rdb/index.js';
+import { numberOption, say, type BenchContext } from '../bench-context.js';
+import { ChangingCluster } from '../systems/changing-cluster.js';
+
+export const HELP = `npm run bench -- import [options]
+
+Times quorate import of an RDB file, quorate export, and the first copy of quorate follow, on clusters of three nodes.
+
+  --keys N    (default 1000000)
+  --bytes N   of each value (default 100)
+
+Exit codes: 0 measured; 1 failed; 2 usage.`;
+
+const PROGRAM = path.resolve('dist/bin/quorate.js');
+
+export async function run(context: BenchContext, args: string[]): Promise<number> {
+  const { values } = parseArgs({
+    args,
+    options: { keys: { type: 'string', default: '1000000' }, bytes: { type: 'string', default: '100' } },
+  });
+  const keys = numberOption('keys', values.keys, 1, 50_000_000);
+  const valueBytes = numberOption('bytes', values.bytes, 1, 1_000_000);
+  const file = (name: string): string => path.join(context.scratch, name);
+  writeFileSync(file('dump.rdb'), rdbFile(keys, valueBytes));
+  say(`${keys} keys with values of ${valueBytes} bytes`);
+  await ChangingCluster.run(context, async (source) => {
+    await measure('import of an RDB file', keys, () => quorate(wordsOf(source, 'import', file('dump.rdb'))));
+    await measure('export', keys, () => quorate(wordsOf(source, 'export', file('keys.jsonl'))));
+    await ChangingCluster.run(context, (standby) => {
+      const follow = wordsOf(standby, 'follow', addressOf(source), '--state-file', file('state'));
+      return measure('first copy of follow', keys, () => firstCopy(follow));
+    });
+  });
+  return 0;
+}
+
+function rdbFile(keys: number, valueBytes: number): Uint8Array {
+  const w = new ByteWriter();
+  w.utf8('REDIS0010');
+  for (let i = 0; i < keys; i++) {
+    w.u8(STRING_TYPE);
+    for (const bytes of [
+      Buffer.from(`key:${i}`),
+      Buffer.from(randomBytes(valueBytes).toString('base64').slice(0, valueBytes)),
+    ]) {
+      putLength(w, bytes.length);
+      w.bytes(bytes);
+    }
+  }
+  w.u8(255);
+  w.reserve(8);
+  writeCrc64(w.buffer, 0, w.length, w.buffer, w.length);
+  w.length += 8;
+  return w.view();
+}
+
+async function measure(name: string, keys: number, work: () => Promise<unknown>): Promise<void> {
+  const beganMs = performance.now();
+  await work();
+  const seconds = (performance.now() - beganMs) / 1000;
+  say(
+    `${name.padEnd(24)}${seconds.toFixed(1).padStart(7)} s${Math.round(keys / seconds)
+      .toString()
+      .padStart(10)} keys/s`,
+  );
+}
+
+const addressOf = ({ nodes }: ChangingCluster): string => nodes[0]?.grpc ?? '';
+const wordsOf = (cluster: ChangingCluster, ...words: string[]): string[] => [
+  PROGRAM,
+  ...words,
+  '--endpoint',
+  addressOf(cluster),
+];
+const quorate = (words: string[]): Promise<unknown> => promisify(execFile)(process.execPath, words);
+
+async function firstCopy(words: string[]): Promise<void> {
+  const follower = spawn(process.execPath, words);
+  let said = '';
+  for await (const text of follower.stderr)
+    if ((said += String(text)).includes('the copy is complete')) break;
+  if (!follower.kill() || !said.includes('the copy is complete')) throw new Error(said);
+  await once(follower, 'exit');
+}
