@@ -5,7 +5,7 @@
  */
 import { defineConfig } from 'vitest/config';
 
-import { joinedModules } from './test/support/runner/joined-modules.js';
+import { bundledTests } from './test/support/runner/bundled-tests.js';
 import { LIBRARY_TESTS } from './test/support/runner/library-tests.js';
 import { SummaryReporter } from './test/support/runner/reporter.js';
 import { LEFT_OUT } from './test/support/runner/short-run.js';
@@ -18,6 +18,7 @@ export default defineConfig({
     reporters: [new SummaryReporter()],
     projects: [
       {
+        plugins: [bundledTests()],
         test: {
           name: 'quick',
           include: ['test/**/*.test.ts'],
@@ -33,7 +34,7 @@ export default defineConfig({
         },
       },
       {
-        plugins: [joinedModules('test/sim')],
+        plugins: [bundledTests()],
         test: {
           name: 'sim',
           include: ['test/sim/**/*.test.ts'],
@@ -46,6 +47,7 @@ export default defineConfig({
         },
       },
       {
+        plugins: [bundledTests()],
         test: {
           name: 'integration',
           include: ['test/integration/**/*.test.ts'],

@@ -5,6 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import type { Reporter, SerializedError, TestCase, TestModule } from 'vitest/node';
 
+import { withSourcePositions } from '../support/runner/bundled-tests.js';
 import { numbersOfTest, type FoundTest, type TestState } from './judge.js';
 
 export interface RunRecord {
@@ -40,7 +41,7 @@ export default class EdgeCaseReporter implements Reporter {
         if (numbersOfTest(found).length > 0) tests.push(found);
         for (const error of errorsOf(test)) {
           process.stderr.write(
-            `\nFAILED ${found.file} > ${test.fullName}\n  ${error.stack ?? error.message}\n`,
+            `\nFAILED ${found.file} > ${test.fullName}\n  ${withSourcePositions(error.stack ?? error.message)}\n`,
           );
         }
       }

@@ -7,6 +7,8 @@ import { writeFileSync } from 'node:fs';
 import type { UserConsoleLog } from 'vitest';
 import type { Reporter, SerializedError, TestCase, TestModule, Vitest } from 'vitest/node';
 
+import { withSourcePositions } from './bundled-tests.js';
+
 interface Counts {
   passed: number;
   failed: number;
@@ -62,7 +64,9 @@ export class SummaryReporter implements Reporter {
 
   private printFailure(where: string, error: SerializedError): void {
     // A time-out's stack doesn't bear its message, so the frames are taken alone.
-    const frames = (error.stack ?? '').split('\n').filter((line) => /^\s+at /.test(line));
+    const frames = withSourcePositions(error.stack ?? '')
+      .split('\n')
+      .filter((line) => /^\s+at /.test(line));
     const diff = typeof error['diff'] === 'string' ? error['diff'].split('\n') : [];
     const lines = [`${error.name}: ${error.message}`, ...frames, ...diff];
     this.print(`\nFAILED ${where}\n  ${lines.join('\n  ')}`);

@@ -1,0 +1,89 @@
+/**
+ * Bundles the test files of a run with esbuild and lets Node.js load the bundles directly. On its own, Vitest transforms more than a
+ * thousand modules one by one and turns every use of an import into a getter call, which costs more than most tests do.
+ * Code that several files share is in separate chunks, so each worker loads and optimizes it once.
+ *
+ * `vi.mock` does not work in bundled files. Pass a fake through a port instead.
+ */
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { SourceMap, type SourceMapPayload } from 'node:module';
+import path from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { build, type Plugin as EsbuildPlugin } from 'esbuild';
+import type { Plugin } from 'vitest/config';
+
+/** Not in node_modules, whose frames are left out of stack traces. The build deletes folders with this prefix that were left behind. */
+const FOLDER_PREFIX = path.resolve('dist', '.building-tests-');
+
+/** Gives each module the `import.meta` of its source file. */
+const ownImportMeta: EsbuildPlugin = {
+  name: 'own-import-meta',
+  setup(bundler) {
+    bundler.onLoad({ filter: /\.ts$/ }, ({ path: filename }) => {
+      const source = readFileSync(filename, 'utf8');
+      if (!source.includes('import.meta')) return undefined;
+      const meta = { url: pathToFileURL(filename).href, dirname: path.dirname(filename), filename };
+      return { contents: `const importMeta = ${JSON.stringify(meta)};${source}`, loader: 'ts' };
+    });
+  },
+};
+
+/** Returns the bundle of each file, or nothing if one of them doesn't compile: Vitest then reports that file and runs the others. */
+async function bundle(files: readonly string[]): Promise<ReadonlyMap<string, string>> {
+  mkdirSync(path.dirname(FOLDER_PREFIX), { recursive: true });
+  const outdir = mkdtempSync(FOLDER_PREFIX);
+  process.once('exit', () => rmSync(outdir, { recursive: true, force: true }));
+  const isBuilt = await build({
+    entryPoints: files.map((file, i) => ({ in: file, out: `test-${i}` })),
+    outdir,
+    bundle: true,
+    splitting: true,
+    platform: 'node',
+    format: 'esm',
+    target: 'node20',
+    packages: 'external',
+    define: { 'import.meta': 'importMeta' },
+    plugins: [ownImportMeta],
+    sourcemap: 'linked',
+    sourcesContent: false,
+    logLevel: 'error',
+  }).then(Boolean, () => false);
+  return new Map(isBuilt ? files.map((file, i) => [file, path.join(outdir, `test-${i}.js`)]) : []);
+}
+
+export function bundledTests(): Plugin {
+  let files: readonly string[] = [];
+  let bundles: Promise<ReadonlyMap<string, string>> | null = null;
+  return {
+    name: 'bundled-tests',
+    enforce: 'pre',
+    config: () => ({ test: { server: { deps: { external: [/\/\.building-tests-/] } } } }),
+    configureVitest({ vitest, project }) {
+      // Watch mode needs Vitest's own module graph.
+      if (vitest.config.watch) return;
+      vitest.config.reporters.push({
+        onTestRunStart(specifications) {
+          files = specifications.filter((each) => each.project === project).map(({ moduleId }) => moduleId);
+        },
+      });
+    },
+    async load(id) {
+      if (!files.includes(id)) return null;
+      const bundled = (await (bundles ??= bundle(files))).get(id);
+      return bundled === undefined ? null : `import ${JSON.stringify(bundled)};`;
+    },
+  };
+}
+
+/** Replaces the positions in bundles that a stack trace has with those in the sources. */
+export function withSourcePositions(stack: string): string {
+  const position = /file:\/\/(\S+\/\.building-tests-\S+\.js):(\d+):(\d+)/g;
+  return stack.replace(position, (whole, file: string, line: string, column: string) => {
+    if (!existsSync(`${file}.map`)) return whole;
+    const map = new SourceMap(JSON.parse(readFileSync(`${file}.map`, 'utf8')) as SourceMapPayload);
+    const found = map.findEntry(Number(line) - 1, Number(column) - 1);
+    if (!('originalSource' in found)) return whole;
+    const source = path.resolve(path.dirname(file), found.originalSource);
+    return `${source}:${found.originalLine + 1}:${found.originalColumn + 1}`;
+  });
+}
