@@ -11,6 +11,7 @@ import { checkFolders } from './checks/folders.js';
 import { checkImports } from './checks/imports.js';
 import { checkPurity } from './checks/purity.js';
 import { checkShape } from './checks/shape.js';
+import { checkShipped } from './checks/shipped.js';
 import type { StructureCheck } from './checks/tree.js';
 import { judge } from './checks/tree.js';
 import { checkWords } from './checks/words.js';
@@ -107,6 +108,11 @@ const RULES: Readonly<Record<string, Rule>> = {
       'default-export': ['enum Colour', 'namespace Inner', 'default export'],
       'too-long': ['1201 lines'],
     },
+  },
+  shipped: {
+    check: checkShipped,
+    about: 'shipped code imports no tests or scripts',
+    breaking: { 'test-imported': ['chaos/run.ts imports test/support/helper.js'] },
   },
   folders: {
     check: checkFolders,

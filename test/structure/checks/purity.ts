@@ -2,34 +2,29 @@
  * The pure levels compile without Node and without a browser: with no types but the language's, `setTimeout`,
  * `process`, `performance` and `crypto` don't resolve. (`Date` and `Math.random` do: checks/words.ts bans them.)
  */
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
 import path from 'node:path';
-import ts from 'typescript';
 
 import type { CheckResult } from './tree.js';
 import { sourceFiles } from './tree.js';
 
 const PURE_CONFIG = 'tsconfig.pure.json';
+const COMPILER = 'node_modules/typescript-native/bin/tsc';
 
 export function checkPurity(tree: string): CheckResult {
-  const config = ts.readConfigFile(PURE_CONFIG, (file) => ts.sys.readFile(file));
-  const include = (config.config as { include: string[] }).include;
+  const { include } = JSON.parse(readFileSync(PURE_CONFIG, 'utf8')) as { include: string[] };
   const folders = include.map((pattern) => pattern.split('/')[1] ?? '');
-  const files = sourceFiles(tree, folders);
+  const files = sourceFiles(tree, folders).map((file) => path.resolve(tree, file));
   if (files.length === 0) return { files: 0, problems: [] };
-  const { options } = ts.parseJsonConfigFileContent(config.config, ts.sys, '.');
-  const program = ts.createProgram(
-    files.map((file) => path.join(tree, file)),
-    { ...options, noEmit: true, rootDir: path.resolve(tree) },
-  );
-  return {
-    files: files.length,
-    problems: ts.getPreEmitDiagnostics(program).map(describe),
-  };
-}
-
-function describe(diagnostic: ts.Diagnostic): string {
-  const text = ts.flattenDiagnosticMessageText(diagnostic.messageText, ' ');
-  if (!diagnostic.file) return text;
-  const { line } = diagnostic.file.getLineAndCharacterOfPosition(diagnostic.start ?? 0);
-  return `${path.relative('.', diagnostic.file.fileName)}:${line + 1}: ${text}`;
+  const project = mkdtempSync(path.join(os.tmpdir(), 'quorate-pure-'));
+  const compilerOptions = { rootDir: path.resolve(tree) };
+  const config = { extends: path.resolve(PURE_CONFIG), compilerOptions, include: [], files };
+  writeFileSync(path.join(project, 'tsconfig.json'), JSON.stringify(config));
+  const { status, stdout, stderr } = spawnSync(process.execPath, [COMPILER, '-p', project], {
+    encoding: 'utf8',
+  });
+  rmSync(project, { recursive: true });
+  return { files: files.length, problems: status === 0 ? [] : `${stdout}${stderr}`.trim().split('\n') };
 }

@@ -1,0 +1,2 @@
+/** Shipped code that needs a test folder. */
+export { helper } from '../test/support/helper.js';

@@ -1,0 +1,25 @@
+/** Code that ships imports nothing from `test/` or `scripts/`, so the package and the image are built without the tests. */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+
+import type { CheckResult } from './tree.js';
+
+const SHIPPED = ['src', 'chaos', 'console'];
+const RELATIVE_IMPORT = /\b(?:from |import |import\()'(\.[^']*)'/g;
+
+export function checkShipped(tree: string): CheckResult {
+  const files = SHIPPED.filter((folder) => existsSync(path.join(tree, folder)))
+    .flatMap((folder) =>
+      readdirSync(path.join(tree, folder), { recursive: true, encoding: 'utf8' }).map((name) =>
+        path.join(folder, name),
+      ),
+    )
+    .filter((file) => /\.tsx?$/.test(file));
+  const problems = files.flatMap((file) =>
+    [...readFileSync(path.join(tree, file), 'utf8').matchAll(RELATIVE_IMPORT)]
+      .map(([, name = '']) => path.join(path.dirname(file), name))
+      .filter((target) => /^(test|scripts)\//.test(target))
+      .map((target) => `${file} imports ${target}`),
+  );
+  return { files: files.length, problems };
+}
