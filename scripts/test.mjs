@@ -27,8 +27,8 @@ const build = ['build', [process.execPath, path.join(root, 'scripts', 'build.mjs
 const checks = [
   ['typecheck', [...bin('typescript-native', 'bin', 'tsc'), '-p', 'tsconfig.json', '--noEmit']],
   ['typecheck of the console', [...bin('typescript-native', 'bin', 'tsc'), '-p', 'console']],
-  ['lint', [...bin('eslint', 'bin', 'eslint.js'), '.']],
-  ['format', [...bin('prettier', 'bin', 'prettier.cjs'), '--check', '--log-level', 'warn', '.']],
+  ['lint', bin('oxlint', 'bin', 'oxlint')],
+  ['format', [...bin('oxfmt', 'bin', 'oxfmt'), '--check']],
 ];
 const LOWEST_PRIORITY = 19;
 /** Much of what tests run, they run a few times: code that is quickly compiled pays more than the best. */

@@ -11,7 +11,16 @@ import { assert } from '../../src/base/index.js';
 
 /** `put_if_absent` is SET NX, `put_if_present` SET XX, `cad` compare-and-delete. */
 export type HistoryOp =
-  'get' | 'put' | 'put_if_absent' | 'put_if_present' | 'del' | 'cas' | 'cad' | 'incr' | 'touch' | 'persist';
+  | 'get'
+  | 'put'
+  | 'put_if_absent'
+  | 'put_if_present'
+  | 'del'
+  | 'cas'
+  | 'cad'
+  | 'incr'
+  | 'touch'
+  | 'persist';
 export type HistoryStatus = 'ok' | 'fail' | 'unknown';
 
 /** Values are strings, counts are numbers, absent is null. */

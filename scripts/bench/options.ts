@@ -20,7 +20,8 @@ export interface Options {
 }
 
 export type ParsedOptions =
-  { readonly ok: true; readonly options: Options } | { readonly ok: false; readonly problem: string };
+  | { readonly ok: true; readonly options: Options }
+  | { readonly ok: false; readonly problem: string };
 
 export const HELP = `npm run bench -- [compare] [options]
 

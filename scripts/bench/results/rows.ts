@@ -150,7 +150,8 @@ export function shapeOf(row: Row): string {
 }
 
 export type Selection =
-  { readonly ok: true; readonly rows: readonly Row[] } | { readonly ok: false; readonly problem: string };
+  | { readonly ok: true; readonly rows: readonly Row[] }
+  | { readonly ok: false; readonly problem: string };
 
 /**
  * Rows that `--only` asks for. Words name systems, loads, shapes or whole rows; words of one kind add up, kinds narrow

@@ -20,7 +20,9 @@ export type ProcessState = 'starting' | 'listening' | 'ready';
 
 /** A connection comes with its socket, and names the process's own listener that is to serve it. */
 export type ToProcess =
-  { readonly order: ProcessOrder } | { readonly connectionFor: string } | { readonly isServerReady: true };
+  | { readonly order: ProcessOrder }
+  | { readonly connectionFor: string }
+  | { readonly isServerReady: true };
 
 export class SupervisorChannel {
   /** Until every process of the server has been ready. */

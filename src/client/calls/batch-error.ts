@@ -3,7 +3,8 @@ import { QuorateError, recogniseInAllCopies } from '../../base/index.js';
 import type { ErrorReason } from '../../base/index.js';
 
 export type ItemResult<T> =
-  { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: QuorateError };
+  | { readonly ok: true; readonly value: T }
+  | { readonly ok: false; readonly error: QuorateError };
 
 /** The message names this many keys for each reason, and shows this many bytes of each key. */
 const KEYS_NAMED = 3;

@@ -5,7 +5,13 @@
 import type { LogIndex, ReplicaId, Term } from '../../base/index.js';
 
 export type TracedMessageType =
-  'MsgApp' | 'MsgAppResp' | 'MsgHeartbeat' | 'MsgHeartbeatResp' | 'MsgVote' | 'MsgVoteResp' | 'MsgSnap';
+  | 'MsgApp'
+  | 'MsgAppResp'
+  | 'MsgHeartbeat'
+  | 'MsgHeartbeatResp'
+  | 'MsgVote'
+  | 'MsgVoteResp'
+  | 'MsgSnap';
 
 export interface TracedMessage {
   readonly type: TracedMessageType;

@@ -28,7 +28,8 @@ export interface PrefixRule {
 }
 
 export type RuleOrProblem =
-  { readonly ok: true; readonly rule: PrefixRule } | { readonly ok: false; readonly problem: string };
+  | { readonly ok: true; readonly rule: PrefixRule }
+  | { readonly ok: false; readonly problem: string };
 
 /** What is wrong with a rule's pattern; null if nothing. */
 export function patternProblem(pattern: string): string | null {

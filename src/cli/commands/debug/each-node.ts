@@ -5,7 +5,8 @@ import { isAccessError } from '../../runtime/failures.js';
 import { membersKnownTo, type Member } from '../doctor/facts.js';
 
 export type NodeAnswer<T> =
-  { readonly node: NodeId; readonly answer: T } | { readonly node: NodeId; readonly problem: string };
+  | { readonly node: NodeId; readonly answer: T }
+  | { readonly node: NodeId; readonly problem: string };
 
 /** All members, or the one that the user named. */
 export async function membersFor(run: ClusterRun, node?: NodeId): Promise<Member[]> {
