@@ -1,6 +1,5 @@
-/** The interface of the consensus core: synchronous, total, deterministic. `createRaft` (index.ts) creates one. */
+/** The interface of the consensus core: synchronous, total, deterministic. `createRaft` (raft.ts) creates one. */
 import type { LogIndex, MonoMs, ReadyNumber, ReplicaId, Term } from '../base/index.js';
-import type { StepVerdict } from './message-validation.js';
 import type {
   ChangeResult,
   Configuration,
@@ -12,6 +11,7 @@ import type {
   ReadResult,
   Ready,
   Role,
+  StepVerdict,
 } from './types.js';
 
 export interface Raft {

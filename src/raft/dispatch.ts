@@ -3,13 +3,7 @@
  * compile until every role handles it.
  */
 import { handleAppendResponse, handleHeartbeatResponse, handleSuspect } from './replication/acks.js';
-import {
-  contradictionIn,
-  isFromLeader,
-  hasImplausibleNumber,
-  senderProblem,
-  type StepVerdict,
-} from './message-validation.js';
+import { contradictionIn, isFromLeader, hasImplausibleNumber, senderProblem } from './message-validation.js';
 import { handleAppend, handleHeartbeat } from './replication/append.js';
 import {
   handleTimeoutNow,
@@ -28,7 +22,7 @@ import { wakeOnMessage } from './quiescence.js';
 import { becomeFollower } from './election/roles.js';
 import { handleSnapshot } from './replication/snapshot.js';
 import type { MessageOf, RaftState } from './state.js';
-import type { Message, MessageType, Role } from './types.js';
+import type { Message, MessageType, Role, StepVerdict } from './types.js';
 
 type Handlers = { readonly [T in MessageType]: (state: RaftState, message: MessageOf<T>) => void };
 

@@ -2,22 +2,10 @@
 export type * from './api.js';
 export type * from './trace/trace-events.js';
 export * from './types.js';
-export type { StepVerdict } from './message-validation.js';
 export { areLarge, SMALL_ENTRIES_BYTES_MAX, totalBytes } from './log/entry-size.js';
 export { isJoint } from './membership/configuration-change.js';
 export { transferCandidates, transferLag } from './election/transfer-candidates.js';
 export { homeOf, isMember, isVoter, membersOf, NO_CONFIGURATION } from './membership/membership.js';
 export { quorumVote } from './membership/quorum.js';
 export { createRaft } from './raft.js';
-export {
-  describeConfiguration,
-  describeEntries,
-  describeEntry,
-  describeFetch,
-  describeHardState,
-  describeMessage,
-  describeReadOutcome,
-  describeReady,
-  describeRoleChange,
-  describeStatus,
-} from './trace/describe.js';
+export { describeConfiguration, describeEntries, describeMessage } from './trace/describe.js';

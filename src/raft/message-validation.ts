@@ -7,13 +7,6 @@ import { isMember } from './membership/membership.js';
 import type { RaftState } from './state.js';
 import type { Entry, Message } from './types.js';
 
-/**
- * 'stranger': the message isn't for this replica, or its sender isn't known. 'removed_replica': the sender was
- * removed from the group. 'malformed': the content is impossible. 'leap': it has a term, version, index or id that no
- * correct peer can have reached by now.
- */
-export type StepVerdict = 'taken' | 'stranger' | 'removed_replica' | 'malformed' | 'leap';
-
 export function isFromLeader(message: Message): boolean {
   switch (message.type) {
     case 'append':

@@ -14,7 +14,6 @@
 import type { ReplicaId } from '../base/index.js';
 import type { Progress } from './replication/progress.js';
 import { quorumVote } from './membership/quorum.js';
-import { restartElectionTimer } from './election/roles.js';
 import type { MessageOf, RaftState } from './state.js';
 import type { Message } from './types.js';
 
@@ -121,7 +120,7 @@ export function wake(state: RaftState, isLeaderLost: boolean): void {
   if (!quiescence.asleep) return;
   quiescence.asleep = false;
   quiescence.stillTicks = 0;
-  restartElectionTimer(state);
+  state.restartElectionTimer();
   if (state.role === 'leader') {
     state.heartbeatElapsed = 0;
     state.heartbeatDue = true;

@@ -4,7 +4,6 @@
  */
 import type { LogIndex, MonoMs, ReadyNumber, ReplicaId, Term } from '../base/index.js';
 import { handleUnreachable } from './replication/acks.js';
-import type { StepVerdict } from './message-validation.js';
 import type { Raft } from './api.js';
 import { handleApplyEntries } from './apply.js';
 import { stepMessage } from './dispatch.js';
@@ -17,7 +16,6 @@ import { hasReady, takeReady } from './ready.js';
 import {
   applyConfiguration,
   maybeLeaveJoint,
-  noteRemoval,
   proposeChange,
   targetOf,
 } from './membership/reconfiguration.js';
@@ -41,6 +39,7 @@ import type {
   ReadResult,
   Ready,
   Role,
+  StepVerdict,
 } from './types.js';
 
 export function createRaft(options: RaftOptions, initial: RaftInitial): Raft {
@@ -54,8 +53,6 @@ class RaftReplica implements Raft {
   constructor(options: RaftOptions, initial: RaftInitial) {
     this.id = options.id;
     this.state = new RaftState(options, initial);
-    // Reported again after a restart, which may have come between the removal and its confirmation.
-    noteRemoval(this.state);
   }
 
   get role(): Role {

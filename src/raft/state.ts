@@ -163,7 +163,7 @@ export class RaftState {
     this.setConfiguration(initial.configuration);
     this.handedHardState = { term: this.term, vote: this.vote, commit };
     this.handedRole = { role: this.role, term: this.term, leader: this.leader };
-    this.drawElectionTimeout();
+    this.restartElectionTimer();
     const { tracer = null } = options;
     this.tracing = tracer === null ? null : new Tracing(this, tracer);
     this.tracing?.report({ name: 'InitState' });
@@ -178,6 +178,10 @@ export class RaftState {
     this.isSoleVoter = isSoleVoter(configuration, this.id);
     // A lease depends on the configuration's voters.
     this.lease?.void();
+    // A new replica may apply configurations from before it joined, which don't mean that it was removed. A removal is
+    // reported again after a restart, which may have come between the removal and its confirmation.
+    if (!this.isMember && this.id <= configuration.highestId)
+      this.outbox.removedFromVersion = configuration.version;
   }
 
   get isMember(): boolean {
@@ -198,7 +202,8 @@ export class RaftState {
     return null;
   }
 
-  drawElectionTimeout(): void {
+  restartElectionTimer(): void {
+    this.electionElapsed = 0;
     const { electionTicks, random } = this.options;
     const draw = random(electionTicks);
     assert(Number.isInteger(draw) && draw >= 0 && draw < electionTicks, `random drew ${draw}`);

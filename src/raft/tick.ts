@@ -3,7 +3,7 @@ import { tickApplyFetch } from './apply.js';
 import { canCampaign, startElection } from './election/election.js';
 import { quorumVote } from './membership/quorum.js';
 import { maybeLeaveJoint } from './membership/reconfiguration.js';
-import { becomeFollower, restartElectionTimer } from './election/roles.js';
+import { becomeFollower } from './election/roles.js';
 import type { RaftState } from './state.js';
 import { tickTransfer } from './election/transfer.js';
 
@@ -40,7 +40,7 @@ function tickOther(state: RaftState): void {
  * never campaigns.
  */
 function callForSuccessor(state: RaftState): void {
-  restartElectionTimer(state);
+  state.restartElectionTimer();
   const { id: from, configuration } = state;
   // Without a term: the message must not depose a leader.
   for (const to of state.peers) {

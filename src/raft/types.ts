@@ -251,6 +251,13 @@ export interface RoleChange {
   readonly leader: ReplicaId;
 }
 
+/**
+ * 'stranger': the message isn't for this replica, or its sender isn't known. 'removed_replica': the sender was
+ * removed from the group. 'malformed': the content is impossible. 'leap': it has a term, version, index or id that no
+ * correct peer can have reached by now.
+ */
+export type StepVerdict = 'taken' | 'stranger' | 'removed_replica' | 'malformed' | 'leap';
+
 export type ProposeResult =
   | { readonly kind: 'appended'; readonly index: LogIndex; readonly term: Term }
   /** The entry was not appended, and never will be. */

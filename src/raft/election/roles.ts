@@ -33,7 +33,7 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
   state.votes.clear();
   // A higher term alone doesn't reset the timer. The paper resets it only for a leader or a vote, and a candidate
   // that can't win must not delay another candidate that can.
-  if (!wasFollower || leader !== 0) restartElectionTimer(state);
+  if (!wasFollower || leader !== 0) state.restartElectionTimer();
   if (isNews) state.tracing?.report({ name: 'BecomeFollower' });
 }
 
@@ -56,7 +56,7 @@ export function becomePrecandidate(state: RaftState): void {
   state.requests.abort(0, state.outbox.reads);
   state.leader = 0;
   state.votes.clear();
-  restartElectionTimer(state);
+  state.restartElectionTimer();
 }
 
 export function becomeCandidate(state: RaftState): void {
@@ -70,7 +70,7 @@ export function becomeCandidate(state: RaftState): void {
   // Counted only once it is durable (persistence.ts): a crash must not let this replica vote twice in the term.
   state.vote = state.id;
   state.votes.clear();
-  restartElectionTimer(state);
+  state.restartElectionTimer();
   state.tracing?.report({ name: 'BecomeCandidate' });
 }
 
@@ -81,7 +81,7 @@ export function becomeLeader(state: RaftState): void {
   state.role = 'leader';
   state.leader = state.id;
   state.votes.clear();
-  restartElectionTimer(state);
+  state.restartElectionTimer();
   state.heartbeatElapsed = 0;
   const next = log.lastIndex + 1;
   state.followers = state.peers.map((id) => new Progress(id, next, state.options));
@@ -92,11 +92,6 @@ export function becomeLeader(state: RaftState): void {
   log.append({ index: next, term: state.term, kind: EntryKind.empty, data: EMPTY_BYTES });
   state.tracing?.report({ name: 'Replicate' });
   state.replicationDue = true;
-}
-
-export function restartElectionTimer(state: RaftState): void {
-  state.electionElapsed = 0;
-  state.drawElectionTimeout();
 }
 
 /** A message of this term's leader arrived. */

@@ -6,6 +6,7 @@
  */
 import { assert } from '../../base/index.js';
 import { isJoint, leaveJoint, planChange } from './configuration-change.js';
+import { isMember } from './membership.js';
 import { maybeCommit } from '../replication/commit.js';
 import { Progress } from '../replication/progress.js';
 import { wake } from '../quiescence.js';
@@ -86,22 +87,11 @@ export function targetOf(state: RaftState, entry: Entry): Configuration | null {
 export function applyConfiguration(state: RaftState, target: Configuration): void {
   const { version } = state.configuration;
   assert(target.version > version, `configuration ${target.version} after ${version}`);
-  const dropped = state.followers.filter(({ id }) => !isNamed(target, id));
+  const dropped = state.followers.filter(({ id }) => !isMember(target, id));
   state.setConfiguration(target);
-  noteRemoval(state);
   if (state.role === 'leader') lead(state, dropped);
   // The votes were requested, and would be counted, under another configuration.
   else if (state.role !== 'follower') becomeFollower(state, state.term, 0);
-}
-
-/** A new replica may apply configurations from before it joined, which don't mean that it was removed. */
-export function noteRemoval(state: RaftState): void {
-  const { version, highestId } = state.configuration;
-  if (!state.isMember && state.id <= highestId) state.outbox.removedFromVersion = version;
-}
-
-function isNamed({ voters, outgoing, learners }: Configuration, id: number): boolean {
-  return voters.includes(id) || outgoing.includes(id) || learners.includes(id);
 }
 
 function lead(state: RaftState, dropped: readonly Progress[]): void {

@@ -3,7 +3,6 @@ import { assert } from '../../base/index.js';
 import type { LogIndex } from '../../base/index.js';
 import { acknowledgeAppend } from './append.js';
 import type { Progress } from './progress.js';
-import { noteRemoval } from '../membership/reconfiguration.js';
 import { hearLeader } from '../election/roles.js';
 import type { MessageOf, RaftState } from '../state.js';
 
@@ -34,7 +33,6 @@ export function handleSnapshot(state: RaftState, message: MessageOf<'snapshot'>)
     // The sender may have taken it before configuration changes that this replica has applied already.
     if (configuration.version > state.configuration.version) {
       state.setConfiguration(configuration);
-      noteRemoval(state);
     }
   } else {
     assert(

@@ -15,8 +15,9 @@
  *   status [ID…] | log [ID…] | network | show all|messages|nothing
  */
 import { encodeUtf8 } from '../../../src/base/index.js';
-import { describeEntries, describeMessage, describeReady, describeStatus } from '../../../src/raft/index.js';
+import { describeEntries, describeMessage } from '../../../src/raft/index.js';
 import type { Message, RaftOptions, SnapshotMeta } from '../../../src/raft/index.js';
+import { describeReady, describeStatus } from './describe.js';
 import { makeConfiguration, makeEntries } from './builders.js';
 import { RaftCluster } from './cluster.js';
 import type { ReplicaDisk } from './cluster.js';
