@@ -1,8 +1,7 @@
 /** Who a client is, what it may do, and the record of what it did (docs/decisions/0045-users.md). */
-export { AccessControl, type Credentials, type LoginRefusal } from './access-control.js';
+export { AccessControl, credentialsOf, type Credentials, type LoginRefusal } from './access-control.js';
 export { ACTS } from './acts.js';
 export { ADMIN_DETAILS_LENGTH_MAX, AuditTrail, type AuditEvent } from './audit-trail.js';
-export { credentialsOf } from './authorization-header.js';
 export {
   isChannelRule,
   isCommandRule,
@@ -12,12 +11,10 @@ export {
   type Act,
   type Grant,
 } from '../kv/acl/index.js';
-export type { Client, Login, Principal } from './principal.js';
-export { BUILT_IN_ROLES, DATA_COMMANDS } from './roles.js';
-export { RuleError } from './rules.js';
-export { changeTable, firstTable, type UserChange } from './table-changes.js';
-export { auditedRule, describeUser } from './user-rules.js';
+export { TokenBucket, type Client, type Login, type Principal } from './principal.js';
 export {
+  BUILT_IN_ROLES,
+  DATA_COMMANDS,
   DEFAULT_USER,
   NO_USERS,
   otherGrantsOf,
@@ -27,4 +24,5 @@ export {
   type User,
   type UserTable,
 } from './user-table.js';
-export { TokenBucket } from './token-bucket.js';
+export { auditedRule, describeUser, RuleError } from './user-rules.js';
+export { changeTable, firstTable, type UserChange } from './table-changes.js';

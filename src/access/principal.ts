@@ -1,7 +1,6 @@
 /** A user as one node knows it while it runs, and the logins of that user's connections. */
 import type { MonoMs } from '../base/index.js';
 import type { Permissions } from '../kv/acl/index.js';
-import { TokenBucket } from './token-bucket.js';
 import type { User } from './user-table.js';
 
 /** A client's connection to any listener. */
@@ -78,5 +77,39 @@ export class Principal {
 
   private quotaText(quota: string): string {
     return `user ${this.name} has used up its quota of ${quota} at this node`;
+  }
+}
+
+/**
+ * A token bucket that holds what one second brings, or `burstSeconds`. It may be overdrawn, since the size of a reply is known only afterwards, and
+ * a request may be larger than the bucket. Then it is empty for longer.
+ */
+export class TokenBucket {
+  private perSecond = 0;
+  private tokens = 0;
+  private filledMs: MonoMs = 0;
+
+  constructor(private readonly burstSeconds = 1) {}
+
+  /** 0: no limit. With another rate the bucket is full. */
+  setRate(perSecond: number): void {
+    if (perSecond === this.perSecond) return;
+    this.perSecond = perSecond;
+    this.tokens = perSecond * this.burstSeconds;
+  }
+
+  isEmpty(nowMs: MonoMs): boolean {
+    const { perSecond } = this;
+    if (perSecond === 0) return false;
+    if (nowMs > this.filledMs) {
+      const added = ((nowMs - this.filledMs) * perSecond) / 1000;
+      this.tokens = Math.min(perSecond * this.burstSeconds, this.tokens + added);
+      this.filledMs = nowMs;
+    }
+    return this.tokens < 1;
+  }
+
+  take(count: number): void {
+    if (this.perSecond !== 0) this.tokens -= count;
   }
 }

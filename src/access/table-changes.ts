@@ -6,11 +6,9 @@ import { encodeUtf8, QuorateError, toHex } from '../base/index.js';
 import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../ports/index.js';
 import { ACTS } from './acts.js';
 import { ADMIN_DETAILS_LENGTH_MAX } from './audit-trail.js';
-import { BUILT_IN_ROLES } from './roles.js';
-import { RuleError, withRule, type IsRedisName } from './rules.js';
-import { hideSecret, isPasswordWord, joinSelectors, LIST_LENGTH_MAX, withUserRule } from './user-rules.js';
 import {
   blankUser,
+  BUILT_IN_ROLES,
   DEFAULT_USER,
   permissionsOf,
   TOKEN_PREFIX,
@@ -18,6 +16,16 @@ import {
   type User,
   type UserTable,
 } from './user-table.js';
+import {
+  hideSecret,
+  isPasswordWord,
+  joinSelectors,
+  LIST_LENGTH_MAX,
+  RuleError,
+  withRule,
+  withUserRule,
+  type IsRedisName,
+} from './user-rules.js';
 
 const NAME = /^[\w.@+-]{1,64}$/;
 const SALT_BYTES = 16;

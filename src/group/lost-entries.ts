@@ -14,7 +14,7 @@ const HEARTBEATS_MIN = 10;
 /**
  * This replica's log lost its end: it acknowledged entries that its disk did not keep. A leader never tells a
  * follower a commit index beyond what that follower acknowledged, so a heartbeat that does is malformed
- * (raft/message-validation.ts), unless the follower's log has become shorter.
+ * (raft/dispatch.ts), unless the follower's log has become shorter.
  */
 export class LostTailCheck {
   private leader: ReplicaId = 0;

@@ -12,9 +12,8 @@
  * agreement binds nobody: waking up is always allowed, and costs a few heartbeats.
  */
 import type { ReplicaId } from '../base/index.js';
-import type { Progress } from './replication/progress.js';
-import { quorumVote } from './membership/quorum.js';
-import type { MessageOf, RaftState } from './state.js';
+import type { MessageOf, Progress, RaftState } from './state.js';
+import { quorumVote } from './configuration.js';
 import type { Message } from './types.js';
 
 /** Whether the host knows that this follower can't answer; its return wakes the group. */

@@ -1,35 +1,55 @@
 /**
- * Implements `Raft`: one method for each kind of input, which calls the file that handles it. No decisions are made
- * here.
+ * Implements `Raft`. Inputs go to the file of their subject. The output, a Ready, is built here, and the host reports
+ * here when it has persisted and applied one.
+ *
+ *   types.ts, api.ts      the data and the interface
+ *   state.ts, log.ts      a replica's state and its log
+ *   configuration.ts      members and quorums; reconfiguration.ts changes them
+ *   dispatch.ts, tick.ts  what happens when a message arrives, and when time passes
+ *   election.ts           roles, votes and leader transfers
+ *   replication.ts        appends, commits and snapshots
+ *   read-index.ts         linearizable reads, with their state in read-state.ts
+ *   quiescence.ts         idle groups
  */
-import type { LogIndex, MonoMs, ReadyNumber, ReplicaId, Term } from '../base/index.js';
-import { handleUnreachable } from './replication/acks.js';
-import type { Raft } from './api.js';
-import { handleApplyEntries } from './apply.js';
-import { stepMessage } from './dispatch.js';
-import { maybeStartOrderedCampaign, startElection } from './election/election.js';
-import { handlePersisted } from './persistence.js';
-import { proposeEntry } from './proposal.js';
-import { tryQuiesce, wake, type IsGone } from './quiescence.js';
-import { requestRead } from './reads/read-index.js';
-import { hasReady, takeReady } from './ready.js';
 import {
-  applyConfiguration,
-  maybeLeaveJoint,
-  proposeChange,
-  targetOf,
-} from './membership/reconfiguration.js';
-import { handleFollowerEntries } from './replication/replication.js';
-import { becomeFollower, loseLeader } from './election/roles.js';
-import { handleSnapshotSent } from './replication/snapshot.js';
-import { RaftState } from './state.js';
-import { statusOf } from './trace/status.js';
+  assert,
+  type LogIndex,
+  type MonoMs,
+  type ReadyNumber,
+  type ReplicaId,
+  type Term,
+} from '../base/index.js';
+import type { Raft } from './api.js';
+import { stepMessage } from './dispatch.js';
+import {
+  becomeFollower,
+  loseLeader,
+  maybeStartOrderedCampaign,
+  recordVote,
+  startElection,
+  startTransfer,
+} from './election.js';
+import { SPARE_TAIL_BYTES_MAX } from './log.js';
+import { applyConfiguration, maybeLeaveJoint, proposeChange, targetOf } from './reconfiguration.js';
+import { tryQuiesce, wake, type IsGone } from './quiescence.js';
+import { isRoundDue, requestRead, startRound } from './read-index.js';
+import {
+  broadcastHeartbeat,
+  checkFetched,
+  handleFollowerEntries,
+  handleSnapshotSent,
+  handleUnreachable,
+  maybeCommit,
+  proposeEntry,
+  replicate,
+} from './replication.js';
+import { RaftState, statusOf } from './state.js';
 import { handleTick } from './tick.js';
-import { startTransfer } from './election/transfer.js';
 import type {
   ChangeResult,
   Configuration,
   Entry,
+  HardState,
   MembershipChange,
   Message,
   ProposeResult,
@@ -39,6 +59,7 @@ import type {
   ReadResult,
   Ready,
   Role,
+  RoleChange,
   StepVerdict,
 } from './types.js';
 
@@ -217,4 +238,185 @@ class RaftReplica implements Raft {
   status(): RaftStatus {
     return statusOf(this.state);
   }
+}
+
+// A Ready has everything that has come up since the last one, and the next number.
+
+/** Shared by all Readys that have nothing of a kind. Never written to, since Readys are read-only. */
+const NOTHING: readonly never[] = [];
+
+/** Cheap, because the host asks for each group and event. A changed commit index alone is not worth a Ready. */
+function hasReady(state: RaftState): boolean {
+  return (
+    state.replicationDue ||
+    state.heartbeatDue ||
+    state.log.handed < state.log.lastIndex ||
+    !state.outbox.isEmpty ||
+    isApplyDue(state) ||
+    isVoteChanged(state) ||
+    isRoleChanged(state) ||
+    isRoundDue(state) ||
+    state.pendingSnapshot !== null
+  );
+}
+
+function takeReady(state: RaftState): Ready {
+  assert(hasReady(state), 'ready() without anything to do');
+  // An offer to sleep must not be sent before a read round, which would wake the follower again.
+  if (isRoundDue(state)) state.quiescence.offering = false;
+  if (state.heartbeatDue) broadcastHeartbeat(state);
+  if (isRoundDue(state)) startRound(state);
+  if (state.replicationDue) replicate(state);
+  const committed = takeCommitted(state);
+  releaseEntries(state);
+  const roleChange = takeRoleChange(state);
+
+  const snapshot = state.pendingSnapshot;
+  state.pendingSnapshot = null;
+  const entries = state.log.takeUnhanded();
+  const mustPersist = entries.length > 0 || snapshot !== null || isVoteChanged(state);
+  const hardState = takeHardState(state);
+  const number = ++state.readyNumber;
+  if (mustPersist) state.log.ledger.add(number, state.log.handed, state.term, state.vote);
+
+  const { outbox } = state;
+  const messages = outbox.messages;
+  const messagesAfterPersist = outbox.messagesAfterPersist;
+  const { reads, fetches, snapshotsWanted } = outbox;
+  if (messages.length > 0) outbox.messages = [];
+  if (messagesAfterPersist.length > 0) outbox.messagesAfterPersist = [];
+  if (reads.length > 0) outbox.reads = [];
+  if (fetches.length > 0) outbox.fetches = [];
+  if (snapshotsWanted.length > 0) outbox.snapshotsWanted = [];
+  state.tracing?.ready(number, messages, messagesAfterPersist, entries.length > 0);
+  const { removedFromVersion } = outbox;
+  outbox.removedFromVersion = 0;
+  return {
+    number,
+    mustPersist,
+    hardState,
+    entries,
+    snapshot,
+    messages: orNothing<Message>(messages),
+    messagesAfterPersist: orNothing<Message>(messagesAfterPersist),
+    committed,
+    reads: orNothing(reads),
+    fetches: orNothing(fetches),
+    snapshotsWanted: orNothing(snapshotsWanted),
+    removedFromVersion,
+    roleChange,
+  };
+}
+
+/** The tail is long only while a follower is behind. */
+function releaseEntries({ log, followers }: RaftState): void {
+  if (log.tail.bytes <= SPARE_TAIL_BYTES_MAX) return;
+  let replicated = log.lastIndex;
+  for (const follower of followers) replicated = Math.min(replicated, follower.match);
+  log.release(replicated);
+}
+
+/** The outbox keeps an empty list, and fills it later, which the Ready must not see. */
+function orNothing<T>(list: readonly T[]): readonly T[] {
+  return list.length > 0 ? list : NOTHING;
+}
+
+/** Whether term or vote has changed: these must be durable. The commit index is written when something else is. */
+function isVoteChanged(state: RaftState): boolean {
+  return state.term !== state.handedHardState.term || state.vote !== state.handedHardState.vote;
+}
+
+function takeHardState(state: RaftState): HardState | null {
+  if (!isVoteChanged(state) && state.log.commit === state.handedHardState.commit) return null;
+  state.handedHardState = { term: state.term, vote: state.vote, commit: state.log.commit };
+  return state.handedHardState;
+}
+
+function isRoleChanged(state: RaftState): boolean {
+  const { role, term, leader } = state.handedRole;
+  return role !== state.role || term !== state.term || leader !== state.leader;
+}
+
+function takeRoleChange(state: RaftState): RoleChange | null {
+  if (!isRoleChanged(state)) return null;
+  state.handedRole = { role: state.role, term: state.term, leader: state.leader };
+  return state.handedRole;
+}
+
+/** Handles a Ready that became durable: the replica's own entries and its own vote now count. */
+function handlePersisted(state: RaftState, number: ReadyNumber): void {
+  if (number > state.readyNumber)
+    assert(false, `Ready ${number} was never handed out (last ${state.readyNumber})`);
+  const line = state.log.ledger.takeUpTo(number);
+  if (line === null) return;
+  state.tracing?.persisted(number);
+  state.log.persistTo(line.lastIndex);
+  // A vote of an older term, or for another candidate, doesn't count in this election.
+  if (state.role === 'candidate' && line.term === state.term && line.vote === state.id) {
+    recordVote(state, state.id, true);
+  }
+  if (state.role === 'leader') maybeCommit(state);
+}
+
+// Committed entries are handed out page by page. The next page follows when the last one is applied, so a slow state
+// machine holds at most one page. Entries that are no longer in the tail are fetched from the log store first.
+
+/** Whether a Ready taken now would have a page to apply, or a fetch for one. */
+function isApplyDue(state: RaftState): boolean {
+  const { log, applyFetch } = state;
+  if (log.applying !== log.applied || log.applying >= log.applicable) return false;
+  return applyFetch === null || applyFetch.entries !== null;
+}
+
+/** The next page; empty while it is being fetched. */
+function takeCommitted(state: RaftState): readonly Entry[] {
+  if (!isApplyDue(state)) return NOTHING;
+  const { log } = state;
+  const low = log.applying + 1;
+  const page = takeFetched(state) ?? takeFromTail(state, low);
+  if (page === null) {
+    requestPage(state, low);
+    return NOTHING;
+  }
+  const last = page[page.length - 1];
+  if (last === undefined || page[0]?.index !== low) assert(false, `committed page does not begin at ${low}`);
+  if (last.index > log.applicable) assert(false, `entry ${last.index} handed out beyond ${log.applicable}`);
+  log.applying = last.index;
+  return page;
+}
+
+function takeFetched(state: RaftState): readonly Entry[] | null {
+  const entries = state.applyFetch?.entries ?? null;
+  state.applyFetch = null;
+  return entries;
+}
+
+function takeFromTail(state: RaftState, low: LogIndex): readonly Entry[] | null {
+  const { log } = state;
+  if (!log.tail.has(low)) return null;
+  return log.tail.slice(low, log.applicable, state.options.committedBytesMax);
+}
+
+function requestPage(state: RaftState, lo: LogIndex): void {
+  const hi = Math.min(state.log.applicable + 1, state.log.tail.first);
+  assert(lo > state.log.truncatedIndex, `entry ${lo} was compacted before it was applied`);
+  state.applyFetch = { id: ++state.lastFetchId, lo, hi, atTick: state.ticks, entries: null };
+  state.pushApplyFetch();
+}
+
+/** Handles the answer to the open fetch. */
+function handleApplyEntries(state: RaftState, entries: readonly Entry[] | null): void {
+  const fetch = state.applyFetch;
+  assert(fetch !== null, 'no fetch to apply is open');
+  if (fetch.entries !== null) return;
+  assert(entries !== null, `committed entry ${fetch.lo} left the log before it was applied`);
+  const first = entries[0];
+  const last = entries[entries.length - 1];
+  assert(first?.index === fetch.lo, `fetch of [${fetch.lo}, ${fetch.hi}) answered from ${first?.index ?? 0}`);
+  assert(
+    last !== undefined && last.index < fetch.hi,
+    `fetch up to ${fetch.hi} answered up to ${last?.index ?? 0}`,
+  );
+  checkFetched(state, entries);
+  fetch.entries = entries;
 }

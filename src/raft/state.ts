@@ -4,24 +4,23 @@
  * Invariants: term and vote only move forward (`vote` is set at most once in a term); `followers` is empty unless
  * leader; `leader` is this replica exactly when it leads; there is at most one leader in a term.
  */
-import { assert } from '../base/index.js';
-import type { LogIndex, ReadyNumber, ReplicaId, Term } from '../base/index.js';
-import { IndexRequests } from './reads/index-requests.js';
-import { Lease } from './reads/lease.js';
-import { RaftLog } from './log/log.js';
-import { checkConfiguration, isMember, isSoleVoter, isVoter, peersOf } from './membership/membership.js';
-import { Outbox } from './outbox.js';
-import type { Progress } from './replication/progress.js';
-import { ReadRounds } from './reads/read-rounds.js';
-import { Tracing } from './trace/tracer.js';
+import { assert, type LogIndex, type ReadyNumber, type ReplicaId, type Term } from '../base/index.js';
+import { checkConfiguration, isMember, isSoleVoter, isVoter, peersOf } from './configuration.js';
+import { RaftLog } from './log.js';
+import { IndexRequests, Lease, ReadRounds } from './read-state.js';
+import { Tracing } from './tracer.js';
 import type {
   Configuration,
   Entry,
+  FetchRequest,
+  FollowerStatus,
   HardState,
   Message,
   MessageType,
   RaftInitial,
   RaftOptions,
+  RaftStatus,
+  ReadOutcome,
   Role,
   RoleChange,
   SnapshotMeta,
@@ -202,6 +201,15 @@ export class RaftState {
     return null;
   }
 
+  /** Asks the host for the entries of `applyFetch`. */
+  pushApplyFetch(): void {
+    const fetch = this.applyFetch;
+    if (fetch === null) return;
+    fetch.atTick = this.ticks;
+    const { id, lo, hi } = fetch;
+    this.outbox.fetches.push({ id, lo, hi, bytesMax: this.options.committedBytesMax, purpose: 'apply' });
+  }
+
   restartElectionTimer(): void {
     this.electionElapsed = 0;
     const { electionTicks, random } = this.options;
@@ -210,7 +218,7 @@ export class RaftState {
     this.electionTimeout = electionTicks + draw;
   }
 
-  // The functions that `quorum.ts` calls for each member. Created once, because they run for every acknowledgement.
+  // The functions that `quorumNumber` and `quorumVote` call for each member. Created once, because they run for every acknowledgement.
 
   readonly matchOf = (id: ReplicaId): number =>
     id === this.id ? this.log.persisted : (this.follower(id)?.match ?? 0);
@@ -249,4 +257,222 @@ function checkOptions(options: RaftOptions): void {
   );
   for (const limit of limits) assert(limit >= 1, `a limit of ${limit} lets nothing through`);
   assert(options.tailBytesMax >= 0, `tailBytesMax ${options.tailBytesMax}`);
+}
+
+/** A copy of a replica's state and of its followers' progress, for administrators, metrics and tests. */
+export function statusOf(state: RaftState): RaftStatus {
+  const { log } = state;
+  return {
+    id: state.id,
+    role: state.role,
+    term: state.term,
+    vote: state.vote,
+    leader: state.leader,
+    commit: log.commit,
+    applied: log.applied,
+    persisted: log.persisted,
+    firstIndex: log.truncatedIndex + 1,
+    lastIndex: log.lastIndex,
+    configuration: state.configuration,
+    transferTarget: state.transferTarget,
+    uncommittedBytes: log.uncommittedBytes,
+    tailBytes: log.tail.bytes,
+    followers: state.followers.map((follower) => ({
+      id: follower.id,
+      state: follower.state,
+      match: follower.match,
+      next: follower.next,
+      recentlyActive: follower.recentlyActive,
+      suspect: follower.suspect,
+      configurationVersion: follower.configurationVersion,
+      inflightMessages: follower.inflights.count,
+      inflightBytes: follower.inflights.bytes,
+    })),
+  };
+}
+
+/** Collects the content of the next Ready. */
+export class Outbox {
+  messages: Message[] = [];
+  messagesAfterPersist: Message[] = [];
+  reads: ReadOutcome[] = [];
+  fetches: FetchRequest[] = [];
+  snapshotsWanted: ReplicaId[] = [];
+  /** The version of the configuration that removed this replica; 0 if none is known. */
+  removedFromVersion = 0;
+
+  get isEmpty(): boolean {
+    return (
+      this.messages.length === 0 &&
+      this.messagesAfterPersist.length === 0 &&
+      this.reads.length === 0 &&
+      this.fetches.length === 0 &&
+      this.snapshotsWanted.length === 0 &&
+      this.removedFromVersion === 0
+    );
+  }
+}
+
+/**
+ * The state that a leader keeps for one peer (follower or learner) during its leadership.
+ *
+ *            accepted                      rejected, unreachable
+ *   probe ------------> replicate        replicate ------------> probe
+ *     |  needs compacted entries            |  needs compacted entries
+ *     +------------> snapshot <-------------+
+ *   snapshot -- sent, failed --> probe      snapshot -- acknowledged up to the log --> replicate
+ *
+ * Invariant: match < next. In `probe` one message is in flight at a time (`paused` until it or a heartbeat is
+ * answered). In `replicate` the window limits the messages in flight. In `snapshot` only heartbeats and read rounds
+ * are sent.
+ */
+export class Progress {
+  state: FollowerStatus['state'] = 'probe';
+  /** Up to here the peer's log is durable and equals the leader's. Never decreases. */
+  match: LogIndex = 0;
+  /** First entry of the next append. */
+  next: LogIndex;
+  /** In `probe`: a probe is in flight. */
+  paused = false;
+  /** In `replicate`: an append is due even without new entries. The answer shows whether appends were lost. */
+  nudged = false;
+  /** The commit index that the peer learns from what was sent, if nothing is lost. */
+  commitSent: LogIndex = 0;
+  /** The peer has sent a message of this term since the last CheckQuorum. */
+  recentlyActive = false;
+  /** The number of CheckQuorums in a row that found the peer inactive. */
+  silentRounds = 0;
+  /** Agreed to quiesce, in its last answer to a heartbeat. */
+  agreed = false;
+  /** The peer reported that it is suspect, so it never counts for a quorum. */
+  suspect = false;
+  /** The configuration version in the peer's last message. Never decreases. */
+  configurationVersion = 0;
+  /** The newest read round that the peer answered. */
+  roundAnswered = 0;
+  /** The newest read round that the peer answered with a promise. */
+  roundPromised = 0;
+  /** The open fetch of entries that are no longer in the tail; 0 if none. */
+  fetchId = 0;
+  fetchAtTick = 0;
+  /**
+   * The peer has a snapshot, but hasn't acknowledged it. Until this tick a rejected probe doesn't mean that it needs
+   * another one.
+   */
+  installUntilTick = 0;
+  readonly inflights: Inflights;
+
+  constructor(
+    readonly id: ReplicaId,
+    next: LogIndex,
+    options: RaftOptions,
+  ) {
+    this.next = next;
+    this.inflights = new Inflights(options.inflightMessagesMax, options.inflightBytesMax);
+  }
+
+  /** The peer sent a message of this term. */
+  hear(configurationVersion: number): void {
+    if (configurationVersion > this.configurationVersion) this.configurationVersion = configurationVersion;
+  }
+
+  becomeProbe(next = this.match + 1): void {
+    this.state = 'probe';
+    this.next = Math.max(next, this.match + 1);
+    this.paused = false;
+    this.forgetSent();
+  }
+
+  becomeReplicate(): void {
+    this.state = 'replicate';
+    this.next = this.match + 1;
+    this.paused = false;
+    this.installUntilTick = 0;
+    this.forgetSent();
+  }
+
+  becomeSnapshot(): void {
+    this.state = 'snapshot';
+    this.paused = false;
+    this.forgetSent();
+  }
+
+  /** Returns whether `match` moved. */
+  acknowledge(index: LogIndex): boolean {
+    if (this.state === 'replicate') this.inflights.freeTo(index);
+    if (index <= this.match) return false;
+    this.match = index;
+    if (this.next <= index) this.next = index + 1;
+    this.paused = false;
+    return true;
+  }
+
+  private forgetSent(): void {
+    this.inflights.clear();
+    this.nudged = false;
+    this.fetchId = 0;
+  }
+}
+
+const SLOTS_MIN = 8;
+
+/**
+ * Append messages in flight to one follower: a ring of (last index, bytes), limited in messages and in bytes. At most
+ * one message exceeds the limit of bytes, so that a single large entry can always be sent.
+ */
+export class Inflights {
+  private lastIndexes: number[] = new Array<number>(SLOTS_MIN).fill(0);
+  private sizes: number[] = new Array<number>(SLOTS_MIN).fill(0);
+  private head = 0;
+  count = 0;
+  bytes = 0;
+
+  constructor(
+    private readonly messagesMax: number,
+    private readonly bytesMax: number,
+  ) {}
+
+  get full(): boolean {
+    return this.count >= this.messagesMax || this.bytes >= this.bytesMax;
+  }
+
+  /** A message that ends at `lastIndex` was sent. */
+  add(lastIndex: LogIndex, bytes: number): void {
+    if (this.full) assert(false, `append to ${lastIndex} into a full window of ${this.count} messages`);
+    if (this.count === this.lastIndexes.length) this.grow();
+    const at = (this.head + this.count) % this.lastIndexes.length;
+    this.lastIndexes[at] = lastIndex;
+    this.sizes[at] = bytes;
+    this.count++;
+    this.bytes += bytes;
+  }
+
+  /** The follower has received all entries up to `index`. */
+  freeTo(index: LogIndex): void {
+    while (this.count > 0 && (this.lastIndexes[this.head] as number) <= index) {
+      this.bytes -= this.sizes[this.head] as number;
+      this.head = (this.head + 1) % this.lastIndexes.length;
+      this.count--;
+    }
+  }
+
+  clear(): void {
+    this.head = 0;
+    this.count = 0;
+    this.bytes = 0;
+  }
+
+  private grow(): void {
+    const capacity = this.lastIndexes.length * 2;
+    const lastIndexes = new Array<number>(capacity).fill(0);
+    const sizes = new Array<number>(capacity).fill(0);
+    for (let i = 0; i < this.count; i++) {
+      const from = (this.head + i) % this.lastIndexes.length;
+      lastIndexes[i] = this.lastIndexes[from] as number;
+      sizes[i] = this.sizes[from] as number;
+    }
+    this.lastIndexes = lastIndexes;
+    this.sizes = sizes;
+    this.head = 0;
+  }
 }

@@ -1,11 +1,8 @@
 /** Handles ticks. With `decide` false, time is only counted, and decisions wait for the next tick. */
-import { tickApplyFetch } from './apply.js';
-import { canCampaign, startElection } from './election/election.js';
-import { quorumVote } from './membership/quorum.js';
-import { maybeLeaveJoint } from './membership/reconfiguration.js';
-import { becomeFollower } from './election/roles.js';
+import { becomeFollower, canCampaign, startElection, tickTransfer } from './election.js';
+import { quorumVote } from './configuration.js';
+import { maybeLeaveJoint } from './reconfiguration.js';
 import type { RaftState } from './state.js';
-import { tickTransfer } from './election/transfer.js';
 
 export function handleTick(state: RaftState, decide: boolean): void {
   if (state.quiescence.asleep) return;
@@ -16,6 +13,13 @@ export function handleTick(state: RaftState, decide: boolean): void {
   else if (decide) tickOther(state);
   tickApplyFetch(state);
   state.requests.expire(state.ticks, state.outbox.reads);
+}
+
+/** Repeats a fetch without an answer, with the same id, so that the first answer counts. */
+function tickApplyFetch(state: RaftState): void {
+  const fetch = state.applyFetch;
+  if (fetch === null || fetch.entries !== null) return;
+  if (state.ticks - fetch.atTick >= state.options.electionTicks) state.pushApplyFetch();
 }
 
 function tickOther(state: RaftState): void {

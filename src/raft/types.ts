@@ -3,7 +3,7 @@
  * Plain data; nothing here decides anything. Peers are replica ids, never node ids.
  */
 import type { LogIndex, MonoMs, NodeId, ReadyNumber, ReplicaId, Term } from '../base/index.js';
-import type { RaftTracer } from './trace/trace-events.js';
+import type { RaftTracer } from './trace-events.js';
 
 /** The kind of an entry: data for the state machine, a configuration change, or the empty entry that begins a term. */
 export const EntryKind = { normal: 0, configuration: 1, empty: 2 } as const;
@@ -164,7 +164,7 @@ export type Message =
     })
   /** A round that confirms the leader for ReadIndex. Only a member whose term is exactly `term` answers. */
   | (Envelope & { readonly type: 'read_round'; readonly round: number })
-  /** `promised`: the sender votes for no other replica while a lease may rely on its answer (lease.ts). */
+  /** `promised`: the sender votes for no other replica while a lease may rely on its answer (read-state.ts). */
   | (Envelope & {
       readonly type: 'read_round_response';
       readonly round: number;
@@ -307,7 +307,7 @@ export interface RaftOptions {
   readonly quiesceTicks: number;
   /** This replica may have lost entries that it acknowledged, so it never votes, campaigns or acknowledges. */
   readonly suspect: boolean;
-  /** Leases for reads (lease.ts), which need `checkQuorum`. Absent or null: every read needs a round. */
+  /** Leases for reads (read-state.ts), which need `checkQuorum`. Absent or null: every read needs a round. */
   readonly lease?: LeaseOptions | null;
   /** A learner can become a voter if it is at most this many entries behind. */
   readonly promotionLagMax: number;

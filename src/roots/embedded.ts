@@ -3,11 +3,17 @@
 import path from 'node:path';
 
 import { loadNodeCertificates, systemClock } from '../adapters/index.js';
-import type { QuorateError } from '../base/index.js';
+import { QuorateError, type NodeId } from '../base/index.js';
 import { parseDuration, type Duration } from '../client/index.js';
 import { connect, type CacheClient } from '../sdk.js';
+import type { LoadedSettings } from '../settings/index.js';
 import { reserveAddresses } from './in-process/free-ports.js';
-import { READY_MS_DEFAULT, waitUntil, type InProcessNode } from './in-process/in-process-node.js';
+import {
+  InProcessNode,
+  READY_MS_DEFAULT,
+  waitUntil,
+  type InProcessNodeDeps,
+} from './in-process/in-process-node.js';
 import {
   checkOptionNames,
   invalidOption,
@@ -16,7 +22,6 @@ import {
   urlsOf,
 } from './in-process/node-settings.js';
 import type { ClientOptions, LogEntry, NodeUrls, Settings } from './in-process/options.js';
-import { RenewedNode } from './in-process/renewed-node.js';
 
 export type { ClientOptions, LogEntry, Settings } from './in-process/options.js';
 
@@ -137,4 +142,55 @@ function writeToStandardError({ level, event, fields }: LogEntry): void {
   process.stderr.write(
     `${JSON.stringify({ level, time: new Date().toISOString(), name: 'quorate', ...fields, event })}\n`,
   );
+}
+
+/** An embedded node through all its starts: when its cluster in memory is lost, a new node takes its place. */
+class RenewedNode {
+  /** The present start. The caller starts the first one. */
+  current: InProcessNode;
+  /** Resolves once the last start has ended: with the fatal error, or with null after `stop`. */
+  readonly ended: Promise<QuorateError | null>;
+  private isLost = false;
+  private isStopped = false;
+
+  /** Throws as `InProcessNode` does. */
+  constructor(
+    private readonly loaded: LoadedSettings,
+    private readonly deps: Omit<InProcessNodeDeps, 'onClusterLost'>,
+  ) {
+    this.current = this.create();
+    this.ended = this.renewUntilEnd();
+  }
+
+  get id(): NodeId {
+    return this.current.status().nodeId;
+  }
+
+  async stop(): Promise<void> {
+    this.isStopped = true;
+    await this.current.stop();
+  }
+
+  private create(): InProcessNode {
+    const onClusterLost = (): void => {
+      this.isLost = true;
+      void this.current.kill();
+    };
+    return new InProcessNode(this.loaded, { ...this.deps, onClusterLost });
+  }
+
+  private async renewUntilEnd(): Promise<QuorateError | null> {
+    for (;;) {
+      const failure = await this.current.ended;
+      if (failure !== null || !this.isLost || this.isStopped) return failure;
+      this.isLost = false;
+      try {
+        this.current = this.create();
+      } catch (error) {
+        if (QuorateError.is(error)) return error;
+        throw error;
+      }
+      this.current.start().catch(() => undefined); // `ended` tells of a failure
+    }
+  }
 }

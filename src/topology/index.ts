@@ -1,17 +1,17 @@
 /** Level 1: slots, the shard map, placement, leader hints. Pure functions and values. */
-export { planFirstPlacement } from './first-placement.js';
+export {
+  planFirstPlacement,
+  planLeaders,
+  planRelocations,
+  type PlacedShard,
+  type PlacementNode,
+  type PreferredLeader,
+  type Relocation,
+  type RelocationPlan,
+  type RelocationReason,
+} from './placement.js';
 export { Reachability, type ReachabilityReport } from './reachability.js';
 export { LeaderHints, type LeaderHint } from './leader-hints.js';
-export { planLeaders } from './leader-plan.js';
-export { planRelocations } from './relocation-plan.js';
-export type {
-  PlacedShard,
-  PlacementNode,
-  PreferredLeader,
-  Relocation,
-  RelocationPlan,
-  RelocationReason,
-} from './relocation.js';
 export { buildRing, firstOnRing, VIRTUAL_NODES, type Ring, type RingNode } from './ring.js';
 export {
   decodeShardMap,

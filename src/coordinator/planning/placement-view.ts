@@ -1,5 +1,5 @@
 /**
- * Translates between the state of the meta group and the placement planner (topology/relocation-plan.ts): nodes and shards as
+ * Translates between the state of the meta group and the placement planner (topology/placement.ts): nodes and shards as
  * its input, its relocations as moves of a plan. Pure.
  */
 import { must, type GroupId, type NodeId } from '../../base/index.js';

@@ -1,5 +1,5 @@
 /**
- * What a user may do: its ACL rules (access/rules.ts), compiled so that a check allocates nothing.
+ * What a user may do: its ACL rules (access/user-rules.ts), compiled so that a check allocates nothing.
  *
  * Checks are charged to the `MatchBudget` of their request, and deny everything once it is spent.
  *

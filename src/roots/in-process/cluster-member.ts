@@ -1,12 +1,18 @@
 /** One node of a test cluster, through all its starts: its data directory, its addresses, and its side of a partition. */
 import { META_GROUP, type GroupId, type NodeId, type QuorateError } from '../../base/index.js';
-import type { NodeStatus } from '../../node/index.js';
-import type { Clock, ReplicaObserver, RoutingMap } from '../../ports/index.js';
+import type { NodePorts, NodeStatus } from '../../node/index.js';
+import type {
+  Clock,
+  ControlClient,
+  PeerNetwork,
+  ReplicaObserver,
+  RoutingMap,
+  Timers,
+} from '../../ports/index.js';
 import type { LoadedSettings } from '../../settings/index.js';
 import { InProcessNode } from './in-process-node.js';
 import { urlsOf } from './node-settings.js';
 import type { LogEntry, NodeUrls } from './options.js';
-import { PartitionedNetwork } from './partitioned-network.js';
 
 export interface ClusterMemberDeps {
   readonly clock: Clock;
@@ -146,4 +152,44 @@ export function findLeaders(members: readonly ClusterMember[]): (group: GroupId)
     });
     return leader?.member ?? null;
   };
+}
+
+/**
+ * Cuts the network between the nodes of a test cluster. A node is not told the address of a node on another side, so their links
+ * break and are not opened again; its control calls to that node fail. Clients still reach every node.
+ *
+ * The network as one start of a node sees it.
+ */
+class PartitionedNetwork {
+  private readonly addresses = new Map<NodeId, string>();
+  private peers: PeerNetwork | null = null;
+
+  /** `isCut`: whether an address is on another side now. */
+  constructor(private readonly isCut: (address: string) => boolean) {}
+
+  wrap({ peers, controlClient, timers }: NodePorts): Pick<NodePorts, 'peers' | 'controlClient'> {
+    this.peers = peers;
+    const setAddress = (node: NodeId, address: string): void => {
+      this.addresses.set(node, address);
+      peers.setAddress(node, this.isCut(address) ? '' : address);
+    };
+    return { peers: { ...peers, setAddress }, controlClient: this.wrapCalls(controlClient, timers) };
+  }
+
+  /** To be called when the sides have changed. */
+  update(): void {
+    for (const [node, address] of this.addresses)
+      this.peers?.setAddress(node, this.isCut(address) ? '' : address);
+  }
+
+  private wrapCalls(client: ControlClient, timers: Timers): ControlClient {
+    return {
+      ...(client.authenticated && { authenticated: this.wrapCalls(client.authenticated, timers) }),
+      call: (address, method, request, deadlineMs, done) => {
+        if (!this.isCut(address)) client.call(address, method, request, deadlineMs, done);
+        else
+          timers.soon(() => done({ code: 'UNAVAILABLE', message: `${address} is behind a partition` }, null));
+      },
+    };
+  }
 }

@@ -3,6 +3,9 @@
  * with the same ports. But it leaves the process alone: it installs no handlers, changes no priorities or flags of V8, and a fatal
  * error ends only the node.
  */
+import { existsSync, realpathSync } from 'node:fs';
+import path from 'node:path';
+
 import {
   createNodeTls,
   createPromRenderer,
@@ -24,9 +27,7 @@ import { createNode, type Node, type NodePorts, type NodeStatus } from '../../no
 import type { Clock, LogFields, Logger } from '../../ports/index.js';
 import { JOIN_TOKEN_VARIABLE, type LoadedSettings, type NodeSettings } from '../../settings/index.js';
 import { createNodePorts, resolveMemory, stopMsMaxOf } from '../node-ports.js';
-import { claimDataDirectory } from './data-directories.js';
-import { guardPorts } from './guarded-ports.js';
-import { Lifetime } from './lifetime.js';
+import { guardPorts, Lifetime } from './lifetime.js';
 import type { LogEntry } from './options.js';
 
 /** How long a start waits for the cluster. */
@@ -182,4 +183,28 @@ function loggerOver(log: (entry: LogEntry) => void, lowest: LogEntry['level'], s
     error: at('error'),
     child: (fields) => loggerOver(log, lowest, { ...shared, ...fields }),
   };
+}
+
+// Keeps two nodes of one process from opening the same data directory. The store's lock can't do that: it belongs to the whole
+// process, and a second attempt to take it even releases it.
+
+/** All copies of this module share the set. */
+const IN_USE = Symbol.for('quorate.dataDirectoriesInUse');
+const inUse = ((globalThis as { [IN_USE]?: Set<string> })[IN_USE] ??= new Set<string>());
+
+/** Returns the function that frees the directory. Throws REFUSED if it is in use. */
+function claimDataDirectory(folder: string): () => void {
+  const real = withoutLinks(path.resolve(folder));
+  if (inUse.has(real)) {
+    const message = `the data directory ${folder} is in use by another node of this process: stop that node first`;
+    throw new QuorateError('REFUSED', message, { reason: 'refused' });
+  }
+  inUse.add(real);
+  return () => void inUse.delete(real);
+}
+
+/** The end of the path need not exist yet. */
+function withoutLinks(folder: string): string {
+  if (existsSync(folder)) return realpathSync(folder);
+  return path.join(withoutLinks(path.dirname(folder)), path.basename(folder));
 }

@@ -8,7 +8,21 @@
 import type { Socket } from 'node:net';
 
 import { systemTimers } from '../../adapters/index.js';
-import type { CancelTimer, Timers } from '../../ports/index.js';
+import type { NodePorts } from '../../node/index.js';
+import type {
+  CacheHandler,
+  CancelTimer,
+  CloseListener,
+  ColdDisk,
+  ControlClient,
+  Files,
+  OpenFile,
+  OrderedStore,
+  PeerNetwork,
+  RpcHandlers,
+  Timers,
+} from '../../ports/index.js';
+import type { RealNodePorts } from '../node-ports.js';
 
 type Callback<Results extends unknown[]> = (...results: Results) => void;
 
@@ -116,4 +130,173 @@ export class Lifetime {
     if (this.workCount > 0) await new Promise<void>((resolve) => (this.onIdle = resolve));
     await Promise.all([...this.held].map((close) => new Promise<void>((closed) => close(() => closed()))));
   }
+}
+
+type Listening = (error: Error | null, bound: string, close: CloseListener) => void;
+
+/** Ties the ports of a node to its lifetime: each call from the outside into the node is guarded. */
+export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
+  const listen = (done: Listening, begin: (done: Listening) => void): void =>
+    life.work(done, (listening) =>
+      begin((error, bound, close) => listening(error, bound, error === null ? life.hold(close) : close)),
+    );
+  life.hold<[]>((closed) => {
+    ports.controlClient.close();
+    closed();
+  });
+  return {
+    ...ports,
+    timers: life.timers,
+    files: guardFiles(ports.files, life),
+    readMachineFile: (path, done) => life.work(done, (then) => ports.readMachineFile(path, then)),
+    openStore: (path, done) =>
+      life.work(done, (opened) =>
+        ports.openStore(path, (error, store) => opened(error, store && guardStore(store, life))),
+      ),
+    openColdDisk: (folder) => guardColdDisk(ports.openColdDisk(folder), life),
+    auditFiles: {
+      append: (file, lines, done) => life.work(done, (then) => ports.auditFiles.append(file, lines, then)),
+    },
+    passwords: {
+      ...ports.passwords,
+      scrypt: (text, salt, cost, done) => ports.passwords.scrypt(text, salt, cost, life.guard(done)),
+    },
+    peers: guardPeers(ports.peers, life),
+    controlClient: guardControlClient(ports.controlClient, life),
+    streams: {
+      listen: (address, accept, done) =>
+        listen(done, (then) =>
+          ports.streams.listen(address, (stream) => guardHandler(() => accept(stream), life), then),
+        ),
+    },
+    http: {
+      listen: (address, handle, done) =>
+        listen(done, (then) => ports.http.listen(address, life.guard(handle), then)),
+      readConsoleFile: (name, done) => ports.http.readConsoleFile(name, life.guard(done)),
+    },
+    rpcServer: {
+      listen: (address, handlers, done) =>
+        listen(done, (then) => ports.rpcServer.listen(address, guardRpc(handlers, life), then)),
+    },
+    nodeCallServer: {
+      listen: (address, control, done) =>
+        listen(done, (then) => ports.nodeCallServer.listen(address, life.guard(control), then)),
+    },
+  };
+}
+
+/** Guards all methods of a handler of events, whose methods return nothing. If it can't be made, they do nothing. */
+function guardHandler<Handler extends object>(make: () => Handler, life: Lifetime): Handler {
+  const handler = life.run<Handler | null>(make, null) as Record<
+    string,
+    (...event: unknown[]) => void
+  > | null;
+  return new Proxy({} as Record<string, unknown>, {
+    get: (guarded, name: string) => (guarded[name] ??= life.guard((...event) => handler?.[name]?.(...event))),
+  }) as Handler;
+}
+
+function guardFiles(files: Files, life: Lifetime): Files {
+  return {
+    open: (path, mode, done) =>
+      life.work(done, (opened) =>
+        files.open(path, mode, (error, file) => opened(error, file && guardFile(file, life))),
+      ),
+    readAll: (path, done) => life.work(done, (then) => files.readAll(path, then)),
+    list: (folder, done) => life.work(done, (then) => files.list(folder, then)),
+    makeFolder: (folder, done) => life.work(done, (then) => files.makeFolder(folder, then)),
+    rename: (from, to, done) => life.work(done, (then) => files.rename(from, to, then)),
+    remove: (path, done) => life.work(done, (then) => files.remove(path, then)),
+    syncFolder: (folder, done) => life.work(done, (then) => files.syncFolder(folder, then)),
+    space: (path, done) => life.work(done, (then) => files.space(path, then)),
+  };
+}
+
+function guardFile(file: OpenFile, life: Lifetime): OpenFile {
+  return {
+    read: (offset, into, done) => life.work(done, (then) => file.read(offset, into, then)),
+    write: (offset, bytes, done) => life.work(done, (then) => file.write(offset, bytes, then)),
+    sync: (done) => life.work(done, (then) => file.sync(then)),
+    size: (done) => life.work(done, (then) => file.size(then)),
+    close: life.hold<[Error | null]>((done) => file.close(done)),
+  };
+}
+
+function guardStore(store: OrderedStore, life: Lifetime): OrderedStore {
+  return {
+    batch: () => store.batch(),
+    write: (batch, sync, done) => life.work(done, (then) => store.write(batch, sync, then)),
+    scan: (range, done) => life.work(done, (then) => store.scan(range, then)),
+    close: life.hold<[Error | null]>((done) => store.close(done)),
+  };
+}
+
+function guardColdDisk(disk: ColdDisk, life: Lifetime): ColdDisk {
+  return {
+    get: (key) => disk.get(key),
+    write: (writes, done) => life.work(done, (then) => disk.write(writes, then)),
+    clear: (gte, lt, done) => life.work(done, (then) => disk.clear(gte, lt, then)),
+    close: life.hold<[Error | null]>((done) => disk.close(done)),
+  };
+}
+
+function guardPeers(peers: PeerNetwork, life: Lifetime): PeerNetwork {
+  return {
+    setVersions: (known, inForce) => peers.setVersions(known, inForce),
+    start: (address, identity, handlers, done) =>
+      life.work(done, (then) =>
+        peers.start(
+          address,
+          identity,
+          guardHandler(() => handlers, life),
+          then,
+        ),
+      ),
+    setLastStart: (node, start) => peers.setLastStart(node, start),
+    setAddress: (node, address) => peers.setAddress(node, address),
+    send: (to, channel, frame) => !life.isOver && peers.send(to, channel, frame),
+    sendLarge: (to, head, body) => !life.isOver && peers.sendLarge(to, head, body),
+    largeFramesQueued: (to) => peers.largeFramesQueued(to),
+    stop: life.hold<[]>((done) => peers.stop(done)),
+  };
+}
+
+function guardControlClient(client: ControlClient, life: Lifetime): ControlClient {
+  return {
+    ...(client.authenticated && { authenticated: guardControlClient(client.authenticated, life) }),
+    call(address, method, request, deadlineMs, done) {
+      if (!life.isOver) client.call(address, method, request, deadlineMs, life.guard(done));
+    },
+  };
+}
+
+function guardRpc(handlers: RpcHandlers, life: Lifetime): RpcHandlers {
+  return {
+    ready: () => life.run(handlers.ready, false),
+    alive: () => life.run(handlers.alive, false),
+    lacksLogin: (caller) => life.run(() => handlers.lacksLogin(caller), true),
+    ...(handlers.answerHello && { answerHello: life.guard(handlers.answerHello) }),
+    logIn: life.guard((caller, authorization, done) =>
+      handlers.logIn(caller, authorization, ({ refusal, control, cache }) =>
+        done({ refusal, control: life.guard(control), cache: guardCache(cache, life) }),
+      ),
+    ),
+  };
+}
+
+/** Each method of the cache returns either the function that cancels its call, or the handler of its stream. */
+function guardCache(cache: CacheHandler, life: Lifetime): CacheHandler {
+  const methods = cache as unknown as Record<string, (...call: unknown[]) => object>;
+  return new Proxy(cache, {
+    get: (_, name: string) =>
+      name === 'unary'
+        ? (...call: Parameters<CacheHandler['unary']>) =>
+            life.guard(
+              life.run(
+                () => cache.unary(...call),
+                () => undefined,
+              ),
+            )
+        : (...call: unknown[]) => guardHandler(() => methods[name]?.(...call) ?? {}, life),
+  });
 }

@@ -3,16 +3,16 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
 
-import { createGrpcControlClient } from '../../adapters/index.js';
-import { encodeUtf8, QuorateError, slotOfKey, type GroupId } from '../../base/index.js';
+import { createGrpcControlClient, systemClock, systemTimers } from '../../adapters/index.js';
+import { encodeUtf8, QuorateError, slotOfKey, type GroupId, type MonoMs } from '../../base/index.js';
 import { connectWith, parseDuration, type CacheClient, type Key } from '../../client/index.js';
+import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { createSdkPorts } from '../sdk-ports.js';
 import { ClusterMember, findLeaders, groupsOf } from './cluster-member.js';
 import { reserveAddresses, type ReservedAddresses } from './free-ports.js';
 import { READY_MS_DEFAULT, waitUntil } from './in-process-node.js';
 import { checkOptionNames, invalidOption, namesGiven, readNodeSettings } from './node-settings.js';
 import type { ClientOptions } from './options.js';
-import { SkippingClock } from './skipping-clock.js';
 import type { TestClock, TestCluster, TestClusterOptions, TestNode } from './test-cluster.js';
 
 const NODES_MAX = 9;
@@ -267,4 +267,71 @@ export class LocalCluster implements TestCluster {
 function readCount(name: string, given: number, max: number): number {
   if (Number.isInteger(given) && given >= 1 && given <= max) return given;
   throw invalidOption(name, `expected an integer from 1 to ${max}, got ${String(given)}`);
+}
+
+interface ClientTimer {
+  readonly dueMs: MonoMs;
+  readonly run: () => void;
+  cancel: CancelTimer;
+}
+
+/**
+ * The time of a test cluster. It runs as real time does, and a test may skip ahead.
+ *
+ * Nodes and clients see a skip in different ways. For nodes only items and sessions age (`skippedMs` of ports/clock.ts), so that
+ * leaders stay. For a client it is as if its process had slept: both of its clocks jump, and the timers that are due fire. So
+ * whatever it keeps for a limited time ends together with its counterpart in the cluster.
+ */
+class SkippingClock {
+  private readonly nodeClock = {
+    skippedMs: 0,
+    wallMs: (): number => systemClock.wallMs() + this.nodeClock.skippedMs,
+    monoMs: systemClock.monoMs,
+  };
+  private readonly clientTimers = new Set<ClientTimer>();
+
+  readonly forNodes: Clock = this.nodeClock;
+
+  readonly forClients: { readonly clock: Clock; readonly timers: Timers } = {
+    clock: { wallMs: this.nodeClock.wallMs, monoMs: () => this.clientMonoMs() },
+    timers: {
+      soon: systemTimers.soon,
+      after: (delayMs, run) => {
+        const timer: ClientTimer = { dueMs: this.clientMonoMs() + delayMs, run, cancel: () => undefined };
+        this.clientTimers.add(timer);
+        this.schedule(timer);
+        return () => this.remove(timer);
+      },
+    },
+  };
+
+  /** Timers of clients that become due fire before this returns, the earliest first. */
+  skip(durationMs: number): void {
+    this.nodeClock.skippedMs += durationMs;
+    const nowMs = this.clientMonoMs();
+    for (const timer of [...this.clientTimers].sort((a, b) => a.dueMs - b.dueMs)) {
+      if (!this.clientTimers.has(timer)) continue; // an earlier one has cancelled it
+      if (timer.dueMs <= nowMs) this.fire(timer);
+      else this.schedule(timer);
+    }
+  }
+
+  private clientMonoMs(): MonoMs {
+    return systemClock.monoMs() + this.nodeClock.skippedMs;
+  }
+
+  private schedule(timer: ClientTimer): void {
+    timer.cancel();
+    timer.cancel = systemTimers.after(timer.dueMs - this.clientMonoMs(), () => this.fire(timer));
+  }
+
+  private fire(timer: ClientTimer): void {
+    this.remove(timer);
+    timer.run();
+  }
+
+  private remove(timer: ClientTimer): void {
+    timer.cancel();
+    this.clientTimers.delete(timer);
+  }
 }

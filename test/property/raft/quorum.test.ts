@@ -1,7 +1,7 @@
 /** Goal: majorities are right, single and joint. Method: many random cases against slow, obvious models. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
-import { quorumNumber, quorumVote } from '../../../src/raft/membership/quorum.js';
+import { quorumNumber, quorumVote } from '../../../src/raft/configuration.js';
 import { makeConfiguration } from '../../support/raft/builders.js';
 
 const CASES = 20_000;

@@ -26,7 +26,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     name: 'hosts-read-without-quorum',
     rule: 'a read waits until a quorum confirms its leader: also on hosts, where a deposed one hears of it soon',
     arena: CONFLICTS,
-    file: 'src/raft/reads/read-index.ts',
+    file: 'src/raft/read-index.ts',
     find: 'reads.confirmUpTo(quorumNumber(configuration, state.roundOf), state.outbox.reads);',
     replace: 'reads.confirmUpTo(reads.lastRound, state.outbox.reads);',
   },

@@ -57,7 +57,7 @@ const PIPELINE_MUTANTS: readonly Mutant[] = [
     name: 'node-applies-before-commit',
     rule: 'a client is told of a write only once it is committed',
     arena: { kind: 'node', faults: ['isolate_leader', 'partition', 'crash'] },
-    file: 'src/raft/log/log.ts',
+    file: 'src/raft/log.ts',
     find: 'return Math.min(this.commit, this.persisted);',
     replace: 'return this.persisted;',
   },

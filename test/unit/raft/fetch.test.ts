@@ -1,7 +1,7 @@
 /** Goal: entries that left the memory come back exactly once, or not at all. */
 import { expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/base/index.js';
-import { ENTRY_OVERHEAD_BYTES } from '../../../src/raft/log/entry-size.js';
+import { ENTRY_OVERHEAD_BYTES } from '../../../src/raft/log.js';
 import type { FetchRequest, Raft } from '../../../src/raft/index.js';
 import {
   acknowledge,

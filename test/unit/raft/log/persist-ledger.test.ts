@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { PersistLedger } from '../../../../src/raft/log/persist-ledger.js';
+import { PersistLedger } from '../../../../src/raft/log.js';
 
 test('a confirmed Ready confirms all older ones', () => {
   const ledger = new PersistLedger();

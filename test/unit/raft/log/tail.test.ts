@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
-import { ENTRY_OVERHEAD_BYTES } from '../../../../src/raft/log/entry-size.js';
-import { Tail } from '../../../../src/raft/log/tail.js';
+import { ENTRY_OVERHEAD_BYTES, Tail } from '../../../../src/raft/log.js';
 import { makeEntry } from '../../../support/raft/builders.js';
 
 function makeTail(first: number, count: number): Tail {

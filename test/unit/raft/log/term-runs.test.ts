@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
-import { TermRuns } from '../../../../src/raft/log/term-runs.js';
+import { TermRuns } from '../../../../src/raft/log.js';
 
 /** The log of figure 7's follower (f) behind a truncation point. */
 function makeRuns(): TermRuns {

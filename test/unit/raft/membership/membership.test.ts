@@ -1,11 +1,7 @@
 /** Changes of members: what is refused, what is entered, and what a change means for leaders, reads and newcomers. */
 import { expect, test } from 'vitest';
 import { isJoint, NO_CONFIGURATION, type Configuration, type Raft } from '../../../../src/raft/index.js';
-import {
-  isJoint as joint,
-  leaveJoint,
-  planChange,
-} from '../../../../src/raft/membership/configuration-change.js';
+import { isJoint as joint, leaveJoint, planChange } from '../../../../src/raft/configuration.js';
 import {
   acknowledge,
   makeConfiguration,

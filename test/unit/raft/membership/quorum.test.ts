@@ -1,5 +1,5 @@
 /** Goal: majorities, single and joint, in cases to read. Method: scripts in test/data/quorum. */
-import { quorumNumber, quorumVote } from '../../../../src/raft/membership/quorum.js';
+import { quorumNumber, quorumVote } from '../../../../src/raft/configuration.js';
 import { makeConfiguration } from '../../../support/raft/builders.js';
 import { testScripts } from '../../../support/script-file.js';
 

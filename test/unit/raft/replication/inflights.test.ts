@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Inflights } from '../../../../src/raft/replication/inflights.js';
+import { Inflights } from '../../../../src/raft/state.js';
 
 test('the window is limited in messages', () => {
   const window = new Inflights(3, 1000);

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../../src/base/index.js';
-import { ENTRY_OVERHEAD_BYTES } from '../../../../src/raft/log/entry-size.js';
+import { ENTRY_OVERHEAD_BYTES } from '../../../../src/raft/log.js';
 import type { Message, Raft } from '../../../../src/raft/index.js';
 import {
   acknowledge,

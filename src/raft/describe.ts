@@ -1,7 +1,6 @@
 /** Formats a message as one line of text, for the node's log and the scripted tests. */
-import { decodeUtf8 } from '../../base/index.js';
-import { EntryKind } from '../types.js';
-import type { Configuration, Entry, Message } from '../types.js';
+import { decodeUtf8 } from '../base/index.js';
+import { EntryKind, type Configuration, type Entry, type Message } from './types.js';
 
 /** Longer data is cut, so that each thing fits on a line. */
 const DATA_SHOWN_MAX = 24;

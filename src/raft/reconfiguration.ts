@@ -4,16 +4,20 @@
  *
  *   proposeChange -> entry -> committed -> applyConfiguration -> (joint: the leader proposes to leave) -> ...
  */
-import { assert } from '../../base/index.js';
-import { isJoint, leaveJoint, planChange } from './configuration-change.js';
-import { isMember } from './membership.js';
-import { maybeCommit } from '../replication/commit.js';
-import { Progress } from '../replication/progress.js';
-import { wake } from '../quiescence.js';
-import { becomeFollower } from '../election/roles.js';
-import type { RaftState } from '../state.js';
-import { EntryKind } from '../types.js';
-import type { ChangeRefusal, ChangeResult, Configuration, Entry, MembershipChange } from '../types.js';
+import { assert } from '../base/index.js';
+import { isJoint, isMember, leaveJoint, planChange } from './configuration.js';
+import { maybeCommit } from './replication.js';
+import { Progress, type RaftState } from './state.js';
+import { wake } from './quiescence.js';
+import { becomeFollower } from './election.js';
+import {
+  EntryKind,
+  type ChangeRefusal,
+  type ChangeResult,
+  type Configuration,
+  type Entry,
+  type MembershipChange,
+} from './types.js';
 
 export function proposeChange(state: RaftState, change: MembershipChange): ChangeResult {
   const refusal = refusalOf(state, change);

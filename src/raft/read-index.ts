@@ -2,14 +2,13 @@
  * ReadIndex (Raft thesis, section 6.4): a read waits until a quorum confirms that its leader was still the leader
  * when the read arrived. A follower asks its leader, for which the request is one more read.
  */
-import type { LogIndex } from '../../base/index.js';
-import { isVoter } from '../membership/membership.js';
-import { wake } from '../quiescence.js';
-import { quorumNumber } from '../membership/quorum.js';
-import type { RemoteRead } from './read-rounds.js';
-import { hearLeader } from '../election/roles.js';
-import type { MessageOf, RaftState } from '../state.js';
-import type { ReadResult } from '../types.js';
+import type { LogIndex } from '../base/index.js';
+import { isVoter, quorumNumber } from './configuration.js';
+import { wake } from './quiescence.js';
+import type { RemoteRead } from './read-state.js';
+import { hearLeader } from './election.js';
+import type { MessageOf, RaftState } from './state.js';
+import type { ReadResult } from './types.js';
 
 const ACCEPTED: ReadResult = { kind: 'accepted' };
 

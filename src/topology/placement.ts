@@ -1,28 +1,89 @@
 /**
- * Plans which replicas move to which nodes. First what is necessary, for each shard: replicas on leaving nodes are
- * moved, missing ones are added, and no two replicas share a failure domain unnecessarily. Then, if requested,
- * balance: the fewest moves that bring each node to its fair share, rounded up or down. Replicas within that stay
- * where they are, so after a plan is carried out there is nothing left to plan.
- *
- * Two replicas never come to the same machine, even if a shard then has too few.
- *
- * The ring proposes where a replica goes, among the nodes with space for it. Nodes and shards are numbers from 0
- * here, in the order of their ids, so that the result doesn't depend on the order of the input.
+ * Decides which nodes hold each shard's replicas, and which of them should lead. The coordinator carries a plan out,
+ * with one joint change of members for each relocation.
  */
 import { assert, machineOf, must, type GroupId, type NodeId } from '../base/index.js';
-import { FailureDomains, type Domain } from './failure-domains.js';
-import { fairShares } from './fair-shares.js';
-import { balance, transferAll, type TransferGraph, type NodeFilter } from './transfer-graph.js';
-import { NodePool } from './node-pool.js';
-import { placementProblems } from './placement-problems.js';
+import { FailureDomains, fairShares, NodePool, type Domain } from './failure-domains.js';
 import { buildRing, OpenRing, type Ring } from './ring.js';
-import type {
-  PlacedShard,
-  PlacementNode,
-  Relocation,
-  RelocationPlan,
-  RelocationReason,
-} from './relocation.js';
+import { balance, shortestPath, transferAll, type NodeFilter, type TransferGraph } from './transfer-graph.js';
+
+/** A node as seen by placement. */
+export interface PlacementNode {
+  readonly id: NodeId;
+  /** Share relative to other nodes; default 1. */
+  readonly weight?: number;
+  /**
+   * Failure domains, the widest first: ["zone=a", "host=h1"]. A narrower one counts only together with the wider ones
+   * before it. Empty: the node is a domain of its own.
+   */
+  readonly labels?: readonly string[];
+  /**
+   * `takes`: accepts new replicas. `keeps`: keeps its replicas, and gets no new ones. `leaves`: all its replicas have
+   * to be moved (it is drained, removed, or down for too long).
+   */
+  readonly role: 'takes' | 'keeps' | 'leaves';
+}
+
+export interface PlacedShard {
+  readonly id: GroupId;
+  /** The nodes of its voters, the preferred leader first. */
+  readonly nodes: readonly NodeId[];
+}
+
+export type RelocationReason =
+  'node leaves' | 'too few replicas' | 'too many replicas' | 'two replicas in one failure domain' | 'balance';
+
+/** A joint change of one shard's members: adds a replica on each node of `add`, and removes those on `drop`. */
+export interface Relocation {
+  readonly group: GroupId;
+  readonly add: readonly NodeId[];
+  readonly drop: readonly NodeId[];
+  /** For operators: the first reason that applies, in the order of the type. */
+  readonly reason: RelocationReason;
+}
+
+export interface RelocationPlan {
+  readonly relocations: readonly Relocation[];
+  /** What can't be achieved, with the names of nodes and values. */
+  readonly problems: readonly string[];
+}
+
+export interface PreferredLeader {
+  readonly group: GroupId;
+  readonly node: NodeId;
+}
+
+/**
+ * Returns the nodes of shard 1, 2, … `shardCount` (at index 0, 1, …), the preferred leader first. With fewer nodes
+ * than `replicas` every node gets a replica of every shard.
+ */
+export function planFirstPlacement(
+  nodes: readonly Omit<PlacementNode, 'role'>[],
+  shardCount: number,
+  replicas: number,
+): NodeId[][] {
+  assert(nodes.length > 0, 'placement needs a node');
+  assert(shardCount >= 1 && replicas >= 1, `placement of ${shardCount} shards with ${replicas} replicas`);
+  const accepting = nodes.map((node): PlacementNode => ({ ...node, role: 'takes' }));
+  const empty = Array.from({ length: shardCount }, (_, i): PlacedShard => ({ id: i + 1, nodes: [] }));
+  const { relocations } = planRelocations(accepting, empty, replicas, 'balance');
+  const placed = relocations.map(({ group, add }): PlacedShard => ({ id: group, nodes: add }));
+  const leaders = new Map(planLeaders(accepting, placed).map(({ group, node }) => [group, node]));
+  return placed.map(({ id, nodes: members }) => {
+    const leader = leaders.get(id) ?? must(members[0], 'replica');
+    return [leader, ...members.filter((node) => node !== leader)];
+  });
+}
+
+// Plans which replicas move to which nodes. First what is necessary, for each shard: replicas on leaving nodes are
+// moved, missing ones are added, and no two replicas share a failure domain unnecessarily. Then, if requested,
+// balance: the fewest moves that bring each node to its fair share, rounded up or down. Replicas within that stay
+// where they are, so after a plan is carried out there is nothing left to plan.
+//
+// Two replicas never come to the same machine, even if a shard then has too few.
+//
+// The ring proposes where a replica goes, among the nodes with space for it. Nodes and shards are numbers from 0
+// here, in the order of their ids, so that the result doesn't depend on the order of the input.
 
 /** Shares are sums of fractions: a share this close to a whole number is one. */
 const ROUNDING = 1e-6;
@@ -384,4 +445,136 @@ function withUnknown(nodes: readonly PlacementNode[], shards: readonly PlacedSha
   const known = new Set(nodes.map(({ id }) => id));
   const gone = new Set(shards.flatMap((shard) => shard.nodes).filter((id) => !known.has(id)));
   return [...nodes, ...[...gone].map((id): PlacementNode => ({ id, role: 'leaves' }))];
+}
+
+/** The most names in a message: a cluster may have hundreds. */
+const NAMES_MAX = 5;
+
+export interface StuckNode {
+  readonly id: NodeId;
+  /** Number of replicas that no other node can take. */
+  readonly count: number;
+}
+
+/** Describes what a placement can't achieve, with the names of nodes and values. */
+function placementProblems(
+  root: Domain,
+  replicas: number,
+  /** How many machines the nodes that accept replicas are on. */
+  machines: number,
+  stuck: readonly StuckNode[],
+): readonly string[] {
+  const problems: string[] = [];
+  if (machines < replicas) {
+    const takers = machines < root.acceptingNodes ? 'machines' : 'nodes';
+    problems.push(
+      `${replicas} replicas of each shard are wanted, and only ${machines} ${takers} take replicas`,
+    );
+  }
+  for (const { id, count } of stuck) {
+    problems.push(`node ${id} leaves, and no other node can take its replicas of ${count} shards`);
+  }
+  const domain = widestWithParts(root);
+  if (domain.acceptingParts < Math.min(replicas, machines)) {
+    const names = domain.subdomains
+      .filter(({ acceptingNodes }) => acceptingNodes > 0)
+      .map(({ name }) => name);
+    const shown = names.length > NAMES_MAX ? [...names.slice(0, NAMES_MAX), '…'] : names;
+    problems.push(
+      `${replicas} replicas of each shard share ${domain.acceptingParts} failure domains (${shown.join(', ')})`,
+    );
+  }
+  return problems;
+}
+
+/** Skips domains that contain all nodes. */
+function widestWithParts(domain: Domain): Domain {
+  const only = domain.subdomains.find(({ acceptingNodes }) => acceptingNodes > 0);
+  return domain.acceptingParts === 1 && only !== undefined ? widestWithParts(only) : domain;
+}
+
+// Chooses preferred leaders so that nodes lead equally many shards. It changes as few shards as possible: first until
+// every node is at the average, then, where replicas don't allow that, as long as some node leads at least two more
+// shards than another one that it can reach.
+
+/**
+ * The numbers of shards led by each node, apart from leaving nodes, differ by at most one as far as replicas allow.
+ * Returns only shards whose preferred leader changes.
+ */
+export function planLeaders(
+  nodes: readonly PlacementNode[],
+  shards: readonly PlacedShard[],
+): PreferredLeader[] {
+  const ids = nodes.flatMap(({ id, role }) => (role === 'leaves' ? [] : [id])).sort((a, b) => a - b);
+  const numbers = new Map<NodeId, number>(ids.map((id, number) => [id, number]));
+  const sorted = [...shards].sort((a, b) => a.id - b.id);
+  const candidates = sorted.map((shard) => shard.nodes.flatMap((id) => numbers.get(id) ?? []));
+  const present = sorted.map((shard) => numbers.get(shard.nodes[0] ?? 0) ?? -1);
+  const leaders = balanceLeaders(ids.length, candidates, present);
+  return sorted.flatMap((shard, i) => {
+    const node = ids[leaders[i] as number];
+    return node === undefined || node === shard.nodes[0] ? [] : [{ group: shard.id, node }];
+  });
+}
+
+/**
+ * The leader of each shard, one of its candidates; -1 when it has none. `present` is the present leader, -1 for none.
+ */
+function balanceLeaders(
+  nodeCount: number,
+  candidates: readonly (readonly number[])[],
+  present: readonly number[],
+): number[] {
+  const leaders = [...present];
+  const ledBy = Array.from({ length: nodeCount }, () => new Set<number>());
+  const load = (node: number): number => (ledBy[node] as Set<number>).size;
+  for (const [shard, leader] of leaders.entries()) ledBy[leader]?.add(shard);
+  for (const [shard, nodes] of candidates.entries()) {
+    if (leaders[shard] !== -1 || nodes.length === 0) continue;
+    const leader = nodes.reduce((best, node) => (load(node) < load(best) ? node : best));
+    leaders[shard] = leader;
+    ledBy[leader]?.add(shard);
+  }
+  const graph: TransferGraph = {
+    nodeCount,
+    offers: () => (from, reach) => {
+      // Shards that get another leader anyway come first: moving them on is no further change.
+      const led = [...(ledBy[from] as Set<number>)];
+      const changed = led.filter((shard) => present[shard] !== from);
+      for (const shard of [...changed, ...led]) {
+        for (const to of candidates[shard] as number[]) if (reach(to, shard)) return;
+      }
+    },
+    transfer: (shard, from, to) => {
+      leaders[shard] = to;
+      ledBy[from]?.delete(shard);
+      ledBy[to]?.add(shard);
+    },
+  };
+  const average = candidates.filter((nodes) => nodes.length > 0).length / new Set(candidates.flat()).size;
+  balance(
+    load,
+    () => Math.floor(average),
+    () => Math.ceil(average),
+    (gives, receives) => transferAll(graph, gives, receives),
+  );
+  reduceMaximum(graph, load);
+  return leaders;
+}
+
+/**
+ * Starts with the nodes that lead the most shards: each gives one to a node that leads at least two fewer. No node
+ * comes to lead as many again. A node that can't reach such a node can't do so later either, nor can the nodes that
+ * it reached.
+ */
+function reduceMaximum(graph: TransferGraph, load: (node: number) => number): void {
+  const nodes = Array.from({ length: graph.nodeCount }, (_, node) => node);
+  const stuck = new Uint8Array(graph.nodeCount);
+  for (let most = Math.max(0, ...nodes.map(load)); most >= 2; most--) {
+    for (const node of nodes) {
+      if (load(node) !== most || stuck[node]) continue;
+      const steps = shortestPath(graph, [node], (to) => load(to) <= most - 2, stuck);
+      for (const { item, from, to } of steps) graph.transfer(item, from, to);
+    }
+  }
 }

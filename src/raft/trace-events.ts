@@ -2,7 +2,7 @@
  * The events with which a replica of the core is compared with a model of Raft. Names and fields are those of the
  * model (docs/testing.md, "A trace for a model check"). Plain data; tracer.ts reports them.
  */
-import type { LogIndex, ReplicaId, Term } from '../../base/index.js';
+import type { LogIndex, ReplicaId, Term } from '../base/index.js';
 
 export type TracedMessageType =
   'MsgApp' | 'MsgAppResp' | 'MsgHeartbeat' | 'MsgHeartbeatResp' | 'MsgVote' | 'MsgVoteResp' | 'MsgSnap';

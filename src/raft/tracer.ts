@@ -8,10 +8,10 @@
  * neither are messages that the core drops unread. Other messages are reported as sent when a Ready takes them. The
  * caller therefore takes Readys after every input, so that events are reported in the order in which they happened.
  */
-import type { LogIndex, ReadyNumber, ReplicaId, Term } from '../../base/index.js';
-import { membersOf } from '../membership/membership.js';
+import type { LogIndex, ReadyNumber, ReplicaId, Term } from '../base/index.js';
+import { membersOf } from './configuration.js';
 import type { RaftTracer, TraceDetail, TracedChange, TracedMessage } from './trace-events.js';
-import type { Configuration, Message, Role } from '../types.js';
+import type { Configuration, Message, Role } from './types.js';
 
 /** The state of the replica that is reported with each event. */
 export interface TracedReplica {
