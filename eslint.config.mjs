@@ -2,7 +2,15 @@
 import tseslint from 'typescript-eslint';
 
 export default tseslint.config(
-  { ignores: ['**/dist/**', 'data/**', 'node_modules/**', 'test/structure/breaking/**'] },
+  {
+    ignores: [
+      '**/dist/**',
+      'data/**',
+      'node_modules/**',
+      'src/**/generated/**',
+      'test/structure/breaking/**',
+    ],
+  },
   ...tseslint.configs.recommended,
   {
     files: ['**/*.ts', '**/*.tsx'],

@@ -1,6 +1,6 @@
 /** What a chaos run is asked to do, and all that is known of it afterwards. */
 import type { Watch } from './watch.js';
-import type { ClusterResponse } from '../src/ports/calls/admin-calls.js';
+import type { ClusterResponse } from '../src/ports/index.js';
 import type { History, RecordedOperation } from './history/history-record.js';
 import type { BackupFindings } from './backups.js';
 import type { BugName } from './bugs/planted-bugs.js';

@@ -1,16 +1,9 @@
-/** The users and roles of a cluster, and their bytes in its state: a message of protobuf (docs/formats.md). */
-import {
-  BOOL,
-  LIST_OF_STRING,
-  listOf,
-  message,
-  ROUNDED32,
-  ROUNDED64,
-  STRING,
-  type MessageOf,
-} from '../base/protobuf/index.js';
+/** The users and roles of a cluster. proto/quorate/stored/v1/users.proto defines how they are stored. */
+import { USER, type User, type UserTable } from './generated/users.js';
 import { Permissions } from './permissions.js';
 import { BUILT_IN_ROLES } from './roles.js';
+
+export { USER_TABLE, type User, type UserTable } from './generated/users.js';
 
 /** The user of clients that don't log in. */
 export const DEFAULT_USER = 'default';
@@ -19,60 +12,11 @@ export const TOKEN_PREFIX = 'qrt_';
 /** scrypt's N is two to the power of this, which takes 32 MiB. */
 const PASSWORD_COST = 15;
 
-const TOKEN = message({
-  name: [1, STRING],
-  /** SHA-256. A token is too long to be guessed, and needs no slow hash. */
-  hash: [2, STRING],
-  expiresMs: [3, ROUNDED64],
-});
-
-const USER = message({
-  name: [1, STRING],
-  isEnabled: [2, BOOL],
-  acceptsAnyPassword: [3, BOOL],
-  /** All passwords of a user have the same salt and cost, so that a login needs one scrypt. */
-  salt: [4, STRING],
-  cost: [5, ROUNDED32],
-  passwordHashes: [6, LIST_OF_STRING],
-  tokens: [7, listOf(TOKEN)],
-  /** Subjects of certificates that log in as this user, such as `CN=alice`. */
-  subjects: [8, LIST_OF_STRING],
-  rules: [9, LIST_OF_STRING],
-  /** Further lists of rules, each with blanks between them. */
-  selectors: [10, LIST_OF_STRING],
-  roles: [11, LIST_OF_STRING],
-  /** Quotas at each node; 0: none. */
-  connectionsMax: [12, ROUNDED64],
-  requestsPerSecondMax: [13, ROUNDED64],
-  bytesPerSecondMax: [14, ROUNDED64],
-});
-export interface User extends MessageOf<typeof USER> {}
-
-const ROLE = message({ name: [1, STRING], rules: [2, LIST_OF_STRING] });
-
-export const USER_TABLE = message({ users: [1, listOf<User>(USER)], roles: [2, listOf(ROLE)] });
-export interface UserTable extends MessageOf<typeof USER_TABLE> {}
-
 export const NO_USERS: UserTable = { users: [], roles: [] };
 
 /** A user who is disabled and may do nothing. */
 export function blankUser(name: string): User {
-  return {
-    name,
-    isEnabled: false,
-    acceptsAnyPassword: false,
-    salt: '',
-    cost: PASSWORD_COST,
-    passwordHashes: [],
-    tokens: [],
-    subjects: [],
-    rules: [],
-    selectors: [],
-    roles: [],
-    connectionsMax: 0,
-    requestsPerSecondMax: 0,
-    bytesPerSecondMax: 0,
-  };
+  return { ...USER.create(), name, cost: PASSWORD_COST };
 }
 
 /** The user `default` until it is changed. */

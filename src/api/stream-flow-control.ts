@@ -28,7 +28,7 @@ export const UNSENT_BYTES_PAUSE = 1024 * 1024;
 /** A client above the soft output limit is too slow when it has read nothing for this long. */
 export const OUTPUT_SOFT_MS = 10_000;
 
-/** What the streams of both protocols have in common (ports/listeners.ts, ports/calls/cache-calls.ts). */
+/** What the streams of both protocols have in common (ports/listeners.ts, ports/cache-calls.ts). */
 export interface ClientStream {
   write(bytes: Uint8Array): boolean;
   bufferedBytes(): number;

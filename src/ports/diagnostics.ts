@@ -1,5 +1,5 @@
 /** What an administrator can find out about a server's process while it runs (docs/logs.md). An embedded node has none of it. */
-import type { ComponentLevel, TracedCommands } from './calls/debug-calls.js';
+import type { ComponentLevel, TracedCommands } from './generated/control.js';
 import type { LogComponent, LogLevel } from './logger.js';
 
 export interface LogControl {

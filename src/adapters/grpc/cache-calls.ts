@@ -1,5 +1,5 @@
 /**
- * The methods of the service `Cache`: connects their calls with ports/calls/cache-calls.ts. A request is read only once its
+ * The methods of the service `Cache`: connects their calls with ports/cache-calls.ts. A request is read only once its
  * call has a login.
  *
  * Invariants: `onClose` of a stream's handler is called exactly once, and nothing after it. A unary call is cancelled only

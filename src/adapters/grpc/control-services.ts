@@ -11,12 +11,9 @@ import type { ServiceError } from '@grpc/grpc-js';
 import { ERROR_REASONS, parseTraceParent, withCorrelationId } from '../../base/index.js';
 import { MalformedMessage, type MessageType } from '../../base/protobuf/index.js';
 import {
+  ADMIN_SERVICE,
   CONTROL_CALLS,
-  MANAGE_REQUESTS,
-  MANAGE_RESPONSE,
-  DEBUG_CALLS,
-  MONITOR_CALLS,
-  NODE_MONITOR_CALLS,
+  MANAGE_CALLS,
   type AdminRequest,
   type ControlFailure,
   type ControlHandler,
@@ -39,50 +36,14 @@ interface ControlRpc<M extends ControlMethod = ControlMethod> {
   readonly response: MessageType<ControlMethods[M]['response']>;
 }
 
-const CONTROL = '/quorate.v1.Control/';
-const ADMIN = '/quorate.v1.Admin/';
-const MONITOR = '/quorate.v1.Monitor/';
-const OF_MONITOR = { ...MONITOR_CALLS, ...NODE_MONITOR_CALLS, ...DEBUG_CALLS };
-/** Calls of `Control` that `Admin` has, too. */
-const SHARED = ['transfer', 'config', 'upgrade', 'users', 'verify', 'checkpoint'] as const;
-
-const MANAGE_NAMES: Readonly<Record<AdminRequest['action'], string>> = {
-  admit: 'AdmitNode',
-  drain: 'DrainNode',
-  undrain: 'UndrainNode',
-  remove: 'RemoveNode',
-  migrate: 'MigrateShard',
-  recover: 'RecoverShard',
-  skip: 'SkipRequest',
-  rebalance: 'Rebalance',
-  pause: 'PausePlan',
-  resume: 'ResumePlan',
-  abort: 'AbortPlan',
-};
-
-type PlainMethod = keyof typeof CONTROL_CALLS;
-const { cluster: _, ...ofControl } = CONTROL_CALLS;
-const rpcOf = (service: string, method: PlainMethod, name = capitalised(method)): ControlRpc => ({
-  path: service + name,
-  method,
-  ...CONTROL_CALLS[method],
-});
-const manageRpc = (action: AdminRequest['action']): ControlRpc => ({
-  path: ADMIN + MANAGE_NAMES[action],
-  method: 'manage',
-  action,
-  request: MANAGE_REQUESTS[action],
-  response: MANAGE_RESPONSE,
-});
-
-export const CONTROL_RPCS: readonly ControlRpc[] = [
-  ...(Object.keys(ofControl) as PlainMethod[]).map((method) =>
-    rpcOf(method in OF_MONITOR ? MONITOR : CONTROL, method),
+export const CONTROL_RPCS = [
+  ...Object.entries(CONTROL_CALLS).map(([method, rpc]) => ({ ...rpc, method })),
+  ...Object.entries(MANAGE_CALLS).map(([action, rpc]) => ({ ...rpc, method: 'manage', action })),
+  // Methods of `Control` that `Admin` has too.
+  ...Object.entries(ADMIN_SERVICE).flatMap(([method, rpc]) =>
+    method in CONTROL_CALLS ? { ...rpc, method } : [],
   ),
-  rpcOf(ADMIN, 'cluster', 'GetCluster'),
-  ...(Object.keys(MANAGE_REQUESTS) as AdminRequest['action'][]).map(manageRpc),
-  ...SHARED.map((method) => rpcOf(ADMIN, method)),
-];
+] as readonly ControlRpc[];
 
 /** The gRPC method by which a client makes a call. */
 export function rpcFor<M extends ControlMethod>(
@@ -93,10 +54,6 @@ export function rpcFor<M extends ControlMethod>(
   return CONTROL_RPCS.find(
     (rpc) => rpc.method === method && rpc.action === action,
   ) as unknown as ControlRpc<M>;
-}
-
-function capitalised(method: string): string {
-  return method.charAt(0).toUpperCase() + method.slice(1);
 }
 
 /** Serves the methods of these services with grpc-js. */

@@ -4,16 +4,14 @@
  */
 import { status } from '@grpc/grpc-js';
 import { must, SMALL_INPUT_BYTES } from '../../base/index.js';
-import {
-  enumOf,
-  listOf,
-  MalformedMessage,
-  message,
-  required,
-  STRING,
-  type MessageOf,
-} from '../../base/protobuf/index.js';
+import { MalformedMessage } from '../../base/protobuf/index.js';
 import type { RpcHandlers } from '../../ports/index.js';
+import {
+  HEALTH_CHECK_REQUEST as REQUEST,
+  HEALTH_CHECK_RESPONSE as RESPONSE,
+  HEALTH_LIST_RESPONSE as LIST_RESPONSE,
+  type HealthCheckResponse,
+} from './generated/health.js';
 import { readRequest, type Method, type ServerCall } from './server-call.js';
 
 const LIVENESS = 'liveness';
@@ -21,15 +19,6 @@ const LIVENESS = 'liveness';
 const NAMES = ['', 'quorate.v1.Cache', 'readiness', LIVENESS];
 /** How often the status is checked for watchers. */
 const POLL_MS = 100;
-
-const REQUEST = message({ service: [1, STRING] });
-const RESPONSE = message({ status: [1, enumOf({ SERVING: 1, NOT_SERVING: 2, SERVICE_UNKNOWN: 3 })] });
-/** A map in the .proto, which is a list of keys and values on the wire. */
-const LIST_RESPONSE = message({
-  statuses: [1, listOf(message({ name: [1, STRING], response: [2, required(RESPONSE)] }))],
-});
-
-type Response = MessageOf<typeof RESPONSE>;
 
 export interface HealthService {
   readonly methods: readonly [string, Method][];
@@ -39,7 +28,7 @@ export interface HealthService {
 
 export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' | 'alive'>): HealthService {
   const probes = [ready, alive].map((isServing) => {
-    const current = (): Response => ({ status: isServing() ? 'SERVING' : 'NOT_SERVING' });
+    const current = (): HealthCheckResponse => ({ status: isServing() ? 'serving' : 'notServing' });
     return { current, lastSent: current().status, watchers: new Set<ServerCall>() };
   });
   const probeOf = (name: string) => must(probes[name === LIVENESS ? 1 : 0], 'a probe');
@@ -51,13 +40,15 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
   const watch = methodOf('Watch', (call, name) => {
     const isKnown = NAMES.includes(name);
     const { lastSent, watchers } = probeOf(name);
-    call.write(RESPONSE.encode({ status: isKnown ? lastSent : 'SERVICE_UNKNOWN' }));
+    call.write(RESPONSE.encode({ status: isKnown ? lastSent : 'serviceUnknown' }));
     if (isKnown) watchers.add(call);
     return () => void watchers.delete(call);
   });
   const list = methodOf('List', (call) =>
     call.answer(
-      LIST_RESPONSE.encode({ statuses: NAMES.map((name) => ({ name, response: probeOf(name).current() })) }),
+      LIST_RESPONSE.encode({
+        statuses: NAMES.map((name) => ({ key: name, value: probeOf(name).current() })),
+      }),
     ),
   );
 

@@ -1,6 +1,6 @@
-/** A second entry of `base`: protobuf's encoding, and messages as tables. */
-export type * from './json-schema.js';
-export * from './malformed-message.js';
-export * from './message-type.js';
+/** A second entry of `base`: protobuf's wire format, and support for the code that is generated from proto/. */
+export { EMPTY_BYTES } from '../bytes.js';
+export * from './json-schema.js';
+export * from './message.js';
 export * from './wire-reader.js';
 export * from './wire-writer.js';

@@ -1,4 +1,7 @@
-/** The form of a value in JSON: the part of OpenAPI 3.0's schemas that the HTTP API needs. */
+/** The JSON form of protobuf messages in the HTTP API. */
+import { LIST_ITEMS_MAX } from './wire-reader.js';
+
+/** The part of OpenAPI 3.0's schemas that the HTTP API needs. */
 export interface JsonSchema {
   /** Absent: any value. */
   readonly type?: 'integer' | 'number' | 'boolean' | 'string' | 'array' | 'object';
@@ -17,3 +20,26 @@ export interface JsonSchema {
 
 /** A request may leave out fields that are zero. A response has them all. */
 export type SchemaUse = 'request' | 'response';
+
+export const SCALAR_SCHEMAS = {
+  uint32: { type: 'integer', format: 'int64', minimum: 0, maximum: 0xffffffff },
+  uint64: { type: 'integer', format: 'int64', minimum: 0, maximum: Number.MAX_SAFE_INTEGER },
+  bool: { type: 'boolean' },
+  string: { type: 'string' },
+  bytes: { type: 'string', format: 'byte' },
+} as const;
+
+export function listSchema(items: JsonSchema): JsonSchema {
+  return { type: 'array', items, maxItems: LIST_ITEMS_MAX };
+}
+
+/** A request must have the `required` properties, and a response has all but the `optional` ones. */
+export function objectSchema(
+  use: SchemaUse,
+  properties: Readonly<Record<string, JsonSchema>>,
+  required: readonly string[],
+  optional: readonly string[],
+): JsonSchema {
+  const present = Object.keys(properties).filter((name) => !optional.includes(name));
+  return { type: 'object', properties, required: use === 'request' ? required : present };
+}

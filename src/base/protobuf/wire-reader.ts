@@ -7,8 +7,18 @@
  * messages.
  */
 import { decodeUtf8, EMPTY_BYTES } from '../bytes.js';
-import { MalformedMessage } from './malformed-message.js';
 import { WireType } from './wire-writer.js';
+
+/** A longer list is rejected: each item costs an object, which may be larger than its bytes. */
+export const LIST_ITEMS_MAX = 65_536;
+
+/**
+ * Thrown by all protobuf decoders: the bytes aren't a valid message, or exceed a limit (docs/formats-wire.md). The sender is at
+ * fault, and loses its call or stream.
+ */
+export class MalformedMessage extends Error {
+  override readonly name = 'MalformedMessage';
+}
 
 export class WireReader {
   bytes: Uint8Array = EMPTY_BYTES;
@@ -36,6 +46,13 @@ export class WireReader {
     const tag = this.uint32();
     if (tag < 8) throw new MalformedMessage(`field 0 at ${this.position}`);
     return tag;
+  }
+
+  /** Rejects a known field with the wrong wire type. Skipping it would silently read it as zero. */
+  expect(tag: number, wireType: number): this {
+    if ((tag & 7) !== wireType)
+      throw new MalformedMessage(`wire type ${tag & 7} before ${this.position}, not ${wireType}`);
+    return this;
   }
 
   /** Refuses values above 2^32 - 1. */

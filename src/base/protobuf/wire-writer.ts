@@ -169,8 +169,9 @@ export class WireWriter extends ByteWriter {
     super(capacityBytes);
   }
 
-  tag(field: number, wireType: number): void {
+  tag(field: number, wireType: number): this {
     this.varint(field * 8 + wireType);
+    return this;
   }
 
   uint32(value: number): void {

@@ -4,14 +4,22 @@
  */
 import { assert } from '../../base/index.js';
 import {
-  MalformedMessage,
+  messageType,
   putVarint,
   varintBytes,
   WireType,
-  type FieldType,
+  type Draft,
+  type MessageType,
   type WireReader,
+  type WireWriter,
 } from '../../base/protobuf/index.js';
-import { CacheExpiryKind } from './numbers.js';
+
+/**
+ * `ttl`: milliseconds from now; `at`: milliseconds since the epoch. These are the field numbers of the oneof, and also the numbers
+ * in the encoding of commands.
+ */
+export const CacheExpiryKind = { none: 0, ttl: 1, at: 2 } as const;
+export type CacheExpiryKind = (typeof CacheExpiryKind)[keyof typeof CacheExpiryKind];
 
 /** When a key expires; `ms` is 0 with kind `none`. */
 export interface Expiry {
@@ -67,16 +75,14 @@ export function readExpiry(r: WireReader, into: ExpirySlots): void {
   r.leave(outerEnd);
 }
 
-export const EXPIRY: FieldType<Expiry> = {
-  zero: () => NO_EXPIRY,
-  write(w, field, value) {
-    w.reserve(expiryFieldBytes(value.kind, value.ms));
-    w.length = putExpiryField(w.buffer, w.length, field * 8 + WireType.bytes, value.kind, value.ms);
+export const EXPIRY: MessageType<Expiry> = messageType({
+  create: (): Expiry => ({ ...NO_EXPIRY }),
+  readField(expiry: Draft<Expiry>, r: WireReader, tag: number) {
+    if (tag !== TTL_TAG && tag !== AT_TAG) return r.skipUnknown(tag, CacheExpiryKind.at);
+    expiry.ms = r.uint64();
+    expiry.kind = tag === TTL_TAG ? CacheExpiryKind.ttl : CacheExpiryKind.at;
   },
-  read(r, wireType, before = NO_EXPIRY) {
-    if (wireType !== WireType.bytes) throw new MalformedMessage(`wire type ${wireType} of an expiry`);
-    const slots: ExpirySlots = { expiryKind: before.kind, expiryMs: before.ms };
-    readExpiry(r, slots);
-    return { kind: slots.expiryKind, ms: slots.expiryMs };
+  writeFields(w: WireWriter, { kind = CacheExpiryKind.none, ms = 0 }: Partial<Expiry>) {
+    if (kind !== CacheExpiryKind.none) w.tag(kind, WireType.varint).uint64(ms);
   },
-};
+});

@@ -1,5 +1,5 @@
 /** The place of a watch in all shards, as text. The SDK and the HTTP API give it to programs, and take it back. */
-import type { PositionMessage } from './watch-messages.js';
+import type { PositionMessage } from './generated/cache.js';
 
 /** `1`, the cluster's id, and for each shard four numbers in base 36: shard, index, term and version. */
 const FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)$/;

@@ -1,4 +1,4 @@
-/** Answers the calls of ports/calls/debug-calls.ts, or passes them on to the node that they name. */
+/** Answers the debug calls of monitor.proto, or passes them on to the node that they name. */
 import { correlationIdOf, VERSION, type NodeId } from '../../base/index.js';
 import {
   LOG_COMPONENTS,
@@ -7,7 +7,6 @@ import {
   PROFILE_MS_MAX,
   type ControlFailure,
   type ControlMethods,
-  type DEBUG_CALLS,
   type Diagnostics,
 } from '../../ports/index.js';
 import type { NodeSettings } from '../../settings/index.js';
@@ -29,7 +28,7 @@ export interface DebugServiceDeps extends Pick<
   readonly calls: NodeCalls;
 }
 
-type DebugMethod = keyof typeof DEBUG_CALLS;
+type DebugMethod = 'logLevel' | 'traceClient' | 'profile' | 'nodeReport';
 type Request<M extends DebugMethod> = ControlMethods[M]['request'];
 
 export class DebugService {

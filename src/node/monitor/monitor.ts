@@ -1,6 +1,6 @@
 /**
  * The part of a node that lets people see the cluster (docs/monitoring.md): it records events, samples keys, and answers the calls
- * of ports/calls/monitor-calls.ts by asking all nodes. No read or write waits for any of this.
+ * of monitor.proto by asking all nodes. No read or write waits for any of this.
  */
 import { EVENTS_SINCE, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';

@@ -1,4 +1,4 @@
-/** What this node alone answers to the calls of ports/calls/monitor-calls.ts. Key names are hidden later, for each user. */
+/** What this node alone answers to the calls of monitor.proto. Key names are hidden later, for each user. */
 import type { AccessControl } from '../../access/index.js';
 import type { RespServer } from '../../api/index.js';
 import type { NodeId, WallMs } from '../../base/index.js';

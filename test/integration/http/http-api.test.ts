@@ -6,7 +6,7 @@ import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { OF_NODES } from '../../../src/node/administration/node-only-calls.js';
-import { BACKUP_CALLS, CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
+import { BACKUP_METHODS, CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
 import { OpenApiClient, type Answer, type ServerEvent } from '../../support/clients/openapi-client.js';
 import {
   createNodes,
@@ -189,7 +189,7 @@ describe('administration', () => {
     for (const method of Object.keys(CONTROL_CALLS) as ControlMethod[])
       expect([method, served.has(method.toLowerCase())]).toEqual([
         method,
-        !OF_NODES.has(method) && !(method in BACKUP_CALLS) && method !== 'hello',
+        !OF_NODES.has(method) && !BACKUP_METHODS.includes(method) && method !== 'hello',
       ]);
   });
 

@@ -6,12 +6,12 @@
 import type { MethodDefinition } from '@grpc/proto-loader';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import type { MessageType } from '../../../src/base/protobuf/index.js';
 import { Prng } from '../../../src/base/index.js';
 import {
   decodeError,
-  decodeMapMessage,
   encodeError,
-  encodeMapMessage,
+  MAP_MESSAGE,
   MalformedMessage,
   PipelineRequestReader,
   PipelineRequestWriter,
@@ -20,7 +20,6 @@ import {
   UNARY_RESPONSES,
   WATCH_REQUEST,
   WATCH_RESPONSE,
-  type MessageCodec,
 } from '../../../src/codec/cache/index.js';
 import {
   bytes,
@@ -173,7 +172,7 @@ const MESSAGES: readonly [
   name: string,
   method: string,
   side: 'request' | 'response',
-  codec: MessageCodec<object>,
+  codec: MessageType<object>,
   arbitrary: fc.Arbitrary<object>,
   shape: Shape,
 ][] = [
@@ -223,7 +222,7 @@ const MESSAGES: readonly [
     fc.record({ session: uint64, grantedMs: uint64, lifetimeMs: uint32 }),
   ),
   response_('GetShardMap', UNARY_RESPONSES.GetShardMap, mapMessage, MAP_SHAPE),
-  response_('WatchShardMap', { encode: encodeMapMessage, decode: decodeMapMessage }, mapMessage, MAP_SHAPE),
+  response_('WatchShardMap', MAP_MESSAGE, mapMessage, MAP_SHAPE),
   request_(
     'Watch',
     WATCH_REQUEST,
@@ -245,20 +244,20 @@ const MESSAGES: readonly [
 
 function request_<T extends object>(
   name: string,
-  codec: MessageCodec<T>,
+  codec: MessageType<T>,
   arbitrary: fc.Arbitrary<T>,
   shape: Shape = { 1: {} },
 ): (typeof MESSAGES)[number] {
-  return [`${name}Request`, name, 'request', codec as MessageCodec<object>, arbitrary, shape];
+  return [`${name}Request`, name, 'request', codec as MessageType<object>, arbitrary, shape];
 }
 
 function response_<T extends object>(
   name: string,
-  codec: MessageCodec<T>,
+  codec: MessageType<T>,
   arbitrary: fc.Arbitrary<T>,
   shape: Shape = {},
 ): (typeof MESSAGES)[number] {
-  return [`${name}Response`, name, 'response', codec as MessageCodec<object>, arbitrary, shape];
+  return [`${name}Response`, name, 'response', codec as MessageType<object>, arbitrary, shape];
 }
 
 describe('the message table', () => {

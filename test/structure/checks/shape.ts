@@ -36,7 +36,8 @@ export function checkShape(tree: string): CheckResult {
 function checkFile(file: string, text: string): string[] {
   const problems: string[] = [];
   const lines = text.split('\n').length - 1;
-  if (lines > LINES_MAX)
+  // test/structure/generated.test.ts proves that nothing in these folders is written by hand.
+  if (lines > LINES_MAX && !file.includes('/generated/'))
     problems.push(`${lines} lines; above ${LINES_MAX} a file is nearly always two things`);
   if (!hasHeader(file, text)) problems.push('has no comment at its top that says what it is for');
   const leftover = /\b(TODO|FIXME|XXX|HACK)\b/.exec(text);

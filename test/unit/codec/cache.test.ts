@@ -259,7 +259,7 @@ describe('named constants', () => {
   it('equal those of the proto', () => {
     expect(named(Consistency, 'CONSISTENCY_')).toEqual(ofEnum('Consistency'));
     expect(named(CacheSetCondition, 'SET_CONDITION_')).toEqual(ofEnum('SetCondition'));
-    expect(named({ none: 0, ...EventType }, 'EVENT_TYPE_')).toEqual(ofEnum('EventType'));
+    expect(named(EventType, 'EVENT_TYPE_')).toEqual(ofEnum('EventType'));
     const { none: _, ...kinds } = OperationKind;
     const fields = Object.fromEntries(
       (described('Operation').field ?? [])

@@ -1,13 +1,12 @@
 /**
- * The administrative routes. They follow from the tables of the control calls (ports/calls): a call that is added there appears
+ * The administrative routes. They follow from the control calls in proto/: a call that is added there appears
  * here, with its schemas and its right. A call with an `action` gets a route for each action. Calls that change nothing are GET.
  */
-import { MalformedMessage, type JsonSchema, type MessageType } from '../../../base/protobuf/index.js';
+import { MalformedMessage, type JsonSchema, type JsonMessageType } from '../../../base/protobuf/index.js';
 import {
-  BACKUP_CALLS,
+  BACKUP_METHODS,
   CONTROL_CALLS,
-  MANAGE_REQUESTS,
-  MANAGE_RESPONSE,
+  MANAGE_CALLS,
   type ControlMethod,
   type ControlMethods,
 } from '../../../ports/index.js';
@@ -33,8 +32,8 @@ type Request = ControlMethods[ControlMethod]['request'];
 interface AdminCall {
   readonly method: ControlMethod;
   readonly action: string | undefined;
-  readonly request: MessageType<object>;
-  readonly response: MessageType<object>;
+  readonly request: JsonMessageType<object>;
+  readonly response: JsonMessageType<object>;
 }
 
 export interface AdminRoute extends Route {
@@ -58,15 +57,14 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
 function allCalls(): AdminCall[] {
   const plain = Object.entries(CONTROL_CALLS).flatMap(([method, messages]) => {
     // These are steps of `quorate backup` and `quorate restore`, each for a certain node. data-routes.ts has the whole.
-    if (method in BACKUP_CALLS) return [];
+    if (BACKUP_METHODS.includes(method as ControlMethod)) return [];
     const actions = messages.request.schema('request').properties?.['action']?.enum ?? [undefined];
     return actions.map((action) => ({ method: method as ControlMethod, action, ...messages }));
   });
-  const plans = Object.entries(MANAGE_REQUESTS).map(([action, request]) => ({
+  const plans = Object.entries(MANAGE_CALLS).map(([action, messages]) => ({
     method: 'manage' as const,
     action,
-    request,
-    response: MANAGE_RESPONSE,
+    ...messages,
   }));
   return [...plain, ...plans].sort((a, b) => (a.method === b.method ? 0 : a.method < b.method ? -1 : 1));
 }
@@ -135,7 +133,7 @@ async function runCall(
 }
 
 /** The encoded state of the cluster is for nodes alone, and JSON need not stand inside a string. */
-function responseSchemaOf(response: MessageType<object>): JsonSchema {
+function responseSchemaOf(response: JsonMessageType<object>): JsonSchema {
   const whole = response.schema('response');
   const schema = without(whole, whole.properties?.['state']?.format === 'byte' ? ['state'] : []);
   if (schema.properties?.['json'] === undefined) return schema;

@@ -1,4 +1,4 @@
-/** Makes a call of ports/calls/debug-calls.ts for several nodes. It needs no coordinator, and one node that fails stops no other. */
+/** Makes a debug call of monitor.proto for several nodes. It needs no coordinator, and one node that fails stops no other. */
 import { QuorateError, type NodeId } from '../../../base/index.js';
 import type { ClusterRun } from '../../runtime/command-run.js';
 import { isAccessError } from '../../runtime/failures.js';

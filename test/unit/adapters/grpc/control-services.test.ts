@@ -1,6 +1,6 @@
 /**
- * Goal: the tables of the control calls say what the .proto files say. Method: protobufjs writes each message with all of its
- * fields set, as the .proto has them; read and written again by the tables it must be the same bytes.
+ * Goal: the generated code of the control calls agrees with protobufjs. Method: protobufjs writes each message with all of its
+ * fields set, as the .proto has them; read and written again by the generated code it must be the same bytes.
  */
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader';
 import { describe, expect, it } from 'vitest';

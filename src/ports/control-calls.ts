@@ -1,39 +1,60 @@
 /**
- * The control calls between nodes, and from the command line: gRPC in production
- * (proto/quorate/v1/control.proto and admin.proto), plain calls in the simulator. Few and slow; never on the
- * way of a read or a write.
- *
- * Each call is a row of a table that names its messages, and each message a table of its fields: the types
- * follow from them, and so do the bytes. A new field needs a line in the .proto file and one in the table.
+ * The control calls between nodes and from the CLI: gRPC in production, plain function calls in the simulator. They are rare, and
+ * never on the path of a read or a write. Their messages are generated from proto/quorate/v1 (proto/README.md).
  */
-import type { ErrorReason } from '../../base/index.js';
-import type { MessageOf } from '../../base/protobuf/index.js';
-import { ADMIN_CALLS, type ManageRequest, type ManageResponse } from './admin-calls.js';
-import { BACKUP_CALLS } from './backup-calls.js';
+import type { ErrorReason } from '../base/index.js';
+import type { MessageOf } from '../base/protobuf/index.js';
 import type { CacheFailure, CacheHandler } from './cache-calls.js';
-import { CHECKPOINT_CALLS } from './checkpoint-calls.js';
-import type { Caller, CloseListener } from '../listeners.js';
-import { LOAD_CALLS } from './load-calls.js';
-import { MEMBERSHIP_CALLS } from './membership-calls.js';
-import { DEBUG_CALLS } from './debug-calls.js';
-import { MONITOR_CALLS, NODE_MONITOR_CALLS } from './monitor-calls.js';
-import { ORDER_CALLS } from './order-calls.js';
-import { VERIFY_CALLS } from './verify-calls.js';
+import {
+  ADMIN_SERVICE,
+  CONTROL_SERVICE,
+  MONITOR_SERVICE,
+  type ManageResponse,
+  type ReportRequest,
+} from './generated/control.js';
+import type { Caller, CloseListener } from './listeners.js';
 
-/** All calls but `manage`, whose request depends on its action (`MANAGE_REQUESTS`). */
-export const CONTROL_CALLS = {
-  ...MEMBERSHIP_CALLS,
-  ...ADMIN_CALLS,
-  ...MONITOR_CALLS,
-  ...NODE_MONITOR_CALLS,
-  ...DEBUG_CALLS,
-  ...VERIFY_CALLS,
-  ...CHECKPOINT_CALLS,
-  ...ORDER_CALLS,
-  ...LOAD_CALLS,
-  ...BACKUP_CALLS,
-};
+export const LOG_LEVEL_MS_MAX = 24 * 3_600_000;
+export const PROFILE_MS_MAX = 300_000;
+
+/** All calls except `manage`, whose request depends on its action. */
+export const CONTROL_CALLS = { ...CONTROL_SERVICE, ...MONITOR_SERVICE, cluster: ADMIN_SERVICE.getCluster };
 type Calls = typeof CONTROL_CALLS;
+
+/** The actions of the `manage` call, which create or steer a plan. Each is a method of the `Admin` service. */
+export const MANAGE_CALLS = {
+  admit: ADMIN_SERVICE.admitNode,
+  drain: ADMIN_SERVICE.drainNode,
+  undrain: ADMIN_SERVICE.undrainNode,
+  remove: ADMIN_SERVICE.removeNode,
+  migrate: ADMIN_SERVICE.migrateShard,
+  recover: ADMIN_SERVICE.recoverShard,
+  skip: ADMIN_SERVICE.skipRequest,
+  rebalance: ADMIN_SERVICE.rebalance,
+  pause: ADMIN_SERVICE.pausePlan,
+  resume: ADMIN_SERVICE.resumePlan,
+  abort: ADMIN_SERVICE.abortPlan,
+};
+type Actions = { [A in keyof typeof MANAGE_CALLS]: MessageOf<(typeof MANAGE_CALLS)[A]['request']> };
+export type ManageRequest = { [A in keyof Actions]: { readonly action: A } & Actions[A] }[keyof Actions];
+/** A `manage` request without the fields that only say how it is handled. */
+export type AdminRequest = {
+  [A in keyof Actions]: { readonly action: A } & Omit<Actions[A], 'dryRun' | 'forwarded'>;
+}[keyof Actions];
+
+/** The individual steps of `quorate backup` and `quorate restore`. Each goes to a specific node, and is never forwarded. */
+export const BACKUP_METHODS: readonly ControlMethod[] = [
+  'backupMeta',
+  'backupCut',
+  'backupRead',
+  'backupChanges',
+  'backupDone',
+  'restoreState',
+  'restoreShard',
+];
+
+/** A group's configuration, as its leader reports it. */
+export type ReportedMembers = ReportRequest['members'];
 
 export type ControlMethods = {
   [M in keyof Calls]: {

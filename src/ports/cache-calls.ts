@@ -3,8 +3,8 @@
  * production, directly in the simulator. Messages are bytes, which codec/cache reads and writes. Calls of one
  * connection arrive in the order in which they were sent.
  */
-import type { ErrorReason } from '../../base/index.js';
-import type { Span } from '../tracing.js';
+import type { ErrorReason } from '../base/index.js';
+import type { Span } from './tracing.js';
 
 export type CacheUnaryMethod =
   | 'Get'
