@@ -1,6 +1,6 @@
 /** The users and roles of a cluster. proto/quorate/stored/v1/users.proto defines how they are stored. */
 import { USER, type User, type UserTable } from './generated/users.js';
-import { Permissions } from './permissions.js';
+import { Permissions } from '../kv/acl/index.js';
 import { BUILT_IN_ROLES } from './roles.js';
 
 export { USER_TABLE, type User, type UserTable } from './generated/users.js';

@@ -474,7 +474,7 @@ export interface ConfigRequest {
   readonly value: string;
   /** Passed on by another node: not to be passed on again. */
   readonly forwarded?: boolean | undefined;
-  /** With SET: nothing is changed unless the setting has this value. One that was never set has `off`. */
+  /** With SET, if not empty: nothing is changed unless the setting has this value. One that was never set has `off`. */
   readonly expected?: string | undefined;
 }
 export const CONFIG_REQUEST: pb.JsonMessageType<ConfigRequest> = /* @__PURE__ */ pb.messageType({
@@ -501,7 +501,6 @@ export const CONFIG_REQUEST: pb.JsonMessageType<ConfigRequest> = /* @__PURE__ */
 });
 
 export interface ConfigResponse {
-  /** Settings that are not at their default, and rules by key prefix, as they are stored. */
   readonly settings: readonly ConfigResponseSetting[];
   /** Encoded cluster state, versioned inside. */
   readonly state: Uint8Array;
@@ -642,7 +641,7 @@ export type UsersAction = keyof typeof USERS_ACTION;
 
 export interface UsersRequest {
   readonly action: UsersAction;
-  /** Empty with LIST; or `rule:`, to list the rules by key prefix. */
+  /** The user or role. */
   readonly name: string;
   /** The words of ACL SETUSER (docs/security.md). They change a user, and replace the rules of a role. */
   readonly rules: readonly string[];
@@ -1038,7 +1037,7 @@ export interface AuditResponse {
   readonly isRotten: boolean;
   readonly rehashedIndex: number;
   readonly items: number;
-  /** Hashes that the replica kept up to the mark, newest last: u64 index | u64 hash each. */
+  /** Hashes that the replica kept up to the mark, oldest first: u64 index and u64 hash each, big-endian. */
   readonly noted: Uint8Array;
 }
 export const AUDIT_RESPONSE: pb.JsonMessageType<AuditResponse> = /* @__PURE__ */ pb.messageType({
@@ -1139,7 +1138,7 @@ export interface LoadSample {
   readonly evicted: number;
   /** The memory of all its replicas at the end of that time. */
   readonly memoryBytes: number;
-  /** The number of requests in each bucket of `LATENCY_BUCKETS_SECONDS`, and last of those above all. */
+  /** Requests in each bucket of quorate_request_duration_seconds, not cumulative. */
   readonly latencies: readonly number[];
 }
 export const LOAD_SAMPLE: pb.JsonMessageType<LoadSample> = /* @__PURE__ */ pb.messageType({
@@ -2004,9 +2003,9 @@ export type RestoreStateAction = keyof typeof RESTORE_STATE_ACTION;
 
 export interface RestoreStateRequest {
   readonly action: RestoreStateAction;
-  /** Empty: there is no restore. */
+  /** The id of the restore that is replaced; empty: there is none. */
   readonly expected: string;
-  /** The id of the restore. `count` needs none. */
+  /** Unset: the restore ends. */
   readonly restore: RestoreState | null;
   /** A table of users, of which the cluster gets those that it lacks. */
   readonly users: Uint8Array;
@@ -2058,7 +2057,7 @@ export type RestoreShardAction = keyof typeof RESTORE_SHARD_ACTION;
 export interface RestoreShardRequest {
   readonly action: RestoreShardAction;
   readonly shard: number;
-  /** The id of the restore. `count` needs none. */
+  /** The id of the restore. COUNT needs none. */
   readonly restore: string;
   /** See "Backups" in docs/formats.md. */
   readonly records: Uint8Array;
@@ -2206,7 +2205,7 @@ export interface ClusterResponse {
   /** Those that run, and the last that ended. */
   readonly plans: readonly PlanInfo[];
   readonly backup?: BackupStatus | undefined;
-  /** Absent if no restore is unfinished. */
+  /** Unset unless a restore is unfinished. */
   readonly restore?: RestoreState | undefined;
   /** Why clients may not write; empty: they may. */
   readonly readOnly: string;
@@ -2416,8 +2415,8 @@ export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messag
 /** A change of one shard's members. */
 export interface MoveInfo {
   readonly group: number;
-  readonly add: readonly MoveInfoSeat[];
-  readonly drop: readonly MoveInfoSeat[];
+  readonly add: readonly MovePlacement[];
+  readonly drop: readonly MovePlacement[];
   /** planned, adding, catching_up, switching, cleaning, done, aborting or aborted. */
   readonly phase: string;
   /** Why it is where it is; may be empty. */
@@ -2436,8 +2435,8 @@ export const MOVE_INFO: pb.JsonMessageType<MoveInfo> = /* @__PURE__ */ pb.messag
   readField(m: pb.Draft<MoveInfo>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.group = r.expect(tag, 0).uint32(); return;
-      case 2: m.add = pb.append(m.add, pb.readMessage(r, tag, MOVE_INFO_SEAT)); return;
-      case 3: m.drop = pb.append(m.drop, pb.readMessage(r, tag, MOVE_INFO_SEAT)); return;
+      case 2: m.add = pb.append(m.add, pb.readMessage(r, tag, MOVE_PLACEMENT)); return;
+      case 3: m.drop = pb.append(m.drop, pb.readMessage(r, tag, MOVE_PLACEMENT)); return;
       case 4: m.phase = r.expect(tag, 2).text(); return;
       case 5: m.note = r.expect(tag, 2).text(); return;
       case 6: m.sinceMs = r.expect(tag, 0).uint64(); return;
@@ -2451,8 +2450,8 @@ export const MOVE_INFO: pb.JsonMessageType<MoveInfo> = /* @__PURE__ */ pb.messag
   },
   writeFields(w: pb.WireWriter, m: Partial<MoveInfo>) {
     pb.writeUint32(w, 1, pb.clamp32(m.group));
-    pb.writeMessages(w, 2, MOVE_INFO_SEAT, m.add);
-    pb.writeMessages(w, 3, MOVE_INFO_SEAT, m.drop);
+    pb.writeMessages(w, 2, MOVE_PLACEMENT, m.add);
+    pb.writeMessages(w, 3, MOVE_PLACEMENT, m.drop);
     pb.writeString(w, 4, m.phase);
     pb.writeString(w, 5, m.note);
     pb.writeUint64(w, 6, pb.clamp64(m.sinceMs));
@@ -2462,24 +2461,24 @@ export const MOVE_INFO: pb.JsonMessageType<MoveInfo> = /* @__PURE__ */ pb.messag
     pb.writeUint64(w, 10, pb.clamp64(m.bytesPerSecond));
     pb.writeUint64(w, 11, pb.clamp64(m.leftMs));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, add: pb.listSchema(MOVE_INFO_SEAT.schema(use)), drop: pb.listSchema(MOVE_INFO_SEAT.schema(use)), phase: pb.SCALAR_SCHEMAS.string, note: pb.SCALAR_SCHEMAS.string, sinceMs: pb.SCALAR_SCHEMAS.uint64, totalBytes: pb.SCALAR_SCHEMAS.uint64, sentBytes: pb.SCALAR_SCHEMAS.uint64, entriesBehind: pb.SCALAR_SCHEMAS.uint64, bytesPerSecond: pb.SCALAR_SCHEMAS.uint64, leftMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, add: pb.listSchema(MOVE_PLACEMENT.schema(use)), drop: pb.listSchema(MOVE_PLACEMENT.schema(use)), phase: pb.SCALAR_SCHEMAS.string, note: pb.SCALAR_SCHEMAS.string, sinceMs: pb.SCALAR_SCHEMAS.uint64, totalBytes: pb.SCALAR_SCHEMAS.uint64, sentBytes: pb.SCALAR_SCHEMAS.uint64, entriesBehind: pb.SCALAR_SCHEMAS.uint64, bytesPerSecond: pb.SCALAR_SCHEMAS.uint64, leftMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
-export interface MoveInfoSeat {
+export interface MovePlacement {
   readonly node: number;
   /** 0: the replica doesn't exist yet. */
   readonly replica: number;
 }
-export const MOVE_INFO_SEAT: pb.JsonMessageType<MoveInfoSeat> = /* @__PURE__ */ pb.messageType({
-  create: (): MoveInfoSeat => ({ node: 0, replica: 0 }),
-  readField(m: pb.Draft<MoveInfoSeat>, r: pb.WireReader, tag: number) {
+export const MOVE_PLACEMENT: pb.JsonMessageType<MovePlacement> = /* @__PURE__ */ pb.messageType({
+  create: (): MovePlacement => ({ node: 0, replica: 0 }),
+  readField(m: pb.Draft<MovePlacement>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.node = r.expect(tag, 0).uint32(); return;
       case 2: m.replica = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<MoveInfoSeat>) {
+  writeFields(w: pb.WireWriter, m: Partial<MovePlacement>) {
     pb.writeUint32(w, 1, pb.clamp32(m.node));
     pb.writeUint32(w, 2, pb.clamp32(m.replica));
   },
@@ -2571,7 +2570,7 @@ export const RECOVER_SHARD_REQUEST: pb.JsonMessageType<RecoverShardRequest> = /*
 
 export interface SkipRequestRequest {
   readonly group: number;
-  /** The index of the mark in the shard's log. */
+  /** The log entry, and the position of the request in it, counted from 0. */
   readonly index: number;
   readonly position: number;
   /** Nodes whose replicas are given up, although they may have applied the request. */
@@ -2625,7 +2624,6 @@ export const REBALANCE_REQUEST: pb.JsonMessageType<RebalanceRequest> = /* @__PUR
 });
 
 export interface PlanRequest {
-  /** Null when nothing has to be moved. */
   readonly plan: number;
   readonly dryRun: boolean;
   readonly forwarded: boolean;
@@ -2649,7 +2647,7 @@ export const PLAN_REQUEST: pb.JsonMessageType<PlanRequest> = /* @__PURE__ */ pb.
 });
 
 export interface ManageResponse {
-  /** Null when nothing has to be moved. */
+  /** Unset when nothing has to be moved. */
   readonly plan: PlanInfo | null;
   /** What the plan can't achieve, in words. */
   readonly problems: readonly string[];
@@ -2775,7 +2773,7 @@ export const CLUSTER_EVENT: pb.JsonMessageType<ClusterEvent> = /* @__PURE__ */ p
 });
 
 export interface TopKeysRequest {
-  /** 0: 20. */
+  /** 0: 20. At most 100. */
   readonly limit: number;
   readonly withBigKeys: boolean;
   readonly forwarded: boolean;
@@ -2925,7 +2923,7 @@ export const BIG_KEY: pb.JsonMessageType<BigKey> = /* @__PURE__ */ pb.messageTyp
 });
 
 export interface ListRequest {
-  /** 0: 20. */
+  /** 0: 50 commands, or 200 clients. */
   readonly limit: number;
   readonly forwarded: boolean;
 }
@@ -3470,7 +3468,6 @@ export const TRACE_CLIENT_REQUEST: pb.JsonMessageType<TraceClientRequest> = /* @
 });
 
 export interface TracedCommands {
-  /** Newest first. */
   readonly commands: readonly TracedCommand[];
   /** How many more there were than the node keeps between two calls. */
   readonly skipped: number;
@@ -3630,7 +3627,7 @@ export const CONTROL_SERVICE = {
   init: { path: '/quorate.v1.Control/Init', request: INIT_REQUEST, response: INIT_RESPONSE },
   /** Nodes only. From the node that founds a cluster to those that are to be in it. */
   found: { path: '/quorate.v1.Control/Found', request: FOUND_REQUEST, response: FOUND_RESPONSE },
-  /** Nodes only. From the leader of a group to the leader of group 0. */
+  /** Nodes only. From the leader of a group to the leader of the meta group. */
   report: { path: '/quorate.v1.Control/Report', request: REPORT_REQUEST, response: REPORT_RESPONSE },
   /** Transfers a shard's leadership; answered when the new leader is known. */
   transfer: { path: '/quorate.v1.Control/Transfer', request: TRANSFER_REQUEST, response: TRANSFER_RESPONSE },
