@@ -1,7 +1,7 @@
 /** A disk that fails its checks once has its replicas replaced on it; one that fails again is emptied, where others can take them. */
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const STORE = '/data/log';
@@ -11,7 +11,7 @@ const RUN_MS_MAX = 300_000;
 const APART_MS = 11 * 60_000;
 
 /** Batches are gone from the middle of its log: all its replicas are suspect, and get successors. */
-function hurt(world: MovingWorld, machine: Machine): void {
+function hurt(world: PlainWorld, machine: Machine): void {
   const before = replicasOf(world, machine);
   world.cluster.crash(machine, 'kill');
   expect(machine.disk.flipStoreBit(STORE, 2, 3)).toBe(true);
@@ -25,7 +25,7 @@ function hurt(world: MovingWorld, machine: Machine): void {
   });
 }
 
-function replicasOf(world: MovingWorld, machine: Machine): { group: number; id: number; isSound: boolean }[] {
+function replicasOf(world: PlainWorld, machine: Machine): { group: number; id: number; isSound: boolean }[] {
   const replicas = world.cluster.status(machine)?.replicas ?? [];
   return replicas.map(({ group, replica, suspect, configuration }) => ({
     group,
@@ -35,7 +35,7 @@ function replicasOf(world: MovingWorld, machine: Machine): { group: number; id: 
 }
 
 /** Writes, so that there is something to lose. */
-function work(world: MovingWorld): void {
+function work(world: PlainWorld): void {
   world.write();
   world.run(3000);
   for (const writer of world.writers) writer.stop();
@@ -49,7 +49,7 @@ test(
   'E62 the first failure of a disk is mended in place, the second one empties the node; who takes it back has it back',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 21, { nodes: 4 });
+    const world = new PlainWorld(SHARDS, 21, { nodes: 4 });
     work(world);
     const machine = world.cluster.ofNode(2) as Machine;
     hurt(world, machine);
@@ -69,7 +69,7 @@ test(
   'E62 where no node can take them, replicas go on being replaced in place, until one comes',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 22);
+    const world = new PlainWorld(SHARDS, 22);
     work(world);
     const machine = world.cluster.ofNode(2) as Machine;
     hurt(world, machine);

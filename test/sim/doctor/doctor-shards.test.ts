@@ -1,7 +1,7 @@
 /** What `quorate doctor` says of shards and of the meta group, each in the situation that it is about, and what comes of following it. */
 import { expect, test } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
-import { makeSuspect, recoverMetaOf } from '../worlds/losing-world.js';
+import { makeSuspect, recoverMetaOf } from '../worlds/offline-edits.js';
 import type { Machine } from '../world/cluster.js';
 
 const RUN = { timeout: 120_000 };

@@ -3,7 +3,7 @@
  * it was before held nothing, and are forgotten.
  */
 import { expect, test } from 'vitest';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 
 const RESTARTS = 12;
 const RUN_MS_MAX = 120_000;
@@ -12,7 +12,7 @@ test(
   'E144 members that are gone and hold nothing are forgotten; one that comes back joins as a new node',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(1, 91);
+    const world = new PlainWorld(1, 91);
     const { cluster } = world;
     const first = cluster.add();
     let last = first;

@@ -5,13 +5,14 @@
 import { expect, test } from 'vitest';
 import type { MetaRecovery } from '../../../src/node/index.js';
 import type { ManageResponse, ShardInfo } from '../../../src/ports/index.js';
-import { LosingWorld, makeSuspect, recoverMetaOf } from '../worlds/losing-world.js';
+import { makeSuspect, recoverMetaOf } from '../worlds/offline-edits.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const RUN_MS_MAX = 120_000;
 
 /** Five nodes and one shard, of which one replica is left. */
-class LostWorld extends LosingWorld {
+class LostWorld extends PlainWorld {
   readonly left: ShardInfo['replicas'][number];
   readonly lost: readonly Machine[];
 
@@ -42,7 +43,7 @@ test(
   'E124 a shard that lost its majority is recovered from the replica that is left, and gets others again',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new LosingWorld(1, 21, { nodes: 5 });
+    const world = new PlainWorld(1, 21, { nodes: 5 });
     const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
     world.ask(...keys.map((key) => ['SET', key, `value of ${key}`]));
     const { replicas } = world.shard(1);
@@ -123,7 +124,7 @@ test(
   'E124 a cluster of which one node is left is brought back, group 0 first, and takes new nodes',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new LosingWorld(2, 50);
+    const world = new PlainWorld(2, 50);
     world.ask(['SET', 'kept', 'before'], ['SET', 'another', 'too']);
     world.run(1_000);
     const [last, ...others] = world.cluster.machines;
@@ -160,7 +161,7 @@ test(
   'E124 a shard whose replicas are all suspect goes on from one of them, from its checkpoint and log',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new LosingWorld(1, 60);
+    const world = new PlainWorld(1, 60);
     world.run(1_000);
     const { replicas } = world.shard(1);
     for (const round of ['one', 'two', 'three']) {

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import type { Configuration } from '../../../src/raft/index.js';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import { WORLD } from '../world/loop.js';
 
 const RUN_MS_MAX = 120_000;
@@ -13,7 +13,7 @@ const LOOK_MS = 5;
 /** Voters by the number of nodes, from one on. */
 const VOTERS = [1, 1, 3, 3, 5, 5];
 
-class GrowingWorld extends MovingWorld {
+class GrowingWorld extends PlainWorld {
   /** Numbers of voters that were in force, one after the other. */
   readonly sizes: number[] = [];
 

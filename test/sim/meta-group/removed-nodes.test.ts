@@ -3,19 +3,13 @@
  * and those of others that it knew belong to newcomers. It is refused by name, again at each start, and harms nothing.
  */
 import { expect, test } from 'vitest';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const RUN_MS_MAX = 120_000;
 const TEN_YEARS_MS = 10 * 365 * 24 * 3_600_000;
 
-class LongLivedWorld extends MovingWorld {
-  machineOf(node: number): Machine {
-    const machine = this.cluster.ofNode(node);
-    if (machine === null) throw new Error(`no node ${node}`);
-    return machine;
-  }
-
+class LongLivedWorld extends PlainWorld {
   remove(node: number): void {
     expect(this.manage({ action: 'remove', node })).toMatchObject({ plan: { kind: 'remove' } });
     this.settle(({ nodes }) => nodes.find(({ id }) => id === node)?.state === 'removed');

@@ -4,13 +4,14 @@
  */
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
-import { LosingWorld, recoverMetaOf } from '../worlds/losing-world.js';
+import { recoverMetaOf } from '../worlds/offline-edits.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const RUN_MS_MAX = 120_000;
 
 /** Where the meta group is led, as each machine that runs tells it. */
-function coordinators(world: LosingWorld): Set<number> {
+function coordinators(world: PlainWorld): Set<number> {
   const told = new Set<number>();
   for (const machine of world.cluster.machines) {
     if (machine.life === null) continue;
@@ -22,7 +23,7 @@ function coordinators(world: LosingWorld): Set<number> {
   return told;
 }
 
-function startAlone(world: LosingWorld, machine: Machine, value: string): void {
+function startAlone(world: PlainWorld, machine: Machine, value: string): void {
   world.cluster.start(machine);
   world.until('coordinated', 20_000, () => (world.look() === null ? 'by nobody' : null));
   world.set('repair.afterMs', value);
@@ -33,7 +34,7 @@ test(
   { timeout: RUN_MS_MAX },
   () => {
     for (const seed of [71, 72]) {
-      const world = new LosingWorld(2, seed);
+      const world = new PlainWorld(2, seed);
       const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
       for (const machine of [one, two, three]) world.cluster.crash(machine, 'power');
       expect(recoverMetaOf(world, one)).toMatchObject({ isAlone: false });
@@ -65,7 +66,7 @@ test(
   'E140 a second recovery is refused while the first one answers, from any node',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new LosingWorld(1, 73);
+    const world = new PlainWorld(1, 73);
     const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
     for (const machine of [one, two, three]) world.cluster.crash(machine, 'power');
     expect(recoverMetaOf(world, one)).toMatchObject({ isAlone: false });

@@ -1,6 +1,6 @@
 /** What moves for nodes that go and come: nothing, or little. */
 import { expect, test } from 'vitest';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 
 const SHARDS = 4;
 const RUN_MS_MAX = 120_000;
@@ -8,8 +8,8 @@ const RUN_MS_MAX = 120_000;
 const REPAIR_AFTER_MS = 5_000;
 
 /** Four nodes that are even, one of which goes and comes. `held`: replicas on it before, which is what could move. */
-function blink(downMs: readonly number[], upMs: number): { world: MovingWorld; held: number; moves: number } {
-  const world = new MovingWorld(SHARDS, 35, { nodes: 4 });
+function blink(downMs: readonly number[], upMs: number): { world: PlainWorld; held: number; moves: number } {
+  const world = new PlainWorld(SHARDS, 35, { nodes: 4 });
   world.set('repair.afterMs', String(REPAIR_AFTER_MS));
   world.run(15_000);
   const [, , machine] = world.cluster.machines;

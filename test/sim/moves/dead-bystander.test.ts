@@ -1,7 +1,7 @@
 /** A shard moves while a node that has no part in it is dead for good: its machine refuses connections, again and again. */
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import { fill, GROUP, holdersOf, SHARDS } from '../worlds/witnessed-moves.js';
 
 /** A node that ended is waited for, since it may only be restarting: for 10 s at most. */
@@ -9,7 +9,7 @@ const WAITED_MS = 11_000;
 
 /** How long the move takes, in simulated time. */
 function move(isBystanderDead: boolean): number {
-  const world = new MovingWorld(SHARDS, 71, { nodes: 5 });
+  const world = new PlainWorld(SHARDS, 71, { nodes: 5 });
   const { cluster } = world;
   fill(world);
   const holders = holdersOf(world.look() as ClusterResponse);

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
 import type { Configuration } from '../../../src/raft/index.js';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import {
   SHARDS,
   type Ends,
@@ -23,14 +23,14 @@ const RUN_MS_MAX = 120_000;
 /** Of a move, in their order; and `ending`: all moves are over, and the plan is not. */
 const STAGES = ['planned', 'adding', 'catching_up', 'switching', 'cleaning', 'ending'] as const;
 
-function isAt(world: MovingWorld, id: number, stage: (typeof STAGES)[number]): boolean {
+function isAt(world: PlainWorld, id: number, stage: (typeof STAGES)[number]): boolean {
   const moves = world.plan(id)?.moves ?? [];
   if (stage === 'ending') return moves.length > 0 && moves.every(({ phase }) => phase === 'done');
   return moves.some(({ phase }) => phase === stage);
 }
 
 /** The coordinator dies at the event that brings the plan there, and is back some seconds later. */
-function loseCoordinator(world: MovingWorld, id: number, stage: (typeof STAGES)[number]): void {
+function loseCoordinator(world: PlainWorld, id: number, stage: (typeof STAGES)[number]): void {
   world.stepUntil(stage, 30_000, () => isAt(world, id, stage));
   expect([stage, world.plan(id)?.state]).toEqual([stage, 'running']);
   const coordinator = world.leaderOf(0);
@@ -40,7 +40,7 @@ function loseCoordinator(world: MovingWorld, id: number, stage: (typeof STAGES)[
 }
 
 /** The move came to its end, whoever led it. */
-function expectMoved(world: MovingWorld, id: number, { from, to }: Ends, step: string): void {
+function expectMoved(world: PlainWorld, id: number, { from, to }: Ends, step: string): void {
   const holders = holdersOf(world.settle(() => true));
   const found = [world.plan(id)?.state, holders.includes(to.nodeId), holders.includes(from.nodeId)];
   expect([step, ...found]).toEqual([step, 'done', true, false]);
@@ -51,7 +51,7 @@ test(
   { timeout: RUN_MS_MAX },
   () => {
     for (const stage of STAGES) {
-      const world = new MovingWorld(SHARDS, 38, { nodes: 4 });
+      const world = new PlainWorld(SHARDS, 38, { nodes: 4 });
       const keys = fill(world);
       const ends = endsOf(world);
       const witnesses = new Witnesses(world, 20);
@@ -70,7 +70,7 @@ test(
   { timeout: RUN_MS_MAX },
   () => {
     for (const stage of STAGES) {
-      const world = new MovingWorld(SHARDS, 39, { nodes: 4 });
+      const world = new PlainWorld(SHARDS, 39, { nodes: 4 });
       const keys = fill(world);
       const [node = 0] = holdersOf(world.look() as ClusterResponse).filter(
         (holder) => holder !== world.leaderOf(0).nodeId,
@@ -105,7 +105,7 @@ test(
   { timeout: RUN_MS_MAX },
   () => {
     for (const [step, isThere] of JOINT_STEPS) {
-      const world = new MovingWorld(SHARDS, 42, { nodes: 4 });
+      const world = new PlainWorld(SHARDS, 42, { nodes: 4 });
       const keys = fill(world);
       const ends = endsOf(world, false);
       const witnesses = new Witnesses(world, 20);

@@ -5,14 +5,14 @@
 import { expect, test } from 'vitest';
 import type { ClusterResponse } from '../../../src/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import { fill, GROUP, holdersOf, KEY, SHARDS } from '../worlds/witnessed-moves.js';
 
 test(
   'a follower that was away catches up by the snapshot of a newcomer that leads by now',
   { timeout: 60_000 },
   () => {
-    const world = new MovingWorld(SHARDS, 71, { nodes: 4 });
+    const world = new PlainWorld(SHARDS, 71, { nodes: 4 });
     const { cluster } = world;
     const leader = world.leaderOf(GROUP);
     const holders = holdersOf(world.look() as ClusterResponse);

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { MACHINE_LABEL } from '../../../src/base/index.js';
 import type { ClusterResponse } from '../../../src/ports/index.js';
 import type { Machine } from '../world/cluster.js';
-import { LosingWorld } from '../worlds/losing-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 
 const RUN = { timeout: 200_000 };
@@ -11,8 +11,8 @@ const SHARDS = 6;
 const MEMORY_BYTES = 96 * 1024 * 1024;
 
 /** `servers`: one letter for each node. Nodes whose address is in `leaving` ask to be removed. */
-function start(servers: string, seed: number, leaving = new Set<string>()): LosingWorld {
-  const world = new LosingWorld(SHARDS, seed, {
+function start(servers: string, seed: number, leaving = new Set<string>()): PlainWorld {
+  const world = new PlainWorld(SHARDS, seed, {
     nodes: servers.length,
     isUnfounded: true,
     createNode: (ports, settings, ...told) =>
@@ -22,14 +22,14 @@ function start(servers: string, seed: number, leaving = new Set<string>()): Losi
   return world;
 }
 
-function restart(world: LosingWorld, node: Machine, server: string, processes: number): void {
+function restart(world: PlainWorld, node: Machine, server: string, processes: number): void {
   world.cluster.crash(node, 'kill');
   const memory = { ...node.settings.memory, max: MEMORY_BYTES / processes };
   node.settings = { ...node.settings, label: [MACHINE_LABEL + server], processes, memory };
   world.cluster.start(node);
 }
 
-function init(world: LosingWorld, replicas: number): string {
+function init(world: PlainWorld, replicas: number): string {
   let answer = 'no answer';
   world.run(1000);
   const request = { shards: SHARDS, replicas, waitMs: 500, allowFewer: false };
@@ -54,7 +54,7 @@ function serversOf({ nodes, shards }: ClusterResponse): string[] {
   );
 }
 
-function until(world: LosingWorld, what: string, holds: (cluster: ClusterResponse) => boolean): void {
+function until(world: PlainWorld, what: string, holds: (cluster: ClusterResponse) => boolean): void {
   world.until(what, 90_000, () => {
     const cluster = world.look();
     const isQuiet = cluster?.plans.every(({ state }) => state === 'done' || state === 'aborted') === true;

@@ -8,7 +8,7 @@ import { expect, test } from 'vitest';
 import type { MovePhase } from '../../../src/meta/index.js';
 import type { ClusterResponse } from '../../../src/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import {
   SHARDS,
   GROUP,
@@ -30,7 +30,7 @@ test(
   { timeout: RUN_MS_MAX },
   () => {
     for (const phase of ['catching_up', 'switching', 'cleaning']) {
-      const world = new MovingWorld(SHARDS, 31, { nodes: 4 });
+      const world = new PlainWorld(SHARDS, 31, { nodes: 4 });
       const ends = endsOf(world);
       const witnesses = new Witnesses(world);
       move(world, ends);
@@ -80,12 +80,12 @@ function receivedOf({ life }: Machine): number {
   return replica?.snapshotIn?.receivedBytes ?? 0;
 }
 
-function hasReplica(world: MovingWorld, machine: Machine): boolean {
+function hasReplica(world: PlainWorld, machine: Machine): boolean {
   return world.cluster.status(machine)?.replicas.some(({ group }) => group === GROUP) === true;
 }
 
 /** Sends the wish in the phase, and makes sure that group 0 had the move in that phase still when it got it. */
-function abortIn(world: MovingWorld, { phase, isReady }: Abort, id: number, ends: Ends): void {
+function abortIn(world: PlainWorld, { phase, isReady }: Abort, id: number, ends: Ends): void {
   const phaseNow = (): MovePhase | undefined => world.plan(id)?.moves[0]?.phase;
   world.stepUntil(phase, 30_000, () => phaseNow() === phase && isReady?.(ends) !== false);
   let met = phaseNow();
@@ -104,7 +104,7 @@ test(
   { timeout: RUN_MS_MAX },
   () => {
     for (const abort of ABORTS) {
-      const world = new MovingWorld(SHARDS, 32, { nodes: 4 });
+      const world = new PlainWorld(SHARDS, 32, { nodes: 4 });
       const keys = fill(world);
       // Slow enough for a look at half of it.
       if (abort.phase === 'catching_up') world.set('moves.bytesPerSecondMax', '64kb');
@@ -131,7 +131,7 @@ test(
   'E76 a target whose disk is full ends the move with its own words for the reason, and the source serves on',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 36, { nodes: 4 });
+    const world = new PlainWorld(SHARDS, 36, { nodes: 4 });
     const keys = fill(world);
     world.set('rebalance', 'manual');
     const ends = endsOf(world);
@@ -173,7 +173,7 @@ test(
   () => {
     // The heir has yet to hear of it, or leads already.
     for (const isLate of [false, true]) {
-      const world = new MovingWorld(SHARDS, 33, { nodes: 4 });
+      const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
       const ends = endsOf(world);
       const witnesses = new Witnesses(world, 2);
       const id = move(world, ends);
@@ -202,7 +202,7 @@ test(
   'E79 a shard that loses both heirs while it is handed over serves again once they are back, and the move ends',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 33, { nodes: 4 });
+    const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
     const ends = endsOf(world);
     const witnesses = new Witnesses(world);
     move(world, ends);
@@ -224,7 +224,7 @@ test(
   { timeout: RUN_MS_MAX },
   () => {
     const network = { duplicate: 0.2, reorder: 0.2, delayMs: [0.1, 8] as const };
-    const world = new MovingWorld(SHARDS, 34, { nodes: 4, network });
+    const world = new PlainWorld(SHARDS, 34, { nodes: 4, network });
     const ends = endsOf(world);
     const witnesses = new Witnesses(world);
     move(world, ends);
@@ -238,7 +238,7 @@ test(
 );
 
 /** Of each replica of the shard what a message could change. */
-function statesOf(world: MovingWorld): unknown[] {
+function statesOf(world: PlainWorld): unknown[] {
   return world.cluster.machines.flatMap((machine) => {
     const replica = world.cluster.status(machine)?.replicas.find(({ group }) => group === GROUP);
     if (replica === undefined) return [];
@@ -252,7 +252,7 @@ test(
   { timeout: RUN_MS_MAX },
   () => {
     for (const isFromLeader of [true, false]) {
-      const world = new MovingWorld(SHARDS, 37, { nodes: 4 });
+      const world = new PlainWorld(SHARDS, 37, { nodes: 4 });
       const ends = endsOf(world, isFromLeader);
       const witnesses = new Witnesses(world, 20);
       const repeats: (() => void)[] = [];
@@ -288,7 +288,7 @@ test(
   'E83 a node that missed the move of a shard sends its clients to the right place at once, and gets the newer map',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 41, { nodes: 5 });
+    const world = new PlainWorld(SHARDS, 41, { nodes: 5 });
     world.run(15_000);
     const { from, to } = endsOf(world);
     const holders = holdersOf(world.look() as ClusterResponse);

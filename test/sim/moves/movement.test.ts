@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import type { ClusterResponse, ManageResponse } from '../../../src/ports/index.js';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 
 const SHARDS = 4;
 const RUN_MS_MAX = 120_000;
@@ -17,7 +17,7 @@ test(
   'a node that joins gets its share by itself, and writers notice nothing',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 7);
+    const world = new PlainWorld(SHARDS, 7);
     world.write();
     world.cluster.add();
     const cluster = world.settle(
@@ -37,7 +37,7 @@ test(
   'a node is drained and removed under load; the last ones that are needed stay',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 8, { nodes: 4 });
+    const world = new PlainWorld(SHARDS, 8, { nodes: 4 });
     world.write();
     const looked = world.manage({ action: 'drain', node: 2 }, true) as ManageResponse;
     expect(looked.plan).toMatchObject({ id: 0, kind: 'drain', node: 2 });
@@ -58,7 +58,7 @@ test(
   'a node that is drained first gives up all that it leads, group 0 too, and only then its replicas move',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(12, 13, { nodes: 4 });
+    const world = new PlainWorld(12, 13, { nodes: 4 });
     world.write();
     const groups = Array.from({ length: 13 }, (_, group) => group);
     const node = world.leaderOf(0).nodeId;
@@ -80,7 +80,7 @@ test(
   'a node is removed while it drains: what was under way is taken back, and the removal ends',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 12, { nodes: 4 });
+    const world = new PlainWorld(SHARDS, 12, { nodes: 4 });
     world.write();
     world.manage({ action: 'drain', node: 2 });
     world.run(300);
@@ -97,7 +97,7 @@ test(
 );
 
 test('a shard is moved by hand, and what can not be is refused by name', { timeout: RUN_MS_MAX }, () => {
-  const world = new MovingWorld(SHARDS, 9, { nodes: 4 });
+  const world = new PlainWorld(SHARDS, 9, { nodes: 4 });
   world.write();
   const shard = world.look()?.shards.find(({ id }) => id === 1);
   const [from] = shard?.replicas ?? [];
@@ -118,7 +118,7 @@ test(
   'E120 whoever coordinates is killed again and again: the next one takes up all earlier plans, and they end',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 10, { nodes: 5 });
+    const world = new PlainWorld(SHARDS, 10, { nodes: 5 });
     expect(world.manage({ action: 'remove', node: 5 })).toMatchObject({ plan: { state: 'running' } });
     for (let i = 0; i < 8; i++) {
       world.run(150 + 130 * i);
@@ -137,7 +137,7 @@ test(
   'replicas of a node that stays down are rebuilt elsewhere, once the others miss it too',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 11, { nodes: 4 });
+    const world = new PlainWorld(SHARDS, 11, { nodes: 4 });
     world.write();
     const [lost] = world.cluster.machines.filter(({ nodeId }) => nodeId === 4);
     if (lost === undefined) throw new Error('no machine 4');
@@ -161,7 +161,7 @@ test(
   'a node that runs is given up when most of the others miss it, and not when the coordinator alone does',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 12, { nodes: 5 });
+    const world = new PlainWorld(SHARDS, 12, { nodes: 5 });
     world.set('repair.afterMs', '5000');
     world.run(15_000);
     const coordinator = world.leaderOf(0).nodeId;
@@ -194,7 +194,7 @@ test(
   'a leader that only one of the others reaches gives way, and the rest of the cluster writes again',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 13, { nodes: 5 });
+    const world = new PlainWorld(SHARDS, 13, { nodes: 5 });
     world.run(15_000);
     const shard = world
       .look()

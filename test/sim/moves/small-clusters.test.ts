@@ -3,14 +3,14 @@
  * is away clients hear so.
  */
 import { expect, test } from 'vitest';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import { keysOf, ShardKeys } from '../clients/shard-keys.js';
 
 const SHARDS = 2;
 const RUN_MS_MAX = 60_000;
 const KEYS = [1, 2].flatMap((group) => keysOf(group, SHARDS, 20));
 
-function isBack(world: MovingWorld): string | null {
+function isBack(world: PlainWorld): string | null {
   return world.cluster.ready ? null : 'not ready';
 }
 
@@ -18,7 +18,7 @@ test(
   'E118 a cluster of one node that is killed comes back by itself with all it had',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 51, { nodes: 1 });
+    const world = new PlainWorld(SHARDS, 51, { nodes: 1 });
     const keys = new ShardKeys(world, KEYS, 100);
     const [only] = world.cluster.machines;
     if (only === undefined) throw new Error('no machine');
@@ -40,7 +40,7 @@ test(
   'E118 a cluster of two nodes stands the loss of either one until it is back',
   { timeout: RUN_MS_MAX },
   () => {
-    const world = new MovingWorld(SHARDS, 52, { nodes: 2 });
+    const world = new PlainWorld(SHARDS, 52, { nodes: 2 });
     world.run(15_000);
     for (const lost of world.cluster.machines) {
       const keys = new ShardKeys(world, KEYS, 100);

@@ -3,7 +3,7 @@
  * way of a third node (docs/decisions/0023-around-a-broken-connection.md).
  */
 import { expect, test } from 'vitest';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import { keysOf } from '../clients/shard-keys.js';
 
 const SHARDS = 6;
@@ -19,7 +19,7 @@ test(
   'clients of two nodes without a link write to each shard, in order, while it is broken and after it is back',
   { timeout: 60_000 },
   () => {
-    const world = new MovingWorld(SHARDS, 91, { nodes: 3, network: { idleMs: NOTICED_MS } });
+    const world = new PlainWorld(SHARDS, 91, { nodes: 3, network: { idleMs: NOTICED_MS } });
     for (let shard = 1; shard <= SHARDS; shard++)
       for (const [place, key] of keysOf(shard, SHARDS, 3).entries()) world.writeTo(place, key);
     world.run(2_000);

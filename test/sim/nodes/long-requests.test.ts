@@ -30,7 +30,7 @@ class SlowWorld extends PlainWorld {
     this.run(12_000);
   }
 
-  ask(via: Machine, ...words: string[]): string {
+  askAt(via: Machine, ...words: string[]): string {
     return askRedis(this, via, words);
   }
 
@@ -71,10 +71,10 @@ test('a long script causes no election, and another shard keeps serving', () => 
   world.untilPaused(leader, true);
   for (let count = 1; count <= 5; count++) {
     world.run(1000);
-    expect(world.ask(leader, 'INCR', KEY_OF_SHARD_2)).toBe(String(count));
+    expect(world.askAt(leader, 'INCR', KEY_OF_SHARD_2)).toBe(String(count));
   }
   expect(firstShard(leader).isPaused).toBe(true);
-  expect(world.ask(leader, 'GET', KEY)).toBe('(nil)');
+  expect(world.askAt(leader, 'GET', KEY)).toBe('(nil)');
   expect(world.checkers.elections).toBe(elections);
   world.untilConverged();
 });
@@ -87,10 +87,10 @@ test('a snapshot replaces an entry that is paused', () => {
   const [via, , slow] = cluster.machines as [Machine, Machine, Machine];
   cluster.transfer(world.leaderOf(1), 1, via.nodeId);
   world.run(500);
-  expect(world.ask(via, 'EVAL', WRITE_FOREVER, '1', KEY)).toContain('work budget');
+  expect(world.askAt(via, 'EVAL', WRITE_FOREVER, '1', KEY)).toContain('work budget');
   world.untilPaused(slow, true);
   network.isolate(slow.nodeId);
-  for (let count = 1; count <= 80; count++) expect(world.ask(via, 'INCR', OTHER_KEY)).toBe(String(count));
+  for (let count = 1; count <= 80; count++) expect(world.askAt(via, 'INCR', OTHER_KEY)).toBe(String(count));
   const kv = firstShard(slow);
   const discardState = kv.discardState.bind(kv);
   const wasPaused: boolean[] = [];
@@ -104,15 +104,15 @@ test('a snapshot replaces an entry that is paused', () => {
   cluster.transfer(via, 1, slow.nodeId);
   world.run(500);
   expect(world.leaderOf(1)).toBe(slow);
-  expect(world.ask(slow, 'MGET', KEY, OTHER_KEY)).toBe('[(nil) 80]');
+  expect(world.askAt(slow, 'MGET', KEY, OTHER_KEY)).toBe('[(nil) 80]');
 });
 
 test('a read that was paused while its lease ended is not answered under that lease', () => {
   const world = new SlowWorld({ reads: 'lease' });
   const [leader, follower] = [world.leaderOf(1), world.followerOf(1)];
-  expect(world.ask(leader, 'SET', KEY, 'old')).toBe('OK');
+  expect(world.askAt(leader, 'SET', KEY, 'old')).toBe('OK');
   // The group was quiesced, so it has no lease until a read has asked a quorum.
-  expect(world.ask(leader, 'GET', KEY)).toBe('old');
+  expect(world.askAt(leader, 'GET', KEY)).toBe('old');
   const answers = sendRedis(world, leader, [
     ['EVAL_RO', READ_SLOWLY, '1', KEY, '50000'],
     ['GET', KEY],
@@ -120,13 +120,13 @@ test('a read that was paused while its lease ended is not answered under that le
   world.run(50);
   world.network.isolate(leader.nodeId);
   world.until('new leader', 5000, () => (world.cluster.leaders(1).some((m) => m !== leader) ? null : 'none'));
-  expect(world.ask(follower, 'SET', KEY, 'new')).toBe('OK');
+  expect(world.askAt(follower, 'SET', KEY, 'new')).toBe('OK');
   expect(counter(leader, 'raft_leases_lost_total')).toBe(0);
   world.until('lease lost', 10_000, () => (counter(leader, 'raft_leases_lost_total') === 1 ? null : 'no'));
   expect(answers()).not.toContain('old');
   world.network.heal();
   world.untilConverged();
-  expect(world.ask(leader, 'GET', KEY)).toBe('new');
+  expect(world.askAt(leader, 'GET', KEY)).toBe('new');
 });
 
 test('a long read finishes while the keys that it reads keep expiring', () => {
@@ -139,7 +139,7 @@ test('a long read finishes while the keys that it reads keep expiring', () => {
     keys.map((key, i) => ['SET', key, '1', 'PX', String(1000 + 4 * i)]),
   )();
   world.run(1000);
-  expect(Number(world.ask(leader, 'EXISTS', ...keys))).toBeGreaterThan(0);
+  expect(Number(world.askAt(leader, 'EXISTS', ...keys))).toBeGreaterThan(0);
 });
 
 test('replicas agree on a transaction that reads an expiry time after the clocks were set back', () => {

@@ -1,6 +1,6 @@
 /** A whole failure domain dies, in simulated time: the meta group keeps its majority, since its voters were spread over the domains. */
 import { expect, test } from 'vitest';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 
 const ZONES = ['a', 'a', 'a', 'b', 'c'];
 
@@ -8,7 +8,7 @@ test(
   'E142 nodes get their zones later, and then the zone with most of the nodes dies: the cluster is coordinated on',
   { timeout: 120_000 },
   () => {
-    const world = new MovingWorld(2, 81, { nodes: ZONES.length });
+    const world = new PlainWorld(2, 81, { nodes: ZONES.length });
     world.settle(({ shards }) => shards.find(({ id }) => id === 0)?.replicas.length === 5);
     for (const [i, machine] of world.cluster.machines.entries()) {
       world.cluster.crash(machine, 'kill');

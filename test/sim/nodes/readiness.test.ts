@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import type { NodeStatus } from '../../../src/node/api.js';
-import { MovingWorld } from '../worlds/moving-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const RUN_MS_MAX = 120_000;
@@ -14,7 +14,7 @@ const REST_MS = 20_000;
 const NOTICED_MS_MAX = 8_000;
 const LOOK_MS = 50;
 
-class WatchedWorld extends MovingWorld {
+class WatchedWorld extends PlainWorld {
   status(machine: Machine): NodeStatus {
     const status = this.cluster.status(machine);
     if (status === null) throw new Error(`${machine.name} is down`);

@@ -6,15 +6,15 @@ import type { ReplicaStatus } from '../../../src/node/api.js';
 import { flipValueBit } from '../../support/memory-rot.js';
 import { askRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
-import { LosingWorld } from '../worlds/losing-world.js';
+import { PlainWorld } from '../worlds/plain-world.js';
 
 const RUN = { timeout: 200_000 };
 const SHARD = 1;
 const FOUND_MS_MAX = 30_000;
 
 /** One shard with some keys. Its replicas are compared every second, and rehashed every third. */
-function filled(seed: number): LosingWorld {
-  const world = new LosingWorld(1, seed);
+function filled(seed: number): PlainWorld {
+  const world = new PlainWorld(1, seed);
   world.run(2_000);
   world.set('verify.compareMs', '1s');
   world.set('verify.rehashMs', '3s');
@@ -25,14 +25,14 @@ function filled(seed: number): LosingWorld {
 
 const tableOf = ({ life }: Machine): Kv => must(life?.kvs.at(-1), 'a table');
 const metric = ({ life }: Machine, name: string): number => life?.metrics.sum(name) ?? 0;
-const fenced = (world: LosingWorld): number[] =>
+const fenced = (world: PlainWorld): number[] =>
   world.cluster.machines.map((machine) => metric(machine, 'replicas_fenced_total'));
 
-function replicaOn(world: LosingWorld, machine: Machine): ReplicaStatus | undefined {
+function replicaOn(world: PlainWorld, machine: Machine): ReplicaStatus | undefined {
   return world.cluster.status(machine)?.replicas.find(({ group }) => group === SHARD);
 }
 
-function followersOf(world: LosingWorld): [Machine, Machine] {
+function followersOf(world: PlainWorld): [Machine, Machine] {
   return world.cluster.machines.filter((machine) => machine !== world.leaderOf(SHARD)) as [Machine, Machine];
 }
 
@@ -42,7 +42,7 @@ function isInconsistent({ life }: Machine): boolean {
 }
 
 /** These machines get new replicas, each once, and then the shard has three voters with the value that was written. */
-function expectRebuilt(world: LosingWorld, odd: readonly Machine[]): void {
+function expectRebuilt(world: PlainWorld, odd: readonly Machine[]): void {
   const { machines } = world.cluster;
   world.until('rebuilt', FOUND_MS_MAX, () => {
     const isNew = (replica?: ReplicaStatus): boolean =>

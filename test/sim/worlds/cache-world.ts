@@ -13,8 +13,7 @@ import {
 import type { Machine } from '../world/cluster.js';
 import { WORLD, type Owner } from '../world/loop.js';
 import { NodeClock, NodeTimers, SeededEntropy } from '../world/ports.js';
-import { LosingWorld } from './losing-world.js';
-import type { PlainWorld } from './plain-world.js';
+import { PlainWorld } from './plain-world.js';
 
 const PLAY_MS_MAX = 600_000;
 const USUAL_FEED = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
@@ -24,7 +23,7 @@ type Options = NonNullable<ConstructorParameters<typeof PlainWorld>[2]> & {
   readonly seed?: number;
 };
 
-export class CacheWorld extends LosingWorld {
+export class CacheWorld extends PlainWorld {
   readonly prng: Prng;
   private readonly owners = new Map<CacheClient, Owner>();
 

@@ -1,12 +1,12 @@
 /** A world whose commands are called one after the other, and which reads the figures of its nodes as a scrape would. */
 import { Counter, type MetricFamily, slotOfKey } from '../../../src/base/index.js';
-import { MovingWorld } from './moving-world.js';
+import { PlainWorld } from './plain-world.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';
 
 export type Figures = Readonly<Record<string, number>>;
 
-export class CountingWorld extends MovingWorld {
+export class CountingWorld extends PlainWorld {
   bytesIn = 0;
   bytesOut = 0;
   /** Commands for shards that the asked node does not lead. */

@@ -10,7 +10,7 @@ import type { NodeStatus } from '../../../src/node/api.js';
 import type { ControlClient, ControlMethod } from '../../../src/ports/index.js';
 import type { NodeSettings } from '../../../src/settings/index.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
-import { LosingWorld } from './losing-world.js';
+import { PlainWorld } from './plain-world.js';
 import type { Machine } from '../world/cluster.js';
 import { WORLD } from '../world/loop.js';
 
@@ -19,7 +19,7 @@ const NOTICED_MS_MAX = 120_000;
 const LOOK_MS = 1_000;
 const REST_MS = 5_000;
 
-export class DoctorWorld extends LosingWorld {
+export class DoctorWorld extends PlainWorld {
   /** Addresses that can't be reached from the administrator's machine. */
   readonly hidden = new Set<string>();
   /** Findings that hold for every simulated cluster, which has neither users nor TLS. */
@@ -40,7 +40,7 @@ export class DoctorWorld extends LosingWorld {
   static async settled(
     shards: number,
     seed: number,
-    options: ConstructorParameters<typeof LosingWorld>[2] = {},
+    options: ConstructorParameters<typeof PlainWorld>[2] = {},
   ): Promise<DoctorWorld> {
     const world = new DoctorWorld(shards, seed, options);
     // A node that was removed ends for that. Its machine comes back with an empty disk, as a new one.
@@ -90,6 +90,19 @@ export class DoctorWorld extends LosingWorld {
       await new Promise((resolve) => void setImmediate(resolve));
     }
     return ran;
+  }
+
+  /** Types `quorate WORDS`, for the nodes that are up. */
+  quorate(words: string): Promise<RanCommand> {
+    const up = this.cluster.machines.filter(({ life }) => life !== null).map(({ settings }) => settings.grpc);
+    return this.type(`quorate ${words} --endpoint ${up.join(',')}`);
+  }
+
+  /** The JSON of a command that has to succeed. */
+  async json<T = Record<string, unknown>>(words: string): Promise<T> {
+    const { code, out, err } = await this.quorate(`${words} --json`);
+    if (code !== 0) throw new Error(`${words} ended with ${code}: ${out}${err}`);
+    return JSON.parse(out) as T;
   }
 
   /** What `quorate doctor` finds, asked at the nodes that are up; null: none answers yet. */

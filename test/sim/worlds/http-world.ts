@@ -11,7 +11,7 @@ import { FakeCaller } from '../../support/access.js';
 import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
 import type { CreateSimNode, Machine } from '../world/cluster.js';
 import { plainCompressor, SeededEntropy } from '../world/ports.js';
-import { BackupWorld } from './backup-world.js';
+import { DoctorWorld } from './doctor-world.js';
 
 const REQUEST_MS_MAX = 300_000;
 
@@ -98,14 +98,16 @@ class Outside {
   }
 }
 
-export class HttpWorld extends BackupWorld {
+export class HttpWorld extends DoctorWorld {
   constructor(
     shards: number,
     seed: number,
     nodes = 3,
     readonly nodesOutside = new Outside(),
   ) {
-    super(shards, seed, undefined, { nodes, createNode: nodesOutside.createNode });
+    super(shards, seed, { nodes, createNode: nodesOutside.createNode });
+    // The meta group applies its first state.
+    this.run(1_000);
   }
 
   /** Begins a request such as `PUT restore?dryRun=true`. A path that doesn't start with a slash is behind /v1/admin/. */

@@ -1,5 +1,14 @@
-/** A cluster of real nodes, three unless told otherwise, in simulated time, without faults unless a test makes some: founded, and ready. */
+/**
+ * A ready cluster of real nodes in simulated time, three by default, with no faults unless a test injects some. It has helpers to
+ * administer the cluster through control calls, to send Redis commands, and to run writers that must not notice anything.
+ */
+import assert from 'node:assert/strict';
+
 import { Prng } from '../../../src/base/index.js';
+import type { Plan } from '../../../src/meta/index.js';
+import type { AdminRequest, ClusterResponse, ManageResponse, ShardInfo } from '../../../src/ports/index.js';
+import { IncrementingWriter } from '../clients/incrementing-writer.js';
+import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import { nodeUnderTest } from './node-under-test.js';
 import { Orphans } from '../checks/orphans.js';
@@ -8,12 +17,14 @@ import { SimLoop } from '../world/loop.js';
 import { SimNetwork, type SimNetworkOptions } from '../world/network.js';
 
 const POLL_MS = 20;
+const SETTLED_MS = 60_000;
 
 export class PlainWorld {
   readonly loop = new SimLoop();
   readonly checkers = new SafetyCheckers(this.loop);
   readonly network: SimNetwork;
   readonly cluster: SimCluster;
+  readonly writers: IncrementingWriter[] = [];
 
   constructor(
     shards: number,
@@ -87,5 +98,130 @@ export class PlainWorld {
     const [machine] = this.cluster.leaders(group);
     if (machine === undefined) throw new Error(`group ${group} is not led`);
     return machine;
+  }
+
+  /** One writer a machine, each with a key of its own. */
+  write(): void {
+    this.cluster.addresses.forEach((_, i) => this.writeTo(i, `key-${i}`));
+  }
+
+  /** One more, at the machine of this place. */
+  writeTo(place: number, key: string): void {
+    this.writers.push(new IncrementingWriter(this, this.cluster.addresses[place] ?? '', key));
+  }
+
+  /** As the coordinator tells it, asked at any machine; null while there is none. */
+  look(): ClusterResponse | null {
+    let told: ClusterResponse | null = null;
+    const machine = this.cluster.machines.find(({ life }) => life !== null);
+    if (machine === undefined) return null;
+    this.cluster.call(machine, 'cluster', { forwarded: false }, (_, response) => (told = response));
+    this.run(20);
+    return told;
+  }
+
+  /** The answer, or what was refused, in words. */
+  manage(wish: AdminRequest, isDryRun = false): ManageResponse | string {
+    let answer: ManageResponse | string = 'no answer';
+    const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
+    const request = { ...wish, dryRun: isDryRun, forwarded: false };
+    this.cluster.call(machine, 'manage', request, (failure, response) => {
+      answer = response ?? `${failure?.code ?? ''}: ${failure?.message ?? ''}`;
+    });
+    this.run(200);
+    return answer;
+  }
+
+  /** As group 0 has decided it by now, whether or not anybody was told; null: it has no such plan. */
+  plan(id: number): Plan | null {
+    return this.checkers.truth.state?.plans.find((plan) => plan.id === id) ?? null;
+  }
+
+  /** Event by event, so that what a test does next comes right after the one that brought this about. */
+  stepUntil(what: string, msMax: number, isThere: () => boolean): void {
+    const endMs = this.loop.now() + msMax;
+    while (!isThere()) if (!this.loop.step(endMs)) throw new Error(`${what}: not within ${msMax} ms`);
+  }
+
+  /** A setting of the cluster. */
+  set(name: string, value: string): void {
+    const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
+    const request = { action: 'set', name, value } as const;
+    this.cluster.call(machine, 'config', request, (failure) => assert.equal(failure, null));
+    this.run(200);
+  }
+
+  /** Until no plan runs and every shard has its voters; gives the cluster then. */
+  settle(isRight: (cluster: ClusterResponse) => boolean): ClusterResponse {
+    let last: ClusterResponse | null = null;
+    this.until('settled', SETTLED_MS, () => {
+      const cluster = this.look();
+      if (cluster === null) return 'nobody coordinates';
+      last = cluster;
+      const open = cluster.plans.filter(({ state }) => state !== 'done' && state !== 'aborted');
+      if (open.length > 0) return JSON.stringify(open);
+      const wrong = cluster.shards.find(({ id, replicas }) => id > 0 && replicas.length !== 3);
+      if (wrong !== undefined) return JSON.stringify(wrong);
+      return isRight(cluster) ? null : JSON.stringify(cluster.nodes);
+    });
+    return last as unknown as ClusterResponse;
+  }
+
+  /** Nothing was refused, lost or counted twice. */
+  checkWriters(): void {
+    for (const { answers, errors } of this.writers) {
+      assert.deepEqual(errors, []);
+      assert.deepEqual(
+        answers,
+        answers.map((_, i) => i + 1),
+      );
+      assert.ok(answers.length > 100, `only ${answers.length} writes were answered`);
+    }
+  }
+
+  shard(group: number): ShardInfo {
+    const shard = this.look()?.shards.find(({ id }) => id === group);
+    if (shard === undefined) throw new Error(`nobody tells of shard ${group}`);
+    return shard;
+  }
+
+  machineOf(node: number): Machine {
+    const machine = this.cluster.ofNode(node);
+    if (machine === null) throw new Error(`no node ${node}`);
+    return machine;
+  }
+
+  /** The answers at the first machine that is up, as text. */
+  ask(...commands: string[][]): string[] {
+    const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
+    const replies = new RespReplies();
+    const answers: string[] = [];
+    const address = machine.settings.resp[0]?.address ?? '';
+    const stream = this.network.connectStream(this.loop.owner(), address, {
+      onData: (bytes) => void answers.push(...replies.push(bytes).map((reply) => JSON.stringify(reply))),
+      onDrain: () => undefined,
+      onClose: () => undefined,
+    });
+    for (const command of commands) stream.write(encodeRequest(command));
+    this.until('answered', 10_000, () => (answers.length === commands.length ? null : 'no answer'));
+    return answers;
+  }
+
+  /** Writes the keys PREFIX0, PREFIX1 and so on, and returns their names. */
+  fill(prefix: string, count: number, valueBytes = 10): string[] {
+    const keys = Array.from({ length: count }, (_, i) => `${prefix}${i}`);
+    const [answer = ''] = this.ask(['MSET', ...keys.flatMap((key) => [key, key.padEnd(valueBytes, '.')])]);
+    if (!answer.includes('OK')) throw new Error(answer);
+    return keys;
+  }
+
+  /** The values of these keys and the number of all, as text. */
+  contents(keys: readonly string[]): string {
+    return this.ask(['DBSIZE'], ['MGET', ...keys]).join('\n');
+  }
+
+  /** The answer to a command that has a number for an answer. */
+  number(...command: string[]): number {
+    return (JSON.parse(this.ask(command)[0] ?? '') as { value: number }).value;
   }
 }

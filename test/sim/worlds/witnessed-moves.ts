@@ -5,7 +5,7 @@
 import { expect } from 'vitest';
 import type { ReplicaStatus } from '../../../src/node/api.js';
 import type { ByteStream, ClusterResponse, AdminRequest } from '../../../src/ports/index.js';
-import type { MovingWorld } from './moving-world.js';
+import type { PlainWorld } from './plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import { keysOf, ShardKeys } from '../clients/shard-keys.js';
 import type { Machine } from '../world/cluster.js';
@@ -30,14 +30,14 @@ export class Witnesses {
 
   /** Each rests for so long between an answer and its next request. */
   constructor(
-    world: MovingWorld,
+    world: PlainWorld,
     private readonly restMs = 0,
   ) {
     this.countedAtMs = world.loop.now();
     for (const address of world.cluster.addresses) this.begin(world, address);
   }
 
-  private begin(world: MovingWorld, address: string): void {
+  private begin(world: PlainWorld, address: string): void {
     const replies = new RespReplies();
     let isRead = false;
     let floor = 0;
@@ -98,7 +98,7 @@ export interface Ends {
 }
 
 /** The shard's leader, or one that follows it, and a node without a replica of it. */
-export function endsOf(world: MovingWorld, isFromLeader = true): Ends {
+export function endsOf(world: PlainWorld, isFromLeader = true): Ends {
   const shard = world.look()?.shards.find(({ id }) => id === GROUP);
   const holders = shard?.replicas.map(({ node }) => node) ?? [];
   const source = holders.find((node) => (node === shard?.leader) === isFromLeader);
@@ -109,7 +109,7 @@ export function endsOf(world: MovingWorld, isFromLeader = true): Ends {
 }
 
 /** Asks for a plan, and tells its id at the moment at which the answer comes. */
-export function begin(world: MovingWorld, wish: AdminRequest): number {
+export function begin(world: PlainWorld, wish: AdminRequest): number {
   let id = 0;
   const request = { ...wish, dryRun: false, forwarded: false };
   world.cluster.call(world.leaderOf(0), 'manage', request, (failure, answer) => {
@@ -120,7 +120,7 @@ export function begin(world: MovingWorld, wish: AdminRequest): number {
   return id;
 }
 
-export function move(world: MovingWorld, { from, to }: Ends): number {
+export function move(world: PlainWorld, { from, to }: Ends): number {
   return begin(world, { action: 'migrate', group: GROUP, from: from.nodeId, to: to.nodeId });
 }
 
@@ -134,7 +134,7 @@ export function holdersOf(cluster: ClusterResponse): number[] {
 }
 
 /** Gives the shard so much that its log no longer has it all: a newcomer needs a checkpoint. */
-export function fill(world: MovingWorld): ShardKeys {
+export function fill(world: PlainWorld): ShardKeys {
   const keys = new ShardKeys(world, KEYS, VALUE_BYTES);
   const hasAll = ({ group, firstIndex }: ReplicaStatus): boolean => group === GROUP && firstIndex === 1;
   while (world.cluster.status(world.leaderOf(GROUP))?.replicas.some(hasAll) === true) {

@@ -1,46 +1,14 @@
-/** A world whose machines are lost for good, and what is done by hand then: questions to who is left, and `quorate recover-meta`. */
+/** Changes to the files of a simulated machine that is down. */
 import { crc32 } from '../../../src/adapters/disk/crc32.js';
 import { MetricsRegistry, Prng } from '../../../src/base/index.js';
 import { recoverMeta, type MetaRecovery } from '../../../src/node/index.js';
-import type { ShardInfo } from '../../../src/ports/index.js';
 import { openLogStore } from '../../../src/storage/index.js';
-import { MovingWorld } from './moving-world.js';
-import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
+import type { PlainWorld } from './plain-world.js';
 import type { Machine } from '../world/cluster.js';
 import { NodeTimers, plainCompressor, SeededEntropy } from '../world/ports.js';
 
-export class LosingWorld extends MovingWorld {
-  shard(group: number): ShardInfo {
-    const shard = this.look()?.shards.find(({ id }) => id === group);
-    if (shard === undefined) throw new Error(`nobody tells of shard ${group}`);
-    return shard;
-  }
-
-  machineOf(node: number): Machine {
-    const machine = this.cluster.ofNode(node);
-    if (machine === null) throw new Error(`no node ${node}`);
-    return machine;
-  }
-
-  /** The answers at the first machine that is up, as text. */
-  ask(...commands: string[][]): string[] {
-    const machine = this.cluster.machines.find(({ life }) => life !== null) as Machine;
-    const replies = new RespReplies();
-    const answers: string[] = [];
-    const address = machine.settings.resp[0]?.address ?? '';
-    const stream = this.network.connectStream(this.loop.owner(), address, {
-      onData: (bytes) => void answers.push(...replies.push(bytes).map((reply) => JSON.stringify(reply))),
-      onDrain: () => undefined,
-      onClose: () => undefined,
-    });
-    for (const command of commands) stream.write(encodeRequest(command));
-    this.until('answered', 10_000, () => (answers.length === commands.length ? null : 'no answer'));
-    return answers;
-  }
-}
-
 /** What `quorate recover-meta` does to the files of a machine that is down. */
-export function recoverMetaOf(world: LosingWorld, machine: Machine, isDry = false): MetaRecovery | string {
+export function recoverMetaOf(world: PlainWorld, machine: Machine, isDry = false): MetaRecovery | string {
   const owner = world.loop.owner();
   let outcome: MetaRecovery | string = 'no answer';
   const ports = {
@@ -65,7 +33,7 @@ export function recoverMetaOf(world: LosingWorld, machine: Machine, isDry = fals
 }
 
 /** As if its disk had lost writes of one group: found out at the next start. */
-export function makeSuspect(world: LosingWorld, machine: Machine, group: number): void {
+export function makeSuspect(world: PlainWorld, machine: Machine, group: number): void {
   world.cluster.crash(machine, 'power');
   const owner = world.loop.owner();
   const ports = {
