@@ -1,27 +1,16 @@
 /**
  * The cluster versions that this build knows (docs/decisions/0015-cluster-version.md). A cluster version decides what
- * logs, snapshots and frames may contain. A change of meaning raises the maximum by one, and the older behaviour is
- * kept until the minimum is higher.
- *
- *   1  everything but what follows
- *   2  writes with sessions
- *   3  plans, profiles of nodes, and orders of the coordinator (docs/decisions/0016-coordinator.md)
- *   4  a shard refuses commands with keys of other shards; the seed of its table's hash is secret; commands may be relayed by
- *      a third node (docs/decisions/0023-around-a-broken-connection.md)
- *   5  nothing is evicted by default; nodes accept each other's control calls only at the port for nodes, and the meta group
- *      refuses reports that no leader can have made (docs/decisions/0026-calls-between-nodes.md); a recovery of the meta group
- *      begins a numbered history, and the highest number wins (docs/decisions/0027-one-cluster-state.md); nodes that are gone
- *      and hold nothing are forgotten (docs/decisions/0037-voters-and-members.md)
- *   6  shards run transactions and scripts, have several databases, and know more commands on strings
- *      (docs/decisions/0040-transactions.md); nodes pass on messages between clients
- *      (docs/decisions/0043-messages-between-clients.md); nodes prove a secret to each other
- *      (docs/decisions/0046-cluster-secret.md)
+ * logs, snapshots and frames may contain. A change of meaning raises the maximum by one, and the older behavior is
+ * kept until the minimum is raised.
  */
 
-/** The newest version. A test creates an older build by lowering it. */
-const CLUSTER_VERSION_MAX = 6;
+/** The first version of the current format. Lower ones were never released (docs/decisions/0087-format-3.md). */
+export const FIRST_CLUSTER_VERSION = 7;
+
+/** The newest version. The upgrade test makes a newer build by raising it. */
+const CLUSTER_VERSION_MAX = 7;
 /** The oldest version with which this build can run. */
-const CLUSTER_VERSION_MIN = 1;
+const CLUSTER_VERSION_MIN = FIRST_CLUSTER_VERSION;
 
 /** Both inclusive. */
 export interface VersionRange {
@@ -31,68 +20,9 @@ export interface VersionRange {
 
 export const KNOWN_VERSIONS: VersionRange = { min: CLUSTER_VERSION_MIN, max: CLUSTER_VERSION_MAX };
 
-/** From this version on a write may have a session. */
-export const SESSIONS_SINCE = 2;
-/** From this version on nodes and shards are managed by plans. */
-export const COORDINATOR_SINCE = 3;
-/** From this version on a shard checks the slots of a command's keys. */
-export const SLOTS_CHECKED_SINCE = 4;
-/** Shards created from this version on have hash seeds that clients can't compute. */
-export const SECRET_SEEDS_SINCE = 4;
-
-/** From this version on every node relays commands between two others that have no link. */
-export const RELAYS_SINCE = 4;
-/** From this version on two recoveries of the meta group can be distinguished. */
-export const HISTORIES_SINCE = 5;
-/** From this version on the coordinator forgets nodes that are gone and hold nothing. */
-export const NODES_FORGOTTEN_SINCE = 5;
-
-/** Clusters created from this version on evict nothing by default; older ones keep their default. */
-export const NO_EVICTION_SINCE = 5;
-/** The default of `eviction.policy` in older clusters, as the meta group stores it. Users see `lfu`. */
-export const FORMER_EVICTION_POLICY = 's3fifo';
-/**
- * Builds that know this version accept control calls of nodes at the port for nodes. Once it is in force they accept
- * them nowhere else.
- */
-export const NODE_PORT_SINCE = 5;
-/** From this version on the meta group checks whether a report can come from a group's leader. */
-export const REPORTS_CHECKED_SINCE = 5;
-
-/** Builds that know this version answer the handshake between nodes. Once it is in force they demand it. */
-export const CLUSTER_SECRET_SINCE = 6;
-
-/** From this version on shards run transactions, scripts, and the commands that came with them. */
-export const TRANSACTIONS_SINCE = 6;
-/** From this version on shards have rules by key prefix (docs/decisions/0047-rules-by-prefix.md). */
-export const RULES_SINCE = 6;
-/** From this version on a rule may let items go to disk (docs/decisions/0059-cold-tier.md). */
-export const COLD_TIER_SINCE = 6;
-/** From this version on shards can be read-only (docs/decisions/0057-read-only-cluster.md). */
-export const READ_ONLY_SINCE = 6;
-
-/** From this version on the meta group keeps events, and nodes answer the calls of monitors (docs/decisions/0064-events.md). */
-export const EVENTS_SINCE = 6;
-
-/** From this version on the meta group stores users (docs/decisions/0045-users.md). */
-export const USERS_SINCE = 6;
-/** From this version on nodes refuse clients while the cluster is being restored (docs/decisions/0056-restores.md). */
-export const RESTORES_SINCE = 6;
-
-/** From this version on nodes send each other messages over the cluster bus. */
-export const CLUSTER_BUS_SINCE = 6;
-
-/** From this version on replicas check each other by themselves (docs/decisions/0060-replicas-check-each-other.md). */
-export const REPLICA_CHECKS_SINCE = 6;
-
-/** From this version on the meta group counts the processes of one server as one node (docs/decisions/0053-processes.md). */
-export const MACHINES_SINCE = 6;
-
-/** From this version on a forwarded command may have the context of its request (docs/decisions/0066-traces.md). */
-export const REQUEST_CONTEXT_SINCE = 6;
-
-/** From this version on a large log entry is stored as several records (docs/decisions/0054-large-values.md). */
-export const ENTRY_PIECES_SINCE = 6;
+export const SESSIONS_SINCE = FIRST_CLUSTER_VERSION;
+export const SLOTS_CHECKED_SINCE = FIRST_CLUSTER_VERSION;
+export const TRANSACTIONS_SINCE = FIRST_CLUSTER_VERSION;
 
 export function knowsVersion(range: VersionRange, version: number): boolean {
   return range.min <= version && version <= range.max;

@@ -1,5 +1,5 @@
 /** Makes the first state of a cluster: node ids, shards, replicas, and the members of the meta group. Pure. */
-import { assert, COORDINATOR_SINCE, machineOf, knowsVersion, DEFAULT_WEIGHT } from '../base/index.js';
+import { assert, machineOf, knowsVersion, DEFAULT_WEIGHT } from '../base/index.js';
 import {
   firstMembers,
   NO_COORDINATION,
@@ -76,8 +76,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
     settings: [],
     shares: [],
     ...NO_COORDINATION,
-    // Older builds can't read a state with profiles.
-    profiles: clusterVersion < COORDINATOR_SINCE ? [] : profiles,
+    profiles,
   };
 }
 

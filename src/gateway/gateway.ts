@@ -61,8 +61,6 @@ export interface GatewayDeps {
   readonly isRestoring: () => boolean;
   /** Grants the node's own session. */
   readonly sessions: SessionGrants;
-  /** Whether all nodes can read the context of a forwarded command. Absent: they can't. */
-  readonly maySendContext?: () => boolean;
 }
 
 export class Gateway implements CommandGateway, CommandSink {
@@ -219,8 +217,7 @@ export class Gateway implements CommandGateway, CommandSink {
   }
 
   private contextOf(handle: number, node: NodeId, via: NodeId): string {
-    const context = this.spans?.onForwarded(handle, node, via) ?? '';
-    return context !== '' && this.deps.maySendContext?.() === true ? context : '';
+    return this.spans?.onForwarded(handle, node, via) ?? '';
   }
 
   // ---- CommandSink: answers of replicas and peers --------------------------------------------------------------

@@ -25,13 +25,9 @@ export class SessionGrants {
     private readonly entropy: Entropy,
     /** The node's wall clock, corrected where most other nodes disagree. */
     private readonly wallMs: () => WallMs,
-    /** Whether the cluster version has sessions. */
-    private readonly mayGrant: () => boolean = () => true,
   ) {}
 
-  /** Null while the cluster version has no sessions. */
-  grant(): SessionGrant | null {
-    if (!this.mayGrant()) return null;
+  grant(): SessionGrant {
     const drawn = (this.entropy.u32() % DRAWN_HIGH) * TWO_32 + this.entropy.u32();
     const session = (this.nodeId % NODES) * (DRAWN_HIGH * TWO_32) + drawn;
     return {

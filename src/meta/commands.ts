@@ -3,18 +3,15 @@
  * is harmless.
  *
  *   bootstrap: u8 1 | encoded state            (ignored once there is a cluster)
- *   upsertNode: u8 7 | instanceId | addresses | versions
- *                                              (a new instance gets the next node id, a known one is updated; refused when its
- *                                               build doesn't know the cluster's version)
- *   report: u8 4 | u32 group | members         (a group's configuration: stored when its version is higher; from cluster
- *                                               version 5 on refused when it can't be its leader's: report-validation.ts)
+ *   report: u8 4 | u32 group | members         (a group's configuration: stored when its version is higher; refused when
+ *                                               it can't be its leader's: report-validation.ts)
  *   set:    u8 5 | name | value                (a setting of the cluster; an empty value: its default)
  *   shares: u8 6 | u64 map version | u32 count | (u32 group | u64 bytes | u64 items)…
  *                                              (the shards' shares of memory; ignored when the map has changed since)
  *   raise:  u8 8 | u32 to                      (the cluster version, if every node knows it: upgrade.ts)
  *
- * From cluster version 3 on also those of node-commands.ts, plan-commands.ts and recoveries.ts, 9 to 17; from version 6 on
- * those of users.ts, skipped-requests.ts and events/event-batch.ts.
+ * The others are in node-commands.ts, plan-commands.ts, recoveries.ts, users.ts, skipped-requests.ts and
+ * events/event-batch.ts.
  *
  * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for commands up to 8)
  *         u8 6                                            malformed, and nothing changed
@@ -23,11 +20,7 @@
 import {
   ByteReader,
   ByteWriter,
-  COORDINATOR_SINCE,
   META_GROUP,
-  REPORTS_CHECKED_SINCE,
-  USERS_SINCE,
-  READ_ONLY_SINCE,
   type GroupId,
   type MapVersion,
   type VersionRange,
@@ -41,7 +34,7 @@ import {
   withShares,
   type NewShare,
 } from './settings-and-shares.js';
-import { applyAdmit, applyForget, applyRegister, refusedAsRemoved } from './node-commands.js';
+import { applyAdmit, applyForget, applyRegister } from './node-commands.js';
 import {
   decodeSkipped,
   encodeSkipped,
@@ -52,7 +45,7 @@ import {
 import { isAsReported, refusalOfReplicas } from './node-states.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
-import { applyRecovered, applyRecoveredAs } from './recoveries.js';
+import { applyRecovered } from './recoveries.js';
 import { refusalOfReport } from './report-validation.js';
 import {
   decodeAddresses,
@@ -68,28 +61,13 @@ import {
   type MetaNode,
   type MetaState,
 } from './state.js';
-import { joinRefusal, raised, readRaise, raiseRefusal } from './upgrade.js';
+import { joinRefusal, readRaise, raiseRefusal } from './upgrade.js';
 import { decodeUsers, encodeUsers, type StoredUsers } from './users.js';
-
-const TOO_EARLY = 'nodes and shards are managed from cluster version 3 on: quorate upgrade finish raises it';
 
 export function encodeBootstrap(state: MetaState): Uint8Array {
   const w = new ByteWriter(1024);
   w.u8(CommandKind.bootstrap);
   w.bytes(encodeMetaState(state));
-  return w.take();
-}
-
-export function encodeUpsertNode(
-  instanceId: string,
-  addresses: NodeAddresses,
-  versions: VersionRange,
-): Uint8Array {
-  const w = new ByteWriter(256);
-  w.u8(CommandKind.upsertNode);
-  w.string16(instanceId);
-  encodeAddresses(w, addresses);
-  encodeVersions(w, versions);
   return w.take();
 }
 
@@ -151,33 +129,24 @@ export function encodeSkipRequest(seen: MapVersion, request: SkippedRequest): Ui
 export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: WallMs = 0): MetaOutcome {
   const r = new ByteReader(bytes);
   const kind = r.u8();
-  // A recovered replica may lack even the first entry: its command contains a state.
-  const isRecovery = kind === CommandKind.recovered || kind === CommandKind.recoveredAs;
-  const isManaging = kind >= CommandKind.register && !isRecovery;
-  if (isManaging && state.clusterVersion < COORDINATOR_SINCE)
-    return refused(state, 'UNSUPPORTED_VERSION', TOO_EARLY);
   switch (kind) {
     case CommandKind.bootstrap: {
       const first = decodeMetaState(r.bytes(r.remaining));
       return { state: state.clusterId === '' ? first : state, nodeId: 0 };
-    }
-    case CommandKind.upsertNode: {
-      const instanceId = r.string16();
-      return upsertNode(state, instanceId, decodeAddresses(r), decodeVersions(r));
     }
     case CommandKind.raise: {
       const to = readRaise(r);
       const refusal = raiseRefusal(state, to);
       if (refusal !== null) return refused(state, 'UNSUPPORTED_VERSION', refusal);
       if (to === state.clusterVersion) return { state, nodeId: 0 };
-      return { state: raised(state, to), nodeId: 0 };
+      return { state: { ...state, clusterVersion: to, mapVersion: state.mapVersion + 1 }, nodeId: 0 };
     }
     case CommandKind.report: {
       const group = r.u32();
       return report(state, group, decodeMembers(r));
     }
     case CommandKind.set: {
-      const settings = withSetting(state.settings, r, state.clusterVersion >= READ_ONLY_SINCE);
+      const settings = withSetting(state.settings, r);
       if (settings === state.settings) return { state, nodeId: 0 };
       const refusal = refusalOfReplicas(state, settings);
       if (refusal !== null) return refused(state, 'REFUSED', refusal);
@@ -204,8 +173,6 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
       return applyPrefer(state, r);
     case CommandKind.recovered:
       return applyRecovered(state, r);
-    case CommandKind.recoveredAs:
-      return applyRecoveredAs(state, r);
     case CommandKind.storeUsers:
       return storeUsers(state, decodeUsers(r));
     case CommandKind.skipRequest:
@@ -216,8 +183,6 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
 }
 
 function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutcome {
-  // Older builds take the command for malformed, too.
-  if (state.clusterVersion < USERS_SINCE) throw new RangeError('users in a cluster of an older version');
   if (version !== (state.users?.version ?? 0))
     return refused(state, 'STALE_MAP', 'the users were changed meanwhile');
   const mapVersion = state.mapVersion + 1;
@@ -235,40 +200,11 @@ function skipRequest(state: MetaState, seen: MapVersion, request: SkippedRequest
   return { state: { ...state, skipped: [...skipped, request], mapVersion: mapVersion + 1 }, nodeId: 0 };
 }
 
-function upsertNode(
-  state: MetaState,
-  instanceId: string,
-  addresses: NodeAddresses,
-  versions: VersionRange,
-): MetaOutcome {
-  const known = state.nodes.find((node) => node.instanceId === instanceId);
-  const refusal = joinRefusal(state, known?.id ?? null, addresses.grpc, versions);
-  if (refusal !== null) return refused(state, 'UNSUPPORTED_VERSION', refusal);
-  if (known?.state === 'removed') return refusedAsRemoved(state, known.id);
-  if (known !== undefined) {
-    if (isAsReported(known, addresses, versions)) return { state, nodeId: known.id };
-    const moved: MetaNode = { ...known, addresses, versions };
-    const nodes = state.nodes.map((node) => (node === known ? moved : node));
-    return { state: { ...state, nodes, mapVersion: state.mapVersion + 1 }, nodeId: known.id };
-  }
-  const node: MetaNode = { id: state.nextNodeId, instanceId, addresses, state: 'up', versions };
-  return {
-    state: {
-      ...state,
-      nextNodeId: state.nextNodeId + 1,
-      mapVersion: state.mapVersion + 1,
-      nodes: [...state.nodes, node],
-    },
-    nodeId: node.id,
-  };
-}
-
 function report(state: MetaState, group: GroupId, members: GroupMembers): MetaOutcome {
   const known = membersOf(state, group);
   if (known === null || members.configurationVersion <= known.configurationVersion)
     return { state, nodeId: 0 };
-  const problem =
-    state.clusterVersion < REPORTS_CHECKED_SINCE ? null : refusalOfReport(state, known, members);
+  const problem = refusalOfReport(state, known, members);
   if (problem !== null)
     return refused(state, 'REFUSED', `no leader of group ${group} can have this configuration: ${problem}`);
   const next = inFormerOrder(known, members);

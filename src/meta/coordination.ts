@@ -1,7 +1,5 @@
 /**
- * The part of the meta group's state that exists since cluster version 3: what nodes reported at their start, and
- * plans. It is at the end of the state, and only if there is any, so that a cluster of version 2 has the same bytes
- * as before.
+ * The coordinator's part of the meta group's state: what nodes reported at their start, and plans.
  *
  *   u32 count | profile… | u32 next plan id | u32 count | plan…       (plans.ts)
  *   profile: u32 node | u32 weight | u64 boot number | string16 nonce | u32 count | string16 label…
@@ -32,10 +30,6 @@ export const NO_COORDINATION: CoordinationState = { profiles: [], nextPlanId: 1,
 
 const PROFILES_MAX = 65_536;
 const PLANS_MAX = 65_536;
-
-export function hasCoordination({ profiles, nextPlanId }: CoordinationState): boolean {
-  return profiles.length > 0 || nextPlanId > 1;
-}
 
 export function encodeCoordination(w: ByteWriter, state: CoordinationState): void {
   w.u32(state.profiles.length);

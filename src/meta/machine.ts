@@ -7,7 +7,6 @@ import {
   ByteWriter,
   ENTRY_VERSION,
   ERROR_REASONS,
-  EVENTS_SINCE,
   ShortBytesError,
   type ErrorReason,
   type LogIndex,
@@ -79,16 +78,14 @@ export class MetaMachine implements StateMachine {
   private change(state: MetaState): void {
     const before = this.current;
     this.current = state;
-    if (state === before || state.clusterVersion < EVENTS_SINCE) return;
+    if (state === before) return;
     addEventsBetween(before, state, (kind, text, node = 0, shard = 0) =>
       this.eventList.add({ atMs: this.stampMs, kind, node, shard, count: 1, text: eventText(text) }),
     );
   }
 
   private recordEvents(command: Uint8Array): void {
-    const { clusterVersion, nodes } = this.current;
-    // Older builds take the command for malformed, too.
-    if (clusterVersion < EVENTS_SINCE) throw new RangeError('events in a cluster of an older version');
+    const { nodes } = this.current;
     this.eventList.addBatch(decodeEventBatch(new ByteReader(command, 1)), new Set(nodes.map(({ id }) => id)));
     this.result.u8(0);
     this.result.u32(0);

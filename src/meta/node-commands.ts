@@ -11,7 +11,6 @@
  */
 import {
   ByteWriter,
-  COORDINATOR_SINCE,
   type ByteReader,
   type NodeAddresses,
   type NodeId,
@@ -68,7 +67,6 @@ export function encodeAdmit(node: NodeId): Uint8Array {
 export function knowsStart(state: MetaState, start: NodeStart): boolean {
   const node = state.nodes.find(({ instanceId }) => instanceId === start.instanceId);
   if (node === undefined || !isAsReported(node, start.addresses, start.versions)) return false;
-  if (state.clusterVersion < COORDINATOR_SINCE) return true;
   const profile = state.profiles.find((known) => known.node === node.id);
   return profile !== undefined && isSameProfile(profile, start.profile);
 }
@@ -109,8 +107,7 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
   return { state: withProfile({ ...state, nodes }, { ...profile, node: known.id }), nodeId: known.id };
 }
 
-/** Refuses every command of a removed node. */
-export function refusedAsRemoved(state: MetaState, node: NodeId): MetaOutcome {
+function refusedAsRemoved(state: MetaState, node: NodeId): MetaOutcome {
   const next = 'start it with an empty data directory to join anew';
   return refused(state, 'NODE_REMOVED', `node ${node} was removed from the cluster: ${next}`);
 }

@@ -2,15 +2,7 @@
  * Questions about nodes in the meta group's state: whether a node is registered as it reports itself, and whether the
  * cluster can do without it.
  */
-import {
-  COORDINATOR_SINCE,
-  isInMemory,
-  machineOf,
-  MACHINES_SINCE,
-  type NodeAddresses,
-  type NodeId,
-  type VersionRange,
-} from '../base/index.js';
+import { isInMemory, machineOf, type NodeAddresses, type NodeId, type VersionRange } from '../base/index.js';
 import type { MetaNode, MetaState } from './state.js';
 
 /** Names of the cluster settings that are used here; settings/cluster-settings.ts defines them. */
@@ -73,13 +65,9 @@ export function refusalToLeave(state: MetaState, id: NodeId): string | null {
   );
 }
 
-/**
- * Why the number of replicas can't become what these settings say; null if it can. Clusters of version 2 don't check
- * this.
- */
+/** Why the number of replicas can't become what these settings say; null if it can. */
 export function refusalOfReplicas(state: MetaState, settings: MetaState['settings']): string | null {
-  if (state.clusterVersion < COORDINATOR_SINCE || replicasIn(settings) === replicasIn(state.settings))
-    return null;
+  if (replicasIn(settings) === replicasIn(state.settings)) return null;
   const wanted = wantedReplicas({ ...state, settings });
   const nodes = machinesOf(state, (node) => node.state === 'up').size;
   if (nodes >= wanted) return null;
@@ -90,12 +78,10 @@ export function refusalOfReplicas(state: MetaState, settings: MetaState['setting
 
 /** The machines of these nodes. The processes of one server count once. */
 function machinesOf(
-  { clusterVersion, nodes, profiles }: MetaState,
+  { nodes, profiles }: MetaState,
   isWanted: (node: MetaNode) => boolean,
 ): Set<string | NodeId> {
-  const labels = new Map(
-    (clusterVersion < MACHINES_SINCE ? [] : profiles).map((profile) => [profile.node, profile.labels]),
-  );
+  const labels = new Map(profiles.map((profile) => [profile.node, profile.labels]));
   return new Set(nodes.filter(isWanted).map(({ id }) => machineOf(labels.get(id), id)));
 }
 

@@ -2,26 +2,21 @@
 import type { ErrorReason, NodeId } from '../base/index.js';
 import type { MetaState } from './state.js';
 
-/** First byte of a command. Numbers must never be reused; 2 and 3 were earlier versions of upsertNode. */
+/** First byte of a command. Numbers must never be reused. */
 export const CommandKind = {
   bootstrap: 1,
   report: 4,
   set: 5,
   shares: 6,
-  upsertNode: 7,
   raise: 8,
-  /** From cluster version 3 on. */
   register: 9,
   admit: 10,
   beginPlan: 11,
   advance: 12,
   planAction: 13,
   prefer: 14,
-  recovered: 15,
-  /** From cluster version 5 on. */
-  recoveredAs: 16,
+  recovered: 16,
   forget: 17,
-  /** From cluster version 6 on. */
   storeUsers: 18,
   recordEvents: 24,
   skipRequest: 25,

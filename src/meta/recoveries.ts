@@ -3,8 +3,8 @@
  * (docs/decisions/0018-lost-majority.md). The coordinator checks which nodes are alive. A recovery is a plan with one
  * move: it adds the successor, and drops all present replicas.
  *
- *   recovered:   cluster state           (the meta group itself was recovered from one replica; the newest state known there)
- *   recoveredAs: members | cluster state (the same from cluster version 5 on, with the meta group's new members)
+ *   recovered: members | cluster state   (the meta group itself was recovered from one replica: its new members, and the
+ *                                         newest state known there)
  *
  * Each recovery of the meta group begins a new history of the cluster's state. Its number is in the upper part of the
  * version of the meta group's configuration. Two nodes may have been recovered without knowing of each other: the
@@ -12,7 +12,6 @@
  */
 import {
   ByteWriter,
-  HISTORIES_SINCE,
   META_GROUP,
   type ByteReader,
   type GroupId,
@@ -55,33 +54,23 @@ export function successorId(highestId: ReplicaId, history: number): ReplicaId {
 /** `members` are the meta group's members from now on. */
 export function encodeMetaRecovered(known: MetaState, members: GroupMembers): Uint8Array {
   const w = new ByteWriter(1024);
-  if (known.clusterVersion < HISTORIES_SINCE) w.u8(CommandKind.recovered);
-  else {
-    w.u8(CommandKind.recoveredAs);
-    encodeMembers(w, members);
-  }
+  w.u8(CommandKind.recovered);
+  encodeMembers(w, members);
   w.bytes(encodeMetaState(known));
   return w.take();
 }
 
 /** Maps are only sent to nodes with an older one, so the recovered state must get a higher version than any before. */
 export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
-  return applyRecovery(state, r, null);
-}
-
-export function applyRecoveredAs(state: MetaState, r: ByteReader): MetaOutcome {
-  return applyRecovery(state, r, decodeMembers(r));
-}
-
-function applyRecovery(state: MetaState, r: ByteReader, members: GroupMembers | null): MetaOutcome {
+  const members = decodeMembers(r);
   const known = decodeMetaState(r.bytes(r.remaining));
   const newest = known.mapVersion > state.mapVersion ? known : state;
   // The map version grows with the number of the history, so that every node and client takes the map of the latest
   // one.
-  const steps = members === null ? 1 : Math.max(1, historyOf(members) - historyOf(newest.metaGroup));
+  const steps = Math.max(1, historyOf(members) - historyOf(newest.metaGroup));
   const after = {
     ...newest,
-    metaGroup: members ?? newest.metaGroup,
+    metaGroup: members,
     mapVersion: newest.mapVersion + steps * VERSION_GAP,
     nextNodeId: newest.nextNodeId + NODE_ID_GAP,
     nextPlanId: newest.nextPlanId + PLAN_ID_GAP,
@@ -153,7 +142,7 @@ export function prepareRecovery(
 export function recordSuccessor(state: MetaState, group: GroupId, replica: ReplicaId): MetaState {
   const shards = state.shards.map((shard) => {
     if (shard.id !== group) return shard;
-    const floor = state.clusterVersion < HISTORIES_SINCE ? 0 : historyOf(state.metaGroup) * VERSION_GAP;
+    const floor = historyOf(state.metaGroup) * VERSION_GAP;
     const configurationVersion = Math.max(shard.configurationVersion, floor) + VERSION_GAP;
     return { ...shard, configurationVersion, highestId: Math.max(shard.highestId, replica) };
   });

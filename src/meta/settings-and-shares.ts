@@ -66,7 +66,7 @@ export function decodeMemory(r: ByteReader): MemoryState {
 }
 
 /**
- * Operands of `set`. An empty value resets the setting to its default. With `expected`, from cluster version 6 on,
+ * Operands of `set`. An empty value resets the setting to its default. With `expected`,
  * nothing is changed unless the setting has that value; one that was never set has `off`.
  */
 export function encodeSettingOperands(w: ByteWriter, name: string, value: string, expected = ''): void {
@@ -76,14 +76,10 @@ export function encodeSettingOperands(w: ByteWriter, name: string, value: string
 }
 
 /** The settings after the command; the same list when nothing changed. */
-export function withSetting(
-  settings: readonly ClusterSetting[],
-  r: ByteReader,
-  isConditionKnown = false,
-): readonly ClusterSetting[] {
+export function withSetting(settings: readonly ClusterSetting[], r: ByteReader): readonly ClusterSetting[] {
   const name = r.string16();
   const value = r.string16();
-  const expected = isConditionKnown && r.remaining > 0 ? r.string16() : null;
+  const expected = r.remaining > 0 ? r.string16() : null;
   if (r.remaining > 0 || name === '' || name.length > SETTING_NAME_MAX || value.length > SETTING_VALUE_MAX)
     throw new RangeError('malformed setting');
   const known = settings.find((setting) => setting.name === name);
@@ -92,16 +88,7 @@ export function withSetting(
   const others = settings.filter((setting) => setting !== known);
   if (value === '') return others;
   if (others.length >= SETTINGS_MAX) throw new RangeError(`more than ${SETTINGS_MAX} settings`);
-  return putSetting(others, name, value);
-}
-
-/** Adds a setting that isn't there yet. */
-export function putSetting(
-  settings: readonly ClusterSetting[],
-  name: string,
-  value: string,
-): readonly ClusterSetting[] {
-  return [...settings, { name, value }].sort((a, b) => (a.name < b.name ? -1 : 1));
+  return [...others, { name, value }].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
 /** u64 map version that the shares were computed from | u32 count | (u32 group | u64 bytesMax | u64 itemsMax)… */

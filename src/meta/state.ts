@@ -2,12 +2,9 @@
  * The state of the meta group: the cluster, its nodes, its shards. It is the only truth about them, except for a
  * group's members, for which the group's own configuration counts.
  *
- * Encoded: u8 layout (5 to 8) | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
- * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | from layout 6: profiles and
- * plans (coordination.ts) | in layout 7: users (users.ts) | in layout 8: u8 has users, [users], skipped requests
- * (skipped-requests.ts).
- * It is written in the oldest layout that can hold it, so that a cluster of version 2
- * never gets a layout that its builds can't read.
+ * Encoded: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
+ * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans (coordination.ts)
+ * | u8 has users | [users (users.ts)] | skipped requests (skipped-requests.ts)
  */
 import {
   ByteReader,
@@ -24,7 +21,6 @@ import type { NodeAddresses } from '../base/index.js';
 import {
   decodeCoordination,
   encodeCoordination,
-  hasCoordination,
   NO_COORDINATION,
   type CoordinationState,
 } from './coordination.js';
@@ -101,25 +97,13 @@ export const EMPTY_META: MetaState = {
   ...NO_COORDINATION,
 };
 
-const LAYOUT = 8;
-/** The layout without skipped requests. */
-const LAYOUT_7 = 7;
-/** The layout without users. */
-const LAYOUT_6 = 6;
-/** The layout without profiles and plans. */
-const LAYOUT_5 = 5;
+const LAYOUT = 9;
 /** Limits what a malformed count can allocate. */
 const COUNT_MAX = 65_536;
 
-function layoutOf(state: MetaState): number {
-  if (state.skipped !== undefined) return LAYOUT;
-  return state.users !== undefined ? LAYOUT_7 : hasCoordination(state) ? LAYOUT_6 : LAYOUT_5;
-}
-
 export function encodeMetaState(state: MetaState): Uint8Array {
   const w = new ByteWriter(1024);
-  const layout = layoutOf(state);
-  w.u8(layout);
+  w.u8(LAYOUT);
   w.string16(state.clusterId);
   w.u32(state.clusterVersion);
   w.u64(state.mapVersion);
@@ -143,21 +127,20 @@ export function encodeMetaState(state: MetaState): Uint8Array {
   }
   encodeMembers(w, state.metaGroup);
   encodeMemory(w, state);
-  if (layout >= LAYOUT_6) encodeCoordination(w, state);
-  if (layout === LAYOUT) w.u8(state.users === undefined ? 0 : 1);
+  encodeCoordination(w, state);
+  w.u8(state.users === undefined ? 0 : 1);
   if (state.users !== undefined) encodeUsers(w, state.users);
-  if (state.skipped !== undefined) {
-    w.u32(state.skipped.length);
-    for (const request of state.skipped) encodeSkipped(w, request);
-  }
+  const { skipped = [] } = state;
+  w.u32(skipped.length);
+  for (const request of skipped) encodeSkipped(w, request);
   return w.take();
 }
 
 export function decodeMetaState(bytes: Uint8Array): MetaState {
   const r = new ByteReader(bytes);
   const layout = r.u8();
-  if (layout < LAYOUT_5 || layout > LAYOUT)
-    throw new RangeError(`cluster state of layout ${layout}, this build reads ${LAYOUT_5} to ${LAYOUT}`);
+  if (layout !== LAYOUT)
+    throw new RangeError(`cluster state of layout ${layout}, this build reads ${LAYOUT}`);
   const clusterId = r.string16();
   const clusterVersion = r.u32();
   const mapVersion = r.u64();
@@ -181,10 +164,9 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   });
   const metaGroup = decodeMembers(r);
   const { settings, shares } = decodeMemory(r);
-  const coordination = layout >= LAYOUT_6 ? decodeCoordination(r) : NO_COORDINATION;
-  const hasUsers = layout === LAYOUT ? r.u8() !== 0 : layout === LAYOUT_7;
-  const users = hasUsers ? { users: decodeUsers(r) } : {};
-  const skipped = layout === LAYOUT ? { skipped: list(r, () => decodeSkipped(r)) } : {};
+  const coordination = decodeCoordination(r);
+  const users = r.u8() !== 0 ? { users: decodeUsers(r) } : {};
+  const skipped = list(r, () => decodeSkipped(r));
   if (r.remaining > 0) throw new RangeError(`meta state with ${r.remaining} bytes left over`);
   return {
     clusterId,
@@ -199,7 +181,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     shares,
     ...coordination,
     ...users,
-    ...skipped,
+    ...(skipped.length > 0 && { skipped }),
   };
 }
 

@@ -3,15 +3,7 @@
  * whether it can be raised. This is decided when a command is applied, from the state in the log, so that it doesn't
  * matter whether a raise or a node's report comes first.
  */
-import {
-  describeVersions,
-  FORMER_EVICTION_POLICY,
-  NO_EVICTION_SINCE,
-  knowsVersion,
-  type ByteReader,
-  type VersionRange,
-} from '../base/index.js';
-import { putSetting } from './settings-and-shares.js';
+import { describeVersions, knowsVersion, type ByteReader, type VersionRange } from '../base/index.js';
 import type { MetaNode, MetaState } from './state.js';
 
 /** u32 to */
@@ -50,23 +42,6 @@ export function raiseRefusal(state: MetaState, to: number): string | null {
     ({ id, addresses, versions }) => `node ${id} (${addresses.grpc}) knows ${describeVersions(versions)}`,
   );
   return `version ${to} is not known to all nodes: ${names.join(', ')}. Upgrade them, then finish again`;
-}
-
-/**
- * The state at a higher version. A default that changes with it is stored as a setting, so that the cluster keeps its
- * behaviour.
- */
-export function raised(state: MetaState, to: number): MetaState {
-  const { clusterVersion, mapVersion, settings } = state;
-  const evicts = clusterVersion < NO_EVICTION_SINCE && to >= NO_EVICTION_SINCE;
-  const name = 'eviction.policy';
-  const isLeftOpen = evicts && !settings.some((setting) => setting.name === name);
-  return {
-    ...state,
-    clusterVersion: to,
-    mapVersion: mapVersion + 1,
-    settings: isLeftOpen ? putSetting(settings, name, FORMER_EVICTION_POLICY) : settings,
-  };
 }
 
 /** The newest version that any node knows: the target of an upgrade. */

@@ -93,7 +93,7 @@ export interface ReplicaStatus {
   /** Absent unless apply threw. */
   readonly halt?: HaltReport | undefined;
   /**
-   * The boot ids of the power losses after which the replica continued (replicas/power-loss.ts). Older builds don't send them.
+   * The boot ids of the power losses after which the replica continued (replicas/power-loss.ts).
    */
   readonly resumedAfter?: readonly string[];
   /** Snapshots that this leader sends to followers, with their progress. */

@@ -4,7 +4,6 @@
  * Parts that take part in the node's events stand in one list, `services`. A new part is one line there.
  */
 import {
-  CLUSTER_BUS_SINCE,
   JANITOR_HELP,
   knowsVersion,
   META_GROUP,
@@ -222,7 +221,6 @@ export class ClusterNode {
     const bus = new ClusterBus({
       ...common,
       nodes: () => this.book.nodes(),
-      isKnown: () => view.state.clusterVersion >= CLUSTER_BUS_SINCE,
     });
     const { gateway, forwardServer, relays, sessions } = paths;
     const redisOperations = new RedisOperations({

@@ -121,14 +121,12 @@ class QuorateNode implements Node {
     this.nonce = toHex(ports.entropy.bytes(8));
     this.access = new NodeAccess(ports, settings, new CorrelationIds(this.nonce));
     const onLow = (): void => this.clusterNode?.onDiskLow();
-    const onFormatRaised = (version: number): void => this.store?.onFormatRaised(version);
     this.folder = new DataFolder({
       ports,
       settings,
       nonce: this.nonce,
       fatal: this.fatal,
       onLow,
-      onFormatRaised,
     });
     this.secret = new SecretKeeper(ports, settings.data, this.fatal);
     ports.metrics.gaugeValue(
@@ -270,8 +268,8 @@ class QuorateNode implements Node {
   private listen(then: () => void, done: (error: Error) => void): void {
     const { ports, settings } = this;
     const control = atClientsPort(withCallLog(this.control, ports), {
-      authenticator: ports.authenticator,
-      stateNow: () => this.clusterNode?.view.state ?? null,
+      hasAuthenticator: ports.authenticator !== null,
+      clusterIdNow: () => this.clusterNode?.view.state.clusterId ?? '',
       selfNow: () => ((this.clusterNode ?? this.uninitialisedNode) === null ? null : this.self),
     });
     const logins = new CallLogins({

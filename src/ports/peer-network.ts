@@ -86,7 +86,7 @@ export interface PeerNetwork {
 }
 
 /** docs/decisions/0046-cluster-secret.md explains the stages. Their order gives their numbers on the wire. */
-export const SECRET_STAGES = ['unused', 'upgrading', 'proposed', 'agreed'] as const;
+export const SECRET_STAGES = ['proposed', 'agreed'] as const;
 export type SecretStage = (typeof SECRET_STAGES)[number];
 
 /** The key that only the nodes of a cluster know, or a node's proposal for it. */
@@ -117,14 +117,8 @@ export interface FetchedSecret {
  * and the node gives it the cluster secret.
  */
 export interface NodeAuthenticator {
-  /** Whether the operator named a join token, usable or not. */
-  readonly isTokenGiven: boolean;
-  /** Whether the server is neither on loopback nor has the certificate of a node. */
-  readonly needsToken: boolean;
-  /** New connections use these. Open ones without proof are closed if they would be refused now. */
+  /** New connections use these. */
   setCredentials(credentials: NodeCredentials): void;
-  /** Whether builds from before the cluster secret are served, which prove nothing. */
-  servesOlderBuilds(): boolean;
   /** `done` gets null when there is no answer, or a refusal. */
   fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void;
   /** Returns the text of a new join token; null without an agreed secret. */

@@ -3,7 +3,6 @@
  * effect on every node as soon as it learns of the change. One table has all settings, with what each accepts
  * and its default. Settings that this version does not know are stored, too, and ignored.
  */
-import { FORMER_EVICTION_POLICY, NO_EVICTION_SINCE } from '../base/index.js';
 import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
 import { readKeyspaceEvents } from './keyspace-events.js';
 import { nearestName } from './nearest.js';
@@ -19,8 +18,6 @@ import { parseAuditRules, parseNetworks, type AuditRule } from './access-setting
 /** With `none` nothing is evicted, and writes above the memory limit are refused. */
 const EVICTION_POLICIES = ['none', 'lru', 'lfu', 'volatile'] as const;
 type EvictionPolicyName = (typeof EVICTION_POLICIES)[number];
-/** The name under which the meta group stores `lfu`: nodes of older versions know no other. Users may write it, too. */
-const STORED_LFU = FORMER_EVICTION_POLICY;
 
 /** Whether something happens by itself, or waits for an administrator. */
 const AUTOMATIONS = ['auto', 'manual'] as const;
@@ -133,12 +130,7 @@ export const CLUSTER_SETTINGS = {
   'eviction.policy': {
     help: 'which keys are evicted when memory is full; with none, writes that need memory are refused; volatile is lru among keys with an expiry',
     fallback: 'none',
-    accepts: EVICTION_POLICIES.join(', '),
-    read: (text) => {
-      const policy = describeClusterSetting('eviction.policy', text.toLowerCase());
-      if (policy === 'lfu') return STORED_LFU;
-      return EVICTION_POLICIES.find((known) => known === policy) ?? null;
-    },
+    ...oneOf(EVICTION_POLICIES),
   },
   'memory.max': {
     help: "upper bound of every node's memory.max",
@@ -302,20 +294,8 @@ export function unknownSetting(name: string): string {
   return `there is no cluster setting "${name}": ${hint}`;
 }
 
-/** A stored value as it is shown to users. */
-export function describeClusterSetting(name: ClusterSettingName, stored: string): string {
-  return name === 'eviction.policy' && stored === STORED_LFU ? 'lfu' : stored;
-}
-
-/** The stored value of a setting that was never set, in a cluster of this version. */
-export function clusterSettingDefault(name: ClusterSettingName, clusterVersion: number): string {
-  const isFormer = name === 'eviction.policy' && clusterVersion < NO_EVICTION_SINCE;
-  return isFormer ? FORMER_EVICTION_POLICY : CLUSTER_SETTINGS[name].fallback;
-}
-
 /** The part of the cluster's state that determines its settings. */
 interface SettingsState {
-  readonly clusterVersion: number;
   readonly settings: readonly { readonly name: string; readonly value: string }[];
 }
 
@@ -329,11 +309,11 @@ export function clusterSettingsOf(state: SettingsState): ClusterSettings {
 /** A state never changes, and some callers ask for each changed key. */
 const READ_BEFORE = new WeakMap<SettingsState, ClusterSettings>();
 
-function readSettings({ clusterVersion, settings }: SettingsState): ClusterSettings {
+function readSettings({ settings }: SettingsState): ClusterSettings {
   const textOf = (name: ClusterSettingName): string => {
     const stored = settings.find((setting) => setting.name === name)?.value;
     const value = stored === undefined ? null : CLUSTER_SETTINGS[name].read(stored);
-    return describeClusterSetting(name, value ?? clusterSettingDefault(name, clusterVersion));
+    return value ?? CLUSTER_SETTINGS[name].fallback;
   };
   const allowed = (listener: ListenerKind): Network[] | null => parseNetworks(textOf(`allow.${listener}`));
   const readOnly = parseReadOnly(textOf('readOnly'));

@@ -114,8 +114,6 @@ export interface LogStore {
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void;
   /** Stores a small value of the node (identity, shard map, hints, fences). */
   putNodeValue(name: string, value: Uint8Array): void;
-  /** The file FORMAT has this cluster version durably, so records that need it may be written from now on. */
-  onFormatRaised(clusterVersion: number): void;
   /** History of the disk's failures. A new one is recorded in the same batch as the loss that shows it. */
   readonly diskFailures: DiskFailures;
   /** An operator has dealt with the disk's failures so far. */

@@ -45,8 +45,6 @@ export interface ShardEntry {
 }
 
 const FORMAT_VERSION = 2;
-/** Format 1 had no `respMoved`. */
-const FORMAT_VERSION_1 = 1;
 const NO_SHARD = 0xffff;
 
 export class ShardMap {
@@ -139,7 +137,7 @@ export function slotRanges(shardCount: number): SlotRange[] {
  * u8 format version | u64 map version
  * u32 count | (u32 id | u8 state | instance id | grpc | peer | resp | http | respMoved)…
  * u32 count | (u32 id | u16 firstSlot | u16 lastSlot | u16 count | (u64 replica id | u32 node)…)…
- * Strings: u16 length + UTF-8. Format 1, without respMoved, is still read.
+ * Strings: u16 length + UTF-8.
  */
 export function encodeShardMap(w: ByteWriter, map: ShardMap): void {
   w.u8(FORMAT_VERSION);
@@ -153,11 +151,11 @@ export function encodeShardMap(w: ByteWriter, map: ShardMap): void {
 /** Throws `ShortBytesError` or `RangeError` on malformed bytes. Other bytes may follow the map. */
 export function decodeShardMap(reader: ByteReader): ShardMap {
   const format = reader.u8();
-  refuseIf(format !== FORMAT_VERSION && format !== FORMAT_VERSION_1, `format version ${format} is unknown`);
+  refuseIf(format !== FORMAT_VERSION, `format version ${format} is unknown`);
   const version = reader.u64();
   // The lists grow as bytes are read, so that a wrong count takes no memory.
   const nodes: NodeEntry[] = [];
-  for (let left = reader.u32(); left > 0; left--) nodes.push(decodeNode(reader, format));
+  for (let left = reader.u32(); left > 0; left--) nodes.push(decodeNode(reader));
   const shards: ShardEntry[] = [];
   for (let left = reader.u32(); left > 0; left--) shards.push(decodeShard(reader));
   return new ShardMap(version, nodes, shards);
@@ -176,7 +174,7 @@ function encodeNode(w: ByteWriter, node: NodeEntry): void {
   w.string16(node.addresses.respMoved);
 }
 
-function decodeNode(reader: ByteReader, format: number): NodeEntry {
+function decodeNode(reader: ByteReader): NodeEntry {
   const id = reader.u32();
   const stateNumber = reader.u8();
   const state = NODE_STATES[stateNumber];
@@ -186,7 +184,7 @@ function decodeNode(reader: ByteReader, format: number): NodeEntry {
   const peer = reader.string16();
   const resp = reader.string16();
   const http = reader.string16();
-  const respMoved = format === FORMAT_VERSION_1 ? '' : reader.string16();
+  const respMoved = reader.string16();
   return { id, addresses: { grpc, peer, resp, respMoved, http }, instanceId, state };
 }
 

@@ -5,8 +5,8 @@
  */
 import { expect, test } from 'vitest';
 import { ByteReader, KNOWN_VERSIONS, Prng } from '../../src/base/index.js';
-import { encodeBootstrap, encodeUpsertNode, MetaMachine } from '../../src/meta/index.js';
-import { makeAddresses, makeMetaEntry, makeState } from '../support/loop/meta.js';
+import { encodeBootstrap, MetaMachine } from '../../src/meta/index.js';
+import { makeAddresses, makeMetaEntry, makeRegistration, makeState } from '../support/loop/meta.js';
 
 function restored(from: MetaMachine): MetaMachine {
   const twin = new MetaMachine(() => undefined);
@@ -42,7 +42,7 @@ test('ids stay, versions grow with changes alone, snapshots continue alike', () 
         const before = addresses.get(instance) ?? Number(known?.addresses.grpc.split(':')[1]) - 7600;
         if (before !== at) changes++;
         addresses.set(instance, at);
-        const command = encodeUpsertNode(instance, makeAddresses(at), KNOWN_VERSIONS);
+        const command = makeRegistration(instance, at);
         for (let again = prng.chance(0.2) ? 2 : 1; again > 0; again--) {
           commands.push(command);
           expected.push(instance);

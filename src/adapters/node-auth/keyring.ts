@@ -51,32 +51,18 @@ export interface Dial {
 }
 
 export abstract class Keyring implements NodeAuthenticator {
-  readonly isTokenGiven: boolean;
-  readonly needsToken: boolean;
   /** A private field of the language, so that no dump of this object shows the secret. */
   #credentials: NodeCredentials = { address: '', nodeId: 0, secret: null };
   private readonly refusedAt = new Map<string, Refusal & { readonly atMs: MonoMs }>();
   private readonly warnedAtMs = new Map<string, MonoMs>();
 
-  constructor(private readonly deps: KeyringDeps) {
-    this.isTokenGiven = deps.token !== null;
-    this.needsToken = !deps.isLocal && !deps.hasCertificate;
-  }
+  constructor(private readonly deps: KeyringDeps) {}
 
   abstract fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void;
 
   setCredentials(credentials: NodeCredentials): void {
     this.#credentials = credentials;
     this.refusedAt.clear();
-  }
-
-  servesOlderBuilds(isCertified = false): boolean {
-    return this.isUpgrading || (this.#credentials.nodeId === 0 && this.trusts(isCertified));
-  }
-
-  /** Whether links begin with the handshake. Below cluster version 6 the other node may not know it. */
-  get authenticatesLinks(): boolean {
-    return this.#credentials.secret?.stage !== 'unused';
   }
 
   createToken(expiresMs: number): string | null {
@@ -103,12 +89,10 @@ export abstract class Keyring implements NodeAuthenticator {
   }
 
   *dial({ address, isFetch, isCertified }: Dial, send: Send): Handshake {
-    // A server with no key at all has nothing to lose, and may be joining a cluster from before version 6.
-    const hasNoKey = !this.isTokenGiven && this.#credentials.secret === null;
-    const side = this.side(address, isFetch, hasNoKey || this.isOpen(isCertified, isFetch));
+    const side = this.side(address, isFetch, this.isOpen(isCertified));
     const outcome = yield* dialerHandshake(side, send);
     this.refusedAt.delete(address);
-    // Right after `init` or an upgrade, some members have not heard of it yet.
+    // Right after `init`, some members have not heard of it yet.
     if (outcome.kind !== 'refused' || (isFetch && outcome.reason === 'other_cluster')) return outcome;
     if (this.refusedAt.size >= PROBLEMS_MAX) this.refusedAt.clear();
     this.refusedAt.set(address, { ...outcome, atMs: this.deps.clock.monoMs() });
@@ -118,18 +102,17 @@ export abstract class Keyring implements NodeAuthenticator {
 
   *listen(from: string, isCertified: boolean, send: Send): Handshake {
     const sideFor = (isFetch: boolean): OwnSide =>
-      this.side(this.#credentials.address, isFetch, this.isOpen(isCertified, isFetch));
+      this.side(this.#credentials.address, isFetch, this.isOpen(isCertified));
     const outcome = yield* listenerHandshake(sideFor, send);
-    const isEarly = this.#credentials.nodeId === 0 || !this.authenticatesLinks;
+    const isEarly = this.#credentials.nodeId === 0;
     if (outcome.kind !== 'refused' || (isEarly && outcome.reason === 'other_cluster')) return outcome;
     this.report('from', from, outcome);
     return outcome;
   }
 
-  /** Whether the other side needs no key. With a token, the secret is given and taken only by a key, even during an upgrade. */
-  protected isOpen(isCertified: boolean, isFetch = false): boolean {
-    if (isFetch && this.isTokenGiven) return false;
-    return this.trusts(isCertified) || this.isUpgrading;
+  /** Whether the other side needs no key. */
+  private isOpen(isCertified: boolean): boolean {
+    return this.deps.token === null && (this.deps.isLocal || isCertified);
   }
 
   protected report(direction: 'from' | 'to', address: string, { reason, text }: Refusal): void {
@@ -147,22 +130,13 @@ export abstract class Keyring implements NodeAuthenticator {
     logger.warn('a connection between nodes was refused', { [direction]: address, reason, text });
   }
 
-  private get isUpgrading(): boolean {
-    const stage = this.#credentials.secret?.stage;
-    return stage === 'unused' || stage === 'upgrading';
-  }
-
-  private trusts(isCertified: boolean): boolean {
-    return !this.isTokenGiven && (this.deps.isLocal || isCertified);
-  }
-
   /** A node that has the secret needs no token any more. */
   private tokenProblem(): string | null {
     const stage = this.#credentials.secret?.stage;
-    if (stage === 'agreed' || stage === 'unused') return null;
+    if (stage === 'agreed') return null;
     const token = this.deps.token?.();
     if (token === undefined)
-      return this.needsToken && !this.isUpgrading
+      return !this.deps.isLocal && !this.deps.hasCertificate
         ? 'this server has neither the cluster secret nor a join token'
         : null;
     if (typeof token === 'string') return token;
@@ -172,9 +146,7 @@ export abstract class Keyring implements NodeAuthenticator {
   }
 
   private side(address: string, isFetch: boolean, isOpen: boolean): OwnSide {
-    const { nodeId, secret: held } = this.#credentials;
-    // A proposal is given to no one before the upgrade is finished.
-    const secret = held?.stage === 'unused' ? null : held;
+    const { nodeId, secret } = this.#credentials;
     const read = this.deps.token?.();
     const token = typeof read === 'object' ? read : null;
     const offer = {

@@ -16,8 +16,6 @@ import { NO_PROOF } from './refusals.js';
 const HANDSHAKE_MS = 2000;
 
 export class SocketAuthenticator extends Keyring {
-  /** Connections on which no key was proven. The limits of the links and of the gRPC server bound their number. */
-  private readonly keyless = new Set<Socket>();
   /** For fetching the secret, by the addresses of members. */
   private readonly dialers = new Map<string, PeerDialer>();
 
@@ -31,7 +29,6 @@ export class SocketAuthenticator extends Keyring {
   override setCredentials(credentials: NodeCredentials): void {
     super.setCredentials(credentials);
     this.dialers.clear();
-    for (const socket of this.keyless) if (!this.isOpen(isCertified(socket))) socket.destroy();
   }
 
   fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void {
@@ -54,10 +51,7 @@ export class SocketAuthenticator extends Keyring {
     run(socket, this.dialOn(socket, address, false), (outcome) => {
       if (outcome?.kind !== 'accepted')
         done(outcome?.kind === 'refused' ? outcome.text : 'it did not finish the handshake between nodes');
-      else {
-        if (!outcome.hasKey) this.trackKeyless(socket);
-        done(null);
-      }
+      else done(null);
     });
   }
 
@@ -67,29 +61,18 @@ export class SocketAuthenticator extends Keyring {
       socket.write(bytes),
     );
     run(socket, handshake, (outcome) => {
-      if (outcome?.kind !== 'accepted') return;
-      if (!outcome.hasKey) this.trackKeyless(socket);
-      // An upgrade may have ended during the handshake.
-      if (outcome.hasKey || this.isOpen(isCertified(socket))) accepted();
-      else socket.destroy();
+      if (outcome?.kind === 'accepted') accepted();
     });
   }
 
-  /** Returns whether an accepted connection that begins without an offer is served. */
-  admitUnproven(socket: Socket): boolean {
-    const isServed = this.servesOlderBuilds(isCertified(socket));
-    if (isServed) this.trackKeyless(socket);
-    else this.report('from', socket.remoteAddress ?? '', NO_PROOF);
-    return isServed;
+  /** Closes an accepted connection that begins without an offer. */
+  refuseUnproven(socket: Socket): void {
+    this.report('from', socket.remoteAddress ?? '', NO_PROOF);
+    socket.destroy();
   }
 
   private dialOn(socket: Socket, address: string, isFetch: boolean): Handshake {
     return this.dial({ address, isFetch, isCertified: isCertified(socket) }, (bytes) => socket.write(bytes));
-  }
-
-  private trackKeyless(socket: Socket): void {
-    this.keyless.add(socket);
-    socket.once('close', () => this.keyless.delete(socket));
   }
 }
 

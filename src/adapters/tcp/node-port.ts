@@ -94,9 +94,9 @@ export class NodePort {
     const { authenticator } = this;
     if (authenticator === null) return accepted();
     peekFirstBytes(socket, OFFER_MAGIC.length, UNIDENTIFIED_MS, (bytes) => {
-      if (bytes !== null && equalBytes(bytes, OFFER_MAGIC)) authenticator.check(socket, accepted);
-      else if (bytes !== null && authenticator.admitUnproven(socket)) accepted();
-      else socket.destroy();
+      if (bytes === null) socket.destroy();
+      else if (equalBytes(bytes, OFFER_MAGIC)) authenticator.check(socket, accepted);
+      else authenticator.refuseUnproven(socket);
     });
   }
 

@@ -256,7 +256,7 @@ export class PeerLink {
     this.out = connection;
     deps.track(connection);
     socket.once(isSecure ? 'secureConnect' : 'connect', () => {
-      if (deps.authenticator?.authenticatesLinks !== true) connection.release();
+      if (deps.authenticator === null) connection.release();
       else
         deps.authenticator.prove(socket, this.address, (problem) => {
           if (problem === null) connection.release();

@@ -47,8 +47,6 @@ const GRPC_PROTOCOLS = ['h2'];
 const HTTP_PROTOCOLS = ['http/1.1'];
 const RESP_REFUSAL = '-ERR this port speaks TLS only: connect with rediss://, or with redis-cli --tls\r\n';
 const HTTP_REFUSAL = `HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n${TLS_ONLY}`;
-/** Calls that nodes make at the port for clients: `status` only to builds from before cluster version 6. */
-const AT_CLIENTS_PORT: ReadonlySet<ControlMethod> = new Set(['hello', 'status']);
 
 /** The certificates of all listeners, each set of files once. */
 export class NodeCertificates {
@@ -193,7 +191,7 @@ export function createNodeTls(settings: NodeSettings, all: NodeCertificates, dep
     peer: protectWith(peer, 'peer', { protocols: GRPC_PROTOCOLS, isForNodes: true }),
     respAt: (address) => resp.get(address) ?? null,
     links: peer === null ? null : { certificates: all.of(peer), isOptional: peer.isOptional },
-    callTls: (method) => (AT_CLIENTS_PORT.has(method) ? atClientsPort : atNodesPort),
+    callTls: (method) => (method === 'hello' ? atClientsPort : atNodesPort),
     atNodesPort,
     reload: watching?.reload ?? null,
     stop: () => watching?.stop(),

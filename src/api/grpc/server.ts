@@ -171,9 +171,7 @@ class Server implements CacheServer, PipelineDeps {
       return ignore;
     }
     if (method === 'OpenSession') {
-      const session = this.grantSession();
-      if (session === null) answer(this.encoder.callFailure('UNSUPPORTED_VERSION', NO_SESSIONS), null);
-      else answer(null, UNARY_RESPONSES.OpenSession.encode(session));
+      answer(null, UNARY_RESPONSES.OpenSession.encode(this.grantSession()));
       return ignore;
     }
     const onOver = (ended: SingleCall | BatchCall): void => void this.calls.delete(ended);
@@ -260,7 +258,7 @@ class Server implements CacheServer, PipelineDeps {
     return this.deps.clusterVersion();
   }
 
-  grantSession(): SessionGrant | null {
+  grantSession(): SessionGrant {
     return this.deps.sessions.grant();
   }
 
@@ -284,8 +282,6 @@ class Server implements CacheServer, PipelineDeps {
     if (this.scratch.buffer.length > SCRATCH_BYTES_KEPT_MAX) this.scratch = new ByteWriter(1024);
   }
 }
-
-const NO_SESSIONS = 'the cluster is at a version without sessions, until `quorate upgrade finish`';
 
 function ignore(): void {
   // There is nothing left to do.

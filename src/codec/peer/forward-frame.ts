@@ -129,7 +129,7 @@ export class ForwardRequestWriter extends BatchWriter {
     this.w.u32(0);
   }
 
-  /** Copies `command[start, end)`. `remainingMs` is rounded down, and at most 2^32 - 1. Only nodes of cluster version 6 read a `context`. */
+  /** Copies `command[start, end)`. `remainingMs` is rounded down, and at most 2^32 - 1. */
   add(
     id: number,
     shard: GroupId,

@@ -79,7 +79,6 @@ export class HandshakeGuard {
       channel,
       identity: this.self,
       wanted,
-      authentication: new Uint8Array(0),
     };
   }
 

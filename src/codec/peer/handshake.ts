@@ -3,7 +3,7 @@
  * dialled (hello). The listening side accepts or refuses, and says who it is (welcome). `HandshakeGuard` decides.
  *
  *   hello    u32 magic | u8 versionMin | u8 versionMax | u8 version | u8 channel | string16 clusterId | u32 nodeId | u64 bootNumber
- *            | string16 nonce | u32 wanted node | u16 length + authentication (empty for now)
+ *            | string16 nonce | u32 wanted node
  *   welcome  u32 magic | u8 verdict (0 accepted) | u8 versionMin | u8 versionMax | u8 version | string16 text | string16 clusterId | u32 nodeId
  *            | u64 bootNumber | string16 nonce
  *
@@ -27,7 +27,6 @@ export interface Hello {
   readonly identity: PeerIdentity;
   /** The node that the dialling side expects at this address. */
   readonly wanted: NodeId;
-  readonly authentication: Uint8Array;
 }
 
 /** Numbers are sent on the wire, and must never be reused. */
@@ -60,8 +59,6 @@ export function encodeHello(w: ByteWriter, hello: Hello): Uint8Array {
   w.u8(PEER_CHANNELS.indexOf(hello.channel));
   putIdentity(w, hello.identity);
   putId(w, hello.wanted);
-  w.u16(hello.authentication.length);
-  w.bytes(hello.authentication);
   return w.view();
 }
 
@@ -77,9 +74,8 @@ export function decodeHello(bytes: Uint8Array): Hello {
     if (channel === undefined) throw new MalformedFrame(`hello: unknown channel ${channelNumber}`);
     const identity = readIdentity(reader);
     const wanted = reader.u32();
-    const authentication = reader.bytes(reader.u16());
     expectEnd(reader, 'hello');
-    return { versions, version, channel, identity, wanted, authentication };
+    return { versions, version, channel, identity, wanted };
   } catch (error) {
     throw asMalformed(error, 'hello');
   }

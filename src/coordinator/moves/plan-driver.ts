@@ -266,7 +266,7 @@ export class PlanDriver {
         // The order may have failed because the last answer is out of date: ask the group again first.
         track.seen = null;
         this.backOff(track);
-        // Writes had to wait for nothing. Leaders of older builds have no back-off of their own.
+        // Writes had to wait for nothing.
         if (action === 'hand_over' && failure?.code === 'TARGET_TOO_SLOW')
           track.notBeforeMs = this.polledAtMs + TRANSFER_RETRY_MS;
         this.ports.logger.debug('order not obeyed', { plan: plan.id, group: move.group, action, ...failure });

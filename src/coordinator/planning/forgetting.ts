@@ -3,7 +3,7 @@
  * without a volume joins as a new node at each of its starts. Without this, the cluster would remember all of them, and every
  * node would go on connecting to them.
  */
-import { NODES_FORGOTTEN_SINCE, type MonoMs } from '../../base/index.js';
+import { type MonoMs } from '../../base/index.js';
 import {
   encodeBeginPlan,
   encodeForget,
@@ -34,7 +34,7 @@ export class Forgetting {
 
   /** Forgets one node at a time: each changes the map, which all nodes get. */
   poll(state: MetaState, nowMs: MonoMs): void {
-    if (this.isAsking || nowMs < this.notBeforeMs || state.clusterVersion < NODES_FORGOTTEN_SINCE) return;
+    if (this.isAsking || nowMs < this.notBeforeMs) return;
     this.notBeforeMs = nowMs + RETRY_MS;
     const node = state.nodes.find((known) => this.isDue(state, known, nowMs));
     const profile = state.profiles.find((known) => known.node === node?.id);

@@ -69,8 +69,6 @@ export interface ClusterBusDeps {
   readonly timers: Timers;
   /** All other nodes of the cluster. */
   readonly nodes: () => readonly NodeId[];
-  /** Whether the cluster version has these frames. */
-  readonly isKnown: () => boolean;
   /** Grows with every start of this node. */
   readonly bootNumber: number;
   readonly metrics: MetricsRegistry;
@@ -124,7 +122,7 @@ export class ClusterBus {
 
   /** Whether messages can be sent to this node. */
   isUp(node: NodeId): boolean {
-    return this.up.has(node) && this.deps.isKnown();
+    return this.up.has(node);
   }
 
   /** The nodes to which messages can be sent. */
@@ -134,7 +132,7 @@ export class ClusterBus {
 
   /** Sends `bytes[start, end)`, which are copied. The message is lost if the node can't be reached, or reads too slowly. */
   send(to: NodeId, topic: BusTopic, bytes: Uint8Array, start = 0, end = bytes.length): void {
-    if (this.isStopped || !this.deps.isKnown()) return;
+    if (this.isStopped) return;
     const outbox = this.outboxOf(to);
     if (!outbox.isOpen) {
       outbox.isOpen = true;
@@ -199,7 +197,7 @@ export class ClusterBus {
   }
 
   private tellLosses(): void {
-    if (this.isStopped || !this.deps.isKnown()) return;
+    if (this.isStopped) return;
     for (const [node, outbox] of this.outboxes) {
       if (!outbox.hasUntoldLoss || outbox.isOpen || !this.up.has(node)) continue;
       outbox.writer.begin(outbox.number);

@@ -32,7 +32,7 @@ export class NodeSession {
   wrap(shard: GroupId, nowMs: MonoMs, bytes: Uint8Array, start: number, end: number): boolean {
     if (nowMs < this.withoutUntilMs || nowMs < (this.fullUntilMs.get(shard) ?? -Infinity)) return false;
     const agedMs = nowMs + (this.clock.skippedMs ?? 0);
-    if (agedMs >= this.renewAtMs && !this.renew(agedMs)) return false;
+    if (agedMs >= this.renewAtMs) this.renew(agedMs);
     let window = this.windows.get(shard);
     if (window === undefined) this.windows.set(shard, (window = new SequenceWindow(SESSION_WINDOW)));
     if (window.isFull) return false;
@@ -67,16 +67,13 @@ export class NodeSession {
     this.renewAtMs = -Infinity;
   }
 
-  /** Begins a new session; writes that were sent keep the old one. Returns false when no session is granted. */
-  private renew(nowMs: MonoMs): boolean {
-    const granted = this.grants.grant();
-    if (granted === null) return false;
-    const { session, grantedMs, lifetimeMs } = granted;
+  /** Begins a new session; writes that were sent keep the old one. */
+  private renew(nowMs: MonoMs): void {
+    const { session, grantedMs, lifetimeMs } = this.grants.grant();
     this.fields.session = session;
     this.fields.grantedMs = grantedMs;
     this.fields.lifetimeMs = lifetimeMs;
     this.windows = new Map();
     this.renewAtMs = nowMs + lifetimeMs / 2;
-    return true;
   }
 }

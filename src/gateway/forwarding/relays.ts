@@ -22,8 +22,6 @@ export interface RelaysDeps {
   readonly nodeId: NodeId;
   readonly peers: Pick<PeerNetwork, 'send'>;
   readonly now: () => MonoMs;
-  /** Whether the cluster version has these frames. */
-  readonly isKnown: () => boolean;
   /** Returns false when `witness` reports that it can't reach `node`. */
   readonly canReach: (witness: NodeId, node: NodeId) => boolean;
   readonly metrics: Pick<GatewayMetrics, 'forwardsPassedOn' | 'overloaded'>;
@@ -48,7 +46,7 @@ export class Relays {
   viaOf(to: NodeId): NodeId {
     if (this.downSince.size === 0) return 0;
     const sinceMs = this.downSince.get(to);
-    if (sinceMs === undefined || this.deps.now() - sinceMs < RELAY_AFTER_MS || !this.deps.isKnown()) return 0;
+    if (sinceMs === undefined || this.deps.now() - sinceMs < RELAY_AFTER_MS) return 0;
     let choice = this.choices.get(to);
     if (choice === undefined) {
       choice = { relay: 0, unableSince: new Map() };

@@ -22,11 +22,8 @@ import {
   assert,
   ByteReader,
   ByteWriter,
-  COLD_TIER_SINCE,
   concatBytes,
   knowsVersion,
-  READ_ONLY_SINCE,
-  RULES_SINCE,
   SLOT_COUNT,
   UnknownSnapshotFormat,
   UnknownVersionError,
@@ -167,12 +164,12 @@ export class KvSnapshotLoader implements SnapshotLoader {
     if (this.state === null) {
       refuseIf(kind !== CHUNK_HEADER, `begins with a chunk of kind ${kind}`);
       this.readHeader(reader);
-    } else if (kind === CHUNK_COLD_COUNT && this.state.clusterVersion >= COLD_TIER_SINCE) {
+    } else if (kind === CHUNK_COLD_COUNT) {
       this.coldItemCount = reader.u64();
       refuseIf(reader.remaining !== 0, 'number of cold items of another length');
-    } else if (kind === CHUNK_COLD_ITEMS && this.state.clusterVersion >= COLD_TIER_SINCE) {
+    } else if (kind === CHUNK_COLD_ITEMS) {
       this.readColdItems(reader, this.state);
-    } else if (kind === CHUNK_READ_ONLY && this.state.clusterVersion >= READ_ONLY_SINCE) {
+    } else if (kind === CHUNK_READ_ONLY) {
       this.state.readOnly = readReadOnlyMode(reader);
       refuseIf(reader.remaining !== 0, 'read-only mode of another length');
     } else if (kind === CHUNK_WORK_DEBT) {
@@ -243,7 +240,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     expected.sessionsA = reader.u32();
     expected.sessionsB = reader.u32();
     this.expected = expected;
-    if (reader.remaining > 0 && clusterVersion >= RULES_SINCE) state.setRules(ShardRules.load(reader));
+    if (reader.remaining > 0) state.setRules(ShardRules.load(reader));
     refuseIf(reader.remaining !== 0, 'header of another length');
     this.state = state;
   }

@@ -4,7 +4,7 @@
  *
  * Which changes make an event decides the ids, so it belongs to the cluster version. The wording does not.
  */
-import { FORMER_EVICTION_POLICY, META_GROUP, type GroupId, type NodeId } from '../../base/index.js';
+import { META_GROUP, type GroupId, type NodeId } from '../../base/index.js';
 import type { ClusterEventKind } from '../../ports/index.js';
 import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from '../plans.js';
 import { historyOf } from '../recoveries.js';
@@ -53,7 +53,7 @@ function addOfNodes(before: MetaState, after: MetaState, add: AddEvent): void {
 function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void {
   const valueOf = ({ settings }: MetaState, name: string): string => {
     const value = settings.find((setting) => setting.name === name)?.value ?? NOT_SET;
-    return value === FORMER_EVICTION_POLICY ? 'lfu' : value.replace(/ \[writer \d+\]$/, '');
+    return value.replace(/ \[writer \d+\]$/, '');
   };
   for (const name of new Set([...before.settings, ...after.settings].map(({ name }) => name))) {
     const [was, is] = [valueOf(before, name), valueOf(after, name)];

@@ -17,7 +17,7 @@ const toChange = (act: Act): CallRight => ({ act, isChange: true });
 /** Settings that decide who gets in or what is recorded, and the quotas of prefixes, whose rules can delete keys. */
 const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^rule:/;
 
-/** Only builds that know no users make the calls of nodes at this port (node-only-calls.ts). */
+/** The port for clients refuses the calls of nodes anyway (node-only-calls.ts). */
 const ofNodes = (): CallRight => toRead(ACTS.changeAccess);
 
 /** Null: anybody may make the call. */

@@ -13,7 +13,7 @@ import {
   type UserTable,
 } from '../../access/index.js';
 import { isRedisName } from '../../api/index.js';
-import { QuorateError, USERS_SINCE } from '../../base/index.js';
+import { QuorateError } from '../../base/index.js';
 import { MalformedMessage } from '../../base/protobuf/index.js';
 import { USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
 import type { ControlFailure, UsersRequest, UsersResponse } from '../../ports/index.js';
@@ -27,7 +27,6 @@ const ATTEMPTS_MAX = 16;
 /** The meta group may just be electing a leader, as it does right after `init`. */
 const LEADER_WAIT_MS = 2_000;
 const RETRY_MS = 100;
-const TOO_EARLY = 'there are users once the upgrade of the cluster is finished (quorate upgrade finish)';
 
 export interface UserAdministrationDeps extends Pick<
   NodePorts,
@@ -74,8 +73,6 @@ export class UserAdministration {
   private attempt(change: UserChange, attemptsLeft: number, done: Done): void {
     const { meta, view } = this.deps;
     this.read(done, (state) => {
-      if (state.clusterVersion < USERS_SINCE)
-        return done(new QuorateError('UNSUPPORTED_VERSION', TOO_EARLY), '');
       changeTable(tableOf(state), change, { ...this.deps, isRedisName }, (changed) => {
         if (QuorateError.is(changed)) return done(changed, '');
         const table = USER_TABLE.encode(changed.table);

@@ -1,12 +1,9 @@
 /** Answers `config` calls: reads and changes settings of the cluster through the meta group, so the answers are linearizable. */
-import { READ_ONLY_SINCE } from '../../base/index.js';
 import { encodeMetaState, type MetaState } from '../../meta/index.js';
 import type { ConfigRequest, ConfigResponse, ControlFailure } from '../../ports/index.js';
 import {
   CLUSTER_SETTING_NAMES,
   CLUSTER_SETTINGS,
-  clusterSettingDefault,
-  describeClusterSetting,
   isClusterSettingName,
   readClusterSetting,
   RULE_SETTING,
@@ -17,11 +14,6 @@ import type { ClusterNode } from '../cluster-node.js';
 import { answerRuleConfig } from './rule-config.js';
 
 type Reply = (failure: ControlFailure | null, response: ConfigResponse | null) => void;
-
-const TOO_OLD: ControlFailure = {
-  code: 'REFUSED',
-  message: `readOnly needs cluster version ${READ_ONLY_SINCE}: see quorate upgrade --help`,
-};
 
 export function answerConfig(clusterNode: ClusterNode, request: ConfigRequest, reply: Reply): void {
   const { action, name, expected = '' } = request;
@@ -43,11 +35,6 @@ export function answerConfig(clusterNode: ClusterNode, request: ConfigRequest, r
   if (action === 'set') {
     const read = readClusterSetting(name, request.value);
     if (!read.ok) reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
-    else if (
-      (name === 'readOnly' || expected !== '') &&
-      clusterNode.view.state.clusterVersion < READ_ONLY_SINCE
-    )
-      reply(TOO_OLD, null);
     else
       clusterNode.meta.set(
         name,
@@ -63,11 +50,9 @@ export function answerConfig(clusterNode: ClusterNode, request: ConfigRequest, r
 }
 
 function rowOf(name: ClusterSettingName, state: MetaState): ConfigResponse['settings'][number] {
-  const { accepts, help } = CLUSTER_SETTINGS[name];
+  const { accepts, help, fallback } = CLUSTER_SETTINGS[name];
   const kept = state.settings.find((setting) => setting.name === name);
   // The default number of replicas was chosen when the cluster was founded.
-  const stored =
-    kept?.value ??
-    (name === 'replicas' ? String(state.replicas) : clusterSettingDefault(name, state.clusterVersion));
-  return { name, value: describeClusterSetting(name, stored), isDefault: kept === undefined, accepts, help };
+  const value = kept?.value ?? (name === 'replicas' ? String(state.replicas) : fallback);
+  return { name, value, isDefault: kept === undefined, accepts, help };
 }

@@ -3,14 +3,7 @@
  * that group, and its orders to the nodes that lead the other groups. While another node leads the meta group, the coordinator here
  * rests.
  */
-import {
-  FENCED_HELP,
-  META_GROUP,
-  REPLICA_CHECKS_SINCE,
-  type GroupId,
-  type NodeId,
-  type Term,
-} from '../../base/index.js';
+import { FENCED_HELP, META_GROUP, type GroupId, type NodeId, type Term } from '../../base/index.js';
 import {
   Coordinator,
   type CoordinatorPorts,
@@ -163,8 +156,7 @@ export class Coordination {
   }
 
   private awaitApplied(...[leader, learner, done]: Parameters<OrdersDeps['awaitApplied']>): void {
-    const { calls, host, view } = this.deps;
-    if (view.state.clusterVersion < REPLICA_CHECKS_SINCE) return done(null);
+    const { calls, host } = this.deps;
     const { group, appliedIndex: index } = leader;
     const request = { group, replica: learner, index, waitMs: APPLY_MS, mode: 'hash' } as const;
     calls.ask(host.nodeOf(group, learner), 'audit', request, APPLY_CALL_MS, (failure) =>

@@ -1,21 +1,13 @@
 /**
- * Decides which control calls only other nodes may make. The port for clients refuses these
- * (docs/decisions/0026-calls-between-nodes.md). Pure.
+ * Restricts control calls at the port for clients, where callers don't prove that they are nodes
+ * (docs/decisions/0026-calls-between-nodes.md and 0046-cluster-secret.md).
  */
-import { CLUSTER_SECRET_SINCE, EMPTY_BYTES, NODE_PORT_SINCE } from '../../base/index.js';
-import { joinRefusal, type MetaState } from '../../meta/index.js';
-import type {
-  ControlFailure,
-  ControlHandler,
-  ControlMethod,
-  ControlMethods,
-  HelloRequest,
-  Instance,
-  NodeAuthenticator,
-} from '../../ports/index.js';
-import type { Answered } from '../cluster/node-calls.js';
-import { answerPublicHello } from '../secret/public-hello.js';
+import { DEFAULT_WEIGHT, EMPTY_BYTES } from '../../base/index.js';
+import type { ControlHandler, ControlMethod, HelloRequest, Instance } from '../../ports/index.js';
+import { STILL_STARTING } from '../cluster/advertised-address.js';
+import { formatRefusal, type Answered } from '../cluster/node-calls.js';
 
+/** The calls that only nodes may make. */
 export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
   'join',
   'found',
@@ -32,60 +24,47 @@ export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
 ]);
 
 export interface ClientsPortDeps {
-  readonly authenticator: NodeAuthenticator | null;
+  /** Whether nodes authenticate each other. Then `hello` changes nothing here, and only points to the port for nodes. */
+  readonly hasAuthenticator: boolean;
   /** Null until the node knows whether it is a member. */
   readonly selfNow: () => Instance | null;
-  /** Null while the node belongs to no cluster. */
-  readonly stateNow: () => MetaState | null;
+  /** Empty while the node belongs to no cluster. */
+  readonly clusterIdNow: () => string;
 }
 
-/** The handler for the port for clients. Its answers lack the cluster's state, which holds the hashes of passwords. */
-export function atClientsPort(
-  control: ControlHandler,
-  { authenticator, selfNow, stateNow }: ClientsPortDeps,
-): ControlHandler {
+/** The handler for the port for clients. Its answers omit the cluster's state, which holds password hashes. */
+export function atClientsPort(control: ControlHandler, deps: ClientsPortDeps): ControlHandler {
   return (method, request, reply) => {
-    const servesOlderBuilds = authenticator?.servesOlderBuilds() ?? true;
-    if (method === 'hello' && authenticator !== null) {
-      const { from } = request as HelloRequest;
-      if (!servesOlderBuilds || from.versions.max >= CLUSTER_SECRET_SINCE)
-        return answerPublicHello(selfNow(), stateNow(), from, reply as Answered<'hello'>);
+    if (method === 'hello' && deps.hasAuthenticator)
+      return answerHello(deps, request as HelloRequest, reply as Answered<'hello'>);
+    if (OF_NODES.has(method)) {
+      const message = `the call ${method} is for nodes, which send it to the port for nodes (--peer)`;
+      return reply({ code: 'REFUSED', message }, null);
     }
-    const refusal = refusalAtClientsPort(method, request, stateNow(), servesOlderBuilds);
-    if (refusal !== null) return reply(refusal, null);
-    control(method, request, (failure, response) => {
-      const mayBeNode = (stateNow()?.clusterVersion ?? 0) < NODE_PORT_SINCE;
-      const hidesState = !mayBeNode && response !== null && 'state' in response;
-      reply(failure, hidesState ? { ...response, state: EMPTY_BYTES } : response);
-    });
+    control(method, request, (failure, response) =>
+      reply(
+        failure,
+        response !== null && 'state' in response ? { ...response, state: EMPTY_BYTES } : response,
+      ),
+    );
   };
 }
 
-/**
- * Returns null when the call is served. `state`: of this node's cluster; null while the node belongs to none. Older builds make
- * their calls at the port for clients: these are served for as long as the cluster may have a node of such a build.
- */
-export function refusalAtClientsPort<M extends ControlMethod>(
-  method: M,
-  request: ControlMethods[M]['request'],
-  state: MetaState | null,
-  servesOlderBuilds = true,
-): ControlFailure | null {
-  if (!OF_NODES.has(method)) return null;
-  if (state === null) {
-    if (!('founder' in request) || (servesOlderBuilds && request.founder.versions.max < NODE_PORT_SINCE))
-      return null;
-  } else {
-    if (state.clusterVersion < NODE_PORT_SINCE) return null;
-    const unknown =
-      'from' in request && method === 'join' ? whyTooOld(state, request.from as Instance) : null;
-    if (unknown !== null) return { code: 'UNSUPPORTED_VERSION', message: unknown };
-  }
-  const message = `the call ${method} is for nodes, which send it to the port for nodes (--peer)`;
-  return { code: 'REFUSED', message };
+function answerHello(deps: ClientsPortDeps, { from }: HelloRequest, reply: Answered<'hello'>): void {
+  const self = deps.selfNow();
+  // A build of another format would go on to the port for nodes, which closes its connection without a message.
+  const refusal = formatRefusal(from);
+  if (refusal !== null) reply(refusal, null);
+  else if (self === null) reply({ code: 'UNAVAILABLE', message: STILL_STARTING }, null);
+  else reply(null, { self: publicPartOf(self), clusterId: deps.clusterIdNow(), waiting: [] });
 }
 
-function whyTooOld(state: MetaState, { instanceId, addresses, versions }: Instance): string | null {
-  const known = state.nodes.find((node) => node.instanceId === instanceId);
-  return joinRefusal(state, known?.id ?? null, addresses.grpc, versions);
+/** A node recognizes itself by the nonce. The instance id is omitted, because hash table seeds are derived from it. */
+function publicPartOf({ addresses: { grpc, peer }, versions, profile: { nonce } }: Instance): Instance {
+  return {
+    instanceId: '',
+    addresses: { grpc, peer, resp: '', respMoved: '', http: '' },
+    versions,
+    profile: { nonce, bootNumber: 0, labels: [], weight: DEFAULT_WEIGHT },
+  };
 }

@@ -1,5 +1,4 @@
 /** Answers the `config` calls that are about rules by key prefix: those whose name begins with `rule:`. */
-import { RULES_SINCE } from '../../base/index.js';
 import { encodeMetaState, type MetaState } from '../../meta/index.js';
 import type { ConfigRequest, ConfigResponse, ControlFailure } from '../../ports/index.js';
 import {
@@ -51,9 +50,7 @@ export function answerRuleConfig(
   meta.set(name, describeRule(read.rule), done);
 }
 
-function refusalOf({ clusterVersion, settings }: MetaState, pattern: string): string | null {
-  if (clusterVersion < RULES_SINCE)
-    return `rules need cluster version ${RULES_SINCE}, and this cluster has ${clusterVersion}: run \`quorate upgrade finish\``;
+function refusalOf({ settings }: MetaState, pattern: string): string | null {
   const others = rulesOf(settings).filter((rule) => rule.pattern !== pattern);
   if (others.length < RULES_MAX) return null;
   return `a cluster has at most ${RULES_MAX} rules: remove one with \`quorate rules remove\``;

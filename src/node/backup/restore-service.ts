@@ -3,7 +3,7 @@
  * (docs/decisions/0056-restores.md).
  */
 import { USER_TABLE, type UserTable } from '../../access/index.js';
-import { META_GROUP, RESTORES_SINCE, type MetricsRegistry, type MonoMs } from '../../base/index.js';
+import { META_GROUP, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import { SETTING_VALUE_MAX, USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
 import type { ControlFailure, ControlMethods, RestoreState } from '../../ports/index.js';
 import { isUserTable, tableOf } from '../access/user-administration.js';
@@ -71,10 +71,6 @@ export class RestoreService {
       return done({ code: 'INVALID_ARGUMENT', message: 'the target and the prefixes are too long together' });
     if (restore?.id === '') return done({ code: 'INVALID_ARGUMENT', message: 'the restore has no id' });
     this.atLeader(meta.read.bind(meta), done, (state) => {
-      if (state.clusterVersion < RESTORES_SINCE) {
-        const message = `a restore needs cluster version ${RESTORES_SINCE}: run \`quorate upgrade finish\``;
-        return done({ code: 'REFUSED', message });
-      }
       const message = conflictOf(restoreEntryOf(state), request);
       if (message !== '') return done({ code: 'REFUSED', message });
       // The write is conditional, because another leader may have changed the record since it was read.

@@ -8,7 +8,6 @@
 import {
   assert,
   ByteReader,
-  COORDINATOR_SINCE,
   META_GROUP,
   reasonFromNumber,
   type GroupId,
@@ -27,7 +26,6 @@ import {
   encodeSetting,
   encodeShares,
   encodeStoreUsers,
-  encodeUpsertNode,
   MetaMachine,
   readMetaState,
   type GroupMembers,
@@ -83,13 +81,8 @@ export class MetaClient {
   }
 
   private recordStart(instance: Instance, fallback: string, done: Done): void {
-    const { instanceId, addresses, versions } = instance;
-    const { clusterId, clusterVersion } = this.deps.view.state;
-    const command =
-      clusterVersion >= COORDINATOR_SINCE
-        ? encodeRegister(instance)
-        : encodeUpsertNode(instanceId, addresses, versions);
-    this.change(command, 'join', { from: instance, clusterId }, done, fallback);
+    const { clusterId } = this.deps.view.state;
+    this.change(encodeRegister(instance), 'join', { from: instance, clusterId }, done, fallback);
   }
 
   /** Reads the state, linearizably. */

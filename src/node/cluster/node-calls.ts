@@ -5,10 +5,9 @@
  *   - a call that changes nothing can be repeated: the caller gets `UNAVAILABLE`
  */
 import {
-  CLUSTER_SECRET_SINCE,
+  FIRST_CLUSTER_VERSION,
   isAddress,
   META_GROUP,
-  NODE_PORT_SINCE,
   type GroupId,
   type NodeAddresses,
   type NodeId,
@@ -21,6 +20,7 @@ import type {
   ControlMethod,
   ControlMethods,
   HelloRequest,
+  Instance,
 } from '../../ports/index.js';
 import type { ClusterView } from './cluster-view.js';
 
@@ -29,11 +29,7 @@ export type Answered<M extends ControlMethod> = (
   response: ControlMethods[M]['response'] | null,
 ) => void;
 
-/** The versions that a node's build knows decide how it is called. */
-export interface CalledNode {
-  readonly addresses: NodeAddresses;
-  readonly versions: VersionRange;
-}
+type CalledNode = Pick<Instance, 'addresses'>;
 
 export interface NodeCallsDeps {
   readonly host: Pick<Host, 'nodeId' | 'replica'>;
@@ -116,14 +112,9 @@ export class NodeCalls {
     deadlineMs: number,
     done: Answered<M>,
   ): void {
-    const { client, view } = this.deps;
+    const { client } = this.deps;
     client.call(address, 'hello', hello, deadlineMs, (failure, response) => {
       if (response === null) done(asRepeatable(failure), null);
-      else if (avoidsProof(response.self, view.state.clusterVersion))
-        done(
-          { code: 'UNAVAILABLE', message: `${address} runs a build that is too old for this cluster` },
-          null,
-        );
       else this.call(response.self, method, request, deadlineMs, done);
     });
   }
@@ -150,7 +141,7 @@ export function isPassedOn(request: object): boolean {
   return 'forwarded' in request && request.forwarded === true;
 }
 
-/** Calls a node at its port for nodes, where both sides prove what they are. Older builds are called as they expect it. */
+/** Calls a node at its port for nodes, where both sides prove what they are. */
 export function callNode<M extends ControlMethod>(
   client: ControlClient,
   node: CalledNode,
@@ -159,11 +150,9 @@ export function callNode<M extends ControlMethod>(
   deadlineMs: number,
   done: Answered<M>,
 ): void {
-  const authenticated = authenticatedClient(client, node);
-  const { max } = node.versions;
-  const isForClients =
-    max < NODE_PORT_SINCE || method === 'hello' || (method === 'status' && max < CLUSTER_SECRET_SINCE);
-  const address = authenticated === undefined && isForClients ? node.addresses.grpc : node.addresses.peer;
+  const { authenticated } = client;
+  const address =
+    authenticated === undefined && method === 'hello' ? node.addresses.grpc : node.addresses.peer;
   if (isAddress(address)) (authenticated ?? client).call(address, method, request, deadlineMs, done);
   else done({ code: 'UNAVAILABLE', message: 'a node has an address that is not HOST:PORT' }, null);
 }
@@ -180,19 +169,21 @@ export function greet(
   done: Answered<'hello'>,
 ): void {
   client.call(address, 'hello', hello, deadlineMs, (failure, response) => {
-    if (response?.clusterId === hello.clusterId && authenticatedClient(client, response.self) !== undefined)
+    const refusal = response === null ? null : formatRefusal(response.self);
+    if (refusal !== null) done(refusal, null);
+    else if (response?.clusterId === hello.clusterId && client.authenticated !== undefined)
       callNode(client, response.self, 'hello', hello, deadlineMs, done);
     else done(failure, response);
   });
 }
 
-/** Whether a server claims a build that proves nothing, though no member of the cluster can have one. */
-export function avoidsProof({ versions }: CalledNode, clusterVersion: number): boolean {
-  return clusterVersion >= CLUSTER_SECRET_SINCE && versions.max < CLUSTER_SECRET_SINCE;
-}
-
-function authenticatedClient(client: ControlClient, { versions }: CalledNode): ControlClient | undefined {
-  return versions.max >= CLUSTER_SECRET_SINCE ? client.authenticated : undefined;
+/** Refuses a server whose build has an older format; null for any other. */
+export function formatRefusal({ addresses, versions }: Instance): ControlFailure | null {
+  if (versions.max >= FIRST_CLUSTER_VERSION) return null;
+  const message =
+    `${addresses.grpc} runs a build with an older format, and the two builds can't be in one cluster. ` +
+    'To move the data, run `quorate export` with the old build, then `quorate import` with the new one';
+  return { code: 'UNSUPPORTED_VERSION', message };
 }
 
 function asRepeatable(failure: ControlFailure | null): ControlFailure | null {

@@ -8,7 +8,7 @@ import type { Clock, ControlClient, HelloResponse, Instance } from '../../ports/
 import type { NodeSettings } from '../../settings/index.js';
 import type { AddressProblems } from './address-problems.js';
 import type { ClusterView } from './cluster-view.js';
-import { avoidsProof, greet } from './node-calls.js';
+import { greet } from './node-calls.js';
 import type { PeerBook } from './peer-book.js';
 
 const ASK_EVERY_MS = 1000;
@@ -99,7 +99,7 @@ export class SeedNodes {
       return;
     }
     problems.clear(address);
-    if (clusterId === '' || avoidsProof(self, view.state.clusterVersion)) return;
+    if (clusterId === '') return;
     const node = view.state.nodes.find(({ instanceId }) => instanceId === self.instanceId);
     const { addresses, profile } = self;
     if (node !== undefined) book.learn({ node: node.id, bootNumber: profile.bootNumber, addresses });

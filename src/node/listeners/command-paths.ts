@@ -1,11 +1,5 @@
 /** Creates the parts that forward commands: from a client's node to the leader of the shard, and the answers back. */
-import {
-  RELAYS_SINCE,
-  SESSIONS_SINCE,
-  type GroupId,
-  type NodeId,
-  REQUEST_CONTEXT_SINCE,
-} from '../../base/index.js';
+import { SESSIONS_SINCE, type GroupId, type NodeId } from '../../base/index.js';
 import { createGatewayMetrics, ForwardServer, Gateway, Relays, SessionGrants } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
 import { clusterSettingsOf, memoryPlan } from '../../settings/index.js';
@@ -32,18 +26,14 @@ export function createCommandPaths(options: ClusterNodeOptions, parts: CommandPa
   const { clock, timers, entropy, logger, peers } = ports;
   const { host, view, leaderOf, isRestoring } = parts;
   const metrics = createGatewayMetrics(ports.metrics);
-  const sessions = new SessionGrants(
-    nodeId,
-    entropy,
-    () => host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()),
-    () => view.state.clusterVersion >= SESSIONS_SINCE,
+  const sessions = new SessionGrants(nodeId, entropy, () =>
+    host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()),
   );
   const relays = new Relays({
     nodeId,
     peers,
     now: () => clock.monoMs(),
     canReach: (witness, node) => view.reachability.hears(witness, node),
-    isKnown: () => view.state.clusterVersion >= RELAYS_SINCE,
     metrics,
     logger,
   });
@@ -65,7 +55,6 @@ export function createCommandPaths(options: ClusterNodeOptions, parts: CommandPa
     readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
     isRestoring,
     sessions,
-    maySendContext: () => view.state.clusterVersion >= REQUEST_CONTEXT_SINCE,
   });
   const mapVersion = (): number => view.version;
   const forwardServer = new ForwardServer({

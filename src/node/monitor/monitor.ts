@@ -2,7 +2,7 @@
  * The part of a node that lets people see the cluster (docs/monitoring.md): it records events, samples keys, and answers the calls
  * of ports/calls/monitor-calls.ts by asking all nodes. No read or write waits for any of this.
  */
-import { EVENTS_SINCE, type MonoMs, type NodeId } from '../../base/index.js';
+import { type MonoMs, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { MetaState } from '../../meta/index.js';
 import type { ControlMethods, EventsRequest, TopKeysRequest } from '../../ports/index.js';
@@ -158,8 +158,8 @@ export class Monitor implements NodeService {
     };
     here((own) => onAnswer(nodeId, own));
     if (request === null) return;
-    for (const { id, versions } of others) {
-      if (versions.max < EVENTS_SINCE || !liveness.isAlive(id)) onAnswer(id, null);
+    for (const { id } of others) {
+      if (!liveness.isAlive(id)) onAnswer(id, null);
       else calls.ask(id, method, request, CALL_MS, (_, answer) => onAnswer(id, answer));
     }
   }

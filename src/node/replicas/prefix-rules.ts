@@ -5,7 +5,6 @@
 import {
   ByteWriter,
   encodeUtf8,
-  RULES_SINCE,
   SLOT_COUNT,
   type Counter,
   type GroupId,
@@ -142,8 +141,8 @@ export class PrefixRules {
   /** Proposes the cluster's rules, if the shard has other and older ones. */
   private propose(replica: Replica, applied: ShardRules, nowMs: MonoMs): void {
     const { mapVersion } = this.deps.view.state;
-    const { group, machine } = replica;
-    if (applied.version >= mapVersion || (machine.clusterVersion ?? 0) < RULES_SINCE) return;
+    const { group } = replica;
+    if (applied.version >= mapVersion) return;
     const next = this.compareAtMs.get(replica);
     if (next?.version === applied.version && nowMs < next.atMs) return;
     const rules = this.rules.map((rule) => this.optionsOf(rule, group));

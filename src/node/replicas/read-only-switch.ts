@@ -2,7 +2,7 @@
  * Brings the cluster setting `readOnly` into the logs of the shards that this node leads, and shows it in the metrics
  * (docs/decisions/0057-read-only-cluster.md).
  */
-import { ByteWriter, READ_ONLY_SINCE, type MetricsRegistry, type MonoMs } from '../../base/index.js';
+import { ByteWriter, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import { CommandFlag, type CommandSink, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { encodeSetReadOnly } from '../../kv/index.js';
@@ -50,10 +50,10 @@ export class ReadOnlySwitch {
     const isOn = readOnly !== null;
     const writer = readOnly?.writer ?? 0;
     for (const replica of this.deps.host.all()) {
-      const { memory, clusterVersion = 0 } = replica.machine;
+      const { memory } = replica.machine;
       const applied = memory?.readOnly;
       if (applied === undefined || (applied.isOn === isOn && applied.writer === writer)) continue;
-      if (!replica.serves || applied.version >= version || clusterVersion < READ_ONLY_SINCE) continue;
+      if (!replica.serves || applied.version >= version) continue;
       if (nowMs < (this.retryAtMs.get(replica) ?? -Infinity)) continue;
       this.retryAtMs.set(replica, nowMs + RETRY_MS);
       const w = new ByteWriter(32);

@@ -7,7 +7,6 @@
  */
 import {
   META_GROUP,
-  REPLICA_CHECKS_SINCE,
   type Counter,
   type GroupId,
   type LogIndex,
@@ -94,8 +93,8 @@ export class ReplicaChecks {
   }
 
   poll(nowMs: MonoMs): void {
-    const { view, host } = this.deps;
-    if (nowMs < this.searchAtMs || view.state.clusterVersion < REPLICA_CHECKS_SINCE) return;
+    const { host } = this.deps;
+    if (nowMs < this.searchAtMs) return;
     this.searchAtMs = nowMs + SEARCH_MS;
     for (const group of this.inconsistent) if (host.replica(group) === null) this.inconsistent.delete(group);
     for (const kind of KINDS) {

@@ -1,5 +1,5 @@
 /** Creates the state machine of a replica: that of the meta group, or that of a shard. */
-import { META_GROUP, SECRET_SEEDS_SINCE, type GroupId, type ByteWriter } from '../../base/index.js';
+import { META_GROUP, type GroupId, type ByteWriter } from '../../base/index.js';
 import type { Machine } from '../../group/index.js';
 import { APPLY_VALUE_BYTES_MAX, putFailed, SLICE_STEPS } from '../../kv/index.js';
 import { type MetaState, MetaMachine } from '../../meta/index.js';
@@ -22,7 +22,7 @@ export function createStateMachine(
   const shard = shards.find(({ id }) => id === group);
   const initialClusterVersion = shard?.initialClusterVersion ?? versions.min;
   const kv = createKv({
-    hashSeed: hashSeed(view.state, group, initialClusterVersion),
+    hashSeed: hashSeed(view.state, group),
     valueBytesMax: APPLY_VALUE_BYTES_MAX,
     firstSlot: shard?.firstSlot ?? 0,
     lastSlot: shard?.lastSlot ?? 0,
@@ -46,16 +46,14 @@ export function createStateMachine(
 
 /**
  * The seed of a shard's hash function. It is equal on all replicas of the shard, and different in each cluster. A client that
- * knows the seed could send keys that all collide. The cluster's id is no secret, so new shards also use the instance id that the
+ * knows the seed could send keys that all collide. The cluster's id is no secret, so it also uses the instance id that the
  * first node drew, which only nodes know. It stays in the meta group's state when that node leaves.
  */
 export function hashSeed(
   { clusterId, nodes }: Pick<MetaState, 'clusterId' | 'nodes'>,
   group: GroupId,
-  initialClusterVersion: number,
 ): number {
   const low = fnv(0x811c9dc5 ^ group, clusterId);
-  if (initialClusterVersion < SECRET_SEEDS_SINCE) return low;
   const secret = nodes.find(({ id }) => id === 1)?.instanceId ?? '';
   const high = fnv(low, secret);
   return (high % 2 ** 21) * 2 ** 32 + fnv(high, secret);

@@ -1,24 +1,18 @@
 /** Answers `joinToken` calls. Any member can, also without a quorum, since tokens are derived from the cluster secret. */
-import { CLUSTER_SECRET_SINCE, correlationIdOf } from '../../base/index.js';
+import { correlationIdOf } from '../../base/index.js';
 import { TOKEN_VALID_MS_MAX } from '../../codec/index.js';
 import type { ControlMethods } from '../../ports/index.js';
 import type { ClusterNode } from '../cluster-node.js';
 import type { Answered } from '../cluster/node-calls.js';
 
 export function answerJoinToken(
-  { view, options: { ports } }: Pick<ClusterNode, 'view' | 'options'>,
+  { options: { ports } }: Pick<ClusterNode, 'options'>,
   request: ControlMethods['joinToken']['request'],
   reply: Answered<'joinToken'>,
 ): void {
   const { validMs } = request;
-  const { clusterVersion } = view.state;
   if (!(validMs >= 1 && validMs <= TOKEN_VALID_MS_MAX)) {
     reply({ code: 'INVALID_ARGUMENT', message: 'a join token is valid for 1 ms to 365 days' }, null);
-    return;
-  }
-  if (clusterVersion < CLUSTER_SECRET_SINCE) {
-    const message = `the cluster is at version ${clusterVersion}, where servers join without a token: see \`quorate upgrade status\``;
-    reply({ code: 'REFUSED', message }, null);
     return;
   }
   const expiresMs = Math.floor(ports.clock.wallMs() + validMs);

@@ -4,7 +4,7 @@
  *
  * Invariant: a secret is durable before the authenticator gets it.
  */
-import { CLUSTER_SECRET_SINCE, type Fatal, type NodeId } from '../../base/index.js';
+import { type Fatal, type NodeId } from '../../base/index.js';
 import { SECRET_KEY_BYTES } from '../../codec/index.js';
 import type { ClusterSecret, NodeAuthenticator, SecretStage } from '../../ports/index.js';
 import { readSecretFile, writeSecretFile } from '../../storage/index.js';
@@ -46,10 +46,9 @@ export class SecretKeeper {
       if (membership === null) this.use(stored?.stage === 'agreed' ? stored : null, then);
       else if (stored?.clusterId === membership.clusterId) this.use(stored, then);
       else {
-        if (membership.state.clusterVersion >= CLUSTER_SECRET_SINCE)
-          this.ports.logger.warn(
-            'the file cluster-secret is missing or damaged: this node asks the others for the secret',
-          );
+        this.ports.logger.warn(
+          'the file cluster-secret is missing or damaged: this node asks the others for the secret',
+        );
         this.draw(membership, 'proposed', then);
       }
     });
@@ -57,13 +56,10 @@ export class SecretKeeper {
 
   /** Called before a new membership is stored. */
   onNewMember(membership: Membership, isFounder: boolean, then: () => void): void {
-    const { authenticator } = this.ports;
-    if (authenticator === null) return then();
+    if (this.ports.authenticator === null) return then();
     this.nodeId = membership.nodeId;
-    // Only a cluster whose upgrade is not over lets such a server in.
-    const hadNoProof = authenticator.needsToken && !authenticator.isTokenGiven;
     if (this.#secret?.clusterId === membership.clusterId) this.use(this.#secret, then);
-    else this.draw(membership, isFounder ? 'agreed' : hadNoProof ? 'upgrading' : 'proposed', then);
+    else this.draw(membership, isFounder ? 'agreed' : 'proposed', then);
   }
 
   /** Runs rounds until the secret is agreed. */
@@ -72,14 +68,11 @@ export class SecretKeeper {
     const own = this.#secret;
     if (this.isStopped || authenticator === null || own === null || own.stage === 'agreed') return;
     const later = (): void => void timers.after(ROUND_MS, () => this.agree(members));
-    if (members.view.state.clusterVersion < CLUSTER_SECRET_SINCE) later();
-    else if (own.stage === 'unused') this.store({ ...own, stage: 'upgrading' }, () => this.agree(members));
-    else
-      this.fetchAll(authenticator, members, (others) => {
-        const next = nextSecret(own, others);
-        if (next === own) later();
-        else this.store(next, later);
-      });
+    this.fetchAll(authenticator, members, (others) => {
+      const next = nextSecret(own, others);
+      if (next === own) later();
+      else this.store(next, later);
+    });
   }
 
   stop(): void {
@@ -91,10 +84,9 @@ export class SecretKeeper {
     const refusals = this.ports.authenticator?.problems() ?? [];
     const stage = this.#secret?.stage;
     if (stage === 'agreed' || this.rounds < QUIET_ROUNDS || this.silent.length === 0) return refusals;
-    if (stage !== 'upgrading' && refusals.length > 0) return refusals;
-    const open = stage === 'upgrading' ? ', so the port for nodes still takes everybody' : '';
+    if (refusals.length > 0) return refusals;
     const next = `it waits for node ${this.silent.join(', ')}, which has to answer or be removed`;
-    return [...refusals, `the cluster secret is not agreed yet${open}: ${next}`];
+    return [...refusals, `the cluster secret is not agreed yet: ${next}`];
   }
 
   /** An agreed secret ends the round at once, so that a new node doesn't wait for a dead one. */
@@ -121,8 +113,7 @@ export class SecretKeeper {
     }
   }
 
-  private draw({ clusterId, nodeId, state }: Membership, wanted: SecretStage, then: () => void): void {
-    const stage = state.clusterVersion < CLUSTER_SECRET_SINCE ? 'unused' : wanted;
+  private draw({ clusterId, nodeId }: Membership, stage: SecretStage, then: () => void): void {
     this.store({ clusterId, stage, drawnBy: nodeId, key: this.ports.entropy.bytes(SECRET_KEY_BYTES) }, then);
   }
 

@@ -10,7 +10,6 @@
  * restart forgets them, and then the cluster id keeps two clusters apart.
  */
 import {
-  CLUSTER_SECRET_SINCE,
   correlationIdOf,
   countMachines,
   describeVersions,
@@ -18,7 +17,6 @@ import {
   isAddress,
   isInMemory,
   toHex,
-  USERS_SINCE,
   type ErrorReason,
   type MonoMs,
   type NodeId,
@@ -181,16 +179,6 @@ export class UninitialisedNode {
         if (response === null) {
           const reason = failure?.message ?? `${address}: no answer`;
           if (isGiven) this.deps.problems.note(address, `--join ${reason}`);
-          return;
-        }
-        // Else anything at that address could avoid the proof by claiming to be old.
-        if (
-          this.deps.authenticator?.isTokenGiven === true &&
-          response.self.versions.max < CLUSTER_SECRET_SINCE
-        ) {
-          const next = 'upgrade it, or start this server without a token';
-          if (isGiven)
-            this.deps.problems.note(address, `--join ${address} runs a build without join tokens: ${next}`);
           return;
         }
         if (isInMemory(response.clusterId || response.self.instanceId) !== this.isInMemory) {
@@ -396,7 +384,7 @@ export class UninitialisedNode {
       );
       return;
     }
-    if (foundingVersion(instances) < (this.deps.firstUsers === null ? 1 : USERS_SINCE)) {
+    if (foundingVersion(instances) === 0) {
       const known = instances.map((i) => `${i.addresses.grpc} knows ${describeVersions(i.versions)}`);
       this.failFounding(
         'UNSUPPORTED_VERSION',
@@ -488,7 +476,7 @@ export class UninitialisedNode {
   }
 
   private found(
-    other: Pick<Instance, 'addresses' | 'versions'>,
+    other: Pick<Instance, 'addresses'>,
     step: ControlMethods['found']['request']['step'],
     nodeId: NodeId,
     state: Uint8Array,

@@ -18,8 +18,6 @@ export interface DataFolderDeps {
   readonly fatal: Fatal;
   /** Free disk space is below the reserve. */
   readonly onLow: () => void;
-  /** FORMAT has at least this cluster version, durably. */
-  readonly onFormatRaised: (clusterVersion: number) => void;
 }
 
 export class DataFolder {
@@ -107,7 +105,6 @@ export class DataFolder {
         fatal('disk', 'writing FORMAT failed', error);
         return;
       }
-      this.deps.onFormatRaised(clusterVersion);
       const { formatVersion } = this;
       if (formatVersion === clusterVersion) return;
       this.formatVersion = clusterVersion;

@@ -3,15 +3,7 @@
  * (docs/decisions/0018-lost-majority.md). Without the meta group no node coordinates, so an administrator does this, and it
  * changes the files.
  */
-import {
-  COORDINATOR_SINCE,
-  HISTORIES_SINCE,
-  META_GROUP,
-  QuorateError,
-  type LogIndex,
-  type NodeId,
-  type Term,
-} from '../../base/index.js';
+import { META_GROUP, QuorateError, type LogIndex, type NodeId, type Term } from '../../base/index.js';
 import { lossesOf, quorumOf, type ReplicaReport, type ReportOf } from '../../coordinator/index.js';
 import { encodeMetaRecovered, historyOf, MetaMachine, successorId, VERSION_GAP } from '../../meta/index.js';
 import {
@@ -94,12 +86,8 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
   const membership = decodeMembership(stored);
   const { nodeId, clusterId, state } = membership;
   const holders = state.metaGroup.replicas.map(({ node }) => node).join(', ');
-  if (group === undefined || state.clusterVersion < COORDINATOR_SINCE) {
-    const why =
-      group === undefined
-        ? `node ${nodeId} has no copy of the cluster's state: nodes ${holders} had one`
-        : `the cluster is at version ${state.clusterVersion}, and this needs ${COORDINATOR_SINCE}`;
-    done(refusal(why), null);
+  if (group === undefined) {
+    done(refusal(`node ${nodeId} has no copy of the cluster's state: nodes ${holders} had one`), null);
     return;
   }
   const { configuration } = group;
@@ -224,7 +212,7 @@ function succeed(
   done: (error: Error | null) => void,
 ): void {
   const { highestId, configurationVersion } = state.metaGroup;
-  const steps = state.clusterVersion < HISTORIES_SINCE ? 1 : drawSteps(entropy, nodeId);
+  const steps = drawSteps(entropy, nodeId);
   const version = Math.max(configurationVersion, configuration.version) + steps * VERSION_GAP;
   const history = historyOf({ configurationVersion: version });
   const replica = successorId(Math.max(highestId, configuration.highestId), history);

@@ -17,7 +17,6 @@ import {
 } from '../../base/protobuf/index.js';
 import { GROUP_ID, NODE_ADDRESSES, NODE_ID, reportedMembers } from './control-fields.js';
 
-/** Builds that know no cluster version above 2 leave it out. */
 const WEIGHT: FieldType<number> = {
   ...ROUNDED32,
   zero: () => DEFAULT_WEIGHT,
@@ -31,7 +30,7 @@ const INSTANCE = message({
   addresses: [2, required(NODE_ADDRESSES)],
   /** Cluster versions that its build knows. */
   versions: { min: [3, ROUNDED32], max: [4, ROUNDED32] },
-  /** `StartProfile` of its present start. Builds that know no cluster version above 2 leave it out. */
+  /** `StartProfile` of its present start. */
   profile: {
     bootNumber: [5, ROUNDED64],
     nonce: [6, STRING],

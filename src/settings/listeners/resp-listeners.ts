@@ -19,7 +19,6 @@ export interface RespListener {
   readonly routing: RespRouting;
   /**
    * `strict`: a transaction with keys in several shards is refused. Otherwise each shard runs its part by itself.
-   * Builds before cluster version 6 can't read settings with this field, so it is only there when it was given.
    */
   readonly transactions?: 'strict';
   /**

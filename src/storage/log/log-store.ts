@@ -9,7 +9,6 @@
  */
 import {
   assert,
-  ENTRY_PIECES_SINCE,
   META_GROUP,
   type GroupId,
   type LogIndex,
@@ -378,10 +377,6 @@ export class LevelLogStore implements LogStore {
   acknowledgeDiskFailures(): void {
     this.diskFailures.acknowledge();
     this.putNodeValue(VALUE_DISK, this.diskFailures.encode());
-  }
-
-  onFormatRaised(clusterVersion: number): void {
-    this.batch.mayWritePieces = clusterVersion >= ENTRY_PIECES_SINCE;
   }
 
   /** With `log.sync` off the cause may be a loss of power, which says nothing about the disk. */

@@ -32,8 +32,6 @@ export class OpenBatch {
    * (docs/decisions/0034-without-fsync.md).
    */
   mustSync = false;
-  /** False while a build that doesn't know pieces could still open the store. */
-  mayWritePieces = false;
   private batch: StoreBatch | null = null;
   private largeEntries: EntryPieces[] = [];
 
@@ -75,7 +73,7 @@ export class OpenBatch {
   /** Adds an entry, or replaces the one at its index. The entry's data must not change afterwards. */
   putEntry(group: GroupId, entry: Entry): void {
     this.entries++;
-    if (entry.data.length <= WHOLE_ENTRY_BYTES_MAX || !this.mayWritePieces) {
+    if (entry.data.length <= WHOLE_ENTRY_BYTES_MAX) {
       this.records.entry(group, entry);
       this.delPieces(this.records.key);
       this.putWrite();

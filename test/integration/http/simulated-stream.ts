@@ -31,7 +31,7 @@ export function thousandNodes(): string {
     labels: [`zone=z${id % 4}`],
     weight: 100,
     bootNumber: 1,
-    versions: { min: 1, max: 6 },
+    versions: { min: 7, max: 7 },
     replicas: 12,
     leaders: 4,
     unheardBy: [],
@@ -60,7 +60,7 @@ export function thousandNodes(): string {
   return (
     eventOf('cluster', {
       clusterId: 'large',
-      clusterVersion: 6,
+      clusterVersion: 7,
       mapVersion: 1,
       coordinator: 1,
       replicas: 3,

@@ -55,10 +55,10 @@ it('a request that throws on every replica stops only its shard, until the comma
 });
 
 it.each(['1', '2'])(
-  'a data directory of format 1 is refused and left untouched (--processes %s)',
+  'a data directory of an older format is refused and left untouched (--processes %s)',
   async (count) => {
     const [node] = (await createNodes(sandbox, 1, ['--processes', count])) as [ServerNode];
-    const format = 'quorate format 1\ncluster version 6\n';
+    const format = 'quorate format 2\ncluster version 6\n';
     mkdirSync(node.folder);
     writeFileSync(`${node.folder}/FORMAT`, format);
     node.start();

@@ -58,7 +58,7 @@ describe('quorate config', () => {
   });
 
   it('takes the former name of a policy, and shows the present one', async () => {
-    expect((await config(0, 'set', 'eviction.policy', 's3fifo')).out).toBe('eviction.policy = lfu\n');
+    expect((await config(0, 'set', 'eviction.policy', 'LFU')).out).toBe('eviction.policy = lfu\n');
     for (const client of clients) {
       await until(async () => (await policyOf(client)).includes('allkeys-lfu'), 'the node has the policy');
     }

@@ -1,13 +1,13 @@
 /**
- * Two builds side by side: three real processes go from an older build to this one, node by node, under writes; then the
- * upgrade is finished. The older build is a program of its own that knows one cluster version less (older-build.ts).
+ * Two builds side by side: three real processes go from this build to a newer one, node by node, under writes; then the
+ * upgrade is finished. The newer build is a program of its own that knows one more cluster version (newer-build.ts).
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { connect, QuorateError, type CacheClient } from '../../../src/sdk.js';
-import { makeOlderBuild } from '../../support/processes/older-build.js';
+import { makeNewerBuild, NEXT_VERSION } from '../../support/processes/newer-build.js';
 import {
   createNodes,
   isReady,
@@ -24,19 +24,17 @@ const COUNTERS = 8;
 const START_MS_MAX = 120_000;
 const READY_MS_MAX = 60_000;
 const DEADLINE = '40s';
-/** What the upgrade leads to. */
-const NEWEST = KNOWN_VERSIONS.max;
+const CURRENT = KNOWN_VERSIONS.max;
 
 let sandbox: Sandbox;
-let older = '';
+let newer = '';
 let nodes: ServerNode[] = [];
 let cache: CacheClient;
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  older = makeOlderBuild(sandbox.path('older'));
+  newer = makeNewerBuild(sandbox.path('newer'));
   nodes = await createNodes(sandbox, 3);
-  for (const node of nodes) node.program = older;
   await startCluster(sandbox, nodes, SHARDS);
   cache = await connect({ endpoints: nodes.map((node) => node.grpc), deadline: DEADLINE });
 }, START_MS_MAX);
@@ -77,21 +75,13 @@ async function restartWith(node: ServerNode, program: string): Promise<void> {
 
 /** Starts an older build where it must be refused; what it printed. */
 async function refusedStart(words: readonly string[]): Promise<string> {
-  const { code, out, err } = await sandbox.start(['server', ...words], { program: older }).ended;
+  const { code, out, err } = await sandbox.start(['server', ...words]).ended;
   expect(code).toBe(78);
   return out + err;
 }
 
-async function sessionsOf(node: ServerNode): Promise<number> {
-  const text = await (await fetch(`http://127.0.0.1:${node.ports.http}/metrics`)).text();
-  return [...text.matchAll(/^quorate_sessions\{shard="\d+"\} (\d+)/gm)].reduce(
-    (sum, m) => sum + Number(m[1]),
-    0,
-  );
-}
-
 it(
-  'E125 three nodes go from an older build to this one under writes: nothing is lost, and after the end the older is refused',
+  'E125 three nodes go from this build to a newer one under writes: nothing is lost, and after the end the older is refused',
   { timeout: 240_000 },
   async () => {
     const [first, second] = nodes as [ServerNode, ServerNode, ServerNode];
@@ -107,35 +97,38 @@ it(
       await until(areThere, 'every counter goes on', READY_MS_MAX);
     };
     await goOn();
-    expect((await upgrade('status')).out).toMatch(/^version 1 is in force\n[^]*no upgrade is under way/);
+    expect((await upgrade('status')).out).toMatch(
+      new RegExp(`^version ${CURRENT} is in force\n[^]*no upgrade is under way`),
+    );
 
     // One node of the newer build is not enough; and it can go back.
-    await restartWith(first, PROGRAM);
+    await restartWith(first, newer);
     await goOn();
     const early = await upgrade('finish', '--yes');
     expect(early.code).toBe(3);
     expect(early.err).toMatch(
-      /not known to all nodes: node \d \(.*\) knows 1, node \d \(.*\) knows 1\. Upgrade them/,
+      /not known to all nodes: node \d \(.*\) knows \d+, node \d \(.*\) knows \d+\. Upgrade them/,
     );
     expect(early.err).not.toContain(first.grpc);
-    await restartWith(first, older);
+    await restartWith(first, PROGRAM);
     await goOn();
 
     for (const node of nodes) {
-      await restartWith(node, PROGRAM);
+      await restartWith(node, newer);
       await goOn();
-      expect(await sessionsOf(node)).toBe(0);
     }
     expect((await upgrade('status')).out).toContain(
-      `every node knows version ${NEWEST}: \`quorate upgrade finish\``,
+      `every node knows version ${NEXT_VERSION}: \`quorate upgrade finish\``,
     );
     const finished = await upgrade('finish', '--yes');
     expect([finished.code, finished.out]).toEqual([
       0,
-      `version ${NEWEST} is in force; older builds are refused\n`,
+      `version ${NEXT_VERSION} is in force; older builds are refused\n`,
     ]);
-    // What the newer version brings is in use from now on.
-    await until(async () => (await sessionsOf(second)) > 0, 'writes are sent under sessions', READY_MS_MAX);
+    const isRaised = async (): Promise<boolean> =>
+      (JSON.parse((await upgrade('status', '--json')).out) as { shardsBehind: unknown[] }).shardsBehind
+        .length === 0;
+    await until(isRaised, 'every shard has the next version', READY_MS_MAX);
     await goOn();
     isOver = true;
     await Promise.all(counting);
@@ -149,15 +142,15 @@ it(
     // The older build: refused by the folder, by the node's own record, and by the cluster that it wants to join.
     await second.kill('SIGTERM');
     expect(await refusedStart(['--data', second.folder])).toMatch(
-      new RegExp(`data folder .* of cluster version ${NEWEST}, and this build knows 1`),
+      new RegExp(`data folder .* of cluster version ${NEXT_VERSION}, and this build knows ${CURRENT}`),
     );
     const format = path.join(second.folder, 'FORMAT');
     writeFileSync(
       format,
-      readFileSync(format, 'utf8').replace(`cluster version ${NEWEST}`, 'cluster version 1'),
+      readFileSync(format, 'utf8').replace(`cluster version ${NEXT_VERSION}`, `cluster version ${CURRENT}`),
     );
     expect(await refusedStart(['--data', second.folder])).toMatch(
-      new RegExp(`cluster [0-9a-f]+ is of cluster version ${NEWEST}, and this build`),
+      new RegExp(`cluster [0-9a-f]+ is of cluster version ${NEXT_VERSION}, and this build`),
     );
     const [late] = (await createNodes(sandbox, 1)) as [ServerNode];
     const flags = (['grpc', 'peer', 'resp', 'http'] as const).flatMap((name) => [
@@ -166,12 +159,12 @@ it(
     ]);
     expect(await refusedStart(['--data', sandbox.path('late'), '--join', first.grpc, ...flags])).toMatch(
       new RegExp(
-        `the cluster is at version ${NEWEST}, and the new node at .* knows 1: start it with a build that knows ${NEWEST}`,
+        `the cluster is at version ${NEXT_VERSION}, and the new node at .* knows ${CURRENT}: start it with a build that knows ${NEXT_VERSION}`,
       ),
     );
-    await restartWith(second, PROGRAM);
+    await restartWith(second, newer);
     const isNamed = (): boolean =>
-      readFileSync(format, 'utf8') === `quorate format 2\ncluster version ${NEWEST}\n`;
+      readFileSync(format, 'utf8') === `quorate format 3\ncluster version ${NEXT_VERSION}\n`;
     await until(isNamed, 'FORMAT names the version again');
   },
 );

@@ -399,14 +399,8 @@ test('H8 an encrypted backup shows no key, and needs its key for everything but 
   expect(copy.contents(keys)).toBe(source.contents(keys));
 });
 
-test('backups and restores need their rights, and a restore the cluster version 6', async () => {
-  const { source, store } = await backedUp(5, 10, 1, 1);
-  const versions = { min: 1, max: 5 };
-  const old = new BackupWorld(1, 3, store, {
-    nodes: 1,
-    createNode: (ports, given) => createNode(ports, given, { versions }),
-  });
-  expect((await old.quorate(RESTORE)).err).toContain('needs cluster version 6');
+test('backups and restores need their rights', async () => {
+  const { source } = await backedUp(5, 10, 1, 1);
   source.ask(['ACL', 'SETUSER', 'default', '-quorate|backup', '-quorate|restore']);
   expect((await source.quorate('backup create backups')).err).toContain('lacks the right +quorate|backup');
   expect((await source.quorate(`${RESTORE} --into a:`)).err).toContain('lacks the right +quorate|restore');

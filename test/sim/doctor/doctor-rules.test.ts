@@ -56,10 +56,8 @@ test(
   },
 );
 
-test('mistakes are named, and a cluster of version 5 takes no rule', RUN, async () => {
-  const world = await DoctorWorld.settled(1, 3, {
-    createNode: (ports, settings) => createNode(ports, settings, { versions: { min: 1, max: 5 } }),
-  });
+test('mistakes are named', RUN, async () => {
+  const world = await DoctorWorld.settled(1, 3);
   for (const [words, problem] of Object.entries({
     'set a --ttl 1s': 'expected a prefix and one * at its end',
     'set a*b* --ttl 1s': 'expected a prefix and one * at its end',
@@ -68,7 +66,6 @@ test('mistakes are named, and a cluster of version 5 takes no rule', RUN, async 
     'set a* --max-memory much': 'max-memory: expected a size',
     'set a* --evict all': 'evict: expected never, lfu, lru, volatile',
     'remove a*': 'there is no rule for "a*"',
-    'set a* --max-memory 1mb': 'rules need cluster version 6',
   }))
     expect((await rules(world, words)).err).toContain(problem);
 });

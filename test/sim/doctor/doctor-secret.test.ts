@@ -19,7 +19,6 @@ test(
     world.run(5_000);
     const { what } = await world.find('secret_missing');
     expect(what).toMatch(/n3:7650: .* neither the cluster secret nor a join token; .*`quorate join-token`/);
-    expect(network.keyrings.get(third.settings.peer)?.servesOlderBuilds()).toBe(false);
 
     const { out } = await world.type('quorate join-token --endpoint n1:7600');
     network.tokens.set(third.settings.peer, parseJoinToken(out));

@@ -128,9 +128,9 @@ test(
   RUN,
   async () => {
     let isUpgraded = false;
-    const older = { min: 1, max: KNOWN_VERSIONS.max - 1 };
+    const newer = { ...KNOWN_VERSIONS, max: KNOWN_VERSIONS.max + 1 };
     const world = await DoctorWorld.settled(2, 9, {
-      createNode: (ports, settings) => createNode(ports, settings, isUpgraded ? {} : { versions: older }),
+      createNode: (ports, settings) => createNode(ports, settings, isUpgraded ? { versions: newer } : {}),
     });
     isUpgraded = true;
     const [first, ...others] = world.three;

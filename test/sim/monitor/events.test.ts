@@ -145,12 +145,3 @@ test('a storm of refused logins is folded, and names no password', RUN, async ()
   expect(events[0]?.text).toMatch(/^a login of user ann from \S+ \(resp\) was refused$/);
   expect(JSON.stringify(events)).not.toContain('hunter2');
 });
-
-test('a cluster of version 5 keeps no events', RUN, async () => {
-  const world = await DoctorWorld.settled(1, 5, {
-    createNode: (ports, settings) => createNode(ports, settings, { versions: { min: 1, max: 5 } }),
-  });
-  world.set('rebalance', 'manual');
-  world.run(3_000);
-  expect((await eventsAt(world)).events).toEqual([]);
-});

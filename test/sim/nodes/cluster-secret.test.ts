@@ -51,14 +51,17 @@ function begin(seed: number, isUnfounded = false, network = new GuardedNetwork(F
   return { world, cluster, network, call, settle, restartAll, problemsOf };
 }
 
-/** A cluster of the version before the secret, whose nodes all run the present build by now. */
-function beginUpgrade(seed: number) {
-  const begun = begin(seed, false, new GuardedNetwork(null, true));
-  begun.network.startsOlderBuild = false;
-  for (const machine of begun.world.three) begun.world.restart(machine);
-  begun.world.until('the new builds are registered', 30_000, () =>
-    begun.world.look()?.nodes.every(({ versions }) => versions.max === KNOWN_VERSIONS.max) ? null : 'not yet',
-  );
+/** All nodes start without their secret file and with a common token, so they have to agree on a new secret. */
+function beginReplacement(seed: number) {
+  const begun = begin(seed);
+  const { cluster, network } = begun;
+  begun.settle();
+  network.agreed.clear();
+  network.usualToken = foundingToken('b', 2 ** 50);
+  for (const machine of cluster.machines) {
+    cluster.crash(machine, 'power');
+    machine.disk.removeFile('/data/cluster-secret');
+  }
   return begun;
 }
 
@@ -105,20 +108,17 @@ test(
   () => {
     const { world, cluster, call, settle } = begin(3, true);
     world.run(1_000);
-    for (const versions of [KNOWN_VERSIONS, { min: 1, max: 4 }]) {
-      const from = { ...STRANGER, versions };
-      expect(call('hello', { from, clusterId: '' })).toMatchObject({
-        self: { instanceId: '', addresses: { peer: 'n1:7650', http: '' } },
-        waiting: [],
-      });
-      expect(call('found', { step: 'claim', founder: from, nodeId: 0, state: new Uint8Array(0) })).toBe(
-        'REFUSED',
-      );
-    }
+    expect(call('hello', { from: STRANGER, clusterId: '' })).toMatchObject({
+      self: { instanceId: '', addresses: { peer: 'n1:7650', http: '' } },
+      waiting: [],
+    });
+    expect(call('found', { step: 'claim', founder: STRANGER, nodeId: 0, state: new Uint8Array(0) })).toBe(
+      'REFUSED',
+    );
     cluster.init(() => undefined);
     settle();
     expect(call('join', { from: STRANGER, clusterId: '' })).toBe('REFUSED');
-    expect(call('hello', { from: { ...STRANGER, versions: { min: 1, max: 5 } }, clusterId: '' })).toBe(
+    expect(call('hello', { from: { ...STRANGER, versions: { min: 1, max: 6 } }, clusterId: '' })).toBe(
       'UNSUPPORTED_VERSION',
     );
     world.run(1_000);
@@ -156,35 +156,26 @@ test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during the founding leaves one 
   restartAll();
 });
 
-test.for([0, 1, 2, 3, 4, 5, 6, 7])(
-  'an upgrade gives a cluster its secret, despite a power loss (%i)',
-  RUN,
-  (seed) => {
-    const { world, cluster, network, call, settle, restartAll } = beginUpgrade(seed);
-    const victim = world.three[seed % 3] as Machine;
-    expect(call('joinToken', { validMs: 1000 })).toBe('REFUSED');
-    expect(call('upgrade', { action: 'finish' })).toMatchObject({ clusterVersion: KNOWN_VERSIONS.max });
-    world.run((seed % 8) * 300);
-    cluster.crash(victim, 'power');
-    world.run((seed % 2) * 2_000);
-    cluster.start(victim);
-    settle();
-    expect([...network.keyrings.values()].filter((keyring) => keyring.servesOlderBuilds())).toEqual([]);
-    restartAll();
-  },
-);
+test.for([0, 1, 2, 3])('the nodes agree on a new secret despite a power loss (%i)', RUN, (seed) => {
+  const { world, cluster, settle, restartAll } = beginReplacement(seed);
+  const victim = world.three[seed % 3] as Machine;
+  for (const machine of world.three) cluster.start(machine);
+  world.run(300 + seed * 600);
+  cluster.crash(victim, 'power');
+  world.run((seed % 2) * 2_000);
+  cluster.start(victim);
+  settle();
+  restartAll();
+});
 
-test('an upgrade says that it waits for a dead node, which can be replaced meanwhile', RUN, () => {
-  const { world, cluster, network, call, settle, problemsOf } = beginUpgrade(1);
-  cluster.leaveOut(world.three[2]);
-  network.stages.delete('n3:7650');
-  world.run(3_000);
-  call('upgrade', { action: 'finish' });
-  world.run(3_000);
-  cluster.add();
+test('nodes that replace the secret report which node they are waiting for', RUN, () => {
+  const { world, cluster, settle, problemsOf } = beginReplacement(1);
+  const [first, second, third] = world.three;
+  cluster.start(first);
+  cluster.start(second);
   world.run(10_000);
-  expect(problemsOf(world.three[0])).toContain('still takes everybody: it waits for node 3,');
-  world.manage({ action: 'remove', node: 3 });
+  expect(problemsOf(first)).toContain('not agreed yet: it waits for node 3,');
+  cluster.start(third);
   settle();
 });
 

@@ -115,10 +115,3 @@ test('O2 a command for very many shards has a limited number of spans', () => {
   expect(trace(leader, 'DEL', ...keys)).toMatch(/^del\(route/);
   expect(spans.filter(({ node }) => node === leader.nodeId)).toHaveLength(SPANS_OF_REQUEST_MAX);
 });
-
-test('O4 no context is sent before cluster version 6', () => {
-  const older: CreateSimNode = (ports, settings) =>
-    createNode(ports, settings, { versions: { min: 1, max: 5 } });
-  const { followers, trace } = tracedCluster(1, older);
-  expect(trace(followers[0], 'SET', 'k', 'v')).toBe('set(reply, route(forward))');
-});

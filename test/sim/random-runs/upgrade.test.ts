@@ -5,23 +5,19 @@
  */
 import { expect, test } from 'vitest';
 import { CountingEngine, CountTotals } from '../clients/counting-engine.js';
-import { Upgrade } from '../worlds/upgrade-cluster.js';
+import { NEXT_VERSION, Upgrade } from '../worlds/upgrade-cluster.js';
 
 const RUN_MS_MAX = 600_000;
 
-test.each([
-  { to: 2, seeds: [1125, 3125], what: 'and no older build sees what it does not know' },
-  { to: 5, seeds: [1125, 3125], what: 'also while some call other nodes at another port than others' },
-  { to: 6, seeds: [2125, 5125], what: 'also while clients choose databases that older builds don’t have' },
-])(
-  'E125 clusters go from an older build to version $to under faults: nothing is lost, $what',
+test(
+  'E125 clusters go to the next version under faults, and nothing is lost',
   { timeout: RUN_MS_MAX },
-  ({ to, seeds }) => {
+  () => {
     const totals = new CountTotals();
     let raised = 0;
     let refusals = 0;
-    for (const seed of seeds) {
-      const upgrade = new Upgrade(to);
+    for (const seed of [1125, 3125]) {
+      const upgrade = new Upgrade();
       const failure = upgrade.run({
         seed,
         steps: 700,
@@ -29,8 +25,8 @@ test.each([
       });
       expect([seed, failure]).toEqual([seed, null]);
       for (const { kv, isNewer } of upgrade.kvs) {
-        if (!isNewer) expect(kv.clusterVersion).toBe(to - 1);
-        else if (kv.clusterVersion === to) raised++;
+        if (!isNewer) expect(kv.clusterVersion).toBe(NEXT_VERSION - 1);
+        else if (kv.clusterVersion === NEXT_VERSION) raised++;
       }
       if (upgrade.finishes > 0) refusals += upgrade.refusals;
     }

@@ -4,7 +4,7 @@
  */
 import type { Outcome } from '../../../src/adapters/node-auth/handshake.js';
 import { Keyring } from '../../../src/adapters/node-auth/keyring.js';
-import { CLUSTER_SECRET_SINCE, toHex, type NodeId } from '../../../src/base/index.js';
+import { toHex, type NodeId } from '../../../src/base/index.js';
 import type { JoinToken } from '../../../src/codec/index.js';
 import { createNode, type NodePorts } from '../../../src/node/index.js';
 import type { ControlClient, FetchedSecret, NodeCredentials, PeerNetwork } from '../../../src/ports/index.js';
@@ -29,17 +29,9 @@ export class GuardedNetwork {
   /** Calls that nodes made without a proof. */
   readonly unprovenCalls = new Set<string>();
 
-  constructor(
-    public usualToken: JoinToken | null,
-    /** Nodes that start now have the last build without a secret. */
-    public startsOlderBuild = false,
-  ) {}
+  constructor(public usualToken: JoinToken | null) {}
 
   readonly createNode: CreateSimNode = (ports, settings, ...observers) => {
-    if (this.startsOlderBuild) {
-      const versions = { min: 1, max: CLUSTER_SECRET_SINCE - 1 };
-      return createNode(ports, settings, { versions });
-    }
     const authenticator = new SimKeyring(this, ports, settings.peer);
     const guarded = { authenticator, controlClient: authenticator.client(), peers: authenticator.peers() };
     return nodeUnderTest(null)({ ...ports, ...guarded }, settings, ...observers);
@@ -115,7 +107,7 @@ class SimKeyring extends Keyring {
       send: (to, channel, frame) => {
         const link = channel === 'raft' ? links.get(to) : undefined;
         if (link !== undefined && clock.monoMs() > link.untilMs) {
-          link.isUp = this.getsThrough(link.address, this.authenticatesLinks);
+          link.isUp = this.getsThrough(link.address, true);
           link.untilMs = clock.monoMs() + LINK_MS;
         }
         return link?.isUp !== false && peers.send(to, channel, frame);
@@ -125,7 +117,7 @@ class SimKeyring extends Keyring {
 
   private getsThrough(address: string, isProven: boolean): boolean {
     if (isProven) return this.shake(address, false)?.kind === 'accepted';
-    return this.network.keyrings.get(address)?.servesOlderBuilds() ?? true;
+    return !this.network.keyrings.has(address);
   }
 
   private shake(address: string, isFetch: boolean): Outcome | null {

@@ -1,14 +1,16 @@
 /**
- * A cluster of an older build that is upgraded node by node, in any order and with faults: a machine's first lives are of
- * a build that knows one cluster version less, and every newer life asks for the end of the upgrade again and again.
+ * A cluster that is upgraded node by node, in any order and with faults. A machine's first lives run this build. Later ones
+ * also know a synthetic next cluster version, and ask again and again to finish the upgrade.
  */
-import { NODE_PORT_SINCE, type VersionRange } from '../../../src/base/index.js';
+import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
 import { createNode, type NodePorts } from '../../../src/node/index.js';
 import { createRaft } from '../../../src/raft/index.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 import { runSimulation, type RunOptions } from '../random-runs/run.js';
 import type { CreateSimNode } from '../world/cluster.js';
+
+export const NEXT_VERSION = KNOWN_VERSIONS.max + 1;
 
 const FINISH_EVERY_MS = 300;
 /** Of one life: who asks for ever keeps group 0 awake for ever. */
@@ -30,23 +32,12 @@ export class Upgrade {
   readonly kvs: { readonly kv: Kv; readonly isNewer: boolean }[] = [];
   refusals = 0;
   finishes = 0;
-  /** Addresses for clients, by those for nodes. */
-  private readonly forClients = new Map<string, string>();
-  private readonly older: VersionRange;
-  private readonly newer: VersionRange;
-
-  /** `to`: the cluster version that the upgrade leads to, from the one before. */
-  constructor(to = 2) {
-    this.older = { min: 1, max: to - 1 };
-    this.newer = { min: 1, max: to };
-  }
 
   /** Machines change builds after their first life, or after their second. */
   readonly createNode: CreateSimNode = (ports, settings, onRaft, onKv) => {
     const life = (this.lives.get(settings.grpc) ?? 0) + 1;
     this.lives.set(settings.grpc, life);
     const isNewer = life > 1 + (this.lives.size % 2);
-    this.forClients.set(settings.peer, settings.grpc);
     if (isNewer) {
       let asks = 0;
       const finish = (): void => {
@@ -65,8 +56,8 @@ export class Upgrade {
       };
       ports.timers.after(FINISH_EVERY_MS, finish);
     }
-    return createNode(isNewer ? ports : this.asOlderBuild(ports), settings, {
-      versions: isNewer ? this.newer : this.older,
+    return createNode(ports, settings, {
+      versions: isNewer ? { ...KNOWN_VERSIONS, max: NEXT_VERSION } : KNOWN_VERSIONS,
       createRaft: (options, initial) => {
         const raft = createRaft(options, initial);
         onRaft(raft);
@@ -80,21 +71,6 @@ export class Upgrade {
       },
     });
   };
-
-  /** Builds that don't know version 5 take and send calls of nodes where clients call. */
-  private asOlderBuild(ports: NodePorts): NodePorts {
-    if (this.older.max >= NODE_PORT_SINCE) return ports;
-    const { controlClient, timers } = ports;
-    return {
-      ...ports,
-      nodeCallServer: {
-        listen: (address, _control, done) => timers.soon(() => done(null, address, (closed) => closed())),
-      },
-      controlClient: {
-        call: (address, ...call) => controlClient.call(this.forClients.get(address) ?? address, ...call),
-      },
-    };
-  }
 
   /** A run of it; what failed, or null. */
   run(options: Pick<RunOptions, 'seed' | 'steps' | 'createEngine'>): string | null {

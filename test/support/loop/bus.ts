@@ -11,7 +11,6 @@ export class BusWorld {
   readonly world = new LoopWorld();
   readonly peers = new MemoryPeers(this.world.loop);
   readonly buses: ClusterBus[];
-  isKnown = true;
 
   constructor(readonly size = 3) {
     this.buses = this.ids.map((id) => this.start(id, 1));
@@ -40,7 +39,6 @@ export class BusWorld {
       peers: this.peers.networkOf(id),
       timers,
       nodes: () => this.ids.filter((other) => other !== id),
-      isKnown: () => this.isKnown,
       bootNumber,
       metrics: new MetricsRegistry(),
     });

@@ -17,7 +17,7 @@ import {
   applyMetaCommand,
   decodeMetaState,
   encodeMetaState,
-  encodeUpsertNode,
+  encodeRegister,
   type MetaState,
 } from '../../../src/meta/index.js';
 import { makeInstance } from './meta.js';
@@ -185,10 +185,7 @@ export class TestServer {
       return;
     }
     const { clusterId } = this.member;
-    const { state, nodeId, refusal } = applyMetaCommand(
-      this.member.state,
-      encodeUpsertNode(from.instanceId, from.addresses, from.versions),
-    );
+    const { state, nodeId, refusal } = applyMetaCommand(this.member.state, encodeRegister(from));
     if (refusal !== undefined) {
       reply({ code: 'UNSUPPORTED_VERSION', message: refusal }, null);
       return;

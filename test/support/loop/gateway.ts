@@ -173,7 +173,6 @@ export class GatewayNode {
       nodeId: id,
       peers: network,
       now: () => clock.monoMs(),
-      isKnown: () => true,
       canReach: () => true,
       metrics,
       logger: quietLogger,

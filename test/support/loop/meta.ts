@@ -8,7 +8,7 @@ import {
   DEFAULT_WEIGHT,
 } from '../../../src/base/index.js';
 import { planGenesis } from '../../../src/coordinator/index.js';
-import type { MetaState } from '../../../src/meta/index.js';
+import { encodeRegister, type MetaState } from '../../../src/meta/index.js';
 import type { NodeAddresses } from '../../../src/base/index.js';
 import type { Instance } from '../../../src/ports/index.js';
 
@@ -25,6 +25,18 @@ export function makeAddresses(i: number, host = '127.0.0.1'): NodeAddresses {
 export function makeInstance(i: number, instanceId = `instance-${i}`): Instance {
   const profile = { weight: DEFAULT_WEIGHT, labels: [], bootNumber: 1, nonce: `nonce-${i}` };
   return { instanceId, addresses: makeAddresses(i), versions: KNOWN_VERSIONS, profile };
+}
+
+/** The command with which an instance registers a start at the addresses number `i`. */
+export function makeRegistration(instanceId: string, i: number, versions = KNOWN_VERSIONS): Uint8Array {
+  const { profile } = makeInstance(i);
+  const nonce = instanceId.replace('instance', 'nonce');
+  return encodeRegister({
+    instanceId,
+    addresses: makeAddresses(i),
+    versions,
+    profile: { ...profile, nonce },
+  });
 }
 
 export function makeState(nodes: number, shards = 4, replicas = 3, clusterId = 'cluster-a'): MetaState {

@@ -42,10 +42,6 @@ export class MemoryLogStore implements LogStore {
 
   constructor(private readonly later: Later) {}
 
-  onFormatRaised(): void {
-    // Entries are kept whole here.
-  }
-
   logOf(group: number): GroupLog {
     let log = this.logs.get(group);
     if (log === undefined) {

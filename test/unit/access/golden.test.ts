@@ -35,7 +35,7 @@ const USER: User = {
 };
 const TABLE = { users: [USER], roles: [{ name: 'news', rules: ['+subscribe', '&news'] }] };
 const COMMAND = encodeStoreUsers({ version: 0, table: USER_TABLE.encode(TABLE) });
-const BEFORE = { ...EMPTY_META, clusterId: 'c', clusterVersion: 6 };
+const BEFORE = { ...EMPTY_META, clusterId: 'c', clusterVersion: 7 };
 
 it('the bytes are what this program writes', async () => {
   const digest = passwordHasher.sha256(encodeUtf8('secret'));
@@ -54,7 +54,6 @@ it('the bytes are readable', () => {
   expect(users && USER_TABLE.decode(users.table)).toEqual(TABLE);
 });
 
-it('a table is stored neither over one that it has not seen, nor in a cluster of an older version', () => {
+it('a table is not stored over one that it has not seen', () => {
   expect(applyMetaCommand(applyMetaCommand(BEFORE, COMMAND).state, COMMAND).code).toBe('STALE_MAP');
-  expect(() => applyMetaCommand({ ...BEFORE, clusterVersion: 5 }, COMMAND)).toThrow(RangeError);
 });

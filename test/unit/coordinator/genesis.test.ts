@@ -89,8 +89,6 @@ test('nodes keep their labels and weights, and replicas are spread by labels', (
   for (const { replicas } of state.shards) {
     expect(replicas.filter(({ node }) => node < 3)).toHaveLength(1);
   }
-  const older = instances.map((instance) => ({ ...instance, versions: { min: 1, max: 2 } }));
-  expect(planGenesis({ clusterId: 'c', instances: older, shards: 1, replicas: 2 }).profiles).toEqual([]);
 });
 
 test('E142 the meta group begins with voters in as many failure domains as possible', () => {

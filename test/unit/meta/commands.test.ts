@@ -6,13 +6,12 @@ import {
   EMPTY_META,
   encodeBootstrap,
   encodeMetaState,
-  encodeUpsertNode,
   type MetaState,
 } from '../../../src/meta/index.js';
-import { makeAddresses, makeState } from '../../support/loop/meta.js';
+import { makeAddresses, makeRegistration, makeState } from '../../support/loop/meta.js';
 
-function upsert(state: MetaState, instanceId: string, i: number): { state: MetaState; nodeId: number } {
-  return applyMetaCommand(state, encodeUpsertNode(instanceId, makeAddresses(i), KNOWN_VERSIONS));
+function register(state: MetaState, instanceId: string, i: number): { state: MetaState; nodeId: number } {
+  return applyMetaCommand(state, makeRegistration(instanceId, i));
 }
 
 test('E118 bootstrap takes effect once: a later one changes nothing', () => {
@@ -25,23 +24,23 @@ test('E118 bootstrap takes effect once: a later one changes nothing', () => {
 
 test('E118 a new instance gets the next node id; asking again gives the same one', () => {
   const state = makeState(3);
-  const joined = upsert(state, 'new', 9);
+  const joined = register(state, 'new', 9);
   expect(joined.nodeId).toBe(4);
   expect(joined.state.mapVersion).toBe(state.mapVersion + 1);
   expect(joined.state.nextNodeId).toBe(5);
-  const again = upsert(joined.state, 'new', 9);
+  const again = register(joined.state, 'new', 9);
   expect(again.nodeId).toBe(4);
   expect(again.state).toBe(joined.state);
 });
 
 test('an instance of the first nodes keeps its id', () => {
   const state = makeState(3);
-  expect(upsert(state, 'instance-2', 2)).toEqual({ state, nodeId: 2 });
+  expect(register(state, 'instance-2', 2)).toEqual({ state, nodeId: 2 });
 });
 
 test('new addresses of a known instance grow the map version and keep its id', () => {
   const state = makeState(3);
-  const moved = upsert(state, 'instance-2', 12);
+  const moved = register(state, 'instance-2', 12);
   expect(moved.nodeId).toBe(2);
   expect(moved.state.mapVersion).toBe(state.mapVersion + 1);
   expect(moved.state.nodes.map((node) => node.id)).toEqual([1, 2, 3]);
@@ -54,7 +53,7 @@ test('node ids are never used twice', () => {
   let state = makeState(1);
   const ids = new Set(state.nodes.map((node) => node.id));
   for (let i = 0; i < 50; i++) {
-    const outcome = upsert(state, `n${i}`, 20 + i);
+    const outcome = register(state, `n${i}`, 20 + i);
     expect(ids.has(outcome.nodeId)).toBe(false);
     ids.add(outcome.nodeId);
     state = outcome.state;
@@ -76,8 +75,8 @@ test('a state cut short anywhere is refused', () => {
 test('an unknown layout and an absurd count are refused', () => {
   const bytes = encodeMetaState(makeState(3));
   const version = bytes.slice();
-  version[0] = 9;
-  expect(() => decodeMetaState(version)).toThrow('layout 9');
+  version[0] = 8;
+  expect(() => decodeMetaState(version)).toThrow('layout 8');
   const count = bytes.slice();
   const nodesAt = 1 + 2 + 'cluster-a'.length + 4 + 8 + 4 + 4;
   count.fill(0xff, nodesAt, nodesAt + 4);
@@ -87,7 +86,7 @@ test('an unknown layout and an absurd count are refused', () => {
 test('a malformed command throws before anything changed', () => {
   const state = makeState(3);
   const before = structuredClone(state);
-  const whole = encodeUpsertNode('x', makeAddresses(4), KNOWN_VERSIONS);
+  const whole = makeRegistration('x', 4);
   for (let length = 0; length < whole.length; length++) {
     expect(() => applyMetaCommand(state, whole.slice(0, length)), `first ${length} bytes`).toThrow();
   }

@@ -37,9 +37,9 @@ function apply(machine: MetaMachine, command: Uint8Array): void {
   machine.apply(1, 1, w.take(), null);
 }
 
-function machineOf(clusterVersion: number, ...batches: EventBatch[]): MetaMachine {
+function machineOf(...batches: EventBatch[]): MetaMachine {
   const machine = new MetaMachine(() => undefined);
-  apply(machine, encodeBootstrap({ ...makeState(3), clusterVersion }));
+  apply(machine, encodeBootstrap(makeState(3)));
   for (const each of batches) apply(machine, encodeRecordEvents(encodeEventBatch(each)));
   return machine;
 }
@@ -53,10 +53,10 @@ it('a flood of one kind pushes out no other', () => {
 });
 
 it('a batch counts once, also after a snapshot, and makes no new map', () => {
-  const machine = machineOf(6, batch(1, 1), batch(1, 1), batch(2, 1), batch(1, 2), batch(1, 1, 99));
+  const machine = machineOf(batch(1, 1), batch(1, 1), batch(2, 1), batch(1, 2), batch(1, 1, 99));
   expect(machine.events.all.map(({ kind }) => kind)).toEqual(['cluster_founded', 'alert', 'alert']);
-  expect(machine.state).toEqual(machineOf(6).state);
-  expect(machine.stateHash()).not.toBe(machineOf(6).stateHash());
+  expect(machine.state).toEqual(machineOf().state);
+  expect(machine.stateHash()).not.toBe(machineOf().stateHash());
 
   const copy = new MetaMachine(() => undefined);
   const [source, loader] = [machine.snapshot(), copy.loader()];
@@ -67,7 +67,7 @@ it('a batch counts once, also after a snapshot, and makes no new map', () => {
 });
 
 it('backups, restores and followers keep state in settings, of which only the news are events', () => {
-  const machine = machineOf(6);
+  const machine = machineOf();
   for (const [name, value] of [
     ['backup:last', '{"target":"s3://secret"}'],
     ['restore:state', '{"shardsDone":0}'],
@@ -86,16 +86,15 @@ it('backups, restores and followers keep state in settings, of which only the ne
   ]);
 });
 
-it('an older cluster and a malformed batch add nothing', () => {
-  expect(machineOf(5, batch(1, 1)).events.lastId).toBe(0);
+it('a malformed batch adds nothing', () => {
   const malformed = { ...batch(1, 1), events: [event('alert'), event('<script>')] };
-  expect(machineOf(6, malformed).events.lastId).toBe(1);
+  expect(machineOf(malformed).events.lastId).toBe(1);
 });
 
 it('a text is cut and cleaned so that the meta group takes it', () => {
   const text = eventText(`\x1bx${'😀'.repeat(200)}`);
   expect(text).toMatch(/^\?x(😀)+\?…$/u);
-  expect(machineOf(6, { ...batch(1, 1), events: [{ ...event('alert'), text }] }).events.lastId).toBe(2);
+  expect(machineOf({ ...batch(1, 1), events: [{ ...event('alert'), text }] }).events.lastId).toBe(2);
 });
 
 it('a watcher gets every event once, page by page', () => {

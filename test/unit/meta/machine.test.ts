@@ -1,19 +1,13 @@
 import { expect, test } from 'vitest';
 import { ByteReader, KNOWN_VERSIONS } from '../../../src/base/index.js';
-import {
-  decodeMetaState,
-  encodeBootstrap,
-  encodeUpsertNode,
-  MetaMachine,
-  type MetaState,
-} from '../../../src/meta/index.js';
-import { makeAddresses, makeMetaEntry, makeState } from '../../support/loop/meta.js';
+import { decodeMetaState, encodeBootstrap, MetaMachine, type MetaState } from '../../../src/meta/index.js';
+import { makeAddresses, makeMetaEntry, makeRegistration, makeState } from '../../support/loop/meta.js';
 
 interface Told {
   readonly position: number;
   readonly tag: number;
   readonly nodeId: number;
-  readonly state: MetaState;
+  readonly state: MetaState | null;
 }
 
 class Harness {
@@ -28,7 +22,12 @@ class Harness {
         const r = new ByteReader(bytes, start, end);
         const tag = r.u8();
         const nodeId = r.u32();
-        told.push({ position, tag, nodeId, state: decodeMetaState(r.bytes(r.remaining)) });
+        told.push({
+          position,
+          tag,
+          nodeId,
+          state: r.remaining > 0 ? decodeMetaState(r.bytes(r.remaining)) : null,
+        });
       },
     });
     return told;
@@ -37,27 +36,23 @@ class Harness {
 
 const BOOTSTRAP = encodeBootstrap(makeState(3));
 
-test('each command of an entry gets its result: the node, and the state after it', () => {
+test('each command of an entry gets its result: the node, or the state after it', () => {
   const h = new Harness();
-  const told = h.apply([
-    BOOTSTRAP,
-    encodeUpsertNode('a', makeAddresses(4), KNOWN_VERSIONS),
-    encodeUpsertNode('b', makeAddresses(5), KNOWN_VERSIONS),
-  ]);
+  const told = h.apply([BOOTSTRAP, makeRegistration('a', 4), makeRegistration('b', 5)]);
   expect(told.map(({ position, tag, nodeId }) => [position, tag, nodeId])).toEqual([
     [0, 0, 0],
     [1, 0, 4],
     [2, 0, 5],
   ]);
-  expect(told[1]?.state.nodes).toHaveLength(4);
-  expect(told[2]?.state).toEqual(h.machine.state);
+  expect(told.map(({ state }) => state)).toEqual([makeState(3), null, null]);
+  expect(h.machine.state.nodes).toHaveLength(5);
 });
 
 test('reports a change once per entry, and none if nothing changed', () => {
   const h = new Harness();
-  h.apply([BOOTSTRAP, encodeUpsertNode('a', makeAddresses(4), KNOWN_VERSIONS)]);
+  h.apply([BOOTSTRAP, makeRegistration('a', 4)]);
   expect(h.changes).toHaveLength(1);
-  h.apply([BOOTSTRAP, encodeUpsertNode('a', makeAddresses(4), KNOWN_VERSIONS)]);
+  h.apply([BOOTSTRAP, makeRegistration('a', 4)]);
   h.apply([]);
   expect(h.changes).toHaveLength(1);
 });
@@ -74,21 +69,21 @@ test('E88 time never goes back', () => {
 test('the same entries give the same hash, and another state gives another hash', () => {
   const a = new Harness();
   const b = new Harness();
-  for (const h of [a, b]) h.apply([BOOTSTRAP, encodeUpsertNode('a', makeAddresses(4), KNOWN_VERSIONS)]);
+  for (const h of [a, b]) h.apply([BOOTSTRAP, makeRegistration('a', 4)]);
   expect(a.machine.stateHash()).toBe(b.machine.stateHash());
   expect(a.machine.stateHash()).toMatch(/^[0-9a-f]{16}$/);
-  b.apply([encodeUpsertNode('a', makeAddresses(6), KNOWN_VERSIONS)]);
+  b.apply([makeRegistration('a', 6)]);
   expect(a.machine.stateHash()).not.toBe(b.machine.stateHash());
 });
 
 test('E45 a snapshot contains state and time, and replaces the present state', () => {
   const a = new Harness();
-  a.apply([BOOTSTRAP, encodeUpsertNode('a', makeAddresses(4), KNOWN_VERSIONS)], 7000);
+  a.apply([BOOTSTRAP, makeRegistration('a', 4)], 7000);
   const source = a.machine.snapshot();
   const chunks: Uint8Array[] = [];
   // Applied while the snapshot is taken: must not be in it.
   const hash = a.machine.stateHash();
-  a.apply([encodeUpsertNode('late', makeAddresses(5), KNOWN_VERSIONS)], 8000);
+  a.apply([makeRegistration('late', 5)], 8000);
   for (let chunk = source.next(64); chunk !== null; chunk = source.next(64)) chunks.push(chunk);
 
   const b = new Harness();
@@ -101,7 +96,7 @@ test('E45 a snapshot contains state and time, and replaces the present state', (
   expect(b.machine.stateHash()).toBe(hash);
   expect(b.machine.timestampMs()).toBe(7000);
   expect(b.changes.at(-1)).toEqual(b.machine.state);
-  expect(b.apply([encodeUpsertNode('late', makeAddresses(5), KNOWN_VERSIONS)], 8000)[0]?.nodeId).toBe(5);
+  expect(b.apply([makeRegistration('late', 5)], 8000)[0]?.nodeId).toBe(5);
   expect(b.machine.stateHash()).toBe(a.machine.stateHash());
 });
 

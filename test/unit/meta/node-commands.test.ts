@@ -71,17 +71,6 @@ it('a new node is admitted at once, or, with manual admission, by an administrat
   expect(applyMetaCommand(waits.state, encodeAdmit(4)).state.nodes[3]?.state).toBe('up');
 });
 
-it('a replication factor above the number of live nodes is refused, with both numbers', () => {
-  const three = applyMetaCommand(START, encodeSetting('replicas', '3'));
-  expect(three.refusal).toBeUndefined();
-  const four = applyMetaCommand(three.state, encodeSetting('replicas', '4'));
-  expect(four).toMatchObject({ state: three.state, code: 'REFUSED' });
-  expect(four.refusal).toMatch(/4 replicas of each shard need 4 nodes, and 3 are up/);
-  // A build of version 2 takes it, and so every build has to while the cluster is at version 2.
-  const old = { ...START, clusterVersion: 2 };
-  expect(applyMetaCommand(old, encodeSetting('replicas', '4')).refusal).toBeUndefined();
-});
-
 it('E144 a node without replicas can be forgotten; the first node, one with a replica and one that started again can not', () => {
   const state = register(START, 7, { bootNumber: 1, nonce: 'x' }).state;
   const forget = (node: number, bootNumber = 1): MetaOutcome => {

@@ -200,10 +200,3 @@ it('the preferred leader is first in the map', () => {
   expect(must(state, encodePrefer([{ group: shard?.id ?? 0, node: wanted }]))).toBe(state);
   expect(must(state, encodePrefer([{ group: 1, node: 99 }]))).toBe(state);
 });
-
-it('E125 before cluster version 3 there are no plans', () => {
-  const older = { ...START, clusterVersion: 2 };
-  const outcome = begin(older);
-  expect(outcome).toMatchObject({ state: older, code: 'UNSUPPORTED_VERSION' });
-  expect(outcome.refusal).toMatch(/quorate upgrade finish/);
-});

@@ -111,10 +111,7 @@ test('E124 the meta group continues from the newest state that its node had, wit
     [older, START],
     [EMPTY_META, START],
   ] as const) {
-    const after = applyMetaCommand(
-      state,
-      encodeMetaRecovered({ ...known, clusterVersion: 4 }, known.metaGroup),
-    ).state;
+    const after = applyMetaCommand(state, encodeMetaRecovered(known, known.metaGroup)).state;
     expect(after).toMatchObject({ clusterId: START.clusterId, nextNodeId: START.nextNodeId + 100 });
     expect(after.mapVersion).toBe(START.mapVersion + VERSION_GAP);
   }

@@ -7,13 +7,12 @@ import {
   encodeMetaState,
   encodeRaise,
   encodeSetting,
-  encodeUpsertNode,
   MetaMachine,
   upgradeTarget,
   type MetaOutcome,
   type MetaState,
 } from '../../../src/meta/index.js';
-import { makeAddresses, makeMetaEntry, makeState } from '../../support/loop/meta.js';
+import { makeAddresses, makeMetaEntry, makeRegistration, makeState } from '../../support/loop/meta.js';
 
 const OLD: VersionRange = { min: 1, max: 1 };
 const BOTH: VersionRange = { min: 1, max: 2 };
@@ -30,7 +29,7 @@ function cluster(...versions: VersionRange[]): MetaState {
 }
 
 function reports(state: MetaState, node: number, versions: VersionRange): MetaOutcome {
-  return applyMetaCommand(state, encodeUpsertNode(`instance-${node}`, makeAddresses(node), versions));
+  return applyMetaCommand(state, makeRegistration(`instance-${node}`, node, versions));
 }
 
 describe('raising the cluster version', () => {
@@ -72,23 +71,12 @@ describe('raising the cluster version', () => {
       expect(() => applyMetaCommand(state, bytes)).toThrow();
     }
   });
-
-  it('stores a setting whose default changes with the version', () => {
-    const policy = (state: MetaState): string | undefined =>
-      state.settings.find(({ name }) => name === 'eviction.policy')?.value;
-    const state = cluster({ min: 1, max: 5 });
-    expect(policy(state)).toBe(undefined);
-    const raised = applyMetaCommand(state, encodeRaise(5)).state;
-    expect([raised.clusterVersion, policy(raised)]).toEqual([5, 's3fifo']);
-    const chosen = applyMetaCommand(state, encodeSetting('eviction.policy', 'lru')).state;
-    expect(policy(applyMetaCommand(chosen, encodeRaise(5)).state)).toBe('lru');
-  });
 });
 
 describe('a node’s report of its versions', () => {
   it('E125 is refused if its build does not know the version: a new node is not admitted, and a known one stays as it was', () => {
     const state = applyMetaCommand(cluster(BOTH, BOTH, BOTH), encodeRaise(2)).state;
-    const joins = applyMetaCommand(state, encodeUpsertNode('late', makeAddresses(9), OLD));
+    const joins = applyMetaCommand(state, makeRegistration('late', 9, OLD));
     expect(joins.state).toBe(state);
     expect(joins.refusal).toMatch(
       /at version 2, and the new node at 127.0.0.1:7609 knows 1: start it with a build that/,

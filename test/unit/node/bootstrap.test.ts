@@ -313,33 +313,41 @@ function builds(...known: VersionRange[]): { net: ControlNet; all: TestServer[];
 }
 
 test('E125 a cluster of several builds is founded at the newest version that all of them know', () => {
-  const { all, world } = builds({ min: 1, max: 3 }, { min: 1, max: 2 }, { min: 2, max: 9 });
+  const { all, world } = builds({ min: 7, max: 9 }, { min: 7, max: 8 }, { min: 8, max: 15 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
   const { state } = at(all, 3).member ?? {};
-  expect(state?.clusterVersion).toBe(2);
-  expect(state?.shards.map(({ initialClusterVersion }) => initialClusterVersion)).toEqual([2, 2, 2, 2]);
-  expect(state?.nodes.map(({ versions }) => versions.max)).toEqual([3, 2, 9]);
+  expect(state?.clusterVersion).toBe(8);
+  expect(state?.shards.map(({ initialClusterVersion }) => initialClusterVersion)).toEqual([8, 8, 8, 8]);
+  expect(state?.nodes.map(({ versions }) => versions.max)).toEqual([9, 8, 15]);
 });
 
 test('E125 builds without a common version found no cluster, and init names the versions of each', () => {
-  const { all, world } = builds({ min: 1, max: 1 }, { min: 2, max: 3 }, { min: 1, max: 2 });
+  const { all, world } = builds({ min: 7, max: 7 }, { min: 8, max: 9 }, { min: 7, max: 8 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
   expect(outcome[0]).toMatch(
-    /^UNSUPPORTED_VERSION: .*no cluster version in common: .*:7601 knows 1, .*:7602 knows 2 to 3.*Start them with one build/,
+    /^UNSUPPORTED_VERSION: .*no cluster version in common: .*:7601 knows 7, .*:7602 knows 8 to 9.*Start them with one build/,
   );
   expect(clusters(all)).toEqual(['none']);
 });
 
 test('E125 a server of an older build that finds a cluster is refused, and ends', () => {
-  const { net, all, world } = builds({ min: 1, max: 2 }, { min: 1, max: 2 }, { min: 1, max: 2 });
+  const { net, all, world } = builds({ min: 7, max: 8 }, { min: 7, max: 8 }, { min: 7, max: 8 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
-  const late = new TestServer(net, 4, [2], undefined, { min: 1, max: 1 });
+  const late = new TestServer(net, 4, [2], undefined, { min: 7, max: 7 });
   world.until(() => late.refusals.length > 0, 'it is refused');
   expect(late.refusals[0]).toMatch(
-    /the cluster is at version 2, and the new node at .*:7604 knows 1: start it with a build/,
+    /the cluster is at version 8, and the new node at .*:7604 knows 7: start it with a build/,
   );
   expect([late.member, at(all, 2).member?.state.nodes.length]).toEqual([null, 3]);
+});
+
+test('E125 a server does not found a cluster with a build of an older format', () => {
+  const { all, world } = builds({ min: 7, max: 7 }, { min: 7, max: 7 }, { min: 1, max: 6 });
+  const outcome = at(all, 1).init();
+  world.until(() => outcome.length > 0, 'init is answered');
+  expect(outcome[0]).toMatch(/^(UNAVAILABLE|UNSUPPORTED_VERSION)/);
+  expect(clusters(all)).toEqual(['none']);
 });

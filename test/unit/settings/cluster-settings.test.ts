@@ -31,8 +31,7 @@ describe('sizes', () => {
 describe('settings of the cluster', () => {
   it('are kept in one form', () => {
     expect(readClusterSetting('eviction.policy', 'LRU')).toEqual({ ok: true, value: 'lru' });
-    expect(readClusterSetting('eviction.policy', 'lfu')).toEqual({ ok: true, value: 's3fifo' });
-    expect(readClusterSetting('eviction.policy', 'S3FIFO')).toEqual({ ok: true, value: 's3fifo' });
+    expect(readClusterSetting('eviction.policy', 'lfu')).toEqual({ ok: true, value: 'lfu' });
     expect(readClusterSetting('memory.max', '2048MiB')).toEqual({ ok: true, value: '2gb' });
     expect(readClusterSetting('memory.maxItems', '5')).toEqual({ ok: true, value: '5' });
     expect(readClusterSetting('replicas', '05')).toEqual({ ok: true, value: '5' });
@@ -88,13 +87,9 @@ describe('settings of the cluster', () => {
       copiedUpToMs: 0,
       backupAgeMsMax: null,
     };
-    expect(clusterSettingsOf({ clusterVersion: 5, settings: [] })).toEqual(defaults);
+    expect(clusterSettingsOf({ settings: [] })).toEqual(defaults);
     const newer = [{ name: 'eviction.policy', value: 'newer' }];
-    expect(clusterSettingsOf({ clusterVersion: 5, settings: newer })).toEqual(defaults);
-    expect(clusterSettingsOf({ clusterVersion: 4, settings: [] })).toEqual({
-      ...defaults,
-      evictionPolicy: 'lfu',
-    });
+    expect(clusterSettingsOf({ settings: newer })).toEqual(defaults);
     const settings = [
       { name: 'eviction.policy', value: 'lru' },
       { name: 'memory.max', value: '1gb' },
@@ -108,7 +103,7 @@ describe('settings of the cluster', () => {
       { name: 'repair.afterMs', value: 'off' },
       { name: 'notify.keyspaceEvents', value: 'xE' },
     ];
-    expect(clusterSettingsOf({ clusterVersion: 5, settings })).toEqual({
+    expect(clusterSettingsOf({ settings })).toEqual({
       readOnly: null,
       copiedUpToMs: 0,
       backupAgeMsMax: null,

@@ -1,6 +1,5 @@
 /** Gives a command that copies data a client for batches, and the addresses of all nodes, since it may outlive any of them. */
 import { QuorateError } from '../../../base/errors/index.js';
-import { READ_ONLY_SINCE } from '../../../base/index.js';
 import { BulkClient } from '../../../client/index.js';
 import type { ClusterRun } from '../../runtime/command-run.js';
 import { withCache } from '../keys/with-cache.js';
@@ -9,13 +8,7 @@ import { withCache } from '../keys/with-cache.js';
 export const CALL_TIMEOUT = { timeoutMs: 30_000, timeoutHelp: 'how long to wait for each answer' };
 
 export async function withBulk<T>(run: ClusterRun, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
-  const { clusterVersion, nodes } = await run.call('cluster', { forwarded: false });
-  if (clusterVersion < READ_ONLY_SINCE) {
-    throw new QuorateError(
-      'UNSUPPORTED_VERSION',
-      `this needs cluster version ${READ_ONLY_SINCE}, and the cluster has ${clusterVersion}`,
-    );
-  }
+  const { nodes } = await run.call('cluster', { forwarded: false });
   run.addAddresses(nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc));
   return withCache(run, (cache) => work(new BulkClient(cache)));
 }

@@ -2,7 +2,7 @@
  * Brings this node's events to the meta group: at most one batch a second, and one at a time. A batch is sent again, unchanged,
  * until it is known to be committed. Without events nothing is sent, so an idle cluster sleeps.
  */
-import { EVENTS_SINCE, META_GROUP, type MonoMs, type NodeId } from '../../../base/index.js';
+import { META_GROUP, type MonoMs, type NodeId } from '../../../base/index.js';
 import type { Host } from '../../../host/index.js';
 import { encodeEventBatch, encodeRecordEvents } from '../../../meta/index.js';
 import type { ClusterView } from '../../cluster/cluster-view.js';
@@ -38,7 +38,7 @@ export class EventSender {
   /** Sends what waits, unless a batch is under way. Returns whether it sent something. */
   send(): boolean {
     const { view, calls, host } = this.deps;
-    if (this.isSending || view.state.clusterVersion < EVENTS_SINCE) return false;
+    if (this.isSending) return false;
     const batch = (this.unconfirmed ??= this.nextBatch());
     if (batch === null) return false;
     this.isSending = true;
@@ -55,8 +55,7 @@ export class EventSender {
   /** Proposes a batch of any node, if this node leads the meta group. */
   commit(batch: Uint8Array, done: Answered<'recordEvents'>): void {
     const replica = leadingMetaReplica(this.deps.host, this.deps.view);
-    if (replica === null || this.deps.view.state.clusterVersion < EVENTS_SINCE)
-      return done(noLeaderOf(META_GROUP), null);
+    if (replica === null) return done(noLeaderOf(META_GROUP), null);
     proposeToMeta(replica, encodeRecordEvents(batch), (failure) =>
       done(failure, failure === null ? {} : null),
     );

@@ -18,7 +18,7 @@ afterEach(async () => {
   await new Promise<void>((resolve) => close(resolve));
 });
 
-async function listen(stage: SecretStage) {
+async function listen() {
   const served: net.Socket[] = [];
   const warnings: unknown[] = [];
   const authenticator = authenticatorOf({
@@ -48,9 +48,7 @@ async function listen(stage: SecretStage) {
       },
     ),
   );
-  const setStage = (now: SecretStage): void =>
-    authenticator.setCredentials({ address, nodeId: 1, secret: secretOf(1, now) });
-  setStage(stage);
+  authenticator.setCredentials({ address, nodeId: 1, secret: secretOf(1) });
   const connect = (): net.Socket => {
     const socket = net.connect(parseAddress(address)).on('error', () => undefined);
     sockets.push(socket);
@@ -60,11 +58,11 @@ async function listen(stage: SecretStage) {
     const socket = connect();
     authenticatorOf({ secret: secretOf(1) }, 2).prove(socket, address, () => socket.write('link'));
   };
-  return { address, served, warnings, held, accepted, setStage, connect, connectAsNode };
+  return { address, served, warnings, held, accepted, connect, connectAsNode };
 }
 
 test('strangers get at most an offer and zeros, are closed, and cause one line for each reason', async () => {
-  const { address, served, warnings, accepted, connect } = await listen('agreed');
+  const { address, served, warnings, accepted, connect } = await listen();
   // An offer can be recorded, or put together from the node's own.
   let offer: Uint8Array = EMPTY_BYTES;
   authenticatorOf({ secret: secretOf(1) })
@@ -93,20 +91,10 @@ test('strangers get at most an offer and zeros, are closed, and cause one line f
 });
 
 test('a node holds 256 connections of strangers at most, and another node still gets in', async () => {
-  const { served, held, connect, connectAsNode } = await listen('agreed');
+  const { served, held, connect, connectAsNode } = await listen();
   for (let i = 0; i < 300; i++) connect();
   await expect.poll(() => held, PATIENT).toHaveLength(300);
   connectAsNode();
   await expect.poll(() => served, PATIENT).toHaveLength(1);
   expect(Math.max(...held)).toBeLessThanOrEqual(256);
-});
-
-test('the end of an upgrade closes the connections without proof, and no others', async () => {
-  const { served, setStage, connect, connectAsNode } = await listen('upgrading');
-  connect().write('link');
-  await expect.poll(() => served, PATIENT).toHaveLength(1);
-  connectAsNode();
-  await expect.poll(() => served, PATIENT).toHaveLength(2);
-  setStage('agreed');
-  expect(served.map(({ destroyed }) => destroyed)).toEqual([true, false]);
 });

@@ -16,7 +16,7 @@ const MEMBER = { secret: secretOf(1) };
 const TOKEN = must(parseJoinToken(authenticatorOf(MEMBER).createToken(NOW_MS + 1) ?? ''), 'a token');
 const FIRST = { token: foundingToken('a', NOW_MS + 1) };
 const JOINED = { secret: secretOf(4, 'proposed'), token: TOKEN };
-const UPGRADING = { secret: secretOf(2, 'upgrading') };
+const PROPOSING = { secret: secretOf(2, 'proposed') };
 
 function sides(dialer: Server, listener: Server, how: Partial<Dial> = {}): [Side, Side] {
   const dial = { address: ADDRESS, isFetch: false, isCertified: false, ...how };
@@ -43,14 +43,7 @@ test.for<[string, string, Server, Server, Partial<Dial>?]>([
   ['nothing, before init', 'no_token', {}, {}],
   ['a listener with nothing', 'no_token', MEMBER, { isLocal: true }],
   ['nothing, on loopback where tokens are used', 'no_token', {}, { ...MEMBER, ...FIRST, isLocal: true }],
-  ['nothing, for the secret', 'no_token', UPGRADING, MEMBER, { isFetch: true }],
-  [
-    'nothing, in an upgrade with tokens',
-    'no_token',
-    UPGRADING,
-    { secret: secretOf(1, 'upgrading'), ...FIRST },
-    { isFetch: true },
-  ],
+  ['nothing, for the secret', 'no_token', PROPOSING, MEMBER, { isFetch: true }],
   ['another token', 'unknown_token', FIRST, MEMBER],
   [
     'an old token and a clock that was set back',
@@ -139,7 +132,7 @@ test('the handshake, a token and the file have their pinned bytes, and any damag
   const file = decodeUtf8(encodeSecretFile(MEMBER.secret, crc32));
   const handshake = shakeHands(...sides({ token: TOKEN }, MEMBER)).messages.map(toHex);
   const made = { file, token: formatJoinToken(TOKEN), handshake };
-  expect(made).toEqual(JSON.parse(readFileSync('test/golden/cluster-secret-v2.json', 'utf8')));
+  expect(made).toEqual(JSON.parse(readFileSync('test/golden/cluster-secret-v3.json', 'utf8')));
   expect(decodeSecretFile(encodeUtf8(file), crc32)).toEqual(MEMBER.secret);
   for (let at = 0; at < file.length; at++)
     expect(decodeSecretFile(flipped(encodeUtf8(file), at), crc32)).toBeNull();

@@ -1,5 +1,5 @@
 /**
- * The files of backups: a backup of format 1 stays readable, and no flipped bit goes unnoticed. The sample is an encrypted and a plain
+ * The files of backups: the golden sample is readable, and no flipped bit goes unnoticed. The sample is an encrypted and a plain
  * incremental backup of one shard, with all their files.
  */
 import { readFileSync } from 'node:fs';
@@ -26,7 +26,7 @@ import { META_BACKUP } from '../../../../src/ports/index.js';
 import { MemoryStore } from '../../../support/memory-store.js';
 
 const SECRET = 'the key of the sample';
-const GOLDEN = JSON.parse(readFileSync('test/golden/backup-v1.json', 'utf8')) as Record<
+const GOLDEN = JSON.parse(readFileSync('test/golden/backup-v2.json', 'utf8')) as Record<
   'plain' | 'encrypted',
   Record<string, string>
 >;
@@ -96,6 +96,18 @@ it('this build writes the bytes of the sample', async () => {
   for (const record = new KeyRecordReader(stored('.changes')); record.next();)
     putKeyRecord(w, record.kind, record.database, record.ms, record, record);
   expect(Buffer.from(w.view())).toEqual(stored('.changes'));
+});
+
+it('a backup of an older format is refused with advice to export and import, and stays as it is', async () => {
+  const store = storeOf('plain');
+  const { manifest } = await open(store);
+  store.files.set(store.find('manifest.json'), encodeManifest({ ...manifest, format: 1 }, crc32));
+  const before = structuredClone(store.files);
+  await expect(open(store)).rejects.toMatchObject({
+    code: 'UNSUPPORTED_VERSION',
+    next: expect.stringMatching(/quorate export.*quorate import/),
+  });
+  expect(structuredClone(store.files)).toEqual(before);
 });
 
 it('a manifest that names a file outside of its target is refused', async () => {

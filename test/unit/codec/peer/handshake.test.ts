@@ -27,7 +27,13 @@ describe('the handshake', () => {
     const verdict = guard.checkHello(hello);
     expect(verdict).toEqual({ kind: 'accepted', isNewStart: true });
     const welcome = decodeWelcome(encodeWelcome(w, guard.welcome(verdict)));
-    expect(welcome).toEqual({ refused: null, text: '', versions: KNOWN_VERSIONS, version: 1, identity: one });
+    expect(welcome).toEqual({
+      refused: null,
+      text: '',
+      versions: KNOWN_VERSIONS,
+      version: KNOWN_VERSIONS.min,
+      identity: one,
+    });
     expect(new HandshakeGuard(two).checkWelcome(1, welcome).kind).toBe('accepted');
   });
 

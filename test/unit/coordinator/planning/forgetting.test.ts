@@ -37,5 +37,4 @@ test('E144 nodes that were replaced at their address are forgotten after minutes
   expect(leftOf(state, minutes(5))).toEqual([1, 2, 3, 6, 7]);
   expect(leftOf(state, { ...minutes(5), 5: 0 })).toEqual([1, 2, 3, 5, 6, 7]);
   expect(leftOf(state, minutes(24 * 60))).toEqual([1, 2, 3]);
-  expect(leftOf({ ...state, clusterVersion: 4 }, minutes(24 * 60))).toEqual([1, 2, 3, 4, 5, 6, 7]);
 });

@@ -67,12 +67,3 @@ test('a node that starts again is not taken for the one before', () => {
   w.run(10);
   expect(heard).toEqual(['1: gap']);
 });
-
-test('nothing is sent before the whole cluster knows the frames', () => {
-  const w = new BusWorld(2);
-  const heard = listenTo(w.bus(2));
-  w.isKnown = false;
-  send(w.bus(1), 'early');
-  w.run(300);
-  expect([heard, w.bus(1).linked()]).toEqual([[], []]);
-});

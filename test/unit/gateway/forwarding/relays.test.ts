@@ -160,13 +160,12 @@ test('a node passes on what comes from the asker itself, and nothing else', () =
 });
 
 /** Node 1's, which has links to 3 and 4; nobody but the test moves time. */
-function lone(isKnown = true): { relays: Relays; at: (ms: number) => void; warnings: () => number } {
+function lone(): { relays: Relays; at: (ms: number) => void; warnings: () => number } {
   let [nowMs, warnings] = [0, 0];
   const relays = new Relays({
     nodeId: 1,
     peers: { send: () => true },
     now: () => nowMs,
-    isKnown: () => isKnown,
     canReach: () => true,
     metrics: createGatewayMetrics(new MetricsRegistry()),
     logger: { ...quietLogger, warn: () => void warnings++ },
@@ -184,13 +183,6 @@ test('attempts that fail again and again don’t put the way around off', () => 
   }
   at(1000);
   expect(relays.viaOf(2)).toBe(3);
-});
-
-test('as long as some node may not know of it, nothing goes around', () => {
-  const { relays, at } = lone(false);
-  relays.onLinkDown(2);
-  at(5000);
-  expect(relays.viaOf(2)).toBe(0);
 });
 
 test('only a node with a link here is in between, and one that fails is left alone for a second', () => {

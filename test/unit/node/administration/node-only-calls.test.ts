@@ -1,50 +1,36 @@
-/** Which calls the clients' port takes. */
+/** Which control calls the port for clients accepts. */
 import { expect, test } from 'vitest';
-import { NODE_PORT_SINCE } from '../../../../src/base/index.js';
-import { encodeMetaState, type MetaState } from '../../../../src/meta/index.js';
-import { refusalAtClientsPort } from '../../../../src/node/administration/node-only-calls.js';
-import type { Instance } from '../../../../src/ports/index.js';
-import { makeInstance, makeState } from '../../../support/loop/meta.js';
+import { FIRST_CLUSTER_VERSION } from '../../../../src/base/index.js';
+import { atClientsPort, OF_NODES } from '../../../../src/node/administration/node-only-calls.js';
+import type { ControlHandler, ControlMethod } from '../../../../src/ports/index.js';
+import { makeInstance } from '../../../support/loop/meta.js';
 
-const REPORT = { group: 1, members: { configurationVersion: 9, highestId: 3, replicas: [] } };
+const WITH_STATE = { state: Uint8Array.of(1) };
 
-function stateOf(clusterVersion: number): MetaState {
-  return { ...makeState(3), clusterVersion };
+/** The failure or the response. */
+function call(method: ControlMethod, request: object): unknown {
+  const control: ControlHandler = (_method, _request, reply) => reply(null, WITH_STATE as never);
+  const deps = { hasAuthenticator: true, selfNow: () => makeInstance(1), clusterIdNow: () => 'c' };
+  let answer: unknown;
+  atClientsPort(control, deps)(
+    method,
+    request as never,
+    (failure, response) => (answer = failure ?? response),
+  );
+  return answer;
 }
 
-function instanceKnowing(max: number): Instance {
-  return { ...makeInstance(7), versions: { min: 1, max } };
-}
-
-test('E130 the clients’ port takes calls of nodes as long as an older build may send them there', () => {
-  const before = stateOf(NODE_PORT_SINCE - 1);
-  const after = stateOf(NODE_PORT_SINCE);
-  expect(refusalAtClientsPort('report', REPORT, before)).toBeNull();
-  expect(refusalAtClientsPort('report', REPORT, after)).toMatchObject({ code: 'REFUSED' });
-  for (const state of [before, after]) {
-    expect(refusalAtClientsPort('status', {}, state)).toBeNull();
-    expect(refusalAtClientsPort('hello', { from: makeInstance(2), clusterId: '' }, state)).toBeNull();
-    expect(refusalAtClientsPort('transfer', { group: 1, node: 2, forwarded: false }, state)).toBeNull();
-  }
+test('E130 calls of nodes are refused, and other answers omit the state of the cluster', () => {
+  for (const method of OF_NODES) expect(call(method, {})).toMatchObject({ code: 'REFUSED' });
+  expect(call('config', {})).toEqual({ state: new Uint8Array(0) });
 });
 
-test('E125 an older build that asks to join at the clients’ port gets the answer that it is too old', () => {
-  const state = stateOf(NODE_PORT_SINCE);
-  const join = (max: number) =>
-    refusalAtClientsPort('join', { from: instanceKnowing(max), clusterId: '' }, state);
-  expect(join(NODE_PORT_SINCE - 1)).toMatchObject({
+test('E125 a build of an older format that says hello is told to export and import', () => {
+  const from = makeInstance(7);
+  expect(call('hello', { from, clusterId: '' })).toMatchObject({ clusterId: 'c', self: { instanceId: '' } });
+  const old = { ...from, versions: { min: 1, max: FIRST_CLUSTER_VERSION - 1 } };
+  expect(call('hello', { from: old, clusterId: '' })).toEqual({
     code: 'UNSUPPORTED_VERSION',
-    message: expect.stringContaining(`start it with a build that knows ${NODE_PORT_SINCE}`),
+    message: expect.stringMatching(/older format.*quorate export.*quorate import/),
   });
-  expect(join(NODE_PORT_SINCE)).toMatchObject({ code: 'REFUSED' });
-});
-
-test('E130 only a founder of an older build can claim a server at the clients’ port', () => {
-  const found = (max: number) => {
-    const founder = instanceKnowing(max);
-    const request = { step: 'claim', founder, nodeId: 0, state: encodeMetaState(makeState(1)) } as const;
-    return refusalAtClientsPort('found', request, null);
-  };
-  expect(found(NODE_PORT_SINCE - 1)).toBeNull();
-  expect(found(NODE_PORT_SINCE)).toMatchObject({ code: 'REFUSED' });
 });

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { KNOWN_VERSIONS, META_GROUP } from '../../../../src/base/index.js';
-import { applyMetaCommand, encodeUpsertNode, type MetaState } from '../../../../src/meta/index.js';
+import { applyMetaCommand, type MetaState } from '../../../../src/meta/index.js';
 import { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
-import { makeAddresses, makeState } from '../../../support/loop/meta.js';
+import { makeAddresses, makeRegistration, makeState } from '../../../support/loop/meta.js';
 import { makeMessage } from '../../../support/raft/builders.js';
 
 function viewOf(state: MetaState): { view: ClusterView; changes: number[] } {
@@ -11,7 +11,7 @@ function viewOf(state: MetaState): { view: ClusterView; changes: number[] } {
 }
 
 function withNode(state: MetaState, i: number): MetaState {
-  return applyMetaCommand(state, encodeUpsertNode(`late-${i}`, makeAddresses(i), KNOWN_VERSIONS)).state;
+  return applyMetaCommand(state, makeRegistration(`late-${i}`, i)).state;
 }
 
 test('shows shards and replicas with their nodes', () => {

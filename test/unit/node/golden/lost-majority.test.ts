@@ -21,7 +21,7 @@ const unhex = (sample: Sample | undefined): Uint8Array[] =>
   [sample ?? []].flat().map((text) => Uint8Array.from(Buffer.from(text, 'hex')));
 
 function makeShard(): StateMachine {
-  return createKv({ hashSeed: 7, valueBytesMax: 1024, firstSlot: 0, lastSlot: 5, initialClusterVersion: 3 });
+  return createKv({ hashSeed: 7, valueBytesMax: 1024, firstSlot: 0, lastSlot: 5, initialClusterVersion: 7 });
 }
 
 function firstEntry(command: Uint8Array): Uint8Array {
@@ -38,34 +38,28 @@ function after(machine: StateMachine, entries: Uint8Array[], name: string): Reco
   };
 }
 
-/** `history`: for the meta group from cluster version 5 on. */
-function samples(shard: Uint8Array[], meta: Uint8Array[], history: Uint8Array[]): Record<string, Sample> {
+function samples(shard: Uint8Array[], meta: Uint8Array[]): Record<string, Sample> {
   return {
     'kv entries': shard.map(hex),
     ...after(makeShard(), shard, 'kv'),
     'meta entry': meta.map(hex),
     ...after(new MetaMachine(() => undefined), meta, 'meta'),
-    'meta history entry': history.map(hex),
-    ...after(new MetaMachine(() => undefined), history, 'meta history'),
   };
 }
 
 it('the bytes are what this program writes', () => {
   const w = new ByteWriter();
   encodeRecovered(w);
-  const known = encodeMetaRecovered({ ...MEMBERSHIP.state, clusterVersion: 3 }, MEMBERSHIP.state.metaGroup);
   const members = {
     configurationVersion: AT.version,
     highestId: AT.replica,
     replicas: [{ replica: AT.replica, node: AT.node, isLearner: false }],
   };
-  const history = encodeMetaRecovered({ ...MEMBERSHIP.state, clusterVersion: 5 }, members);
-  const written = samples([firstEntry(w.take())], [firstEntry(known)], [firstEntry(history)]);
+  const known = encodeMetaRecovered(MEMBERSHIP.state, members);
+  const written = samples([firstEntry(w.take())], [firstEntry(known)]);
   expect(written).toEqual(golden);
 });
 
 it('the bytes are readable: they give the same results and states', () => {
-  expect(
-    samples(unhex(golden['kv entries']), unhex(golden['meta entry']), unhex(golden['meta history entry'])),
-  ).toEqual(golden);
+  expect(samples(unhex(golden['kv entries']), unhex(golden['meta entry']))).toEqual(golden);
 });

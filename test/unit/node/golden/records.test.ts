@@ -1,6 +1,6 @@
 /**
  * Bytes of entries, commands, results, snapshots and node values, pinned: what this program writes must be what is in
- * test/golden/state-v1.json, meta-v5.json and meta-v6.json, and what is there must give the same state for ever. A change of a layout
+ * test/golden/state-v1.json and meta-v9.json, and what is there must give the same state. A change of a layout
  * is a new version byte and a new golden file.
  */
 import { readFileSync } from 'node:fs';
@@ -27,7 +27,6 @@ import {
   makeKv,
   makeMeta,
   makeMetaSamples,
-  makeMetaSamples3,
   makeSamples,
   MEMBERSHIP,
   REFUSAL,
@@ -44,8 +43,7 @@ function readGolden(name: string): Record<string, Sample> {
 }
 
 const golden = readGolden('state-v1.json');
-const goldenMeta = readGolden('meta-v5.json');
-const goldenMeta3 = readGolden('meta-v6.json');
+const goldenMeta = readGolden('meta-v9.json');
 
 /** The parts of a sample. */
 function bytesOf(name: string, from = golden): Uint8Array[] {
@@ -120,43 +118,28 @@ describe('bytes of state machines and nodes, version 1', () => {
   });
 });
 
-describe('bytes of the meta group, layout 5', () => {
+describe('bytes of the meta group, and more node values', () => {
   it('are what this program writes', () => {
     expect(makeMetaSamples()).toEqual(goldenMeta);
   });
 
-  it('are readable: entries, snapshot and membership give the same state', () => {
+  it('are readable: entries and snapshot give the same state, with commands of every kind', () => {
     const meta = makeMeta();
     expect(resultsOf(meta, bytesOf('meta entry', goldenMeta))).toEqual(goldenMeta['meta results']);
     expect(meta.stateHash()).toBe(goldenMeta['meta state hash']);
+    expect([meta.state.nodes.length, meta.state.profiles.length, meta.state.plans.length]).toEqual([4, 2, 2]);
+    expect([meta.state.clusterVersion, meta.state.shares.length]).toEqual([8, 1]);
     const loaded = makeMeta();
     load(loaded, 'meta snapshot', goldenMeta);
-    expect(loaded.stateHash()).toBe(goldenMeta['meta state hash']);
-    expect(loaded.state).toEqual(meta.state);
-    expect(decodeMembership(only(VALUE_MEMBER, goldenMeta))).toEqual(MEMBERSHIP);
-  });
-});
-
-describe('bytes of cluster version 3: the meta group in layout 6, and more node values', () => {
-  it('are what this program writes', () => {
-    expect(makeMetaSamples3()).toEqual(goldenMeta3);
-  });
-
-  it('are readable: entries and snapshot give the same state, with commands of every kind', () => {
-    const meta = makeMeta();
-    expect(resultsOf(meta, bytesOf('meta entry', goldenMeta3))).toEqual(goldenMeta3['meta results']);
-    expect(meta.stateHash()).toBe(goldenMeta3['meta state hash']);
-    expect([meta.state.nodes.length, meta.state.profiles.length, meta.state.plans.length]).toEqual([4, 2, 2]);
-    const loaded = makeMeta();
-    load(loaded, 'meta snapshot', goldenMeta3);
     expect(loaded.state).toEqual(meta.state);
   });
 
   it('are readable: node values', () => {
-    expect(decodeRefusal(only(VALUE_REFUSAL, goldenMeta3))).toEqual(REFUSAL);
-    expect(decodeNumber(only(VALUE_FENCE, goldenMeta3))).toBe(BOOT_NUMBER);
+    expect(decodeMembership(only(VALUE_MEMBER, goldenMeta))).toEqual(MEMBERSHIP);
+    expect(decodeRefusal(only(VALUE_REFUSAL, goldenMeta))).toEqual(REFUSAL);
+    expect(decodeNumber(only(VALUE_FENCE, goldenMeta))).toBe(BOOT_NUMBER);
     const hints = new LeaderHints();
-    mergeHints(hints, only(VALUE_HINTS, goldenMeta3));
+    mergeHints(hints, only(VALUE_HINTS, goldenMeta));
     expect(hints.get(0)).toMatchObject({ term: 2 ** 33, configurationVersion: 1, node: 1 });
     expect(hints.get(1)).toMatchObject({ term: 7, configurationVersion: 5, node: 2 });
   });

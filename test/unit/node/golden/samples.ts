@@ -1,6 +1,6 @@
 /**
- * One sample of everything that state machines and nodes write: what test/golden/state-v1.json, meta-v5.json and
- * meta-v6.json were made from.
+ * One sample of everything that state machines and nodes write: what test/golden/state-v1.json and
+ * meta-v9.json were made from.
  */
 import { ByteWriter, QuorateError } from '../../../../src/base/index.js';
 import {
@@ -30,7 +30,6 @@ import {
   encodeSetting,
   encodeShares,
   encodePlanAction,
-  encodeUpsertNode,
   firstMembers,
   MetaMachine,
   NO_COORDINATION,
@@ -62,25 +61,25 @@ const OPTIONS = {
   valueBytesMax: 1024,
   firstSlot: 100,
   lastSlot: 200,
-  initialClusterVersion: 2,
+  initialClusterVersion: 7,
 };
 
 export const META_STATE: MetaState = {
   clusterId: 'cluster-a',
-  clusterVersion: 2,
+  clusterVersion: 7,
   mapVersion: 2 ** 33 + 4,
   nextNodeId: 3,
   replicas: 2,
   nodes: [
-    { id: 1, instanceId: 'one', addresses: addresses('a'), state: 'up', versions: { min: 1, max: 2 } },
-    { id: 2, instanceId: 'two', addresses: addresses('b'), state: 'draining', versions: { min: 2, max: 3 } },
+    { id: 1, instanceId: 'one', addresses: addresses('a'), state: 'up', versions: { min: 7, max: 7 } },
+    { id: 2, instanceId: 'two', addresses: addresses('b'), state: 'draining', versions: { min: 7, max: 8 } },
   ],
   shards: [
     {
       id: 1,
       firstSlot: 0,
       lastSlot: 16383,
-      initialClusterVersion: 1,
+      initialClusterVersion: 7,
       configurationVersion: 5,
       highestId: 7,
       replicas: [
@@ -142,23 +141,6 @@ function kvEntries(): [Uint8Array, Uint8Array] {
   return [first, encodeEntry(LATER_MS, [reap])];
 }
 
-/** A command of every kind, one that is refused, and one that is none. */
-function metaEntry(): Uint8Array {
-  const replicas = [{ replica: 9, node: 2, isLearner: false }];
-  return encodeEntry(FIRST_MS, [
-    encodeBootstrap(META_STATE),
-    encodeUpsertNode('three', addresses('c'), { min: 2, max: 3 }),
-    encodeUpsertNode('one', addresses('d'), { min: 1, max: 2 }),
-    encodeReport(1, { configurationVersion: 6, highestId: 9, replicas }),
-    encodeSetting('eviction.policy', 'lru'),
-    encodeShares(META_STATE.mapVersion + 4, [{ group: 1, bytesMax: 2 ** 40, itemsMax: 5 }]),
-    encodeRaise(3),
-    encodeUpsertNode('one', addresses('d'), { min: 1, max: 3 }),
-    encodeRaise(3),
-    Uint8Array.of(99),
-  ]);
-}
-
 export function makeKv(): Kv {
   return createKv(OPTIONS);
 }
@@ -198,42 +180,28 @@ function otherResults(): Uint8Array {
   });
 }
 
-/** All samples of the meta group, by name. */
-export function makeMetaSamples(): Record<string, Sample> {
-  const meta = makeMeta();
-  const metaResults = resultsOf(meta, [metaEntry()]);
-  return {
-    'meta entry': hex(metaEntry()),
-    'meta results': metaResults,
-    'meta snapshot': snapshotOf(meta),
-    'meta state hash': meta.stateHash(),
-    [VALUE_MEMBER]: hex(encodeMembership(MEMBERSHIP)),
-  };
-}
-
 const PROFILE = { weight: 250, labels: ['zone=a', 'host=h1'], bootNumber: BOOT_NUMBER, nonce: 'n1' };
-const META_STATE_3: MetaState = {
+const THREE_NODES: MetaState = {
   ...META_STATE,
-  clusterVersion: 3,
   nextNodeId: 4,
   nodes: ['one', 'two', 'three'].map((instanceId, i) => ({
     id: i + 1,
     instanceId,
     addresses: addresses(instanceId),
     state: 'up',
-    versions: { min: 1, max: 3 },
+    versions: { min: 7, max: 8 },
   })),
   profiles: [{ node: 1, ...PROFILE }],
 };
 
-/** One command of every kind that cluster version 3 added. */
-function metaEntry3(): Uint8Array {
-  const start = { versions: { min: 1, max: 3 }, profile: PROFILE };
+/** Commands of many kinds, two that are refused, and a malformed one. */
+function metaEntry(): Uint8Array {
+  const start = { versions: { min: 7, max: 8 }, profile: PROFILE };
   const drop = [{ node: 1, replica: 1 }];
   const move = { group: 1, add: [{ node: 3, replica: 0 }], drop, staysLearner: false };
   const step = { plan: 1, move: 0, note: 'because' };
   return encodeEntry(FIRST_MS, [
-    encodeBootstrap(META_STATE_3),
+    encodeBootstrap(THREE_NODES),
     encodeRegister({ ...start, instanceId: 'four', addresses: addresses('four') }),
     encodeRegister({
       ...start,
@@ -247,21 +215,32 @@ function metaEntry3(): Uint8Array {
     encodeBeginPlan({ id: 0, kind: 'drain', node: 2, note: '', moves: [] }),
     encodeAdmit(2),
     encodePrefer([{ group: 1, node: 2 }]),
+    encodeReport(1, {
+      configurationVersion: 6,
+      highestId: 7,
+      replicas: [{ replica: 1, node: 1, isLearner: false }],
+    }),
+    encodeSetting('eviction.policy', 'lru'),
+    encodeShares(META_STATE.mapVersion + 9, [{ group: 1, bytesMax: 2 ** 40, itemsMax: 5 }]),
+    encodeRaise(9),
+    encodeRaise(8),
+    Uint8Array.of(99),
   ]);
 }
 
-/** All samples that cluster version 3 added, by name. */
-export function makeMetaSamples3(): Record<string, Sample> {
+/** All samples of the meta group, by name. */
+export function makeMetaSamples(): Record<string, Sample> {
   const meta = makeMeta();
-  const results = resultsOf(meta, [metaEntry3()]);
+  const results = resultsOf(meta, [metaEntry()]);
   const hints = new LeaderHints();
   hints.update(1, 7, 5, 2);
   hints.update(0, 2 ** 33, 1, 1);
   return {
-    'meta entry': hex(metaEntry3()),
+    'meta entry': hex(metaEntry()),
     'meta results': results,
     'meta snapshot': snapshotOf(meta),
     'meta state hash': meta.stateHash(),
+    [VALUE_MEMBER]: hex(encodeMembership(MEMBERSHIP)),
     [VALUE_REFUSAL]: hex(encodeRefusal(REFUSAL)),
     [VALUE_HINTS]: hex(encodeHints(hints)),
     [VALUE_FENCE]: hex(encodeNumber(BOOT_NUMBER)),

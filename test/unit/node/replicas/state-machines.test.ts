@@ -11,15 +11,10 @@ const renamed = {
 };
 
 test('the seed of a shard comes from the id of the first node, also after that node has left', () => {
-  const seed = hashSeed(state, 1, 4);
+  const seed = hashSeed(state, 1);
   expect(Number.isSafeInteger(seed)).toBe(true);
   const nodes = state.nodes.map((node) => ({ ...node, state: 'removed' as const }));
-  expect(hashSeed({ ...state, nodes }, 1, 4)).toBe(seed);
-  expect(hashSeed(renamed, 1, 4)).not.toBe(seed);
-  expect(hashSeed(state, 2, 4)).not.toBe(seed);
-});
-
-test('shards of older versions keep their seed', () => {
-  expect(hashSeed({ clusterId: 'cluster-a', nodes: [] }, 1, 3)).toBe(1_626_538_456);
-  expect(hashSeed(renamed, 1, 3)).toBe(hashSeed(state, 1, 3));
+  expect(hashSeed({ ...state, nodes }, 1)).toBe(seed);
+  expect(hashSeed(renamed, 1)).not.toBe(seed);
+  expect(hashSeed(state, 2)).not.toBe(seed);
 });

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
 
 import { crc32 } from '../../../../src/adapters/disk/crc32.js';
-import { ENTRY_PIECES_SINCE, fromHex, Prng, toHex } from '../../../../src/base/index.js';
+import { fromHex, Prng, toHex } from '../../../../src/base/index.js';
 import { ENTRY_PIECE_BYTES, EntryPieces, PieceJoiner, RecordReader } from '../../../../src/codec/index.js';
 import type { Entry } from '../../../../src/raft/index.js';
 import type { LogStore } from '../../../../src/storage/index.js';
@@ -19,7 +19,6 @@ function largeEntry(index: number, bytes: number, term = 1): Entry {
 }
 
 function start(world: StorageWorld, log = makeNode(world, 2, 2)): LogStore {
-  log.onFormatRaised(ENTRY_PIECES_SINCE);
   return log;
 }
 
@@ -72,16 +71,6 @@ it('E114 a turn encodes one MiB of an entry at most, and the entry comes back wh
   const again = world.reopen();
   expect(groupOf(again, 1)).toMatchObject({ lastIndex: 5, suspect: null, logBytes: log.logBytes(1) });
   expect(fetchAll(world, again, 1, 3, 6).map(shown)).toEqual(entries.map(shown));
-});
-
-it('an entry is one record until FORMAT keeps older builds away', () => {
-  const world = new StorageWorld();
-  const log = makeNode(world, 1, 2);
-  log.onFormatRaised(ENTRY_PIECES_SINCE - 1);
-  log.append(1, [largeEntry(3, MIB)]);
-  world.flush(log);
-  expect(pieceCount(world)).toBe(0);
-  expect(groupOf(world.reopen(), 1).lastIndex).toBe(3);
 });
 
 it('R25 after a crash at any step of its write, an entry in pieces is there whole or not at all', () => {

@@ -368,7 +368,7 @@ describe('what recovery concludes', () => {
         }),
       );
     };
-    write('quorate format 3\n');
+    write('quorate format 4\n');
     const writes = world.disk.storeWrites;
     const { error } = world.openOutcome();
     expect(error?.code).toBe('NEWER_FORMAT');

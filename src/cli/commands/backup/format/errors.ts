@@ -19,6 +19,13 @@ export function ofNewerProgram(file: string, what: string): TargetError {
   return new TargetError('UNSUPPORTED_VERSION', `${file} ${what}`, next);
 }
 
+export function ofOlderFormat(file: string, found: number, known: number): TargetError {
+  const what = `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed`;
+  const next =
+    'restore the backup with the old build and run `quorate export` there, then run `quorate import` with this build';
+  return new TargetError('UNSUPPORTED_VERSION', what, next);
+}
+
 /** `doing`: such as `writing FILE`. An error that comes from the cluster or from a check stays as it is. */
 export function asTargetError(error: unknown, doing: string, target: string): QuorateError {
   if (QuorateError.is(error)) return error;

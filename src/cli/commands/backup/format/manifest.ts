@@ -5,9 +5,9 @@
 import { SLOT_COUNT } from '../../../../base/index.js';
 import type { Crc32 } from '../../../../ports/index.js';
 import { CIPHER, type BackupKey } from './encryption.js';
-import { damaged, ofNewerProgram } from './errors.js';
+import { damaged, ofOlderFormat, ofNewerProgram } from './errors.js';
 
-export const MANIFEST_FORMAT = 1;
+export const MANIFEST_FORMAT = 2;
 
 const ID = String.raw`\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}Z`;
 /** Files with other names are not ours, and are never read or removed. */
@@ -113,6 +113,8 @@ export function decodeManifest(id: string, bytes: Uint8Array, crc32: Crc32): Man
   const fields = bytes.subarray(0, end?.index ?? 0);
   if (end?.[1] !== String(crc32(fields))) throw damaged(name, 'is damaged: its CRC is wrong');
   const manifest = parse(`${Buffer.from(fields).toString()}}`);
+  if (manifest !== null && manifest.format < MANIFEST_FORMAT)
+    throw ofOlderFormat(name, manifest.format, MANIFEST_FORMAT);
   if (manifest !== null && manifest.format !== MANIFEST_FORMAT)
     throw ofNewerProgram(
       name,
