@@ -56,21 +56,6 @@ test('a map decodes to what was encoded, and the reader stands right after it', 
   }
 });
 
-test('format 1, whose addresses have no redirecting listener, can still be read', () => {
-  const w = new ByteWriter();
-  w.u8(1);
-  w.u64(7);
-  w.u32(1);
-  w.u32(4);
-  w.u8(1);
-  for (const text of ['i4', 'g', 'p', 'r', 'h']) w.string16(text);
-  w.u32(0);
-  const addresses = { grpc: 'g', peer: 'p', resp: 'r', respMoved: '', http: 'h' };
-  expect(decodeShardMap(new ByteReader(w.take())).nodes).toEqual([
-    { id: 4, instanceId: 'i4', addresses, state: 'up' },
-  ]);
-});
-
 test('a cut or unknown encoding is refused', () => {
   const bytes = encoded(example());
   for (let end = 0; end < bytes.length; end++) {

@@ -105,7 +105,7 @@ it('a backup of an older format is refused with advice to export and import, and
   const before = structuredClone(store.files);
   await expect(open(store)).rejects.toMatchObject({
     code: 'UNSUPPORTED_VERSION',
-    next: expect.stringMatching(/quorate export.*quorate import/),
+    details: { next: expect.stringMatching(/quorate export.*quorate import/) },
   });
   expect(structuredClone(store.files)).toEqual(before);
 });

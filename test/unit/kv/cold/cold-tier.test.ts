@@ -19,7 +19,7 @@ class TierDriver extends RuleDriver {
     rules: Rules,
     readonly store = new CountingStore(),
   ) {
-    super(rules, { cold: { store }, initialClusterVersion: 6 });
+    super(rules, { cold: { store } });
   }
 
   get usage() {

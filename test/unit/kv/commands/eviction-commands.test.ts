@@ -25,7 +25,6 @@ function makeKv(): Kv {
     valueBytesMax: 1 << 20,
     firstSlot: 0,
     lastSlot: 16383,
-    initialClusterVersion: 2,
   });
 }
 

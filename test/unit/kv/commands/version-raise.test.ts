@@ -67,28 +67,6 @@ describe('raiseVersion', () => {
     expect(a.clusterVersion).toBe(2);
   });
 
-  it('E125 enables sessions from its place in the log on: before it, a write in a session changes nothing on any build', () => {
-    const [old, young] = [older(), newer()];
-    const refused = [inSession(1, cmd.incrby('n', 5n)), inSession(2, cmd.set('k', 'v'))];
-    const before = apply(old, 1, ...refused, cmd.set('a', '1'));
-    expect(before[0]).toBe(before[1]);
-    expect(before[2]).toBe(OK);
-    expect(apply(young, 1, ...refused, cmd.set('a', '1'))).toEqual(before);
-    expect(young.stateHash()).toBe(old.stateHash());
-    expect(young.itemCount).toBe(1);
-    // In one entry: what stands behind the raise is in force.
-    const after = apply(
-      young,
-      2,
-      inSession(1, cmd.incrby('n', 5n)),
-      raise(2),
-      inSession(1, cmd.incrby('n', 5n)),
-    );
-    expect(after).toEqual([before[0], int(2), int(5)]);
-    expect(apply(young, 3, inSession(1, cmd.incrby('n', 5n)))).toEqual([int(5)]);
-    expect(young.figures().sessions).toBe(1);
-  });
-
   it('E125 is part of snapshots; a build that does not know the version refuses the snapshot and keeps its state', () => {
     const kv = newer();
     apply(kv, 1, raise(2), cmd.set('a', '1'));

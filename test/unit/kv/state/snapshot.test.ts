@@ -28,7 +28,6 @@ function filled(count: number): KvDriver {
     hashSeed: 2 ** 52 + 12345,
     firstSlot: 100,
     lastSlot: 200,
-    initialClusterVersion: 3,
   });
   for (let i = 0; i < count; i++) d.run(cmd.set(`key-${i}`, `value-${i}`, i % 3 ? {} : { px: 1000 + i }));
   return d;

@@ -202,6 +202,7 @@ function metaEntry(): Uint8Array {
   const step = { plan: 1, move: 0, note: 'because' };
   return encodeEntry(FIRST_MS, [
     encodeBootstrap(THREE_NODES),
+    encodeShares(META_STATE.mapVersion, [{ group: 1, bytesMax: 2 ** 40, itemsMax: 5 }]),
     encodeRegister({ ...start, instanceId: 'four', addresses: addresses('four') }),
     encodeRegister({
       ...start,
@@ -221,7 +222,6 @@ function metaEntry(): Uint8Array {
       replicas: [{ replica: 1, node: 1, isLearner: false }],
     }),
     encodeSetting('eviction.policy', 'lru'),
-    encodeShares(META_STATE.mapVersion + 9, [{ group: 1, bytesMax: 2 ** 40, itemsMax: 5 }]),
     encodeRaise(9),
     encodeRaise(8),
     Uint8Array.of(99),
