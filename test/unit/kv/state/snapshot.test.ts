@@ -26,8 +26,8 @@ function besidesItems(table: CompactTable): number {
 function filled(count: number): KvDriver {
   const d = new KvDriver({
     hashSeed: 2 ** 52 + 12345,
-    firstSlot: 100,
-    lastSlot: 200,
+    firstSlot: 1,
+    lastSlot: 16382,
   });
   for (let i = 0; i < count; i++) d.run(cmd.set(`key-${i}`, `value-${i}`, i % 3 ? {} : { px: 1000 + i }));
   return d;
@@ -42,8 +42,8 @@ test('the loaded state equals the written one, including versions, time, seed an
   expect([kv.timestampMs(), kv.hashSeed, kv.firstSlot, kv.lastSlot]).toEqual([
     d.nowMs,
     2 ** 52 + 12345,
-    100,
-    200,
+    1,
+    16382,
   ]);
   expect(kv.nextDueMs()).toBe(d.kv.nextDueMs());
   expect(new Set(kv.dueForReap(d.nowMs + 5000, 9999).map((item) => item.version))).toEqual(
