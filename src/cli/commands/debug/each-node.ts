@@ -1,11 +1,12 @@
-/** Makes a call of ports/calls/debug-calls.ts for several nodes. It needs no coordinator, and one node that fails stops no other. */
+/** Makes a debug call of monitor.proto for several nodes. It needs no coordinator, and one node that fails stops no other. */
 import { QuorateError, type NodeId } from '../../../base/index.js';
 import type { ClusterRun } from '../../runtime/command-run.js';
 import { isAccessError } from '../../runtime/failures.js';
 import { membersKnownTo, type Member } from '../doctor/facts.js';
 
 export type NodeAnswer<T> =
-  { readonly node: NodeId; readonly answer: T } | { readonly node: NodeId; readonly problem: string };
+  | { readonly node: NodeId; readonly answer: T }
+  | { readonly node: NodeId; readonly problem: string };
 
 /** All members, or the one that the user named. */
 export async function membersFor(run: ClusterRun, node?: NodeId): Promise<Member[]> {

@@ -1,0 +1,172 @@
+/**
+ * `npm run bench -- moves`: a cluster that grows, shrinks and moves shards while clients write, with the coordinator killed in
+ * the middle of each. Three nodes under a steady, checked load; two more join; one of the first is drained and removed; the
+ * shard that holds most is moved by hand. For each: how long it took, latencies beside those of a quiet stretch, the longest
+ * time without an acknowledged write, errors. Each change is compared with a quiet stretch of the same nodes before it, and
+ * beside it stands what the kill costs when nothing else happens. Ends with 1 when anything was lost, repeated or read stale.
+ */
+import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+
+import { slotOfKey } from '../../../src/base/index.js';
+import type { ClusterResponse } from '../../../src/ports/index.js';
+import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { ChangingCluster, type SdkClient } from '../systems/changing-cluster.js';
+import { CheckedLoad } from '../load/checked-load.js';
+import { Stretches, summarize, type Stretch } from '../results/stretches.js';
+
+export const HELP = `npm run bench -- moves [options]
+
+Under a checked load, two nodes join, one is removed, and a shard is moved. The coordinator is killed in the middle of each.
+
+  --rate N      operations a second (default 5000)
+  --megabytes N of the shard that is moved by hand (default 100)
+  --only WORD   one of the changes alone: join, remove or migrate (default: one after the other)
+  --no-kills    leave the coordinator alone
+  --runs N      so many times, each with a cluster of its own, and the medians (default 1)
+  --json        last line: everything as JSON
+
+Exit codes: 0 nothing was lost, repeated or read stale; 1 otherwise; 2 usage.`;
+
+/** After a change: plans have ended, and what they left behind (checkpoints, compactions) goes on for a while. */
+const CALM_MS = 5_000;
+const QUIET_MS = 10_000;
+const COUNTERS = 400;
+const VALUE_BYTES = 32 * 1024;
+const BIG_SLOT = slotOfKey(Buffer.from('{big}'));
+/** For a plan to get to its middle. */
+const MIDDLE_MS_MAX = 300_000;
+
+const CHANGES = ['join', 'remove', 'migrate'];
+
+function readOptions(args: string[]) {
+  const { values } = parseArgs({
+    args,
+    options: {
+      rate: { type: 'string', default: '5000' },
+      megabytes: { type: 'string', default: '100' },
+      only: { type: 'string' },
+      'no-kills': { type: 'boolean', default: false },
+      runs: { type: 'string', default: '1' },
+      json: { type: 'boolean', default: false },
+    },
+  });
+  if (values.only !== undefined && !CHANGES.includes(values.only))
+    throw new UsageError(`--only: "${values.only}" is none of ${CHANGES.join(', ')}`);
+  return {
+    ...values,
+    rate: numberOption('rate', values.rate, 1, 1_000_000),
+    megabytes: numberOption('megabytes', values.megabytes, 0, 100_000),
+    runs: numberOption('runs', values.runs, 1, 100),
+  };
+}
+
+export async function run(context: BenchContext, args: string[]): Promise<number> {
+  const options = readOptions(args);
+  const runs: (readonly Stretch[])[] = [];
+  let hasPassed = true;
+  while (runs.length < options.runs) {
+    const { rows, isGood } = await ChangingCluster.run(context, (cluster) => measure(cluster, options));
+    runs.push(rows);
+    hasPassed &&= isGood;
+  }
+  if (runs.length > 1) for (const line of summarize(runs)) say(line);
+  return hasPassed ? 0 : 1;
+}
+
+/** The node comes back at once, as a supervisor would see to it. */
+async function killCoordinator(
+  cluster: ChangingCluster,
+  { coordinator, nodes }: ClusterResponse,
+): Promise<void> {
+  const address = nodes.find(({ id }) => id === coordinator)?.addresses.grpc;
+  const node = cluster.nodes.find(({ grpc }) => grpc === address);
+  if (node !== undefined) await cluster.restart(node, 'SIGKILL');
+}
+
+/** A while after the plan began. */
+async function killInTheMiddle(cluster: ChangingCluster): Promise<void> {
+  const endMs = performance.now() + MIDDLE_MS_MAX;
+  while (performance.now() < endMs) {
+    const now = await cluster.look();
+    const isMoving = now.plans.some(
+      ({ state, moves }) =>
+        state === 'running' && moves.some(({ phase }) => phase === 'catching_up' || phase === 'switching'),
+    );
+    if (isMoving) return killCoordinator(cluster, now);
+    await sleep(20);
+  }
+}
+
+/** Values that all belong to one shard, so that it holds so many bytes; random ones, which no compression makes less of. */
+async function fill(client: SdkClient, megabytes: number): Promise<void> {
+  const count = Math.ceil((megabytes * 1024 * 1024) / VALUE_BYTES);
+  for (let i = 0; i < count; i += 16) {
+    await Promise.all(
+      Array.from({ length: 16 }, (_, k) => client.set(`{big}:${i + k}`, randomBytes(VALUE_BYTES))),
+    );
+  }
+}
+
+async function measure(cluster: ChangingCluster, options: ReturnType<typeof readOptions>) {
+  const does = (change: string): boolean => options.only === undefined || options.only === change;
+  const client = await cluster.connect();
+  await fill(client, options.megabytes);
+  const load = new CheckedLoad(client, options.rate, COUNTERS);
+  const stretches = new Stretches(load);
+  const hurt = (): Promise<void> => (options['no-kills'] ? Promise.resolve() : killInTheMiddle(cluster));
+  const also = options['no-kills'] ? '' : ', coordinator killed';
+  /** What a change is compared with: the same load on the same nodes, just before it. */
+  const quiet = async (nodes: number): Promise<void> => {
+    await sleep(CALM_MS);
+    await stretches.measureQuiet(`quiet, ${nodes} nodes`, () => sleep(QUIET_MS));
+    if (options['no-kills']) return;
+    await stretches.measure('coordinator killed, nothing else', async () => {
+      await killCoordinator(cluster, await cluster.look());
+      await sleep(QUIET_MS);
+    });
+    await sleep(CALM_MS);
+  };
+  if (does('join')) {
+    await quiet(3);
+    await stretches.measure(`two nodes join${also}`, async () => {
+      await cluster.start();
+      await cluster.start();
+      await hurt();
+      await cluster.settled(
+        ({ nodes }) => nodes.length === 5 && nodes.every(({ replicas }) => replicas >= 9),
+      );
+    });
+  } else {
+    // Replicas need somewhere to go.
+    await cluster.start();
+    await cluster.settled(({ nodes }) => nodes.length === 4 && nodes.every(({ replicas }) => replicas >= 12));
+  }
+  if (does('remove')) {
+    await quiet(cluster.nodes.length);
+    await stretches.measure(`node 2 drained and removed${also}`, async () => {
+      await cluster.wish({ action: 'remove', node: 2 });
+      await hurt();
+      await cluster.settled(({ nodes }) => nodes[1]?.state === 'removed');
+    });
+  }
+  if (does('migrate')) {
+    await quiet(options.only === undefined ? 4 : cluster.nodes.length);
+    await stretches.measure(`shard of ${options.megabytes} MB moved${also}`, async () => {
+      const { nodes, shards } = await cluster.look();
+      const big = shards.find(
+        ({ id, firstSlot, lastSlot }) => id > 0 && firstSlot <= BIG_SLOT && BIG_SLOT <= lastSlot,
+      );
+      const holders = big?.replicas.map(({ node }) => node) ?? [];
+      const to = nodes.find(({ id, state }) => state === 'up' && !holders.includes(id))?.id ?? 0;
+      await cluster.wish({ action: 'migrate', group: big?.id ?? 0, from: big?.leader ?? 0, to });
+      await hurt();
+      await cluster.settled(() => true);
+    });
+  }
+  const isGood = await stretches.close();
+  await client.close();
+  if (options.json) say(JSON.stringify({ rows: stretches.rows, violations: load.violations.length }));
+  return { rows: stretches.rows, isGood };
+}
