@@ -98,7 +98,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a stale read shows nothing older than its bound',
     edits: [
       {
-        file: 'group/reads/read-index.js',
+        file: 'group/reads.js',
         from: 'if (ageMs > boundMs)',
         to: 'if (ageMs === Infinity)',
       },

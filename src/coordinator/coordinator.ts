@@ -6,14 +6,12 @@
 import type { MetricsRegistry, MonoMs } from '../base/index.js';
 import { encodeBeginPlan, encodePrefer, isPlanOver, type MetaState, type NewPlan } from '../meta/index.js';
 import { planLeaders } from '../topology/index.js';
-import { DeadNodes } from './planning/dead-nodes.js';
-import { Forgetting } from './planning/forgetting.js';
+import { DeadNodes, flappingNodes, Forgetting } from './planning/absent-nodes.js';
 import { PAUSE_MS_MAX, neededPlans } from './planning/planner.js';
 import { Janitor } from './planning/janitor.js';
 import { createMigrationMetrics, type MigrationMetrics } from './moves/migration-metrics.js';
 import { openMoves, placedShards, placementNodes, type NodeFacts } from './planning/placement-view.js';
 import { PlanDriver } from './moves/plan-driver.js';
-import { flappingNodes } from './planning/flapping-nodes.js';
 import type { CoordinatorPorts, Refusal } from './ports.js';
 
 /** Time between two sweeps, which look for plans that are needed. A sweep that takes long makes it longer. */
@@ -165,7 +163,7 @@ export class Coordinator {
 
   /**
    * Sets the preferred leaders: evenly spread, and not on nodes that leave. The leaders transfer by themselves
-   * (leader-balance.ts).
+   * (leaders.ts).
    */
   private preferLeaders(state: MetaState, facts: NodeFacts): void {
     const changes = planLeaders(placementNodes(state, facts), placedShards(state));

@@ -10,7 +10,7 @@ import {
 } from '../meta/index.js';
 import type { Instance } from '../ports/index.js';
 import { planFirstPlacement, slotRanges, type PlacementNode } from '../topology/index.js';
-import { planMetaVoters, votersAfter } from './planning/meta-voters.js';
+import { planMetaVoters, votersAfter } from './planning/placement-view.js';
 
 /** The meta group of a new cluster has this many voters if there are enough nodes, and one otherwise. */
 const META_VOTERS = 3;

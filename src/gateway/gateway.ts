@@ -6,7 +6,7 @@
  *
  * Invariants: each command gets exactly one answer, by its deadline, and never from inside `submit`. A command is sent again
  * only after a refusal that came before it was appended, or under the node's session, by which it is applied once. Any other
- * write that was sent and whose result is lost is OUTCOME_UNKNOWN. Order within a shard: shard-route.ts.
+ * write that was sent and whose result is lost is OUTCOME_UNKNOWN. Order within a shard: command-router.ts.
  */
 import {
   ANY_STALENESS_MS,
@@ -23,17 +23,14 @@ import type { Host } from '../host/index.js';
 import { isClientWrite, isWriteOp } from '../kv/index.js';
 import type { Clock, Timers, Span } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
-import { CommandAnswers } from './command-answers.js';
+import { CommandAnswers, PendingState, PendingTable } from './pending-commands.js';
 import { CommandRouter } from './command-router.js';
 import { CommandSpans, shardAttributes } from './forwarding/command-spans.js';
 import { ShardForwarder, isSessionRefusal } from './forwarding/shard-forwarder.js';
-import { NodeSession } from './forwarding/node-session.js';
+import { NodeSession, SessionForwards, type SessionGrants } from './forwarding/sessions.js';
 import type { Relays } from './forwarding/relays.js';
-import { SessionForwards } from './forwarding/session-forwards.js';
 import type { GatewayMetrics } from './gateway-metrics.js';
 import type { CommandGateway, ResultSink, ShardRange } from './gateway-port.js';
-import { PendingState, PendingTable } from './pending-table.js';
-import type { SessionGrants } from './session-grants.js';
 
 /** How often routes are checked; only while commands wait for an answer. */
 const POLL_MS = 10;

@@ -1,13 +1,24 @@
 /** Routes a client's command to the leader of its shard, in order, and brings the result back. */
-export type { ClusterDirectory, CommandGateway, ResultSink, ShardRange } from './gateway-port.js';
-export { PendingCounts } from './pending-counts.js';
-export { EXPIRY_MS_MAX, SCRATCH_BYTES_KEPT_MAX } from './limits.js';
-export { SESSION_LIFETIME_MS, SessionGrants } from './session-grants.js';
-export { KeyChanges, type KeyChangeListener } from './forwarding/key-changes.js';
-export { BusTopic, ClusterBus, type BusListener, type MessageBus } from './forwarding/cluster-bus.js';
-export { Interest, Interests } from './forwarding/interests.js';
+export {
+  EXPIRY_MS_MAX,
+  PendingCounts,
+  SCRATCH_BYTES_KEPT_MAX,
+  type ClusterDirectory,
+  type CommandGateway,
+  type ResultSink,
+  type ShardRange,
+} from './gateway-port.js';
+export { SESSION_LIFETIME_MS, SessionGrants } from './forwarding/sessions.js';
+export { KeyChanges, KeyChangeStreams, type KeyChangeListener } from './bus/key-changes.js';
+export {
+  BusTopic,
+  ClusterBus,
+  Interest,
+  Interests,
+  type BusListener,
+  type MessageBus,
+} from './bus/cluster-bus.js';
 export { ForwardServer } from './forwarding/forward-server.js';
 export { Gateway, type GatewayDeps } from './gateway.js';
 export { createGatewayMetrics, type GatewayMetrics } from './gateway-metrics.js';
-export { KeyChangeStreams } from './forwarding/key-change-streams.js';
 export { Relays } from './forwarding/relays.js';

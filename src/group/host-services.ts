@@ -4,7 +4,7 @@ import type { Clock, ReplicaObserver } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
 import type { GroupMetrics } from './group-metrics.js';
-import type { LargeRequestSlot } from './large-request-slot.js';
+import type { Machine } from './machine.js';
 import type { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
 import type { CommandStages } from './writes/command-stages.js';
 
@@ -54,4 +54,30 @@ export interface HostServices {
   sendBulk(node: NodeId, frame: Uint8Array): boolean;
   /** A number for a snapshot transfer, unique since the start of this process. */
   nextTransferId(): number;
+}
+
+const LARGE_BYTES = 8 * 1024 * 1024;
+
+/**
+ * Bounds the memory of a node's paused requests. Every shard may have one, and each may allocate up to its budget. So only
+ * one at a time may continue once it has allocated much, and the others wait for it to finish.
+ */
+export class LargeRequestSlot {
+  private holder: Machine | null = null;
+
+  /** Whether the paused request of this state machine may continue now. */
+  mayContinue(machine: Machine): boolean {
+    if (!isLarge(machine)) return true;
+    if (this.holder === null || !isLarge(this.holder)) this.holder = machine;
+    return this.holder === machine;
+  }
+
+  /** The replica of this state machine has stopped. */
+  release(machine: Machine): void {
+    if (this.holder === machine) this.holder = null;
+  }
+}
+
+function isLarge(machine: Machine): boolean {
+  return (machine.requestMemoryBytes ?? 0) >= LARGE_BYTES;
 }

@@ -1,6 +1,5 @@
 /** Level 4: one replica of a group. replica.ts drives it; the other files each hold one of its concerns. */
-export type { CheckpointLimits } from './snapshots/replica-checkpoints.js';
-export type { CheckpointOutcome } from './snapshots/checkpoint-requests.js';
+export type { CheckpointLimits, CheckpointOutcome } from './snapshots/replica-checkpoints.js';
 export {
   ChangeSubscriptions,
   type FeedReader,
@@ -8,13 +7,11 @@ export {
   type FeedState,
 } from './change-subscriptions.js';
 export { createGroupMetrics, type GroupMetrics } from './group-metrics.js';
-export type { HostServices } from './host-services.js';
+export { LargeRequestSlot, type HostServices } from './host-services.js';
 export type { Halt, Machine, MachineFigures } from './machine.js';
 export { Replica, type ReplicaHost, type ReplicaOptions } from './replica.js';
-export * from './command-flags.js';
-export type { CommandSink } from './command-sink.js';
+export * from './commands.js';
 export { SnapshotReceiver, snapshotMessage, type SnapshotOffer } from './snapshots/snapshot-receiver.js';
-export type { StreamStatus } from './snapshots/snapshot-streams.js';
+export type { StreamStatus } from './snapshots/snapshot-sender.js';
 export { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
 export { CommandStages, type FollowedCommand } from './writes/command-stages.js';
-export { LargeRequestSlot } from './large-request-slot.js';

@@ -36,27 +36,21 @@ import type {
 } from '../raft/index.js';
 import type { CheckpointMeta, CheckpointPointer } from '../storage/index.js';
 import { ChangeSubscriptions } from './change-subscriptions.js';
-import { CommandFlag, hasFlag } from './command-flags.js';
-import type { CommandSink } from './command-sink.js';
-import { EntryApplier } from './entry-applier.js';
+import { CommandFlag, hasFlag, type CommandSink } from './commands.js';
+import { EntryApplier, Membership } from './entry-applier.js';
+import type { HostServices } from './host-services.js';
 import { aheadOfMostClocks, LogClock, logMonoMs } from './log-clock.js';
 import { LostCommitCheck, LostTailCheck } from './lost-entries.js';
 import { MachineFailure, type Halt, type Machine } from './machine.js';
-import { Membership } from './membership.js';
 import { ReplicaQuiescence } from './quiescence.js';
-import { ReadExecutor } from './reads/read-executor.js';
-import { ReadIndex } from './reads/read-index.js';
-import { ReadQueue } from './reads/read-queue.js';
+import { ReadExecutor, ReadIndex, ReadQueue } from './reads.js';
 import type { ReplicaContext } from './replica-context.js';
-import type { HostOf, OptionsOf } from './replica-options.js';
 import { ReplicationLag } from './replication-lag.js';
-import { ReplicaCheckpoints } from './snapshots/replica-checkpoints.js';
+import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
-import { ExpiryReaper } from './writes/expiry-reaper.js';
-import { WriteQueue } from './writes/write-queue.js';
-import { Proposals } from './writes/proposals.js';
-import { RuleUpkeep } from './writes/rule-upkeep.js';
+import { ExpiryReaper, RuleUpkeep } from './writes/upkeep.js';
 import { WriteAdmission } from './writes/write-admission.js';
+import { Proposals, WriteQueue } from './writes/write-queue.js';
 
 /**
  * How many items of the table are moved in a tick in which the replica has nothing else to do: about a tenth
@@ -69,8 +63,52 @@ const MAINTAIN_ITEMS_MAX = 200;
  */
 const OUT_OF_MEMORY_MS = 60_000;
 
-export type ReplicaHost = HostOf<Replica>;
-export type ReplicaOptions = OptionsOf<Replica>;
+/** The host of a replica: what the replica's parts need of it, and what it is told of the replica. */
+export interface ReplicaHost extends HostServices {
+  /** The replica has work for the next turn. */
+  markDirty(replica: Replica): void;
+  /**
+   * The replica persisted a Ready: its records, if `mustPersist`, are in the open write batch. Once they are
+   * durable the host calls `onPersisted(number)` and sends the messages.
+   */
+  afterPersist(
+    replica: Replica,
+    number: ReadyNumber,
+    mustPersist: boolean,
+    messages: readonly Message[],
+  ): void;
+  onRoleChange(replica: Replica, change: RoleChange): void;
+  /** Another configuration is in force at this replica. */
+  onConfiguration(replica: Replica): void;
+  /** From this version of the configuration on the replica is not a member any more. */
+  onRemoved(replica: Replica, version: number): void;
+  /** The replica can't be trusted any more, and has stopped. If it led its group, that is over too. */
+  onMarkedSuspect(replica: Replica): void;
+  /** The state machine threw, and the replica has stopped. It must be reloaded. `halt` is null if a read threw. */
+  onMachineFailed(replica: Replica, halt: Halt | null): void;
+  /** The replica leads, and one of its followers is suspect and needs to be replaced. */
+  onSuspectFollower(replica: Replica): void;
+}
+
+export interface ReplicaOptions {
+  readonly group: GroupId;
+  readonly id: ReplicaId;
+  readonly raft: Raft;
+  readonly machine: Machine;
+  readonly appliedIndex: LogIndex;
+  readonly suspect: string | null;
+  /** See `ReplicaContext.halt`. */
+  readonly halt?: Halt | null;
+  readonly checkpointLimits: CheckpointLimits;
+  readonly host: ReplicaHost;
+  readonly logger: Logger;
+  /** The core uses leases: it is told the time, and reads may be answered under them. */
+  readonly usesLeases?: boolean;
+  /**
+   * The node writes without fsync: a power loss may take committed entries from most replicas of the group.
+   */
+  readonly mayLoseCommitted?: boolean;
+}
 
 export class Replica implements ReplicaContext, SnapshotTarget {
   readonly group: GroupId;
@@ -248,7 +286,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /**
    * Submits a command that goes through the log: a write, or a read that must see the writes that its
-   * connection sent before it. Of `flags` (command-flags.ts) `afterReads` and `alone` count.
+   * connection sent before it. Of `flags` (commands.ts) `afterReads` and `alone` count.
    */
   submitWrite(
     command: Uint8Array,
@@ -265,7 +303,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Submits a read that does not go through the log. Of `flags` (command-flags.ts) the consistency counts.
+   * Submits a read that does not go through the log. Of `flags` (commands.ts) the consistency counts.
    */
   submitRead(
     command: Uint8Array,

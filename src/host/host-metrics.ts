@@ -4,7 +4,7 @@ import type { MachineFigures, Replica } from '../group/index.js';
 import type { ChangeFeed } from '../kv/index.js';
 import type { Clock } from '../ports/index.js';
 import type { LogStore } from '../storage/index.js';
-import type { ClockOffsets } from './clock-offsets.js';
+import type { ClockOffsets } from './clocks.js';
 
 export interface HostMetrics {
   readonly dropped: (reason: string) => Counter;

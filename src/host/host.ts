@@ -8,6 +8,7 @@ import {
   type Fatal,
   type GroupId,
   type MetricsRegistry,
+  type MonoMs,
   type NodeId,
   type ReadyNumber,
   type ReplicaId,
@@ -35,21 +36,14 @@ import type {
 } from '../ports/index.js';
 import type { Message, RoleChange } from '../raft/index.js';
 import type { CheckpointStore, LogStore } from '../storage/index.js';
-import { CheckpointQueue } from './checkpoint-queue.js';
-import { ClockOffsets } from './clock-offsets.js';
-import { ClockWatch } from './clock-watch.js';
-import { DiskStall } from './disk-stall.js';
-import { DroppedMessages } from './dropped-messages.js';
+import { ClockOffsets, ClockWatch } from './clocks.js';
+import { DiskStall, PeerDiskStatus } from './disk-health.js';
 import { createHostMetrics } from './host-metrics.js';
 import { LeaderTransfers } from './leader-transfers.js';
-import { MessageInbox } from './message-inbox.js';
-import { Outbox } from './outbox.js';
-import { PeerDiskStatus } from './peer-disk-status.js';
-import { PersistQueue } from './persist-queue.js';
-import { HostQuiescence } from './quiescence/host-quiescence.js';
-import { RestartWatch } from './restart-watch.js';
+import { HostQuiescence } from './quiescence.js';
+import { DroppedMessages, MessageInbox, Outbox } from './raft-messages.js';
 import { SnapshotTransfers, type ReceiveStatus } from './snapshot-transfers.js';
-import { TurnLoop } from './turn-loop.js';
+import { PersistQueue, TurnLoop } from './turn-loop.js';
 
 export interface HostOptions {
   readonly nodeId: NodeId;
@@ -65,7 +59,7 @@ export interface HostOptions {
   readonly heartbeatTicks: number;
   /**
    * The election time-out of the groups, without its random part. Nodes are judged by it too
-   * (quiescence/node-liveness.ts).
+   * (host/quiescence.ts).
    */
   readonly electionTicks: number;
   readonly clock: Clock;
@@ -443,5 +437,87 @@ export class Host implements ReplicaHost {
       endings: this.quiescence.leadershipEndings(this.clock.monoMs()),
       isShortOfDisk: this.isShortOfDisk,
     };
+  }
+}
+
+/**
+ * Lets one replica of a node write a checkpoint at a time: checkpoints take disk and processor time that
+ * clients need too.
+ */
+export class CheckpointQueue {
+  private isRunning = false;
+  private readonly waiting: ((done: () => void) => void)[] = [];
+
+  /** Whether other checkpoints wait for the one that is being written. */
+  get hasWaiting(): boolean {
+    return this.waiting.length > 0;
+  }
+
+  /** Calls `start` when it is its turn; it must call `done` at the end. */
+  add(start: (done: () => void) => void): void {
+    this.waiting.push(start);
+    this.next();
+  }
+
+  private next(): void {
+    if (this.isRunning) return;
+    const start = this.waiting.shift();
+    if (start === undefined) return;
+    this.isRunning = true;
+    start(() => {
+      this.isRunning = false;
+      this.next();
+    });
+  }
+}
+
+/** How long to wait for a process that has ended. If it takes longer, it may never come back. */
+const AWAY_MS_MAX = 10_000;
+/** How long a node that is back has to load its replicas and catch up. */
+const CATCH_UP_MS = 3_000;
+/** In each period of this length, at most `RESTART_MS_MAX` counts as a restart. */
+const PERIOD_MS = 60_000;
+const RESTART_MS_MAX = 30_000;
+
+/**
+ * Knows whether some node of the cluster is being restarted. The other nodes do its work meanwhile, and then
+ * help it to catch up. So they put off work that can wait: snapshots for replicas that move
+ * (group/snapshots/snapshot-sender.ts), and checkpoints that are not needed yet
+ * (group/snapshots/replica-checkpoints.ts).
+ *
+ * Invariant: no more than half of the time counts as a restart, however often nodes restart. That is enough
+ * for a restart of all nodes, one after the other.
+ */
+export class RestartWatch {
+  /** The beginning of the present period. */
+  private periodBeganAtMs: MonoMs = Number.NEGATIVE_INFINITY;
+  /** How much of the period may still count as a restart, as of `sinceMs`. */
+  private leftMs = 0;
+  /** The present or last restart. */
+  private sinceMs: MonoMs = 0;
+  private untilMs: MonoMs = 0;
+
+  /** A node's process is known to have ended. */
+  onProcessEnded(nowMs: MonoMs): void {
+    this.expect(AWAY_MS_MAX, nowMs);
+  }
+
+  /** A node that was restarted has sent its first frame. */
+  onBack(nowMs: MonoMs): void {
+    this.expect(CATCH_UP_MS, nowMs);
+  }
+
+  isUnderWay(nowMs: MonoMs): boolean {
+    return nowMs < this.untilMs;
+  }
+
+  private expect(forMs: number, nowMs: MonoMs): void {
+    this.leftMs -= Math.min(nowMs, this.untilMs) - this.sinceMs;
+    if (nowMs - this.periodBeganAtMs >= PERIOD_MS) {
+      this.periodBeganAtMs = nowMs;
+      this.leftMs = RESTART_MS_MAX;
+    }
+    this.sinceMs = nowMs;
+    this.untilMs = nowMs + Math.min(forMs, this.leftMs);
   }
 }

@@ -1,5 +1,5 @@
 /** Level 5: the loop over all replicas of a node. */
 export type { ReceiveStatus } from './snapshot-transfers.js';
-export { CLOCK_OFFSET_MAX_MS } from './clock-offsets.js';
+export { CLOCK_OFFSET_MAX_MS } from './clocks.js';
 export { Host, type HostOptions } from './host.js';
 export type { TransferOutcome, LeaderTransferRequest } from './leader-transfers.js';

@@ -23,10 +23,15 @@ import {
   META_GROUP,
   type GroupId,
   type MapVersion,
+  type NodeAddresses,
   type VersionRange,
   type WallMs,
 } from '../base/index.js';
-import type { NodeAddresses } from '../base/index.js';
+import { applyAdmit, applyForget, applyRegister } from './node-commands.js';
+import { isAsReported, joinRefusal, raiseRefusal, readRaise, refusalOfReplicas } from './node-states.js';
+import { CommandKind, refused, type MetaOutcome } from './outcome.js';
+import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
+import { applyRecovered, REPLICA_ID_GAP, VERSION_GAP } from './recoveries.js';
 import {
   encodeSettingOperands,
   encodeSharesOperands,
@@ -34,35 +39,28 @@ import {
   withShares,
   type NewShare,
 } from './settings-and-shares.js';
-import { applyAdmit, applyForget, applyRegister } from './node-commands.js';
-import {
-  decodeSkipped,
-  encodeSkipped,
-  isSkipped,
-  SKIPPED_REQUESTS_MAX,
-  type SkippedRequest,
-} from './skipped-requests.js';
-import { isAsReported, refusalOfReplicas } from './node-states.js';
-import { CommandKind, refused, type MetaOutcome } from './outcome.js';
-import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
-import { applyRecovered } from './recoveries.js';
-import { refusalOfReport } from './report-validation.js';
 import {
   decodeAddresses,
   decodeMembers,
   decodeMetaState,
+  decodeSkipped,
+  decodeUsers,
   decodeVersions,
   encodeAddresses,
   encodeMembers,
   encodeMetaState,
+  encodeSkipped,
+  encodeUsers,
   encodeVersions,
+  isSkipped,
   membersOf,
+  SKIPPED_REQUESTS_MAX,
   type GroupMembers,
   type MetaNode,
   type MetaState,
+  type SkippedRequest,
+  type StoredUsers,
 } from './state.js';
-import { joinRefusal, readRaise, raiseRefusal } from './upgrade.js';
-import { decodeUsers, encodeUsers, type StoredUsers } from './users.js';
 
 export function encodeBootstrap(state: MetaState): Uint8Array {
   const w = new ByteWriter(1024);
@@ -227,4 +225,44 @@ function inFormerOrder(known: GroupMembers, members: GroupMembers): GroupMembers
     (a, b) => placeOf(a.node) - placeOf(b.node) || a.replica - b.replica,
   );
   return { ...members, replicas };
+}
+
+// ---- report validation ------------------------------------------------------------------------------------------
+//
+// Checks whether a report of a group's configuration can come from its leader. The meta group knows groups only by
+// such reports, so it checks for what a group never does: list a replica twice, move one to another node, have no
+// voters, or increase numbers by too much.
+
+/**
+ * Changes that the meta group may have missed. It causes most changes itself; a group makes others only to replace
+ * suspect replicas, with three versions each.
+ */
+const VERSIONS_MISSED_MAX = 1_000;
+/** A recovery uses much higher numbers (recoveries.ts), and the meta group may have missed several. */
+const RECOVERIES_MISSED_MAX = 100;
+
+/** Why a report with a higher version is impossible; null if it is possible. */
+export function refusalOfReport(
+  { nextNodeId }: MetaState,
+  known: GroupMembers,
+  { configurationVersion, highestId, replicas }: GroupMembers,
+): string | null {
+  const ids = highestId - known.highestId;
+  const wasRecovered = ids >= REPLICA_ID_GAP;
+  const versionsMax = wasRecovered ? RECOVERIES_MISSED_MAX * VERSION_GAP : VERSIONS_MISSED_MAX;
+  if (ids < 0 || ids > RECOVERIES_MISSED_MAX * REPLICA_ID_GAP)
+    return `its highest replica id is ${highestId}, and was ${known.highestId}`;
+  if (configurationVersion - known.configurationVersion > versionsMax)
+    return `its version is ${configurationVersion}, and was ${known.configurationVersion}`;
+  if (!replicas.some(({ isLearner }) => !isLearner)) return 'it has no voter';
+  if (new Set(replicas.map(({ replica }) => replica)).size < replicas.length)
+    return 'it names a replica twice';
+  for (const { replica, node } of replicas) {
+    if (node === 0 || node >= nextNodeId) return `there is no node ${node}`;
+    if (replica === 0 || replica > highestId) return `replica ${replica} is above its highest id`;
+    const before = known.replicas.find((other) => other.replica === replica);
+    if (before !== undefined && before.node !== node)
+      return `replica ${replica} lives on node ${before.node}`;
+  }
+  return null;
 }

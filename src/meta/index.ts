@@ -1,15 +1,25 @@
 /** Level 1: the state machine of the meta group. Pure. state.ts has the state, commands.ts what changes it. */
 export * from './commands.js';
-export * from './coordination.js';
-export { differencesBetween } from './differences.js';
+export * from './state.js';
+export {
+  differencesBetween,
+  encodeMetaRecovered,
+  historyOf,
+  openRecovery,
+  recoveryFrom,
+  REPLICA_ID_GAP,
+  successorId,
+  VERSION_GAP,
+} from './recoveries.js';
 export {
   BATCH_EVENTS_MAX,
   encodeEventBatch,
   encodeRecordEvents,
+  EventList,
+  EVENTS_MAX,
   eventText,
   type NewEvent,
-} from './events/event-batch.js';
-export { EventList, EVENTS_MAX } from './events/event-list.js';
+} from './events.js';
 export * from './machine.js';
 export * from './settings-and-shares.js';
 export {
@@ -45,17 +55,6 @@ export {
   type PlanState,
   type ReplicaPlacement,
 } from './plans.js';
-export {
-  encodeMetaRecovered,
-  historyOf,
-  openRecovery,
-  recoveryFrom,
-  REPLICA_ID_GAP,
-  successorId,
-  VERSION_GAP,
-} from './recoveries.js';
-export { isSkipped, type SkippedRequest } from './skipped-requests.js';
-export * from './state.js';
-export { joinRefusal, upgradeTarget } from './upgrade.js';
+export { isSkipped, USER_TABLE_BYTES_MAX, type SkippedRequest, type StoredUsers } from './state.js';
+export { joinRefusal, upgradeTarget } from './node-states.js';
 export { SETTING_VALUE_MAX } from './settings-and-shares.js';
-export { USER_TABLE_BYTES_MAX, type StoredUsers } from './users.js';

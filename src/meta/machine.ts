@@ -14,9 +14,7 @@ import {
 } from '../base/index.js';
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateMachine } from '../ports/index.js';
 import { applyMetaCommand } from './commands.js';
-import { decodeEventBatch, eventText } from './events/event-batch.js';
-import { EventList } from './events/event-list.js';
-import { addEventsBetween } from './events/state-events.js';
+import { addEventsBetween, decodeEventBatch, EventList, eventText } from './events.js';
 import { CommandKind } from './outcome.js';
 import { decodeMetaState, EMPTY_META, encodeMetaState, type MetaState } from './state.js';
 

@@ -18,24 +18,25 @@ import {
   type VersionRange,
   type WallMs,
 } from '../base/index.js';
-import { decodeProfile, encodeProfile, type NodeProfile } from './coordination.js';
-import { CommandKind, refused, type MetaOutcome } from './outcome.js';
-import { isAsReported, noSuchNode, SETTING_ADMISSION, withNodeState } from './node-states.js';
-import { abort, groupOn } from './plan-commands.js';
-import { isMoveOver, isPlanOver } from './plans.js';
 import {
   decodeAddresses,
+  decodeProfile,
   decodeVersions,
   encodeAddresses,
+  encodeProfile,
   encodeVersions,
   type MetaNode,
   type MetaState,
+  type NodeProfile,
 } from './state.js';
-import { joinRefusal } from './upgrade.js';
+import { CommandKind, refused, type MetaOutcome } from './outcome.js';
+import { isAsReported, joinRefusal, noSuchNode, SETTING_ADMISSION, withNodeState } from './node-states.js';
+import { abort, groupOn } from './plan-commands.js';
+import { isMoveOver, isPlanOver } from './plans.js';
 
 /**
  * The instance id of the first node is part of the seeds of the shards' hash tables
- * (node/replicas/state-machines.ts), so this node is never forgotten.
+ * (node/replicas/replica-loader.ts), so this node is never forgotten.
  */
 const FIRST_NODE: NodeId = 1;
 

@@ -9,24 +9,21 @@
 import {
   ByteReader,
   ByteWriter,
+  LABELS_MAX,
   META_GROUP,
   ShortBytesError,
   type GroupId,
+  type LogIndex,
   type MapVersion,
+  type NodeAddresses,
   type NodeId,
   type ReplicaId,
+  type StartProfile,
+  type Term,
   type VersionRange,
 } from '../base/index.js';
-import type { NodeAddresses } from '../base/index.js';
-import {
-  decodeCoordination,
-  encodeCoordination,
-  NO_COORDINATION,
-  type CoordinationState,
-} from './coordination.js';
+import { decodePlan, encodePlan, listOf, type Plan } from './plans.js';
 import { decodeMemory, encodeMemory, type MemoryState } from './settings-and-shares.js';
-import { decodeSkipped, encodeSkipped, type SkippedRequest } from './skipped-requests.js';
-import { decodeUsers, encodeUsers, type StoredUsers } from './users.js';
 
 export type NodeState = 'joining' | 'up' | 'draining' | 'removed';
 const NODE_STATES: readonly NodeState[] = ['joining', 'up', 'draining', 'removed'];
@@ -82,6 +79,8 @@ export interface MetaState extends MemoryState, CoordinationState {
   /** Absent until the first request is skipped. */
   readonly skipped?: readonly SkippedRequest[];
 }
+
+export const NO_COORDINATION: CoordinationState = { profiles: [], nextPlanId: 1, plans: [] };
 
 export const EMPTY_META: MetaState = {
   clusterId: '',
@@ -261,4 +260,132 @@ function list<T>(r: ByteReader, item: () => T): T[] {
   const items: T[] = [];
   for (let i = 0; i < count; i++) items.push(item());
   return items;
+}
+
+// ---- coordination -----------------------------------------------------------------------------------------------
+//
+// The coordinator's part of the meta group's state: what nodes reported at their start, and plans.
+//
+//   u32 count | profile… | u32 next plan id | u32 count | plan…       (plans.ts)
+//   profile: u32 node | u32 weight | u64 boot number | string16 nonce | u32 count | string16 label…
+
+/** What a node reported at its last start. */
+export interface NodeProfile extends StartProfile {
+  readonly node: NodeId;
+}
+
+export interface CoordinationState {
+  /** Ascending by node. A node that reported nothing has none. */
+  readonly profiles: readonly NodeProfile[];
+  readonly nextPlanId: number;
+  /** Ascending by id: all plans that have not ended, and the last ones that have. */
+  readonly plans: readonly Plan[];
+}
+
+const PROFILES_MAX = 65_536;
+const PLANS_MAX = 65_536;
+
+export function encodeCoordination(w: ByteWriter, state: CoordinationState): void {
+  w.u32(state.profiles.length);
+  for (const profile of state.profiles) {
+    w.u32(profile.node);
+    encodeProfile(w, profile);
+  }
+  w.u32(state.nextPlanId);
+  w.u32(state.plans.length);
+  for (const plan of state.plans) encodePlan(w, plan);
+}
+
+export function decodeCoordination(r: ByteReader): CoordinationState {
+  const profiles = listOf(r, PROFILES_MAX, () => ({ node: r.u32(), ...decodeProfile(r) }));
+  const nextPlanId = r.u32();
+  return { profiles, nextPlanId, plans: listOf(r, PLANS_MAX, () => decodePlan(r)) };
+}
+
+export function encodeProfile(w: ByteWriter, profile: StartProfile): void {
+  w.u32(profile.weight);
+  w.u64(profile.bootNumber);
+  w.string16(profile.nonce);
+  w.u32(profile.labels.length);
+  for (const label of profile.labels) w.string16(label);
+}
+
+export function decodeProfile(r: ByteReader): StartProfile {
+  const [weight, bootNumber, nonce] = [r.u32(), r.u64(), r.string16()];
+  return { weight, bootNumber, nonce, labels: listOf(r, LABELS_MAX, () => r.string16()) };
+}
+
+// ---- users ------------------------------------------------------------------------------------------------------
+//
+// The table of users, which the meta group stores without reading it (docs/decisions/0045-users.md).
+//
+//   in the state:  u64 version | u32 length | table
+//   storeUsers:    u8 18 | u64 version of the table that was changed, 0 for none | u32 length | new table
+
+/** The table is a part of every state that nodes store and send. */
+export const USER_TABLE_BYTES_MAX = 256 * 1024;
+
+export interface StoredUsers {
+  /** The map version at which the table was stored. */
+  readonly version: MapVersion;
+  readonly table: Uint8Array;
+}
+
+export function encodeUsers(w: ByteWriter, { version, table }: StoredUsers): void {
+  w.u64(version);
+  w.u32(table.length);
+  w.bytes(table);
+}
+
+export function decodeUsers(r: ByteReader): StoredUsers {
+  const version = r.u64();
+  const length = r.u32();
+  if (length > USER_TABLE_BYTES_MAX) throw new RangeError(`a table of users of ${length} bytes`);
+  return { version, table: r.bytes(length) };
+}
+
+// ---- skipped requests -------------------------------------------------------------------------------------------
+//
+// Requests in the logs of shards that an operator turned into errors (docs/decisions/0073-apply-failures.md). They are
+// kept forever, because any replica may still replay them.
+//
+//   request       u32 group | u64 index | u64 term | u32 position | u8 count | u32 abandoned replica…
+//   in the state  u32 count | request…
+//   skipRequest   u8 25 | u64 map version | request
+
+/** The list is part of every state that nodes store and send. */
+export const SKIPPED_REQUESTS_MAX = 1024;
+
+export interface SkippedRequest {
+  readonly group: GroupId;
+  readonly index: LogIndex;
+  readonly term: Term;
+  readonly position: number;
+  /** Replicas that may have applied the request. They must be rebuilt if they return. */
+  readonly abandoned: readonly ReplicaId[];
+}
+
+type RequestPlace = Omit<SkippedRequest, 'abandoned'>;
+
+export function isSkipped(
+  { skipped = [] }: { readonly skipped?: readonly SkippedRequest[] },
+  { group, index, term, position }: RequestPlace,
+): boolean {
+  return skipped.some(
+    (one) => one.group === group && one.index === index && one.term === term && one.position === position,
+  );
+}
+
+export function encodeSkipped(w: ByteWriter, request: SkippedRequest): void {
+  w.u32(request.group);
+  w.u64(request.index);
+  w.u64(request.term);
+  w.u32(request.position);
+  w.u8(request.abandoned.length);
+  for (const replica of request.abandoned) w.u32(replica);
+}
+
+export function decodeSkipped(r: ByteReader): SkippedRequest {
+  const place = { group: r.u32(), index: r.u64(), term: r.u64(), position: r.u32() };
+  return { ...place, abandoned: Array.from({ length: r.u8() }, () => r.u32()) };
 }

@@ -1,5 +1,19 @@
 /** The interface of a node: what it is created from, and what its owner can ask of it. */
-import type { Fatal, GroupId, InputBudget, MetricsRegistry, NodeId, VersionRange } from '../base/index.js';
+import type { ExamineCluster, HttpApiDeps } from '../api/index.js';
+import type {
+  Fatal,
+  GroupId,
+  InputBudget,
+  MetricsRegistry,
+  MonoMs,
+  NodeId,
+  VersionRange,
+} from '../base/index.js';
+import type { HaltReport } from '../coordinator/index.js';
+import type { ChangeSubscriptions, Replica, StreamStatus } from '../group/index.js';
+import type { ReceiveStatus } from '../host/index.js';
+import type { createKv } from '../kv/index.js';
+import type { MetaState } from '../meta/index.js';
 import type {
   AllowLists,
   AuditFiles,
@@ -26,12 +40,7 @@ import type {
   Timers,
   Tracer,
 } from '../ports/index.js';
-import type { ExamineCluster, HttpApiDeps } from '../api/index.js';
-import type { ChangeSubscriptions, StreamStatus } from '../group/index.js';
-import type { ReceiveStatus } from '../host/index.js';
-import type { HaltReport } from '../coordinator/index.js';
-import type { createKv } from '../kv/index.js';
-import type { Configuration, createRaft } from '../raft/index.js';
+import type { Configuration, createRaft, RoleChange } from '../raft/index.js';
 import type { NodeSettings } from '../settings/index.js';
 
 export interface NodePorts {
@@ -120,7 +129,7 @@ export interface NodeStatus {
   readonly whyDead: string;
   /** Groups that have had no leader that this node reaches for some seconds. */
   readonly unserved: readonly GroupId[];
-  /** Groups whose replica here doesn't count toward a quorum yet after the node's start (start/catch-up.ts). */
+  /** Groups whose replica here doesn't count toward a quorum yet after the node's start (node/readiness.ts). */
   readonly catchingUp?: readonly GroupId[];
   readonly isStopping?: boolean;
   readonly replicas: readonly ReplicaStatus[];
@@ -128,9 +137,9 @@ export interface NodeStatus {
   readonly openPlans: number | null;
   readonly snapshotsInstalled: number;
   readonly checkpointsWritten: number;
-  /** One sentence for each address that doesn't lead to the right node (cluster/address-problems.ts). */
+  /** One sentence for each address that doesn't lead to the right node (node/cluster/addresses.ts). */
   readonly addressProblems: readonly string[];
-  /** One sentence for each problem with the cluster secret or the join token (secret/secret-keeper.ts). */
+  /** One sentence for each problem with the cluster secret or the join token (node/start/cluster-secret.ts). */
   readonly secretProblems: readonly string[];
 }
 
@@ -149,7 +158,7 @@ export interface Node {
 
 export interface CreateNodeOptions {
   /**
-   * The node's cluster was in memory, and is lost for good (cluster/cluster-loss.ts). The owner is to end the node, and start a
+   * The node's cluster was in memory, and is lost for good (node/replicas/cluster-loss.ts). The owner is to end the node, and start a
    * new one on empty storage. Without this, the node ends with a fatal error.
    */
   readonly onClusterLost?: (why: string) => void;
@@ -162,3 +171,20 @@ export interface CreateNodeOptions {
 }
 
 export type CreateNode = (ports: NodePorts, settings: NodeSettings, options?: CreateNodeOptions) => Node;
+
+// ---- node service -----------------------------------------------------------------------------------------------
+//
+// A part of a node that takes part in the node's events. cluster-node.ts keeps all services in one ordered list.
+
+export interface NodeService {
+  /** This node has a newer state of the cluster. */
+  onMap?(state: MetaState, nowMs: MonoMs): void;
+  /** A replica on this node won or lost a leadership, or learnt of another leader. */
+  onRole?(replica: Replica, change: RoleChange): void;
+  /** Another configuration is in force at a replica on this node. */
+  onConfiguration?(replica: Replica): void;
+  /** Called a few times a second, for work that can wait. */
+  poll?(nowMs: MonoMs): void;
+  /** The node stops: nothing more may begin. */
+  stop?(): void;
+}

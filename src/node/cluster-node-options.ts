@@ -8,7 +8,7 @@ import type { createRaft } from '../raft/index.js';
 import type { NodeSettings } from '../settings/index.js';
 import type { CheckpointStore, LogStore, RecoveredGroup } from '../storage/index.js';
 import type { NodePorts } from './api.js';
-import type { AddressProblems } from './cluster/address-problems.js';
+import type { AddressProblems } from './cluster/addresses.js';
 import type { NodeAccess } from './access/node-access.js';
 
 export interface ClusterNodeOptions {

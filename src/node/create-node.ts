@@ -38,14 +38,17 @@ import {
 } from '../storage/index.js';
 import { CallLogins } from './access/call-logins.js';
 import { NodeAccess } from './access/node-access.js';
-import { withCallLog } from './administration/logged-calls.js';
-import { atClientsPort } from './administration/node-only-calls.js';
-import { AddressProblems } from './cluster/address-problems.js';
-import { checkAdvertisedAddress, advertisedAddress, advertisedResp } from './cluster/advertised-address.js';
+import { atClientsPort, withCallLog } from './administration/call-filters.js';
+import {
+  AddressProblems,
+  advertisedAddress,
+  advertisedResp,
+  checkAdvertisedAddress,
+} from './cluster/addresses.js';
 import { ControlService } from './administration/control-service.js';
-import { PortReservation } from './listeners/port-reservation.js';
+import { PortReservation } from './listeners/stream-listeners.js';
 import type { Node, NodePorts, CreateNodeOptions, NodeStatus } from './api.js';
-import { httpPages } from './listeners/http-pages.js';
+import { httpPages } from './listeners/http.js';
 import { ClusterNode } from './cluster-node.js';
 import { DataFolder } from './start/data-folder.js';
 import {
@@ -64,10 +67,10 @@ import {
   VALUE_MEMBER,
   VALUE_REFUSAL,
   type Membership,
-} from './start/node-identity.js';
-import { openColdTier, type NodeColdTier } from './replicas/cold-tier.js';
-import { createFirstReplicas, createLostReplicas } from './replicas/missing-replicas.js';
-import { SecretKeeper } from './secret/secret-keeper.js';
+} from './cluster/node-identity.js';
+import { openColdTier, type NodeColdTier } from './replicas/replica-loader.js';
+import { createFirstReplicas, createLostReplicas } from './replicas/recovery.js';
+import { SecretKeeper } from './start/cluster-secret.js';
 import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from './status.js';
 import { ownClusterOf, UninitialisedNode } from './start/bootstrap.js';
 

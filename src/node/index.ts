@@ -2,5 +2,5 @@
 export type { CreateNode, Node, NodePorts, CreateNodeOptions, NodeStatus, ReplicaStatus } from './api.js';
 export { createNode } from './create-node.js';
 export { recoverMeta, type MetaRecovery } from './start/recover-meta.js';
-export { advertisedAddress } from './cluster/advertised-address.js';
+export { advertisedAddress } from './cluster/addresses.js';
 export { OTHER_PROCESSES_START } from './readiness.js';

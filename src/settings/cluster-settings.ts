@@ -4,16 +4,18 @@
  * and its default. Settings that this version does not know are stored, too, and ignored.
  */
 import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
-import { readKeyspaceEvents } from './keyspace-events.js';
-import { nearestName } from './nearest.js';
 import {
+  parseAuditRules,
+  parseNetworks,
   parseReadOnly,
   READ_ONLY_REASON_LENGTH_MAX,
+  readKeyspaceEvents,
   readReadOnly,
+  type AuditRule,
   type ReadOnlySetting,
-} from './read-only.js';
+} from './cluster-values.js';
+import { nearestName } from './nearest.js';
 import type { ListenerKind, Network } from '../ports/index.js';
-import { parseAuditRules, parseNetworks, type AuditRule } from './access-settings.js';
 
 /** With `none` nothing is evicted, and writes above the memory limit are refused. */
 const EVICTION_POLICIES = ['none', 'lru', 'lfu', 'volatile'] as const;
@@ -57,7 +59,7 @@ export interface ClusterSettings {
   readonly verifyRehashMs: number;
   /** The age from which the last backup counts as old; 0: never; null: it follows from the backup's schedule. */
   readonly backupAgeMsMax: number | null;
-  /** Which keyspace notifications Redis clients get (keyspace-events.ts); empty: none. */
+  /** Which keyspace notifications Redis clients get (cluster-values.ts); empty: none. */
   readonly keyspaceEvents: string;
   /** Whether nodes sample the use of keys, for hot keys, the load of slots and advice. */
   readonly samplesKeys: boolean;

@@ -1,33 +1,49 @@
 /** Level 1: settings of a node, and of the cluster. */
 export * from './schema.js';
-export { addressSchema } from './listeners/address-schema.js';
-export { describeRespListener, RESP_ROUTINGS } from './listeners/resp-listeners.js';
-export type { RespListener, RespRouting } from './listeners/resp-listeners.js';
+export {
+  addressSchema,
+  describeRespListener,
+  RESP_ROUTINGS,
+  type ClientAuth,
+  type RespListener,
+  type RespRouting,
+} from './listeners.js';
 export * from './names.js';
 export * from './cluster-settings.js';
 export * from './rules/index.js';
-export { readKeyspaceEvents, wantsKeyspaceEvents } from './keyspace-events.js';
 export {
+  parseNetworks,
   parseReadOnly,
   READ_ONLY_REASON_LENGTH_MAX,
+  readKeyspaceEvents,
   readOnlyText,
+  wantsKeyspaceEvents,
+  type AuditRule,
   type ReadOnlySetting,
-} from './read-only.js';
-export { isLabels, weightInHundredths } from './labels.js';
-export { feedBytesMax, memoryPlan, tailBytesMax, type MemoryPlan } from './memory-plan.js';
-export { checkMemory, defaultMemoryMax } from './machine-memory.js';
-export { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from './units.js';
-export { describeSettings, type DescribedSetting } from './describe.js';
-export * from './addresses.js';
+} from './cluster-values.js';
+export { isLabels, weightInHundredths } from './schema.js';
 export {
-  tlsOfListener,
-  tlsOfResp,
-  type ListenerTls,
-  type TlsListenerName,
-} from './listeners/listener-tls.js';
-export type { ClientAuth } from './listeners/tls-override.js';
-export { dataFolderOf, hasStoredSettings, loadSettings } from './load.js';
-export type { LoadedSettings, LoadResult, SettingOrigin, SettingsSources, SettingsText } from './load.js';
-export { parseNetworks, type AuditRule } from './access-settings.js';
+  checkMemory,
+  defaultMemoryMax,
+  feedBytesMax,
+  memoryPlan,
+  tailBytesMax,
+  type MemoryPlan,
+} from './memory.js';
+export { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from './units.js';
+export {
+  dataFolderOf,
+  describeSettings,
+  hasStoredSettings,
+  loadSettings,
+  type DescribedSetting,
+  type LoadedSettings,
+  type LoadResult,
+  type SettingOrigin,
+  type SettingsSources,
+  type SettingsText,
+} from './load.js';
+export * from './addresses.js';
+export { tlsOfListener, tlsOfResp, type ListenerTls, type TlsListenerName } from './addresses.js';
 export { flattenSettings } from './values.js';
 export * from './processes.js';

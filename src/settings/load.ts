@@ -6,15 +6,19 @@
  * start, unlike the file and the environment. `data` itself is never stored. Stored paths are absolute, and paths in
  * the file are relative to the file.
  */
-import { parse as parseYaml } from 'yaml';
-
-import { checkAddresses, deriveAddress, LISTENERS } from './addresses.js';
-import { checkTls } from './listeners/listener-tls.js';
-import { environmentVariableOf, flagOf, isSettingName, JOIN_TOKEN_VARIABLE, SETTING_NAMES } from './names.js';
-import type { SettingName } from './names.js';
+import { parse as parseYaml, stringify } from 'yaml';
+import { checkAddresses, checkTls, deriveAddress, LISTENERS } from './addresses.js';
+import { describeRespListener } from './listeners.js';
+import {
+  environmentVariableOf,
+  flagOf,
+  isSettingName,
+  JOIN_TOKEN_VARIABLE,
+  SETTING_NAMES,
+  type SettingName,
+} from './names.js';
 import { nearestName } from './nearest.js';
-import { nodeSettingsSchema } from './schema.js';
-import type { NodeSettings } from './schema.js';
+import { nodeSettingsSchema, type NodeSettings } from './schema.js';
 import {
   flattenSettings,
   nestSettings,
@@ -26,13 +30,7 @@ import {
 
 /** The source of a setting's value. `derived`: from the gRPC address. `opentelemetry`: from an `OTEL_*` variable. */
 export type SettingOrigin =
-  | 'flag'
-  | 'environment'
-  | 'file'
-  | 'stored'
-  | 'opentelemetry'
-  | 'derived'
-  | 'default';
+  'flag' | 'environment' | 'file' | 'stored' | 'opentelemetry' | 'derived' | 'default';
 
 export interface SettingsText {
   /** Name of the file, for errors. */
@@ -369,4 +367,42 @@ function originsOf(collector: Collector): ReadonlyMap<SettingName, SettingOrigin
 function suggestion(name: string): string {
   const near = nearestName(name, SETTING_NAMES);
   return near === null ? `; settings are ${SETTING_NAMES.join(', ')}` : `; did you mean ${near}?`;
+}
+
+export interface DescribedSetting {
+  readonly name: SettingName;
+  readonly value: unknown;
+  readonly origin: SettingOrigin;
+  /** `name: value`, as the file takes it. */
+  readonly yaml: string;
+  /** The origin in words, with the name of the flag or variable. */
+  readonly givenBy: string;
+}
+
+/** Settings as lines of a quorate.yaml, with the origin of each value, for `--print-config`. */
+export function describeSettings({ settings, origins }: LoadedSettings): DescribedSetting[] {
+  return SETTING_NAMES.map((name) => {
+    const value = name === 'resp' ? settings.resp.map(describeRespListener) : settingOf(settings, name);
+    const origin = origins.get(name) ?? 'default';
+    const text = stringify(value, { collectionStyle: 'flow', lineWidth: 0 }).trim();
+    return { name, value, origin, yaml: `${name}: ${text}`, givenBy: describeOrigin(name, origin) };
+  });
+}
+
+function describeOrigin(name: SettingName, origin: SettingOrigin): string {
+  switch (origin) {
+    case 'flag':
+      return `flag --${flagOf(name)}`;
+    case 'environment':
+      return `environment ${environmentVariableOf(name)}`;
+    case 'stored':
+      return 'stored in the data directory';
+    case 'opentelemetry':
+      return 'environment OTEL_EXPORTER_OTLP_*';
+    case 'derived':
+      return 'derived from grpc';
+    case 'file':
+    case 'default':
+      return origin;
+  }
 }

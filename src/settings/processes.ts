@@ -1,7 +1,7 @@
 /** Derives the settings of each process of a server with `--processes` (docs/decisions/0053-processes.md). Pure. */
 import { LABELS_MAX, MACHINE_LABEL } from '../base/index.js';
 import { joinAddress, splitAddress } from './addresses.js';
-import { AVAILABLE_BYTES_FOR_SCRIPTS } from './machine-memory.js';
+import { AVAILABLE_BYTES_FOR_SCRIPTS } from './memory.js';
 import type { NodeSettings } from './schema.js';
 
 /** Each process has a block of this many ports: for gRPC, other nodes, HTTP, and then its RESP listeners. */

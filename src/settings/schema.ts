@@ -4,14 +4,44 @@
  * shares are in cluster-settings.ts. Units are in the names. Errors name the setting and what it accepts.
  */
 import * as z from 'zod';
-
-import { addressSchema } from './listeners/address-schema.js';
-import { parseByteSize } from './units.js';
+import { LABELS_MAX } from '../base/index.js';
 import { MEMORY_BYTES_MIN } from './cluster-settings.js';
-import { isWeight, labelsSchema } from './labels.js';
-import { readRespListeners } from './listeners/resp-listeners.js';
-import type { RespListener } from './listeners/resp-listeners.js';
-import { CLIENT_AUTHS, readTlsOverride, TLS_MODES } from './listeners/tls-override.js';
+import {
+  addressSchema,
+  CLIENT_AUTHS,
+  readRespListeners,
+  readTlsOverride,
+  TLS_MODES,
+  type RespListener,
+} from './listeners.js';
+import { parseByteSize } from './units.js';
+
+const LABEL = /^[A-Za-z][A-Za-z0-9._-]{0,31}=[A-Za-z0-9][A-Za-z0-9._:/-]{0,63}$/;
+const WEIGHT_MAX = 100;
+
+export const labelsSchema = z
+  .array(z.string().regex(LABEL, 'expected NAME=VALUE in letters, digits and . _ -, for example zone=a'))
+  .max(LABELS_MAX, `expected at most ${LABELS_MAX} labels`)
+  .refine(hasNamesOnce, 'expected each name once, for example zone=a,host=h1');
+
+function hasNamesOnce(labels: readonly string[]): boolean {
+  return new Set(labels.map((label) => label.slice(0, label.indexOf('=')))).size === labels.length;
+}
+
+/** Whether a list that another node sent consists of labels. */
+export function isLabels(labels: readonly string[]): boolean {
+  return labelsSchema.safeParse(labels).success;
+}
+
+/** Weights are sent in hundredths, so they have at most two decimals. */
+export function isWeight(weight: number): boolean {
+  const hundredths = weightInHundredths(weight);
+  return hundredths >= 1 && weight <= WEIGHT_MAX && Math.abs(weight * 100 - hundredths) < 1e-6;
+}
+
+export function weightInHundredths(weight: number): number {
+  return Math.round(weight * 100);
+}
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -125,7 +155,7 @@ export const nodeSettingsSchema = z.strictObject({
       ca: z.string().default(''),
       mode: z.enum(TLS_MODES).default('required'),
       clientAuth: z.enum(CLIENT_AUTHS).default('none'),
-      /** What single listeners do otherwise (tls-override.ts). RESP listeners have the same in `resp`. */
+      /** What single listeners do otherwise (listeners.ts). RESP listeners have the same in `resp`. */
       grpc: tlsOverrideSchema,
       http: tlsOverrideSchema,
       peer: tlsOverrideSchema,
@@ -222,7 +252,7 @@ export const nodeSettingsSchema = z.strictObject({
   memory: z
     .strictObject({
       /**
-       * Memory of the tables of all replicas on this node. `auto`: machine-memory.ts decides if the caller
+       * Memory of the tables of all replicas on this node. `auto`: memory.ts decides if the caller
        * passes the machine's size, else no limit. 0: no limit.
        */
       max: memorySchema,
@@ -233,7 +263,7 @@ export const nodeSettingsSchema = z.strictObject({
   feed: z
     .strictObject({
       /**
-       * Maximum memory of each shard's change feed on this node; `memory.max` may allow less (memory-plan.ts).
+       * Maximum memory of each shard's change feed on this node; `memory.max` may allow less (memory.ts).
        * 0: no changes are kept, and a reader that was disconnected has to read the whole state.
        */
       bytesMax: z

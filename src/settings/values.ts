@@ -3,13 +3,11 @@
  * nested object that the schema validates, and back.
  */
 import { parseByteSize, parseDurationMs } from './units.js';
-import { isSettingName, SETTINGS } from './names.js';
-import type { SettingName } from './names.js';
-import { splitListeners } from './listeners/resp-listeners.js';
+import { isSettingName, SETTINGS, type SettingName } from './names.js';
+import { splitListeners } from './listeners.js';
 
 export type Parsed =
-  | { readonly ok: true; readonly value: unknown }
-  | { readonly ok: false; readonly expected: string };
+  { readonly ok: true; readonly value: unknown } | { readonly ok: false; readonly expected: string };
 
 interface Unit {
   readonly parse: (text: string) => number | null;

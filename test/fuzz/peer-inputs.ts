@@ -9,7 +9,7 @@ import { crc32 } from '../../src/adapters/disk/crc32.js';
 import { MAC_BYTES } from '../../src/adapters/node-auth/keys.js';
 import { must, type Prng } from '../../src/base/index.js';
 import { decodeHello, OFFER_BYTES, PieceKind } from '../../src/codec/index.js';
-import { ForwardKind } from '../../src/codec/peer/forward-kind.js';
+import { ForwardKind } from '../../src/codec/peer/forward-frame.js';
 import { PIECE_HEADER_BYTES, putPiece } from '../../src/codec/peer/framing.js';
 import { connect } from '../../src/sdk.js';
 import { decodeSecretFile } from '../../src/storage/secret-file.js';

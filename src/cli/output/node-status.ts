@@ -37,7 +37,7 @@ export function diskFailuresOf(status: StatusResponse): number {
 }
 
 /**
- * Addresses that don't lead where they should (node/cluster/address-problems.ts); none for older builds, which
+ * Addresses that don't lead where they should (node/cluster/addresses.ts); none for older builds, which
  * don't report them.
  */
 export function addressProblemsOf(status: StatusResponse): readonly string[] {

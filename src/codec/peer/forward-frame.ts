@@ -21,9 +21,11 @@ import {
   ByteWriter,
   type GroupId,
   type MapVersion,
+  type NodeAddresses,
   type NodeId,
   type Term,
 } from '../../base/index.js';
+import type { ReachabilityReport } from '../../topology/index.js';
 import {
   asMalformed,
   expectEnd,
@@ -32,17 +34,8 @@ import {
   putId,
   putSafe,
   readCount,
+  resetWriter,
 } from '../malformed.js';
-import { readBusFrame, type BusFrameVisitor } from './bus-frame.js';
-import { beginForwardFrame, FORWARD_VERSION, ForwardKind } from './forward-kind.js';
-import {
-  readAccessStats,
-  readAddressRecords,
-  readMemoryReport,
-  readReachability,
-  type NodeReportVisitor,
-} from './node-reports.js';
-import { readRelayed, readUndelivered, type RelayVisitor } from './relay-frames.js';
 
 const COUNT_AT = 10;
 const BATCH_HEADER_BYTES = 14;
@@ -332,4 +325,309 @@ function readMap(reader: ByteReader, visitor: ForwardVisitor): void {
   reader.skip(length);
   expectEnd(reader, 'map');
   visitor.onMap(version, reader.buffer, start, start + length);
+}
+
+// ---- forward kind -----------------------------------------------------------------------------------------------
+//
+// The kinds of frames on the `forward` channel, and the two bytes that each begins with: u8 version | u8 kind.
+
+export const FORWARD_VERSION = 1;
+
+/** Numbers are sent on the wire, and must never be reused. */
+export const ForwardKind = {
+  // forward-frame.ts
+  request: 1,
+  response: 2,
+  gossip: 3,
+  mapRequest: 4,
+  map: 5,
+  // node-reports.ts
+  memory: 6,
+  accessStats: 7,
+  leaving: 8,
+  reachability: 9,
+  addresses: 12,
+  // forward-frame.ts
+  relayed: 10,
+  undelivered: 11,
+  // forward-frame.ts
+  bus: 13,
+} as const;
+
+/** Empties a reused writer, and begins a frame in it. */
+export function beginForwardFrame(w: ByteWriter, kind: number): void {
+  resetWriter(w);
+  w.u8(FORWARD_VERSION);
+  w.u8(kind);
+}
+
+const BUS_COUNT_AT = 6;
+const MESSAGE_BYTES_MIN = 5;
+
+export interface BusFrameVisitor {
+  /** Called before the messages of a frame. */
+  onBusFrame(number: number): void;
+  /** `bytes[start, end)` is valid during the call. */
+  onBusMessage(topic: number, bytes: Uint8Array, start: number, end: number): void;
+}
+
+/**
+ * Frames of the cluster bus: small messages from one node to another that nobody repeats when they are lost
+ * (docs/decisions/0043-messages-between-clients.md).
+ *
+ *   u8 version | u8 13 | u32 number | u32 count | (u8 topic | u32 length | message)…
+ *
+ * The sender numbers the frames for each receiver, and counts those that it had to drop. So a gap in the numbers tells the
+ * receiver that it has missed something. A frame without messages only says which number is next.
+ */
+export class BusFrameWriter {
+  /** Messages since `begin`. */
+  count = 0;
+  private readonly w = new ByteWriter(256);
+
+  /** Bytes of the frame so far. */
+  get bytes(): number {
+    return this.w.length;
+  }
+
+  begin(number: number): void {
+    this.count = 0;
+    beginForwardFrame(this.w, ForwardKind.bus);
+    putId(this.w, number);
+    this.w.u32(0);
+  }
+
+  /** Copies `message[start, end)`. */
+  add(topic: number, message: Uint8Array, start: number, end: number): void {
+    assert(this.w.length > 0, 'add before begin');
+    this.count++;
+    this.w.u8(topic);
+    this.w.u32(end - start);
+    this.w.bytes(message, start, end);
+  }
+
+  /** A view of the frame, valid until the next `begin`. */
+  finish(): Uint8Array {
+    this.w.putU32(BUS_COUNT_AT, this.count);
+    return this.w.view();
+  }
+}
+
+export function readBusFrame(r: ByteReader, visitor: BusFrameVisitor): void {
+  const number = r.u32();
+  const count = readCount(r, MESSAGE_BYTES_MIN, 'bus messages');
+  visitor.onBusFrame(number);
+  for (let i = 0; i < count; i++) {
+    const topic = r.u8();
+    const length = r.u32();
+    const start = r.position;
+    r.skip(length);
+    visitor.onBusMessage(topic, r.buffer, start, start + length);
+  }
+}
+
+// ---- relay frames -----------------------------------------------------------------------------------------------
+//
+// Frames that carry commands and their results through a third node, when two nodes have no link to each other
+// (docs/decisions/0023-around-a-broken-connection.md).
+//
+//   relayed       u8 version | u8 10 | u32 from | u32 to | u32 batch | u32 length | request or response
+//   undelivered   u8 version | u8 11 | u32 to | u32 batch
+//
+// `batch` is the sender's number for the batch plus one; 0 for responses, for which no `undelivered` is sent. A build
+// that doesn't know these kinds drops them.
+
+export interface RelayVisitor {
+  /** `bytes[start, end)` is a complete frame from one node to another. */
+  onRelayed(from: NodeId, to: NodeId, batch: number, bytes: Uint8Array, start: number, end: number): void;
+  /** The relaying node couldn't deliver the batch. */
+  onUndelivered(to: NodeId, batch: number): void;
+}
+
+/** Writes a whole frame into an emptied writer and returns a view of it. */
+export function encodeRelayed(
+  w: ByteWriter,
+  from: NodeId,
+  to: NodeId,
+  batch: number,
+  frame: Uint8Array,
+): Uint8Array {
+  beginForwardFrame(w, ForwardKind.relayed);
+  putId(w, from);
+  putId(w, to);
+  putId(w, batch);
+  w.u32(frame.length);
+  w.bytes(frame);
+  return w.view();
+}
+
+/** Writes a whole frame into an emptied writer and returns a view of it. */
+export function encodeUndelivered(w: ByteWriter, to: NodeId, batch: number): Uint8Array {
+  beginForwardFrame(w, ForwardKind.undelivered);
+  putId(w, to);
+  putId(w, batch);
+  return w.view();
+}
+
+export function readRelayed(r: ByteReader, visitor: RelayVisitor): void {
+  const [from, to, batch, length] = [r.u32(), r.u32(), r.u32(), r.u32()];
+  const start = r.position;
+  r.skip(length);
+  expectEnd(r, 'relayed');
+  visitor.onRelayed(from, to, batch, r.buffer, start, start + length);
+}
+
+export function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
+  const [to, batch] = [r.u32(), r.u32()];
+  expectEnd(r, 'undelivered');
+  visitor.onUndelivered(to, batch);
+}
+
+// ---- node reports -----------------------------------------------------------------------------------------------
+//
+// Small frames of the `forward` channel in which nodes report something to each other. All are best effort: a build that
+// doesn't know a kind drops the frame.
+//
+//   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       to the meta group's leader
+//                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items)…
+//   access stats  u32 group | u32 count | u32 word…                        from a shard's leader (kv/eviction/evictor.ts)
+//   leaving       u32 node                                                 the node is stopping, and takes no leadership
+//   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
+//   addresses     u32 count                                                (docs/decisions/0028-changed-addresses.md)
+//                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP | string16 RESP with redirects
+//                 | string16 HTTP)…
+
+const MEMORY_ROW_BYTES = 44;
+const REACHABILITY_BYTES_MIN = 20;
+const ADDRESSES_BYTES_MIN = 22;
+
+export interface MemoryRow {
+  readonly group: GroupId;
+  readonly charge: number;
+  readonly items: number;
+  readonly budgetVersion: number;
+  readonly budgetBytes: number;
+  readonly budgetItems: number;
+}
+
+export interface MemoryReport {
+  readonly node: NodeId;
+  /** 0: no limit. */
+  readonly bytesMax: number;
+  readonly itemsMax: number;
+  /** One for each shard that the node leads. */
+  readonly rows: readonly MemoryRow[];
+}
+
+/** The addresses that a node reported at a start. Those of a later start replace them. */
+export interface AddressRecord {
+  readonly node: NodeId;
+  readonly bootNumber: number;
+  readonly addresses: NodeAddresses;
+}
+
+export interface NodeReportVisitor {
+  onMemory(report: MemoryReport): void;
+  onAccessStats(group: GroupId, words: Uint32Array): void;
+  /** The node is stopping. */
+  onLeaving(node: NodeId): void;
+  onReachability(reports: readonly ReachabilityReport[]): void;
+  onAddresses(records: readonly AddressRecord[]): void;
+}
+
+// Each encoder writes a whole frame into a reused writer, and returns a view of it, valid until the writer's next use.
+
+export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Array {
+  beginForwardFrame(w, ForwardKind.memory);
+  putId(w, report.node);
+  putSafe(w, report.bytesMax);
+  putSafe(w, report.itemsMax);
+  w.u32(report.rows.length);
+  for (const row of report.rows) {
+    putId(w, row.group);
+    putSafe(w, row.charge);
+    putSafe(w, row.items);
+    putSafe(w, row.budgetVersion);
+    putSafe(w, row.budgetBytes);
+    putSafe(w, row.budgetItems);
+  }
+  return w.view();
+}
+
+export function encodeAccessStats(w: ByteWriter, group: GroupId, words: Uint32Array): Uint8Array {
+  beginForwardFrame(w, ForwardKind.accessStats);
+  putId(w, group);
+  w.u32(words.length);
+  for (const word of words) w.u32(word);
+  return w.view();
+}
+
+export function encodeLeaving(w: ByteWriter, node: NodeId): Uint8Array {
+  beginForwardFrame(w, ForwardKind.leaving);
+  putId(w, node);
+  return w.view();
+}
+
+export function encodeReachability(w: ByteWriter, reports: readonly ReachabilityReport[]): Uint8Array {
+  beginForwardFrame(w, ForwardKind.reachability);
+  w.u32(reports.length);
+  for (const { node, bootNumber, sequence, unreachable } of reports) {
+    putId(w, node);
+    putSafe(w, bootNumber);
+    putId(w, sequence);
+    w.u32(unreachable.length);
+    for (const other of unreachable) putId(w, other);
+  }
+  return w.view();
+}
+
+export function encodeAddressRecords(w: ByteWriter, records: readonly AddressRecord[]): Uint8Array {
+  beginForwardFrame(w, ForwardKind.addresses);
+  w.u32(records.length);
+  for (const { node, bootNumber, addresses } of records) {
+    putId(w, node);
+    putSafe(w, bootNumber);
+    const { grpc, peer, resp, respMoved, http } = addresses;
+    for (const address of [grpc, peer, resp, respMoved, http]) w.string16(address);
+  }
+  return w.view();
+}
+
+export function readMemoryReport(r: ByteReader): MemoryReport {
+  const [node, bytesMax, itemsMax] = [r.u32(), r.u64(), r.u64()];
+  const rows: MemoryRow[] = [];
+  for (let left = readCount(r, MEMORY_ROW_BYTES, 'memory rows'); left > 0; left--) {
+    rows.push({
+      group: r.u32(),
+      charge: r.u64(),
+      items: r.u64(),
+      budgetVersion: r.u64(),
+      budgetBytes: r.u64(),
+      budgetItems: r.u64(),
+    });
+  }
+  return { node, bytesMax, itemsMax, rows };
+}
+
+export function readAccessStats(r: ByteReader): { readonly group: GroupId; readonly words: Uint32Array } {
+  const group = r.u32();
+  const words = new Uint32Array(readCount(r, 4, 'access stats'));
+  for (let i = 0; i < words.length; i++) words[i] = r.u32();
+  return { group, words };
+}
+
+export function readReachability(r: ByteReader): ReachabilityReport[] {
+  return Array.from({ length: readCount(r, REACHABILITY_BYTES_MIN, 'reachability reports') }, () => {
+    const [node, bootNumber, sequence] = [r.u32(), r.u64(), r.u32()];
+    const unreachable = Array.from({ length: readCount(r, 4, 'nodes') }, () => r.u32());
+    return { node, bootNumber, sequence, unreachable };
+  });
+}
+
+export function readAddressRecords(r: ByteReader): AddressRecord[] {
+  return Array.from({ length: readCount(r, ADDRESSES_BYTES_MIN, 'address records') }, () => {
+    const [node, bootNumber, grpc, peer] = [r.u32(), r.u64(), r.string16(), r.string16()];
+    const [resp, respMoved, http] = [r.string16(), r.string16(), r.string16()];
+    return { node, bootNumber, addresses: { grpc, peer, resp, respMoved, http } };
+  });
 }

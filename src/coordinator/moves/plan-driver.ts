@@ -8,7 +8,7 @@
  *   - Nothing is done in a phase before the meta group has committed that phase.
  *   - No node takes part in more than `moves.perNodeMax` moves at a time.
  */
-import { must, type MonoMs, type NodeId } from '../../base/index.js';
+import { META_GROUP, must, type MonoMs, type NodeId, type WallMs } from '../../base/index.js';
 import {
   encodeAdvance,
   encodePlanAction,
@@ -16,16 +16,15 @@ import {
   isMoveOver,
   isPlanOver,
   membersOf,
+  type GroupMembers,
   type MetaState,
   type Move,
   type MovePhase,
   type Plan,
 } from '../../meta/index.js';
-import type { ControlFailure, OrderResponse } from '../../ports/index.js';
-import { DrainLeaders } from '../leaders/drain-leaders.js';
+import type { CatchUp, ControlFailure, OrderResponse } from '../../ports/index.js';
+import type { CoordinatorPorts } from '../ports.js';
 import type { MigrationMetrics } from './migration-metrics.js';
-import { MoveLoads, SnapshotRefusals } from './move-limits.js';
-import { MoveProgress } from './move-progress.js';
 import {
   advance,
   beginning,
@@ -36,7 +35,6 @@ import {
   beginningOfRecovery,
   nextOfRecovery,
 } from './move-steps.js';
-import type { CoordinatorPorts } from '../ports.js';
 
 /** Time between two questions to a group that is catching up. */
 const POLL_MS = 250;
@@ -382,4 +380,195 @@ function isStillNeeded(state: MetaState, plan: Plan): boolean {
 
 function keyOf(plan: number, move: number): string {
   return `${plan}/${move}`;
+}
+
+/**
+ * The moves begin when the number of leaderships has not fallen for this long. Other nodes may be unable to lead for a long
+ * time, because of a wrong clock or a slow disk, and this node may have to leave because of its own disk. Usually a transfer
+ * takes milliseconds, and begins within half a second.
+ */
+const STUCK_MS = 5_000;
+
+interface Waiting {
+  /** The lowest number of leaderships that was seen, and since when. */
+  fewest: number;
+  fellAtMs: MonoMs;
+  /** The last check. One check serves all moves of a plan. */
+  lookedAtMs: MonoMs;
+  /** Stays true. The node may get leaderships again when other leaders die, and these delay nothing. */
+  isOver: boolean;
+}
+
+/**
+ * Delays the moves of a node that is being drained until it leads nothing (docs/decisions/0016-coordinator.md). The node
+ * transfers its leaderships by itself (leaders.ts). The moves don't wait for a group that no other node could lead, nor
+ * for a node that is down.
+ */
+class DrainLeaders {
+  /** By the id of the plan. */
+  private readonly waiting = new Map<number, Waiting>();
+
+  constructor(private readonly ports: Pick<CoordinatorPorts, 'leaderOf' | 'isAlive'>) {}
+
+  forget(): void {
+    this.waiting.clear();
+  }
+
+  /** Whether a planned move has to wait. */
+  isHeld(state: MetaState, plan: Plan, move: Move, nowMs: MonoMs): boolean {
+    if (plan.kind !== 'drain' && plan.kind !== 'remove') return false;
+    const { node } = plan;
+    // A group without another possible leader is moved together with its leadership.
+    const members = must(membersOf(state, move.group), `group ${move.group}`);
+    const isOnlyOne = this.ports.leaderOf(move.group) === node && !this.hasOtherLeader(state, members, node);
+    return !isOnlyOne && this.isWaiting(state, plan, nowMs);
+  }
+
+  private isWaiting(state: MetaState, { id, node }: Plan, nowMs: MonoMs): boolean {
+    let waiting = this.waiting.get(id);
+    if (waiting === undefined) {
+      waiting = { fewest: Infinity, fellAtMs: nowMs, lookedAtMs: -1, isOver: false };
+      this.waiting.set(id, waiting);
+    }
+    if (waiting.isOver || waiting.lookedAtMs === nowMs) return !waiting.isOver;
+    waiting.lookedAtMs = nowMs;
+    const left = this.ports.isAlive(node) ? this.countLed(state, node) : 0;
+    if (left < waiting.fewest) {
+      waiting.fewest = left;
+      waiting.fellAtMs = nowMs;
+    }
+    waiting.isOver = left === 0 || nowMs - waiting.fellAtMs >= STUCK_MS;
+    return !waiting.isOver;
+  }
+
+  /** The number of groups that the node leads and that another node could lead. */
+  private countLed(state: MetaState, node: NodeId): number {
+    const leads = (id: number, members: GroupMembers): boolean =>
+      this.ports.leaderOf(id) === node && this.hasOtherLeader(state, members, node);
+    const shards = state.shards.filter((shard) => leads(shard.id, shard)).length;
+    return shards + Number(leads(META_GROUP, state.metaGroup));
+  }
+
+  private hasOtherLeader(state: MetaState, { replicas }: GroupMembers, leader: NodeId): boolean {
+    return replicas.some(
+      ({ node, isLearner }) =>
+        !isLearner &&
+        node !== leader &&
+        this.ports.isAlive(node) &&
+        state.nodes.some(({ id, state: nodeState }) => id === node && nodeState === 'up'),
+    );
+  }
+}
+
+// ---- move limits ------------------------------------------------------------------------------------------------
+//
+// Which nodes can take part in another move: each node takes part in a limited number at a time, and gets no replica for a
+// while after it refused a snapshot.
+
+class MoveLoads {
+  private readonly counts = new Map<NodeId, number>();
+
+  constructor(
+    plans: readonly Plan[],
+    /** Whether the first phase of a planned move is proposed and not committed yet. */
+    isBeginning: (plan: Plan, move: number) => boolean,
+    private readonly perNodeMax: number,
+  ) {
+    for (const plan of plans) {
+      for (const [index, move] of plan.moves.entries()) {
+        if (isMoveOver(move) || move.phase === 'cleaning') continue;
+        if (move.phase === 'planned' && !isBeginning(plan, index)) continue;
+        for (const node of nodesOf(move)) this.counts.set(node, (this.counts.get(node) ?? 0) + 1);
+      }
+    }
+  }
+
+  /** Counts a move on all its nodes. Returns false, and counts nothing, when one of them takes part in too many. */
+  take(move: Move): boolean {
+    const nodes = nodesOf(move);
+    if (nodes.some((node) => (this.counts.get(node) ?? 0) >= this.perNodeMax)) return false;
+    for (const node of nodes) this.counts.set(node, (this.counts.get(node) ?? 0) + 1);
+    return true;
+  }
+}
+
+function nodesOf({ add, drop }: Move): NodeId[] {
+  return [...new Set([...add, ...drop].map(({ node }) => node))];
+}
+
+/** After this time the node is tried again: it may have more disk space. */
+const AVOIDED_MS = 600_000;
+
+class SnapshotRefusals {
+  private readonly untilMs = new Map<NodeId, MonoMs>();
+
+  note(node: NodeId, nowMs: MonoMs): void {
+    this.untilMs.set(node, nowMs + AVOIDED_MS);
+  }
+
+  isAvoided(node: NodeId, nowMs: MonoMs): boolean {
+    return nowMs < (this.untilMs.get(node) ?? 0);
+  }
+
+  /** All nodes that are avoided, as a text. When it changes, the coordinator has to plan anew. */
+  describe(nowMs: MonoMs): string {
+    return [...this.untilMs.keys()].filter((node) => this.isAvoided(node, nowMs)).join();
+  }
+}
+
+/** Weight of the newest rate: the average covers about the last seconds. */
+const SMOOTHING = 0.3;
+
+/** The progress of a move, for people: bytes, entries behind, rate, and the remaining time. */
+export class MoveProgress {
+  sentBytes = 0;
+  totalBytes = 0;
+  entriesBehind = 0;
+  bytesPerSecond = 0;
+  /** The rate at which the learners catch up; negative while more entries are written than arrive. */
+  private entriesPerSecond = 0;
+  private notedAtMs: WallMs = 0;
+
+  note(learners: readonly CatchUp[], { add }: Move, nowMs: WallMs): void {
+    const own = learners.filter(({ replica }) => add.some((placement) => placement.replica === replica));
+    if (own.length === 0) {
+      // The learners don't exist yet, or are voters now.
+      this.entriesBehind = 0;
+      return;
+    }
+    const sentBytes = sum(own.map((learner) => learner.sentBytes));
+    const totalBytes = sum(own.map((learner) => learner.totalBytes));
+    const entriesBehind = Math.max(...own.map((learner) => learner.entriesBehind));
+    const seconds = (nowMs - this.notedAtMs) / 1000;
+    if (this.notedAtMs > 0 && seconds > 0) {
+      if (sentBytes >= this.sentBytes) {
+        this.bytesPerSecond = smoothed(this.bytesPerSecond, (sentBytes - this.sentBytes) / seconds);
+      }
+      this.entriesPerSecond = smoothed(this.entriesPerSecond, (this.entriesBehind - entriesBehind) / seconds);
+    }
+    // After the snapshot has arrived, its size is not reported any more: the last known size stays.
+    if (totalBytes > 0) this.totalBytes = totalBytes;
+    this.sentBytes = totalBytes > 0 ? sentBytes : this.totalBytes;
+    this.entriesBehind = entriesBehind;
+    this.notedAtMs = nowMs;
+  }
+
+  /**
+   * The time until the snapshot has arrived, and after that the time until the learners have caught up with the log; 0 when
+   * unknown.
+   */
+  get leftMs(): number {
+    const bytes = this.totalBytes - this.sentBytes;
+    const [left, perSecond] =
+      bytes > 0 ? [bytes, this.bytesPerSecond] : [this.entriesBehind, this.entriesPerSecond];
+    return perSecond < 1 ? 0 : Math.round((left / perSecond) * 1000);
+  }
+}
+
+function smoothed(before: number, now: number): number {
+  return before + SMOOTHING * (now - before);
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, number) => total + number, 0);
 }

@@ -142,6 +142,6 @@ function crowdedLabel(state: MetaState, others: readonly NodeId[], from: NodeId,
   return null;
 }
 
-export function refuse(message: string, code: Refusal['code'] = 'REFUSED'): PlanDecision {
+export function refuse(message: string, code: Refusal['code'] = 'REFUSED'): { readonly refusal: Refusal } {
   return { refusal: { code, message } };
 }

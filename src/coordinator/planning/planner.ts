@@ -14,16 +14,17 @@ import {
   type PlanKind,
 } from '../../meta/index.js';
 import { planRelocations, type PlacementNode, type Relocation } from '../../topology/index.js';
-import { planMetaVoters, votersMaxOf } from './meta-voters.js';
 import {
   moveOf,
   openMoves,
   placedShards,
   placementNodes,
+  planMetaVoters,
+  votersMaxOf,
   votersOf,
   type NodeFacts,
 } from './placement-view.js';
-import { flappingNodes } from './flapping-nodes.js';
+import { flappingNodes } from './absent-nodes.js';
 
 export interface PlanningFacts extends NodeFacts {
   /** Nodes are rebalanced without a request. */

@@ -13,7 +13,7 @@ import { isWriteOp, putFailed } from '../../kv/index.js';
 import type { Timers, Tracer } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from './command-spans.js';
-import { decodeHops, hopCountOf } from './hop-flags.js';
+import { decodeHops, hopCountOf } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
 
 /** A request that was passed on more often than this is refused. */

@@ -12,7 +12,7 @@
 import type { LogIndex, MonoMs, NodeId, Term } from '../../base/index.js';
 import type { Clock, Span } from '../../ports/index.js';
 import type { Message } from '../../raft/index.js';
-import type { CommandSink } from '../command-sink.js';
+import type { CommandSink } from '../commands.js';
 import type { ReplicaContext } from '../replica-context.js';
 import type { WriteBatch } from './write-batch.js';
 

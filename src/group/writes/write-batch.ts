@@ -16,8 +16,21 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import { isWriteOp, putError, versionErrorOf } from '../../kv/index.js';
-import type { CommandSink } from '../command-sink.js';
-import type { MemoryReservation } from './memory-reservations.js';
+import type { CommandSink } from '../commands.js';
+
+/** The memory that one batch in the log will need, and free. */
+export interface MemoryReservation {
+  /** The leadership that proposed the batch: reservations of earlier ones don't count any more. */
+  readonly leadership: number;
+  /** What the batch's writes add at most. */
+  bytes: number;
+  items: number;
+  /** What its `evict` command frees. */
+  freedBytes: number;
+  freedItems: number;
+  /** Its commands that may take a value from its key without freeing that memory. */
+  moves: number;
+}
 
 /**
  * An entry is applied, and copied to disk and peers, in one go. With this size that blocks the event loop for

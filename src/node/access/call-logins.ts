@@ -21,8 +21,7 @@ import {
 } from '../../api/index.js';
 import { correlationIdOf, withCorrelationId, type ErrorReason, type NodeId } from '../../base/index.js';
 import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
-import { describeCall, rightFor } from './call-rights.js';
-import { hideKeys } from './hidden-keys.js';
+import { describeCall, hideKeys, rightFor } from './call-rights.js';
 
 /** Different credentials on one connection, as a proxy has them. The login queue limits those that are still being checked. */
 export const LOGINS_MAX = 64;

@@ -1,21 +1,39 @@
-/** Answers `config` calls: reads and changes settings of the cluster through the meta group, so the answers are linearizable. */
-import { encodeMetaState, type MetaState } from '../../meta/index.js';
-import type { ConfigRequest, ConfigResponse, ControlFailure } from '../../ports/index.js';
+/**
+ * Answers the calls that read or change the cluster's settings, prefix rules and version. All go through the meta
+ * group, so the answers are linearizable.
+ */
+import { encodeMetaState, upgradeTarget, type MetaState } from '../../meta/index.js';
+import type {
+  ConfigRequest,
+  ConfigResponse,
+  ControlFailure,
+  UpgradeRequest,
+  UpgradeResponse,
+} from '../../ports/index.js';
 import {
   CLUSTER_SETTING_NAMES,
   CLUSTER_SETTINGS,
+  describeRule,
   isClusterSettingName,
+  patternProblem,
   readClusterSetting,
+  readRule,
   RULE_SETTING,
+  RULES_MAX,
+  rulesOf,
   unknownSetting,
   type ClusterSettingName,
 } from '../../settings/index.js';
 import type { ClusterNode } from '../cluster-node.js';
-import { answerRuleConfig } from './rule-config.js';
+import type { Answered } from '../cluster/node-calls.js';
+import type { MetaResult } from '../cluster/meta-client.js';
 
-type Reply = (failure: ControlFailure | null, response: ConfigResponse | null) => void;
-
-export function answerConfig(clusterNode: ClusterNode, request: ConfigRequest, reply: Reply): void {
+/** Answers `config` calls: reads and changes settings of the cluster through the meta group, so the answers are linearizable. */
+export function answerConfig(
+  clusterNode: ClusterNode,
+  request: ConfigRequest,
+  reply: Answered<'config'>,
+): void {
   const { action, name, expected = '' } = request;
   if (name.startsWith(RULE_SETTING)) return answerRuleConfig(clusterNode, request, reply);
   const done = (failure: ControlFailure | null, state: MetaState | null): void => {
@@ -55,4 +73,84 @@ function rowOf(name: ClusterSettingName, state: MetaState): ConfigResponse['sett
   // The default number of replicas was chosen when the cluster was founded.
   const value = kept?.value ?? (name === 'replicas' ? String(state.replicas) : fallback);
   return { name, value, isDefault: kept === undefined, accepts, help };
+}
+
+const ROW = {
+  isDefault: false,
+  accepts: 'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile',
+  help: 'a rule for the keys with this prefix',
+};
+
+const NO_DISK = 'max-disk needs a disk, and this node runs with --storage memory: use max-memory alone';
+
+/** Answers the `config` calls that are about rules by key prefix: those whose name begins with `rule:`. */
+function answerRuleConfig(
+  { meta, view, options }: ClusterNode,
+  request: ConfigRequest,
+  reply: Answered<'config'>,
+): void {
+  const { action, name } = request;
+  const done = (failure: ControlFailure | null, outcome: MetaResult | null): void => {
+    if (outcome === null) return reply(failure, null);
+    const { state } = outcome;
+    view.update(state);
+    const settings = state.settings
+      .filter((setting) => (action === 'list' ? setting.name.startsWith(name) : setting.name === name))
+      .map((setting) => ({ ...setting, ...ROW }));
+    reply(null, { settings, state: encodeMetaState(state) });
+  };
+  if (action !== 'set' && action !== 'reset') return meta.read(done);
+  const pattern = name.slice(RULE_SETTING.length);
+  const problem = patternProblem(pattern);
+  if (problem !== null) return reply({ code: 'INVALID_ARGUMENT', message: problem }, null);
+  if (action === 'reset') return meta.set(name, '', done);
+  const read = readRule(pattern, request.value);
+  if (!read.ok) return reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
+  const lacksDisk = read.rule.maxDiskBytes !== null && options.settings.storage === 'memory';
+  const refusal = lacksDisk ? NO_DISK : refusalOf(view.state, pattern);
+  if (refusal !== null) return reply({ code: 'REFUSED', message: refusal }, null);
+  meta.set(name, describeRule(read.rule), done);
+}
+
+function refusalOf({ settings }: MetaState, pattern: string): string | null {
+  const others = rulesOf(settings).filter((rule) => rule.pattern !== pattern);
+  if (others.length < RULES_MAX) return null;
+  return `a cluster has at most ${RULES_MAX} rules: remove one with \`quorate rules remove\``;
+}
+
+type UpgradeDeps = Pick<ClusterNode, 'view' | 'meta'>;
+
+/** Answers `upgrade` calls: reads or raises the cluster version through the meta group, so the answers are linearizable. */
+export function answerUpgrade(
+  clusterNode: UpgradeDeps,
+  request: UpgradeRequest,
+  reply: Answered<'upgrade'>,
+): void {
+  const { meta, view } = clusterNode;
+  const answer = (failure: ControlFailure | null, state: MetaState | null): void => {
+    if (state === null) {
+      reply(failure, null);
+      return;
+    }
+    view.update(state);
+    reply(null, describe(state));
+  };
+  meta.read((failure, now) => {
+    if (now === null || request.action === 'status') {
+      answer(failure, now?.state ?? null);
+      return;
+    }
+    meta.raise(upgradeTarget(now.state), (refusal, after) => answer(refusal, after?.state ?? null));
+  });
+}
+
+function describe(state: MetaState): UpgradeResponse {
+  return {
+    clusterVersion: state.clusterVersion,
+    target: upgradeTarget(state),
+    nodes: state.nodes
+      .filter((node) => node.state !== 'removed')
+      .map(({ id, addresses, versions }) => ({ id, address: addresses.grpc, versions })),
+    state: encodeMetaState(state),
+  };
 }

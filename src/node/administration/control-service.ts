@@ -2,21 +2,28 @@
  * Answers control calls in every state of the node: while it opens its directory, while it waits for a cluster, and as a member
  * of one.
  */
-import { isAddress, META_GROUP } from '../../base/index.js';
+import { correlationIdOf, isAddress, META_GROUP, type NodeId } from '../../base/index.js';
+import { TOKEN_VALID_MS_MAX } from '../../codec/index.js';
+import type { Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
 import { encodeMetaState, knowsStart, readMetaState, type MetaState } from '../../meta/index.js';
-import type { ControlFailure, ControlMethod, ControlMethods, Instance } from '../../ports/index.js';
+import type {
+  ControlFailure,
+  ControlMethod,
+  ControlMethods,
+  Instance,
+  TransferRequest,
+} from '../../ports/index.js';
 import { isLabels } from '../../settings/index.js';
-import { answerConfig } from './cluster-config.js';
-import { answerUpgrade } from './cluster-upgrade.js';
-import { answerCanStop } from './stop-check.js';
-import { answerTransfer } from './leader-transfer.js';
-import { leadingMetaReplica } from '../cluster/meta-history.js';
-import { isPassedOn, noLeaderOf } from '../cluster/node-calls.js';
-import { STILL_STARTING } from '../cluster/advertised-address.js';
-import { answerJoinToken } from '../secret/join-tokens.js';
-import type { ClusterNode } from '../cluster-node.js';
-import type { UninitialisedNode } from '../start/bootstrap.js';
 import { isUserTable } from '../access/user-administration.js';
+import type { ClusterNode } from '../cluster-node.js';
+import { STILL_STARTING } from '../cluster/addresses.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import { leadingMetaReplica } from '../cluster/meta-client.js';
+import { isPassedOn, nameOf, noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls.js';
+import type { UninitialisedNode } from '../start/bootstrap.js';
+import { answerConfig, answerUpgrade } from './cluster-config.js';
+import { answerCanStop } from './stop-check.js';
 
 export interface ControlServiceDeps {
   readonly self: Instance | null;
@@ -25,12 +32,7 @@ export interface ControlServiceDeps {
   readonly status: () => ControlMethods['status']['response'];
 }
 
-type Reply<M extends ControlMethod> = (
-  failure: ControlFailure | null,
-  response: ControlMethods[M]['response'] | null,
-) => void;
-
-type Handler<M extends ControlMethod> = (request: ControlMethods[M]['request'], reply: Reply<M>) => void;
+type Handler<M extends ControlMethod> = (request: ControlMethods[M]['request'], reply: Answered<M>) => void;
 type Handlers = { [M in ControlMethod]: Handler<M> };
 
 export class ControlService {
@@ -86,7 +88,11 @@ export class ControlService {
     };
   }
 
-  handle<M extends ControlMethod>(method: M, request: ControlMethods[M]['request'], reply: Reply<M>): void {
+  handle<M extends ControlMethod>(
+    method: M,
+    request: ControlMethods[M]['request'],
+    reply: Answered<M>,
+  ): void {
     const caller = 'from' in request ? request.from : 'founder' in request ? request.founder : null;
     if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
       reply(
@@ -101,7 +107,7 @@ export class ControlService {
     this.handlers[method](request, reply);
   }
 
-  private hello(request: ControlMethods['hello']['request'], reply: Reply<'hello'>): void {
+  private hello(request: ControlMethods['hello']['request'], reply: Answered<'hello'>): void {
     const { self, clusterNode, uninitialisedNode } = this.deps;
     if (self === null) reply(STARTING, null);
     else if (clusterNode !== null)
@@ -112,7 +118,7 @@ export class ControlService {
 
   /** A call that only a member of a cluster can answer. */
   private byMember<M extends ControlMethod>(
-    answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Reply<M>) => void,
+    answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Answered<M>) => void,
   ): Handler<M> {
     return (request, reply) => {
       const { clusterNode } = this.deps;
@@ -126,7 +132,7 @@ export class ControlService {
    * that take each other for the leader would else send it to and fro for ever.
    */
   private byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(
-    answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Reply<M>) => void,
+    answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Answered<M>) => void,
   ): Handler<M> {
     return this.byMember<M>((clusterNode, request, reply) => {
       const isAstray = isPassedOn(request) && leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
@@ -135,7 +141,7 @@ export class ControlService {
     });
   }
 
-  private init(request: ControlMethods['init']['request'], reply: Reply<'init'>): void {
+  private init(request: ControlMethods['init']['request'], reply: Answered<'init'>): void {
     const { clusterNode, uninitialisedNode } = this.deps;
     if (clusterNode !== null) {
       const { clusterId, nodes } = clusterNode.view.state;
@@ -150,7 +156,7 @@ export class ControlService {
     else reply(STARTING, null);
   }
 
-  private found(request: ControlMethods['found']['request'], reply: Reply<'found'>): void {
+  private found(request: ControlMethods['found']['request'], reply: Answered<'found'>): void {
     const { clusterNode, uninitialisedNode } = this.deps;
     if (clusterNode !== null) {
       const { clusterId } = clusterNode.view.state;
@@ -165,7 +171,7 @@ function join(
   clusterNode: ClusterNode,
   self: Instance | null,
   request: ControlMethods['join']['request'],
-  reply: Reply<'join'>,
+  reply: Answered<'join'>,
 ): void {
   const { clusterId } = clusterNode.view.state;
   if (request.clusterId !== '' && request.clusterId !== clusterId) {
@@ -194,7 +200,7 @@ function join(
 function traceKey(
   { options, host }: ClusterNode,
   { key, shard }: ControlMethods['traceKey']['request'],
-  reply: Reply<'traceKey'>,
+  reply: Answered<'traceKey'>,
 ): void {
   const deletions = options.access.control.deletions.find(key, options.ports.clock.monoMs());
   const replica = host.replica(shard);
@@ -206,7 +212,7 @@ function traceKey(
 function storeUsers(
   { meta }: ClusterNode,
   request: ControlMethods['storeUsers']['request'],
-  reply: Reply<'storeUsers'>,
+  reply: Answered<'storeUsers'>,
 ): void {
   if (!isUserTable(request.table))
     return reply({ code: 'INVALID_ARGUMENT', message: 'malformed table of users' }, null);
@@ -233,7 +239,7 @@ function missedGenesis(
 function report(
   clusterNode: ClusterNode,
   request: ControlMethods['report']['request'],
-  reply: Reply<'report'>,
+  reply: Answered<'report'>,
 ): void {
   clusterNode.meta.report(request.group, request.members, (failure, outcome) => {
     if (outcome === null) reply(failure, null);
@@ -245,7 +251,7 @@ function report(
  * The instance ends up in the log and in the map of every node. So addresses that can't be dialled and malformed labels are
  * refused.
  */
-export function isInstance({ instanceId, addresses, profile }: Instance): boolean {
+function isInstance({ instanceId, addresses, profile }: Instance): boolean {
   const { grpc, peer, resp, respMoved, http } = addresses;
   return (
     instanceId.length > 0 &&
@@ -262,3 +268,82 @@ const NOT_A_MEMBER: ControlFailure = {
   message: 'this node is no member of a cluster yet',
 };
 const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING };
+
+/** A transfer takes no longer, whether or not it succeeds. */
+const CALL_MS = 10_000;
+
+interface TransferDeps {
+  readonly host: Host;
+  readonly view: ClusterView;
+  readonly calls: NodeCalls;
+}
+
+/** Answers `transfer` calls: an administrator wants the leadership of a group on another node. */
+function answerTransfer(
+  { host, view, calls }: TransferDeps,
+  request: TransferRequest,
+  reply: Answered<'transfer'>,
+): void {
+  const { group, node } = request;
+  const replica = host.replica(group);
+  const isLeader = replica?.raft.role === 'leader';
+  if (!isLeader && view.replicasOf(group).length === 0) {
+    const message = `there is no shard ${group}: there are 1 to ${view.state.shards.at(-1)?.id ?? 0}`;
+    reply({ code: 'INVALID_ARGUMENT', message }, null);
+    return;
+  }
+  const here = isLeader ? (done: Answered<'transfer'>): void => transfer(host, replica, node, done) : null;
+  calls.askLeader({ group, method: 'transfer', request, deadlineMs: CALL_MS, here }, reply);
+}
+
+/** `node`: 0 leaves the choice to this node. */
+function transfer(host: Host, replica: Replica, node: NodeId, reply: Answered<'transfer'>): void {
+  const group = nameOf(replica.group);
+  if (node === host.nodeId) {
+    reply(null, { leader: node, tookMs: 0 });
+    return;
+  }
+  const { homes, voters } = replica.configuration;
+  const home = homes.find((known) => known.node === node && voters.includes(known.replica));
+  if (node !== 0 && home === undefined) {
+    reply({ code: 'INVALID_ARGUMENT', message: `node ${node} has no voting replica of ${group}` }, null);
+    return;
+  }
+  const { leaderTransfers } = host;
+  const constraint = home === undefined ? {} : { to: home.replica };
+  const to = leaderTransfers.begin(replica, { reason: 'request', ...constraint });
+  if (to === 0) {
+    const message =
+      `${node === 0 ? 'no other node can' : `node ${node} can't`} lead ${group} now: it must be up and not stopping, with ` +
+      'disk space, a right clock, and a sound replica that follows the present leader';
+    reply({ code: 'UNAVAILABLE', message }, null);
+    return;
+  }
+  leaderTransfers.watch(replica, Infinity, ({ isDone, tookMs }) => {
+    if (isDone) reply(null, { leader: replica.leaderNode, tookMs });
+    else reply({ code: 'UNAVAILABLE', message: `replica ${to} did not take ${group} over in time` }, null);
+  });
+}
+
+/** Answers `joinToken` calls. Any member can, also without a quorum, since tokens are derived from the cluster secret. */
+function answerJoinToken(
+  { options: { ports } }: Pick<ClusterNode, 'options'>,
+  request: ControlMethods['joinToken']['request'],
+  reply: Answered<'joinToken'>,
+): void {
+  const { validMs } = request;
+  if (!(validMs >= 1 && validMs <= TOKEN_VALID_MS_MAX)) {
+    reply({ code: 'INVALID_ARGUMENT', message: 'a join token is valid for 1 ms to 365 days' }, null);
+    return;
+  }
+  const expiresMs = Math.floor(ports.clock.wallMs() + validMs);
+  const token = ports.authenticator?.createToken(expiresMs) ?? null;
+  if (token === null) {
+    const message =
+      'this node does not have the cluster secret yet: ask another one, or see `quorate doctor`';
+    reply({ code: 'UNAVAILABLE', message }, null);
+    return;
+  }
+  ports.logger.info('a join token was made', { correlationId: correlationIdOf(request), expiresMs });
+  reply(null, { token, expiresMs });
+}

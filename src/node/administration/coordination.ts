@@ -16,10 +16,8 @@ import type { OrderRequest, ReportedMembers } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
 import type { LogStore } from '../../storage/index.js';
 import type { NodePorts } from '../api.js';
-import type { ClusterView } from '../cluster/cluster-view.js';
-import type { MemberLiveness } from '../cluster/member-liveness.js';
-import { proposeToMeta } from '../cluster/meta-client.js';
-import { leadingMetaReplica } from '../cluster/meta-history.js';
+import type { ClusterView, MemberLiveness } from '../cluster/cluster-view.js';
+import { leadingMetaReplica, proposeToMeta } from '../cluster/meta-client.js';
 import type { NodeCalls } from '../cluster/node-calls.js';
 import { Orders, type OrdersDeps } from './orders.js';
 

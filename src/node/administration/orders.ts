@@ -31,7 +31,7 @@ import { isJoint, type ChangeRefusal, type MembershipChange, type Configuration 
 import type { LogStore, Successor } from '../../storage/index.js';
 import { nameOf } from '../cluster/node-calls.js';
 import { asMembers } from '../replicas/lifecycle.js';
-import { decodeNumber, encodeNumber, VALUE_FENCE } from '../start/node-identity.js';
+import { decodeNumber, encodeNumber, VALUE_FENCE } from '../cluster/node-identity.js';
 import { successorOf } from '../replicas/replica-replacement.js';
 
 /** How often it is checked whether a change is in force. */

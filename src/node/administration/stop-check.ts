@@ -7,8 +7,7 @@ import type { ControlClient } from '../../ports/index.js';
 import type { Configuration } from '../../raft/index.js';
 import type { NodeStatus } from '../api.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import type { Answered } from '../cluster/node-calls.js';
-import { askStatuses } from '../cluster/replica-survey.js';
+import { askStatuses, type Answered } from '../cluster/node-calls.js';
 import { nameGroups } from '../readiness.js';
 
 export interface StopRisks {

@@ -1,23 +1,32 @@
 /** Answers the calls of `quorate backup create`, and tells of the last backup in metrics (docs/decisions/0055-backups.md). */
 import {
+  ByteWriter,
   EMPTY_BYTES,
   META_GROUP,
   type GroupId,
   type MetricsRegistry,
   type MonoMs,
+  type WallMs,
 } from '../../base/index.js';
-import type { Replica } from '../../group/index.js';
+import { NO_VALUE, putKeyRecord, KeyRecordKind } from '../../codec/index.js';
+import type { FeedReader, Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
+import { EventKind, FEED_START, FeedEvents, Item, type FeedPosition } from '../../kv/index.js';
 import { SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
-import type { BackupStatus, ControlFailure, ControlMethods, LastBackup } from '../../ports/index.js';
+import type {
+  BackupStatus,
+  Clock,
+  ControlFailure,
+  ControlMethods,
+  LastBackup,
+  Timers,
+} from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
+import type { CheckpointStore, CheckpointStream } from '../../storage/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import type { MetaClient } from '../cluster/meta-client.js';
-import { leadingMetaReplica } from '../cluster/meta-history.js';
+import { leadingMetaReplica, type MetaClient } from '../cluster/meta-client.js';
 import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
 import { catchUp } from './replica-commands.js';
-import { readChanges } from './shard-changes.js';
-import { ShardCuts, type ShardCutsDeps } from './shard-cuts.js';
 import { backupStatusOf, LAST_BACKUP_ENTRY, lastBackupOf, RESTORE_ENTRY, restoreOf } from './stored-state.js';
 
 export interface BackupServiceDeps extends ShardCutsDeps {
@@ -121,4 +130,181 @@ function refusalWhileIncomplete(state: MetaState): ControlFailure | null {
     code: 'REFUSED',
     message: `the cluster is being filled, and has only some of its keys: ${readOnly.reason}`,
   };
+}
+
+const PAGE_BYTES = 256 * 1024;
+const IDLE_MS_MAX = 300_000;
+/** Beyond this the oldest one is given up: most likely its command was killed. */
+const CUTS_MAX = 16;
+
+const NOT_READY: ControlMethods['backupRead']['response'] = {
+  isReady: false,
+  ...{ index: 0, term: 0, timeMs: 0, fileBytes: 0, crc: 0, dataBytes: 0 },
+  page: new Uint8Array(0),
+};
+
+interface Cut {
+  usedAtMs: MonoMs;
+  timeMs: WallMs;
+  dataBytes: number;
+  /** Both are null while the checkpoint is being written. */
+  stream: CheckpointStream | null;
+  failure: ControlFailure | null;
+}
+
+export interface ShardCutsDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly checkpointStore: CheckpointStore;
+  readonly hasRoomFor: (bytes: number) => boolean;
+  /** Grows with every start of the node, so that the id of a cut is not used again. */
+  readonly bootNumber: number;
+}
+
+/**
+ * The checkpoints that backups are reading from this node. Each file stays open, and so on disk, until its last page was read or
+ * nobody has asked for a while. So a slow target costs the node no memory.
+ */
+class ShardCuts {
+  private readonly cuts = new Map<number, Cut>();
+  private lastId: number;
+
+  constructor(private readonly deps: ShardCutsDeps) {
+    this.lastId = deps.bootNumber * 2 ** 32;
+  }
+
+  /** Returns the id of the new cut. */
+  begin(replica: Replica): number {
+    const { clock, timers, checkpointStore, hasRoomFor } = this.deps;
+    const [oldest = 0] = this.cuts.keys();
+    if (this.cuts.size >= CUTS_MAX) this.release(oldest);
+    const id = ++this.lastId;
+    const cut: Cut = { usedAtMs: clock.monoMs(), timeMs: 0, dataBytes: 0, stream: null, failure: null };
+    this.cuts.set(id, cut);
+    const fail = (why: string): void => {
+      cut.failure = { code: 'UNAVAILABLE', message: `shard ${replica.group} has no checkpoint here: ${why}` };
+    };
+    catchUp(replica, timers, (failure) => {
+      if (failure !== null) return fail(failure.message);
+      cut.timeMs = clock.wallMs();
+      const { bytes = 0, coldBytes = 0 } = replica.machine.figures?.() ?? {};
+      cut.dataBytes = bytes + coldBytes;
+      // A checkpoint that fills the disk would end the node.
+      const isCurrent = replica.checkpoints.pointers[0]?.index === replica.appliedIndex;
+      if (!isCurrent && !hasRoomFor(cut.dataBytes)) return fail('the disk is nearly full');
+      replica.checkpoints.request((outcome) => {
+        if (outcome.kind !== 'done')
+          return fail(outcome.kind === 'empty' ? 'its log is empty' : outcome.reason);
+        checkpointStore.openStream(replica.group, outcome.pointer, (error, stream) => {
+          if (stream === null) fail(String(error));
+          else if (this.cuts.has(id)) cut.stream = stream;
+          else stream.release();
+        });
+      });
+    });
+    return id;
+  }
+
+  read(
+    { cut: id, offset, release }: ControlMethods['backupRead']['request'],
+    reply: Answered<'backupRead'>,
+  ): void {
+    if (release) {
+      this.release(id);
+      return reply(null, NOT_READY);
+    }
+    const cut = this.cuts.get(id);
+    if (cut === undefined)
+      return reply({ code: 'UNAVAILABLE', message: 'the node has given up the cut' }, null);
+    cut.usedAtMs = this.deps.clock.monoMs();
+    const { stream, failure, timeMs, dataBytes } = cut;
+    if (failure !== null) {
+      this.release(id);
+      return reply(failure, null);
+    }
+    if (stream === null) return reply(null, NOT_READY);
+    const { bytes: fileBytes, crc, meta } = stream;
+    if (offset >= fileBytes)
+      return reply({ code: 'INVALID_ARGUMENT', message: `the cut has ${fileBytes} bytes` }, null);
+    stream.read(offset, new Uint8Array(Math.min(PAGE_BYTES, fileBytes - offset)), (error, page) => {
+      const isFailed = error !== null || page.length === 0;
+      if (isFailed || offset + page.length === fileBytes) this.release(id);
+      if (isFailed) {
+        const why = error?.message ?? 'it ends too early';
+        return reply({ code: 'UNAVAILABLE', message: `a checkpoint can't be read: ${why}` }, null);
+      }
+      const { index, term } = meta;
+      reply(null, { isReady: true, index, term, timeMs, fileBytes, crc, dataBytes, page });
+    });
+  }
+
+  poll(nowMs: MonoMs): void {
+    for (const [id, { usedAtMs }] of this.cuts) if (nowMs - usedAtMs > IDLE_MS_MAX) this.release(id);
+  }
+
+  stop(): void {
+    for (const id of this.cuts.keys()) this.release(id);
+  }
+
+  private release(id: number): void {
+    this.cuts.get(id)?.stream?.release();
+    this.cuts.delete(id);
+  }
+}
+
+/** About a thousand events, which take a millisecond. */
+const EVENT_BYTES_MAX = 32 * 1024;
+/** If the values of these events are larger, fewer events are read. One value that is larger ends the attempt. An answer may be limited to 1 MiB. */
+const RECORD_BYTES_MAX = 768 * 1024;
+const FEWER_EVENTS = 8;
+
+type Page = ControlMethods['backupChanges']['response'];
+
+const UNKNOWN: Page = { status: 'unknown', records: EMPTY_BYTES, next: FEED_START, timeMs: 0, keys: 0 };
+
+/**
+ * Reads a page of a shard's changes for an incremental backup: the keys of the feed's events, with their present values. A reader that
+ * has applied all pages up to the end has the shard's state at that position (docs/decisions/0014-change-feed.md).
+ */
+function readChanges(replica: Replica, after: FeedPosition, wallMs: WallMs): Page {
+  const feed = replica.feed.open(() => undefined);
+  if (feed === null) return UNKNOWN;
+  const page = readPage(feed, after);
+  feed.close();
+  const { machine } = replica;
+  const timeMs = Math.max(wallMs, machine.timestampMs());
+  return page === null ? UNKNOWN : { ...page, timeMs, keys: machine.figures?.().items ?? 0 };
+}
+
+function readPage(feed: FeedReader, after: FeedPosition): Omit<Page, 'timeMs' | 'keys'> | null {
+  for (let bytesMax = EVENT_BYTES_MAX; bytesMax >= 1; bytesMax /= FEWER_EVENTS) {
+    const events = new ByteWriter(4096);
+    const answer = feed.read(after, bytesMax, events);
+    if (answer.kind === 'end') return { status: 'end', records: EMPTY_BYTES, next: answer.next };
+    if (answer.kind !== 'changes') return null;
+    const records = recordsOf(feed, new FeedEvents().reset(events.view()));
+    if (records === 'too_large') continue;
+    if (records === 'not_of_keys') return null;
+    const { next, newest } = answer;
+    return { status: next.version === newest.version ? 'end' : 'more', records, next };
+  }
+  return null;
+}
+
+function recordsOf(feed: FeedReader, event: FeedEvents): Uint8Array | 'too_large' | 'not_of_keys' {
+  const w = new ByteWriter(4096);
+  const item = new Item();
+  while (event.next()) {
+    const { kind, database } = event;
+    if (kind === EventKind.deleted || kind === EventKind.expired || kind === EventKind.evicted) {
+      putKeyRecord(w, KeyRecordKind.delete, database, 0, event, NO_VALUE);
+    } else if (kind !== EventKind.set && kind !== EventKind.expiry) {
+      return 'not_of_keys';
+    } else if (!feed.itemOf(event.hash, event.version, item)) {
+      putKeyRecord(w, KeyRecordKind.superseded, database, 0, event, NO_VALUE);
+    } else if (w.length + item.valueEnd - item.valueStart > RECORD_BYTES_MAX) {
+      return 'too_large';
+    } else putKeyRecord(w, KeyRecordKind.put, database, item.expiryMs, event, item);
+  }
+  return w.view();
 }

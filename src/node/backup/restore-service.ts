@@ -3,15 +3,41 @@
  * (docs/decisions/0056-restores.md).
  */
 import { USER_TABLE, type UserTable } from '../../access/index.js';
-import { META_GROUP, type MetricsRegistry, type MonoMs } from '../../base/index.js';
+import {
+  ByteWriter,
+  META_GROUP,
+  ShortBytesError,
+  type ByteReader,
+  type ErrorReason,
+  type MetricsRegistry,
+  type MonoMs,
+} from '../../base/index.js';
+import { KeyRecordKind, KeyRecordReader } from '../../codec/index.js';
+import type { Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import {
+  beginCommand,
+  beginNestedCommands,
+  beginSet,
+  beginTransaction,
+  ExpiryKind,
+  finishTransaction,
+  KvError,
+  Op,
+  putDatabase,
+  putKey,
+  putValue,
+  SetFlag,
+  Tag,
+  TRANSACTION_COMMANDS_MAX,
+} from '../../kv/index.js';
 import { SETTING_VALUE_MAX, USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
-import type { ControlFailure, ControlMethods, RestoreState } from '../../ports/index.js';
+import type { Clock, ControlFailure, ControlMethods, RestoreState, Timers } from '../../ports/index.js';
 import { isUserTable, tableOf } from '../access/user-administration.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import type { MetaClient } from '../cluster/meta-client.js';
-import { leadingMetaReplica } from '../cluster/meta-history.js';
+import { leadingMetaReplica, type MetaClient } from '../cluster/meta-client.js';
 import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
-import { ShardRestores, type ShardRestoresDeps } from './shard-restores.js';
+import { catchUp, write } from './replica-commands.js';
 import { RESTORE_ENTRY, restoreEntryOf, restoreOf, type EndedRestore } from './stored-state.js';
 
 type Request = ControlMethods['restoreState']['request'];
@@ -132,4 +158,165 @@ function merge(own: UserTable, added: UserTable): UserTable {
     ...second.filter(({ name }) => !first.some((known) => known.name === name)),
   ];
   return { users: union(own.users, added.users), roles: union(own.roles, added.roles) };
+}
+
+type ShardRequest = ControlMethods['restoreShard']['request'];
+type Reply = Answered<'restoreShard'>;
+
+/** The longest value that a client can have made, and its key. */
+const UPLOAD_BYTES_MAX = 65 * 1024 * 1024;
+const UPLOAD_IDLE_MS_MAX = 60_000;
+
+/** Records that arrive in pieces. There is one at a time. */
+interface Upload {
+  readonly id: string;
+  readonly records: ByteWriter;
+  usedAtMs: MonoMs;
+}
+
+export interface ShardRestoresDeps {
+  readonly host: Host;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly writeRefusal: () => ErrorReason | null;
+  /** The restore of which this node knows. */
+  readonly restore: () => RestoreState | null;
+}
+
+/**
+ * Writes the batches of a restore into the shards that this node leads. A batch becomes one transaction of `set` commands, so it
+ * costs one call and one result for about a thousand keys.
+ */
+class ShardRestores {
+  private upload: Upload | null = null;
+
+  constructor(private readonly deps: ShardRestoresDeps) {}
+
+  poll(nowMs: MonoMs): void {
+    if (this.upload !== null && nowMs - this.upload.usedAtMs > UPLOAD_IDLE_MS_MAX) this.upload = null;
+  }
+
+  answer(request: ShardRequest, reply: Reply): void {
+    const { host, timers, writeRefusal } = this.deps;
+    const { action, shard } = request;
+    const replica = shard === META_GROUP ? null : host.replica(shard);
+    if (replica?.accepts !== true)
+      return reply({ code: 'NOT_LEADER', message: `node ${host.nodeId} does not lead shard ${shard}` }, null);
+    const restore = this.deps.restore();
+    const needsRestore = action !== 'count' || request.restore !== '';
+    if (needsRestore && restore?.id !== request.restore)
+      return reply({ code: 'STALE_MAP', message: `node ${host.nodeId} does not know this restore` }, null);
+    if (action === 'count' || action === 'count_lasting') {
+      return catchUp(replica, timers, (failure) =>
+        reply(failure, failure === null ? { keys: countKeys(replica, action === 'count') } : null),
+      );
+    }
+    const refusal = writeRefusal();
+    if (refusal !== null)
+      return reply({ code: refusal, message: `node ${host.nodeId} takes no writes` }, null);
+    if (action !== 'clear') this.writeRecords(replica, request, reply);
+    else if (restore?.closesCluster === true) clear(replica, reply);
+    else reply({ code: 'REFUSED', message: 'only the restore of a whole cluster removes keys' }, null);
+  }
+
+  private writeRecords(replica: Replica, { action, records, piece }: ShardRequest, reply: Reply): void {
+    const whole = piece === null ? records : this.addPiece(piece, records);
+    if (whole === null) return reply(null, { keys: 0 });
+    if ('code' in whole) return reply(whole, null);
+    const command = encodeBatch(whole, action === 'add' ? SetFlag.ifAbsent : 0);
+    if (command === null) return reply({ code: 'INVALID_ARGUMENT', message: 'malformed records' }, null);
+    write(replica, command, (failure, result) => {
+      const outcome = result === null ? failure : writtenKeys(result);
+      if (typeof outcome === 'number') reply(null, { keys: outcome });
+      else reply(outcome, null);
+    });
+  }
+
+  /** Returns all records after the last piece, and null before it. */
+  private addPiece(
+    { id, offset, totalBytes }: NonNullable<ShardRequest['piece']>,
+    bytes: Uint8Array,
+  ): Uint8Array | ControlFailure | null {
+    if (totalBytes > UPLOAD_BYTES_MAX || offset + bytes.length > totalBytes)
+      return { code: 'TOO_LARGE', message: `a key with its value has ${totalBytes} bytes` };
+    if (offset === 0) this.upload = { id, records: new ByteWriter(totalBytes + 1), usedAtMs: 0 };
+    const { upload } = this;
+    if (upload?.id !== id || upload.records.length !== offset)
+      return { code: 'UNAVAILABLE', message: 'the node lacks the earlier pieces of a large value' };
+    upload.records.bytes(bytes);
+    upload.usedAtMs = this.deps.clock.monoMs();
+    if (upload.records.length < totalBytes) return null;
+    this.upload = null;
+    return upload.records.view();
+  }
+}
+
+function countKeys({ machine }: Replica, withExpiring: boolean): number {
+  const databases = machine.databaseFigures?.() ?? [];
+  return databases.reduce(
+    (sum, { items, expiringItems }) => sum + items - (withExpiring ? 0 : expiringItems),
+    0,
+  );
+}
+
+function clear(replica: Replica, reply: Reply): void {
+  const command = new ByteWriter(8);
+  beginCommand(command, Op.flushAll);
+  write(replica, command, (failure, result) => {
+    if (result?.u8() === Tag.ok) reply(null, { keys: 0 });
+    else reply(result === null ? failure : failureOf(result.u8()), null);
+  });
+}
+
+/** Null: the bytes are not records to be written. */
+function encodeBatch(bytes: Uint8Array, setFlags: number): ByteWriter | null {
+  const w = new ByteWriter(bytes.length + 64 * 1024);
+  beginTransaction(w, 0);
+  const commandsAt = beginNestedCommands(w);
+  let count = 0;
+  try {
+    for (const record = new KeyRecordReader(bytes); record.next(); count++) {
+      if (record.kind > KeyRecordKind.putWithTtl || count === TRANSACTION_COMMANDS_MAX) return null;
+      w.u32(0);
+      const start = w.length;
+      beginSet(w, setFlags, expiryKindOf(record), record.ms);
+      putDatabase(w.buffer, start, record.database);
+      putKey(w, bytes, record.keyStart, record.keyEnd);
+      putValue(w, bytes, record.valueStart, record.valueEnd);
+      w.putU32(start - 4, w.length - start);
+    }
+  } catch (error) {
+    if (error instanceof ShortBytesError) return null;
+    throw error;
+  }
+  finishTransaction(w, 0, commandsAt, count, false);
+  return w;
+}
+
+function expiryKindOf({ kind, ms }: KeyRecordReader): number {
+  if (kind === KeyRecordKind.putWithTtl) return ExpiryKind.relative;
+  return ms === 0 ? ExpiryKind.none : ExpiryKind.absolute;
+}
+
+/** Counts the `ok` results of a batch. A key that existed, and was left alone, has `nil`. */
+function writtenKeys(result: ByteReader): number | ControlFailure {
+  if (result.u8() !== Tag.array) return failureOf(result.u8());
+  let written = 0;
+  for (let left = result.u32(); left > 0; left--) {
+    const tag = result.u8();
+    if (tag === Tag.error) return failureOf(result.u8());
+    if (tag === Tag.ok) written++;
+  }
+  return written;
+}
+
+function failureOf(error: number): ControlFailure {
+  if (error === KvError.prefixFull)
+    return { code: 'PREFIX_FULL', message: 'a prefix has reached the memory limit of its rule' };
+  if (error === KvError.readOnly) return { code: 'READ_ONLY', message: 'the cluster is read-only' };
+  if (error === KvError.shardBusy)
+    return { code: 'OVERLOADED', message: 'the shard is busy with long requests' };
+  if (error === KvError.notServedYet)
+    return { code: 'UNAVAILABLE', message: 'the shard has not reached the cluster version yet' };
+  return { code: 'INVALID_ARGUMENT', message: `the shard refused a key with error ${error}` };
 }

@@ -6,7 +6,7 @@
  * that changed since it last got something, so nodes that share no group with others learn of leaders too. Frames get lost only
  * when a link goes down. After that, and once a minute in any case, the node gets everything again.
  */
-import { ByteWriter, type GroupId, type MapVersion, type NodeId } from '../../base/index.js';
+import { ByteWriter, type GroupId, type MapVersion, type MonoMs, type NodeId } from '../../base/index.js';
 import {
   encodeAddressRecords,
   encodeReachability,
@@ -20,7 +20,8 @@ import type { Host } from '../../host/index.js';
 import { decodeMetaState, encodeMetaState, type MetaState } from '../../meta/index.js';
 import type { CancelTimer, Entropy, Logger, PeerNetwork, Timers } from '../../ports/index.js';
 import type { RoleChange } from '../../raft/index.js';
-import type { ReachabilityReport } from '../../topology/index.js';
+import type { LeaderHints, ReachabilityReport } from '../../topology/index.js';
+import { encodeHints, mergeHints } from './node-identity.js';
 import type { ClusterView } from './cluster-view.js';
 import type { PeerBook } from './peer-book.js';
 
@@ -189,5 +190,38 @@ export class Gossip {
   private sendAddresses(peer: NodeId): boolean {
     const news = this.deps.book.changedAddresses();
     return news.length === 0 || this.deps.peers.send(peer, 'forward', encodeAddressRecords(this.w, news));
+  }
+}
+
+/** By then the first leaders after a start are known. */
+const FIRST_MS = 5000;
+const RETRY_MS = 60_000;
+
+/**
+ * Keeps leader hints on disk, so a node that starts can forward commands at once instead of waiting for gossip. It writes them
+ * seldom: an outdated hint costs one refusal, which names the right leader.
+ */
+export class LeaderHintCache {
+  private writtenSequence = 0;
+  private dueMs = 0;
+
+  constructor(
+    private readonly hints: LeaderHints,
+    private readonly write: (bytes: Uint8Array) => void,
+  ) {}
+
+  /** `kept`: the hints that an earlier start stored; null when there are none. */
+  load(kept: Uint8Array | null, nowMs: MonoMs): void {
+    if (kept !== null) mergeHints(this.hints, kept);
+    this.writtenSequence = this.hints.sequence;
+    this.dueMs = nowMs + FIRST_MS;
+  }
+
+  poll(nowMs: MonoMs): void {
+    const { sequence } = this.hints;
+    if (nowMs < this.dueMs || sequence === this.writtenSequence) return;
+    this.dueMs = nowMs + RETRY_MS;
+    this.writtenSequence = sequence;
+    this.write(encodeHints(this.hints));
   }
 }

@@ -18,6 +18,7 @@ import type { Host } from '../../host/index.js';
 import { Tag } from '../../kv/index.js';
 import {
   decodeMetaState,
+  differencesBetween,
   EMPTY_REPORT,
   encodeBootstrap,
   encodeRaise,
@@ -26,6 +27,7 @@ import {
   encodeSetting,
   encodeShares,
   encodeStoreUsers,
+  historyOf,
   MetaMachine,
   readMetaState,
   type GroupMembers,
@@ -33,11 +35,9 @@ import {
   type NewShare,
   type StoredUsers,
 } from '../../meta/index.js';
-import type { ControlClient, ControlFailure, ControlMethods, Instance } from '../../ports/index.js';
+import type { ControlClient, ControlFailure, ControlMethods, Instance, Logger } from '../../ports/index.js';
 import type { ClusterView } from './cluster-view.js';
-import { findDuplicateInstance } from './duplicate-instance.js';
-import { leadingMetaReplica } from './meta-history.js';
-import type { Answered, NodeCalls } from './node-calls.js';
+import { callNode, type Answered, type NodeCalls } from './node-calls.js';
 
 const CALL_MS = 3000;
 
@@ -186,4 +186,86 @@ export function proposeToMeta(replica: Replica, command: Uint8Array, done: Done)
 function stateOf(replica: Replica): MetaState {
   assert(replica.machine instanceof MetaMachine, 'a replica of the meta group');
   return replica.machine.state;
+}
+
+// ---- meta history -----------------------------------------------------------------------------------------------
+//
+// Decides between two leaders of the meta group (docs/decisions/0027-one-cluster-state.md). The group may have been recovered
+// twice, on nodes that did not know of each other. Then there are two histories, each with a leader that decides alone, and one
+// has to end. The history with the higher number wins. The map that every node gets has that number, so every node can tell by
+// itself.
+//
+// A replica of the other history decides nothing more. Its node asks the winner, and deletes the replica
+// (replicas/lifecycle.ts).
+
+/** The replica of the meta group on this node, if it leads the group and its history has not ended; else null. */
+export function leadingMetaReplica(
+  host: Pick<Host, 'replica'>,
+  view: Pick<ClusterView, 'state'>,
+): Replica | null {
+  const replica = host.replica(META_GROUP);
+  if (replica?.serves !== true) return null;
+  return isOfOlderHistory(replica, view.state) ? null : replica;
+}
+
+/** Logs what a replica of the meta group decided in a history that ended, before the replica is deleted. */
+export function logLostHistory(replica: Replica, state: MetaState, logger: Logger): void {
+  if (replica.group !== META_GROUP || !(replica.machine instanceof MetaMachine)) return;
+  const own = historyOf({ configurationVersion: replica.configuration.version });
+  if (own === 0 || !isOfOlderHistory(replica, state)) return;
+  logger.warn('the meta group was recovered on two nodes, and this node gives way to the other one', {
+    history: own,
+    wins: historyOf(state.metaGroup),
+    lost: differencesBetween(replica.machine.state, state),
+  });
+}
+
+function isOfOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): boolean {
+  return historyOf({ configurationVersion: configuration.version }) < historyOf(metaGroup);
+}
+
+// ---- duplicate instance -----------------------------------------------------------------------------------------
+//
+// Finds out whether an earlier start of a node still runs, when the node seems to start again
+// (docs/decisions/0017-who-is-refused.md).
+//
+// A copy of a data directory that was made while the node ran starts with the same boot number as a restart of the node would.
+// The difference is that before a restart the earlier process ended. So the leader of the meta group calls the address of the
+// earlier start. If nothing answers, the earlier process has ended or hangs, and the new start is accepted.
+
+/** A process that runs answers at once. A host that is gone never does, and then the new start has to wait for this time. */
+const ANSWER_MS = 1000;
+
+/** `done` gets the refusal of `start` when an earlier start of its node runs, else null. */
+export function findDuplicateInstance(
+  state: MetaState,
+  start: Instance,
+  /** This node, which leads the meta group. */
+  self: Instance,
+  client: ControlClient,
+  done: (refusal: ControlFailure | null) => void,
+): void {
+  const node = state.nodes.find(({ instanceId }) => instanceId === start.instanceId);
+  const before = state.profiles.find((profile) => profile.node === node?.id);
+  if (node === undefined || before === undefined || before.bootNumber >= start.profile.bootNumber) {
+    done(null);
+    return;
+  }
+  const answered = (running: Instance | null): void => {
+    const isRunning = running?.instanceId === node.instanceId && running.profile.nonce === before.nonce;
+    done(isRunning ? refusalOf(node.id, running.addresses.grpc) : null);
+  };
+  if (self.instanceId === node.instanceId) {
+    answered(self);
+    return;
+  }
+  const request = { from: self, clusterId: state.clusterId };
+  callNode(client, node, 'hello', request, ANSWER_MS, (_, response) => answered(response?.self ?? null));
+}
+
+function refusalOf(node: number, address: string): ControlFailure {
+  const message =
+    `node ${node} runs at ${address}, and this data directory is a copy that was taken of it while it ran. ` +
+    'Start this one with an empty directory: it joins as a node of its own';
+  return { code: 'OLD_DATA_DIRECTORY', message };
 }

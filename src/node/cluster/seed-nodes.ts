@@ -6,7 +6,7 @@
 import type { Fatal, MonoMs, NodeId } from '../../base/index.js';
 import type { Clock, ControlClient, HelloResponse, Instance } from '../../ports/index.js';
 import type { NodeSettings } from '../../settings/index.js';
-import type { AddressProblems } from './address-problems.js';
+import type { AddressProblems } from './addresses.js';
 import type { ClusterView } from './cluster-view.js';
 import { greet } from './node-calls.js';
 import type { PeerBook } from './peer-book.js';

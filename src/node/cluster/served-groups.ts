@@ -14,8 +14,7 @@ import { hasEnded } from '../../meta/index.js';
 import type { Clock } from '../../ports/index.js';
 import { isVoter } from '../../raft/index.js';
 import type { NodeSettings } from '../../settings/index.js';
-import type { ClusterView } from './cluster-view.js';
-import type { MemberLiveness } from './member-liveness.js';
+import type { ClusterView, MemberLiveness } from './cluster-view.js';
 
 /** A group may be without a leader for this many election time-outs before this node calls it unserved. */
 const ELECTIONS_PATIENCE = 10;

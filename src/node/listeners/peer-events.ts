@@ -1,12 +1,21 @@
 /** Hands the events of the links to other nodes to the parts of this node that they concern. */
-import type { NodeId } from '../../base/index.js';
+import { copyBytes, type NodeId } from '../../base/index.js';
+import {
+  decodeForwardFrame,
+  carriesCommands,
+  MalformedFrame,
+  type ForwardVisitor,
+} from '../../codec/index.js';
+import type { ClusterBus, ForwardServer, Gateway, Relays } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
-import type { PeerChannel, PeerHandlers, PeerIdentity } from '../../ports/index.js';
-import type { MemberLiveness } from '../cluster/member-liveness.js';
+import type { Logger, PeerChannel, PeerHandlers, PeerIdentity } from '../../ports/index.js';
+import type { MemberLiveness } from '../cluster/cluster-view.js';
+import type { Gossip } from '../cluster/gossip.js';
 import type { PeerBook } from '../cluster/peer-book.js';
 import type { NodeRegistration } from '../cluster/registration.js';
+import type { GracefulShutdown } from '../graceful-shutdown.js';
 import type { FirstElections } from '../replicas/founding.js';
-import { ForwardFrames, type ForwardFramesDeps } from './forward-frames.js';
+import type { Memory } from '../replicas/memory.js';
 
 export interface PeerEventsDeps extends ForwardFramesDeps {
   readonly host: Host;
@@ -84,5 +93,90 @@ export class PeerEvents implements PeerHandlers {
   onDrain(node: NodeId, channel: PeerChannel): void {
     if (channel === 'bulk') this.deps.host.onBulkDrain(node);
     else if (channel === 'forward' && !this.isStopped) this.deps.forwardServer.onDrain();
+  }
+}
+
+export interface ForwardFramesDeps {
+  readonly nodeId: NodeId;
+  readonly relays: Relays;
+  readonly bus: ClusterBus;
+  readonly gossip: Gossip;
+  readonly forwardServer: ForwardServer;
+  readonly gateway: Gateway;
+  readonly memory: Memory;
+  readonly shutdown: GracefulShutdown;
+  readonly logger: Logger;
+}
+
+/**
+ * Reads the frames of the `forward` channel: commands that another node forwards, answers to forwarded commands, and gossip.
+ * Commands and answers may come through a third node (gateway/forwarding/relays.ts). A malformed frame is logged, and read only up
+ * to the fault: the commands and answers before that take effect.
+ */
+export class ForwardFrames {
+  /** The node whose frame is being read, and the node that passed it on; 0 when it came directly. */
+  private from: NodeId = 0;
+  private via: NodeId = 0;
+  private readonly visitor: ForwardVisitor;
+
+  constructor(private readonly deps: ForwardFramesDeps) {
+    const { gossip, forwardServer, gateway, memory, shutdown, bus } = deps;
+    this.visitor = {
+      onRequests: (version) => gossip.onMapVersion(this.from, version),
+      onRequest: (id, shard, hops, remainingMs, bytes, start, end, context) => {
+        forwardServer.onRequest(
+          this.from,
+          this.via,
+          id,
+          shard,
+          hops,
+          remainingMs,
+          bytes,
+          start,
+          end,
+          context,
+        );
+      },
+      onResponses: (version) => gossip.onMapVersion(this.from, version),
+      onResponse: (id, bytes, start, end) => gateway.onResponse(this.from, id, bytes, start, end),
+      onGossip: (_node, version) => gossip.onMapVersion(this.from, version),
+      onGossipGroup: (group, term, configurationVersion, leader) =>
+        gossip.onHint(group, term, configurationVersion, leader),
+      onMapRequest: (known) => gossip.onMapRequest(this.from, known),
+      onMemory: (report) => memory.onReport(this.from, report),
+      onAccessStats: (group, hashes) => memory.onAccessStats(group, hashes),
+      onReachability: (reports) => gossip.onReachability(reports),
+      onAddresses: (records) => gossip.onAddresses(records),
+      onLeaving: () => shutdown.onStopping(this.from),
+      onRelayed: (from, to, batch, bytes, start, end) =>
+        this.onRelayed(from, to, batch, bytes, bytes.subarray(start, end)),
+      onUndelivered: (to, batch) => gateway.onUndelivered(to, this.from, batch),
+      onBusFrame: (number) => bus.onFrame(this.from, number),
+      onBusMessage: (topic, bytes, start, end) => bus.onMessage(this.from, topic, bytes, start, end),
+      onMap: (_version, bytes, start, end) => gossip.onMapFrame(this.from, copyBytes(bytes, start, end)),
+    };
+  }
+
+  onFrame(from: NodeId, frame: Uint8Array): void {
+    this.from = from;
+    this.via = 0;
+    try {
+      decodeForwardFrame(frame, this.visitor);
+    } catch (error) {
+      if (!(error instanceof MalformedFrame)) throw error;
+      this.deps.logger.warn('malformed forward frame dropped', { from, error: error.message });
+    }
+  }
+
+  /** A frame for this node is read as if it had come from its sender. One for another node is passed on, if the peer itself sent it. */
+  private onRelayed(from: NodeId, to: NodeId, batch: number, whole: Uint8Array, frame: Uint8Array): void {
+    const peer = this.from;
+    if (this.via !== 0 || !carriesCommands(frame))
+      throw new MalformedFrame('relayed: no commands, and no answers');
+    if (to === this.deps.nodeId) {
+      this.from = from;
+      this.via = peer;
+      decodeForwardFrame(frame, this.visitor);
+    } else if (from === peer) this.deps.relays.passOn(peer, to, batch, whole);
   }
 }

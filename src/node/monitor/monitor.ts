@@ -8,9 +8,9 @@ import type { MetaState } from '../../meta/index.js';
 import type { ControlMethods, EventsRequest, TopKeysRequest } from '../../ports/index.js';
 import type { RoleChange } from '../../raft/index.js';
 import type { Answered } from '../cluster/node-calls.js';
-import type { NodeService } from '../node-service.js';
-import { adviceFor } from './advice/advice.js';
-import { DiskTrend } from './advice/disk-trend.js';
+import type { NodeService } from '../api.js';
+import { adviceFor } from './advice.js';
+import { DiskTrend, KeySampling, NodeFigures, type NodeFiguresDeps } from './node-figures.js';
 import { BigKeys, TOP_KEYS_MAX, type BigKeysDeps } from './big-keys.js';
 import {
   joinClients,
@@ -19,13 +19,16 @@ import {
   joinTopKeys,
   type Answers,
 } from './cluster-figures.js';
-import { AlertEvents, type AlertEventsDeps } from './events/alert-events.js';
-import { answerEvents, type EventReaderDeps } from './events/event-reader.js';
-import { EventSender, type EventSenderDeps } from './events/event-sender.js';
-import { MemberEvents, stoppingText, type MemberEventsDeps } from './events/member-events.js';
-import { NodeEvents, type NodeEventsDeps } from './events/node-events.js';
-import { KeySampling } from './key-sampling.js';
-import { NodeFigures, type NodeFiguresDeps } from './node-figures.js';
+import {
+  AlertEvents,
+  MemberEvents,
+  NodeEvents,
+  stoppingText,
+  type AlertEventsDeps,
+  type MemberEventsDeps,
+  type NodeEventsDeps,
+} from './event-sources.js';
+import { answerEvents, EventSender, type EventReaderDeps, type EventSenderDeps } from './event-log.js';
 
 const CALL_MS = 3000;
 

@@ -1,9 +1,11 @@
 /** What this node alone answers to the calls of monitor.proto. Key names are hidden later, for each user. */
 import type { AccessControl } from '../../access/index.js';
 import type { RespServer } from '../../api/index.js';
-import type { NodeId, WallMs } from '../../base/index.js';
+import type { MetricsRegistry, MonoMs, NodeId, WallMs } from '../../base/index.js';
 import type { NodeLimits } from '../../coordinator/index.js';
-import { LOAD_STEP_MS, SLOTS_PER_RANGE } from '../../kv/index.js';
+import type { Host } from '../../host/index.js';
+import { KeySampler, LOAD_STEP_MS, SLOTS_PER_RANGE } from '../../kv/index.js';
+import type { MetaState } from '../../meta/index.js';
 import type {
   ClientInfo,
   ClientsResponse,
@@ -13,10 +15,9 @@ import type {
   TopKeysResponse,
   UsageResponse,
 } from '../../ports/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import type { DiskTrend } from './advice/disk-trend.js';
 import { TOP_KEYS_MAX, type BigKeys, type BigKeysResult } from './big-keys.js';
-import type { KeySampling } from './key-sampling.js';
 
 const NO_BIG_KEYS: BigKeysResult = { big: [], searchedKeys: 0, totalKeys: 0 };
 /** A client chooses its name, and may make it very long. */
@@ -116,3 +117,93 @@ const UNKNOWN_OF_CALLERS = {
   database: 0,
   subscriptions: 0,
 };
+
+/** The settings that decide which keys stay, and for how long. */
+const RETENTION_SETTING = /^(memory\.|eviction\.|rule:)/;
+
+export interface KeySamplingDeps {
+  readonly host: Pick<Host, 'all'>;
+  readonly view: Pick<ClusterView, 'state'>;
+  readonly clock: Clock;
+}
+
+/** Gives the node's sampler of keys to its replicas while the setting `keys.sampling` is on, and tells it the time. */
+export class KeySampling {
+  readonly sampler = new KeySampler();
+  private retention: string;
+
+  constructor(private readonly deps: KeySamplingDeps) {
+    this.retention = retentionOf(deps.view.state);
+  }
+
+  get isOn(): boolean {
+    return clusterSettingsOf(this.deps.view.state).samplesKeys;
+  }
+
+  onMap(state: MetaState): void {
+    const retention = retentionOf(state);
+    if (retention !== this.retention) this.sampler.restartPrefixes();
+    this.retention = retention;
+  }
+
+  poll(): void {
+    const { sampler, isOn } = this;
+    let [items, charge] = [0, 0];
+    for (const { machine } of this.deps.host.all()) {
+      machine.setSampler?.(isOn ? sampler : null);
+      items += machine.memory?.itemCount ?? 0;
+      charge += machine.memory?.charge ?? 0;
+    }
+    if (!isOn) sampler.clear();
+    sampler.advance(Math.floor(this.deps.clock.wallMs()), items, charge);
+  }
+}
+
+function retentionOf({ settings }: MetaState): string {
+  return JSON.stringify(settings.filter(({ name }) => RETENTION_SETTING.test(name)));
+}
+
+const SAMPLE_MS = 60_000;
+const SAMPLES_MIN = 15;
+const SAMPLES_MAX = 360;
+const HOUR_MS = 3_600_000;
+
+/**
+ * How fast this node's disk fills. The log grows and is cut again all the time, so single measurements say nothing. The most
+ * space that was free in the first third of the last hours is compared with the most in the last third.
+ */
+export class DiskTrend {
+  /** Free bytes above the reserve, once a minute, oldest first. */
+  private readonly samples: number[] = [];
+  private sampleAtMs: MonoMs | null = null;
+
+  constructor(private readonly metrics: Pick<MetricsRegistry, 'gaugeValues'>) {}
+
+  poll(nowMs: MonoMs): void {
+    // The free space is not known at once.
+    this.sampleAtMs ??= nowMs + SAMPLE_MS;
+    if (nowMs < this.sampleAtMs) return;
+    this.sampleAtMs = nowMs + SAMPLE_MS;
+    if (this.samples.push(this.spareBytes) > SAMPLES_MAX) this.samples.shift();
+  }
+
+  /** Free bytes above the reserve. Without any the node refuses writes. */
+  get spareBytes(): number {
+    const [free = 0] = this.metrics.gaugeValues('disk_free_bytes');
+    const [reserve = 0] = this.metrics.gaugeValues('disk_reserve_bytes');
+    return Math.max(0, Math.floor(free - reserve));
+  }
+
+  /** 0 unless the free space has fallen from each third to the next: a single large file is no trend. */
+  get bytesPerHour(): number {
+    const { samples, spareBytes } = this;
+    if (samples.length < SAMPLES_MIN) return 0;
+    const third = Math.floor(samples.length / 3);
+    const first = Math.max(...samples.slice(0, third));
+    const middle = Math.max(...samples.slice(third, -third));
+    const last = Math.max(...samples.slice(-third), spareBytes);
+    const [earlier, later] = [first - middle, middle - last];
+    if (Math.min(earlier, later) <= (first - last) / 10) return 0;
+    return Math.max(0, Math.round(((first - last) * HOUR_MS) / ((samples.length - third) * SAMPLE_MS)));
+  }
+}

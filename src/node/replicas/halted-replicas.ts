@@ -28,8 +28,7 @@ import type { ControlClient, EventRecorder, Instance } from '../../ports/index.j
 import type { LogStore, RecoveredGroup } from '../../storage/index.js';
 import type { NodeStatus, ReplicaStatus } from '../api.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import type { NodeCalls } from '../cluster/node-calls.js';
-import { askStatuses } from '../cluster/replica-survey.js';
+import { askStatuses, type NodeCalls } from '../cluster/node-calls.js';
 import type { Lifecycle } from './lifecycle.js';
 import type { ReplicaChecks } from './replica-checks.js';
 

@@ -24,9 +24,9 @@ import {
 import { foundingVersion, planGenesis } from '../../coordinator/index.js';
 import { encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
 import type { NodeSettings } from '../../settings/index.js';
-import type { AddressProblems } from '../cluster/address-problems.js';
+import type { AddressProblems } from '../cluster/addresses.js';
 import { callNode, greet } from '../cluster/node-calls.js';
-import type { Membership } from './node-identity.js';
+import type { Membership } from '../cluster/node-identity.js';
 import { ENDS_THE_PROCESS } from '../cluster/registration.js';
 import type {
   Clock,

@@ -16,9 +16,9 @@ import {
 } from '../../storage/index.js';
 import type { Entropy } from '../../ports/index.js';
 import type { NodePorts } from '../api.js';
-import { decodeMembership, VALUE_MEMBER, type Membership } from './node-identity.js';
+import { decodeMembership, VALUE_MEMBER, type Membership } from '../cluster/node-identity.js';
 import { successorOf } from '../replicas/replica-replacement.js';
-import { surveyReplicas, type FoundReplica } from '../cluster/replica-survey.js';
+import { surveyReplicas, type FoundReplica } from '../cluster/node-calls.js';
 
 export type RecoveryPorts = Pick<
   NodePorts,

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, mkdirSync } from 'node:fs';
 import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { OF_NODES } from '../../../src/node/administration/node-only-calls.js';
+import { OF_NODES } from '../../../src/node/administration/call-filters.js';
 import { BACKUP_METHODS, CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
 import { OpenApiClient, type Answer, type ServerEvent } from '../../support/clients/openapi-client.js';
 import {

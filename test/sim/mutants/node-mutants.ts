@@ -8,7 +8,7 @@ const PIPELINE_MUTANTS: readonly Mutant[] = [
     name: 'host-acks-before-fsync',
     rule: 'the host confirms a Ready only once its batch is durable',
     arena: { kind: 'node', faults: ['strike_acknowledgement', 'crash', 'crash_all'] },
-    file: 'src/host/persist-queue.ts',
+    file: 'src/host/turn-loop.ts',
     find: '    if (mustPersist || this.open.readys.has(replica)) {\n',
     replace: '    if (this.open.readys.has(replica)) {\n',
   },

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { ByteWriter, encodeUtf8, must, type Prng } from '../../../src/base/index.js';
 import { ForwardRequestWriter, ForwardResponseWriter } from '../../../src/codec/index.js';
-import { ForwardKind } from '../../../src/codec/peer/forward-kind.js';
+import { ForwardKind } from '../../../src/codec/peer/forward-frame.js';
 import { encodeChanges, Tag } from '../../../src/kv/index.js';
 import { playing, type CacheWorld } from '../worlds/cache-world.js';
 

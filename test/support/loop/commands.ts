@@ -6,8 +6,7 @@ import {
   reasonFromNumber,
   type ErrorReason,
 } from '../../../src/base/index.js';
-import type { ResultSink } from '../../../src/gateway/gateway-port.js';
-import { PendingCounts } from '../../../src/gateway/pending-counts.js';
+import { PendingCounts, type ResultSink } from '../../../src/gateway/gateway-port.js';
 import {
   SessionFieldsSlot,
   beginMany,

@@ -11,7 +11,7 @@ import type {
   Instance,
 } from '../../../src/ports/index.js';
 import { KNOWN_VERSIONS, type NodeAddresses, type VersionRange } from '../../../src/base/index.js';
-import { AddressProblems } from '../../../src/node/cluster/address-problems.js';
+import { AddressProblems } from '../../../src/node/cluster/addresses.js';
 import { UninitialisedNode, type OwnCluster } from '../../../src/node/start/bootstrap.js';
 import {
   applyMetaCommand,
@@ -21,8 +21,7 @@ import {
   type MetaState,
 } from '../../../src/meta/index.js';
 import { makeInstance } from './meta.js';
-import type { LoopWorld } from './world.js';
-import { quietLogger } from './world.js';
+import { quietLogger, type LoopWorld } from './world.js';
 
 type Lost = 'request' | 'reply' | null;
 

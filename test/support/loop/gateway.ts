@@ -2,7 +2,13 @@
  * A gateway on a host that the test plays. Each fake replica keeps what it is handed and answers when the test says
  * so.
  */
-import { MetricsRegistry, type ErrorReason, type GroupId, type NodeId } from '../../../src/base/index.js';
+import {
+  ByteWriter,
+  MetricsRegistry,
+  type ErrorReason,
+  type GroupId,
+  type NodeId,
+} from '../../../src/base/index.js';
 import {
   createGatewayMetrics,
   ForwardServer,
@@ -20,12 +26,10 @@ import {
 } from '../../../src/group/index.js';
 import type { Host } from '../../../src/host/index.js';
 import { putFailed, Tag } from '../../../src/kv/index.js';
-import { ByteWriter } from '../../../src/base/index.js';
 import { LeaderHints, ShardMap } from '../../../src/topology/index.js';
 import type { MetaState } from '../../../src/meta/index.js';
-import { ForwardFrames, type ForwardFramesDeps } from '../../../src/node/listeners/forward-frames.js';
-import type { RecordingSink } from './commands.js';
-import { describeCommand } from './commands.js';
+import { ForwardFrames, type ForwardFramesDeps } from '../../../src/node/listeners/peer-events.js';
+import { describeCommand, type RecordingSink } from './commands.js';
 import { makeState } from './meta.js';
 import { MemoryPeers } from './peers.js';
 import { LoopWorld, quietLogger } from './world.js';

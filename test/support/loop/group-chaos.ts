@@ -37,7 +37,7 @@ const CONNECTIONS = 6;
 const RUN_MS = 4_000;
 const STEP_MS = 4;
 const KEYS = ['a', 'b'];
-/** Below what a node refuses to lead with (clock-offsets.ts). */
+/** Below what a node refuses to lead with (clocks.ts). */
 const CLOCK_OFFSET_MS_MAX = 300;
 const TTL_MS_MAX = 60;
 /** Without faults; many election time-outs. */

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { PendingState, PendingTable } from '../../../src/gateway/pending-table.js';
+import { PendingState, PendingTable } from '../../../src/gateway/pending-commands.js';
 import { CommandFlag } from '../../../src/group/index.js';
 import { RecordingSink } from '../../support/loop/commands.js';
 

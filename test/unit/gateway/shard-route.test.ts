@@ -1,7 +1,7 @@
 /** When a shard's commands may leave, where to, and in which order: the rules alone, without nodes and timers. */
 import { expect, test } from 'vitest';
 import { Prng, type NodeId } from '../../../src/base/index.js';
-import { ShardRoute, type HeldCommand } from '../../../src/gateway/shard-route.js';
+import { ShardRoute, type HeldCommand } from '../../../src/gateway/command-router.js';
 import { RecordingSink } from '../../support/loop/commands.js';
 
 const BYTES = new Uint8Array([9, 1, 2, 3, 9]);

@@ -1,7 +1,7 @@
 /** Goal: reads that any replica may answer, and reads under a lease: what each may show, and when it must not. */
 import { expect, test } from 'vitest';
 import { readFlags } from '../../../src/group/index.js';
-import { APPLY_WAIT_MS_MAX } from '../../../src/group/reads/read-index.js';
+import { APPLY_WAIT_MS_MAX } from '../../../src/group/reads.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
 import type { Message } from '../../../src/raft/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { CheckpointQueue } from '../../../src/host/checkpoint-queue.js';
+import { CheckpointQueue } from '../../../src/host/host.js';
 
 test('one checkpoint at a time, in the order of asking', () => {
   const queue = new CheckpointQueue();

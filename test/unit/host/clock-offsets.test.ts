@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { CLOCK_OFFSET_MAX_MS, ClockOffsets } from '../../../src/host/clock-offsets.js';
+import { CLOCK_OFFSET_MAX_MS, ClockOffsets } from '../../../src/host/clocks.js';
 
 const WALL = 1_000_000;
 

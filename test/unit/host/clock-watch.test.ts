@@ -1,7 +1,6 @@
 /** Nodes whose wall clocks are wrong: who leads, what is stamped, how long keys live, and what is told. */
 import { describe, expect, test } from 'vitest';
-import { PATIENCE_MS } from '../../../src/host/clock-watch.js';
-import { CLOCK_OFFSET_MAX_MS } from '../../../src/host/clock-offsets.js';
+import { CLOCK_OFFSET_MAX_MS, PATIENCE_MS } from '../../../src/host/clocks.js';
 import { getCommand, incrCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { TestHosts, type TestNode } from '../../support/loop/hosts.js';
 

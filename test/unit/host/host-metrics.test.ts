@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { type Counter, MetricsRegistry } from '../../../src/base/index.js';
 import type { Replica } from '../../../src/group/index.js';
-import { ClockOffsets } from '../../../src/host/clock-offsets.js';
+import { ClockOffsets } from '../../../src/host/clocks.js';
 import { createHostMetrics } from '../../../src/host/host-metrics.js';
 import { incrCommand, RecordingSink } from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';

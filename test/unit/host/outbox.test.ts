@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { decodeRaftFrame } from '../../../src/codec/index.js';
-import { Outbox } from '../../../src/host/outbox.js';
+import { Outbox } from '../../../src/host/raft-messages.js';
 import { EntryKind, type Message } from '../../../src/raft/index.js';
 import { joinBytes } from '../../support/pieces.js';
 import { makeMessage } from '../../support/raft/builders.js';

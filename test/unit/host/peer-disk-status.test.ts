@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { PeerDiskStatus } from '../../../src/host/peer-disk-status.js';
+import { PeerDiskStatus } from '../../../src/host/disk-health.js';
 
 test('E63 a node counts as short of disk for a while after there is room again; of others their last word counts', () => {
   let nowMs = 0;

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Replica } from '../../../src/group/index.js';
-import { PersistQueue } from '../../../src/host/persist-queue.js';
+import { PersistQueue } from '../../../src/host/turn-loop.js';
 import { makeMessage } from '../../support/raft/builders.js';
 
 /** Writes down what replicas are told and what leaves, in one list. */

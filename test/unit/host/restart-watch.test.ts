@@ -1,6 +1,6 @@
 /** What counts as a node being started again, and for how long. */
 import { expect, test } from 'vitest';
-import { RestartWatch } from '../../../src/host/restart-watch.js';
+import { RestartWatch } from '../../../src/host/host.js';
 
 test('from the end of a process until the node was heard again and had time to catch up', () => {
   const watch = new RestartWatch();

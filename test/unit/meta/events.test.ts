@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { ByteReader, ByteWriter, ENTRY_VERSION, fromHex, toHex } from '../../../src/base/index.js';
-import { decodeEventBatch, type EventBatch } from '../../../src/meta/events/event-batch.js';
+import { decodeEventBatch, type EventBatch } from '../../../src/meta/events.js';
 import {
   encodeBootstrap,
   encodeEventBatch,
@@ -14,7 +14,7 @@ import {
   MetaMachine,
   type NewEvent,
 } from '../../../src/meta/index.js';
-import { selectEvents } from '../../../src/node/monitor/events/event-reader.js';
+import { selectEvents } from '../../../src/node/monitor/event-log.js';
 import { makeState } from '../../support/loop/meta.js';
 
 const GOLDEN = JSON.parse(readFileSync(new URL('../../golden/events-v1.json', import.meta.url), 'utf8')) as {

@@ -6,7 +6,7 @@ import {
   encodeMembership,
   encodeNumber,
   encodeText,
-} from '../../../src/node/start/node-identity.js';
+} from '../../../src/node/cluster/node-identity.js';
 import { makeState } from '../../support/loop/meta.js';
 
 test('stored values are read as they were written', () => {

@@ -1,6 +1,6 @@
 /**
  * Keyspace notifications: messages about the keys that change, as Redis sends them. The setting says which
- * (settings/keyspace-events.ts).
+ * (settings/cluster-values.ts).
  *
  *   __keyspace@0__:KEY     what happened, such as `set` or `expired`
  *   __keyevent@0__:EVENT   the key

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import { MoveProgress } from '../../../../src/coordinator/moves/move-progress.js';
+import { MoveProgress } from '../../../../src/coordinator/moves/plan-driver.js';
 import type { Move } from '../../../../src/meta/index.js';
 import type { CatchUp } from '../../../../src/ports/index.js';
 

@@ -1,8 +1,7 @@
 /** Which nodes count as dead: none that only the coordinator does not hear, and none before the time limit. */
 import { expect, test } from 'vitest';
 
-import { DeadNodes } from '../../../../src/coordinator/planning/dead-nodes.js';
-import { flappingNodes } from '../../../../src/coordinator/planning/flapping-nodes.js';
+import { DeadNodes, flappingNodes } from '../../../../src/coordinator/planning/absent-nodes.js';
 import { makeState } from '../../../support/loop/meta.js';
 
 const AFTER_MS = 1000;

@@ -1,6 +1,6 @@
 /** Which members the coordinator forgets, and when. */
 import { expect, test } from 'vitest';
-import { Forgetting } from '../../../../src/coordinator/planning/forgetting.js';
+import { Forgetting } from '../../../../src/coordinator/planning/absent-nodes.js';
 import { applyMetaCommand, encodeRegister, type MetaState } from '../../../../src/meta/index.js';
 import { makeInstance, makeState } from '../../../support/loop/meta.js';
 import { quietLogger } from '../../../support/loop/world.js';

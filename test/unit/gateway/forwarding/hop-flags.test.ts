@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Consistency } from '../../../../src/base/index.js';
 import { CommandFlag, readFlags } from '../../../../src/group/index.js';
-import { decodeHops, encodeHops, hopCountOf } from '../../../../src/gateway/forwarding/hop-flags.js';
+import { decodeHops, encodeHops, hopCountOf } from '../../../../src/gateway/forwarding/shard-forwarder.js';
 
 test.each([
   ['a write', CommandFlag.write],

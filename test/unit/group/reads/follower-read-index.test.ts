@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { FollowerReadIndex } from '../../../../src/group/reads/follower-read-index.js';
+import { FollowerReadIndex } from '../../../../src/group/reads.js';
 
 test('an index serves once it is applied, the newest of those', () => {
   const known = new FollowerReadIndex();

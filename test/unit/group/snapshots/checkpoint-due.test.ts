@@ -1,6 +1,6 @@
 /** When a checkpoint is due: by bytes, entries and work since the last one that was begun. */
 import { expect, test } from 'vitest';
-import { CheckpointDue } from '../../../../src/group/snapshots/checkpoint-due.js';
+import { CheckpointDue } from '../../../../src/group/snapshots/replica-checkpoints.js';
 
 const LIMITS = { bytes: 1000, entries: 10 };
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { Proposals } from '../../../../src/group/writes/proposals.js';
+import { Proposals } from '../../../../src/group/writes/write-queue.js';
 import { WriteBatchBuilder, type WriteBatch } from '../../../../src/group/writes/write-batch.js';
 import { RecordingSink, setCommand } from '../../../support/loop/commands.js';
 

@@ -15,8 +15,11 @@ import {
   type EvictionPolicy,
 } from '../../../../src/kv/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/kv/table/segment-store.js';
-import { SHARD_BYTES_MAX } from '../../../../src/group/writes/memory-reservations.js';
-import { ADMISSION_WAIT_MS, EVICT_COUNT_MAX } from '../../../../src/group/writes/write-admission.js';
+import {
+  ADMISSION_WAIT_MS,
+  EVICT_COUNT_MAX,
+  SHARD_BYTES_MAX,
+} from '../../../../src/group/writes/write-admission.js';
 import { delCommand, getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 import { setRules } from '../../kv/rules/rule-driver.js';

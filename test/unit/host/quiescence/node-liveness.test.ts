@@ -1,7 +1,6 @@
 /** Whether one node takes another for up or down, by the frames that come from it or fail to come. */
 import { expect, test } from 'vitest';
-import { EndedLeaderships } from '../../../../src/host/quiescence/ended-leaderships.js';
-import { NodeLiveness } from '../../../../src/host/quiescence/node-liveness.js';
+import { EndedLeaderships, NodeLiveness } from '../../../../src/host/quiescence.js';
 import type { LeadershipEndings, RaftFrameHeader } from '../../../../src/codec/index.js';
 import { raftHeader } from '../../../support/raft/header.js';
 

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { Counter } from '../../../../src/base/index.js';
 import type { Replica } from '../../../../src/group/index.js';
-import { TickScheduler } from '../../../../src/host/quiescence/tick-scheduler.js';
+import { TickScheduler } from '../../../../src/host/quiescence.js';
 
 const TICK_MS = 50;
 

@@ -1,7 +1,7 @@
 /** Which control calls the port for clients accepts. */
 import { expect, test } from 'vitest';
 import { FIRST_CLUSTER_VERSION } from '../../../../src/base/index.js';
-import { atClientsPort, OF_NODES } from '../../../../src/node/administration/node-only-calls.js';
+import { atClientsPort, OF_NODES } from '../../../../src/node/administration/call-filters.js';
 import type { ControlHandler, ControlMethod } from '../../../../src/ports/index.js';
 import { makeInstance } from '../../../support/loop/meta.js';
 

@@ -5,7 +5,7 @@ import { expect, it } from 'vitest';
 import { MetricsRegistry, type Counter } from '../../../../src/base/index.js';
 import type { Host, TransferOutcome } from '../../../../src/host/index.js';
 import { Orders } from '../../../../src/node/administration/orders.js';
-import { decodeNumber, encodeNumber, VALUE_FENCE } from '../../../../src/node/start/node-identity.js';
+import { decodeNumber, encodeNumber, VALUE_FENCE } from '../../../../src/node/cluster/node-identity.js';
 import type { OrderRequest, OrderResponse } from '../../../../src/ports/index.js';
 import type { ChangeRefusal } from '../../../../src/raft/index.js';
 import type { LogStore } from '../../../../src/storage/index.js';

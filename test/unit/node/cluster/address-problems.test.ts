@@ -1,8 +1,7 @@
 /** Addresses that lead to no node, or to the wrong one: they are reported at once, and again while they matter. */
 import { expect, test } from 'vitest';
 import type { ControlClient, HelloResponse, Instance, Logger } from '../../../../src/ports/index.js';
-import { AddressProblems } from '../../../../src/node/cluster/address-problems.js';
-import { checkAdvertisedAddress } from '../../../../src/node/cluster/advertised-address.js';
+import { AddressProblems, checkAdvertisedAddress } from '../../../../src/node/cluster/addresses.js';
 import { SeedNodes } from '../../../../src/node/cluster/seed-nodes.js';
 import type { AddressRecord } from '../../../../src/codec/index.js';
 import { ControlNet, TestServer } from '../../../support/loop/control.js';

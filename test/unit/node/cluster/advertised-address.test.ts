@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { advertisedAddress, advertisedResp } from '../../../../src/node/cluster/advertised-address.js';
+import { advertisedAddress, advertisedResp } from '../../../../src/node/cluster/addresses.js';
 
 test.each([
   ['0.0.0.0:7600', '', '0.0.0.0:7600'],

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { encodeRegister, applyMetaCommand, type MetaState } from '../../../../src/meta/index.js';
-import { findDuplicateInstance } from '../../../../src/node/cluster/duplicate-instance.js';
+import { findDuplicateInstance } from '../../../../src/node/cluster/meta-client.js';
 import type { ControlClient, ControlFailure, Instance } from '../../../../src/ports/index.js';
 import { makeInstance, makeState } from '../../../support/loop/meta.js';
 

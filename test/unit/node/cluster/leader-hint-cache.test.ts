@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { LeaderHintCache } from '../../../../src/node/cluster/leader-hint-cache.js';
+import { LeaderHintCache } from '../../../../src/node/cluster/gossip.js';
 import { LeaderHints } from '../../../../src/topology/index.js';
 
 test('a start uses the stored leaders, and does not pass them on as fresh ones', () => {

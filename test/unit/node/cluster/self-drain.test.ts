@@ -2,7 +2,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { encodeSetting, applyMetaCommand, type MetaState } from '../../../../src/meta/index.js';
 import { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
-import { SelfDrain } from '../../../../src/node/cluster/self-drain.js';
+import { SelfDrain } from '../../../../src/node/administration/self-removal.js';
 import { DiskFailures } from '../../../../src/storage/disk-failures.js';
 import { makeState } from '../../../support/loop/meta.js';
 import { quietLogger } from '../../../support/loop/world.js';

@@ -20,7 +20,7 @@ import {
   VALUE_INSTANCE,
   VALUE_MEMBER,
   VALUE_REFUSAL,
-} from '../../../../src/node/start/node-identity.js';
+} from '../../../../src/node/cluster/node-identity.js';
 import { LeaderHints } from '../../../../src/topology/index.js';
 import {
   BOOT_NUMBER,

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import type { DatabaseFacts } from '../../../../src/api/index.js';
-import { DatabaseSurvey, sumOf } from '../../../../src/node/listeners/database-survey.js';
+import { DatabaseSurvey, sumOf } from '../../../../src/node/listeners/info.js';
 import { FakeBuses } from '../../api/resp/fake-bus.js';
 import { ManualTime } from '../../api/resp/resp-harness.js';
 

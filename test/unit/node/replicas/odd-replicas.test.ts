@@ -1,6 +1,6 @@
 /** Which replica counts as odd, and when it may be fenced. */
 import { expect, it } from 'vitest';
-import { judgeReplicas } from '../../../../src/node/replicas/odd-replicas.js';
+import { judgeReplicas } from '../../../../src/node/replicas/replica-checks.js';
 
 /** One word for each voter, from replica 1, which leads: its hash, with `!` if it is rotten, or `-` for no answer. */
 function judge(answers: string, outgoing: number[] = []): [odd: number[], toFence: number | null] {

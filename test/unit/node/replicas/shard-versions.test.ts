@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import type { GroupId } from '../../../../src/base/index.js';
 import type { Replica } from '../../../../src/group/index.js';
 import { Op } from '../../../../src/kv/index.js';
-import { ShardVersions } from '../../../../src/node/replicas/shard-versions.js';
+import { ShardVersions } from '../../../../src/node/replicas/shard-settings.js';
 
 interface FakeReplica {
   group: GroupId;

@@ -1,7 +1,7 @@
 /** The seed of a shard's hash function: equal on all replicas for ever, and unknown to clients. */
 import { expect, test } from 'vitest';
 
-import { hashSeed } from '../../../../src/node/replicas/state-machines.js';
+import { hashSeed } from '../../../../src/node/replicas/replica-loader.js';
 import { makeState } from '../../../support/loop/meta.js';
 
 const state = makeState(3);

@@ -1,0 +1,175 @@
+/** The bytes with which nodes authenticate each other: key offers and join tokens. */
+import {
+  ByteReader,
+  ByteWriter,
+  encodeUtf8,
+  equalBytes,
+  fromHex,
+  toHex,
+  type NodeId,
+} from '../../base/index.js';
+import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
+
+// ---- key offer --------------------------------------------------------------------------------------------------
+//
+// The first message of each side of a connection between nodes, and the choice of the key that both have to prove
+// (docs/decisions/0046-cluster-secret.md). An offer holds nothing that is secret. docs/formats-wire.md lists its bytes.
+
+/**
+ * As the beginning of a frame these bytes would be a length of 1.4 GB, which no build accepts. The digit is the format
+ * (docs/formats.md), so builds with different formats can't connect to each other.
+ */
+export const OFFER_MAGIC = encodeUtf8('QNA3');
+export const NAME_DIGEST_BYTES = 16;
+export const CHALLENGE_BYTES = 32;
+export const OFFER_BYTES = 114;
+
+const Flag = { isOpen: 1, isFetch: 2, hasToken: 4 } as const;
+const FLAGS_MAX = 7;
+
+export interface KeyOffer {
+  /** This side does without a key, if the other one does too. */
+  readonly isOpen: boolean;
+  /** The connection is for fetching the listener's secret, and for nothing else. */
+  readonly isFetch: boolean;
+  /** Null: this side has no secret, and `secretId` and `cluster` mean nothing. */
+  readonly stage: SecretStage | null;
+  readonly nodeId: NodeId;
+  readonly wallMs: number;
+  /** A digest of the cluster's id. */
+  readonly cluster: Uint8Array;
+  readonly secretId: Uint8Array;
+  readonly tokenId: Uint8Array | null;
+  /** A digest of the listener's address, as this side knows it. */
+  readonly address: Uint8Array;
+  readonly challenge: Uint8Array;
+}
+
+export type KeyRefusal =
+  'no_token' | 'unknown_token' | 'expired_token' | 'other_secret' | 'other_address' | 'other_cluster';
+
+export type KeyChoice =
+  | { readonly kind: 'secret' | 'none' }
+  | { readonly kind: 'token'; readonly tokenId: Uint8Array }
+  | { readonly kind: 'refused'; readonly reason: KeyRefusal };
+
+export function encodeOffer(offer: KeyOffer): Uint8Array {
+  const { isOpen, isFetch, stage, tokenId } = offer;
+  const w = new ByteWriter(OFFER_BYTES);
+  w.bytes(OFFER_MAGIC);
+  w.u8((isOpen ? Flag.isOpen : 0) | (isFetch ? Flag.isFetch : 0) | (tokenId === null ? 0 : Flag.hasToken));
+  w.u8(stage === null ? 0 : SECRET_STAGES.indexOf(stage) + 1);
+  w.u32(offer.nodeId);
+  w.u64(offer.wallMs);
+  w.bytes(offer.cluster);
+  w.bytes(offer.secretId);
+  w.bytes(tokenId ?? new Uint8Array(TOKEN_ID_BYTES));
+  w.bytes(offer.address);
+  w.bytes(offer.challenge);
+  return w.take();
+}
+
+/** Returns null when the bytes are no offer. */
+export function decodeOffer(bytes: Uint8Array): KeyOffer | null {
+  const r = new ByteReader(bytes);
+  if (bytes.length !== OFFER_BYTES || !equalBytes(r.view(OFFER_MAGIC.length), OFFER_MAGIC)) return null;
+  const [flags, stage] = [r.u8(), r.u8()];
+  if (flags > FLAGS_MAX || stage > SECRET_STAGES.length) return null;
+  const offer = {
+    isOpen: (flags & Flag.isOpen) !== 0,
+    isFetch: (flags & Flag.isFetch) !== 0,
+    stage: SECRET_STAGES[stage - 1] ?? null,
+    nodeId: r.u32(),
+    wallMs: readWallMs(r),
+    cluster: r.bytes(NAME_DIGEST_BYTES),
+    secretId: r.bytes(SECRET_ID_BYTES),
+    tokenId: r.bytes(TOKEN_ID_BYTES),
+    address: r.bytes(NAME_DIGEST_BYTES),
+    challenge: r.bytes(CHALLENGE_BYTES),
+  };
+  return (flags & Flag.hasToken) === 0 ? { ...offer, tokenId: null } : offer;
+}
+
+/** Both sides compute the same. Whatever one side claims, it gets no choice that the offer of the other doesn't allow. */
+export function chooseKey(dialer: KeyOffer, listener: KeyOffer): KeyChoice {
+  const areOpen = dialer.isOpen && listener.isOpen;
+  const isOneCluster =
+    dialer.stage !== null && listener.stage !== null && equalBytes(dialer.cluster, listener.cluster);
+  if (!areOpen && !equalBytes(dialer.address, listener.address)) return refused('other_address');
+  if (dialer.isFetch && !isOneCluster) return refused('other_cluster');
+  if (isOneCluster && equalBytes(dialer.secretId, listener.secretId)) return { kind: 'secret' };
+  const areAgreed = dialer.stage === 'agreed' && listener.stage === 'agreed';
+  if (areAgreed && isOneCluster) return refused('other_secret');
+  const tokenIds = [dialer.tokenId, listener.tokenId].filter((id) => id !== null);
+  const shared = tokenIds.filter((id) => knowsToken(dialer, id) && knowsToken(listener, id));
+  const tokenId = shared.find((id) => expiresMsOf(id) > Math.max(dialer.wallMs, listener.wallMs));
+  if (tokenId !== undefined) return { kind: 'token', tokenId };
+  if (areOpen) return { kind: 'none' };
+  if (areAgreed) return refused('other_cluster');
+  if (shared.length > 0) return refused('expired_token');
+  const lacksToken = [dialer, listener].some((side) => side.stage !== 'agreed' && side.tokenId === null);
+  return refused(lacksToken ? 'no_token' : 'unknown_token');
+}
+
+function knowsToken({ tokenId, stage, secretId }: KeyOffer, id: Uint8Array): boolean {
+  return (
+    (tokenId !== null && equalBytes(tokenId, id)) ||
+    (stage === 'agreed' && equalBytes(secretId, issuerOf(id)))
+  );
+}
+
+function refused(reason: KeyRefusal): KeyChoice {
+  return { kind: 'refused', reason };
+}
+
+// ---- join token -------------------------------------------------------------------------------------------------
+//
+// A join token as text: `quorate-join-`, its id, a dot, and its key, both in hexadecimal. The id is public:
+//
+//   8 bytes: id of the cluster secret that the key is derived from, or zeros | u64 end, in ms since 1970 | 8 random bytes
+
+export const SECRET_KEY_BYTES = 32;
+export const SECRET_ID_BYTES = 8;
+export const TOKEN_NONCE_BYTES = 8;
+export const TOKEN_ID_BYTES = SECRET_ID_BYTES + 8 + TOKEN_NONCE_BYTES;
+export const TOKEN_VALID_MS_MAX = 365 * 86_400_000;
+/** The last moment that a date can show. */
+const WALL_MS_MAX = 8.64e15;
+const TOKEN = /^quorate-join-([0-9a-f]{48})\.([0-9a-f]{64})$/;
+
+export interface JoinToken {
+  readonly id: Uint8Array;
+  readonly key: Uint8Array;
+}
+
+/** `issuer`: null for the token of a cluster that is not founded yet. */
+export function encodeTokenId(issuer: Uint8Array | null, expiresMs: number, nonce: Uint8Array): Uint8Array {
+  const w = new ByteWriter(TOKEN_ID_BYTES);
+  w.bytes(issuer ?? new Uint8Array(SECRET_ID_BYTES));
+  w.u64(expiresMs);
+  w.bytes(nonce);
+  return w.take();
+}
+
+export function issuerOf(tokenId: Uint8Array): Uint8Array {
+  return tokenId.subarray(0, SECRET_ID_BYTES);
+}
+
+export function expiresMsOf(tokenId: Uint8Array): number {
+  return readWallMs(new ByteReader(tokenId, SECRET_ID_BYTES));
+}
+
+/** Any eight bytes give a time that can be printed. */
+export function readWallMs(r: ByteReader): number {
+  return Math.max(0, Math.min(WALL_MS_MAX, Number(r.i64())));
+}
+
+export function formatJoinToken({ id, key }: JoinToken): string {
+  return `quorate-join-${toHex(id)}.${toHex(key)}`;
+}
+
+/** Returns null when the text is no token. Blanks around it are ignored. */
+export function parseJoinToken(text: string): JoinToken | null {
+  const [, id, key] = TOKEN.exec(text.trim()) ?? [];
+  return id === undefined || key === undefined ? null : { id: fromHex(id), key: fromHex(key) };
+}

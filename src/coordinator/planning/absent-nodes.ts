@@ -1,0 +1,151 @@
+/** Tracks nodes that are absent: dead ones, ones that keep failing and returning, and ones that can be forgotten. */
+import type { MonoMs, NodeId, WallMs } from '../../base/index.js';
+import {
+  encodeBeginPlan,
+  encodeForget,
+  groupOn,
+  hasEnded,
+  refusalToForget,
+  refusalToLeave,
+  type MetaNode,
+  type MetaState,
+  type Plan,
+} from '../../meta/index.js';
+import type { CoordinatorPorts } from '../ports.js';
+
+/**
+ * Finds nodes that have been gone for so long that their replicas have to be rebuilt elsewhere. If only this coordinator does
+ * not hear a node, the coordinator itself may be cut off. So a node counts as dead only when most of the other nodes don't hear
+ * it either.
+ */
+export class DeadNodes {
+  /** Nodes that this coordinator does not hear, and since when. */
+  private readonly absent = new Map<NodeId, MonoMs>();
+  private present: NodeId[] = [];
+  /** Those of them that can't come back, and are not waited for. */
+  private ended: NodeId[] = [];
+
+  constructor(private readonly ports: Pick<CoordinatorPorts, 'isAlive' | 'hears' | 'settings'>) {}
+
+  forget(): void {
+    this.absent.clear();
+  }
+
+  poll(state: MetaState, nowMs: MonoMs): void {
+    this.present = [];
+    for (const { id, state: nodeState } of state.nodes) {
+      if (nodeState === 'removed') this.absent.delete(id);
+      else if (this.ports.isAlive(id)) {
+        this.absent.delete(id);
+        this.present.push(id);
+      } else if (!this.absent.has(id)) this.absent.set(id, nowMs);
+    }
+    this.ended = [...this.absent.keys()].filter((node) => hasEnded(state, node));
+  }
+
+  isGivenUp(node: NodeId, nowMs: MonoMs): boolean {
+    const { repairAfterMs } = this.ports.settings();
+    const sinceMs = this.absent.get(node);
+    const waitMs = this.ended.includes(node) && repairAfterMs < Infinity ? 0 : repairAfterMs;
+    return sinceMs !== undefined && nowMs - sinceMs >= waitMs && this.isUnheardByMost(node);
+  }
+
+  /** How long this coordinator has not heard the node; 0 while most other nodes hear it. */
+  absentForMs(node: NodeId, nowMs: MonoMs): number {
+    const sinceMs = this.absent.get(node);
+    return sinceMs !== undefined && this.isUnheardByMost(node) ? nowMs - sinceMs : 0;
+  }
+
+  private isUnheardByMost(node: NodeId): boolean {
+    const deaf = this.present.filter((witness) => !this.ports.hears(witness, node)).length;
+    return 2 * deaf > this.present.length;
+  }
+
+  /** All dead nodes, as a text. When it changes, the coordinator has to plan anew. */
+  describe(nowMs: MonoMs): string {
+    return [...this.absent.keys()].filter((node) => this.isGivenUp(node, nowMs)).join();
+  }
+}
+
+// ---- flapping nodes ---------------------------------------------------------------------------------------------
+//
+// Finds nodes that fail and come back again and again. Each time their replicas are rebuilt elsewhere, and then a rebalance
+// gives them others. So a flapping node gets no replicas in rebalances. That limits its cost to two repairs and two rebalances
+// in an hour. Pure.
+
+const REPAIRS_MAX = 2;
+const WITHIN_MS = 3_600_000;
+
+/** Judges by the plans that the meta group remembers. `endedMs` is 0 for plans that are not over. */
+export function flappingNodes(
+  plans: readonly Pick<Plan, 'kind' | 'node' | 'endedMs'>[],
+  nowMs: WallMs,
+): NodeId[] {
+  const times = new Map<NodeId, number>();
+  for (const { kind, node, endedMs } of plans) {
+    const isRecent = endedMs === 0 || nowMs - endedMs < WITHIN_MS;
+    if (kind === 'repair' && isRecent) times.set(node, (times.get(node) ?? 0) + 1);
+  }
+  return [...times].filter(([, repairs]) => repairs >= REPAIRS_MAX).map(([node]) => node);
+}
+
+/** The time limit when a later node has the same address: then the earlier one has ended for good. */
+const REPLACED_MS = 300_000;
+/** The time limit otherwise. The node may come back after a repair, and keeps its id until then. */
+const AWAY_MS = 24 * 3_600_000;
+const RETRY_MS = 1_000;
+
+/**
+ * Makes the cluster forget members that are gone and hold nothing (docs/decisions/0037-voters-and-members.md). A container
+ * without a volume joins as a new node at each of its starts. Without this, the cluster would remember all of them, and every
+ * node would go on connecting to them.
+ */
+export class Forgetting {
+  private isAsking = false;
+  private notBeforeMs: MonoMs = 0;
+
+  constructor(
+    private readonly ports: Pick<CoordinatorPorts, 'propose' | 'logger'>,
+    private readonly deadNodes: Pick<DeadNodes, 'absentForMs'>,
+  ) {}
+
+  /** Forgets one node at a time: each changes the map, which all nodes get. */
+  poll(state: MetaState, nowMs: MonoMs): void {
+    if (this.isAsking || nowMs < this.notBeforeMs) return;
+    this.notBeforeMs = nowMs + RETRY_MS;
+    const node = state.nodes.find((known) => this.isDue(state, known, nowMs));
+    const profile = state.profiles.find((known) => known.node === node?.id);
+    if (node === undefined || profile === undefined) return this.removeEnded(state);
+    this.isAsking = true;
+    this.ports.propose(encodeForget(profile), (refusal) => {
+      this.isAsking = false;
+      const { id, addresses } = node;
+      if (refusal === null)
+        this.ports.logger.info('a node that is gone and holds nothing was forgotten', {
+          node: id,
+          address: addresses.grpc,
+        });
+    });
+  }
+
+  /** The first node can't be forgotten. If it was in memory and has ended, it is removed instead. */
+  private removeEnded(state: MetaState): void {
+    const [first] = state.nodes;
+    if (first?.state !== 'up' || !hasEnded(state, first.id)) return;
+    if (groupOn(state, first.id) !== null || refusalToLeave(state, first.id) !== null) return;
+    this.isAsking = true;
+    const note = `node ${first.id} was in memory, and has ended`;
+    this.ports.propose(encodeBeginPlan({ id: 0, kind: 'remove', node: first.id, note, moves: [] }), () => {
+      this.isAsking = false;
+    });
+  }
+
+  private isDue(state: MetaState, node: MetaNode, nowMs: MonoMs): boolean {
+    const absentMs = this.deadNodes.absentForMs(node.id, nowMs);
+    if (absentMs < (absentMs > 0 && hasEnded(state, node.id) ? 0 : REPLACED_MS)) return false;
+    const isReplaced = state.nodes.some(
+      (other) => other.id > node.id && other.addresses.peer === node.addresses.peer,
+    );
+    return (isReplaced || absentMs >= AWAY_MS) && refusalToForget(state, node.id) === null;
+  }
+}

@@ -1,0 +1,198 @@
+/**
+ * Checks an operator's requests to recover a shard: after it lost its majority, or after a request made apply throw.
+ */
+import { META_GROUP, type GroupId, type LogIndex, type NodeId, type ReplicaId } from '../../base/index.js';
+import type { Halt } from '../../group/index.js';
+import { membersOf, type MetaState, type SkippedRequest } from '../../meta/index.js';
+import type { Refusal } from '../ports.js';
+import { refuse, type PlanDecision } from './admin-requests.js';
+
+// ---- lost majority ----------------------------------------------------------------------------------------------
+//
+// Decides whether a shard may continue from one of its replicas (docs/decisions/0018-lost-majority.md), and tells what is lost.
+// A pure function of the reports of the replicas that answer.
+
+/** A halted replica, as its node reports it (docs/decisions/0073-apply-failures.md). */
+export interface HaltReport extends Halt {
+  /**
+   * `halted`: it takes part in Raft. `retrying`: its node restarted, and it is about to try the entry again.
+   * `parked`: it has left Raft too, because the shard was fenced too often.
+   */
+  readonly state: 'halted' | 'retrying' | 'parked';
+}
+
+/** What a replica reports of itself. */
+export interface ReplicaReport {
+  readonly isLeading: boolean;
+  readonly applied: LogIndex;
+  readonly commit: LogIndex;
+  readonly lastIndex: LogIndex;
+  readonly suspect: string | null;
+  /** Absent unless apply threw. */
+  readonly halt?: HaltReport | undefined;
+  /** The version of the configuration in force at the replica. */
+  readonly version: number;
+  readonly voters: readonly ReplicaId[];
+  readonly outgoing: readonly ReplicaId[];
+}
+
+/** Returns null when the node does not answer, or does not have the replica. */
+export type ReportOf = (node: NodeId, replica: ReplicaId) => ReplicaReport | null;
+
+export function planToRecover(
+  state: MetaState,
+  group: GroupId,
+  replica: ReplicaId,
+  reportOf: ReportOf,
+): PlanDecision {
+  if (group === META_GROUP)
+    return refuse('the meta group is recovered on a stopped node: quorate recover-meta --help');
+  const members = membersOf(state, group);
+  if (members === null)
+    return refuse(`there is no shard ${group}: there are 1 to ${state.shards.at(-1)?.id ?? 0}`);
+  const all = members.replicas.map((placement) => ({
+    ...placement,
+    name: `replica ${placement.replica} on node ${placement.node}`,
+    report: reportOf(placement.node, placement.replica),
+  }));
+  const chosen = all.find((other) => other.replica === replica);
+  const answering = all.filter(({ report }) => report !== null);
+  const choice = answering.map(({ name }) => name).join(', ') || 'none';
+  if (chosen === undefined)
+    return refuse(`shard ${group} has no replica ${replica}; those that answer: ${choice}`);
+  const quorum = quorumOf(all);
+  if (quorum !== null)
+    return refuse(`shard ${group} has not lost its majority: ${quorum.map(({ name }) => name).join(', ')}`);
+  const { report, node } = chosen;
+  if (report === null) return refuse(`${chosen.name} does not answer; those that do: ${choice}`);
+  const losses = lossesOf(`shard ${group}`, all, report.lastIndex);
+  const note = `shard ${group} goes on from ${chosen.name}`;
+  const add = [{ node, replica: 0 }];
+  const move = { group, add, drop: [{ node, replica }], staysLearner: false };
+  return { plan: { id: 0, kind: 'recover', node: 0, note, moves: [move] }, losses };
+}
+
+export interface Member {
+  readonly replica: ReplicaId;
+  /** For example: replica 2 on node 3 */
+  readonly name: string;
+  readonly report: ReplicaReport | null;
+}
+
+/** Describes the replicas, and what is lost when the group continues from a log that ends at this index. */
+export function lossesOf(group: string, members: readonly Member[], lastIndex: LogIndex): string[] {
+  return [
+    ...members.map(({ name, report }) => `${name}: ${describe(report)}`),
+    `what was acknowledged behind entry ${lastIndex} of ${group} is gone`,
+    ...members
+      .filter(({ report }) => report !== null && report.commit > lastIndex)
+      .map(({ name, report }) => `${name} has more of it, up to entry ${report?.commit ?? 0}`),
+  ];
+}
+
+/**
+ * The replicas that can elect a leader, or the leader itself; null when there is no quorum. The newest configuration that any
+ * replica has decides.
+ */
+export function quorumOf(members: readonly Member[]): readonly Member[] | null {
+  const leading = members.filter(({ report }) => report?.isLeading === true);
+  if (leading.length > 0) return leading;
+  const healthy = members.filter(({ report }) => report !== null && report.suspect === null);
+  const newest = healthy.reduce<ReplicaReport | null>(
+    (best, { report }) => ((report?.version ?? 0) > (best?.version ?? 0) ? report : best),
+    null,
+  );
+  if (newest === null) return null;
+  const isMajority = (ids: readonly ReplicaId[]): boolean =>
+    ids.filter((id) => healthy.some(({ replica }) => replica === id)).length > ids.length / 2;
+  const isQuorum = isMajority(newest.voters) && (newest.outgoing.length === 0 || isMajority(newest.outgoing));
+  return isQuorum ? healthy : null;
+}
+
+function describe(report: ReplicaReport | null): string {
+  if (report === null) return 'does not answer';
+  const { applied, commit, lastIndex, suspect } = report;
+  const log = `entries up to ${lastIndex}, ${commit} known to be committed, ${applied} applied`;
+  return suspect === null ? log : `${log}; its disk lost something: ${suspect}`;
+}
+
+export interface SkipOrder {
+  readonly group: GroupId;
+  readonly index: LogIndex;
+  readonly position: number;
+  /** Nodes whose replicas the operator gives up. */
+  readonly withoutNodes: readonly NodeId[];
+}
+
+export type SkipDecision =
+  | { readonly refusal: Refusal }
+  /** `request` is null if it was skipped before. */
+  | { readonly request: SkippedRequest | null; readonly losses: readonly string[] };
+
+/**
+ * Decides whether a request that made apply throw may be turned into an error (docs/decisions/0073-apply-failures.md).
+ * A pure function of what the replicas report.
+ *
+ * Invariant: every member is either halted at or before the request, or is abandoned by the operator.
+ */
+export function decideSkip(state: MetaState, order: SkipOrder, reportOf: ReportOf): SkipDecision {
+  const { group, index, position, withoutNodes } = order;
+  const members = group === META_GROUP ? null : membersOf(state, group);
+  if (members === null) return refuse(`there is no shard ${group}`);
+  const what = `request ${position} of entry ${index} in shard ${group}`;
+  const all = members.replicas.map((member) => ({
+    ...member,
+    name: `replica ${member.replica} on node ${member.node}`,
+    report: reportOf(member.node, member.replica),
+  }));
+  const target = all
+    .map(({ report }) => report?.halt)
+    .find((halt) => halt?.index === index && halt.position === position);
+  const earlier = state.skipped?.findLast(
+    (one) => one.group === group && one.index === index && one.position === position,
+  );
+  if (earlier !== undefined && earlier.term === (target ?? earlier).term)
+    return { request: null, losses: [] };
+  if (target === undefined) return refuse(`no replica is halted at ${what}: see quorate doctor`);
+
+  const past = all.find(({ report }) => report !== null && isPast(report, order));
+  if (past !== undefined) return refuse(`${past.name} has applied ${what}, so it can't be skipped`);
+  if (all.some(({ report }) => report !== null && report.version > members.configurationVersion))
+    return refuse(`the members of shard ${group} are changing: try again`);
+  const unknown = all.filter(({ report }) => !isHalted(report));
+  const blocking = unknown.find(({ node }) => !withoutNodes.includes(node));
+  if (blocking !== undefined) {
+    return refuse(
+      `${blocking.name} ${whyUnknown(blocking.report)}. Try again when it has halted too. ` +
+        `If it never will, give it up with --without-node ${blocking.node}`,
+    );
+  }
+  const voters = all.filter(({ isLearner }) => !isLearner);
+  if (2 * voters.filter(({ report }) => isHalted(report)).length <= voters.length)
+    return refuse(
+      `a majority of the voters of shard ${group} must be halted: see quorate shard recover --help`,
+    );
+  return {
+    request: { group, index, term: target.term, position, abandoned: unknown.map(({ replica }) => replica) },
+    losses: [
+      `${what} has no effect; the other requests in the entry run normally`,
+      ...unknown.map(({ name }) => `${name} is rebuilt; if it applied the request, that write is lost`),
+    ],
+  };
+}
+
+function isPast({ halt, applied, suspect }: ReplicaReport, { index, position }: SkipOrder): boolean {
+  if (halt === undefined) return suspect === null && applied >= index;
+  return halt.index > index || (halt.index === index && halt.position > position);
+}
+
+function isHalted(report: ReplicaReport | null): boolean {
+  return report?.halt !== undefined && report.halt.state !== 'retrying' && report.suspect === null;
+}
+
+function whyUnknown(report: ReplicaReport | null): string {
+  if (report === null) return 'does not answer and may have applied the request';
+  return report.suspect === null
+    ? 'has not tried the request yet'
+    : 'is suspect and may have applied the request';
+}

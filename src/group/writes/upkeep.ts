@@ -1,0 +1,164 @@
+/**
+ * The commands that a leader proposes by itself: to remove expired items, enforce prefix rules, and promote cold
+ * items.
+ */
+import { ByteReader, ByteWriter, type Counter } from '../../base/index.js';
+import { encodePromote, needsCommand, Tag, type Rule } from '../../kv/index.js';
+import { NO_ANSWER, type CommandSink } from '../commands.js';
+import type { ReplicaContext } from '../replica-context.js';
+
+/** Items that one command names: bounds the work of one entry. */
+const REAP_COUNT_MAX = 256;
+/** After a command with fewer items the next one waits for a tick. */
+const REAP_AGAIN_COUNT = 16;
+
+/**
+ * Removes expired items. The leader names them in a replicated `reap` command, so that all replicas drop the
+ * same ones. One command is in flight at a time.
+ *
+ * The reaper looks for expired items at each tick, and again as soon as a command is applied that named many:
+ * with one command a tick, a large shard would keep its expired items for many seconds.
+ */
+export class ExpiryReaper implements CommandSink {
+  private inFlight = false;
+  /** How many items the command in flight names. */
+  private namedCount = 0;
+  private readonly out = new ByteWriter(1024);
+  private readonly result = new ByteReader(new Uint8Array(0));
+
+  constructor(
+    private readonly replica: ReplicaContext,
+    private readonly expired: Counter,
+    /** Submits a command to the replica; its result comes back to `onResult`. */
+    private readonly submit: (command: ByteWriter) => void,
+  ) {}
+
+  get isBusy(): boolean {
+    return this.inFlight;
+  }
+
+  /** A leadership begins. A command of an earlier one may never get a result. */
+  restart(): void {
+    this.inFlight = false;
+  }
+
+  /** Submits a command if there are expired items. */
+  poll(): void {
+    const { replica, out } = this;
+    if (this.inFlight || !replica.serves || replica.machine.nextDueMs() > replica.logTimeMs()) return;
+    out.reset();
+    this.namedCount = replica.machine.encodeReap(replica.logTimeMs(), REAP_COUNT_MAX, out);
+    if (this.namedCount === 0) return;
+    this.inFlight = true;
+    this.submit(out);
+  }
+
+  /** The result is the number of items that were dropped, or an error. */
+  onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
+    this.inFlight = false;
+    this.result.reset(bytes, start, end);
+    if (this.result.u8() === Tag.int) this.expired.inc(this.result.u64());
+    if (this.namedCount >= REAP_AGAIN_COUNT) this.poll();
+  }
+
+  onRefused(): void {
+    this.inFlight = false;
+  }
+}
+
+/**
+ * Proposes the commands that rules by key prefix need: steps of the scan of existing keys, and evictions for prefixes above
+ * their limits (docs/decisions/0047-rules-by-prefix.md). One command is in flight at a time, and the rules take turns.
+ * It also drives the promotion of cold items.
+ */
+export class RuleUpkeep implements CommandSink {
+  private inFlight = false;
+  private turn = 0;
+  /** Rules whose last search for items to evict found little. Each tick releases the one that has waited longest. */
+  private readonly paused: Rule[] = [];
+  private readonly out = new ByteWriter(64);
+  private readonly promoter: Promoter;
+
+  constructor(
+    private readonly replica: ReplicaContext,
+    private readonly evicted: Counter,
+    /** Submits a command to the replica; its result goes to the sink. */
+    private readonly submit: (command: ByteWriter, sink: CommandSink) => void,
+  ) {
+    this.promoter = new Promoter(replica, submit);
+  }
+
+  get isBusy(): boolean {
+    return this.inFlight || this.replica.machine.memory?.rules.list.some(needsCommand) === true;
+  }
+
+  /** A leadership begins. A command of an earlier one may never get a result. */
+  restart(): void {
+    this.inFlight = false;
+  }
+
+  tick(): void {
+    this.paused.shift();
+    this.promoter.tick();
+    this.poll();
+  }
+
+  /** Submits a command if a rule needs one. */
+  poll(): void {
+    const { replica, out } = this;
+    const { memory } = replica.machine;
+    this.promoter.poll();
+    if (memory === undefined || memory.rules.isEmpty || this.inFlight || !replica.serves) return;
+    // The writes of a paused entry may still be rolled back, and their versions used again.
+    if (replica.machine.isPaused === true) return;
+    const { list } = memory.rules;
+    for (let left = list.length; left > 0; left--) {
+      this.turn = (this.turn + 1) % list.length;
+      const rule = list[this.turn] as Rule;
+      if (!needsCommand(rule) || this.paused.includes(rule)) continue;
+      out.reset();
+      if (!memory.encodeRuleCommand(rule, out)) this.paused.push(rule);
+      this.inFlight = out.length > 0;
+      if (this.inFlight) this.submit(out, this);
+      return;
+    }
+  }
+
+  /** The result of an eviction is the number of items that were dropped. */
+  onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
+    this.inFlight = false;
+    const result = new ByteReader(bytes, start, end);
+    if (result.u8() === Tag.int) this.evicted.inc(result.u64());
+  }
+
+  onRefused(): void {
+    this.inFlight = false;
+  }
+}
+
+/**
+ * Proposes that cold items which are in use come back into memory (docs/decisions/0059-cold-tier.md). Reads don't wait for that.
+ * It proposes at most one command in a tick, so that a load of reads costs the log little.
+ */
+class Promoter {
+  private mayPropose = true;
+
+  constructor(
+    private readonly replica: ReplicaContext,
+    private readonly submit: (command: ByteWriter, sink: CommandSink) => void,
+  ) {}
+
+  tick(): void {
+    this.mayPropose = true;
+  }
+
+  poll(): void {
+    const tier = this.replica.machine.memory?.coldTier ?? null;
+    if (tier === null || !tier.hasWanted || !this.mayPropose || !this.replica.serves) return;
+    this.mayPropose = false;
+    const command = new ByteWriter(256);
+    encodePromote(command, tier.takeWanted());
+    // A lost command needn't be repeated: its keys are requested again at their next use.
+    this.submit(command, NO_ANSWER);
+  }
+}

@@ -1,0 +1,300 @@
+/** Raft messages between the replicas of this node and other nodes: incoming, outgoing, and dropped. */
+import { BoundedQueue, META_GROUP, must, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
+import { decodeRaftFrame, MalformedFrame, RaftFrameWriter, type RaftFrameHeader } from '../codec/index.js';
+import type { Replica, CommandStages } from '../group/index.js';
+import type { Clock, Logger, PeerNetwork } from '../ports/index.js';
+import { areLarge, describeMessage, totalBytes, type Message } from '../raft/index.js';
+import type { LogStore } from '../storage/index.js';
+import type { HostMetrics } from './host-metrics.js';
+import type { HostQuiescence } from './quiescence.js';
+
+/** Further messages are dropped, as a network may do at any time. */
+const MESSAGES_MAX = 65_536;
+/** A log write of this size takes no further large append. */
+const LOG_WRITE_BYTES_MAX = 2 * 1024 * 1024;
+
+interface InboundMessage {
+  readonly from: NodeId;
+  /** The header of the message's frame. */
+  readonly header: RaftFrameHeader;
+  readonly group: GroupId;
+  readonly message: Message;
+}
+
+export interface MessageInboxDeps {
+  readonly replicas: ReadonlyMap<GroupId, Replica>;
+  readonly store: LogStore;
+  readonly quiescence: HostQuiescence;
+  readonly droppedMessages: DroppedMessages;
+  readonly stages: CommandStages | null;
+  /** Called for each frame, before its messages. */
+  readonly onHeader: (from: NodeId, header: RaftFrameHeader) => void;
+  readonly mapVersion: () => number;
+  /** Why this node accepts no leadership now; null when it does. */
+  readonly refusalToLead: () => string | null;
+  readonly onUnknownReplica: (group: GroupId, message: Message, from: NodeId) => void;
+}
+
+/**
+ * Raft messages of other nodes, from the arrival of their frame to the next turn, which steps them through
+ * their replicas. Messages that no replica here may take are dropped and counted.
+ *
+ * Large appends wait here while the next log write is full, and later appends of their groups wait behind them. So a
+ * write holds little more than one large value, and all other messages go on.
+ */
+export class MessageInbox {
+  private readonly messages = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
+  /** Appends that wait for the next log write, and their groups. */
+  private readonly held = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
+  private readonly heldGroups = new Set<GroupId>();
+  /** Size of the next log write, with the appends that were delivered in this turn. */
+  private writeBytes = 0;
+
+  constructor(private readonly deps: MessageInboxDeps) {}
+
+  /** Messages that a turn could deliver now. */
+  get length(): number {
+    return this.messages.length + (this.mayDeliverHeld ? this.held.length : 0);
+  }
+
+  private get mayDeliverHeld(): boolean {
+    return this.held.length > 0 && this.deps.store.openBytes < LOG_WRITE_BYTES_MAX;
+  }
+
+  onFrame(from: NodeId, frame: Uint8Array): void {
+    const { onHeader, droppedMessages } = this.deps;
+    let frameHeader: RaftFrameHeader | null = null;
+    try {
+      decodeRaftFrame(frame, {
+        onHeader: (header) => {
+          frameHeader = header;
+          onHeader(from, header);
+        },
+        onMessage: (group, message) => {
+          const header = must(frameHeader, 'header before messages');
+          if (message.type === 'snapshot') throw new MalformedFrame('a snapshot without its file');
+          if (!this.messages.push({ from, header, group, message })) droppedMessages.count('inbox_full');
+        },
+      });
+    } catch (error) {
+      if (!(error instanceof MalformedFrame)) throw error;
+      droppedMessages.noteFrame(from, error.message);
+    }
+  }
+
+  /** Steps the messages through their replicas. Messages that arrive meanwhile wait for the next turn. */
+  deliver(): void {
+    const arrived = this.messages.length;
+    this.writeBytes = this.deps.store.openBytes;
+    if (this.mayDeliverHeld) {
+      this.heldGroups.clear();
+      for (let left = this.held.length; left > 0; left--)
+        this.deliverOrHold(this.held.shift() as InboundMessage);
+    }
+    for (let left = arrived; left > 0; left--) this.deliverOrHold(this.messages.shift() as InboundMessage);
+  }
+
+  private deliverOrHold(inbound: InboundMessage): void {
+    const { from, header, group, message } = inbound;
+    if (message.type === 'append') {
+      if (
+        this.heldGroups.has(group) ||
+        (this.writeBytes >= LOG_WRITE_BYTES_MAX && areLarge(message.entries))
+      ) {
+        this.heldGroups.add(group);
+        if (!this.held.push(inbound)) this.deps.droppedMessages.count('inbox_full');
+        return;
+      }
+      this.writeBytes += totalBytes(message.entries);
+    }
+    const replica = this.deps.replicas.get(group);
+    if (replica === undefined || message.to !== replica.id) this.onUnknownReplica(inbound);
+    else {
+      const problem = this.refusalOf(replica, from, header, message) ?? replica.step(message);
+      if (problem !== 'taken') this.deps.droppedMessages.note(from, problem, group, message);
+      else this.deps.stages?.onMessage(replica, from, message);
+    }
+  }
+
+  private onUnknownReplica({ from, header, group, message }: InboundMessage): void {
+    const { store, droppedMessages, onUnknownReplica } = this.deps;
+    const wasRemoved = message.to <= store.tombstoneOf(group);
+    droppedMessages.note(from, wasRemoved ? 'removed_replica' : 'unknown_replica', group, message);
+    // A new replica must know the skipped requests before it replays the log. The sender's map is being fetched.
+    if (group !== META_GROUP && header.mapVersion > this.deps.mapVersion()) return;
+    onUnknownReplica(group, message, from);
+  }
+
+  /** Why the replica must not see this message; null when it may. */
+  private refusalOf(
+    { membership, halt }: Replica,
+    from: NodeId,
+    header: RaftFrameHeader,
+    message: Message,
+  ): string | null {
+    if (message.type === 'timeout_now' && halt !== null) return 'halted';
+    const refusalToLead = message.type === 'timeout_now' ? this.deps.refusalToLead() : null;
+    if (refusalToLead !== null) return refusalToLead;
+    const home = membership.homeOf(message.from);
+    if (home === 0) membership.noteHome(message.from, from);
+    else if (home !== from) return 'wrong_node';
+    return this.deps.quiescence.isOldOffer(from, header, message) ? 'old_offer' : null;
+  }
+}
+
+/**
+ * A frame that grows past this leaves before the end of the turn. With one more append it is still a single piece
+ * on the link, so its heartbeats never wait behind large frames.
+ */
+const FRAME_BYTES_MAX = 120 * 1024;
+
+/** The frame for one peer. */
+interface PeerFrame {
+  readonly writer: RaftFrameWriter;
+  isOpen: boolean;
+  /** Large frames that were queued for the peer, ever. */
+  largeCount: number;
+  /** For groups that may still have a large frame in the queue: `largeCount` after their last one. */
+  readonly lastLarge: Map<GroupId, number>;
+}
+
+export interface OutboxDeps {
+  readonly header: () => RaftFrameHeader;
+  readonly peers: Pick<PeerNetwork, 'send' | 'sendLarge' | 'largeFramesQueued'>;
+  readonly onDropped: () => void;
+}
+
+/**
+ * Collects the Raft messages of a turn, so that those of all groups for one node leave in one frame.
+ *
+ * An append with large entries has a frame of its own, which the others pass (`PeerNetwork.sendLarge`). Later appends
+ * of its group queue behind it: the follower would reject them if they came first, and get everything once more.
+ */
+export class Outbox {
+  private readonly frames = new Map<NodeId, PeerFrame>();
+  /** Peers whose frame was begun in this turn. */
+  private readonly pending: NodeId[] = [];
+  private readonly largeWriter = new RaftFrameWriter();
+
+  constructor(private readonly deps: OutboxDeps) {}
+
+  add(to: NodeId, group: GroupId, message: Message): void {
+    const frame = this.frameOf(to);
+    if (message.type === 'append' && (areLarge(message.entries) || this.hasLargeQueued(to, frame, group))) {
+      this.sendLarge(to, frame, group, message);
+      return;
+    }
+    this.begin(to, frame);
+    frame.writer.add(group, message);
+    if (frame.writer.bytes > FRAME_BYTES_MAX) this.finish(to, frame);
+  }
+
+  /**
+   * Sends the node an empty frame, unless there are messages for it in this turn: the heartbeat between two
+   * nodes.
+   */
+  touch(to: NodeId): void {
+    this.begin(to, this.frameOf(to));
+  }
+
+  flush(): void {
+    for (const to of this.pending) {
+      const frame = this.frames.get(to);
+      if (frame !== undefined) this.finish(to, frame);
+    }
+    this.pending.length = 0;
+  }
+
+  private frameOf(to: NodeId): PeerFrame {
+    let frame = this.frames.get(to);
+    if (frame === undefined) {
+      frame = { writer: new RaftFrameWriter(), isOpen: false, largeCount: 0, lastLarge: new Map() };
+      this.frames.set(to, frame);
+    }
+    return frame;
+  }
+
+  private begin(to: NodeId, frame: PeerFrame): void {
+    if (frame.isOpen) return;
+    frame.isOpen = true;
+    frame.writer.begin(this.deps.header());
+    this.pending.push(to);
+  }
+
+  private finish(to: NodeId, frame: PeerFrame): void {
+    if (!frame.isOpen) return;
+    frame.isOpen = false;
+    if (!this.deps.peers.send(to, 'raft', frame.writer.finish())) this.deps.onDropped();
+  }
+
+  private hasLargeQueued(to: NodeId, { lastLarge, largeCount }: PeerFrame, group: GroupId): boolean {
+    if (lastLarge.size === 0) return false;
+    const queued = this.deps.peers.largeFramesQueued(to);
+    if (queued === 0) lastLarge.clear();
+    return (lastLarge.get(group) ?? -Infinity) > largeCount - queued;
+  }
+
+  private sendLarge(to: NodeId, frame: PeerFrame, group: GroupId, message: Message): void {
+    const { header, peers, onDropped } = this.deps;
+    this.finish(to, frame); // it may have the append before this one
+    const writer = this.largeWriter;
+    writer.begin(header());
+    const body = writer.addWithoutBody(group, message);
+    if (peers.sendLarge(to, writer.finish(), body)) frame.lastLarge.set(group, ++frame.largeCount);
+    else onDropped();
+  }
+}
+
+const LOGGED_AGAIN_MS = 60_000;
+
+/** Reasons that any peer gives when it is a little behind: logged at level debug. */
+const ORDINARY: ReadonlySet<string> = new Set([
+  'unknown_replica',
+  'stranger',
+  'removed_replica',
+  'old_offer',
+  'halted',
+]);
+
+/**
+ * Counts messages that were dropped, and logs them: for each peer and reason the first one in a minute, so
+ * that a peer that sends wrong messages is noticed and can't fill the log.
+ */
+export class DroppedMessages {
+  /** By peer and reason, of which there are few. */
+  private readonly loggedAtMs = new Map<string, MonoMs>();
+
+  constructor(
+    private readonly metrics: HostMetrics,
+    private readonly clock: Clock,
+    private readonly logger: Logger,
+  ) {}
+
+  /** Counts without logging. */
+  count(reason: string): void {
+    this.metrics.dropped(reason).inc();
+  }
+
+  note(from: NodeId, reason: string, group: GroupId, message: Message): void {
+    this.count(reason);
+    if (reason === 'removed_replica') this.metrics.fencedReplicas.inc();
+    const level = ORDINARY.has(reason) ? 'debug' : 'warn';
+    if (this.isDue(from, reason))
+      this.logger[level]('raft message dropped', { from, reason, group, message: describeMessage(message) });
+  }
+
+  /** A frame that can't be read. */
+  noteFrame(from: NodeId, problem: string): void {
+    this.count('malformed');
+    if (this.isDue(from, 'frame')) this.logger.warn('malformed frame dropped', { from, problem });
+  }
+
+  private isDue(from: NodeId, reason: string): boolean {
+    const key = `${from} ${reason}`;
+    const nowMs = this.clock.monoMs();
+    const loggedMs = this.loggedAtMs.get(key);
+    if (loggedMs !== undefined && nowMs - loggedMs < LOGGED_AGAIN_MS) return false;
+    this.loggedAtMs.set(key, nowMs);
+    return true;
+  }
+}

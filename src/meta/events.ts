@@ -1,0 +1,289 @@
+/**
+ * The cluster's list of events, as the replicas of the meta group keep it (docs/decisions/0064-events.md). It is no part of
+ * `MetaState`, so an event makes no new version of the shard map, and is not sent to every node.
+ *
+ * Invariants: ids grow by one; a batch is added once; the list has at most `EVENTS_MAX` events.
+ *
+ * Encoded: u8 layout 1 | u64 last id | u32 count | (u64 id | event)… | u32 count | (u32 node | u64 boot number | u64 sequence)…
+ */
+import { ByteReader, ByteWriter, META_GROUP, type GroupId, type NodeId, type WallMs } from '../base/index.js';
+import type { ClusterEventKind } from '../ports/index.js';
+import { CommandKind } from './outcome.js';
+import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from './plans.js';
+import { historyOf } from './recoveries.js';
+import type { MetaState } from './state.js';
+
+export const EVENTS_MAX = 2000;
+const LAYOUT = 1;
+
+export interface StoredEvent extends NewEvent {
+  readonly id: number;
+}
+
+export class EventList {
+  /** The id of the newest event; 0 before the first. */
+  lastId = 0;
+  private readonly events: StoredEvent[] = [];
+  private readonly countsByKind = new Map<string, number>();
+  /** The last batch of each node. */
+  private readonly batches = new Map<NodeId, Pick<EventBatch, 'bootNumber' | 'sequence'>>();
+
+  /** Oldest first. */
+  get all(): readonly StoredEvent[] {
+    return this.events;
+  }
+
+  add(event: NewEvent): void {
+    this.keep({ ...event, id: ++this.lastId });
+    if (this.events.length > EVENTS_MAX) this.dropOne();
+  }
+
+  /** Does nothing for a batch that was added before, or whose sender is not among the `nodes` of the cluster. */
+  addBatch({ sender, bootNumber, sequence, events }: EventBatch, nodes: ReadonlySet<NodeId>): void {
+    const last = this.batches.get(sender) ?? { bootNumber: -1, sequence: 0 };
+    const isNew = bootNumber === last.bootNumber ? sequence > last.sequence : bootNumber > last.bootNumber;
+    if (!isNew || !nodes.has(sender)) return;
+    for (const node of this.batches.keys()) if (!nodes.has(node)) this.batches.delete(node);
+    this.batches.set(sender, { bootNumber, sequence });
+    for (const event of events) this.add(event);
+  }
+
+  encode(): Uint8Array {
+    const w = new ByteWriter(4096);
+    w.u8(LAYOUT);
+    w.u64(this.lastId);
+    w.u32(this.events.length);
+    for (const event of this.events) {
+      w.u64(event.id);
+      encodeEvent(w, event);
+    }
+    w.u32(this.batches.size);
+    for (const [node, { bootNumber, sequence }] of this.batches) {
+      w.u32(node);
+      w.u64(bootNumber);
+      w.u64(sequence);
+    }
+    return w.take();
+  }
+
+  /** Throws `RangeError` or `ShortBytesError`. */
+  static decode(bytes: Uint8Array): EventList {
+    const r = new ByteReader(bytes);
+    const layout = r.u8();
+    if (layout !== LAYOUT) throw new RangeError(`events of layout ${layout}, this build reads ${LAYOUT}`);
+    const list = new EventList();
+    list.lastId = r.u64();
+    for (let left = r.u32(); left > 0; left--) list.keep({ id: r.u64(), ...decodeEvent(r) });
+    for (let left = r.u32(); left > 0; left--)
+      list.batches.set(r.u32(), { bootNumber: r.u64(), sequence: r.u64() });
+    if (r.remaining > 0) throw new RangeError(`events with ${r.remaining} bytes left over`);
+    return list;
+  }
+
+  private keep(event: StoredEvent): void {
+    this.events.push(event);
+    this.countsByKind.set(event.kind, (this.countsByKind.get(event.kind) ?? 0) + 1);
+  }
+
+  /** Drops the oldest event of the most frequent kind, so that a flood of one kind pushes out no other. */
+  private dropOne(): void {
+    const { events, countsByKind } = this;
+    const most = Math.max(...countsByKind.values());
+    const at = events.findIndex(({ kind }) => countsByKind.get(kind) === most);
+    const [{ kind }] = events.splice(at, 1) as [StoredEvent];
+    if (most === 1) countsByKind.delete(kind);
+    else countsByKind.set(kind, most - 1);
+  }
+}
+
+// ---- event batch ------------------------------------------------------------------------------------------------
+//
+// Events as bytes, and the command by which a node adds some to the cluster's list.
+//
+//   event:        u64 wall ms | string16 kind | u32 node | u32 shard | u32 count | string16 text
+//   batch:        u32 node | u64 boot number | u64 sequence | u16 count | event…
+//   recordEvents: u8 24 | batch
+
+export const EVENT_TEXT_LENGTH_MAX = 300;
+export const BATCH_EVENTS_MAX = 256;
+const KIND = /^[a-z_]{1,32}$/;
+
+export interface NewEvent {
+  readonly atMs: WallMs;
+  /** A newer build may record kinds that this one doesn't know. */
+  readonly kind: string;
+  readonly node: NodeId;
+  readonly shard: GroupId;
+  /** How many events were folded into this one. */
+  readonly count: number;
+  readonly text: string;
+}
+
+export interface EventBatch {
+  /** The node that sends the batch. With its boot number and the sequence, a repeated batch is recognised. */
+  readonly sender: NodeId;
+  readonly bootNumber: number;
+  readonly sequence: number;
+  readonly events: readonly NewEvent[];
+}
+
+export function encodeEventBatch({ sender, bootNumber, sequence, events }: EventBatch): Uint8Array {
+  const w = new ByteWriter(256);
+  w.u32(sender);
+  w.u64(bootNumber);
+  w.u64(sequence);
+  w.u16(events.length);
+  for (const event of events) encodeEvent(w, event);
+  return w.take();
+}
+
+export function encodeRecordEvents(batch: Uint8Array): Uint8Array {
+  const w = new ByteWriter(batch.length + 1);
+  w.u8(CommandKind.recordEvents);
+  w.bytes(batch);
+  return w.take();
+}
+
+/** Throws `RangeError` or `ShortBytesError`. */
+export function decodeEventBatch(r: ByteReader): EventBatch {
+  const [sender, bootNumber, sequence, count] = [r.u32(), r.u64(), r.u64(), r.u16()];
+  if (count > BATCH_EVENTS_MAX) throw new RangeError(`a batch of ${count} events`);
+  const events = Array.from({ length: count }, () => decodeEvent(r));
+  if (r.remaining > 0) throw new RangeError(`a batch of events with ${r.remaining} bytes left over`);
+  return { sender, bootNumber, sequence, events };
+}
+
+export function encodeEvent(w: ByteWriter, { atMs, kind, node, shard, count, text }: NewEvent): void {
+  w.u64(atMs);
+  w.string16(kind);
+  w.u32(node);
+  w.u32(shard);
+  w.u32(count);
+  w.string16(text);
+}
+
+export function decodeEvent(r: ByteReader): NewEvent {
+  const [atMs, kind] = [r.u64(), r.string16()];
+  const event = { atMs, kind, node: r.u32(), shard: r.u32(), count: r.u32(), text: r.string16() };
+  if (!KIND.test(kind) || event.text.length > EVENT_TEXT_LENGTH_MAX) throw new RangeError('malformed event');
+  return event;
+}
+
+/** The text as an event may have it: short, and without characters that control a terminal or are half of one. */
+export function eventText(text: string): string {
+  const short = text.length > EVENT_TEXT_LENGTH_MAX ? `${text.slice(0, EVENT_TEXT_LENGTH_MAX - 1)}…` : text;
+  return short.replace(/[\p{Cc}\p{Cs}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, '?');
+}
+
+/** The setting of settings/cluster-values.ts. Its value may end with the token of a writer, which says nothing to people. */
+const READ_ONLY = 'readOnly';
+/** Entries in which backups and restores keep their state. They may name places and prefixes, so no event shows them. */
+const LAST_BACKUP = 'backup:last';
+const RESTORE = 'restore:state';
+const NOT_SET = 'not set';
+
+export type AddEvent = (kind: ClusterEventKind, text: string, node?: NodeId, shard?: GroupId) => void;
+
+/**
+ * The events that follow from a change of the cluster's state. Every replica of the meta group derives them as it applies the
+ * change, so they cost no log entry, and none is lost or doubled.
+ *
+ * Which changes make an event decides the ids, so it belongs to the cluster version. The wording does not.
+ */
+export function addEventsBetween(before: MetaState, after: MetaState, add: AddEvent): void {
+  const { clusterId, clusterVersion, nodes, shards } = after;
+  if (historyOf(after.metaGroup) !== historyOf(before.metaGroup))
+    return add('cluster_recovered', 'the meta group was recovered from one copy; later changes may be lost');
+  if (before.clusterId === '') {
+    const size = `${counted(nodes.length, 'node')} and ${counted(shards.length, 'shard')}`;
+    return add('cluster_founded', `cluster ${clusterId} was founded with ${size}`);
+  }
+  if (clusterVersion !== before.clusterVersion)
+    add('upgrade', `the cluster version is ${clusterVersion} now`);
+  if (nodes !== before.nodes || after.profiles !== before.profiles) addOfNodes(before, after, add);
+  if (after.settings !== before.settings) addOfSettings(before, after, add);
+  if (after.plans !== before.plans) addOfPlans(before, after, add);
+  if (after.users?.version !== before.users?.version) add('users', 'users, roles or tokens were changed');
+  for (const { group, index, position } of after.skipped?.slice(before.skipped?.length ?? 0) ?? [])
+    add('request_skipped', `request ${position} of entry ${index} in shard ${group} was skipped`, 0, group);
+}
+
+function addOfNodes(before: MetaState, after: MetaState, add: AddEvent): void {
+  const states = new Map(before.nodes.map(({ id, state }) => [id, state]));
+  for (const { id, state, addresses } of after.nodes) {
+    if (!states.has(id)) add('node_joined', `node ${id} joined, at ${addresses.grpc}`, id);
+    else if (states.get(id) !== state) add('node_state', `node ${id} is ${state} now`, id);
+  }
+  const boots = new Map(before.profiles.map(({ node, bootNumber }) => [node, bootNumber]));
+  for (const { node, bootNumber } of after.profiles) {
+    if (bootNumber > (boots.get(node) ?? Infinity))
+      add('node_started', `node ${node} was started again`, node);
+  }
+}
+
+function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void {
+  const valueOf = ({ settings }: MetaState, name: string): string => {
+    const value = settings.find((setting) => setting.name === name)?.value ?? NOT_SET;
+    return value.replace(/ \[writer \d+\]$/, '');
+  };
+  for (const name of new Set([...before.settings, ...after.settings].map(({ name }) => name))) {
+    const [was, is] = [valueOf(before, name), valueOf(after, name)];
+    // The program that follows another cluster stores its progress in a setting, again and again.
+    if (was === is || name.startsWith(`${READ_ONLY}.`)) continue;
+    if (name === LAST_BACKUP) add('backup', 'a backup was finished');
+    else if (name === RESTORE) addOfRestore(was, is, add);
+    else if (name !== READ_ONLY) add('setting', `${name} is ${is} now, and was ${was}`);
+    else if (!isWritable(is)) add('read_only', `the cluster refuses the writes of clients: ${is}`);
+    else if (!isWritable(was)) add('writable', `the cluster takes writes again, after: ${was}`);
+  }
+}
+
+/** The steps in between are left out. */
+function addOfRestore(was: string, is: string, add: AddEvent): void {
+  const isRunning = (value: string): boolean => value !== NOT_SET && !value.startsWith('{"endedBy"');
+  if (isRunning(was) !== isRunning(is))
+    add('restore', isRunning(is) ? 'a restore began' : 'the restore is over');
+}
+
+function isWritable(readOnly: string): boolean {
+  return readOnly === NOT_SET || readOnly === 'off';
+}
+
+function addOfPlans(before: MetaState, after: MetaState, add: AddEvent): void {
+  for (const plan of after.plans) {
+    const former = before.plans.find(({ id }) => id === plan.id);
+    if (former === plan) continue;
+    const name = `plan ${plan.id} (${plan.kind})`;
+    if (former === undefined) {
+      const why = plan.note === '' ? '' : `: ${plan.note}`;
+      add('plan_begun', `${name} began, with ${counted(plan.moves.length, 'move')}${why}`, plan.node);
+      continue;
+    }
+    addOfMoves(former, plan, add);
+    if (former.state !== plan.state) add('plan_state', `${name} is ${plan.state}`, plan.node);
+  }
+}
+
+function addOfMoves(former: Plan, plan: Plan, add: AddEvent): void {
+  for (const [at, move] of plan.moves.entries()) {
+    const formerMove = former.moves[at];
+    // A move that was never begun has changed nothing.
+    if (formerMove === undefined || formerMove.phase === 'planned') continue;
+    if (isMoveOver(formerMove) || !isMoveOver(move)) continue;
+    add('move', `${describeMove(move)} (plan ${plan.id})`, move.add[0]?.node ?? 0, move.group);
+  }
+}
+
+function describeMove({ group, add, drop, phase, note }: Move): string {
+  const name = group === META_GROUP ? 'the meta group' : `shard ${group}`;
+  const nodes = (placements: readonly ReplicaPlacement[]): string =>
+    `node ${placements.map(({ node }) => node).join(', ')}`;
+  if (phase === 'aborted') return `a move of ${name} was taken back${note === '' ? '' : `: ${note}`}`;
+  if (add.length === 0) return `${name} gave up its replica on ${nodes(drop)}`;
+  if (drop.length === 0) return `${name} got a replica on ${nodes(add)}`;
+  return `${name} moved from ${nodes(drop)} to ${nodes(add)}`;
+}
+
+function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}

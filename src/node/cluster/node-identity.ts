@@ -1,0 +1,149 @@
+/**
+ * What a node stores about itself in its log store: its instance id, its boot number, and its membership of a cluster.
+ *
+ *   instance  drawn at the first start
+ *   boot      the number of starts. Like `instance` it is written at every start before the node sends anything.
+ *   member    written in the same batch as the node's first replicas, so that a member never lacks them
+ *   refusal   why the meta group refuses this directory for good. Without it, enough starts would raise the boot number above
+ *             the one that the meta group remembers, and the directory would be accepted.
+ *   hints     the last known leaders, for the next start
+ *
+ * A log that lost batches may lack some of these values:
+ *   - A membership without an instance id: the cluster's state in the membership has the id.
+ *   - An instance id without a membership: the node joins again under its old node id, and its replicas are suspect
+ *     (node/replicas/recovery.ts).
+ *   - Replicas without either: their node is unknown, and the directory is refused.
+ */
+import { ByteReader, ByteWriter, QuorateError, type ErrorReason, type NodeId } from '../../base/index.js';
+import { decodeMetaState, encodeMetaState, type MetaState } from '../../meta/index.js';
+import type { LeaderHints } from '../../topology/index.js';
+import { StorageError, type LogStore } from '../../storage/index.js';
+
+export const VALUE_INSTANCE = 'instance';
+export const VALUE_BOOT = 'boot';
+export const VALUE_MEMBER = 'member';
+/** The highest term of a coordinator whose order was executed. */
+export const VALUE_FENCE = 'fence';
+export const VALUE_REFUSAL = 'refusal';
+export const VALUE_HINTS = 'hints';
+
+const VERSION = 1;
+
+/** Stored in place of a membership when the node belongs to no cluster any more. It joins as a new node. */
+export const NO_MEMBERSHIP = new Uint8Array(0);
+
+export interface Membership {
+  readonly clusterId: string;
+  readonly nodeId: NodeId;
+  /** The newest state of the cluster that this node has seen. */
+  readonly state: MetaState;
+}
+
+export function encodeText(text: string): Uint8Array {
+  const w = new ByteWriter(64);
+  w.u8(VERSION);
+  w.string16(text);
+  return w.take();
+}
+
+export function decodeText(bytes: Uint8Array): string {
+  const r = new ByteReader(bytes);
+  expectVersion(r);
+  return r.string16();
+}
+
+export function encodeNumber(value: number): Uint8Array {
+  const w = new ByteWriter(16);
+  w.u8(VERSION);
+  w.u64(value);
+  return w.take();
+}
+
+export function decodeNumber(bytes: Uint8Array): number {
+  const r = new ByteReader(bytes);
+  expectVersion(r);
+  return r.u64();
+}
+
+export function encodeMembership(membership: Membership): Uint8Array {
+  const w = new ByteWriter(1024);
+  w.u8(VERSION);
+  w.string16(membership.clusterId);
+  w.u32(membership.nodeId);
+  w.bytes(encodeMetaState(membership.state));
+  return w.take();
+}
+
+export function decodeMembership(bytes: Uint8Array): Membership {
+  const r = new ByteReader(bytes);
+  expectVersion(r);
+  return { clusterId: r.string16(), nodeId: r.u32(), state: decodeMetaState(r.bytes(r.remaining)) };
+}
+
+export function encodeRefusal({ code, message }: QuorateError): Uint8Array {
+  const w = new ByteWriter(256);
+  w.u8(VERSION);
+  w.string16(code);
+  w.string16(message);
+  return w.take();
+}
+
+export function decodeRefusal(bytes: Uint8Array): QuorateError {
+  const r = new ByteReader(bytes);
+  expectVersion(r);
+  return new QuorateError(r.string16() as ErrorReason, r.string16());
+}
+
+export function encodeHints(hints: LeaderHints): Uint8Array {
+  const w = new ByteWriter(1024);
+  w.u8(VERSION);
+  hints.encodeSince(0, Infinity, w);
+  return w.take();
+}
+
+/** Adds stored hints to others that may be newer. A hint never replaces one of a higher term. */
+export function mergeHints(hints: LeaderHints, bytes: Uint8Array): void {
+  const r = new ByteReader(bytes);
+  expectVersion(r);
+  hints.merge(r);
+}
+
+function expectVersion(r: ByteReader): void {
+  const version = r.u8();
+  if (version !== VERSION)
+    throw new RangeError(`stored value of version ${version}, this program reads ${VERSION}`);
+}
+
+export interface Identity {
+  /** Null for a node that has never been started. */
+  readonly instanceId: string | null;
+  /** Null for a node that belongs to no cluster, or lost the record of it. */
+  readonly membership: Membership | null;
+}
+
+/** Throws a `StorageError` when the log holds replicas of an unknown node. */
+export function identityOf({
+  recovered,
+  hasLostBatches,
+}: Pick<LogStore, 'recovered' | 'hasLostBatches'>): Identity {
+  const { values, groups } = recovered;
+  const [instance, member] = [values.get(VALUE_INSTANCE), values.get(VALUE_MEMBER)];
+  // An empty value is `NO_MEMBERSHIP`.
+  const isMember = member !== undefined && member.length > 0;
+  const membership = isMember ? decodeMembership(member) : null;
+  const known = membership?.state.nodes.find(({ id }) => id === membership.nodeId)?.instanceId ?? null;
+  const instanceId = instance === undefined ? known : decodeText(instance);
+  if (groups.length > 0 && membership === null && (instanceId === null || !hasLostBatches)) {
+    const what = 'the log holds replicas, and lost the record of which node they belong to';
+    throw new StorageError('DAMAGED_NODE_RECORD', what);
+  }
+  return { instanceId, membership };
+}
+
+/** Why this node may not found a cluster; null when it may. */
+export function refusalToFound({ hasLostBatches }: Pick<LogStore, 'hasLostBatches'>): string | null {
+  return hasLostBatches
+    ? 'its log lost batches, so it may belong to a cluster already: it can only join that again. ' +
+        'For a new cluster, start it with an empty data directory'
+    : null;
+}

@@ -1,0 +1,151 @@
+/** What a node serves over HTTP: health checks, metrics, the console and the HTTP API. */
+import { ACTS } from '../../access/index.js';
+import { HttpApi, isOwnHost, refusalOfHost, type ApiExposure } from '../../api/index.js';
+import type { NodeId } from '../../base/index.js';
+import type { ControlHandler, HttpRequest, HttpResponse } from '../../ports/index.js';
+import { splitAddress, tlsOfListener, type NodeSettings } from '../../settings/index.js';
+import type { CallLogins } from '../access/call-logins.js';
+import { rightFor } from '../access/call-rights.js';
+import { OF_NODES } from '../administration/call-filters.js';
+import type { NodePorts, NodeStatus } from '../api.js';
+import type { ClusterNode } from '../cluster-node.js';
+import { nameGroups } from '../readiness.js';
+
+// ---- http pages -------------------------------------------------------------------------------------------------
+//
+// The HTTP pages of a node: `/healthz`, `/readyz`, `/metrics`. Supervisors ask for the first two, and need no login. All other
+// paths belong to the API and the console.
+
+const STATUSES: Readonly<Record<string, number>> = { UNAUTHENTICATED: 401, QUOTA_EXCEEDED: 429 };
+
+const PAGES = ['/healthz', '/readyz', '/metrics'];
+const ONLY_GET: HttpResponse = {
+  status: 405,
+  contentType: 'text/plain',
+  body: 'only GET and HEAD are served here\n',
+  headers: { allow: 'GET, HEAD' },
+};
+const ASK_FOR_PASSWORD = { 'www-authenticate': 'Basic realm="quorate", charset="UTF-8"' };
+
+type Answer = (response: HttpResponse) => void;
+
+export interface HttpPagesDeps extends NodeHttpApiDeps {
+  readonly status: () => NodeStatus;
+}
+
+/** Returns the handler of the HTTP listener. */
+export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: Answer) => void {
+  let api: HttpApi | undefined;
+  return (request, answer) => {
+    if (!PAGES.includes(request.path)) (api ??= httpApiOf(deps)).serve(request, answer);
+    else if (request.method !== 'GET' && request.method !== 'HEAD') answer(ONLY_GET);
+    else servePage(request, deps, answer);
+  };
+}
+
+function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): void {
+  const { ports, logins } = deps;
+  const exposure = exposureOf(deps.settings);
+  // Load balancers probe under any name. A foreign page may be behind such a name, so it gets the status without the details.
+  const isStatusOnly = request.path !== '/metrics' && !isOwnHost(request, exposure);
+  const answer: Answer = (response) =>
+    send(isStatusOnly ? { ...response, contentType: 'text/plain', body: '' } : response);
+  switch (request.path) {
+    case '/healthz': {
+      const whyDead = deps.member()?.readiness.whyDead() ?? '';
+      answer({ status: whyDead === '' ? 200 : 503, contentType: 'text/plain', body: `${whyDead || 'ok'}\n` });
+      return;
+    }
+    case '/readyz': {
+      const status = deps.status();
+      const { ready, missing, unserved, addressProblems, secretProblems } = status;
+      const others = unserved.length === 0 ? {} : { unserved: nameGroups(unserved) };
+      const problems = addressProblems.length === 0 ? {} : { addressProblems };
+      const secrets = secretProblems.length === 0 ? {} : { secretProblems };
+      const body = JSON.stringify({ ready, missing, ...others, ...problems, ...secrets }) + '\n';
+      answer({ status: status.ready ? 200 : 503, contentType: 'application/json', body });
+      return;
+    }
+    default:
+      logins.checkPage(
+        request.caller,
+        request.header('authorization'),
+        logins.correlationIdOf(request.header('traceparent')),
+        ACTS.metrics,
+        (login) => refusalOfHost(request, login, exposure),
+        (failure) => {
+          if (failure === null)
+            ports.renderMetrics((body, contentType) => answer({ status: 200, contentType, body }));
+          else
+            answer({
+              status: STATUSES[failure.code] ?? 403,
+              contentType: 'text/plain',
+              body: `${failure.message}\n`,
+              headers: failure.code === 'UNAUTHENTICATED' ? ASK_FOR_PASSWORD : {},
+            });
+        },
+      );
+  }
+}
+
+// ---- http api ---------------------------------------------------------------------------------------------------
+//
+// Gives the HTTP API (api/http) what it needs of this node: logins, the control calls of clients, and the other nodes.
+
+/** A node that takes longer to tell its load counts as silent. */
+const LOAD_MS_MAX = 2_000;
+
+export interface NodeHttpApiDeps {
+  readonly ports: NodePorts;
+  readonly settings: NodeSettings;
+  readonly logins: CallLogins;
+  /** Null while the node belongs to no cluster. */
+  readonly member: () => ClusterNode | null;
+}
+
+function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpApi {
+  const controlAt =
+    (node: NodeId): ControlHandler =>
+    (method, request, reply) => {
+      const calls = member()?.calls;
+      const deadlineMs = method === 'nodeLoad' ? LOAD_MS_MAX : settings.limits.requestTimeoutMs;
+      if (calls !== undefined) calls.ask(node, method, request, deadlineMs, reply);
+      else reply({ code: 'NOT_INITIALISED', message: 'this node is no member of a cluster yet' }, null);
+    };
+  const members = () => (member()?.view.state.nodes ?? []).filter(({ state }) => state !== 'removed');
+  return new HttpApi({
+    ...ports,
+    limits: settings.limits,
+    exposure: exposureOf(settings),
+    correlationIdOf: (traceParent) => logins.correlationIdOf(traceParent),
+    logIn: (caller, authorization, correlationId, done) =>
+      logins.sessionFor(caller, authorization, correlationId, controlAt, done),
+    rightFor: (method, request) => (OF_NODES.has(method) ? null : rightFor(method, request)),
+    controlAt,
+    hasRoomFor: (bytes) => member()?.options.hasRoomFor(bytes) ?? false,
+    grpcAddress: () => member()?.options.self.addresses.grpc ?? '',
+    // A node that was wiped comes back under a new id, at its old address.
+    memberAt: (address) => members().findLast(({ addresses }) => addresses.grpc === address)?.id ?? 0,
+    nodeId: () => member()?.host.nodeId ?? 0,
+    members: () => members().map(({ id }) => id),
+  });
+}
+
+function exposureOf(settings: NodeSettings): ApiExposure {
+  const demandsCertificate = (name: 'grpc' | 'http'): boolean => {
+    const tls = tlsOfListener(settings, name);
+    return tls?.clientAuth === 'require' && !tls.isOptional;
+  };
+  const origins = settings.httpHosts
+    .toLowerCase()
+    .split(/[\s,]+/)
+    .filter((origin) => origin !== '');
+  const names = origins.map((origin) => origin.replace(/:\d+$/, ''));
+  const hosts = [settings.advertiseHost, splitAddress(settings.http).host, ...names];
+  return {
+    mode: settings.httpApi,
+    lacksCertificates: demandsCertificate('grpc') && !demandsCertificate('http'),
+    hosts: hosts.map((host) => host.trim().toLowerCase()).filter((host) => host !== ''),
+    origins,
+  };
+}

@@ -1,0 +1,258 @@
+/**
+ * Turns what the nodes have measured into advice, for `quorate doctor` and the console. Pure. Nothing is said about fewer reads
+ * than `READS_MIN`, or about a gain that nobody would notice.
+ */
+import { decodeUtf8, EMPTY_BYTES } from '../../base/index.js';
+import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../../kv/index.js';
+import type { MetaState } from '../../meta/index.js';
+import type { Advice, AdviceResponse, UsageResponse } from '../../ports/index.js';
+import {
+  clusterSettingsOf,
+  describeByteSize,
+  describeDurationMs,
+  describeRule,
+  patternProblem,
+  rulesOf,
+  type PrefixRule,
+} from '../../settings/index.js';
+
+const READS_MIN = 1000;
+/** Shares of the reads: the least gain of more memory, and the fewest misses of a prefix that are worth a word. */
+const GAIN_MIN = 0.01;
+const MISSES_MIN = 0.1;
+const EXPIRED_MIN = 0.05;
+/** The smallest size of memory is advised that brings this share of what the largest one would. */
+const ENOUGH_GAIN = 0.8;
+/** A time to live is too short if this multiple of it would save this share of the misses after expiries. */
+const TTL_FACTOR = 4;
+const TTL_SAVING_MIN = 0.5;
+const EVICTED_KEYS_MIN = 100;
+const PREFIXES_NAMED_MAX = 3;
+const HOUR_MS = 3_600_000;
+const DISK_HORIZON_MS = 7 * 24 * HOUR_MS;
+
+type ClusterFacts = Pick<MetaState, 'clusterVersion' | 'settings'>;
+
+interface Facts {
+  readonly nodes: readonly UsageResponse[];
+  readonly state: ClusterFacts;
+  readonly prefixes: readonly PrefixCounts[];
+  readonly rules: readonly PrefixRule[];
+  readonly windowMs: number;
+}
+
+export function adviceFor(
+  nodes: readonly UsageResponse[],
+  state: ClusterFacts,
+): Omit<AdviceResponse, 'silentNodes'> {
+  const prefixes = sumByPrefix(nodes.flatMap((node) => node.prefixes));
+  const windowMs = Math.max(0, ...nodes.map((node) => node.windowMs));
+  const facts = { nodes, state, prefixes, rules: rulesOf(state.settings), windowMs };
+  const advisers = [fillingDisks, moreMemory, mostMisses, shortTtls, mostEvicted];
+  return { advice: advisers.flatMap((advise) => advise(facts)), windowMs };
+}
+
+function fillingDisks({ nodes }: Facts): Advice[] {
+  return nodes.flatMap(({ node, diskSpareBytes, diskBytesPerHour }) => {
+    const leftMs = (HOUR_MS * diskSpareBytes) / diskBytesPerHour;
+    if (!(leftMs > 0 && leftMs < DISK_HORIZON_MS)) return [];
+    const what =
+      `its disk will be full in about ${timeText(leftMs)}, and then it refuses writes: ` +
+      `${sizeText(diskSpareBytes)} are left, and ${sizeText(diskBytesPerHour)} are used up in an hour`;
+    const next = 'free or add space, or move its replicas to other nodes';
+    return about('disk_filling', `node ${node}`, what, next, [`quorate node drain ${node}`]);
+  });
+}
+
+function moreMemory(facts: Facts): Advice[] {
+  const { prefixes } = facts;
+  const reads = sum(prefixes, (row) => row.reads);
+  const hits = reads - sum(prefixes, (row) => row.misses);
+  // The nodes' memory doesn't help a prefix that its rule holds to a limit.
+  const helped = prefixes.filter((row) => evictingRuleOf(row, facts) === undefined);
+  const gains = MEMORY_FACTORS.map((_, at) =>
+    sum(helped, (row) => Math.min(row.misses, row.savedMisses[at] ?? 0)),
+  );
+  const most = Math.max(...gains);
+  if (reads < READS_MIN || most < GAIN_MIN * reads) return [];
+  const rates = gains.map((gain, at) => `${percent(hits + gain, reads)} with ${MEMORY_FACTORS[at]} times`);
+  const what = `${percent(hits, reads)} of the reads hit; it would be about ${rates.join(', ')} the memory`;
+  const factor = MEMORY_FACTORS[gains.findIndex((gain) => gain >= ENOUGH_GAIN * most)] as number;
+  return [about('more_memory', 'the cluster', what, ...raiseMemory(facts, factor))];
+}
+
+/** The lower of the cluster's limit and a node's own one counts, so either or both have to be raised. */
+function raiseMemory({ nodes, state }: Facts, factor: number): [next: string, commands: string[]] {
+  const settings = clusterSettingsOf(state);
+  const limits = [
+    { field: 'memoryBytesMax', name: 'memory.max', flag: '--memory-max', text: sizeText },
+    { field: 'memoryItemsMax', name: 'memory.maxItems', flag: '--memory-max-items', text: String },
+  ] as const;
+  const commands: string[] = [];
+  const flags: string[] = [];
+  for (const { field, name, flag, text } of limits) {
+    const ofCluster = settings[field] || Infinity;
+    const ofNodes = Math.min(...nodes.map((node) => node[field] || Infinity));
+    const wanted = Math.ceil(factor * Math.min(ofCluster, ofNodes));
+    if (ofCluster < wanted) commands.push(`quorate config set ${name} ${text(wanted)}`);
+    if (ofNodes < wanted) flags.push(`${flag} ${text(wanted)}`);
+  }
+  const how =
+    flags.length === 0 ? '' : `: add nodes, or start each with \`quorate server ${flags.join(' ')}\``;
+  return [`give the cluster ${factor} times the memory${how}`, commands];
+}
+
+function mostMisses(facts: Facts): Advice[] {
+  const [row] = mostBy(facts.prefixes, ({ misses }) => misses);
+  if (row === undefined || row.reads < READS_MIN || row.misses < MISSES_MIN * row.reads) return [];
+  const { reads, misses, expiredMisses, evictedMisses } = row;
+  const whole = Math.max(misses, expiredMisses + evictedMisses);
+  const absent = whole - expiredMisses - evictedMisses;
+  const allMisses = sum(facts.prefixes, (other) => other.misses);
+  const what =
+    `${percent(misses, reads)} of its reads miss, which is ${percent(misses, allMisses)} of all misses. ` +
+    `Of these keys ${percent(expiredMisses, whole)} had expired, ${percent(evictedMisses, whole)} were evicted, ` +
+    `and ${percent(absent, whole)} were deleted or not written lately`;
+  const most = Math.max(absent, expiredMisses, evictedMisses);
+  if (most === evictedMisses)
+    return [aboutPrefix('prefix_misses', row, what, ...keepFromEviction(row, facts))];
+  if (most === expiredMisses) return [aboutPrefix('prefix_misses', row, what, ...lengthenTtl(row, facts))];
+  const next = 'let the application store what it loads, also that something is absent. To see the keys';
+  return [aboutPrefix('prefix_misses', row, what, next, ['quorate top --keys --once'])];
+}
+
+/** A key lives for its ttl, and is then absent until it is next read. Each such cycle has one miss, so longer cycles have fewer. */
+function shortTtls(facts: Facts): Advice[] {
+  const saving = ({ ttlMsSum, lateMsSum }: PrefixCounts): number =>
+    1 - (ttlMsSum + lateMsSum) / (TTL_FACTOR * ttlMsSum + lateMsSum);
+  const isShort = (row: PrefixCounts): boolean =>
+    row.reads >= READS_MIN && row.expiredMisses >= EXPIRED_MIN * row.reads && saving(row) >= TTL_SAVING_MIN;
+  return mostBy(facts.prefixes.filter(isShort), (row) => row.expiredMisses).map((row) => {
+    const { reads, misses, expiredMisses, lateMsSum } = row;
+    const expired = Math.min(misses, expiredMisses);
+    const what =
+      `${percent(expired, reads)} of its reads miss a key that has expired. The keys live for ${timeText(ttlMsOf(row))}, ` +
+      `and are read again ${timeText(lateMsSum / expiredMisses)} later. ` +
+      `With ${timeText(TTL_FACTOR * ttlMsOf(row))} it would be about ${percent(expired * (1 - saving(row)), reads)}`;
+    return aboutPrefix('ttl_short', row, what, ...lengthenTtl(row, facts));
+  });
+}
+
+function lengthenTtl(row: PrefixCounts, facts: Facts): [next: string, commands: string[]] {
+  const ttlMs = ttlMsOf(row);
+  const rule = rulesFor(row, facts).find((each) => each.ttlMs !== null && each.ttlMs <= 1.1 * ttlMs);
+  const condition = 'if older values are good enough';
+  if (rule !== undefined && rule.ttlMs !== null)
+    return [
+      `${condition}, raise the ttl of its rule`,
+      [ruleCommand({ ...rule, ttlMs: TTL_FACTOR * rule.ttlMs })],
+    ];
+  const seconds = Math.ceil((TTL_FACTOR * ttlMs) / 1000);
+  return [`the application chooses this ttl: ${condition}, let it write \`SET key value EX ${seconds}\``, []];
+}
+
+function mostEvicted(facts: Facts): Advice[] {
+  const { prefixes, windowMs } = facts;
+  const allBytes = sum(prefixes, (row) => row.evictedBytes);
+  const evicted = prefixes.filter(({ evictedKeys }) => evictedKeys >= EVICTED_KEYS_MIN);
+  return mostBy(evicted, (row) => row.evictedBytes).map((row) => {
+    const { evictedKeys, evictedBytes, evictedMisses } = row;
+    const what =
+      `about ${evictedKeys} keys with ${sizeText(evictedBytes)} were evicted in the last ${timeText(windowMs)}, ` +
+      `${percent(evictedBytes, allBytes)} of all that was evicted. About ${evictedMisses} reads have missed them`;
+    return aboutPrefix('prefix_evicted', row, what, ...keepFromEviction(row, facts));
+  });
+}
+
+function keepFromEviction(row: PrefixCounts, facts: Facts): [next: string, commands: string[]] {
+  const limiting = evictingRuleOf(row, facts);
+  if (limiting !== undefined) {
+    const raised = { ...limiting, maxMemoryBytes: 2 * (limiting.maxMemoryBytes ?? 0) };
+    return ['if more of these keys should stay, raise the limit of their rule', [ruleCommand(raised)]];
+  }
+  const pattern = patternOf(row.prefix);
+  if (row.prefix.length === 0 || patternProblem(pattern) !== null) return raiseMemory(facts, 2);
+  const rule = facts.rules.find((each) => each.pattern === pattern) ?? {
+    pattern,
+    ttlMs: null,
+    maxMemoryBytes: null,
+    maxDiskBytes: null,
+  };
+  const next =
+    'if these keys matter more than others, let others go instead; once they fill the memory, writes are refused';
+  return [next, [ruleCommand({ ...rule, evict: 'never' })]];
+}
+
+/** The rules that hold for some or all keys of the prefix. */
+function rulesFor({ prefix }: PrefixCounts, { rules }: Facts): PrefixRule[] {
+  const own = patternOf(prefix).slice(0, -1);
+  return rules.filter(
+    ({ pattern }) => own.startsWith(pattern.slice(0, -1)) || (own !== '' && pattern.startsWith(own)),
+  );
+}
+
+function evictingRuleOf(row: PrefixCounts, facts: Facts): PrefixRule | undefined {
+  return rulesFor(row, facts).find(
+    ({ maxMemoryBytes, evict }) => maxMemoryBytes !== null && evict !== null && evict !== 'never',
+  );
+}
+
+function ttlMsOf({ ttlMsSum, expiredMisses }: PrefixCounts): number {
+  return ttlMsSum / expiredMisses;
+}
+
+function about(kind: string, subject: string, what: string, next: string, commands: string[]): Advice {
+  return { kind, prefix: EMPTY_BYTES, isHidden: false, subject, what, next, commands };
+}
+
+function aboutPrefix(
+  kind: string,
+  { prefix }: PrefixCounts,
+  what: string,
+  next: string,
+  commands: string[],
+): Advice {
+  const subject = prefix.length === 0 ? 'keys without a common prefix' : patternOf(prefix);
+  return { ...about(kind, subject, what, next, commands), prefix };
+}
+
+function mostBy(rows: readonly PrefixCounts[], amountOf: (row: PrefixCounts) => number): PrefixCounts[] {
+  return [...rows].sort((a, b) => amountOf(b) - amountOf(a)).slice(0, PREFIXES_NAMED_MAX);
+}
+
+function sum(rows: readonly PrefixCounts[], amountOf: (row: PrefixCounts) => number): number {
+  return rows.reduce((total, row) => total + amountOf(row), 0);
+}
+
+// ---- advice text ------------------------------------------------------------------------------------------------
+//
+// Shares, sizes, times and prefixes as advice names them. Sizes and times are rounded, and have the form that commands take.
+
+const BYTE_UNITS = [1024 ** 4, 1024 ** 3, 1024 ** 2, 1024, 1];
+const TIME_UNITS_MS = [86_400_000, 3_600_000, 60_000, 1000, 1];
+
+/** Estimates may exceed the whole. */
+function percent(part: number, whole: number): string {
+  return `${Math.round(100 * Math.min(1, whole === 0 ? 0 : part / whole))} %`;
+}
+
+/** Rounded up, to the largest unit of which there are at least four. */
+function sizeText(bytes: number): string {
+  const unit = BYTE_UNITS.find((size) => bytes >= 4 * size) ?? 1;
+  const text = describeByteSize(Math.ceil(bytes / unit) * unit);
+  return /\d$/.test(text) ? `${text}b` : text;
+}
+
+function timeText(ms: number): string {
+  const unit = TIME_UNITS_MS.find((size) => ms >= 2 * size) ?? 1;
+  return describeDurationMs(Math.max(1, Math.round(ms / unit)) * unit);
+}
+
+/** `user:*`. Any client may have chosen the bytes, so none of them may control a terminal. */
+function patternOf(prefix: Uint8Array): string {
+  return `${decodeUtf8(prefix).replace(/[\p{C}\p{Zl}\p{Zp}\ufffd]/gu, '?')}*`;
+}
+
+function ruleCommand(rule: PrefixRule): string {
+  return `quorate rules set '${rule.pattern}' ${describeRule(rule).replace(/(\S+)=/g, '--$1 ')}`;
+}

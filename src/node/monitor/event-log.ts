@@ -1,0 +1,203 @@
+/**
+ * This node's access to the cluster's event log (docs/decisions/0064-events.md): it queues events, sends them to the
+ * meta group, and reads them back.
+ */
+import { META_GROUP, type MonoMs, type NodeId } from '../../base/index.js';
+import type { Host } from '../../host/index.js';
+import {
+  BATCH_EVENTS_MAX,
+  encodeEventBatch,
+  encodeRecordEvents,
+  EVENTS_MAX,
+  eventText,
+  MetaMachine,
+  type EventList,
+  type NewEvent,
+} from '../../meta/index.js';
+import {
+  EVENT_SEVERITIES,
+  type Clock,
+  type ClusterEventKind,
+  type EventRecorder,
+  type EventsRequest,
+  type EventsResponse,
+  type EventSubject,
+} from '../../ports/index.js';
+import type { ClusterView, MemberLiveness } from '../cluster/cluster-view.js';
+import { leadingMetaReplica, proposeToMeta } from '../cluster/meta-client.js';
+import { noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls.js';
+
+const REFILL_MS = 60_000;
+const BURST = 20;
+/** The kinds that clients or ordinary load can cause without end. */
+const SMALL_BURSTS: Partial<Record<ClusterEventKind, number>> = { checkpoint: 3, login_refused: 5 };
+const COUNT_MAX = 0xffff_ffff;
+
+interface Allowance {
+  left: number;
+  refilledMs: MonoMs;
+  folded: NewEvent | null;
+}
+
+/**
+ * The events of this node that the meta group doesn't have yet. It bounds how many there are, whatever happens: each kind has an
+ * allowance that refills by one event a minute. Beyond it, events are folded into one, which waits for the next refill.
+ */
+export class EventQueue implements EventRecorder {
+  private readonly waiting: NewEvent[] = [];
+  private readonly allowances = new Map<ClusterEventKind, Allowance>();
+
+  constructor(
+    private readonly nodeId: NodeId,
+    private readonly clock: Clock,
+  ) {}
+
+  record(kind: ClusterEventKind, text: string, { node = this.nodeId, shard = 0 }: EventSubject = {}): void {
+    const allowance = this.allowanceOf(kind);
+    const count = Math.min(COUNT_MAX, 1 + (allowance.folded?.count ?? 0));
+    const atMs = Math.floor(this.clock.wallMs());
+    allowance.folded = { atMs, kind, node, shard, count, text: eventText(text) };
+    this.admit(allowance);
+  }
+
+  /** Removes the events that may be sent now, oldest first. */
+  take(): NewEvent[] {
+    for (const kind of this.allowances.keys()) this.admit(this.allowanceOf(kind));
+    return this.waiting.splice(0);
+  }
+
+  private admit(allowance: Allowance): void {
+    if (allowance.folded === null || allowance.left < 1 || this.waiting.length === BATCH_EVENTS_MAX) return;
+    this.waiting.push(allowance.folded);
+    allowance.folded = null;
+    allowance.left--;
+  }
+
+  private allowanceOf(kind: ClusterEventKind): Allowance {
+    const nowMs = this.clock.monoMs();
+    const burst = SMALL_BURSTS[kind] ?? BURST;
+    const allowance = this.allowances.get(kind) ?? { left: burst, refilledMs: nowMs, folded: null };
+    allowance.left = Math.min(burst, allowance.left + (nowMs - allowance.refilledMs) / REFILL_MS);
+    allowance.refilledMs = nowMs;
+    this.allowances.set(kind, allowance);
+    return allowance;
+  }
+}
+
+const SEND_EVERY_MS = 1000;
+const CALL_MS = 3000;
+
+export interface EventSenderDeps {
+  readonly nodeId: NodeId;
+  readonly bootNumber: number;
+  readonly host: Pick<Host, 'replica'>;
+  readonly view: ClusterView;
+  readonly calls: NodeCalls;
+  readonly events: EventQueue;
+}
+
+/**
+ * Brings this node's events to the meta group: at most one batch a second, and one at a time. A batch is sent again, unchanged,
+ * until it is known to be committed. Without events nothing is sent, so an idle cluster sleeps.
+ */
+export class EventSender {
+  private unconfirmed: Uint8Array | null = null;
+  private sequence = 0;
+  private isSending = false;
+  private sentAtMs: MonoMs = -Infinity;
+
+  constructor(private readonly deps: EventSenderDeps) {}
+
+  poll(nowMs: MonoMs): void {
+    if (nowMs - this.sentAtMs >= SEND_EVERY_MS && this.send()) this.sentAtMs = nowMs;
+  }
+
+  /** Sends what waits, unless a batch is under way. Returns whether it sent something. */
+  send(): boolean {
+    const { view, calls, host } = this.deps;
+    if (this.isSending) return false;
+    const batch = (this.unconfirmed ??= this.nextBatch());
+    if (batch === null) return false;
+    this.isSending = true;
+    const leads = leadingMetaReplica(host, view) !== null;
+    const here = leads ? (done: Answered<'recordEvents'>): void => this.commit(batch, done) : null;
+    const call = { group: META_GROUP, method: 'recordEvents', deadlineMs: CALL_MS, here } as const;
+    calls.askLeader({ ...call, request: { batch } }, (failure) => {
+      this.isSending = false;
+      if (failure === null) this.unconfirmed = null;
+    });
+    return true;
+  }
+
+  /** Proposes a batch of any node, if this node leads the meta group. */
+  commit(batch: Uint8Array, done: Answered<'recordEvents'>): void {
+    const replica = leadingMetaReplica(this.deps.host, this.deps.view);
+    if (replica === null) return done(noLeaderOf(META_GROUP), null);
+    proposeToMeta(replica, encodeRecordEvents(batch), (failure) =>
+      done(failure, failure === null ? {} : null),
+    );
+  }
+
+  private nextBatch(): Uint8Array | null {
+    const { nodeId: sender, bootNumber } = this.deps;
+    const events = this.deps.events.take();
+    if (events.length === 0) return null;
+    return encodeEventBatch({ sender, bootNumber, sequence: ++this.sequence, events });
+  }
+}
+
+// ---- event reader -----------------------------------------------------------------------------------------------
+//
+// Answers the call `events`. The leader of the meta group has the whole list. When it doesn't answer, which is when events are
+// needed most, any replica's copy is taken. Reading wakes no group.
+
+const LIMIT_DEFAULT = 200;
+const READ_MS = 2000;
+const SEVERITIES = new Map<string, string>(Object.entries(EVENT_SEVERITIES));
+
+export interface EventReaderDeps {
+  readonly nodeId: NodeId;
+  readonly host: Pick<Host, 'replica'>;
+  readonly view: ClusterView;
+  readonly calls: NodeCalls;
+  readonly liveness: Pick<MemberLiveness, 'isAlive'>;
+}
+
+/** The list as this node's replica of the meta group has it; null without such a replica. */
+export function eventListOn(host: Pick<Host, 'replica'>): EventList | null {
+  const machine = host.replica(META_GROUP)?.machine;
+  return machine instanceof MetaMachine ? machine.events : null;
+}
+
+export function answerEvents(deps: EventReaderDeps, request: EventsRequest, reply: Answered<'events'>): void {
+  const { nodeId, host, view, calls, liveness } = deps;
+  const leads = leadingMetaReplica(host, view) !== null;
+  const others = eventListOn(host) === null ? view.replicasOf(META_GROUP).map(({ node }) => node) : [];
+  const asked = leads || request.forwarded ? [] : [...new Set([calls.otherLeader(META_GROUP), ...others])];
+  const askNext = ([node, ...rest]: readonly NodeId[]): void => {
+    if (node !== undefined) {
+      return calls.ask(node, 'events', { ...request, forwarded: true }, READ_MS, (_, response) =>
+        response === null ? askNext(rest) : reply(null, response),
+      );
+    }
+    const list = eventListOn(host);
+    if (list === null) reply(noLeaderOf(META_GROUP), null);
+    else reply(null, selectEvents(list, request, !leads));
+  };
+  askNext(asked.filter((node) => node !== 0 && node !== nodeId && liveness.isAlive(node)));
+}
+
+export function selectEvents(list: EventList, request: EventsRequest, isStale: boolean): EventsResponse {
+  const { afterId, sinceMs } = request;
+  const limit = Math.min(request.limit || LIMIT_DEFAULT, EVENTS_MAX);
+  const kinds = new Set(request.kinds);
+  const matching = list.all.filter(
+    ({ id, atMs, kind }) => id > afterId && atMs >= sinceMs && (kinds.size === 0 || kinds.has(kind)),
+  );
+  const chosen = afterId === 0 ? matching.slice(-limit) : matching.slice(0, limit);
+  const cutAtId = chosen.length < matching.length ? chosen.at(-1)?.id : undefined;
+  // After a recovery of the meta group the ids may be lower than those that a watcher has seen. A copy may only be behind.
+  const lastId = cutAtId ?? (isStale ? Math.max(afterId, list.lastId) : list.lastId);
+  const events = chosen.map((event) => ({ ...event, severity: SEVERITIES.get(event.kind) ?? 'info' }));
+  return { events, lastId, isStale };
+}

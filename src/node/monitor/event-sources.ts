@@ -1,0 +1,221 @@
+/** Watches this node, the other members and the alerts, and records what changes as events. */
+import {
+  META_GROUP,
+  type ErrorReason,
+  type GroupId,
+  type MetricsRegistry,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
+import type { Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import type { ClusterEventKind, EventRecorder } from '../../ports/index.js';
+import type { RoleChange } from '../../raft/index.js';
+import type { ClusterView, MemberLiveness } from '../cluster/cluster-view.js';
+import { leadingMetaReplica } from '../cluster/meta-client.js';
+import { nameGroups } from '../readiness.js';
+import { eventListOn } from './event-log.js';
+
+const COLLECT_MS = 1000;
+
+export interface NodeEventsDeps {
+  readonly nodeId: NodeId;
+  readonly host: Pick<Host, 'all'>;
+  readonly events: EventRecorder;
+  readonly writeRefusal: () => ErrorReason | null;
+}
+
+/**
+ * Notices what happens on this node, and records it: elections, checkpoints, and a full disk. Elections and checkpoints are
+ * collected for a second, so that a thousand shards make one event.
+ */
+export class NodeEvents {
+  private readonly elected = new Set<GroupId>();
+  private readonly checkpointCounts = new WeakMap<Replica, number>();
+  private collectedAtMs: MonoMs = 0;
+  private isDiskFull = false;
+
+  constructor(private readonly deps: NodeEventsDeps) {}
+
+  onRole({ group }: Replica, { role }: RoleChange): void {
+    if (role === 'leader') this.elected.add(group);
+  }
+
+  poll(nowMs: MonoMs): void {
+    if (nowMs - this.collectedAtMs < COLLECT_MS) return;
+    this.collectedAtMs = nowMs;
+    this.recordGroups('election', 'became the leader of', [...this.elected]);
+    this.elected.clear();
+    this.recordGroups('checkpoint', 'wrote a checkpoint of', this.newlyCheckpointed());
+    this.checkDisk();
+  }
+
+  /** The meta group is left out: events make its checkpoints, which must not make events. */
+  private newlyCheckpointed(): GroupId[] {
+    const groups: GroupId[] = [];
+    for (const replica of this.deps.host.all()) {
+      const { written } = replica.checkpoints;
+      if (replica.group === META_GROUP || written === (this.checkpointCounts.get(replica) ?? 0)) continue;
+      this.checkpointCounts.set(replica, written);
+      groups.push(replica.group);
+    }
+    return groups;
+  }
+
+  private recordGroups(kind: ClusterEventKind, did: string, groups: GroupId[]): void {
+    if (groups.length === 0) return;
+    const { nodeId, events } = this.deps;
+    const names = nameGroups(groups.sort((a, b) => a - b)).join(', ');
+    const text = `node ${nodeId} ${did} ${names.replaceAll(/(?<=\d), shard/g, ',')}`;
+    events.record(kind, text, { shard: groups.length === 1 ? (groups[0] as GroupId) : 0 });
+  }
+
+  private checkDisk(): void {
+    const { nodeId, events, writeRefusal } = this.deps;
+    const isFull = writeRefusal() === 'DISK_FULL';
+    if (isFull === this.isDiskFull) return;
+    this.isDiskFull = isFull;
+    if (isFull) events.record('disk_full', `the disk of node ${nodeId} is full: it refuses writes`);
+    else events.record('disk_freed', `the disk of node ${nodeId} has space again`);
+  }
+}
+
+/** A node that has just started, or joined, is not heard at once. */
+const PATIENCE_MS = 2000;
+
+export interface MemberEventsDeps {
+  readonly host: Pick<Host, 'replica'>;
+  readonly view: Pick<ClusterView, 'state'>;
+  readonly liveness: Pick<MemberLiveness, 'unheard' | 'isAlive'>;
+  readonly events: EventRecorder;
+  /** Whether another node has said that it stops, and has not come back. */
+  readonly isStopping: (node: NodeId) => boolean;
+}
+
+export function stoppingText(node: NodeId): string {
+  return `node ${node} was told to stop`;
+}
+
+/** On the leader of the meta group: records that a node stops, that it has fallen silent, and that it is heard again. */
+export class MemberEvents {
+  /** The nodes that are recorded as such; null while this node doesn't lead. */
+  private recorded: { readonly down: Set<NodeId>; readonly stopping: Set<NodeId> } | null = null;
+  private silentSinceMs = new Map<NodeId, MonoMs>();
+
+  constructor(private readonly deps: MemberEventsDeps) {}
+
+  poll(nowMs: MonoMs): void {
+    const { host, view, liveness, events, isStopping } = this.deps;
+    if (leadingMetaReplica(host, view) === null) {
+      this.recorded = null;
+      this.silentSinceMs.clear();
+      return;
+    }
+    // A new leader goes on from what earlier ones have recorded.
+    const { down, stopping } = (this.recorded ??= {
+      down: this.nodesBetween('node_down', 'node_back'),
+      stopping: this.nodesBetween('node_stopping', 'node_started'),
+    });
+    for (const { id: node } of view.state.nodes) {
+      if (!isStopping(node)) stopping.delete(node);
+      else if (!stopping.has(node)) {
+        stopping.add(node);
+        events.record('node_stopping', stoppingText(node), { node });
+      }
+    }
+    this.silentSinceMs = new Map(liveness.unheard().map((id) => [id, this.silentSinceMs.get(id) ?? nowMs]));
+    for (const [node, sinceMs] of this.silentSinceMs) {
+      if (down.has(node) || nowMs - sinceMs < PATIENCE_MS) continue;
+      down.add(node);
+      events.record('node_down', `node ${node} does not answer`, { node });
+    }
+    for (const node of down) {
+      if (this.silentSinceMs.has(node)) continue;
+      down.delete(node);
+      // Otherwise it was removed.
+      if (liveness.isAlive(node)) events.record('node_back', `node ${node} answers again`, { node });
+    }
+  }
+
+  /** The nodes that have an event of the kind `begin`, and none of the kind `end` after it. */
+  private nodesBetween(begin: ClusterEventKind, end: ClusterEventKind): Set<NodeId> {
+    const nodes = new Set<NodeId>();
+    for (const { kind, node } of eventListOn(this.deps.host)?.all ?? []) {
+      if (kind === begin) nodes.add(node);
+      else if (kind === end) nodes.delete(node);
+    }
+    return nodes;
+  }
+}
+
+const CHECK_MS = 5000;
+
+interface NodeAlert {
+  readonly metric: string;
+  /** Asked of each value of the metric. */
+  readonly isBad: (value: number) => boolean;
+  readonly holdsSeconds: number;
+  readonly means: string;
+}
+
+const alert = (
+  metric: string,
+  holdsSeconds: number,
+  means: string,
+  isBad = (value: number): boolean => value > 0,
+): NodeAlert => ({ metric, isBad, holdsSeconds, means });
+
+// prettier-ignore
+export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
+  QuorateNotReady: alert('ready', 120, 'it is not ready for clients', (ready) => ready === 0),
+  QuorateShardsUnserved: alert('shard_unserved', 30, 'it reaches no leader for some shards'),
+  QuorateWritesRefused: alert('shards_out_of_memory', 60, 'memory is full, and writes are refused'),
+  QuoratePrefixFull: alert('rule_full_shards', 60, 'a prefix is full, and writes to it are refused'),
+  QuorateLogStalled: alert('log_write_stalled', 15, 'a write to its log does not end'),
+  QuorateLogNotSynced: alert('log_sync_disabled', 60, 'a power loss would lose acknowledged writes'),
+  QuorateReplicasSuspect: alert('suspect_replicas', 600, 'suspect replicas have not been replaced'),
+  QuorateShardInconsistent: alert('shard_inconsistent', 600, 'a replica differs, and has not been rebuilt'),
+  QuorateReplicaHalted: alert('replica_halted', 0, 'a replica failed to apply a log entry'),
+  QuorateFencingStopped: alert('shard_fencing_stopped', 0, 'a replica keeps failing, and is no longer rebuilt'),
+  QuorateReplicaBehind: alert('replication_lag_seconds', 300, 'a replica is behind a leader there', (lag) => lag > 30),
+  QuorateClockOff: alert('clock_offset_seconds', 300, 'its clock differs from that of another node', (offset) => Math.abs(offset) > 0.25),
+  QuorateCertificateExpires: alert('tls_certificate_seconds_left', 0, 'a certificate expires within two weeks', (left) => left < 14 * 86_400),
+  QuorateCertificatesUnusable: alert('tls_files_unusable', 60, 'it can not use its new certificates'),
+};
+
+export interface AlertEventsDeps {
+  readonly nodeId: NodeId;
+  readonly metrics: MetricsRegistry;
+  readonly events: EventRecorder;
+}
+
+/**
+ * Records when an alert begins and ends on this node, also where nobody runs Prometheus. These are the alerts of
+ * deploy/prometheus/alerts.yml that need no history of a metric, with the same names, thresholds and times. A full disk has
+ * events of its own.
+ */
+export class AlertEvents {
+  private readonly badSinceMs = new Map<string, MonoMs>();
+  private readonly firing = new Set<string>();
+  private checkedAtMs: MonoMs = -Infinity;
+
+  constructor(private readonly deps: AlertEventsDeps) {}
+
+  poll(nowMs: MonoMs): void {
+    if (nowMs - this.checkedAtMs < CHECK_MS) return;
+    this.checkedAtMs = nowMs;
+    const { nodeId, metrics, events } = this.deps;
+    for (const [name, { metric, isBad, holdsSeconds, means }] of Object.entries(NODE_ALERTS)) {
+      if (!metrics.gaugeValues(metric).some(isBad)) {
+        this.badSinceMs.delete(name);
+        if (this.firing.delete(name)) events.record('alert_over', `${name} on node ${nodeId} is over`);
+        continue;
+      }
+      const sinceMs = this.badSinceMs.get(name) ?? nowMs;
+      this.badSinceMs.set(name, sinceMs);
+      if (this.firing.has(name) || nowMs - sinceMs < holdsSeconds * 1000) continue;
+      this.firing.add(name);
+      events.record('alert', `${name} on node ${nodeId}: ${means}`);
+    }
+  }
+}

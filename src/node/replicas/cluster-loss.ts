@@ -1,0 +1,87 @@
+/**
+ * Finds out whether a cluster in memory is lost for good (docs/decisions/0061-storage-in-memory.md): a group has no leader, and
+ * too many of its voters were in processes that have ended. No restart brings such a voter back. The node's owner then starts it
+ * anew, and all nodes found an empty cluster.
+ *
+ * Silence proves nothing, since a node may be cut off. A process counts as ended only when another one is at its address.
+ */
+import { isInMemory, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
+import type { Host } from '../../host/index.js';
+import { hasEnded, membersOf } from '../../meta/index.js';
+import type { ControlClient, Instance, Logger } from '../../ports/index.js';
+import { asMembers } from './lifecycle.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import { nameOf } from '../cluster/node-calls.js';
+import type { ServedGroups } from '../cluster/served-groups.js';
+
+const ASK_EVERY_MS = 500;
+const CALL_MS = 2000;
+
+export interface ClusterLossDeps {
+  readonly self: Instance;
+  readonly host: Pick<Host, 'replica'>;
+  readonly view: Pick<ClusterView, 'state'>;
+  readonly served: Pick<ServedGroups, 'leaderless' | 'unserved'>;
+  readonly controlClient: ControlClient;
+  readonly logger: Logger;
+  readonly shutdown: { skipQuorumWait(): void };
+  /** Members that this node does not hear. */
+  readonly unheard: () => readonly NodeId[];
+  /** Called once, with a sentence that says why. */
+  readonly onClusterLost: (why: string) => void;
+}
+
+export class ClusterLoss {
+  /** Members at whose address another process has answered. */
+  private readonly replaced = new Set<NodeId>();
+  private readonly asked = new Set<NodeId>();
+  private nextAtMs: MonoMs = 0;
+  private isOver: boolean;
+
+  constructor(private readonly deps: ClusterLossDeps) {
+    this.isOver = !isInMemory(deps.view.state.clusterId);
+  }
+
+  poll(nowMs: MonoMs): void {
+    const { served, unheard, logger, onClusterLost } = this.deps;
+    if (this.isOver || nowMs < this.nextAtMs || served.leaderless().length === 0) return;
+    this.nextAtMs = nowMs + ASK_EVERY_MS;
+    for (const node of unheard()) this.ask(node);
+    const lost = served.unserved().find((group) => this.isLost(group));
+    if (lost === undefined) return;
+    this.isOver = true;
+    const why = `most replicas of ${nameOf(lost)} were in the memory of processes that have ended`;
+    logger.warn('the cluster is lost: this node drops its data, and begins anew', { why });
+    this.deps.shutdown.skipQuorumWait();
+    onClusterLost(why);
+  }
+
+  stop(): void {
+    this.isOver = true;
+  }
+
+  private ask(id: NodeId): void {
+    const { self, view, controlClient } = this.deps;
+    const { nodes, profiles, clusterId } = view.state;
+    const address = nodes.find((node) => node.id === id)?.addresses.grpc;
+    const nonce = profiles.find(({ node }) => node === id)?.nonce;
+    if (address === undefined || nonce === undefined || this.replaced.has(id) || this.asked.has(id)) return;
+    this.asked.add(id);
+    controlClient.call(address, 'hello', { from: self, clusterId }, CALL_MS, (_, response) => {
+      this.asked.delete(id);
+      if (response !== null && response.self.profile.nonce !== nonce) this.replaced.add(id);
+    });
+  }
+
+  /** Goes by the newest members that this node knows of. */
+  private isLost(group: GroupId): boolean {
+    const { host, view } = this.deps;
+    const known = membersOf(view.state, group);
+    const own = host.replica(group)?.configuration;
+    const members =
+      own !== undefined && own.version > (known?.configurationVersion ?? 0) ? asMembers(own) : known;
+    const voters = members?.replicas.filter(({ isLearner }) => !isLearner) ?? [];
+    const ended = voters.filter(({ node }) => this.replaced.has(node) || hasEnded(view.state, node));
+    return ended.length > 0 && 2 * ended.length >= voters.length;
+  }
+}

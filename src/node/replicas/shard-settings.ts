@@ -1,0 +1,310 @@
+/**
+ * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode, and
+ * the cluster version. So all replicas of a shard apply them at the same index.
+ */
+import {
+  ByteWriter,
+  encodeUtf8,
+  SLOT_COUNT,
+  type Counter,
+  type GroupId,
+  type MetricsRegistry,
+  type MonoMs,
+} from '../../base/index.js';
+import { NO_ANSWER, CommandFlag, type CommandSink, type Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import {
+  encodeRaiseVersion,
+  encodeSetReadOnly,
+  encodeSetRules,
+  type Rule,
+  type RuleOptions,
+  type ShardRules,
+} from '../../kv/index.js';
+import type { MetaState } from '../../meta/index.js';
+import type { Clock } from '../../ports/index.js';
+import {
+  clusterSettingsOf,
+  rulesOf,
+  sumOfReports,
+  type ClusterSettings,
+  type PrefixRule,
+  type RuleReport,
+} from '../../settings/index.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+
+/** Time until the command is proposed again. */
+const RETRY_MS = 2000;
+/** A prefix counts as full for this long after it refused a write. */
+const FULL_MS = 60_000;
+/** All keys with such a prefix are in one slot. */
+const HASH_TAG = /^[^{]*\{[^}]+\}/;
+
+export interface PrefixRulesDeps {
+  readonly host: Pick<Host, 'all'>;
+  readonly view: ClusterView;
+  readonly metrics: MetricsRegistry;
+}
+
+/**
+ * Brings the cluster's rules by key prefix into the logs of the shards that this node leads, and reports their usage
+ * (docs/decisions/0047-rules-by-prefix.md).
+ */
+export class PrefixRules {
+  private rules: readonly PrefixRule[] = [];
+  private slotCounts = new Map<GroupId, number>();
+  /** When to compare a shard's rules with those of the present map again; Infinity if they are equal. */
+  private compareAtMs = new WeakMap<Replica, { readonly version: number; readonly atMs: MonoMs }>();
+  private readonly refusedAtMs = new WeakMap<Rule, MonoMs>();
+  private readonly refused: Counter;
+  private polledAtMs: MonoMs = 0;
+  /** The reports since the last poll: one scrape reads them for several metrics. */
+  private scraped: readonly RuleReport[] | null = null;
+
+  constructor(private readonly deps: PrefixRulesDeps) {
+    this.onMap(deps.view.state);
+    const { metrics } = deps;
+    this.refused = metrics.counter(
+      'rule_refused_total',
+      'Writes that were refused because their prefix was full',
+    );
+    const gauge = (name: string, help: string, of: (report: RuleReport) => number): void =>
+      metrics.gauge(name, help, () =>
+        (this.scraped ??= this.reports()).map((report) => ({
+          labels: { rule: report.pattern },
+          value: of(report),
+        })),
+      );
+    gauge(
+      'rule_used_bytes',
+      'Memory of the keys of a rule, in the shards that this node leads',
+      (r) => r.usedBytes,
+    );
+    gauge('rule_keys', 'Keys of a rule, in the shards that this node leads', (r) => r.keys);
+    gauge(
+      'rule_limit_bytes',
+      'The memory limit of a rule in the whole cluster; 0: none',
+      (r) => r.maxMemoryBytes ?? 0,
+    );
+    gauge(
+      'rule_disk_bytes',
+      'What the cold keys of a rule take, in the shards that this node leads',
+      (r) => r.diskBytes,
+    );
+    gauge(
+      'rule_disk_limit_bytes',
+      'The disk limit of a rule in the whole cluster; 0: it has no cold tier',
+      (r) => r.maxDiskBytes ?? 0,
+    );
+    gauge(
+      'rule_full_shards',
+      'Shards led here in which a rule refused a write within the last minute',
+      (r) => r.fullShards,
+    );
+  }
+
+  onMap({ settings, shards }: MetaState): void {
+    this.rules = rulesOf(settings);
+    this.slotCounts = new Map(shards.map(({ id, firstSlot, lastSlot }) => [id, lastSlot - firstSlot + 1]));
+    this.compareAtMs = new WeakMap();
+  }
+
+  poll(nowMs: MonoMs): void {
+    this.polledAtMs = nowMs;
+    this.scraped = null;
+    for (const replica of this.deps.host.all()) {
+      const applied = replica.machine.memory?.rules;
+      if (applied === undefined || (applied.isEmpty && this.rules.length === 0)) continue;
+      for (const rule of applied.list) {
+        if (rule.refusedWrites === 0) continue;
+        // Every replica refuses the same writes; only the leader counts them.
+        if (replica.serves) {
+          this.refused.inc(rule.refusedWrites);
+          this.refusedAtMs.set(rule, nowMs);
+        }
+        rule.refusedWrites = 0;
+      }
+      if (replica.serves) this.propose(replica, applied, nowMs);
+    }
+  }
+
+  /** Each rule, with its usage in the shards that this node leads. */
+  reports(): RuleReport[] {
+    const led = [...this.deps.host.all()].filter(({ serves }) => serves);
+    return this.rules.map((rule) =>
+      sumOfReports(
+        rule,
+        led.flatMap((replica) => this.reportOf(rule, replica) ?? []),
+      ),
+    );
+  }
+
+  private reportOf(rule: PrefixRule, { group, machine }: Replica): RuleReport | null {
+    const wanted = this.optionsOf(rule, group);
+    const applied = machine.memory?.rules.withPrefix(wanted.prefix) ?? null;
+    if (applied === null) return null;
+    const { bytes, bytesInMemory, coldBytes, items, coldItems, isScanning } = applied.usage;
+    const limitBytes = wanted.bytesMax + wanted.diskBytesMax;
+    return {
+      ...rule,
+      usedBytes: bytesInMemory,
+      diskBytes: coldBytes,
+      keys: items,
+      coldKeys: coldItems,
+      appliedShards: hasOptions(applied, wanted) && !isScanning ? 1 : 0,
+      fullShards: this.polledAtMs - (this.refusedAtMs.get(applied) ?? -Infinity) < FULL_MS ? 1 : 0,
+      fullestShardRatio: limitBytes === 0 ? 0 : (wanted.bytesMax === 0 ? coldBytes : bytes) / limitBytes,
+    };
+  }
+
+  /** Proposes the cluster's rules, if the shard has other and older ones. */
+  private propose(replica: Replica, applied: ShardRules, nowMs: MonoMs): void {
+    const { mapVersion } = this.deps.view.state;
+    const { group } = replica;
+    if (applied.version >= mapVersion) return;
+    const next = this.compareAtMs.get(replica);
+    if (next?.version === applied.version && nowMs < next.atMs) return;
+    const rules = this.rules.map((rule) => this.optionsOf(rule, group));
+    const isEqual =
+      rules.length === applied.list.length &&
+      rules.every((wanted) => hasOptions(applied.withPrefix(wanted.prefix), wanted));
+    this.compareAtMs.set(replica, { version: applied.version, atMs: isEqual ? Infinity : nowMs + RETRY_MS });
+    if (isEqual) return;
+    const w = new ByteWriter(256);
+    encodeSetRules(w, { version: mapVersion, rules });
+    replica.submitWrite(w.buffer, 0, w.length, NO_ANSWER, 0, CommandFlag.alone);
+  }
+
+  /** The rule with one shard's part of the limits. */
+  private optionsOf(rule: PrefixRule, group: GroupId): Required<RuleOptions> {
+    const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict } = rule;
+    const share = HASH_TAG.test(pattern) ? 1 : (this.slotCounts.get(group) ?? SLOT_COUNT) / SLOT_COUNT;
+    const partOf = (bytes: number | null): number =>
+      bytes === null ? 0 : Math.max(1, Math.floor(bytes * share));
+    return {
+      prefix: encodeUtf8(pattern.slice(0, -1)),
+      bytesMax: partOf(maxMemoryBytes),
+      diskBytesMax: partOf(maxDiskBytes),
+      ttlMs: ttlMs ?? 0,
+      eviction: evict ?? 'inherited',
+    };
+  }
+}
+
+function hasOptions(rule: Rule | null, { bytesMax, diskBytesMax, ttlMs, eviction }: RuleOptions): boolean {
+  return (
+    rule?.options.bytesMax === bytesMax &&
+    rule.diskBytesMax === diskBytesMax &&
+    rule.options.ttlMs === ttlMs &&
+    rule.options.eviction === eviction
+  );
+}
+
+/** Time until the command is proposed again. */
+const READ_ONLY_RETRY_MS = 1000;
+
+export interface ReadOnlySwitchDeps {
+  readonly host: Pick<Host, 'all'>;
+  readonly view: ClusterView;
+  readonly clock: Clock;
+  readonly metrics: MetricsRegistry;
+}
+
+/**
+ * Brings the cluster setting `readOnly` into the logs of the shards that this node leads, and shows it in the metrics
+ * (docs/decisions/0057-read-only-cluster.md).
+ */
+export class ReadOnlySwitch {
+  private retryAtMs = new WeakMap<Replica, MonoMs>();
+
+  constructor(private readonly deps: ReadOnlySwitchDeps) {
+    const { metrics, clock } = deps;
+    metrics.gauge('read_only', '1 while the cluster refuses the writes of clients', () => [
+      { labels: {}, value: this.settings.readOnly === null ? 0 : 1 },
+    ]);
+    metrics.gauge(
+      'follow_lag_seconds',
+      'Age of the newest moment up to which this cluster has all writes of the source that it follows; 0 without a complete copy',
+      () => {
+        const { copiedUpToMs } = this.settings;
+        return [
+          { labels: {}, value: copiedUpToMs === 0 ? 0 : Math.max(0, clock.wallMs() - copiedUpToMs) / 1000 },
+        ];
+      },
+    );
+  }
+
+  onMap(): void {
+    this.retryAtMs = new WeakMap();
+  }
+
+  poll(nowMs: MonoMs): void {
+    const { readOnly } = this.settings;
+    const { mapVersion: version } = this.deps.view.state;
+    const isOn = readOnly !== null;
+    const writer = readOnly?.writer ?? 0;
+    for (const replica of this.deps.host.all()) {
+      const { memory } = replica.machine;
+      const applied = memory?.readOnly;
+      if (applied === undefined || (applied.isOn === isOn && applied.writer === writer)) continue;
+      if (!replica.serves || applied.version >= version) continue;
+      if (nowMs < (this.retryAtMs.get(replica) ?? -Infinity)) continue;
+      this.retryAtMs.set(replica, nowMs + READ_ONLY_RETRY_MS);
+      const w = new ByteWriter(32);
+      encodeSetReadOnly(w, { version, isOn, writer });
+      replica.submitWrite(w.buffer, 0, w.length, NO_ANSWER, 0, CommandFlag.alone);
+    }
+  }
+
+  private get settings(): ClusterSettings {
+    return clusterSettingsOf(this.deps.view.state);
+  }
+}
+
+/**
+ * Brings the cluster version into the logs of the shards (docs/decisions/0015-cluster-version.md). When the meta group has
+ * raised the version, the leader of each shard appends `raiseVersion` to the shard's log, again and again until it is applied.
+ */
+export class ShardVersions {
+  /** Groups that are led here and may have an older version, and when to append the command (again). */
+  private readonly pending = new Map<GroupId, MonoMs>();
+  private readonly w = new ByteWriter(64);
+
+  constructor(
+    private readonly host: Pick<Host, 'replica' | 'all'>,
+    private version: number,
+  ) {}
+
+  onMap({ clusterVersion }: Pick<MetaState, 'clusterVersion'>): void {
+    if (clusterVersion <= this.version) return;
+    this.version = clusterVersion;
+    for (const replica of this.host.all()) this.onRole(replica);
+  }
+
+  onRole(replica: Replica): void {
+    if (replica.raft.role === 'leader' && this.isBehind(replica)) this.pending.set(replica.group, 0);
+  }
+
+  poll(nowMs: MonoMs): void {
+    for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.raise(group, nowMs);
+  }
+
+  private raise(group: GroupId, nowMs: MonoMs): void {
+    const replica = this.host.replica(group);
+    if (replica === null || replica.raft.role !== 'leader' || !this.isBehind(replica)) {
+      this.pending.delete(group);
+      return;
+    }
+    // A leader that serves has applied the entries of earlier leaders.
+    if (!replica.serves) return;
+    this.pending.set(group, nowMs + RETRY_MS);
+    this.w.reset();
+    encodeRaiseVersion(this.w, this.version);
+    replica.submitWrite(this.w.buffer, 0, this.w.length, NO_ANSWER, 0);
+  }
+
+  /** The state machine of the meta group has no version of its own. */
+  private isBehind({ machine }: Replica): boolean {
+    return machine.clusterVersion !== undefined && machine.clusterVersion < this.version;
+  }
+}

@@ -1,0 +1,202 @@
+/** The syntax of listener settings: addresses, TLS overrides, and RESP listeners. */
+import * as z from 'zod';
+import { hasValidPort, HOST_PORT } from '../base/index.js';
+
+// ---- address schema ---------------------------------------------------------------------------------------------
+//
+// Addresses among settings: HOST:PORT, where port 0 asks for a free one.
+
+export const addressSchema = z
+  .string()
+  .regex(HOST_PORT, 'expected HOST:PORT, for example 127.0.0.1:7600')
+  .refine(hasValidPort, 'expected a port from 0 to 65535');
+
+// ---- tls override -----------------------------------------------------------------------------------------------
+//
+// What one listener does otherwise than the settings `tls.*` say: `MODE[,clientAuth=WORD][,cert=FILE,key=FILE][,ca=FILE]`, or
+// a part of that, such as `off` or `clientAuth=require`.
+
+/** `optional`: connections with and without TLS are accepted at the same port, for the change from one to the other. */
+export const TLS_MODES = ['off', 'optional', 'required'] as const;
+export type TlsMode = (typeof TLS_MODES)[number];
+
+/**
+ * Whether clients have to show a certificate. With `request` they may do without. One that is shown must be valid in any case.
+ */
+export const CLIENT_AUTHS = ['none', 'request', 'require'] as const;
+export type ClientAuth = (typeof CLIENT_AUTHS)[number];
+
+export interface TlsOverride {
+  readonly mode?: TlsMode;
+  readonly clientAuth?: ClientAuth;
+  readonly cert?: string;
+  readonly key?: string;
+  readonly ca?: string;
+}
+
+export const TLS_OVERRIDE_FORM = `${TLS_MODES.join('|')}[,clientAuth=${CLIENT_AUTHS.join('|')}][,cert=FILE,key=FILE][,ca=FILE]`;
+
+/** The names that may stand before a `=`. */
+export const TLS_OVERRIDE_NAMES: ReadonlySet<string> = new Set(['clientAuth', 'cert', 'key', 'ca']);
+
+/** Returns the problem as a string if the text is no override. An empty text changes nothing. */
+export function readTlsOverride(text: string): TlsOverride | string {
+  const fields = new Map<string, string>();
+  for (const part of text.split(',').filter((each) => each !== '')) {
+    const equals = part.indexOf('=');
+    const name = equals < 0 ? 'mode' : part.slice(0, equals);
+    const value = part.slice(equals + 1);
+    const isKnown = name === 'mode' || TLS_OVERRIDE_NAMES.has(name);
+    if (!isKnown || value === '' || fields.has(name)) return `expected ${TLS_OVERRIDE_FORM}; not "${part}"`;
+    fields.set(name, value);
+  }
+  const mode = fields.get('mode');
+  const clientAuth = fields.get('clientAuth');
+  if (mode !== undefined && !isOneOf(TLS_MODES, mode)) {
+    return `expected ${TLS_MODES.join(', ')}, not "${mode}"`;
+  }
+  if (clientAuth !== undefined && !isOneOf(CLIENT_AUTHS, clientAuth)) {
+    return `clientAuth: expected ${CLIENT_AUTHS.join(', ')}, not "${clientAuth}"`;
+  }
+  if (fields.has('cert') !== fields.has('key')) return 'expected cert= and key= together';
+  return Object.fromEntries(fields);
+}
+
+function isOneOf<T extends string>(words: readonly T[], word: string): word is T {
+  return words.some((each) => each === word);
+}
+
+// ---- resp listeners ---------------------------------------------------------------------------------------------
+//
+// Parses RESP listeners: `HOST:PORT[,routing=forward|moved][,transactions=strict][,advertise=HOST:PORT][,tls=…]`,
+// separated by blanks. In quorate.yaml they may also be a list of such strings, or of objects with `address`,
+// `routing`, `transactions`, `advertise` and `tls`.
+
+/**
+ * What a listener does with a command for a shard that another node leads: `forward` sends it to that node and
+ * returns the answer; `moved` redirects the client, as Redis Cluster does.
+ */
+export const RESP_ROUTINGS = ['forward', 'moved'] as const;
+export type RespRouting = (typeof RESP_ROUTINGS)[number];
+
+export interface RespListener {
+  /** HOST:PORT to listen on. */
+  readonly address: string;
+  readonly routing: RespRouting;
+  /**
+   * `strict`: a transaction with keys in several shards is refused. Otherwise each shard runs its part by itself.
+   */
+  readonly transactions?: 'strict';
+  /**
+   * HOST:PORT under which clients and other nodes reach it; empty: derived from `address` and `advertiseHost`.
+   */
+  readonly advertise: string;
+  /** What it does otherwise than the settings `tls.*` say (listeners.ts), such as `off`; absent: nothing. */
+  readonly tls?: string;
+}
+
+const STRICT = { transactions: 'strict' } as const;
+
+export const RESP_LISTENERS_MAX = 16;
+
+const FORM =
+  'HOST:PORT[,routing=forward|moved][,transactions=strict][,advertise=HOST:PORT][,tls=off|optional|required]';
+const OPTIONS = new Set(['routing', 'transactions', 'advertise', 'tls']);
+
+export type ListenersResult =
+  | { readonly ok: true; readonly listeners: readonly RespListener[] }
+  | { readonly ok: false; readonly problem: string };
+
+/** `value`: a string, a list of strings or objects, or what `loadSettings` stored. */
+export function readRespListeners(value: unknown): ListenersResult {
+  const items: readonly unknown[] =
+    typeof value === 'string' ? splitListeners(value) : Array.isArray(value) ? value : [value];
+  if (items.length === 0) return { ok: false, problem: `expected ${FORM}` };
+  if (items.length > RESP_LISTENERS_MAX) {
+    return { ok: false, problem: `expected at most ${RESP_LISTENERS_MAX} listeners` };
+  }
+  const listeners: RespListener[] = [];
+  for (const item of items) {
+    const read = typeof item === 'string' ? fromText(item) : fromObject(item);
+    if (typeof read === 'string') return { ok: false, problem: read };
+    listeners.push(read);
+  }
+  return { ok: true, listeners };
+}
+
+export function splitListeners(text: string): string[] {
+  return text.split(/\s+/).filter((part) => part !== '');
+}
+
+/** As it is given in a flag. */
+export function describeRespListener({
+  address,
+  routing,
+  transactions,
+  advertise,
+  tls,
+}: RespListener): string {
+  const options = [address];
+  if (routing !== 'forward') options.push(`routing=${routing}`);
+  if (transactions !== undefined) options.push(`transactions=${transactions}`);
+  if (advertise !== '') options.push(`advertise=${advertise}`);
+  if (tls !== undefined) options.push(tls.replace(/^(?=\w+(,|$))/, 'tls='));
+  return options.join(',');
+}
+
+/** Returns a listener, or a problem as a string. */
+function fromText(text: string): RespListener | string {
+  const [address = '', ...options] = text.split(',');
+  const fields: Record<string, string> = { address };
+  const tls: string[] = [];
+  for (const option of options) {
+    const equals = option.indexOf('=');
+    const name = option.slice(0, Math.max(0, equals));
+    if (name === 'tls') tls.unshift(option.slice(equals + 1));
+    else if (TLS_OVERRIDE_NAMES.has(name)) tls.push(option);
+    else if (!OPTIONS.has(name)) {
+      return `expected ${FORM}; "${option}" is none of routing=…, transactions=…, advertise=… and tls=…`;
+    } else if (name in fields) return `expected ${name} once, in "${text}"`;
+    else fields[name] = option.slice(equals + 1);
+  }
+  return fromObject(tls.length === 0 ? fields : { ...fields, tls: tls.join(',') });
+}
+
+function fromObject(value: unknown): RespListener | string {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return `expected ${FORM}`;
+  const unknown = Object.keys(value).find((name) => name !== 'address' && !OPTIONS.has(name));
+  if (unknown !== undefined) {
+    return `expected address, routing, transactions, advertise and tls, not "${unknown}"`;
+  }
+  const fields = value as Record<string, unknown>;
+  const { address, routing = 'forward', transactions, advertise = '', tls = '' } = fields;
+  const parsed = addressSchema.safeParse(address);
+  if (!parsed.success) return `expected ${FORM}; ${reasonOf(parsed.error)}`;
+  if (!isRouting(routing)) return `expected routing=forward or routing=moved, not ${JSON.stringify(routing)}`;
+  if (transactions !== undefined && transactions !== 'strict') {
+    return `expected transactions=strict, not ${JSON.stringify(transactions)}`;
+  }
+  const override = typeof tls === 'string' ? readTlsOverride(tls) : 'expected a text such as off';
+  if (typeof override === 'string') return `tls: ${override}`;
+  const listener = {
+    address: parsed.data,
+    routing,
+    ...(transactions === undefined ? {} : STRICT),
+    ...(typeof tls === 'string' && tls !== '' ? { tls } : {}),
+  };
+  if (advertise !== '') {
+    const advertised = addressSchema.safeParse(advertise);
+    if (!advertised.success) return `advertise: ${reasonOf(advertised.error)}`;
+    if (advertised.data.endsWith(':0')) return 'advertise: expected a port from 1 to 65535';
+    return { ...listener, advertise: advertised.data };
+  }
+  return { ...listener, advertise: '' };
+}
+
+function isRouting(value: unknown): value is RespRouting {
+  return RESP_ROUTINGS.some((routing) => routing === value);
+}
+
+function reasonOf(error: { readonly issues: readonly { readonly message: string }[] }): string {
+  return error.issues[0]?.message ?? 'expected HOST:PORT';
+}
