@@ -6,7 +6,7 @@
  */
 import { assert } from '../base/index.js';
 import { isJoint, isMember, leaveJoint, planChange } from './configuration.js';
-import { maybeCommit } from './replication.js';
+import { maybeCommit, sendHeartbeat } from './replication.js';
 import { Progress, type RaftState } from './state.js';
 import { wake } from './quiescence.js';
 import { becomeFollower } from './election.js';
@@ -100,7 +100,7 @@ export function applyConfiguration(state: RaftState, target: Configuration): voi
 
 function lead(state: RaftState, dropped: readonly Progress[]): void {
   // A member that leaves has the entry, and must learn that it is committed. This is the last message it gets.
-  for (const follower of dropped) sendCommit(state, follower);
+  for (const follower of dropped) sendHeartbeat(state, follower, false);
   const { followers, options, log } = state;
   state.followers = state.peers.map(
     (id) => followers.find((follower) => follower.id === id) ?? new Progress(id, log.lastIndex + 1, options),
@@ -124,7 +124,7 @@ function lead(state: RaftState, dropped: readonly Progress[]): void {
 function stepDown(state: RaftState): void {
   let transferee: Progress | null = null;
   for (const follower of state.followers) {
-    sendCommit(state, follower);
+    sendHeartbeat(state, follower, false);
     if (!state.configuration.voters.includes(follower.id)) continue;
     if (transferee === null || follower.match > transferee.match) transferee = follower;
   }
@@ -139,18 +139,6 @@ function stepDown(state: RaftState): void {
     });
   }
   becomeFollower(state, state.term, 0);
-}
-
-function sendCommit(state: RaftState, follower: Progress): void {
-  state.outbox.messages.push({
-    type: 'heartbeat',
-    from: state.id,
-    to: follower.id,
-    term: state.term,
-    configurationVersion: state.configuration.version,
-    commit: Math.min(follower.match, state.log.commit),
-    quiesce: false,
-  });
 }
 
 /**

@@ -71,18 +71,20 @@ function isNextReady(state: RaftState, follower: Progress): boolean {
 /** Heartbeats are built with the Ready, too, so it has at most one per follower, however many ticks have passed. */
 export function broadcastHeartbeat(state: RaftState): void {
   state.heartbeatDue = false;
-  for (const follower of state.followers) {
-    state.outbox.messages.push({
-      type: 'heartbeat',
-      from: state.id,
-      to: follower.id,
-      term: state.term,
-      configurationVersion: state.configuration.version,
-      // Never beyond what is known to match: the rest of the follower's log may be another leader's.
-      commit: Math.min(follower.match, state.log.commit),
-      quiesce: isOffer(state, follower),
-    });
-  }
+  for (const follower of state.followers) sendHeartbeat(state, follower, isOffer(state, follower));
+}
+
+export function sendHeartbeat(state: RaftState, follower: Progress, quiesce: boolean): void {
+  state.outbox.messages.push({
+    type: 'heartbeat',
+    from: state.id,
+    to: follower.id,
+    term: state.term,
+    configurationVersion: state.configuration.version,
+    // Never beyond what is known to match: the rest of the follower's log may be another leader's.
+    commit: Math.min(follower.match, state.log.commit),
+    quiesce,
+  });
 }
 
 function sendProbe(state: RaftState, follower: Progress): void {

@@ -5,7 +5,7 @@
  */
 import type { GroupId, LogIndex, ReplicaId, Term } from '../base/index.js';
 import type { Done, SnapshotLoader, SnapshotSource } from '../ports/index.js';
-import type { Configuration, Entry, HardState, SnapshotMeta, TermRun } from '../raft/index.js';
+import type { Configuration, Entry, HardState, RaftInitial, SnapshotMeta } from '../raft/index.js';
 import type { DiskFailures } from './disk-failures.js';
 
 /** A checkpoint file of a group. */
@@ -17,17 +17,9 @@ export interface CheckpointPointer {
 }
 
 /** A group as recovery found it. */
-export interface RecoveredGroup {
+export interface RecoveredGroup extends Omit<RaftInitial, 'appliedIndex'> {
   readonly group: GroupId;
   readonly replica: ReplicaId;
-  readonly hardState: HardState;
-  /** The newest configuration that was applied, or the first one, and its log index. */
-  readonly configuration: Configuration;
-  readonly configurationIndex: LogIndex;
-  readonly truncatedIndex: LogIndex;
-  readonly truncatedTerm: Term;
-  readonly lastIndex: LogIndex;
-  readonly termRuns: readonly TermRun[];
   /** Newest first; at most two. */
   readonly checkpoints: readonly CheckpointPointer[];
   /** Why this replica may have lost entries that it acknowledged; null when its log is complete. */

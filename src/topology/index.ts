@@ -11,18 +11,14 @@ export {
   type RelocationReason,
 } from './placement.js';
 export { Reachability, type ReachabilityReport } from './reachability.js';
-export { LeaderHints, type LeaderHint } from './leader-hints.js';
-export { buildRing, firstOnRing, VIRTUAL_NODES, type Ring, type RingNode } from './ring.js';
+export { LeaderHints } from './leader-hints.js';
+export { buildRing, firstOnRing, type Ring, type RingNode } from './ring.js';
 export {
-  decodeShardMap,
   EMPTY_SHARD_MAP,
-  encodeShardMap,
-  NODE_STATES,
   ShardMap,
   slotRanges,
   type NodeEntry,
   type NodeState,
-  type ReplicaEntry,
   type ShardEntry,
   type SlotRange,
 } from './shard-map.js';

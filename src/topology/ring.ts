@@ -9,7 +9,7 @@
 import { assert, type GroupId, type NodeId } from '../base/index.js';
 
 /** Points of a node with weight 1: enough for the shares of equal nodes to differ by a few per cent only. */
-export const VIRTUAL_NODES = 256;
+const VIRTUAL_NODES = 256;
 
 export interface RingNode {
   readonly id: NodeId;
@@ -52,7 +52,7 @@ export function buildRing(nodes: readonly RingNode[]): Ring {
 }
 
 /** The ring of some of the nodes. `isKept` gets an index into `ring.nodes`. */
-export function thinOut(ring: Ring, isKept: (index: number) => boolean): Ring {
+function thinOut(ring: Ring, isKept: (index: number) => boolean): Ring {
   const nodes: RingNode[] = [];
   const newIndexes = ring.nodes.map((node, index) => (isKept(index) ? nodes.push(node) - 1 : -1));
   const positions = new Uint32Array(ring.positions.length);

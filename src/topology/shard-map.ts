@@ -8,19 +8,15 @@
 import {
   assert,
   SLOT_COUNT,
-  type ByteReader,
-  type ByteWriter,
   type GroupId,
   type MapVersion,
+  type NodeAddresses,
   type NodeId,
   type ReplicaId,
   type Slot,
 } from '../base/index.js';
-import type { NodeAddresses } from '../base/index.js';
 
-/** The position in the list is the number on disk and wire: only ever append. */
-export const NODE_STATES = ['joining', 'up', 'draining', 'removed'] as const;
-export type NodeState = (typeof NODE_STATES)[number];
+export type NodeState = 'joining' | 'up' | 'draining' | 'removed';
 
 export interface NodeEntry {
   readonly id: NodeId;
@@ -44,7 +40,6 @@ export interface ShardEntry {
   readonly replicas: readonly ReplicaEntry[];
 }
 
-const FORMAT_VERSION = 2;
 const NO_SHARD = 0xffff;
 
 export class ShardMap {
@@ -131,81 +126,6 @@ export function slotRanges(shardCount: number): SlotRange[] {
     });
   }
   return ranges;
-}
-
-/*
- * u8 format version | u64 map version
- * u32 count | (u32 id | u8 state | instance id | grpc | peer | resp | http | respMoved)…
- * u32 count | (u32 id | u16 firstSlot | u16 lastSlot | u16 count | (u64 replica id | u32 node)…)…
- * Strings: u16 length + UTF-8.
- */
-export function encodeShardMap(w: ByteWriter, map: ShardMap): void {
-  w.u8(FORMAT_VERSION);
-  w.u64(map.version);
-  w.u32(map.nodes.length);
-  for (const node of map.nodes) encodeNode(w, node);
-  w.u32(map.shards.length);
-  for (const shard of map.shards) encodeShard(w, shard);
-}
-
-/** Throws `ShortBytesError` or `RangeError` on malformed bytes. Other bytes may follow the map. */
-export function decodeShardMap(reader: ByteReader): ShardMap {
-  const format = reader.u8();
-  refuseIf(format !== FORMAT_VERSION, `format version ${format} is unknown`);
-  const version = reader.u64();
-  // The lists grow as bytes are read, so that a wrong count takes no memory.
-  const nodes: NodeEntry[] = [];
-  for (let left = reader.u32(); left > 0; left--) nodes.push(decodeNode(reader));
-  const shards: ShardEntry[] = [];
-  for (let left = reader.u32(); left > 0; left--) shards.push(decodeShard(reader));
-  return new ShardMap(version, nodes, shards);
-}
-
-function encodeNode(w: ByteWriter, node: NodeEntry): void {
-  const state = NODE_STATES.indexOf(node.state);
-  assert(state >= 0, `node state ${node.state}`);
-  w.u32(node.id);
-  w.u8(state);
-  w.string16(node.instanceId);
-  w.string16(node.addresses.grpc);
-  w.string16(node.addresses.peer);
-  w.string16(node.addresses.resp);
-  w.string16(node.addresses.http);
-  w.string16(node.addresses.respMoved);
-}
-
-function decodeNode(reader: ByteReader): NodeEntry {
-  const id = reader.u32();
-  const stateNumber = reader.u8();
-  const state = NODE_STATES[stateNumber];
-  if (state === undefined) throw new RangeError(`shard map: node state ${stateNumber} is unknown`);
-  const instanceId = reader.string16();
-  const grpc = reader.string16();
-  const peer = reader.string16();
-  const resp = reader.string16();
-  const http = reader.string16();
-  const respMoved = reader.string16();
-  return { id, addresses: { grpc, peer, resp, respMoved, http }, instanceId, state };
-}
-
-function encodeShard(w: ByteWriter, shard: ShardEntry): void {
-  w.u32(shard.id);
-  w.u16(shard.firstSlot);
-  w.u16(shard.lastSlot);
-  w.u16(shard.replicas.length);
-  for (const replica of shard.replicas) {
-    w.u64(replica.id);
-    w.u32(replica.node);
-  }
-}
-
-function decodeShard(reader: ByteReader): ShardEntry {
-  const id = reader.u32();
-  const firstSlot = reader.u16();
-  const lastSlot = reader.u16();
-  const replicas: ReplicaEntry[] = [];
-  for (let left = reader.u16(); left > 0; left--) replicas.push({ id: reader.u64(), node: reader.u32() });
-  return { id, firstSlot, lastSlot, replicas };
 }
 
 function refuseIf(condition: boolean, what: string): void {

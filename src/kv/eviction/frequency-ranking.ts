@@ -9,7 +9,7 @@
  */
 import type { Item } from '../table/item.js';
 import { refit, type Ranking } from './ranking.js';
-import { SketchBuckets } from './sketch-buckets.js';
+import { BUCKET_CELLS, bucketsFor, SketchBuckets } from './sketch-buckets.js';
 
 /** A power of two. */
 const MISSED_SLOTS = 512;
@@ -306,11 +306,8 @@ export class ShadowCache {
   }
 }
 
-const BUCKET_CELLS = 8;
 const COUNT_BITS = 4;
 const COUNT_MAX = 15;
-/** Counters for each item, of 2 bytes each. */
-const CELLS_PER_ITEM = 2;
 const CONTEST_MASK = 3;
 /** Buckets halved with each use while a halving lasts. */
 const SLICE_BUCKETS = 8;
@@ -478,8 +475,4 @@ export class FrequencySketch {
 function tagOf(hash: number): number {
   const mixed = Math.imul(hash >>> 4, TAG_FACTOR);
   return ((mixed >>> 20) << COUNT_BITS) & 0xfff0;
-}
-
-function bucketsFor(itemCount: number): number {
-  return Math.max(1, Math.ceil((itemCount * CELLS_PER_ITEM) / BUCKET_CELLS));
 }

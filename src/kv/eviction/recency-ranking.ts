@@ -4,7 +4,7 @@
  */
 import type { Item } from '../table/item.js';
 import { HOTNESS_MAX, refit, SCORE_LIMIT, type Ranking } from './ranking.js';
-import { SketchBuckets } from './sketch-buckets.js';
+import { BUCKET_CELLS, bucketsFor, SketchBuckets } from './sketch-buckets.js';
 
 const TICKS_PER_TURNOVER = 64;
 /** Age in ticks for one step of hotness. */
@@ -63,8 +63,6 @@ export class RecencyRanking implements Ranking {
   }
 }
 
-const BUCKET_CELLS = 8;
-const CELLS_PER_ITEM = 2;
 /** Ages are below this. Older cells are freed long before their 8 bits of time would wrap around. */
 const AGE_MAX = 128;
 /** Buckets checked for old cells with each new item: all of them within a fraction of AGE_MAX ticks. */
@@ -179,8 +177,4 @@ export class RecencySketch {
  */
 function tagOf(hash: number): number {
   return (Math.imul(hash >>> 4, TAG_FACTOR) >>> 16) & 0xff00;
-}
-
-function bucketsFor(itemCount: number): number {
-  return Math.max(1, Math.ceil((itemCount * CELLS_PER_ITEM) / BUCKET_CELLS));
 }

@@ -10,6 +10,14 @@
 /** Buckets filled by one call of `moveSlice`. */
 export const MOVED_BUCKETS = 16;
 
+export const BUCKET_CELLS = 8;
+const CELLS_PER_ITEM = 2;
+
+/** The number of buckets in a sketch for this many items. */
+export function bucketsFor(itemCount: number): number {
+  return Math.max(1, Math.ceil((itemCount * CELLS_PER_ITEM) / BUCKET_CELLS));
+}
+
 export class SketchBuckets {
   /** The bucket that was opened last: `bucketCells` cells from `first` on. */
   cells: Uint16Array;

@@ -13,7 +13,7 @@ export function checkpointName(index: LogIndex, term: Term): string {
 }
 
 /** The log index in a checkpoint's file name; null for any other name. */
-export function indexOfName(name: string): LogIndex | null {
+function indexOfName(name: string): LogIndex | null {
   const match = NAME.exec(name);
   return match ? Number(match[1]) : null;
 }

@@ -39,7 +39,7 @@ export interface WatermarkDeps {
   readonly timers: Timers;
 }
 
-export function watermarkPath(folder: string): string {
+function watermarkPath(folder: string): string {
   return `${folder}/WATERMARK`;
 }
 

@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
-import { ByteReader, ByteWriter } from '../../../src/base/index.js';
-import { decodeShardMap, encodeShardMap, EMPTY_SHARD_MAP, ShardMap } from '../../../src/topology/index.js';
+import { ShardMap } from '../../../src/topology/index.js';
 import type { NodeEntry, ShardEntry } from '../../../src/topology/index.js';
 
 const node = (id: number, state: NodeEntry['state'] = 'up'): NodeEntry => ({
@@ -24,12 +23,6 @@ const shard = (id: number, firstSlot: number, lastSlot: number, nodes = [1, 2, 3
 const example = (): ShardMap =>
   new ShardMap(7, [node(1), node(2, 'draining'), node(3)], [shard(1, 0, 8191), shard(2, 8192, 16000)]);
 
-function encoded(map: ShardMap): Uint8Array {
-  const w = new ByteWriter();
-  encodeShardMap(w, map);
-  return w.take();
-}
-
 test('is searched by slot, shard and node', () => {
   const map = example();
   expect([0, 8191, 8192, 16000].map((slot) => map.shardOfSlot(slot)?.id)).toEqual([1, 1, 2, 2]);
@@ -40,29 +33,6 @@ test('is searched by slot, shard and node', () => {
   expect(map.shard(3)).toBeNull();
   expect(map.node(2)?.state).toBe('draining');
   expect(map.node(9)).toBeNull();
-});
-
-test('a map decodes to what was encoded, and the reader stands right after it', () => {
-  for (const map of [example(), EMPTY_SHARD_MAP]) {
-    const bytes = encoded(map);
-    const reader = new ByteReader(new Uint8Array([...bytes, 42]));
-    const back = decodeShardMap(reader);
-    expect({ version: back.version, nodes: back.nodes, shards: back.shards }).toEqual({
-      version: map.version,
-      nodes: map.nodes,
-      shards: map.shards,
-    });
-    expect(reader.u8()).toBe(42);
-  }
-});
-
-test('a cut or unknown encoding is refused', () => {
-  const bytes = encoded(example());
-  for (let end = 0; end < bytes.length; end++) {
-    expect(() => decodeShardMap(new ByteReader(bytes, 0, end))).toThrow();
-  }
-  bytes[0] = 3;
-  expect(() => decodeShardMap(new ByteReader(bytes))).toThrow('format version 3');
 });
 
 test('contradictions are refused', () => {

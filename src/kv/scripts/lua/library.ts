@@ -29,7 +29,7 @@ export function defineLibrary(members: Readonly<Record<string, NativeBody | LuaV
 
 // In the functions below, `index` starts at 0, and a wrong argument throws a `LuaError`.
 
-export function typeError(runtime: Runtime, args: LuaValue[], index: number, expected: string): LuaError {
+function typeError(runtime: Runtime, args: LuaValue[], index: number, expected: string): LuaError {
   const actual = index < args.length ? typeName(args[index]) : 'no value';
   return runtime.argumentError(index, `${expected} expected, got ${actual}`);
 }

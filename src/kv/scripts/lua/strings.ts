@@ -3,7 +3,7 @@ import type { ByteWriter } from '../../../base/index.js';
 import type { WorkBudget } from '../../work/work-budget.js';
 
 /** What V8 needs for a string besides its bytes. */
-export const STRING_OVERHEAD_BYTES = 32;
+const STRING_OVERHEAD_BYTES = 32;
 /** The longest string. It bounds the work of the operations that can't pause, such as a concatenation. */
 export const STRING_BYTES_MAX = 32 * 1024 * 1024;
 

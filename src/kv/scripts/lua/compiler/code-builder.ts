@@ -71,7 +71,7 @@ interface Local {
 }
 
 /** A function that is being compiled. */
-export class FunctionScope {
+class FunctionScope {
   parameterCount = 0;
   isVararg = false;
   usesVararg = false;
