@@ -298,7 +298,7 @@ function contradictionIn(state: RaftState, message: Message): string | null {
   }
 }
 
-/** Whether the message has an implausible number (base/plausible-numbers.ts), which would be believed for ever. */
+/** Whether the message has an implausible number (base/ids.ts), which would be believed for ever. */
 function hasImplausibleNumber(state: RaftState, message: Message): boolean {
   const { term, configuration, log } = state;
   if (isImplausible(term, message.term)) return true;

@@ -1,7 +1,7 @@
 /**
  * Composition root of a node's process: reads the settings, creates the adapters, and starts the node. It also
  * decides how the process ends: in order when it is asked to stop, at once with the exit code of the reason
- * after a fatal error (base/fatal.ts).
+ * after a fatal error (base/assert.ts).
  */
 import {
   crc32,
@@ -38,13 +38,17 @@ import {
 } from '../adapters/index.js';
 import type { DataJobs } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
-import type { ServerRequest } from '../cli/index.js';
-import { OTHER_PROCESSES_START, createNode, recoverMeta } from '../node/index.js';
-import type { MetaRecovery } from '../node/index.js';
-import { examineCluster, loadDataJobs } from '../cli/index.js';
+import { examineCluster, loadDataJobs, type ServerRequest } from '../cli/index.js';
+import { createNode, OTHER_PROCESSES_START, recoverMeta, type MetaRecovery } from '../node/index.js';
 import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
-import { checkMemory, describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
-import type { LoadedSettings, NodeSettings } from '../settings/index.js';
+import {
+  checkMemory,
+  describeRespListener,
+  JOIN_TOKEN_VARIABLE,
+  memoryPlan,
+  type LoadedSettings,
+  type NodeSettings,
+} from '../settings/index.js';
 import {
   createAuthenticator,
   createNodePorts,

@@ -204,7 +204,7 @@ export interface CheckpointStore {
   ): void;
   /**
    * Checks all CRCs and passes the state to the loader, in steps. After any error the loader was dropped. `bytes` is
-   * the size of the file. `gentle` is for a node that serves clients meanwhile (throttled-timers.ts); default:
+   * the size of the file. `gentle` is for a node that serves clients meanwhile (checkpoint-receiver.ts); default:
    * `full`.
    */
   load(

@@ -4,7 +4,7 @@
  */
 export type * from './api.js';
 export { openCheckpoints, SNAPSHOTS_FAILED_HELP } from './checkpoints/checkpoints.js';
-export { BufferedColdStore } from './cold/buffered-cold-store.js';
+export { BufferedColdStore } from './buffered-cold-store.js';
 export { DiskGuard, type DiskState } from './disk-guard.js';
 export { StorageError } from './errors.js';
 export { FolderGuard } from './folder-guard.js';

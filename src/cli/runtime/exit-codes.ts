@@ -1,4 +1,4 @@
-/** Exit codes of commands that ask a cluster; `quorate server` and `dev` have their own (base/fatal.ts). */
+/** Exit codes of commands that ask a cluster; `quorate server` and `dev` have their own (base/assert.ts). */
 export const EXIT = { done: 0, failed: 1, usage: 2, refused: 3, unknown: 4, unreachable: 5 } as const;
 
 export const EXIT_HELP =

@@ -7,7 +7,7 @@
  * The CRC-32 covers the fields and then the key, so a record under a wrong key is detected like one with a flipped bit.
  *
  * Every batch of records contains a batch number, one higher than the last. A gap shows that the store has lost a batch.
- * The low mark is the number from which on there must be no gap (storage/log/batch-window.ts).
+ * The low mark is the number from which on there must be no gap (storage/log/watermark.ts).
  *
  * Kinds are ordered so that a scan reads the records that describe a group before its entries, and the low mark before
  * the batch numbers. Numbers of kinds must never be reused.

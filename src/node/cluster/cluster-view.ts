@@ -45,7 +45,7 @@ export class ClusterView {
   }
 
   /**
-   * Whether a map of this version is newer than the known one. Versions far above it can't exist (base/plausible-numbers.ts).
+   * Whether a map of this version is newer than the known one. Versions far above it can't exist (base/ids.ts).
    */
   isNewer(version: MapVersion): boolean {
     return version > this.current.mapVersion && !isImplausible(this.current.mapVersion, version);

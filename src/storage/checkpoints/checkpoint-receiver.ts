@@ -7,15 +7,12 @@
  * prefix. A complete file that fails its checks is deleted.
  */
 import { assert } from '../../base/index.js';
-import type { Clock, Done, Files, OpenFile } from '../../ports/index.js';
+import type { Clock, Done, Files, OpenFile, Timers } from '../../ports/index.js';
 import type { CheckpointMeta, CheckpointPointer, CheckpointReceiver, TransferIdentity } from '../api.js';
-import { checkpointName } from './checkpoint-files.js';
-import type { WholePrefix } from './checkpoint-prefix.js';
-import { scanCheckpoint, type CheckpointInfo, type ScanDeps } from './checkpoint-scan.js';
-import { publish } from './checkpoint-writer.js';
 import { StorageError } from '../errors.js';
-import { throttledTimers } from './throttled-timers.js';
-import { fsyncIncrementally } from './incremental-fsync.js';
+import { checkpointName } from './checkpoint-files.js';
+import { scanCheckpoint, type CheckpointInfo, type ScanDeps, type WholePrefix } from './checkpoint-reader.js';
+import { fsyncIncrementally, publish } from './checkpoint-writer.js';
 
 export interface ReceiverDeps extends ScanDeps {
   readonly files: Files;
@@ -173,4 +170,27 @@ export class FileReceiver implements CheckpointReceiver {
 
 function aborted(): StorageError {
   return new StorageError('ABORTED', 'the checkpoint transfer was broken off');
+}
+
+/** Pause for each millisecond of a slice. */
+const PAUSE_MS = 3;
+
+/**
+ * Timers for long work on a node that serves clients at the same time: they add pauses between the slices of the
+ * work, so that it takes at most a quarter of the event loop. On two cores every client would notice a shard that is
+ * verified and loaded at full speed.
+ *
+ * Each call of `soon` ends one slice, and begins the next after a pause.
+ */
+export function throttledTimers(clock: Clock, timers: Timers): Timers {
+  let sinceMs = clock.monoMs();
+  return {
+    after: (delayMs, run) => timers.after(delayMs, run),
+    soon: (run) => {
+      timers.after((clock.monoMs() - sinceMs) * PAUSE_MS, () => {
+        sinceMs = clock.monoMs();
+        run();
+      });
+    },
+  };
 }

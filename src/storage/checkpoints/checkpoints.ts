@@ -2,8 +2,15 @@
  * The checkpoint files of all groups: FOLDER/checkpoints/gGROUP/INDEX-TERM.ckpt (docs/formats.md). A file with such a
  * name is always complete, durable and verified, whether it was written here or received.
  */
-import { assert, JANITOR_HELP } from '../../base/index.js';
-import type { Counter, GroupId, Histogram, LogIndex, MetricsRegistry } from '../../base/index.js';
+import {
+  assert,
+  JANITOR_HELP,
+  type Counter,
+  type GroupId,
+  type Histogram,
+  type LogIndex,
+  type MetricsRegistry,
+} from '../../base/index.js';
 import type {
   Clock,
   Compressor,
@@ -23,15 +30,17 @@ import type {
   CheckpointStream,
   TransferIdentity,
 } from '../api.js';
-import { CheckpointsInUse, checkpointName } from './checkpoint-files.js';
-import { scanPrefix } from './checkpoint-prefix.js';
-import { FileReceiver, type ReceiverEnd } from './checkpoint-receiver.js';
-import { asDamaged, scanCheckpoint, type CheckpointInfo } from './checkpoint-scan.js';
-import { openCheckpointStream } from './checkpoint-stream.js';
+import { checkpointName, CheckpointsInUse, partialName, type PartialFile } from './checkpoint-files.js';
+import {
+  asDamaged,
+  openCheckpointStream,
+  scanCheckpoint,
+  scanPrefix,
+  type CheckpointInfo,
+} from './checkpoint-reader.js';
+import { FileReceiver, throttledTimers, type ReceiverEnd } from './checkpoint-receiver.js';
 import { writeCheckpoint } from './checkpoint-writer.js';
 import { StorageError } from '../errors.js';
-import { throttledTimers } from './throttled-timers.js';
-import { partialName, type PartialFile } from './partial-files.js';
 import { closeAfter, runSteps } from '../atomic-file.js';
 
 /** Size of one frame before compression: takes about a millisecond to compress. */

@@ -36,7 +36,7 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     name: 'cold-read-overtakes-write',
     rule: 'a record is read from memory until the disk has it',
     arena: TIER,
-    file: 'src/storage/cold/buffered-cold-store.ts',
+    file: 'src/storage/buffered-cold-store.ts',
     find: '    if (stored === undefined) stored = space.writing?.get(id);\n',
     replace: '',
     without: [

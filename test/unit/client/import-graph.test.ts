@@ -26,7 +26,7 @@ describe('the import graph of the SDK', () => {
     const graph = graphOf('src/sdk.ts');
     expect(strangersOf(graph)).toEqual([]);
     // It was followed to its ends.
-    for (const name of ['src/base/protobuf/wire-writer.ts', 'src/base/key-slot.ts', '@grpc/grpc-js']) {
+    for (const name of ['src/base/protobuf/wire-writer.ts', 'src/base/ids.ts', '@grpc/grpc-js']) {
       expect(graph).toContain(name);
     }
   });

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 
 import type { Done, OpenFile } from '../../../../src/ports/index.js';
-import { fsyncIncrementally } from '../../../../src/storage/checkpoints/incremental-fsync.js';
+import { fsyncIncrementally } from '../../../../src/storage/checkpoints/checkpoint-writer.js';
 
 const MIB = 1024 * 1024;
 

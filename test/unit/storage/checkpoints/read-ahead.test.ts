@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 
 import type { OpenFile } from '../../../../src/ports/index.js';
-import { ReadAhead } from '../../../../src/storage/checkpoints/read-ahead.js';
+import { ReadAhead } from '../../../../src/storage/checkpoints/checkpoint-reader.js';
 
 const MIB = 1024 * 1024;
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { throttledTimers } from '../../../../src/storage/checkpoints/throttled-timers.js';
+import { throttledTimers } from '../../../../src/storage/checkpoints/checkpoint-receiver.js';
 
 test('throttled timers leave the event loop to others for three times as long as a slice took', () => {
   let nowMs = 100;

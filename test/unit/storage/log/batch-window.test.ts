@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
-import { BatchScan, BatchWindow, judgeBatches } from '../../../../src/storage/log/batch-window.js';
+import { BatchScan, BatchWindow, judgeBatches } from '../../../../src/storage/log/watermark.js';
 
 describe('batch window', () => {
   it('keeps every number whose batch may still be in the store’s two write buffers', () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { DeferredDeletes } from '../../../../src/storage/log/deferred-deletes.js';
+import { DeferredDeletes } from '../../../../src/storage/log/log-state.js';
 
 test('returns every dead entry once, a slice at a time', () => {
   const dead = new DeferredDeletes();

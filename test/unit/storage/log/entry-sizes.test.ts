@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
-import { EntrySizes } from '../../../../src/storage/log/entry-sizes.js';
+import { EntrySizes } from '../../../../src/storage/log/log-state.js';
 
 test('has the same sums as a plain array, whatever is dropped from either end', () => {
   const prng = new Prng(3);

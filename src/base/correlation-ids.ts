@@ -1,5 +1,5 @@
 /** The ids by which the lines of one request are found on all nodes (docs/decisions/0070-correlation-ids.md). They are W3C trace ids. */
-import { Prng } from '../prng.js';
+import { Prng } from './prng.js';
 
 /** Later versions than 00 may have more fields. */
 const TRACE_PARENT =

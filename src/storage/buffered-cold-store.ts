@@ -8,7 +8,7 @@
  * LevelDB doesn't verify its own checksums when it reads, so each record has one. Any failure ends the node: a shard that
  * can't read an item can't apply its log. The next start fills the store again from checkpoints and logs.
  */
-import { readU32, type Counter, type Fatal, type MetricsRegistry } from '../../base/index.js';
+import { readU32, type Counter, type Fatal, type MetricsRegistry } from '../base/index.js';
 import type {
   CancelTimer,
   ColdDisk,
@@ -18,8 +18,8 @@ import type {
   Crc32,
   Done,
   Timers,
-} from '../../ports/index.js';
-import { StorageError, toError } from '../errors.js';
+} from '../ports/index.js';
+import { StorageError, toError } from './errors.js';
 
 /** Writers pause while more than this waits for the disk. */
 const BACKLOG_BYTES_MAX = 4 * 1024 * 1024;

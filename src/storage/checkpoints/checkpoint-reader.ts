@@ -1,0 +1,519 @@
+/**
+ * Reads checkpoint files: all of one to verify or load it, the valid beginning of a partly received one, and the raw
+ * bytes of one that is sent to another replica.
+ */
+import { assert, InvariantError, UnknownSnapshotFormat, UnknownVersionError } from '../../base/index.js';
+import {
+  decodeCheckpointHeader,
+  decodeFrameOrFooter,
+  FOOTER_SECTION_BYTES,
+  FRAME_SECTION_BYTES,
+  HEADER_SECTION_BYTES_MAX,
+  isFooter,
+  isFrameWhole,
+  MalformedFrame,
+  readSectionHead,
+  SECTION_HEAD_BYTES,
+  UnknownCheckpointVersion,
+  type CheckpointFooter,
+  type FrameSection,
+} from '../../codec/index.js';
+import type { Compressor, Crc32, Files, OpenFile, Timers } from '../../ports/index.js';
+import type { CheckpointMeta, CheckpointStream } from '../api.js';
+import { StorageError, toError } from '../errors.js';
+
+// Reads a checkpoint file from beginning to end, and checks all of it: header, the packed bytes of each frame before
+// they are decompressed and the plain bytes after that, counts, the CRC of the whole file, and that nothing follows.
+// Other work runs after each frame. Memory is bounded by one frame.
+
+export interface ScanDeps {
+  readonly crc32: Crc32;
+  readonly compressor: Compressor;
+  readonly timers: Timers;
+}
+
+export interface CheckpointInfo {
+  readonly meta: CheckpointMeta;
+  readonly bytes: number;
+  /** CRC-32 of the whole file. */
+  readonly crc: number;
+  readonly plainBytes: number;
+}
+
+type Scanned = (error: Error | null, facts: CheckpointInfo | null) => void;
+
+/** `onChunk` gets the plain chunks in order; if it throws, the scan ends. The file stays open. */
+export function scanCheckpoint(
+  file: OpenFile,
+  deps: ScanDeps,
+  onChunk: ((plain: Uint8Array) => void) | null,
+  done: Scanned,
+): void {
+  file.size((error, bytes) => {
+    if (error) done(error, null);
+    else if (bytes === 0) done(new StorageError('EMPTY_CHECKPOINT', 'checkpoint file: no bytes'), null);
+    else new CheckpointScan(file, bytes, deps, onChunk, done).begin();
+  });
+}
+
+class CheckpointScan {
+  private position = 0;
+  /** CRC of all bytes before `position`. */
+  private crc = 0;
+  private frames = 0;
+  private plainBytes = 0;
+  private meta: CheckpointMeta | null = null;
+  private readonly ahead: ReadAhead;
+
+  constructor(
+    private readonly file: OpenFile,
+    private readonly fileBytes: number,
+    private readonly deps: ScanDeps,
+    private readonly onChunk: ((plain: Uint8Array) => void) | null,
+    private readonly onDone: Scanned,
+  ) {
+    this.ahead = new ReadAhead(file, fileBytes);
+  }
+
+  begin(): void {
+    this.guard(() => this.header());
+  }
+
+  private header(): void {
+    this.read(SECTION_HEAD_BYTES, (head) => {
+      const length = readSectionHead(head);
+      if (length > HEADER_SECTION_BYTES_MAX) throw damaged(`header of ${length} bytes`);
+      this.read(length, (body) => {
+        this.meta = decodeCheckpointHeader(body, this.deps.crc32);
+        this.nextSection();
+      });
+    });
+  }
+
+  private nextSection(): void {
+    this.read(SECTION_HEAD_BYTES, (head) => {
+      const before = this.crc;
+      const length = readSectionHead(head);
+      if (length > FRAME_SECTION_BYTES) throw damaged(`section of ${length} bytes`);
+      this.read(length, (body) => {
+        const section = decodeFrameOrFooter(body);
+        if (isFooter(section)) this.end(section, before, body);
+        else this.frame(section, body.slice()); // still needed when the next bytes are read
+      });
+    });
+  }
+
+  private frame(section: FrameSection, body: Uint8Array): void {
+    const { crc32, compressor } = this.deps;
+    if (section.number !== this.frames) throw damaged(`frame ${section.number} where ${this.frames} belongs`);
+    this.read(section.packedBytes, (packed) => {
+      if (!isFrameWhole(body, packed, section.crc, crc32))
+        throw damaged(`frame ${section.number}: wrong CRC`);
+      const plain = compressor.decompress(packed, section.plainBytes);
+      if (plain.length !== section.plainBytes || crc32(plain) !== section.plainCrc) {
+        throw damaged(`frame ${section.number}: wrong plain bytes`);
+      }
+      this.frames++;
+      this.plainBytes += plain.length;
+      this.onChunk?.(plain);
+      this.deps.timers.soon(() => this.guard(() => this.nextSection()));
+    });
+  }
+
+  private end(footer: CheckpointFooter, crcBeforeBody: number, body: Uint8Array): void {
+    if (this.position !== this.fileBytes) throw damaged('bytes behind the footer');
+    if (footer.frames !== this.frames || footer.plainBytes !== this.plainBytes) {
+      throw damaged(`footer counts ${footer.frames} frames, there are ${this.frames}`);
+    }
+    const crc = this.deps.crc32(body.subarray(0, body.length - 4), crcBeforeBody);
+    if (crc !== footer.crc) throw damaged('wrong CRC of the file');
+    const { meta, fileBytes, plainBytes } = this;
+    if (!meta) throw damaged('no header');
+    const facts = { meta, bytes: fileBytes, crc: this.crc, plainBytes };
+    this.deps.timers.soon(() => this.done(null, facts)); // outside `guard`: errors of the caller must not be caught
+  }
+
+  /** Reads exactly `length` bytes; `use` may throw. */
+  private read(length: number, use: (bytes: Uint8Array) => void): void {
+    if (this.position + length > this.fileBytes) throw truncated(this.fileBytes, this.position + length);
+    this.ahead.take(length, (error, bytes) => {
+      if (error) return this.done(error, null);
+      this.guard(() => {
+        if (bytes.length !== length) throw truncated(this.position + bytes.length, this.position + length);
+        this.position += length;
+        this.crc = this.deps.crc32(bytes, this.crc);
+        use(bytes);
+      });
+    });
+  }
+
+  /** Turns an exception of `run` into an error of the scan. A broken invariant is passed on. */
+  private guard(run: () => void): void {
+    let failure: StorageError;
+    try {
+      return run();
+    } catch (thrown) {
+      if (thrown instanceof InvariantError) throw thrown;
+      failure = asDamaged(thrown);
+    }
+    if (failure.code === 'TRUNCATED_CHECKPOINT') this.checkEnd(failure);
+    else this.done(failure, null);
+  }
+
+  /** The caller may close the file in `onDone`, so reading ahead must have stopped. */
+  private done(error: Error | null, facts: CheckpointInfo | null): void {
+    this.ahead.stop(() => this.onDone(error, facts));
+  }
+
+  /** Decides whether the file was cut off. If it ends with a footer it wasn't, and a length in the middle is wrong. */
+  private checkEnd(failure: StorageError): void {
+    const at = Math.max(0, this.fileBytes - FOOTER_SECTION_BYTES);
+    this.file.read(at, new Uint8Array(FOOTER_SECTION_BYTES), (error, bytes) => {
+      if (error) this.done(error, null);
+      else this.done(endsWithFooter(bytes) ? damaged('a length leads behind its end') : failure, null);
+    });
+  }
+}
+
+function endsWithFooter(tail: Uint8Array): boolean {
+  try {
+    readSectionHead(tail);
+    return isFooter(decodeFrameOrFooter(tail.subarray(SECTION_HEAD_BYTES)));
+  } catch (thrown) {
+    if (thrown instanceof MalformedFrame) return false;
+    throw thrown;
+  }
+}
+
+function damaged(what: string): StorageError {
+  return new StorageError('DAMAGED_CHECKPOINT', `checkpoint file: ${what}`);
+}
+
+function truncated(endsAt: number, neededTo: number): StorageError {
+  const what = `checkpoint file: ends at ${endsAt}, in the middle of what goes to ${neededTo}`;
+  return new StorageError('TRUNCATED_CHECKPOINT', what);
+}
+
+/** Turns an exception of a check or of the loader into a `StorageError`. */
+export function asDamaged(thrown: unknown): StorageError {
+  if (thrown instanceof StorageError) return thrown;
+  const isUnknown = [UnknownCheckpointVersion, UnknownSnapshotFormat, UnknownVersionError].some(
+    (kind) => thrown instanceof kind,
+  );
+  const code = isUnknown ? 'UNKNOWN_CHECKPOINT_VERSION' : 'DAMAGED_CHECKPOINT';
+  return new StorageError(code, `checkpoint file: ${toError(thrown).message}`, { cause: thrown });
+}
+
+const AHEAD_BYTES = 1024 * 1024;
+/** Space in front of what is read, for the end of the buffer before, when a part is in both. */
+const MARGIN_BYTES = 256 * 1024;
+const NOTHING = new Uint8Array(0);
+
+type Use = (error: Error | null, bytes: Uint8Array) => void;
+
+/**
+ * Reads a file from beginning to end in parts of any length, and always has the next megabyte read in advance. So
+ * decoding and reading run at the same time. There are two buffers: one is being decoded while the other is filled.
+ * Memory is bounded by two megabytes, or by the part that is asked for.
+ */
+export class ReadAhead {
+  /** Offset up to which the file was read. */
+  private askedTo = 0;
+  /** Bytes that are read and not taken: `bytes` from `at` on, followed by `next`. */
+  private bytes: Uint8Array = NOTHING;
+  private at = 0;
+  private next: Uint8Array = NOTHING;
+  /** The buffers of `next` and of `bytes`. */
+  private nextBuffer: Uint8Array = NOTHING;
+  private buffer: Uint8Array = NOTHING;
+  private isReading = false;
+  private failure: Error | null = null;
+  private wanted = 0;
+  private use: Use | null = null;
+  private onStopped: (() => void) | null = null;
+
+  constructor(
+    private readonly file: OpenFile,
+    private readonly fileBytes: number,
+  ) {}
+
+  /**
+   * Passes the next `length` bytes to `use`, perhaps from inside the call. There are fewer only if the file got
+   * shorter. They are valid until the next call.
+   */
+  take(length: number, use: Use): void {
+    assert(this.use === null, 'two takes at once');
+    this.wanted = length;
+    this.use = use;
+    this.serve();
+  }
+
+  /** Stops reading. Calls `done` when no read is in progress, and the file may be closed. */
+  stop(done: () => void): void {
+    this.use = null;
+    this.askedTo = this.fileBytes;
+    if (this.isReading) this.onStopped = done;
+    else done();
+  }
+
+  private serve(): void {
+    const { use, wanted } = this;
+    if (use === null) return;
+    if (this.bytes.length - this.at < wanted && this.next.length > 0) this.switchBuffers();
+    const have = this.bytes.length - this.at;
+    const isAll = have >= wanted;
+    if (!this.isReading && this.next.length === 0) this.read(isAll ? 0 : wanted - have);
+    if (!isAll && this.isReading) return;
+    this.use = null;
+    const end = Math.min(this.bytes.length, this.at + wanted);
+    const taken = this.bytes.subarray(this.at, end);
+    this.at = end;
+    if (isAll) use(null, taken);
+    else use(this.failure, taken);
+  }
+
+  /** Makes `next` the present buffer, with the rest of the old one in front. */
+  private switchBuffers(): void {
+    const rest = this.bytes.subarray(this.at);
+    const length = rest.length + this.next.length;
+    let memory = this.nextBuffer;
+    let begin = MARGIN_BYTES - rest.length;
+    if (begin < 0) {
+      memory = new Uint8Array(length);
+      memory.set(this.next, rest.length);
+      begin = 0;
+    }
+    memory.set(rest, begin);
+    [this.buffer, this.nextBuffer] = [memory, this.buffer];
+    this.bytes = memory.subarray(begin, begin + length);
+    this.at = 0;
+    this.next = NOTHING;
+  }
+
+  /** Reads at least this many bytes, unless the file ends before. */
+  private read(bytesMin: number): void {
+    const length = Math.min(this.fileBytes - this.askedTo, Math.max(AHEAD_BYTES, bytesMin));
+    if (length === 0) return;
+    this.isReading = true;
+    if (this.nextBuffer.length < MARGIN_BYTES + length)
+      this.nextBuffer = new Uint8Array(MARGIN_BYTES + length);
+    const into = this.nextBuffer.subarray(MARGIN_BYTES, MARGIN_BYTES + length);
+    this.file.read(this.askedTo, into, (error, bytes) => {
+      this.isReading = false;
+      this.askedTo += length;
+      if (error !== null || bytes.length < length) {
+        this.failure = error;
+        this.askedTo = this.fileBytes; // don't read any further
+      }
+      this.next = bytes;
+      if (this.onStopped !== null) this.onStopped();
+      else this.serve();
+    });
+  }
+}
+
+// Finds the valid beginning of a partly received checkpoint file: header and frames, each checked by its CRC, up to
+// the first that is incomplete or damaged. A transfer is resumed there. The footer never counts, so that there is
+// always something left to receive. Frames are not decompressed; this is checked when the file is complete.
+
+export interface WholePrefix {
+  readonly bytes: number;
+  /** CRC-32 of these bytes. */
+  readonly crc: number;
+}
+
+/** The file stays open. Damage isn't an error, it only ends the prefix. */
+export function scanPrefix(
+  file: OpenFile,
+  deps: ScanDeps,
+  done: (error: Error | null, prefix: WholePrefix) => void,
+): void {
+  file.size((error, bytes) => {
+    if (error) done(error, { bytes: 0, crc: 0 });
+    else new PrefixScan(file, bytes, deps, done).nextSection();
+  });
+}
+
+class PrefixScan {
+  /** The valid prefix so far. */
+  private whole: WholePrefix = { bytes: 0, crc: 0 };
+  private frames = 0;
+  private position = 0;
+  private crc = 0;
+
+  constructor(
+    private readonly file: OpenFile,
+    private readonly fileBytes: number,
+    private readonly deps: ScanDeps,
+    private readonly done: (error: Error | null, prefix: WholePrefix) => void,
+  ) {}
+
+  nextSection(): void {
+    this.read(SECTION_HEAD_BYTES, (head) => {
+      const length = readSectionHead(head);
+      const isHeader = this.whole.bytes === 0;
+      if (length > (isHeader ? HEADER_SECTION_BYTES_MAX : FRAME_SECTION_BYTES)) return this.end();
+      this.read(length, (body) => {
+        if (isHeader) {
+          decodeCheckpointHeader(body, this.deps.crc32);
+          this.advance();
+        } else this.frame(body);
+      });
+    });
+  }
+
+  private frame(body: Uint8Array): void {
+    const section = decodeFrameOrFooter(body);
+    if (isFooter(section) || section.number !== this.frames) return this.end();
+    this.read(section.packedBytes, (packed) => {
+      if (!isFrameWhole(body, packed, section.crc, this.deps.crc32)) return this.end();
+      this.frames++;
+      this.advance();
+    });
+  }
+
+  /** The last section is valid. Other work runs before the next one. */
+  private advance(): void {
+    this.whole = { bytes: this.position, crc: this.crc };
+    this.deps.timers.soon(() => this.nextSection());
+  }
+
+  /** Reads exactly `length` bytes, or ends the scan. `use` may throw `MalformedFrame`. */
+  private read(length: number, use: (bytes: Uint8Array) => void): void {
+    if (this.position + length > this.fileBytes) {
+      this.deps.timers.soon(() => this.end());
+      return;
+    }
+    this.file.read(this.position, new Uint8Array(length), (error, bytes) => {
+      if (error) return this.done(error, { bytes: 0, crc: 0 });
+      if (bytes.length !== length) return this.end();
+      this.position += length;
+      this.crc = this.deps.crc32(bytes, this.crc);
+      try {
+        use(bytes);
+      } catch (thrown) {
+        if (!(thrown instanceof MalformedFrame)) throw thrown;
+        this.end();
+      }
+    });
+  }
+
+  private end(): void {
+    this.done(null, this.whole);
+  }
+}
+
+// A checkpoint file that is sent to another replica. Opening it reads only its header and footer, which have the
+// metadata and the CRC of the whole file. The receiver checks every byte.
+
+interface StreamDeps {
+  readonly files: Files;
+  readonly crc32: Crc32;
+}
+
+/** `onRelease` is called once: when the stream is released, or couldn't be opened. */
+export function openCheckpointStream(
+  deps: StreamDeps,
+  path: string,
+  onRelease: () => void,
+  done: (error: Error | null, stream: CheckpointStream | null) => void,
+): void {
+  deps.files.open(path, 'read', (openError, file) => {
+    if (openError || !file) {
+      onRelease();
+      return done(openError, null);
+    }
+    const fail = (error: Error): void => {
+      onRelease();
+      file.close(() => done(error, null));
+    };
+    readEnds(file, deps.crc32, (error, ends) => {
+      if (error || !ends) fail(error ?? damaged('no ends'));
+      else done(null, new FileStream(file, ends, onRelease));
+    });
+  });
+}
+
+interface Ends {
+  readonly bytes: number;
+  readonly crc: number;
+  readonly meta: CheckpointMeta;
+}
+
+function readEnds(
+  file: OpenFile,
+  crc32: Crc32,
+  done: (error: Error | null, ends: Ends | null) => void,
+): void {
+  file.size((sizeError, bytes) => {
+    if (sizeError) return done(sizeError, null);
+    if (bytes < FOOTER_SECTION_BYTES) return done(damaged(`no more than ${bytes} bytes`), null);
+    file.read(0, new Uint8Array(Math.min(bytes, HEADER_SECTION_BYTES_MAX)), (headError, head) => {
+      if (headError) return done(headError, null);
+      file.read(bytes - FOOTER_SECTION_BYTES, new Uint8Array(FOOTER_SECTION_BYTES), (footError, foot) => {
+        if (footError) return done(footError, null);
+        let ends: Ends;
+        try {
+          ends = { bytes, meta: headerOf(head, crc32), crc: fileCrcOf(foot, crc32) };
+        } catch (thrown) {
+          return done(damaged(toError(thrown).message), null);
+        }
+        done(null, ends);
+      });
+    });
+  });
+}
+
+function headerOf(head: Uint8Array, crc32: Crc32): CheckpointMeta {
+  const length = readSectionHead(head);
+  return decodeCheckpointHeader(head.subarray(SECTION_HEAD_BYTES, SECTION_HEAD_BYTES + length), crc32);
+}
+
+/** The CRC in the footer covers everything but its own four bytes. Continued over these it is the CRC of the file. */
+function fileCrcOf(foot: Uint8Array, crc32: Crc32): number {
+  readSectionHead(foot);
+  const footer = decodeFrameOrFooter(foot.subarray(SECTION_HEAD_BYTES));
+  if (!isFooter(footer)) throw damaged('no footer at its end');
+  return crc32(foot.subarray(foot.length - 4), footer.crc);
+}
+
+class FileStream implements CheckpointStream {
+  readonly bytes: number;
+  readonly crc: number;
+  readonly meta: CheckpointMeta;
+  private released = false;
+  private reads = 0;
+
+  constructor(
+    private readonly file: OpenFile,
+    ends: Ends,
+    private readonly onRelease: () => void,
+  ) {
+    this.bytes = ends.bytes;
+    this.crc = ends.crc;
+    this.meta = ends.meta;
+  }
+
+  read(offset: number, into: Uint8Array, done: (error: Error | null, bytes: Uint8Array) => void): void {
+    assert(!this.released, 'read from a released checkpoint stream');
+    this.reads++;
+    this.file.read(offset, into, (error, bytes) => {
+      this.reads--;
+      this.maybeClose();
+      done(error, bytes);
+    });
+  }
+
+  release(): void {
+    if (this.released) return;
+    this.released = true;
+    this.onRelease();
+    this.maybeClose();
+  }
+
+  /** The file must stay open until all reads have ended, or they might read another file with the same descriptor. */
+  private maybeClose(): void {
+    if (!this.released || this.reads > 0) return;
+    this.file.close(() => undefined); // nothing was written through it
+  }
+}
