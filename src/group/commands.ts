@@ -56,6 +56,25 @@ export function isInLog(flags: number): boolean {
   return (flags & (CommandFlag.write | CommandFlag.readInLog)) !== 0;
 }
 
+/** Where a read gets its read index from, given its consistency (reads.ts). */
+export const ReadIndexSource = {
+  /** This replica leads the group, and asks a quorum whether it still does. */
+  quorum: 0,
+  /** This replica leads the group, and its lease says that no other one can. */
+  lease: 1,
+  /** This replica asks the group's leader. */
+  leader: 2,
+  /** As `leader`, for a read with a bound on its staleness: if it fails, the error is `TOO_STALE`. */
+  leaderForStale: 3,
+  /** An index that this replica learned from the leader, recently enough for the bound, and has applied. */
+  learned: 4,
+  /** As `learned`, but this replica has not applied it yet. */
+  learnedNotApplied: 5,
+  /** Whatever this replica has applied, for a stale read of any age. */
+  applied: 6,
+} as const;
+export type ReadIndexSource = (typeof ReadIndexSource)[keyof typeof ReadIndexSource];
+
 // ---- command sink -----------------------------------------------------------------------------------------------
 //
 // Where the outcome of a command goes: to the gateway's table of pending commands, or to the replies for

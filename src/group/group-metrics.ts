@@ -1,7 +1,7 @@
 /** The metrics of consensus, reads and snapshots, which all replicas of a node share. */
 import { OVERLOADED_HELP, type Counter, type Histogram, type MetricsRegistry } from '../base/index.js';
 import { SNAPSHOTS_FAILED_HELP } from '../storage/index.js';
-import { ReadIndexSource } from './reads.js';
+import { ReadIndexSource } from './commands.js';
 
 /**
  * The label of each source. A stale read for which the leader was asked is as fresh as a `follower` read, and

@@ -16,7 +16,7 @@ import {
 } from '../base/index.js';
 import type { ReadStatus } from '../kv/index.js';
 import type { Entry, ReadOutcome } from '../raft/index.js';
-import { answerInternalError, consistencyOf, maxStalenessMsOf, type CommandSink } from './commands.js';
+import { answerInternalError, consistencyOf, maxStalenessMsOf, ReadIndexSource, type CommandSink } from './commands.js';
 import type { HostServices } from './host-services.js';
 import { aheadOfMostClocks } from './log-clock.js';
 import { MachineFailure } from './machine.js';
@@ -33,25 +33,6 @@ import type { ReplicaContext } from './replica-context.js';
 //
 // A read may see an item that has expired by the clock, but not yet by the time of the log. The leader then
 // proposes a time entry, which has no commands and only advances the log's time, and the read waits for it.
-
-/** Where a batch gets its read index from (group/reads.ts). */
-export const ReadIndexSource = {
-  /** This replica leads the group, and asks a quorum whether it still does. */
-  quorum: 0,
-  /** This replica leads the group, and its lease says that no other one can. */
-  lease: 1,
-  /** This replica asks the group's leader. */
-  leader: 2,
-  /** As `leader`, for a read with a bound on its staleness: if it fails, the error is `TOO_STALE`. */
-  leaderForStale: 3,
-  /** An index that this replica learned from the leader, recently enough for the bound, and has applied. */
-  learned: 4,
-  /** As `learned`, but this replica has not applied it yet. */
-  learnedNotApplied: 5,
-  /** Whatever this replica has applied, for a stale read of any age. */
-  applied: 6,
-} as const;
-export type ReadIndexSource = (typeof ReadIndexSource)[keyof typeof ReadIndexSource];
 
 const SOURCES: readonly ReadIndexSource[] = [
   ReadIndexSource.quorum,

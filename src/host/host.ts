@@ -70,7 +70,7 @@ export interface HostOptions {
   readonly checkpoints: CheckpointStore;
   readonly peers: PeerNetwork;
   readonly observer: ReplicaObserver | null;
-  readonly tracer?: Tracer;
+  readonly tracer?: Tracer | undefined;
   readonly fatal: Fatal;
   /** The node on which a replica lives by the shard map; 0 when it is not known. */
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId;

@@ -82,7 +82,7 @@ export interface NodePorts {
   /** With `--processes`: whether another process of the server has not been ready yet. */
   readonly isServerStarting?: () => boolean;
   /** Only a server has it. */
-  readonly diagnostics?: Diagnostics;
+  readonly diagnostics?: Diagnostics | undefined;
   /** Absent in an embedded node without `tracing.endpoint`. */
   readonly tracer?: Tracer;
   readonly fatal: Fatal;

@@ -1,38 +1,47 @@
 /**
- * A node that belongs to a cluster, put together from its parts. It is built once per start, after the node's membership is durable.
- *
- * Parts that take part in the node's events stand in one list, `services`. A new part is one line there.
+ * Builds the parts of a node that belongs to a cluster, once per start, after the node's membership is durable. Each part is
+ * given exactly what it uses. Parts that react to the node's events are listed in `services`.
  */
 import {
   JANITOR_HELP,
   knowsVersion,
   META_GROUP,
   UnknownVersionError,
+  type ErrorReason,
   type GroupId,
   type NodeId,
+  type QuorateError,
+  type VersionRange,
 } from '../base/index.js';
-import { createCacheServer, createRespServer, ScriptStore, type CacheServer } from '../api/index.js';
+import { createCacheServer, createRespServer, ScriptStore, type CacheServer, type CompiledScripts, type ObservedScriptRunner } from '../api/index.js';
 import {
   ClusterBus,
+  createGatewayMetrics,
+  ForwardServer,
+  Gateway,
   Interests,
   KeyChanges,
   KeyChangeStreams,
-  type ForwardServer,
-  type Gateway,
+  Relays,
+  SessionGrants,
 } from '../gateway/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import type { Replica } from '../group/index.js';
 import { Host } from '../host/index.js';
+import type { ColdTierDeps, createKv } from '../kv/index.js';
 import type { GroupMembers, MetaState } from '../meta/index.js';
-import type { ByteStream, EventRecorder, LogComponent } from '../ports/index.js';
-import { clusterSettingsOf } from '../settings/index.js';
+import type { ByteStream, Instance } from '../ports/index.js';
+import type { createRaft } from '../raft/index.js';
+import { clusterSettingsOf, memoryPlan, type NodeSettings } from '../settings/index.js';
+import type { CheckpointStore, LogStore, RecoveredGroup } from '../storage/index.js';
 import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
 import { Coordination } from './administration/coordination.js';
 import { SelfDrain, SelfRemoval } from './administration/self-removal.js';
 import { BackupService } from './backup/backup-service.js';
 import { RestoreService } from './backup/restore-service.js';
-import type { ClusterNodeOptions } from './cluster-node-options.js';
+import type { NodeAccess } from './access/node-access.js';
+import type { AddressProblems } from './cluster/addresses.js';
 import { ClusterLoss } from './replicas/cluster-loss.js';
 import { ClusterView, MemberLiveness } from './cluster/cluster-view.js';
 import { Directory } from './cluster/directory.js';
@@ -46,14 +55,13 @@ import { SeedNodes } from './cluster/seed-nodes.js';
 import { createServedGroups, type ServedGroups } from './cluster/served-groups.js';
 import { CatchUp, Readiness } from './readiness.js';
 import { GracefulShutdown } from './graceful-shutdown.js';
-import { createCommandPaths } from './listeners/command-paths.js';
 import { memoryLimits, RedisOperations } from './listeners/info.js';
 import { PeerEvents } from './listeners/peer-events.js';
 import { Listeners } from './listeners/stream-listeners.js';
 import { DebugService } from './monitor/debug-service.js';
 import { EventQueue } from './monitor/event-log.js';
 import { Monitor } from './monitor/monitor.js';
-import type { NodeService } from './api.js';
+import type { NodePorts, NodeService } from './api.js';
 import { FirstElections, MetaBootstrap } from './replicas/founding.js';
 import { HaltedReplicas } from './replicas/halted-replicas.js';
 import { Lifecycle } from './replicas/lifecycle.js';
@@ -70,6 +78,49 @@ const SILENT_LEADER_MS = 2_000;
 /** Time between two polls of the services. */
 const POLL_MS = 250;
 
+export interface ClusterNodeOptions {
+  readonly ports: NodePorts;
+  readonly settings: NodeSettings;
+  readonly access: NodeAccess;
+  readonly store: LogStore;
+  readonly checkpointStore: CheckpointStore;
+  readonly cold: ColdTierDeps;
+  readonly createRaft: typeof createRaft;
+  /** Tests may give another one. */
+  readonly createKv: typeof createKv;
+  /** Runs the scripts of all replicas of this node. */
+  readonly scripts: ObservedScriptRunner;
+  /** The runner's cache, which the front end fills when it checks a script. */
+  readonly compiledScripts: CompiledScripts;
+  /** Cluster versions that this build knows. */
+  readonly versions: VersionRange;
+  readonly clusterId: string;
+  readonly nodeId: NodeId;
+  /** This process: its instance id, and the addresses that it advertises. */
+  readonly self: Instance;
+  readonly bootNumber: number;
+  readonly nonce: string;
+  /** The newest state of the cluster that this node has seen. */
+  readonly state: MetaState;
+  /** The replicas on this node: found in the log store, or created when the node became a member. */
+  readonly groups: readonly RecoveredGroup[];
+  /** Stores a newer state of the cluster. */
+  readonly storeState: (state: MetaState) => void;
+  /** Leader hints that the last start stored; null when there are none. */
+  readonly storedHints: Uint8Array | null;
+  readonly storeHints: (bytes: Uint8Array) => void;
+  /** Why writes of clients are refused; null when they are taken. */
+  readonly writeRefusal: () => ErrorReason | null;
+  readonly addressProblems: AddressProblems;
+  /** Whether the disk can take a file of this size without touching its reserve. */
+  readonly hasRoomFor: (bytes: number) => boolean;
+  /** The meta group refuses this start of the node. `wasMember`: the node was removed while it ran. */
+  readonly onRefused: (refusal: QuorateError, wasMember: boolean) => void;
+  /** See `CreateNodeOptions`. */
+  readonly onClusterLost: (why: string) => void;
+  readonly isLeaving: boolean;
+}
+
 export class ClusterNode {
   readonly view: ClusterView;
   readonly host: Host;
@@ -80,7 +131,6 @@ export class ClusterNode {
   readonly served: ServedGroups;
   readonly catchUp: CatchUp;
   readonly readiness: Readiness;
-  readonly events: EventRecorder;
   readonly monitor: Monitor;
   readonly debug: DebugService;
   readonly shutdown: GracefulShutdown;
@@ -118,178 +168,161 @@ export class ClusterNode {
   private isForgotten = false;
 
   constructor(readonly options: ClusterNodeOptions) {
-    const { ports, settings, nodeId, bootNumber, self } = options;
-    const { clock, logger, metrics, peers } = ports;
-    const view = new ClusterView(options.state, (state) => this.onMap(state));
+    const { ports, settings, access, store, checkpointStore, writeRefusal } = options;
+    const { clusterId, nodeId, bootNumber, self } = options;
+    const { clock, timers, entropy, metrics, peers, controlClient, tracer } = ports;
+    const logger = ports.logger.child({ component: 'cluster' });
+    const view = (this.view = new ClusterView(options.state, (state) => this.onMap(state)));
     ports.observer?.onMap(nodeId, view.map);
-    ports.tracer?.describeNode({
-      'service.instance.id': `${options.clusterId}-${nodeId}`,
-      'quorate.node': nodeId,
-    });
-    const host = this.createHost(view);
-    const calls = new NodeCalls({ host, view, client: ports.controlClient });
-    const leaderOf = (group: GroupId): NodeId => this.leaderOf(group);
+    tracer?.describeNode({ 'service.instance.id': `${clusterId}-${nodeId}`, 'quorate.node': nodeId });
+    const host = (this.host = this.createHost());
+    const calls = (this.calls = new NodeCalls({ host, view, client: controlClient }));
     const events = new EventQueue(nodeId, clock);
-    /** The collaborators that most parts need. */
-    const shared = { ...ports, ...options, host, view, calls, leaderOf, events };
-    const partOf = (component: LogComponent): typeof shared => ({
-      ...shared,
-      logger: logger.child({ component }),
-    });
-    const common = partOf('cluster');
-    this.events = events;
-    this.view = view;
-    this.host = host;
-    this.calls = calls;
+    const leaderOf = (group: GroupId): NodeId => this.leaderOf(group);
+    const isStopping = (node: NodeId): boolean => this.shutdown.isStopping(node);
 
     // ---- what this node knows of the others
-    const liveness = new MemberLiveness(common);
+    const liveness = new MemberLiveness({ nodeId, host, view, clock });
     const unheard = (): NodeId[] => liveness.unheard();
-    this.book = new PeerBook({ node: nodeId, bootNumber, addresses: self.addresses }, peers);
-    this.gossip = new Gossip({ ...common, book: this.book, unheard, onHints: () => this.onHints() });
-    this.directory = new Directory(common);
-    this.served = createServedGroups({ ...common, liveness, blocked: () => this.halted.blockedShards() });
-    this.seeds = new SeedNodes({
-      ...common,
-      book: this.book,
-      unheard,
-      hasMetaLeader: () => !this.served.leaderless().includes(META_GROUP),
+    const book = (this.book = new PeerBook({ node: nodeId, bootNumber, addresses: self.addresses }, peers));
+    this.gossip = new Gossip({ nodeId, bootNumber, host, view, book, unheard, peers, timers, entropy, logger, onHints: () => this.onHints() });
+    const directory = (this.directory = new Directory({ nodeId, host, view, timers }));
+    const blocked = () => this.halted.blockedShards();
+    const served = (this.served = createServedGroups({ nodeId, host, view, liveness, clock, settings, blocked }));
+    this.seeds = new SeedNodes({ self, settings, view, book, unheard, controlClient, clock, fatal: ports.fatal,
+      addressProblems: options.addressProblems,
+      hasMetaLeader: () => !served.leaderless().includes(META_GROUP),
     });
     this.hintCache = new LeaderHintCache(view.hints, options.storeHints);
-    this.meta = new MetaClient({ ...common, client: ports.controlClient });
-    this.users = new UserAdministration({ ...common, meta: this.meta });
-    const registration = new NodeRegistration({
-      ...common,
-      meta: this.meta,
+    const meta = (this.meta = new MetaClient({ self, host, view, calls, client: controlClient }));
+    this.users = new UserAdministration({ view, meta, clock, timers, entropy, passwords: ports.passwords });
+    const registration = new NodeRegistration({ self, nodeId, view, meta, logger,
       join: settings.join,
       giveUpMembership: () => this.joinsAnew(),
       onRefused: options.onRefused,
     });
 
     // ---- replicas
-    const memory = new Memory({
-      ...common,
-      limits: memoryLimits(settings),
-      seed: ports.entropy.u32(),
-      proposeShares: (seen, shares, done) => this.meta.proposeShares(seen, shares, done),
+    const limits = memoryLimits(settings);
+    const memory = new Memory({ nodeId, host, view, peers, logger, metrics, leaderOf, limits,
+      seed: entropy.u32(),
+      proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
     });
-    this.loader = new ReplicaLoader({
-      options,
-      nodeId,
-      host,
-      view,
-      memory,
+    const { createRaft, createKv, cold, scripts, versions } = options;
+    this.loader = new ReplicaLoader({ host, view, memory, settings, entropy, createRaft,
+      logger: ports.logger,
+      checkpoints: checkpointStore,
+      createKv: (shard) => createKv({ ...shard, cold, scripts }),
+      versions,
       haltOf: (found) => this.halted.haltOf(found),
     });
-    this.lifecycle = new Lifecycle({
-      ...common,
-      checkpoints: options.checkpointStore,
+    const lifecycle = (this.lifecycle = new Lifecycle({ host, store, clock, logger, events,
+      checkpoints: checkpointStore,
       knownVersionOf: (group) => view.configurationVersionOf(group),
       report: (group, members, done) => this.report(group, members, done),
       askGroup: (group, done) => this.coordination.askMembers(group, done),
       recover: (recovered, done) => this.loader.load(recovered, done),
-      onRemoving: (replica, state) => logLostHistory(replica, state, logger),
+      onRemoving: (replica, state) => logLostHistory(replica, state, ports.logger),
       removed: metrics.counter('janitor_removed_total', JANITOR_HELP, { kind: 'replica' }),
+    }));
+    this.repair = new SuspectRepair(host, ports.logger);
+    this.powerLoss = new PowerLoss({ host, store, view, lifecycle, controlClient, logger });
+    this.firstElections = new FirstElections({ host, view, clock });
+    this.rules = new PrefixRules({ host, view, metrics });
+    this.loadHistory = new LoadHistory({ host, leaderOf, metrics, renderMetrics: ports.renderMetrics });
+    const verifier = (this.verifier = new ShardVerifier({ host, view, calls, clock, timers }));
+    this.replicaChecks = new ReplicaChecks({ host, view, calls, verifier, clock, logger, events, metrics });
+    this.halted = new HaltedReplicas({ self, host, store, view, calls, controlClient, lifecycle, events, metrics, checks: this.replicaChecks });
+    const intervalMs = settings.log.checkpointIntervalMs;
+    this.checkpoints = new ShardCheckpoints({ host, view, calls, clock, timers, intervalMs });
+    this.backups = new BackupService({ bootNumber, host, view, meta, checkpointStore, clock, timers, metrics, hasRoomFor: options.hasRoomFor });
+    this.restores = new RestoreService({ host, view, meta, clock, timers, metrics, writeRefusal });
+
+    // ---- commands on their way to the leader of their shard
+    const isRestoring = (): boolean => this.restores.closesCluster;
+    const gatewayMetrics = createGatewayMetrics(metrics);
+    const sessions = new SessionGrants(nodeId, entropy, () => host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()));
+    const relays = new Relays({ nodeId, peers,
+      now: () => clock.monoMs(),
+      canReach: (witness, node) => view.reachability.hears(witness, node),
+      metrics: gatewayMetrics,
+      logger: ports.logger,
     });
-    this.repair = new SuspectRepair(host, logger);
-    this.powerLoss = new PowerLoss({ ...common, lifecycle: this.lifecycle });
-    this.firstElections = new FirstElections(common);
-    this.rules = new PrefixRules(common);
-    this.loadHistory = new LoadHistory(common);
-    this.verifier = new ShardVerifier(common);
-    this.replicaChecks = new ReplicaChecks({ ...common, verifier: this.verifier });
-    this.halted = new HaltedReplicas({ ...common, lifecycle: this.lifecycle, checks: this.replicaChecks });
-    this.checkpoints = new ShardCheckpoints({
-      ...partOf('storage'),
-      intervalMs: settings.log.checkpointIntervalMs,
-    });
-    this.backups = new BackupService({ ...partOf('backup'), meta: this.meta });
-    this.restores = new RestoreService({ ...partOf('backup'), meta: this.meta });
+    const gateway = (this.gateway = new Gateway({ nodeId, host, clock, timers, relays, sessions, writeRefusal, isRestoring,
+      hints: view.hints,
+      map: () => view.map,
+      metrics: gatewayMetrics,
+      firstBatch: entropy.u32(),
+      inflightBytesMax: Math.min(settings.limits.inflightBytesMax, memoryPlan(settings.memory.max).inflightBytesMax),
+      readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
+    }));
+    const forwardServer = (this.forwardServer = new ForwardServer({ host, relays, timers, tracer, leaderOf, writeRefusal, isRestoring,
+      metrics: gatewayMetrics,
+      mapVersion: () => view.version,
+    }));
 
     // ---- clients
-    const isRestoring = (): boolean => this.restores.closesCluster;
-    const paths = createCommandPaths(options, { ...common, isRestoring });
-    const bus = new ClusterBus({
-      ...common,
-      nodes: () => this.book.nodes(),
-    });
-    const { gateway, forwardServer, relays, sessions } = paths;
-    const redisOperations = new RedisOperations({
-      ...common,
-      bus,
-      memory,
-      meta: this.meta,
+    const bus = new ClusterBus({ bootNumber, peers, timers, metrics, nodes: () => book.nodes() });
+    const redisOperations = new RedisOperations({ host, view, meta, memory, bus, settings, clock, timers, metrics,
       users: this.users,
+      readProcess: ports.readProcess,
       monitor: () => this.monitor,
       isLoading: () => this.isLoading || isRestoring(),
     });
-    const { directory } = this;
-    const interests = new Interests(bus, ports.timers);
+    const interests = new Interests(bus, timers);
     const isHeard = (node: NodeId): boolean => liveness.isAlive(node, SILENT_LEADER_MS);
-    const changes = new KeyChanges({ ...common, bus, interests, directory, isHeard });
-    const replicas = (): Iterable<Replica> => host.all();
-    const streams = new KeyChangeStreams({ ...common, bus, interests, changes, replicas });
+    const changes = new KeyChanges({ bus, interests, directory, timers, isHeard });
+    const streams = new KeyChangeStreams({ bus, interests, changes, timers, replicas: () => host.all() });
     directory.onChange(() => streams.update());
-    const clusterVersion = (): number => view.state.clusterVersion;
-    const frontEnd = {
-      ...partOf('clients'),
-      gateway,
-      directory,
-      changes,
-      clusterVersion,
+    /** What both front ends use. */
+    const frontEnd = { gateway, directory, changes, clock, timers, metrics,
+      ...(tracer && { tracer }),
+      logger: ports.logger.child({ component: 'clients' }),
+      clusterVersion: (): number => view.state.clusterVersion,
       limits: settings.limits,
     };
     const resp = createRespServer({
       ...frontEnd,
       bus,
       interests,
-      scripts: new ScriptStore({ ...common, compiled: options.compiledScripts, bus }),
+      entropy,
+      input: ports.input,
+      scripts: new ScriptStore({ compiled: options.compiledScripts, bus, timers }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       scriptsEnabled: () => clusterSettingsOf(view.state).scriptsEnabled,
-      access: options.access.control,
+      access: access.control,
       node: redisOperations,
     });
     options.scripts.observer = resp.scriptObserver;
-    const cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics });
+    const cache = (this.cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics }));
     const respListeners = settings.resp.map(({ address, routing, transactions }) => ({
       address,
       accept: (stream: ByteStream) => resp.accept(stream, routing, transactions === 'strict'),
     }));
-    const listeners = new Listeners(ports.streams, respListeners);
-    const fronts = { listeners, resp, cache, forwardServer };
-    this.shutdown = new GracefulShutdown({ ...shared, ...fronts, ...settings.shutdown, unheard });
-    this.catchUp = new CatchUp({ ...common, liveness });
+    const listeners = (this.listeners = new Listeners(ports.streams, respListeners));
+    const shutdown = (this.shutdown = new GracefulShutdown({ nodeId, host, view, listeners, resp, cache, forwardServer, clock, timers, peers, controlClient, unheard,
+      logger: ports.logger,
+      timeoutMs: settings.shutdown.timeoutMs,
+      waitForQuorum: settings.shutdown.waitForQuorum,
+    }));
+    this.catchUp = new CatchUp({ nodeId, host, view, liveness, controlClient });
     this.readiness = new Readiness(this, ports, metrics);
-    const isStopping = (node: NodeId): boolean => this.shutdown.isStopping(node);
-    this.monitor = new Monitor({ ...common, liveness, resp, isStopping, limits: memoryLimits(settings) });
-    this.debug = new DebugService(shared);
-    this.gateway = gateway;
-    this.forwardServer = forwardServer;
-    this.cache = cache;
-    this.listeners = listeners;
 
-    // ---- administration
-    this.coordination = new Coordination({
-      ...partOf('coordinator'),
-      liveness,
-      succeed: (replica, successor, done) => this.lifecycle.succeed(replica, successor, done),
-      isStopping: (node) => this.shutdown.isStopping(node),
-    });
-    this.administration = new Administration({
-      ...common,
-      liveness,
-      coordination: this.coordination,
+    // ---- monitoring and administration
+    this.monitor = new Monitor({ nodeId, bootNumber, host, view, calls, events, liveness, resp, access, limits, clock, timers, metrics, writeRefusal, isStopping });
+    this.debug = new DebugService({ nodeId, settings, calls, logger: ports.logger, diagnostics: ports.diagnostics, readProcess: ports.readProcess, renderMetrics: ports.renderMetrics });
+    const coordination = (this.coordination = new Coordination({ nodeId, clusterId, host, store, view, ports, calls, liveness, leaderOf, isStopping,
+      succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
+    }));
+    const administration = (this.administration = new Administration({ nodeId, host, view, ports, calls, liveness, coordination, leaderOf,
       bytesOf: (group) => memory.chargeOf(group),
       unserved: () => this.readiness.unserved(),
-    });
+    }));
 
-    const { book, gossip, shutdown, firstElections } = this;
-    this.peerEvents = new PeerEvents({
-      ...{ ...common, relays, bus, gateway, forwardServer, memory },
-      ...{ gossip, book, liveness, registration, firstElections, shutdown },
-    });
+    const { gossip, firstElections } = this;
+    this.peerEvents = new PeerEvents({ nodeId, host, book, liveness, registration, firstElections, relays, bus, gossip, forwardServer, gateway, memory, shutdown, logger });
     this.services = [
-      options.access,
+      access,
       new LeaderBalance({
         host,
         preferredLeader: (group) => view.preferredLeader(group),
@@ -308,23 +341,18 @@ export class ClusterNode {
       redisOperations,
       new ShardVersions(host, options.state.clusterVersion),
       this.rules,
-      new ReadOnlySwitch({
-        host,
-        view: this.view,
-        clock: options.ports.clock,
-        metrics: options.ports.metrics,
-      }),
+      new ReadOnlySwitch({ host, view, clock, metrics }),
       new MetaBootstrap(host, options.state),
       this.book,
       this.seeds,
-      new ClusterLoss({ ...common, served: this.served, unheard, shutdown }),
+      new ClusterLoss({ self, host, view, served, controlClient, logger, shutdown, unheard, onClusterLost: options.onClusterLost }),
       registration,
-      new SelfDrain({ ...common, liveness, administration: this.administration }),
-      new SelfRemoval({ ...common, administration: this.administration }),
+      new SelfDrain({ nodeId, view, store, clock, logger, liveness, administration }),
+      new SelfRemoval({ nodeId, logger, administration, isLeaving: options.isLeaving }),
       this.hintCache,
       this.verifier,
       this.loadHistory,
-      new LogStatistics({ ...shared, samples: () => this.loadHistory.samples }),
+      new LogStatistics({ logger: ports.logger, metrics, samples: () => this.loadHistory.samples }),
       this.replicaChecks,
       this.halted,
       this.monitor,
@@ -341,12 +369,12 @@ export class ClusterNode {
     ];
   }
 
-  private createHost(view: ClusterView): Host {
-    const { ports, settings, ...options } = this.options;
-    return new Host({
-      ...ports,
-      ...options,
-      ...settings.raft,
+  private createHost(): Host {
+    const { view, options } = this;
+    const { ports, settings, nodeId, bootNumber, store, hasRoomFor } = options;
+    const { clock, timers, metrics, peers, observer, tracer, fatal } = ports;
+    const { tickMs, diskStallMs, heartbeatTicks, electionTicks } = settings.raft;
+    return new Host({ nodeId, bootNumber, store, hasRoomFor, clock, timers, metrics, peers, observer, tracer, fatal, tickMs, diskStallMs, heartbeatTicks, electionTicks,
       logger: ports.logger.child({ component: 'raft' }),
       checkpoints: options.checkpointStore,
       snapshotBytesPerSecond: settings.snapshot.bytesPerSecondMax,

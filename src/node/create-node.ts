@@ -45,7 +45,7 @@ import {
   advertisedResp,
   checkAdvertisedAddress,
 } from './cluster/addresses.js';
-import { ControlService } from './administration/control-service.js';
+import { answerControlCall } from './administration/control-service.js';
 import { PortReservation } from './listeners/stream-listeners.js';
 import type { Node, NodePorts, CreateNodeOptions, NodeStatus } from './api.js';
 import { httpPages } from './listeners/http.js';
@@ -583,12 +583,9 @@ class QuorateNode implements Node {
       this.earlyCalls.push(() => this.control(method, request, reply));
       return;
     }
-    new ControlService({
-      self: this.self,
-      uninitialisedNode: this.clusterNode === null ? this.uninitialisedNode : null,
-      clusterNode: this.clusterNode,
-      status: () => statusResponse(this.clusterNode, this.status()),
-    }).handle(method, request, reply);
+    const { self, clusterNode, uninitialisedNode } = this;
+    const status = () => statusResponse(clusterNode, this.status());
+    answerControlCall({ self, clusterNode, uninitialisedNode, status }, method, request, reply);
   };
 }
 

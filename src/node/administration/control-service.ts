@@ -25,152 +25,124 @@ import type { UninitialisedNode } from '../start/bootstrap.js';
 import { answerConfig, answerUpgrade } from './cluster-config.js';
 import { answerCanStop } from './stop-check.js';
 
-export interface ControlServiceDeps {
+export interface ControlledNode {
   readonly self: Instance | null;
   readonly uninitialisedNode: UninitialisedNode | null;
   readonly clusterNode: ClusterNode | null;
   readonly status: () => ControlMethods['status']['response'];
 }
 
-type Handler<M extends ControlMethod> = (request: ControlMethods[M]['request'], reply: Answered<M>) => void;
-type Handlers = { [M in ControlMethod]: Handler<M> };
+type Request<M extends ControlMethod> = ControlMethods[M]['request'];
+type Handler<Node, M extends ControlMethod> = (node: Node, request: Request<M>, reply: Answered<M>) => void;
 
-export class ControlService {
-  private readonly handlers: Handlers;
+const NOT_A_MEMBER: ControlFailure = { code: 'NOT_INITIALISED', message: 'this node is no member of a cluster yet' };
+const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING };
 
-  constructor(private readonly deps: ControlServiceDeps) {
-    this.handlers = {
-      status: (_request, reply) => reply(null, deps.status()),
-      hello: (request, reply) => this.hello(request, reply),
-      init: (request, reply) => this.init(request, reply),
-      found: (request, reply) => this.found(request, reply),
-      join: this.byMetaLeader((clusterNode, request, reply) => join(clusterNode, deps.self, request, reply)),
-      joinToken: this.byMember(answerJoinToken),
-      report: this.byMetaLeader(report),
-      transfer: this.byMember(answerTransfer),
-      config: this.byMetaLeader(answerConfig),
-      upgrade: this.byMetaLeader(answerUpgrade),
-      users: this.byMember(({ users }, request, reply) => users.answer(request, reply)),
-      storeUsers: this.byMetaLeader(storeUsers),
-      events: this.byMember(({ monitor }, request, reply) => monitor.events(request, reply)),
-      recordEvents: this.byMember(({ monitor }, { batch }, reply) => monitor.sender.commit(batch, reply)),
-      topKeys: this.byMember(({ monitor }, request, reply) => monitor.topKeys(request, reply)),
-      slowCommands: this.byMember(({ monitor }, request, reply) => monitor.slowCommands(request, reply)),
-      clients: this.byMember(({ monitor }, request, reply) => monitor.clients(request, reply)),
-      slotLoad: this.byMember(({ monitor }, request, reply) => monitor.slotLoad(request, reply)),
-      advice: this.byMember(({ monitor }, _request, reply) => monitor.advice(reply)),
-      usage: this.byMember(({ monitor }, _request, reply) => reply(null, monitor.figures.usage())),
-      logLevel: this.byMember(({ debug }, request, reply) => debug.logLevel(request, reply)),
-      traceClient: this.byMember(({ debug }, request, reply) => debug.traceClient(request, reply)),
-      profile: this.byMember(({ debug }, request, reply) => debug.profile(request, reply)),
-      nodeReport: this.byMember(({ debug }, request, reply) => debug.nodeReport(request, reply)),
-      canStop: this.byMember(({ view, options }, { node }, reply) =>
+const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = {
+  status: (node, _request, reply) => reply(null, node.status()),
+  hello,
+  init,
+  found,
+  join: byMetaLeader(join),
+      joinToken: byMember(answerJoinToken),
+      report: byMetaLeader(report),
+      transfer: byMember(answerTransfer),
+      config: byMetaLeader(answerConfig),
+      upgrade: byMetaLeader(answerUpgrade),
+      users: byMember(({ users }, request, reply) => users.answer(request, reply)),
+      storeUsers: byMetaLeader(storeUsers),
+      events: byMember(({ monitor }, request, reply) => monitor.events(request, reply)),
+      recordEvents: byMember(({ monitor }, { batch }, reply) => monitor.sender.commit(batch, reply)),
+      topKeys: byMember(({ monitor }, request, reply) => monitor.topKeys(request, reply)),
+      slowCommands: byMember(({ monitor }, request, reply) => monitor.slowCommands(request, reply)),
+      clients: byMember(({ monitor }, request, reply) => monitor.clients(request, reply)),
+      slotLoad: byMember(({ monitor }, request, reply) => monitor.slotLoad(request, reply)),
+      advice: byMember(({ monitor }, _request, reply) => monitor.advice(reply)),
+      usage: byMember(({ monitor }, _request, reply) => reply(null, monitor.figures.usage())),
+      logLevel: byMember(({ debug }, request, reply) => debug.logLevel(request, reply)),
+      traceClient: byMember(({ debug }, request, reply) => debug.traceClient(request, reply)),
+      profile: byMember(({ debug }, request, reply) => debug.profile(request, reply)),
+      nodeReport: byMember(({ debug }, request, reply) => debug.nodeReport(request, reply)),
+      canStop: byMember(({ view, options }, { node }, reply) =>
         answerCanStop({ view, controlClient: options.ports.controlClient }, node, reply),
       ),
-      traceKey: this.byMember(traceKey),
-      verify: this.byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
-      nodeLoad: this.byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),
-      mark: this.byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
-      audit: this.byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
-      fence: this.byMember(({ replicaChecks }, request, reply) => replicaChecks.fence(request, reply)),
-      checkpoint: this.byMember(({ checkpoints }, request, reply) => checkpoints.checkpoint(request, reply)),
-      writeCheckpoint: this.byMember(({ checkpoints }, request, reply) => checkpoints.write(request, reply)),
-      backupMeta: this.byMember(({ backups }, _request, reply) => backups.readMeta(reply)),
-      backupCut: this.byMember(({ backups }, request, reply) => backups.cut(request, reply)),
-      backupRead: this.byMember(({ backups }, request, reply) => backups.cuts.read(request, reply)),
-      backupChanges: this.byMember(({ backups }, request, reply) => backups.changes(request, reply)),
-      backupDone: this.byMember(({ backups }, request, reply) => backups.record(request, reply)),
-      restoreState: this.byMember(({ restores }, request, reply) => restores.answer(request, reply)),
-      restoreShard: this.byMember(({ restores }, request, reply) => restores.shards.answer(request, reply)),
-      cluster: this.byMember(({ administration }, request, reply) => administration.cluster(request, reply)),
-      manage: this.byMember(({ administration }, request, reply) => administration.manage(request, reply)),
-      order: this.byMember(({ coordination }, request, reply) => coordination.orders.execute(request, reply)),
-    };
-  }
+      traceKey: byMember(traceKey),
+      verify: byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
+      nodeLoad: byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),
+      mark: byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
+      audit: byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
+      fence: byMember(({ replicaChecks }, request, reply) => replicaChecks.fence(request, reply)),
+      checkpoint: byMember(({ checkpoints }, request, reply) => checkpoints.checkpoint(request, reply)),
+      writeCheckpoint: byMember(({ checkpoints }, request, reply) => checkpoints.write(request, reply)),
+      backupMeta: byMember(({ backups }, _request, reply) => backups.readMeta(reply)),
+      backupCut: byMember(({ backups }, request, reply) => backups.cut(request, reply)),
+      backupRead: byMember(({ backups }, request, reply) => backups.cuts.read(request, reply)),
+      backupChanges: byMember(({ backups }, request, reply) => backups.changes(request, reply)),
+      backupDone: byMember(({ backups }, request, reply) => backups.record(request, reply)),
+      restoreState: byMember(({ restores }, request, reply) => restores.answer(request, reply)),
+      restoreShard: byMember(({ restores }, request, reply) => restores.shards.answer(request, reply)),
+      cluster: byMember(({ administration }, request, reply) => administration.cluster(request, reply)),
+      manage: byMember(({ administration }, request, reply) => administration.manage(request, reply)),
+      order: byMember(({ coordination }, request, reply) => coordination.orders.execute(request, reply)),
+};
 
-  handle<M extends ControlMethod>(
-    method: M,
-    request: ControlMethods[M]['request'],
-    reply: Answered<M>,
-  ): void {
-    const caller = 'from' in request ? request.from : 'founder' in request ? request.founder : null;
-    if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
-      reply(
-        {
-          code: 'INVALID_ARGUMENT',
-          message: 'the caller has an address that is not HOST:PORT, or a label that is not NAME=VALUE',
-        },
-        null,
-      );
-      return;
-    }
-    this.handlers[method](request, reply);
+export function answerControlCall<M extends ControlMethod>(node: ControlledNode, method: M, request: Request<M>, reply: Answered<M>): void {
+  const caller = 'from' in request ? request.from : 'founder' in request ? request.founder : null;
+  if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
+    const message = 'the caller has an address that is not HOST:PORT, or a label that is not NAME=VALUE';
+    return reply({ code: 'INVALID_ARGUMENT', message }, null);
   }
+  HANDLERS[method](node, request, reply);
+}
 
-  private hello(request: ControlMethods['hello']['request'], reply: Answered<'hello'>): void {
-    const { self, clusterNode, uninitialisedNode } = this.deps;
-    if (self === null) reply(STARTING, null);
-    else if (clusterNode !== null)
-      reply(null, { self, clusterId: clusterNode.view.state.clusterId, waiting: [] });
-    else if (uninitialisedNode !== null) reply(null, uninitialisedNode.onHello(request));
-    else reply(STARTING, null);
-  }
+/** A call that only a member of a cluster can answer. */
+function byMember<M extends ControlMethod>(answer: Handler<ClusterNode, M>): Handler<ControlledNode, M> {
+  return ({ clusterNode }, request, reply) => clusterNode === null ? reply(NOT_A_MEMBER, null) : answer(clusterNode, request, reply);
+}
 
-  /** A call that only a member of a cluster can answer. */
-  private byMember<M extends ControlMethod>(
-    answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Answered<M>) => void,
-  ): Handler<M> {
-    return (request, reply) => {
-      const { clusterNode } = this.deps;
-      if (clusterNode === null) reply(NOT_A_MEMBER, null);
-      else answer(clusterNode, request, reply);
-    };
-  }
+/**
+ * A call that only the meta group's leader can answer. Any member forwards it to that leader, but only once, or two nodes
+ * that each believe the other leads would forward it forever.
+ */
+function byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(answer: Handler<ClusterNode, M>): Handler<ControlledNode, M> {
+  return byMember<M>((clusterNode, request, reply) => {
+    const isAstray = isPassedOn(request) && leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
+    if (isAstray) reply(noLeaderOf(META_GROUP), null);
+    else answer(clusterNode, request, reply);
+  });
+}
 
-  /**
-   * A call that only the leader of the meta group can answer. Any member passes it on to that leader, but only once: two nodes
-   * that take each other for the leader would else send it to and fro for ever.
-   */
-  private byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(
-    answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Answered<M>) => void,
-  ): Handler<M> {
-    return this.byMember<M>((clusterNode, request, reply) => {
-      const isAstray = isPassedOn(request) && leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
-      if (isAstray) reply(noLeaderOf(META_GROUP), null);
-      else answer(clusterNode, request, reply);
-    });
-  }
+function hello(node: ControlledNode, request: Request<'hello'>, reply: Answered<'hello'>): void {
+  const { self, clusterNode, uninitialisedNode } = node;
+  if (self === null) reply(STARTING, null);
+  else if (clusterNode !== null) reply(null, { self, clusterId: clusterNode.view.state.clusterId, waiting: [] });
+  else if (uninitialisedNode !== null) reply(null, uninitialisedNode.onHello(request));
+  else reply(STARTING, null);
+}
 
-  private init(request: ControlMethods['init']['request'], reply: Answered<'init'>): void {
-    const { clusterNode, uninitialisedNode } = this.deps;
-    if (clusterNode !== null) {
-      const { clusterId, nodes } = clusterNode.view.state;
-      reply(
-        {
-          code: 'ALREADY_INITIALISED',
-          message: `this node is already a member of cluster ${clusterId} (${nodes.length} nodes)`,
-        },
-        null,
-      );
-    } else if (uninitialisedNode !== null) uninitialisedNode.onInit(request, reply);
-    else reply(STARTING, null);
-  }
+function init(node: ControlledNode, request: Request<'init'>, reply: Answered<'init'>): void {
+  const { clusterNode, uninitialisedNode } = node;
+  if (clusterNode !== null) {
+    const { clusterId, nodes } = clusterNode.view.state;
+    const message = `this node is already a member of cluster ${clusterId} (${nodes.length} nodes)`;
+    reply({ code: 'ALREADY_INITIALISED', message }, null);
+  } else if (uninitialisedNode !== null) uninitialisedNode.onInit(request, reply);
+  else reply(STARTING, null);
+}
 
-  private found(request: ControlMethods['found']['request'], reply: Answered<'found'>): void {
-    const { clusterNode, uninitialisedNode } = this.deps;
-    if (clusterNode !== null) {
-      const { clusterId } = clusterNode.view.state;
-      const mine = request.step === 'genesis' && readMetaState(request.state)?.clusterId === clusterId;
-      reply(null, { accepted: mine, reason: mine ? '' : `it belongs to cluster ${clusterId} already` });
-    } else if (uninitialisedNode !== null) uninitialisedNode.onFound(request, reply);
-    else reply(STARTING, null);
-  }
+function found(node: ControlledNode, request: Request<'found'>, reply: Answered<'found'>): void {
+  const { clusterNode, uninitialisedNode } = node;
+  if (clusterNode !== null) {
+    const { clusterId } = clusterNode.view.state;
+    const mine = request.step === 'genesis' && readMetaState(request.state)?.clusterId === clusterId;
+    reply(null, { accepted: mine, reason: mine ? '' : `it belongs to cluster ${clusterId} already` });
+  } else if (uninitialisedNode !== null) uninitialisedNode.onFound(request, reply);
+  else reply(STARTING, null);
 }
 
 function join(
   clusterNode: ClusterNode,
-  self: Instance | null,
-  request: ControlMethods['join']['request'],
+  request: Request<'join'>,
   reply: Answered<'join'>,
 ): void {
   const { clusterId } = clusterNode.view.state;
@@ -180,8 +152,8 @@ function join(
     return;
   }
   const missed =
-    request.clusterId === '' && self !== null
-      ? missedGenesis(clusterNode.view.state, self, request.from)
+    request.clusterId === ''
+      ? missedGenesis(clusterNode.view.state, clusterNode.options.self, request.from)
       : null;
   if (missed !== null) {
     reply(null, missed);
@@ -199,7 +171,7 @@ function join(
 
 function traceKey(
   { options, host }: ClusterNode,
-  { key, shard }: ControlMethods['traceKey']['request'],
+  { key, shard }: Request<'traceKey'>,
   reply: Answered<'traceKey'>,
 ): void {
   const deletions = options.access.control.deletions.find(key, options.ports.clock.monoMs());
@@ -211,7 +183,7 @@ function traceKey(
 
 function storeUsers(
   { meta }: ClusterNode,
-  request: ControlMethods['storeUsers']['request'],
+  request: Request<'storeUsers'>,
   reply: Answered<'storeUsers'>,
 ): void {
   if (!isUserTable(request.table))
@@ -231,14 +203,14 @@ function missedGenesis(
   from: Instance,
 ): ControlMethods['join']['response'] | null {
   const node = state.nodes.find(({ instanceId }) => instanceId === from.instanceId);
-  const isInterrupted = state.mapVersion === 1 && state.profiles.length > 0 && !knowsStart(state, self);
+  const isInterrupted = state.mapVersion === 1 && !knowsStart(state, self);
   if (node === undefined || !isInterrupted || !knowsStart(state, from)) return null;
   return { clusterId: state.clusterId, nodeId: node.id, state: encodeMetaState(state) };
 }
 
 function report(
   clusterNode: ClusterNode,
-  request: ControlMethods['report']['request'],
+  request: Request<'report'>,
   reply: Answered<'report'>,
 ): void {
   clusterNode.meta.report(request.group, request.members, (failure, outcome) => {
@@ -263,24 +235,13 @@ function isInstance({ instanceId, addresses, profile }: Instance): boolean {
   );
 }
 
-const NOT_A_MEMBER: ControlFailure = {
-  code: 'NOT_INITIALISED',
-  message: 'this node is no member of a cluster yet',
-};
-const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING };
 
 /** A transfer takes no longer, whether or not it succeeds. */
 const CALL_MS = 10_000;
 
-interface TransferDeps {
-  readonly host: Host;
-  readonly view: ClusterView;
-  readonly calls: NodeCalls;
-}
-
 /** Answers `transfer` calls: an administrator wants the leadership of a group on another node. */
 function answerTransfer(
-  { host, view, calls }: TransferDeps,
+  { host, view, calls }: ClusterNode,
   request: TransferRequest,
   reply: Answered<'transfer'>,
 ): void {
@@ -328,7 +289,7 @@ function transfer(host: Host, replica: Replica, node: NodeId, reply: Answered<'t
 /** Answers `joinToken` calls. Any member can, also without a quorum, since tokens are derived from the cluster secret. */
 function answerJoinToken(
   { options: { ports } }: Pick<ClusterNode, 'options'>,
-  request: ControlMethods['joinToken']['request'],
+  request: Request<'joinToken'>,
   reply: Answered<'joinToken'>,
 ): void {
   const { validMs } = request;

@@ -1,20 +1,27 @@
 /** Loads the replicas that the log store recovered, each with the state machine of its group. */
-import { META_GROUP, type ByteWriter, type Fatal, type GroupId, type NodeId } from '../../base/index.js';
+import { META_GROUP, type ByteWriter, type Fatal, type GroupId, type NodeId, type VersionRange } from '../../base/index.js';
 import type { Halt, Machine } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { APPLY_VALUE_BYTES_MAX, putFailed, SLICE_STEPS, type ColdTierDeps } from '../../kv/index.js';
+import { APPLY_VALUE_BYTES_MAX, putFailed, SLICE_STEPS, type ColdTierDeps, type Kv, type KvOptions } from '../../kv/index.js';
 import { type MetaState, MetaMachine } from '../../meta/index.js';
-import { feedBytesMax, memoryPlan } from '../../settings/index.js';
-import { BufferedColdStore, type RecoveredGroup } from '../../storage/index.js';
+import { feedBytesMax, memoryPlan, type NodeSettings } from '../../settings/index.js';
+import { BufferedColdStore, type RecoveredGroup, type CheckpointStore } from '../../storage/index.js';
+import type { Entropy, Logger } from '../../ports/index.js';
+import type { createRaft } from '../../raft/index.js';
 import type { NodePorts } from '../api.js';
-import type { ClusterNodeOptions } from '../cluster-node-options.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import type { Memory } from './memory.js';
 import { recoverEach, recoverGroup } from './recovery.js';
 
 export interface ReplicaLoaderDeps {
-  readonly options: ClusterNodeOptions;
-  readonly nodeId: NodeId;
+  readonly settings: NodeSettings;
+  /** Cluster versions that this build knows. */
+  readonly versions: VersionRange;
+  readonly checkpoints: CheckpointStore;
+  readonly createRaft: typeof createRaft;
+  readonly createKv: (options: KvOptions) => Kv;
+  readonly entropy: Entropy;
+  readonly logger: Logger;
   readonly host: Host;
   readonly view: ClusterView;
   readonly memory: Memory;
@@ -37,10 +44,8 @@ export class ReplicaLoader {
   }
 
   load(recovered: RecoveredGroup, done: () => void): void {
-    const { options, host, view, memory } = this.deps;
-    const { ports, settings, checkpointStore: checkpoints, createRaft } = options;
-    const { entropy, logger } = ports;
-    const machineOf = (group: GroupId) => createStateMachine(group, options, view, memory);
+    const { host, view, checkpoints, createRaft, entropy, logger, settings } = this.deps;
+    const machineOf = (group: GroupId) => createStateMachine(group, this.deps);
     const groupsHere = view.state.shards.length + 1;
     const deps = { host, checkpoints, createRaft, machineOf, entropy, logger, settings, groupsHere };
     recoverGroup({ ...deps, halt: this.deps.haltOf(recovered) }, recovered, done);
@@ -52,16 +57,16 @@ export class ReplicaLoader {
 
   /** The record with the id of a suspect replica may be damaged. Then the id comes from the cluster's state. */
   private loadKnown(recovered: RecoveredGroup, next: () => void): void {
-    const { options, nodeId, view } = this.deps;
+    const { host, view, logger } = this.deps;
     const { group } = recovered;
-    const own = view.replicasOf(group).find(({ node }) => node === nodeId);
+    const own = view.replicasOf(group).find(({ node }) => node === host.nodeId);
     const replica = recovered.replica === 0 ? (own?.replica ?? 0) : recovered.replica;
     if (replica !== 0) {
       this.load({ ...recovered, replica }, next);
       return;
     }
     // The group's leader knows the id. It has the replica replaced when it next sends a message to it.
-    options.ports.logger.warn('a replica without its id is left alone', { group });
+    logger.warn('a replica without its id is left alone', { group });
     next();
   }
 }
@@ -74,12 +79,10 @@ const NONE_SKIPPED: readonly number[] = [];
 
 function createStateMachine(
   group: GroupId,
-  options: Pick<ClusterNodeOptions, 'cold' | 'createKv' | 'scripts' | 'settings' | 'versions'>,
-  view: ClusterView,
-  memory: Memory,
+  deps: ReplicaLoaderDeps,
 ): Machine {
   if (group === META_GROUP) return new MetaReplicaMachine((state) => view.update(state));
-  const { cold, createKv, scripts, settings, versions } = options;
+  const { view, memory, createKv, settings, versions } = deps;
   const { shards } = view.state;
   const shard = shards.find(({ id }) => id === group);
   const initialClusterVersion = shard?.initialClusterVersion ?? versions.min;
@@ -90,8 +93,6 @@ function createStateMachine(
     lastSlot: shard?.lastSlot ?? 0,
     initialClusterVersion,
     versions,
-    scripts,
-    cold,
     sliceSteps: SLICE_STEPS,
     skippedIn: (index, term) =>
       view.state.skipped

@@ -25,7 +25,7 @@ import { foundingVersion, planGenesis } from '../../coordinator/index.js';
 import { encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
 import type { NodeSettings } from '../../settings/index.js';
 import type { AddressProblems } from '../cluster/addresses.js';
-import { callNode, greet } from '../cluster/node-calls.js';
+import { callNode, greet, type Answered } from '../cluster/node-calls.js';
 import type { Membership } from '../cluster/node-identity.js';
 import { ENDS_THE_PROCESS } from '../cluster/registration.js';
 import type {
@@ -57,11 +57,6 @@ const SHARDS_MAX = 4096;
 const REPLICAS_MAX = 9;
 /** An init whose caller has gone must not block other inits for ever. */
 const WAIT_MS_MAX = 3_600_000;
-
-type Reply<M extends keyof ControlMethods> = (
-  failure: ControlFailure | null,
-  response: ControlMethods[M]['response'] | null,
-) => void;
 
 /** The cluster that a server founds without an administrator. */
 export interface OwnCluster {
@@ -97,7 +92,7 @@ export interface UninitialisedNodeDeps {
 
 interface Founding {
   readonly request: ControlMethods['init']['request'];
-  readonly reply: Reply<'init'>;
+  readonly reply: Answered<'init'>;
   readonly sinceMs: MonoMs;
   readonly untilMs: MonoMs;
   /** Every server has accepted the claim. From here on the founding can't be withdrawn. */
@@ -254,7 +249,7 @@ export class UninitialisedNode {
 
   // ---- claims of other founders ----------------------------------------------------------------------------------
 
-  onFound(request: ControlMethods['found']['request'], reply: Reply<'found'>): void {
+  onFound(request: ControlMethods['found']['request'], reply: Answered<'found'>): void {
     const { founder } = request;
     const accept = (): void => reply(null, { accepted: true, reason: '' });
     const refuse = (reason: string): void => reply(null, { accepted: false, reason });
@@ -307,7 +302,7 @@ export class UninitialisedNode {
 
   // ---- init ------------------------------------------------------------------------------------------------------
 
-  onInit(request: ControlMethods['init']['request'], reply: Reply<'init'>): void {
+  onInit(request: ControlMethods['init']['request'], reply: Answered<'init'>): void {
     if (this.deps.refusalToFound !== null) {
       reply({ code: 'REFUSED', message: this.deps.refusalToFound }, null);
       return;

@@ -201,7 +201,7 @@ export class DeferredDeletes {
 const NO_KEYS: readonly Uint8Array[] = [];
 
 /**
- * The keys of the pieces of large entries (codec/disk/entry-pieces.ts) that are in the store, or on their way there. The batch that
+ * The keys of the pieces of large entries (codec/disk/records.ts) that are in the store, or on their way there. The batch that
  * deletes or replaces an entry deletes its pieces, too. A crash loses only this list, and recovery finds the pieces again.
  */
 export class StoredPieces {

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { decodeMetaState, encodeMetaState } from '../../../../src/meta/index.js';
 import {
-  ControlService,
-  type ControlServiceDeps,
+  answerControlCall,
+  type ControlledNode,
 } from '../../../../src/node/administration/control-service.js';
 import type { ClusterNode } from '../../../../src/node/cluster-node.js';
 import type { UninitialisedNode } from '../../../../src/node/start/bootstrap.js';
@@ -12,21 +12,20 @@ import { makeInstance, makeState } from '../../../support/loop/meta.js';
 const STATUS = { clusterId: '', nodeId: 0, ready: false, missing: ['all'], json: '{}' };
 const STATE = makeState(3);
 
-function service(context: Partial<ControlServiceDeps>): {
+function service(context: Partial<ControlledNode>): {
   ask: <M extends ControlMethod>(method: M, request: ControlMethods[M]['request']) => unknown;
 } {
-  const full: ControlServiceDeps = {
+  const full: ControlledNode = {
     self: makeInstance(1),
     uninitialisedNode: null,
     clusterNode: null,
     status: () => STATUS,
     ...context,
   };
-  const control = new ControlService(full);
   return {
     ask: (method, request) => {
       let answer: unknown = 'nothing';
-      control.handle(method, request, (failure, response) => {
+      answerControlCall(full, method, request, (failure, response) => {
         if (answer !== 'nothing') throw new Error('answered twice');
         answer = response ?? failure;
       });
