@@ -81,8 +81,8 @@ function createStateMachine(
   group: GroupId,
   deps: ReplicaLoaderDeps,
 ): Machine {
-  if (group === META_GROUP) return new MetaReplicaMachine((state) => view.update(state));
   const { view, memory, createKv, settings, versions } = deps;
+  if (group === META_GROUP) return new MetaReplicaMachine((state) => view.update(state));
   const { shards } = view.state;
   const shard = shards.find(({ id }) => id === group);
   const initialClusterVersion = shard?.initialClusterVersion ?? versions.min;
