@@ -1,8 +1,18 @@
 /** The public API of `quorate/client`, and the object that has it. Each method's work is done in the folder of its subject. */
-import { KeyedQueue } from './calls/keyed-queue.js';
-import type { ClientDeps } from './client-deps.js';
-import type { ClientEventMap } from './client-events.js';
-import type { CallOptions, WriteOptions } from './client-options.js';
+import { QuorateError } from '../base/index.js';
+import { CallRunner } from './calls/call-runner.js';
+import { KeyedQueue } from './calls/multi-step.js';
+import { ShardBreakers } from './calls/shard-breakers.js';
+import { AbortSignals, Waits } from './calls/waits.js';
+import type { ClientDeps, ClientPorts } from './client-deps.js';
+import { ClientEvents, type ClientEventMap } from './client-events.js';
+import {
+  readConnectOptions,
+  type CallOptions,
+  type ClientSettings,
+  type ConnectOptions,
+  type WriteOptions,
+} from './client-options.js';
 import { idempotent, type IdempotentContext, type IdempotentOptions } from './coordination/idempotent.js';
 import {
   lock,
@@ -14,10 +24,12 @@ import {
 } from './coordination/lock.js';
 import { rateLimit, type RateLimitOptions, type RateLimitResult } from './coordination/rate-limit.js';
 import { transaction, update, type Transaction, type UpdateOptions } from './coordination/transaction.js';
+import { RequestDispatcher } from './dispatch/request-dispatcher.js';
+import type { Key, Value } from './keys-and-values.js';
 import { clear, deletePrefix, scan, type ClearOptions, type ScanOptions } from './keys/all-shards.js';
 import type { KeyClient, Written } from './keys/key-client.js';
 import { KeyOperations } from './keys/key-operations.js';
-import type { Key, Value } from './keys/keys-and-values.js';
+import { Namespaces } from './namespaces/cached-namespace.js';
 import type {
   Loader,
   LoadOptions,
@@ -25,11 +37,9 @@ import type {
   NamespaceKey,
   NamespaceOptions,
 } from './namespaces/namespace.js';
-import { Namespaces } from './namespaces/namespaces.js';
 import type { InvalidateOptions } from './namespaces/tags.js';
 import { Wrappers, type WrapOptions, type WrappedMethods } from './namespaces/wrap.js';
-import { KeyWatch } from './watch/key-watch.js';
-import type { Watch, WatchOptions } from './watch/watch-events.js';
+import { KeyWatch, type Watch, type WatchOptions } from './watch/key-watch.js';
 
 type Awaitable<T> = T | Promise<T>;
 
@@ -232,4 +242,67 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     // Calls without an answer are rejected in the next turn, and before this.
     return new Promise((closed) => timers.soon(closed));
   }
+}
+
+/** Puts a client together, and waits until it knows the cluster's shard map. */
+
+/**
+ * Rejects with INVALID_ARGUMENT, UNAUTHENTICATED, or with UNAVAILABLE when no endpoint has sent the map by the deadline. No connection
+ * is left open then.
+ */
+export function connectWith(ports: ClientPorts, options: ConnectOptions): Promise<CacheClient> {
+  return new Promise((resolve, reject) => {
+    const settings = readConnectOptions(options);
+    const deps = createDeps(ports, settings);
+    const { dispatcher } = deps;
+    const client = new ConnectedClient(deps);
+    if (settings.isLazy) {
+      dispatcher.start(() => undefined);
+      return resolve(client);
+    }
+    const fail = (error: QuorateError): void => {
+      void client.close();
+      reject(error);
+    };
+    const cancelTimer = ports.timers.after(settings.deadlineMs, () =>
+      fail(noCluster(settings, dispatcher.lastFailure)),
+    );
+    dispatcher.start((refusal) => {
+      cancelTimer();
+      if (refusal === null) resolve(client);
+      else fail(refusal);
+    });
+  });
+}
+
+function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
+  const { deadlineMs } = settings;
+  const dispatcher = new RequestDispatcher(ports, settings);
+  const events = new ClientEvents(settings.logger, () => ports.clock.monoMs());
+  const signals = new AbortSignals();
+  const waits = new Waits(ports.timers, signals);
+  const shared = { ...ports, dispatcher, events, deadlineMs };
+  const breakers = settings.hasBreakers ? new ShardBreakers(shared) : null;
+  waits.onClose(() => breakers?.close());
+  const mapIsKnown = new Promise<void>((resolve) => {
+    dispatcher.onConnection = (isConnected, detail) => {
+      if (!isConnected) return events.emit('disconnected', { reason: detail });
+      resolve();
+      events.emit('connected', { address: detail });
+    };
+  });
+  dispatcher.onClusterReplaced = (previousClusterId) =>
+    events.emit('resync', { clusterId: dispatcher.routes.clusterId, previousClusterId });
+  const runner = new CallRunner({ ...shared, breakers, signals });
+  waits.onClose(() => runner.close());
+  return { ...shared, mapIsKnown, waits, runner };
+}
+
+function noCluster({ endpoints, deadlineMs }: ClientSettings, lastFailure: string): QuorateError {
+  return new QuorateError(
+    'UNAVAILABLE',
+    `no cluster at ${endpoints.join(', ')} within ${deadlineMs} ms (${lastFailure})`,
+    { endpoints: endpoints.join(',') },
+    { cause: new QuorateError('UNAVAILABLE', lastFailure) },
+  );
 }

@@ -1,4 +1,4 @@
-/** What the parts of a client share. `connect.ts` puts it together. */
+/** What the parts of a client share. `cache-client.ts` puts it together. */
 import type { ClientTracer, ValueFormats } from '../ports/index.js';
 import type { CallRunner } from './calls/call-runner.js';
 import type { Waits } from './calls/waits.js';

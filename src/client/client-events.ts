@@ -1,6 +1,6 @@
 /** What a client tells its program: events for listeners and metrics, and lines for a logger. */
 import type { QuorateError } from '../base/index.js';
-import { checkFunction, invalidArgument } from './invalid-argument.js';
+import { checkFunction, invalidArgument } from './arguments.js';
 
 /** The events of a client by their names, for `cache.on`. */
 export interface ClientEventMap {

@@ -2,12 +2,18 @@
 import { ANY_STALENESS_MS, decodeUtf8, isBytes, QuorateError } from '../base/index.js';
 import type { LoginOptions } from '../ports/index.js';
 import { Consistency as ConsistencyNumber } from '../codec/cache/index.js';
-import type { AbortSource } from './calls/abort-signals.js';
+import type { AbortSource } from './calls/waits.js';
 import type { ClientLogger } from './client-events.js';
-import { parseDuration } from './durations.js';
-import type { Duration } from './durations.js';
-import { checkFunction, checkOptions, invalidArgument, readFlag, readInteger } from './invalid-argument.js';
-import { PENDING_COUNT_LIMIT } from './dispatch/pending-limits.js';
+import {
+  checkFunction,
+  checkOptions,
+  invalidArgument,
+  parseDuration,
+  readFlag,
+  readInteger,
+  type Duration,
+} from './arguments.js';
+import { PENDING_COUNT_LIMIT } from './dispatch/operation-table.js';
 
 export interface ConnectOptions extends LoginOptions {
   /** gRPC addresses of nodes, `HOST:PORT`; some of the cluster's are enough, the others are learned. */

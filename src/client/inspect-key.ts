@@ -7,10 +7,10 @@ import { MalformedMessage } from '../base/protobuf/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import type { ClientDeps } from './client-deps.js';
 import type { ValueWithMeta } from './keys/key-client.js';
-import type { Key } from './keys/keys-and-values.js';
-import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/stored-entry.js';
+import type { Key } from './keys-and-values.js';
+import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-coder.js';
 import { checkTag, firstSlotOf, markerKey, type TagState } from './namespaces/tags.js';
-import type { WatchEvent } from './watch/watch-events.js';
+import type { WatchEvent } from './watch/key-watch.js';
 
 /** How often an absent key is read, if it is written again and again meanwhile. */
 const READS_MAX = 4;

@@ -1,7 +1,7 @@
 /** The types that `quorate/client` exports. */
 export type { CacheClient } from './cache-client.js';
-export type { AbortSource } from './calls/abort-signals.js';
-export type { ItemResult } from './calls/batch-error.js';
+export type { AbortSource } from './calls/waits.js';
+export type { ItemResult } from './calls/batch-call.js';
 export type { ClientEventMap, ClientLogger } from './client-events.js';
 export type {
   CallOptions,
@@ -17,11 +17,11 @@ export type { IdempotentContext, IdempotentOptions } from './coordination/idempo
 export type { Lock, LockOptions, TryLockOptions } from './coordination/lock.js';
 export type { RateLimitOptions, RateLimitResult } from './coordination/rate-limit.js';
 export type { Transaction, UpdateOptions } from './coordination/transaction.js';
-export type { Duration } from './durations.js';
+export type { Duration } from './arguments.js';
 export type { ClearOptions, ScanOptions } from './keys/all-shards.js';
 export type * from './keys/key-client.js';
-export type { Key, Value } from './keys/keys-and-values.js';
+export type { Key, Value } from './keys-and-values.js';
 export type * from './namespaces/namespace.js';
 export type { InvalidateOptions } from './namespaces/tags.js';
 export type { CachedMethod, WrapOptions, WrappedMethods, WritingMethod } from './namespaces/wrap.js';
-export type * from './watch/watch-events.js';
+export type * from './watch/key-watch.js';

@@ -5,16 +5,23 @@
  *
  * The call has its place in the order of calls all the same: `submitBefore` is called for each later operation.
  */
-import { QuorateError, type GroupId } from '../../base/index.js';
+import {
+  ByteWriter,
+  QuorateError,
+  recogniseInAllCopies,
+  slotOfKey,
+  type ErrorReason,
+  type GroupId,
+  type Slot,
+} from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
-import type { RouteTable } from '../connections/route-table.js';
-import { notSentInTime } from '../dispatch/failures.js';
+import { notSentInTime } from '../connections/operation.js';
+import type { RouteTable } from '../connections/routing.js';
+import { hashOfKey } from '../dispatch/key-index.js';
 import type { OperationBatch } from '../dispatch/operation-table.js';
-import { encodeKey, type Key } from '../keys/keys-and-values.js';
-import { unwrapAll, type ItemResult } from './batch-error.js';
+import { encodeKey, type Key } from '../keys-and-values.js';
 import type { Call } from './call.js';
-import { KeyList, NO_ITEM } from './key-list.js';
 
 /** Items that the dispatcher has at a time: enough to fill the windows of some streams. */
 const WINDOW_ITEMS = 16_384;
@@ -171,4 +178,151 @@ export class BatchCall<T> {
       deps.reject(error);
     }
   }
+}
+
+/**
+ * The keys of a large call, sorted in two ways without an object for each: by shard, to send them as each shard answers, and by
+ * hash, to find those on which a later call has to wait. Each item is taken once, and the items of a key in their order.
+ */
+const NO_ITEM = -1;
+
+class KeyList {
+  /** Items that were not taken yet. */
+  count: number;
+  /** Each item is in two linked lists. Items that were taken through one are skipped in the other. */
+  private readonly firstOfShard = new Map<GroupId, number>();
+  private readonly nextOfShard: Int32Array;
+  private readonly firstOfBucket: Int32Array;
+  private readonly nextOfBucket: Int32Array;
+  private readonly shardsOfItems: Int32Array;
+  private readonly isTaken: Uint8Array;
+
+  constructor(keys: readonly Key[], shardOf: (slot: Slot) => GroupId) {
+    const count = (this.count = keys.length);
+    this.nextOfShard = new Int32Array(count);
+    this.firstOfBucket = new Int32Array(count).fill(NO_ITEM);
+    this.nextOfBucket = new Int32Array(count);
+    this.shardsOfItems = new Int32Array(count);
+    this.isTaken = new Uint8Array(count);
+    const w = new ByteWriter(256);
+    for (let item = count - 1; item >= 0; item--) {
+      const key = keys[item] as Key;
+      w.reset();
+      if (typeof key === 'string') w.utf8(key);
+      else w.bytes(key);
+      const shard = (this.shardsOfItems[item] = shardOf(slotOfKey(w.buffer, 0, w.length)));
+      this.nextOfShard[item] = this.firstOfShard.get(shard) ?? NO_ITEM;
+      this.firstOfShard.set(shard, item);
+      const bucket = hashOfKey(w.buffer, w.length) % count;
+      this.nextOfBucket[item] = this.firstOfBucket[bucket] as number;
+      this.firstOfBucket[bucket] = item;
+    }
+  }
+
+  get shards(): GroupId[] {
+    return [...this.firstOfShard.keys()];
+  }
+
+  shardOf(item: number): GroupId {
+    return this.shardsOfItems[item] as GroupId;
+  }
+
+  /** The shard's next item, or `NO_ITEM`. */
+  takeOfShard(shard: GroupId): number {
+    const item = this.take(this.firstOfShard.get(shard) ?? NO_ITEM, this.nextOfShard);
+    this.firstOfShard.set(shard, item);
+    return item;
+  }
+
+  /** The next item that may have this key, or `NO_ITEM`. */
+  takeOfKey(key: Uint8Array): number {
+    const bucket = hashOfKey(key) % this.firstOfBucket.length;
+    return (this.firstOfBucket[bucket] = this.take(this.firstOfBucket[bucket] as number, this.nextOfBucket));
+  }
+
+  private take(first: number, next: Int32Array): number {
+    let item = first;
+    while (item !== NO_ITEM && this.isTaken[item] === 1) item = next[item] as number;
+    if (item === NO_ITEM) return NO_ITEM;
+    this.isTaken[item] = 1;
+    this.count--;
+    return item;
+  }
+}
+
+/** The error of a call for many keys, of which some items failed. It has the result of each item. */
+export type ItemResult<T> =
+  { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: QuorateError };
+
+/** The message names this many keys for each reason, and shows this many bytes of each key. */
+const KEYS_NAMED = 3;
+const KEY_BYTES_SHOWN = 40;
+
+/**
+ * At least one item of `getMany`, `setMany` or `deleteMany` failed; the others have their result in `results`.
+ * `code` is OUTCOME_UNKNOWN if that of any item is, else the first failed item's. The message counts the failures by
+ * their reason; logs show that, and not the result of each item.
+ */
+export class BatchError<T = unknown> extends QuorateError {
+  /** One for each item, in the order of the call. Not enumerable: a log would show thousands of them. */
+  declare readonly results: readonly ItemResult<T>[];
+
+  constructor(results: readonly ItemResult<T>[], first: QuorateError, failedCount: number, summary: string) {
+    super(
+      first.code,
+      `${failedCount} of ${results.length} items failed\n${summary}`,
+      { failedCount, itemCount: results.length },
+      { cause: first },
+    );
+    Object.defineProperty(this, 'results', { value: results, enumerable: false });
+    // The error is made when the last answer comes: its stack shows only the client's own frames, and not the call.
+    this.stack = `BatchError: ${this.message}`;
+  }
+
+  /** What `console.log` and `util.inspect` show. */
+  [Symbol.for('nodejs.util.inspect.custom')](): string {
+    return `BatchError: ${this.message}`;
+  }
+}
+recogniseInAllCopies(BatchError, 'BatchError');
+
+interface FailuresOfReason {
+  count: number;
+  readonly first: QuorateError;
+  readonly keys: string[];
+}
+
+/** The values if all items succeeded; throws `BatchError` otherwise. `keyOf`: the key of an item. */
+function unwrapAll<T>(results: readonly ItemResult<T>[], keyOf: (index: number) => Uint8Array): T[] {
+  const values: T[] = [];
+  const failures = new Map<ErrorReason, FailuresOfReason>();
+  let failedCount = 0;
+  for (const [index, result] of results.entries()) {
+    if (result.ok) {
+      values.push(result.value);
+      continue;
+    }
+    failedCount++;
+    const { error } = result;
+    let failed = failures.get(error.code);
+    if (failed === undefined) {
+      failed = { count: 0, first: error, keys: [] };
+      failures.set(error.code, failed);
+    }
+    if (failed.count++ < KEYS_NAMED) failed.keys.push(shownKey(keyOf(index)));
+  }
+  if (failedCount === 0) return values;
+  const all = [...failures.values()];
+  const worst = failures.get('OUTCOME_UNKNOWN') ?? (all[0] as FailuresOfReason);
+  throw new BatchError(results, worst.first, failedCount, all.map(describe).join('\n'));
+}
+
+function describe({ count, first, keys }: FailuresOfReason): string {
+  const names = keys.join(', ') + (count > keys.length ? ', …' : '');
+  return `  ${count} ${first.code} (${names}): ${first.message}`;
+}
+
+function shownKey(key: Uint8Array): string {
+  const text = JSON.stringify(new TextDecoder().decode(key.subarray(0, KEY_BYTES_SHOWN)));
+  return key.length > KEY_BYTES_SHOWN ? `${text}…` : text;
 }

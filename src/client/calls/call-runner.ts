@@ -4,14 +4,12 @@
  */
 import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
-import { DEADLINE_MS_MAX, readSignal } from '../client-options.js';
-import type { CallOptions, ManyOptions } from '../client-options.js';
-import { clientIsClosed } from '../dispatch/failures.js';
+import { DEADLINE_MS_MAX, readSignal, type CallOptions, type ManyOptions } from '../client-options.js';
+import { clientIsClosed } from '../connections/operation.js';
 import type { OperationBatch } from '../dispatch/operation-table.js';
 import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';
-import { parseDuration } from '../durations.js';
-import { checkFunction } from '../invalid-argument.js';
-import type { AbortSignals, AbortSource } from './abort-signals.js';
+import { checkFunction, parseDuration } from '../arguments.js';
+import type { AbortSignals, AbortSource } from './waits.js';
 import { BatchCall, type BatchItems } from './batch-call.js';
 import type { Call } from './call.js';
 import type { ShardBreakers } from './shard-breakers.js';

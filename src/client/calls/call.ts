@@ -1,9 +1,12 @@
 /** One call of the public API: the operation for the dispatcher, and the promise that its answer settles. */
-import { EMPTY_BYTES } from '../../base/index.js';
-import type { QuorateError } from '../../base/index.js';
-import { Consistency, CacheExpiryKind, CacheSetCondition } from '../../codec/cache/index.js';
-import type { OperationKind } from '../../codec/cache/index.js';
-import type { AbortSignals, AbortSource } from './abort-signals.js';
+import { EMPTY_BYTES, type QuorateError } from '../../base/index.js';
+import {
+  CacheExpiryKind,
+  CacheSetCondition,
+  Consistency,
+  type OperationKind,
+} from '../../codec/cache/index.js';
+import type { AbortSignals, AbortSource } from './waits.js';
 import { NO_KEYS, type ClientOperation, type OperationAnswer } from '../connections/operation.js';
 
 /** Makes the caller's result from an answer. What it throws rejects the call. */

@@ -20,9 +20,9 @@ import {
 import { Consistency, OperationKind } from '../../codec/cache/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
-import { NO_SHARD } from '../connections/route-table.js';
+import { NO_SHARD } from '../connections/routing.js';
 import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';
-import { hashTagOf } from '../keys/hash-tags.js';
+import { hashTagOf } from '../keys-and-values.js';
 import { Call, type CallWatcher } from './call.js';
 
 /** A call without an answer after this time is slow. Probes of all shards begin no more often. */

@@ -7,9 +7,8 @@
  * address no longer than `PATIENCE_MS` while others are untried. The leader's address is tried again in the background.
  */
 import type { GroupId, MonoMs } from '../../base/index.js';
-import { NodeLink } from './node-link.js';
-import type { NodeLinkOwner, NodeLinkPorts } from './node-link.js';
-import type { RouteTable } from './route-table.js';
+import { NodeLink, type NodeLinkOwner, type NodeLinkPorts } from './node-link.js';
+import type { RouteTable } from './routing.js';
 
 /** A stream that is not open after this time is given up, and tried again later. */
 const OPEN_MS_MAX = 1000;

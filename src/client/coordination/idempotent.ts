@@ -1,22 +1,18 @@
 /**
  * Runs a function once for a key, in the whole cluster, and gives its result to everybody who asks with that key. While the
- * function runs the key is a lease (lease.ts); then the result takes its place in one step.
+ * function runs the key is a lease (lock.ts); then the result takes its place in one step.
  */
 import { QuorateError } from '../../base/index.js';
-import type { PlatformSignal } from '../calls/abort-signals.js';
-import { sharedDeadlineIfGiven } from '../calls/deadline.js';
+import type { PlatformSignal } from '../calls/waits.js';
+import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import type { CallOptions } from '../client-options.js';
-import { parseDuration, type Duration } from '../durations.js';
-import { checkFunction, checkOptions } from '../invalid-argument.js';
+import { checkFunction, checkOptions, parseDuration, type Duration } from '../arguments.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
-import { encodeKey, type Key } from '../keys/keys-and-values.js';
-import { isLockValue } from '../keys/lock-values.js';
+import { encodeKey, isLockValue, type Key } from '../keys-and-values.js';
 import { compareAndSetCall } from '../keys/operations.js';
-import { Lease } from './lease.js';
-import { readLeaseTtl } from './lock.js';
-import { Polling } from './polling.js';
+import { Lease, readLeaseTtl } from './lock.js';
 
 const TTL_MS_DEFAULT = 24 * 3_600_000;
 const WAIT_MS_DEFAULT = 30_000;

@@ -1,16 +1,17 @@
 /** Locks that renew themselves, say when they are lost, and have a fencing token. */
-import { QuorateError } from '../../base/index.js';
-import type { PlatformSignal } from '../calls/abort-signals.js';
-import { sharedDeadlineIfGiven } from '../calls/deadline.js';
+import { equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
+import type { CancelTimer } from '../../ports/index.js';
+import { checkFunction, checkOptions, invalidArgument, parseDuration, type Duration } from '../arguments.js';
+import { beforeDeadline, Polling, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
+import type { PlatformSignal } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { callOptionsOf, type CallOptions } from '../client-options.js';
-import { parseDuration, type Duration } from '../durations.js';
-import { checkFunction, checkOptions, invalidArgument } from '../invalid-argument.js';
+import { clientIsClosed } from '../connections/operation.js';
+import { drawLockValue, encodeKey, type Key } from '../keys-and-values.js';
+import type { ValueWithMeta } from '../keys/key-client.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
-import { encodeKey, type Key } from '../keys/keys-and-values.js';
-import { Lease } from './lease.js';
-import { Polling } from './polling.js';
+import { compareAndDeleteCall, compareAndSetCall, readBytes, readWithMetaCall } from '../keys/operations.js';
 
 const TTL_MS_DEFAULT = 10_000;
 const TTL_MS_MIN = 100;
@@ -119,4 +120,159 @@ async function acquire(
       return lease.end(callOptionsOf(releaseOptions));
     },
   };
+}
+
+/**
+ * Holds a key for one owner: writes a value that nobody else has, with a time to live, and renews it. Locks and idempotent calls
+ * stand on this.
+ *
+ * Each write is followed by a read, and only the read counts. It shows whether the value is ours, whatever the write's outcome
+ * was, and how long it lives, which a rule of the cluster may have shortened. That time is counted from before the read was sent,
+ * by this process' monotonic clock. So the owner gives up before the cluster lets anybody else in.
+ */
+
+/** The owner counts on this part of the time to live, since clocks differ in speed and timers are late. */
+const TRUSTED_RATIO = 0.9;
+const RENEW_RATIO = 1 / 3;
+const RETRY_MS = 100;
+
+export class Lease {
+  /** The key's version when it was first seen to be ours. Every later owner has a higher one. */
+  token = 0;
+  private readonly controller = new AbortController();
+  readonly signal: PlatformSignal = this.controller.signal;
+
+  private readonly owner: Uint8Array;
+  private version = 0;
+  /** The cluster in which the key has that version. */
+  private clusterId = '';
+  private heldUntil: MonoMs = 0;
+  private renewal: Promise<void> = Promise.resolve();
+  private stops: CancelTimer[] = [];
+
+  constructor(
+    private readonly deps: ClientDeps,
+    private readonly key: Uint8Array,
+    private readonly ttlMs: number,
+  ) {
+    this.owner = drawLockValue(deps.entropy);
+  }
+
+  get isHeld(): boolean {
+    return !this.signal.aborted && this.deps.clock.monoMs() < this.heldUntil;
+  }
+
+  /** Takes the key if it is absent. Returns `'taken'`, or else what the key has now: null if that is nothing again. */
+  async take(given: CallOptions): Promise<'taken' | ValueWithMeta<Uint8Array> | null> {
+    const options = sharedDeadline(this.deps, given);
+    const found = await this.writeAndRead(options).catch((error: unknown) => {
+      // The write may have taken effect. Others should not have to wait for its time to live.
+      this.giveBack({}).catch(() => undefined);
+      throw error;
+    });
+    if (this.version === 0) return found;
+    if (this.isHeld) {
+      this.token = this.version;
+      return 'taken';
+    }
+    // The answer took so long that another process may have the key by now.
+    await this.giveBack(options);
+    return null;
+  }
+
+  read(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
+    return this.deps.runner.run('getWithMeta', options, () =>
+      readWithMetaCall(this.key, undefined, readBytes),
+    );
+  }
+
+  /** Ends the lease, and deletes the key or gives it another value. Returns false if the key was not ours any more. */
+  async end(given: CallOptions, replacement?: { value: Uint8Array; ttlMs: number }): Promise<boolean> {
+    const { key, deps } = this;
+    this.abort(new QuorateError('REFUSED', 'the lock was released'));
+    const options = sharedDeadline(deps, given);
+    if (this.version !== 0) await beforeDeadline(deps, options, 'a renewal of the lock', this.renewal);
+    while (this.version !== 0 && this.clusterId === deps.dispatcher.routes.clusterId) {
+      const { applied } = await deps.runner.run('release', options, () =>
+        replacement === undefined
+          ? compareAndDeleteCall(key, this.version)
+          : compareAndSetCall(key, this.version, replacement.value, { ttl: replacement.ttlMs }),
+      );
+      // A renewal whose outcome was unknown may have given the key another version.
+      const found = applied ? null : await this.read(options);
+      this.version = this.versionIfOurs(found);
+      if (applied) return true;
+    }
+    return false;
+  }
+
+  /** Deletes the key if it is ours. Unlike after `end`, it may be taken again. */
+  private async giveBack(options: CallOptions): Promise<void> {
+    this.stopTimers();
+    this.version = 0;
+    const version = this.versionIfOurs(await this.read(options));
+    if (version !== 0)
+      await this.deps.runner.run('release', options, () => compareAndDeleteCall(this.key, version));
+  }
+
+  private async writeAndRead(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
+    const { runner, clock } = this.deps;
+    const write = compareAndSetCall(this.key, this.version, this.owner, { ttl: this.ttlMs });
+    await runner.run('lease', options, () => write).catch(ignoreUnknownOutcome);
+    const sentAt = clock.monoMs();
+    const found = await this.read(options);
+    this.version = this.versionIfOurs(found);
+    this.clusterId = this.deps.dispatcher.routes.clusterId;
+    if (this.version !== 0 && !this.signal.aborted)
+      this.holdFor(sentAt, Math.min(this.ttlMs, found?.ttlMs ?? Infinity));
+    return found;
+  }
+
+  private holdFor(fromMs: MonoMs, ttlMs: number): void {
+    const { clock, waits, events } = this.deps;
+    this.heldUntil = fromMs + TRUSTED_RATIO * ttlMs;
+    const nowMs = clock.monoMs();
+    const expired = new QuorateError(
+      'DEADLINE_EXCEEDED',
+      'the lock is lost: it could not be renewed in time',
+    );
+    this.stopTimers();
+    this.stops = [
+      waits.after(this.heldUntil - nowMs, () => this.abort(expired)),
+      waits.after(fromMs + RENEW_RATIO * ttlMs - nowMs, () => void (this.renewal = this.renew())),
+      waits.onClose(() => this.abort(clientIsClosed())),
+      events.on('resync', () =>
+        this.abort(new QuorateError('REFUSED', 'the lock is lost: the cluster was replaced')),
+      ),
+    ];
+  }
+
+  private async renew(): Promise<void> {
+    const { clock, waits } = this.deps;
+    try {
+      await this.writeAndRead({ deadline: Math.max(1, Math.ceil(this.heldUntil - clock.monoMs())) });
+      if (this.version === 0)
+        this.abort(new QuorateError('REFUSED', 'the lock is lost: its key was deleted, or has expired'));
+    } catch {
+      if (this.signal.aborted) return;
+      this.stops.push(waits.after(RETRY_MS, () => void (this.renewal = this.renew())));
+    }
+  }
+
+  private abort(reason: QuorateError): void {
+    this.stopTimers();
+    this.controller.abort(reason);
+  }
+
+  private stopTimers(): void {
+    for (const stop of this.stops.splice(0)) stop();
+  }
+
+  private versionIfOurs(found: ValueWithMeta<Uint8Array> | null): number {
+    return found !== null && equalBytes(found.value, this.owner) ? found.version : 0;
+  }
+}
+
+function ignoreUnknownOutcome(error: unknown): void {
+  if (!QuorateError.is(error) || error.code !== 'OUTCOME_UNKNOWN') throw error;
 }

@@ -1,11 +1,10 @@
 /** A rate limit with fixed windows: one counter, whose time to live is the window. Each decision is one write. */
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
-import { parseDuration, type Duration } from '../durations.js';
-import { checkOptions, invalidArgument, readInteger } from '../invalid-argument.js';
+import { checkOptions, invalidArgument, parseDuration, readInteger, type Duration } from '../arguments.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
-import type { Key } from '../keys/keys-and-values.js';
-import { countCall } from '../keys/shard-calls.js';
+import type { Key } from '../keys-and-values.js';
+import { countCall } from '../keys/operations.js';
 
 export interface RateLimitOptions extends CallOptions {
   /** What is allowed in one window. */

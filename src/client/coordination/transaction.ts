@@ -4,21 +4,19 @@
  */
 import { QuorateError, toHex } from '../../base/index.js';
 import type { Call } from '../calls/call.js';
-import { beforeDeadline, sharedDeadline, type SharedDeadline } from '../calls/deadline.js';
-import type { KeyedQueue } from '../calls/keyed-queue.js';
+import {
+  beforeDeadline,
+  Polling,
+  sharedDeadline,
+  type KeyedQueue,
+  type SharedDeadline,
+} from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { callOptionsOf, type CallOptions, type ExpiryOptions } from '../client-options.js';
-import { checkFunction, checkOptions, readChoice } from '../invalid-argument.js';
+import { checkFunction, checkOptions, readChoice } from '../arguments.js';
 import type { AsBytes, AsJson, AsString, ValueForm, ValueWithMeta } from '../keys/key-client.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
-import {
-  decodeValue,
-  encodeJson,
-  encodeKey,
-  encodeValue,
-  type Key,
-  type Value,
-} from '../keys/keys-and-values.js';
+import { decodeValue, encodeJson, encodeKey, encodeValue, type Key, type Value } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
   compareAndSetCall,
@@ -27,9 +25,8 @@ import {
   readWithMetaCall,
   readWritten,
   setCall,
+  transactionCall,
 } from '../keys/operations.js';
-import { transactionCall } from '../keys/shard-calls.js';
-import { Polling } from './polling.js';
 
 const EXPIRY_OPTIONS = ['ttl', 'expireAt', 'keepTtl'];
 

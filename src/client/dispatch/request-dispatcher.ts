@@ -6,29 +6,36 @@
  *
  * This class has the timers, the streams and the callbacks; the rules of order and repetition are those of shard-queues.ts.
  *
- * Operations without an answer, and their bytes, are bounded: past the limit they are refused at once (pending-limits.ts). Only
- * as many operations are sent to a node as it can take at a time (send-window.ts); the others wait here.
+ * Operations without an answer, and their bytes, are bounded: past the limit they are refused at once (operation-table.ts). Only
+ * as many operations are sent to a node as it can take at a time (node-link.ts); the others wait here.
  */
-import { ERROR_REASONS, isInMemory, QuorateError, reasonFromNumber } from '../../base/index.js';
-import type { MonoMs } from '../../base/index.js';
-import { MalformedMessage, PipelineResponseReader } from '../../codec/cache/index.js';
-import type { MapMessage } from '../../codec/cache/index.js';
-import type { ClientTransport, Clock, Entropy, Timers } from '../../ports/index.js';
+import { ERROR_REASONS, isInMemory, QuorateError, reasonFromNumber, type MonoMs } from '../../base/index.js';
+import { MalformedMessage, PipelineResponseReader, type MapMessage } from '../../codec/cache/index.js';
+import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../ports/index.js';
 import { backoffMs } from '../connections/backoff.js';
 import { LinkPool } from '../connections/link-pool.js';
-import { MapWatch } from '../connections/map-watch.js';
 import type { NodeLink } from '../connections/node-link.js';
-import { isRead, operationBytes } from '../connections/operation.js';
-import type { ClientOperation } from '../connections/operation.js';
-import { RouteTable } from '../connections/route-table.js';
-import { clientIsClosed, errorOf, lostWithStream, notAnsweredInTime, notSentInTime } from './failures.js';
-import { NO_ROW, Place } from './operation-table.js';
-import type { OperationBatch } from './operation-table.js';
-import { checkFitsMessage, checkRoomForBatch, checkRoomForCall } from './pending-limits.js';
-import type { PendingLimits } from './pending-limits.js';
-import type { ShardQueue } from './shard-queue.js';
-import { ShardQueues } from './shard-queues.js';
-import { SingleTimer } from './single-timer.js';
+import {
+  clientIsClosed,
+  errorOf,
+  isRead,
+  lostWithStream,
+  notAnsweredInTime,
+  notSentInTime,
+  operationBytes,
+  type ClientOperation,
+} from '../connections/operation.js';
+import { MapWatch, RouteTable } from '../connections/routing.js';
+import {
+  checkFitsMessage,
+  checkRoomForBatch,
+  checkRoomForCall,
+  NO_ROW,
+  Place,
+  type OperationBatch,
+  type PendingLimits,
+} from './operation-table.js';
+import { ShardQueues, type ShardQueue } from './shard-queues.js';
 
 /** How long a refused operation waits before it is sent again. */
 const PAUSE_MS_MIN = 10;
@@ -495,5 +502,35 @@ export class RequestDispatcher {
     const failed = queues.onClusterReplaced().map(([row, error]) => [queues.release(row), error] as const);
     this.onClusterReplaced?.(previousClusterId);
     for (const [operation, error] of failed) operation.onFailure(error);
+  }
+}
+
+/** One timer for several times: it fires at the earliest, and is to be set again for the others. */
+class SingleTimer {
+  private dueAt: MonoMs = Infinity;
+  private cancelTimer: CancelTimer | null = null;
+
+  constructor(
+    private readonly clock: Clock,
+    private readonly timers: Timers,
+    private readonly fire: () => void,
+  ) {}
+
+  /** Sets the timer to fire at `at`, unless it fires earlier anyway. Infinity sets nothing. */
+  fireBy(at: MonoMs): void {
+    if (at >= this.dueAt) return;
+    this.cancelTimer?.();
+    this.dueAt = at;
+    this.cancelTimer = this.timers.after(Math.max(0, at - this.clock.monoMs()), () => {
+      this.dueAt = Infinity;
+      this.cancelTimer = null;
+      this.fire();
+    });
+  }
+
+  cancel(): void {
+    this.cancelTimer?.();
+    this.cancelTimer = null;
+    this.dueAt = Infinity;
   }
 }

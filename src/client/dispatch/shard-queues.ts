@@ -20,25 +20,107 @@
  *
  * Reads that any replica may answer have a queue of their own for each shard: they are not ordered with the other operations.
  */
-import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
-import type { ErrorReason, GroupId, MonoMs, QuorateError, Slot } from '../../base/index.js';
+import {
+  SLOT_COUNT,
+  slotOfKey,
+  type ErrorReason,
+  type GroupId,
+  type MonoMs,
+  type QuorateError,
+  type Slot,
+} from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
-import { dependsOnCluster, isRead, isReplicaRead, operationBytes } from '../connections/operation.js';
-import type { ClientOperation } from '../connections/operation.js';
-import { NO_SHARD } from '../connections/route-table.js';
-import { ClientSessions } from './client-session.js';
 import {
   clusterWasReplaced,
+  dependsOnCluster,
   errorInDoubt,
+  isRead,
+  isReplicaRead,
   lostWithStream,
   mayRepeat,
   notSentInTime,
+  operationBytes,
   supersededError,
-} from './failures.js';
-import { NO_ROW, OperationTable, Place } from './operation-table.js';
-import type { OperationBatch, OperationList } from './operation-table.js';
-import { createShardQueue, hasWaiting } from './shard-queue.js';
-import type { ShardQueue } from './shard-queue.js';
+  type ClientOperation,
+} from '../connections/operation.js';
+import { NO_SHARD } from '../connections/routing.js';
+import { ClientSessions } from './client-session.js';
+import {
+  createList,
+  NO_ROW,
+  OperationTable,
+  Place,
+  type OperationBatch,
+  type OperationList,
+} from './operation-table.js';
+
+/**
+ * The unanswered operations of one shard, in three lists, each in the order of the calls. The rules for them are in
+ * shard-queues.ts. `Stream` is what the operations are sent on.
+ */
+export interface ShardQueue<Stream> {
+  readonly index: number;
+  readonly shard: GroupId;
+  /**
+   * Null for the shard's ordinary queue. Else this queue holds the shard's reads that any replica may answer, and `leaderQueue`
+   * is the ordinary queue.
+   */
+  readonly leaderQueue: ShardQueue<Stream> | null;
+  /** The shard's queue for reads that any replica may answer, once there was such a read. */
+  replicaQueue: ShardQueue<Stream> | null;
+  /** Operations that were never sent. */
+  readonly fresh: OperationList;
+  /** Operations that have to be sent again. */
+  readonly refused: OperationList;
+  readonly sent: OperationList;
+  /** How many operations of `sent` are writes. */
+  sentWrites: number;
+  /** The highest number of an operation that was answered, or may have taken effect; and that of such a clear. */
+  lastDone: number;
+  lastClear: number;
+  /** The stream on which `sent` was sent; if `sent` is empty, the stream of the last operation. */
+  stream: Stream | null;
+  /** Nothing of `refused` is sent again before this time. */
+  pausedUntil: MonoMs;
+  /** Attempts in a row that ended in a refusal. */
+  failures: number;
+  /** A refusal of the present attempt was counted. */
+  isRefusalCounted: boolean;
+  /** The queue sends refused operations again, and nothing of `fresh` meanwhile. */
+  isRepeating: boolean;
+  /** The queue is in the list of those to look at. */
+  isReady: boolean;
+}
+
+function createShardQueue<Stream>(
+  index: number,
+  shard: GroupId,
+  leaderQueue: ShardQueue<Stream> | null = null,
+): ShardQueue<Stream> {
+  return {
+    index,
+    shard,
+    leaderQueue,
+    replicaQueue: null,
+    fresh: createList(Place.fresh),
+    refused: createList(Place.refused),
+    sent: createList(Place.sent),
+    sentWrites: 0,
+    lastDone: 0,
+    lastClear: 0,
+    stream: null,
+    pausedUntil: 0,
+    failures: 0,
+    isRefusalCounted: false,
+    isRepeating: false,
+    isReady: false,
+  };
+}
+
+/** Whether the queue has something to send. */
+function hasWaiting<Stream>({ fresh, refused }: ShardQueue<Stream>): boolean {
+  return fresh.count > 0 || refused.count > 0;
+}
 
 export class ShardQueues<Stream> {
   readonly table = new OperationTable();

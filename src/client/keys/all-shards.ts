@@ -5,18 +5,16 @@
  * the lowest ones. If more are wanted than it keeps, it reads them all again for the next ones.
  */
 import { EMPTY_BYTES, QuorateError, type Slot } from '../../base/index.js';
-import { BatchError } from '../calls/batch-error.js';
+import { BatchError } from '../calls/batch-call.js';
 import type { AnswerReader } from '../calls/call.js';
-import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/deadline.js';
+import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { readSignal, type CallOptions } from '../client-options.js';
-import { clusterWasReplaced } from '../dispatch/failures.js';
-import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../invalid-argument.js';
+import { clusterWasReplaced } from '../connections/operation.js';
+import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
 import { CALL_OPTIONS } from './key-operations.js';
-import { decodeString, encodeKey, type Key } from './keys-and-values.js';
-import { isLockValue } from './lock-values.js';
-import { deleteCall, readCall } from './operations.js';
-import { clearCall, scanCall } from './shard-calls.js';
+import { decodeString, encodeKey, isLockValue, type Key } from '../keys-and-values.js';
+import { clearCall, deleteCall, readCall, scanCall } from './operations.js';
 
 /** Keys that one page looks at. */
 const PAGE_KEYS = 5000;

@@ -1,7 +1,7 @@
 /** The public types of the operations on keys. */
 import type { CallOptions, ManyOptions, ReadOptions, WriteOptions } from '../client-options.js';
-import type { Duration } from '../durations.js';
-import type { Key, Value } from './keys-and-values.js';
+import type { Duration } from '../arguments.js';
+import type { Key, Value } from '../keys-and-values.js';
 
 /** The form in which a value is returned: its bytes (the default), UTF-8 text, or parsed JSON. */
 export type ValueForm = 'bytes' | 'string' | 'json';

@@ -3,8 +3,7 @@ import { CacheSetCondition } from '../../codec/cache/index.js';
 import type { CallRunner } from '../calls/call-runner.js';
 import type { AnswerReader, Call } from '../calls/call.js';
 import type { CallOptions, ManyOptions, ReadOptions, WriteOptions } from '../client-options.js';
-import type { Duration } from '../durations.js';
-import { checkOptions, invalidArgument, listOf } from '../invalid-argument.js';
+import { checkOptions, invalidArgument, listOf, type Duration } from '../arguments.js';
 import type {
   Applied,
   IncrementOptions,
@@ -13,10 +12,11 @@ import type {
   ValueWithMeta,
   Written,
 } from './key-client.js';
-import { checkKey, snapshotOf, type Key, type Value } from './keys-and-values.js';
+import { checkKey, snapshotOf, type Key, type Value } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
   compareAndSetCall,
+  countCall,
   deleteCall,
   incrementCall,
   persistCall,
@@ -29,7 +29,6 @@ import {
   touchCall,
   ttlCall,
 } from './operations.js';
-import { countCall } from './shard-calls.js';
 
 export const CALL_OPTIONS = ['deadline', 'signal'];
 const TTL_OPTIONS = [...CALL_OPTIONS, 'consistency', 'maxStaleness'];

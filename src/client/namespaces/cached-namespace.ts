@@ -1,11 +1,12 @@
 /** A namespace as the program sees it: checks arguments, asks the near cache first, and counts. namespace.ts describes it. */
-import { beforeDeadline, sharedDeadline } from '../calls/deadline.js';
+import { QuorateError } from '../../base/index.js';
+import { checkFunction, checkOptions, invalidArgument } from '../arguments.js';
+import { beforeDeadline, sharedDeadline } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ClientEventMap } from '../client-events.js';
 import { callOptionsOf, type CallOptions } from '../client-options.js';
-import { clientIsClosed } from '../dispatch/failures.js';
-import { checkFunction, checkOptions, invalidArgument } from '../invalid-argument.js';
+import { clientIsClosed } from '../connections/operation.js';
 import { deleteAllButLocks } from '../keys/all-shards.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
 import { EntryStore, ttlOf } from './entry-store.js';
@@ -14,6 +15,8 @@ import {
   GET_OPTIONS,
   LOAD_OPTIONS,
   readKey,
+  readName,
+  readNamespaceOptions,
   readPolicy,
   SET_OPTIONS,
   type NamespaceSettings,
@@ -26,17 +29,19 @@ import type {
   LoadOptions,
   Namespace,
   NamespaceKey,
+  NamespaceOptions,
   NamespaceStats,
   SetOptions,
 } from './namespace.js';
 import type { Copy } from './near-cache.js';
+import { invalidateTag, type InvalidateOptions } from './tags.js';
 
 /** With a fallback, each call to the cluster gets this part of the deadline: the leader, a replica and the loader need time. */
 const FALLBACK_RATIO = 1 / 3;
 
 type Outcome = ClientEventMap['read']['outcome'];
 
-export class CachedNamespace<T> implements Namespace<T> {
+class CachedNamespace<T> implements Namespace<T> {
   private readonly store: EntryStore;
   private readonly loading: Loading;
   private readonly counts: Record<Outcome, number> = { near: 0, hit: 0, stale: 0, miss: 0 };
@@ -195,4 +200,55 @@ export class CachedNamespace<T> implements Namespace<T> {
     if (policy.signal?.aborted === true) throw policy.signal.reason;
     return policy;
   }
+}
+
+/** The namespaces of one client, by their names. A name has one near cache and one set of counts, however often it is asked for. */
+
+/** Markers of tags and leases have keys that begin with this. */
+const RESERVED = /^quorate(:|$)/;
+
+export class Namespaces {
+  /** For `cache.getOrLoad`: keys as they are. */
+  readonly withoutPrefix: CachedNamespace<unknown>;
+  private readonly byName = new Map<string, CachedNamespace<unknown>>();
+
+  constructor(private readonly deps: ClientDeps) {
+    this.withoutPrefix = this.create('', readNamespaceOptions());
+    deps.waits.onClose(() => this.byName.forEach((namespace) => namespace.close()));
+    deps.events.on('resync', () => this.byName.forEach((namespace) => namespace.onClusterReplaced()));
+  }
+
+  /** Throws INVALID_ARGUMENT. */
+  get<T>(name: string, options?: NamespaceOptions<T>): Namespace<T> {
+    if (RESERVED.test(readName('name', name)))
+      throw invalidArgument('name', name, "one that doesn't begin with 'quorate:'");
+    const settings = readNamespaceOptions(options as NamespaceOptions<unknown> | undefined);
+    const namespace = this.byName.get(name) ?? this.create(name, settings);
+    if (options === undefined || areSame(namespace.settings, settings)) return namespace as Namespace<T>;
+    const message = `the namespace ${name} exists with other options; leave them out to get it, or close it first`;
+    throw new QuorateError('INVALID_ARGUMENT', message, { argument: 'options' });
+  }
+
+  invalidateTag(tag: string, options?: InvalidateOptions): Promise<void> {
+    return invalidateTag(this.deps, tag, options, (marker) => {
+      for (const namespace of this.byName.values()) namespace.onInvalidated(marker);
+    });
+  }
+
+  /** This process has cleared the cluster, and need not wait for the watch to say so. */
+  dropNearCopies(): void {
+    for (const namespace of this.byName.values()) namespace.dropNearCopies();
+  }
+
+  private create(name: string, settings: NamespaceSettings): CachedNamespace<unknown> {
+    const namespace = new CachedNamespace(this.deps, name, settings, () => this.byName.delete(name));
+    this.byName.set(name, namespace);
+    return namespace;
+  }
+}
+
+function areSame(a: NamespaceSettings, b: NamespaceSettings): boolean {
+  const textOf = (settings: NamespaceSettings): string =>
+    JSON.stringify({ ...settings, codec: null, schema: null });
+  return a.codec === b.codec && a.schema === b.schema && textOf(a) === textOf(b);
 }

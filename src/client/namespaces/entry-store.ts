@@ -5,12 +5,11 @@
 import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
 import type { Call } from '../calls/call.js';
-import { beforeDeadline, sharedDeadline, type SharedDeadline } from '../calls/deadline.js';
-import { KeyedQueue } from '../calls/keyed-queue.js';
+import { beforeDeadline, KeyedQueue, sharedDeadline, type SharedDeadline } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
-import { encodeKey } from '../keys/keys-and-values.js';
+import { encodeKey } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
   deleteCall,
@@ -18,16 +17,24 @@ import {
   readWithMetaCall,
   readWritten,
   setCall,
+  transactionCall,
   ttlCall,
 } from '../keys/operations.js';
-import { transactionCall } from '../keys/shard-calls.js';
 import type { NamespaceSettings, Policy } from './namespace-options.js';
 import type { Entry } from './namespace.js';
 import { NearCache, type Copy } from './near-cache.js';
-import { NO_VALUE, type SharedValue } from './shared-value.js';
-import { decodeEntry, encodeEntry, EntryKind, type StoredEntry, type StoredTag } from './stored-entry.js';
+import {
+  decodeEntry,
+  encodeEntry,
+  EntryKind,
+  NO_VALUE,
+  ValueCoder,
+  type CodedValue,
+  type SharedValue,
+  type StoredEntry,
+  type StoredTag,
+} from './value-coder.js';
 import { checkTag, firstSlotOf, markerKey, takeGenerations } from './tags.js';
-import { ValueCoder, type CodedValue } from './value-coder.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };

@@ -10,20 +10,28 @@
  * A call comes before the writes that the process calls after it. Its first read is sent before them. Once such a write is called,
  * it neither reads again nor takes a lease: it would see that write, or undo it. If it needs a value, it only calls its loader.
  */
-import { QuorateError } from '../../base/index.js';
+import { QuorateError, type MonoMs } from '../../base/index.js';
+import type { Comparison } from '../../codec/cache/index.js';
+import { Polling } from '../calls/multi-step.js';
 import { isFull, isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
-import { Polling } from '../coordination/polling.js';
-import { clusterWasReplaced } from '../dispatch/failures.js';
+import { messageOf } from '../client-events.js';
+import type { CallOptions } from '../client-options.js';
+import { clusterWasReplaced } from '../connections/operation.js';
+import { encodeKey } from '../keys-and-values.js';
+import { compareAndDeleteCall, compareAndSetCall, transactionCall } from '../keys/operations.js';
 import type { Draft, EntryStore, Lookup } from './entry-store.js';
-import { takeLoadLease, type LoadLease } from './load-lease.js';
-import { LoaderBreaker } from './loader-breaker.js';
 import type { NamespaceSettings, Policy } from './namespace-options.js';
 import type { Loader } from './namespace.js';
-import { NO_VALUE, type SharedValue } from './shared-value.js';
-import type { StoredTag } from './stored-entry.js';
-import { takeGenerations } from './tags.js';
-import type { CodedValue } from './value-coder.js';
+import { firstSlotOf, ownKey, takeGenerations } from './tags.js';
+import {
+  encodeEntry,
+  LOADING,
+  NO_VALUE,
+  type CodedValue,
+  type SharedValue,
+  type StoredTag,
+} from './value-coder.js';
 
 /** A lease lasts this much longer than its loader may take, for the calls before and after it. */
 const LEASE_MARGIN_MS = 2000;
@@ -336,4 +344,108 @@ function waitedTooLong(waitMs: number): QuorateError {
   return new QuorateError('DEADLINE_EXCEEDED', `another process has been loading the key for ${waitMs} ms`, {
     waitedFor: 'loader',
   });
+}
+
+/**
+ * The right to load one key, in the whole cluster (docs/decisions/0049-namespaces.md).
+ *
+ * Where the key has no value to keep, the lease is an entry under the key itself. Otherwise it is a key beside it, named after the
+ * version of the old value. Either way the loaded value is stored only if the key has not changed since. So any write or delete,
+ * by any client, ends the lease.
+ */
+const LEASE_PREFIX = 'quorate:lease:';
+
+export interface LoadLease {
+  readonly token: number;
+  /** When it was asked for. It lasts at least its time to live from then on. */
+  readonly askedAt: MonoMs;
+  /** The cluster that granted it. Its versions mean nothing in another one. */
+  readonly clusterId: string;
+  /** What must hold for the loaded value to be stored. */
+  readonly comparisons: readonly Comparison[];
+  /** The lease's own key; null if it is under the entry's key. */
+  readonly ownKey: Uint8Array | null;
+  /** Lets others load at once. It never fails: the lease also ends by itself. */
+  release(): Promise<void>;
+}
+
+/** Returns null if another loader has the lease, or the key has changed since `seen`. */
+async function takeLoadLease(
+  deps: ClientDeps,
+  store: EntryStore,
+  key: string,
+  seen: Lookup,
+  ttlMs: number,
+  options: CallOptions,
+): Promise<LoadLease | null> {
+  if (seen.state === 'loading') return null;
+  const { runner } = deps;
+  const entry = { key: store.fullKey(key), version: seen.version };
+  const isBeside = seen.state !== 'missing';
+  const leaseKey = isBeside
+    ? encodeKey(ownKey(LEASE_PREFIX, store.prefix + seen.version, firstSlotOf(deps, entry.key)))
+    : entry.key;
+  const { routes } = deps.dispatcher;
+  const { clusterId } = routes;
+  const askedAt = deps.clock.monoMs();
+  const { results } = await runner.run('lease', options, () => {
+    const write = compareAndSetCall(leaseKey, isBeside ? 0 : seen.version, encodeEntry(LOADING), {
+      ttl: ttlMs,
+    });
+    return transactionCall([entry], [write]).asOptional();
+  });
+  if (results === null || !results[0].applied) return null;
+  const lease = { key: leaseKey, version: results[0].version };
+  return {
+    token: lease.version,
+    askedAt,
+    clusterId,
+    comparisons: isBeside ? [entry, lease] : [lease],
+    ownKey: isBeside ? leaseKey : null,
+    async release() {
+      if (routes.clusterId !== clusterId) return;
+      await runner
+        .run('release', options, () => compareAndDeleteCall(leaseKey, lease.version))
+        .catch(() => undefined);
+    },
+  };
+}
+
+/** A circuit breaker around the loaders of a namespace: a database that fails is left alone for a while. */
+class LoaderBreaker {
+  private failures = 0;
+  private lastError: unknown;
+  private pausedUntil: MonoMs = -Infinity;
+
+  constructor(private readonly options: NamespaceSettings['loaderBreaker']) {}
+
+  /** Throws UNAVAILABLE while no loader is to be called. */
+  check(nowMs: MonoMs): void {
+    if (nowMs >= this.pausedUntil) return;
+    const message = `the loader is not called, because the last ${this.failures} failed: ${messageOf(this.lastError)}`;
+    const details = { breaker: 'loader', retryAfterMs: Math.ceil(this.pausedUntil - nowMs) };
+    throw new QuorateError('UNAVAILABLE', message, details, { cause: this.lastError });
+  }
+
+  /** A loader is about to be called. After a pause it is the only one, until it has succeeded. */
+  onCall(nowMs: MonoMs): void {
+    this.check(nowMs);
+    this.pauseIfFailing(nowMs);
+  }
+
+  onSuccess(): void {
+    this.failures = 0;
+    this.pausedUntil = -Infinity;
+  }
+
+  onFailure(error: unknown, nowMs: MonoMs): void {
+    this.failures++;
+    this.lastError = error;
+    this.pauseIfFailing(nowMs);
+  }
+
+  private pauseIfFailing(nowMs: MonoMs): void {
+    const { options } = this;
+    if (options !== null && this.failures >= options.failures) this.pausedUntil = nowMs + options.pauseMs;
+  }
 }

@@ -1,8 +1,7 @@
 /** Checks the options of namespaces and of their calls, and fills in the defaults. Every function throws INVALID_ARGUMENT. */
 import { readSignal, type CallOptions } from '../client-options.js';
-import type { AbortSource } from '../calls/abort-signals.js';
-import { parseDuration } from '../durations.js';
-import { checkOptions, invalidArgument, readChoice, readInteger } from '../invalid-argument.js';
+import type { AbortSource } from '../calls/waits.js';
+import { checkOptions, invalidArgument, parseDuration, readChoice, readInteger } from '../arguments.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
 import type { LoadOptions, NamespaceOptions } from './namespace.js';
 import type { ValueCoderOptions } from './value-coder.js';

@@ -1,7 +1,7 @@
 /** The public types of namespaces. docs/sdk.md explains them with examples. */
-import type { PlatformSignal } from '../calls/abort-signals.js';
+import type { PlatformSignal } from '../calls/waits.js';
 import type { CallOptions } from '../client-options.js';
-import type { Duration } from '../durations.js';
+import type { Duration } from '../arguments.js';
 
 /** A key inside a namespace. The cluster has it as `NAME:KEY`. */
 export type NamespaceKey = string | number;

@@ -11,9 +11,9 @@ import { encodeUtf8, slotOfKey, type GroupId, type MonoMs, type QuorateError } f
 import { EventType, type ShardChangesMessage } from '../../codec/cache/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
-import { decodeString } from '../keys/keys-and-values.js';
+import { decodeString } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
-import { NO_VALUE, type SharedValue } from './shared-value.js';
+import { NO_VALUE, type SharedValue } from './value-coder.js';
 import { MARKER_PREFIX, markerScopeOf } from './tags.js';
 
 /** Counted for each copy beside its encoded value and its keys. */

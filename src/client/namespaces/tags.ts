@@ -9,23 +9,23 @@
 import { encodeUtf8, slotOfKey, type Slot } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
-import { checkOptions, readFlag } from '../invalid-argument.js';
+import { checkOptions, readFlag } from '../arguments.js';
 import { inOneCluster, shardSlots } from '../keys/all-shards.js';
-import { hashTagOf } from '../keys/hash-tags.js';
+import { hashTagOf } from '../keys-and-values.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
-import { sharedDeadline } from '../calls/deadline.js';
+import { sharedDeadline } from '../calls/multi-step.js';
 import type { Call } from '../calls/call.js';
 import {
   compareAndSetCall,
+  countCall,
   deleteCall,
   persistCall,
   readString,
   readWithMetaCall,
   touchCall,
 } from '../keys/operations.js';
-import { countCall } from '../keys/shard-calls.js';
 import { readName } from './namespace-options.js';
-import type { StoredTag } from './stored-entry.js';
+import type { StoredTag } from './value-coder.js';
 
 export const MARKER_PREFIX = 'quorate:tag:';
 /** A generation that is higher by less than this came from soft invalidations. Any other was drawn anew. */

@@ -1,11 +1,38 @@
 /** Turns the values of a namespace into bytes and back: schema, codec and compression. No value changes on the way. */
-import { isBytes, QuorateError } from '../../base/index.js';
+import { concatBytes, isBytes, QuorateError } from '../../base/index.js';
+import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../codec/cache/index.js';
 import type { ValueFormat, ValueFormats } from '../../ports/index.js';
 import { messageOf } from '../client-events.js';
-import { decodeJson, encodeJson, isPlainObject } from '../keys/keys-and-values.js';
+import { decodeJson, encodeJson, isPlainObject } from '../keys-and-values.js';
 import type { Codec, CodecName, StandardSchema } from './namespace.js';
-import { SharedValue } from './shared-value.js';
-import type { StoredEntry } from './stored-entry.js';
+
+/**
+ * What a namespace stores under a key (docs/formats-wire.md, "Entries of namespaces"): two bytes that begin no text, and a
+ * protobuf message. Plain JSON and plain bytes that need none of its fields are stored as they are, so that other clients can read
+ * and write them.
+ */
+export { EntryKind, type StoredEntry, type StoredTag } from '../../codec/cache/index.js';
+
+const MARK = Uint8Array.of(0xff, 0x51);
+
+export const LOADING: StoredEntry = { ...STORED_ENTRY.create(), kind: EntryKind.loading };
+
+export function encodeEntry(entry: StoredEntry): Uint8Array {
+  const { kind, codec, isCompressed, staleMs, tags, payload } = entry;
+  const needsFields = kind !== EntryKind.value || isCompressed || staleMs > 0 || tags.length > 0;
+  const isPlain = !needsFields && (codec === 'json' || codec === 'bytes') && !isMarked(payload);
+  return isPlain ? payload : concatBytes([MARK, STORED_ENTRY.encode(entry)]);
+}
+
+/** The payload is a view of `bytes`. Throws `MalformedMessage`. */
+export function decodeEntry(bytes: Uint8Array): StoredEntry {
+  if (isMarked(bytes)) return STORED_ENTRY.decode(bytes.subarray(MARK.length));
+  return { ...LOADING, kind: EntryKind.value, payload: bytes };
+}
+
+function isMarked(bytes: Uint8Array): boolean {
+  return bytes[0] === MARK[0] && bytes[1] === MARK[1];
+}
 
 export type CodedValue = Pick<StoredEntry, 'codec' | 'isCompressed' | 'payload'>;
 
@@ -144,4 +171,47 @@ function checked(value: unknown, isLeaf: (value: unknown) => boolean, path = 'va
 function kindOf(value: unknown): string {
   if (typeof value === 'number') return String(value);
   return typeof value === 'object' && value !== null ? (value.constructor?.name ?? 'object') : typeof value;
+}
+
+/** A value that several callers may get. No caller can change what another one sees. */
+export class SharedValue {
+  /** The value while it may be handed out: forever if it is immutable, and otherwise to the first caller. */
+  private original: Promise<unknown> | null;
+  /** Null if the value is immutable. */
+  private decode: (() => Promise<unknown>) | null;
+
+  /** `decode` makes a new copy from the encoded value. */
+  constructor(
+    private value: unknown,
+    decode: () => Promise<unknown>,
+  ) {
+    this.original = Promise.resolve(value);
+    this.decode = isPrimitive(value) ? null : decode;
+  }
+
+  /** A value that is the caller's own, or deeply frozen. An immutable one allocates nothing. */
+  take(): Promise<unknown> {
+    const { original, decode } = this;
+    if (decode !== null) this.original = this.value = null;
+    return original ?? (decode as () => Promise<unknown>)();
+  }
+
+  /** Lets all callers have the same object, if it can be made immutable. Call it before the first `take`. */
+  freezeIfPossible(): void {
+    const parts = new Set<unknown>([this.value]);
+    for (const part of parts) {
+      if (isPrimitive(part)) continue;
+      // Dates, maps, sets and bytes can be changed even when they are frozen.
+      if (!Array.isArray(part) && !isPlainObject(part)) return;
+      for (const inner of Object.values(part)) if (!isPrimitive(inner)) parts.add(inner);
+    }
+    for (const part of parts) Object.freeze(part);
+    this.decode = null;
+  }
+}
+
+export const NO_VALUE = new SharedValue(undefined, () => Promise.resolve());
+
+function isPrimitive(value: unknown): boolean {
+  return value === null || (typeof value !== 'object' && typeof value !== 'function');
 }

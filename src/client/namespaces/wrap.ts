@@ -4,11 +4,11 @@
  */
 import { QuorateError } from '../../base/index.js';
 import { messageOf } from '../client-events.js';
-import { checkFunction, checkOptions, invalidArgument, readFlag } from '../invalid-argument.js';
-import { isPlainObject } from '../keys/keys-and-values.js';
+import { checkFunction, checkOptions, invalidArgument, readFlag } from '../arguments.js';
+import { isPlainObject } from '../keys-and-values.js';
 import { DEFAULT_POLICY, LOAD_OPTIONS, NAMESPACE_OPTIONS, readKey, readPolicy } from './namespace-options.js';
 import type { LoadOptions, Namespace, NamespaceOptions } from './namespace.js';
-import type { Namespaces } from './namespaces.js';
+import type { Namespaces } from './cached-namespace.js';
 
 type AsyncMethod = (...args: never[]) => Promise<unknown>;
 type MethodName<Store> = {
@@ -42,8 +42,7 @@ export interface WritingMethod<Store, Args extends unknown[]> {
 /** Only methods that return promises can be named. All other members are those of the object. */
 export type WrappedMethods<Store> = {
   readonly [Name in MethodName<Store>]?:
-    | CachedMethod<ArgumentsOf<Store[Name]>>
-    | WritingMethod<Store, ArgumentsOf<Store[Name]>>;
+    CachedMethod<ArgumentsOf<Store[Name]>> | WritingMethod<Store, ArgumentsOf<Store[Name]>>;
 };
 
 export interface WrapOptions extends Omit<NamespaceOptions<unknown>, 'schema'> {

@@ -7,18 +7,77 @@
 import { EMPTY_BYTES, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import {
   EventType,
+  positionsFromText,
+  positionsToText,
   type EventMessage,
   type PositionMessage,
   type ShardChangesMessage,
 } from '../../codec/cache/index.js';
+import { checkOptions, invalidArgument, readChoice } from '../arguments.js';
+import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { readSignal, type CallOptions } from '../client-options.js';
-import { checkOptions, invalidArgument, readChoice } from '../invalid-argument.js';
+import { decodeString, decodeValue, encodeKey, type Key } from '../keys-and-values.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
-import { decodeString, decodeValue, encodeKey } from '../keys/keys-and-values.js';
-import type { Watch, WatchEvent, WatchOptions } from './watch-events.js';
-import { parsePosition, WatchPosition } from './watch-position.js';
 import { WatchStream, type WatchStreamOwner } from './watch-stream.js';
+
+/** The public types of `cache.watch`. */
+export interface WatchOptions {
+  /** Keys with this prefix, or with any of these. Without `prefix` and `key`: all keys. At most 64 of both together. */
+  readonly prefix?: Key | readonly Key[];
+  readonly key?: Key | readonly Key[];
+  /** The `position` of an event or of a watch, `'oldest'` for the oldest changes that are kept, or `'now'` (default). */
+  readonly from?: string | undefined;
+  /** Events of written keys have their `value` in this form. Without it they have none. */
+  readonly as?: 'bytes' | 'string' | 'json';
+  /** Ends the loop with the signal's reason. */
+  readonly signal?: AbortSource;
+}
+
+interface EventOfShard {
+  readonly shard: number;
+  /** Grows with each change of the shard. After `set` and `touched` it is the key's version. */
+  readonly version: number;
+  /** A watch with this as its `from` goes on behind this event. It is computed when it is read. */
+  readonly position: string;
+}
+
+export interface KeyEvent<T> extends EventOfShard {
+  /** Why the key changed. `touched`: only its time to live did. */
+  readonly type: 'set' | 'touched' | 'deleted' | 'expired' | 'evicted';
+  readonly key: string;
+  readonly keyBytes: Uint8Array;
+  /**
+   * With the option `as`. It is undefined if the key has changed again, which a later event tells; if the value has more than
+   * 64 KiB; and if it is not JSON although that was asked for.
+   */
+  readonly value: T | undefined;
+}
+
+export interface ShardEvent extends EventOfShard {
+  /**
+   * `cleared`: all keys of the shard were deleted. `resync`: changes of the shard are missing, so read what you need again.
+   * The watch goes on by itself, from `position`.
+   */
+  readonly type: 'cleared' | 'resync';
+}
+
+export type WatchEvent<T = undefined> = KeyEvent<T> | ShardEvent;
+
+/** The changes of keys, for one `for await` loop. Leaving the loop ends the watch. */
+export interface Watch<T = undefined> extends AsyncIterable<WatchEvent<T>> {
+  /**
+   * Resolves once the watch has every change that was acknowledged before this call. The first time that means that it has
+   * begun in all shards: later changes will be told. Rejects with UNAVAILABLE at the deadline, while the watch goes on trying.
+   */
+  ready(options?: CallOptions): Promise<void>;
+  /** Events that have come, and that the loop has not taken yet. */
+  readonly pendingCount: number;
+  /** Where to go on behind the events that the loop has taken. Unlike theirs, it also moves while no event comes. */
+  readonly position: string;
+  /** Ends the loop, without the events that it has not taken. Closing the client does so, too. */
+  close(): void;
+}
 
 /** Bytes of the queue, with `ITEM_BYTES` for each item beside its key and value. */
 const QUEUE_BYTES_MAX = 8 * 1024 * 1024;
@@ -243,4 +302,52 @@ function keysOf(name: string, given: WatchOptions['key']): Uint8Array[] {
 
 function bytesOf({ event }: Item): number {
   return ITEM_BYTES + (event === null || event === 'resync' ? 0 : event.key.length + event.value.length);
+}
+
+/**
+ * Where a watch is: a position in each shard. Every event has one, so making the next one must be cheap. A `WatchPosition`
+ * is therefore a change on top of an earlier one, and becomes text only when the program asks for it.
+ */
+type Positions = ReadonlyMap<GroupId, PositionMessage>;
+
+/** After so many changes, and one more for each shard, they are folded into a new map. */
+const CHANGES_MIN = 64;
+
+interface Change {
+  readonly shard: GroupId;
+  readonly position: PositionMessage;
+  readonly before: Change | null;
+  readonly count: number;
+}
+
+export class WatchPosition {
+  constructor(
+    private readonly base: Positions = new Map(),
+    private readonly last: Change | null = null,
+  ) {}
+
+  with(shard: GroupId, position: PositionMessage): WatchPosition {
+    const count = (this.last?.count ?? 0) + 1;
+    if (count > CHANGES_MIN + this.base.size) return new WatchPosition(this.toMap().set(shard, position));
+    return new WatchPosition(this.base, { shard, position, before: this.last, count });
+  }
+
+  toMap(): Map<GroupId, PositionMessage> {
+    const changes: [GroupId, PositionMessage][] = [];
+    for (let change = this.last; change !== null; change = change.before)
+      changes.push([change.shard, change.position]);
+    return new Map([...this.base, ...changes.reverse()]);
+  }
+
+  toText(clusterId: string): string {
+    return positionsToText(clusterId, this.toMap());
+  }
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function parsePosition(text: unknown): { clusterId: string; position: WatchPosition } {
+  const read = typeof text === 'string' ? positionsFromText(text) : null;
+  if (read === null)
+    throw invalidArgument('from', text, "the position of an event or a watch, 'now' or 'oldest'");
+  return { clusterId: read.clusterId, position: new WatchPosition(read.positions) };
 }

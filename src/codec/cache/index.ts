@@ -9,4 +9,3 @@ export * from './generated/cache.js';
 export * from './messages.js';
 export * from './pipeline-requests.js';
 export * from './pipeline-responses.js';
-export * from './position-text.js';

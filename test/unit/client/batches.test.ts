@@ -3,11 +3,9 @@ import { inspect } from 'node:util';
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/base/index.js';
 import { BatchCall } from '../../../src/client/calls/batch-call.js';
-import { RouteTable } from '../../../src/client/connections/route-table.js';
-import { deleteCall } from '../../../src/client/keys/operations.js';
-import { clearCall, transactionCall } from '../../../src/client/keys/shard-calls.js';
-import { BatchError } from '../../../src/client/index.js';
-import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
+import { RouteTable } from '../../../src/client/connections/routing.js';
+import { clearCall, deleteCall, transactionCall } from '../../../src/client/keys/operations.js';
+import { BatchError, type CacheClient, type ConnectOptions } from '../../../src/client/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 
 async function oneShard(

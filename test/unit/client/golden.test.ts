@@ -4,10 +4,15 @@ import { expect, it } from 'vitest';
 
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
 import { fromHex, SLOT_COUNT, slotOfKey, toHex } from '../../../src/base/index.js';
-import { hashTagOf } from '../../../src/client/keys/hash-tags.js';
-import { decodeEntry, encodeEntry, EntryKind, LOADING } from '../../../src/client/namespaces/stored-entry.js';
+import { hashTagOf } from '../../../src/client/keys-and-values.js';
+import {
+  decodeEntry,
+  encodeEntry,
+  EntryKind,
+  LOADING,
+  ValueCoder,
+} from '../../../src/client/namespaces/value-coder.js';
 import { markerKey } from '../../../src/client/namespaces/tags.js';
-import { ValueCoder } from '../../../src/client/namespaces/value-coder.js';
 
 const golden = JSON.parse(readFileSync('test/golden/sdk-entries-v1.json', 'utf8')) as Record<string, string>;
 const FIELDS = {

@@ -1,6 +1,6 @@
 /** How much is under way on a stream: less for a slow node, more for a quick one, few reads of large values. */
 import { describe, expect, it } from 'vitest';
-import { SendWindow } from '../../../../src/client/connections/send-window.js';
+import { SendWindow } from '../../../../src/client/connections/node-link.js';
 
 /** Operations until the window is full; they are answered again. */
 function fill(window: SendWindow, bytes = 100, isRead = false): number {

@@ -1,8 +1,7 @@
 /** What callers are told of failures. */
 import { expect, test } from 'vitest';
 import { ERROR_REASONS } from '../../../../src/base/index.js';
-import { errorOf } from '../../../../src/client/dispatch/failures.js';
-import type { ClientOperation } from '../../../../src/client/connections/operation.js';
+import { errorOf, type ClientOperation } from '../../../../src/client/connections/operation.js';
 import { OperationKind } from '../../../../src/codec/cache/index.js';
 
 test.each([

@@ -1,12 +1,10 @@
 /** The order in which a client's operations are sent, and what is sent again: the rules alone, without streams and timers. */
 import { describe, expect, it } from 'vitest';
-import { EMPTY_BYTES, encodeUtf8, Prng, QuorateError } from '../../../../src/base/index.js';
-import type { ErrorReason } from '../../../../src/base/index.js';
+import { EMPTY_BYTES, encodeUtf8, Prng, QuorateError, type ErrorReason } from '../../../../src/base/index.js';
 import { Consistency, OperationKind } from '../../../../src/codec/cache/index.js';
 import type { ClientOperation } from '../../../../src/client/connections/operation.js';
 import { NO_ROW } from '../../../../src/client/dispatch/operation-table.js';
-import type { ShardQueue } from '../../../../src/client/dispatch/shard-queue.js';
-import { ShardQueues } from '../../../../src/client/dispatch/shard-queues.js';
+import { ShardQueues, type ShardQueue } from '../../../../src/client/dispatch/shard-queues.js';
 
 type Kind = 'get' | 'set' | 'transaction' | 'clear';
 

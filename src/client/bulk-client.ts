@@ -13,7 +13,7 @@ import {
   slotOfKey,
   type GroupId,
   type Slot,
-} from '../../base/index.js';
+} from '../base/index.js';
 import {
   CacheExpiryKind,
   OperationKind,
@@ -21,14 +21,13 @@ import {
   PipelineResponseReader,
   TRANSACTION_COMPARISONS,
   type PositionMessage,
-} from '../../codec/cache/index.js';
-import { ConnectedClient, type CacheClient } from '../cache-client.js';
-import { Call, type AnswerReader } from '../calls/call.js';
-import type { ClientDeps } from '../client-deps.js';
-import { hashTagOf } from '../keys/hash-tags.js';
-import { scanCall } from '../keys/shard-calls.js';
-import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
-import { clockOffsetOf } from './clock-offset.js';
+} from '../codec/cache/index.js';
+import { ConnectedClient, type CacheClient } from './cache-client.js';
+import { Call, type AnswerReader } from './calls/call.js';
+import type { ClientDeps } from './client-deps.js';
+import { hashTagOf } from './keys-and-values.js';
+import { scanCall } from './keys/operations.js';
+import { WatchStream, type WatchStreamOwner } from './watch/watch-stream.js';
 
 /** The largest value that a cluster can hold: APPEND grows a value up to this size. */
 export const COPIED_VALUE_BYTES_MAX = 64 * 1024 * 1024;
@@ -463,4 +462,19 @@ function* batchesOf(states: readonly KeyState[]): Generator<readonly KeyState[]>
     yield states.slice(start, i + 1);
     [start, bytes] = [i + 1, 0];
   }
+}
+
+/** Compares another machine's clock with a local one, so that expiry times can be carried from one to the other. */
+
+/** Clocks this close count as equal, so expiry times are normally copied exactly. */
+const TOLERANCE_MS = 1000;
+
+/**
+ * How far the remote clock is ahead. It showed `remoteMs` at some moment between the local times `beforeMs` and `afterMs`. Returns
+ * `assumedMs` unless the measurement contradicts it.
+ */
+export function clockOffsetOf(remoteMs: number, beforeMs: number, afterMs: number, assumedMs = 0): number {
+  const localMs = remoteMs - assumedMs;
+  if (beforeMs - TOLERANCE_MS <= localMs && localMs <= afterMs + TOLERANCE_MS) return assumedMs;
+  return Math.round(remoteMs - (beforeMs + afterMs) / 2);
 }

@@ -1,6 +1,17 @@
 /** Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. */
-import { copyBytes, isBytes, QuorateError } from '../../base/index.js';
-import { invalidArgument } from '../invalid-argument.js';
+import {
+  copyBytes,
+  encodeUtf8,
+  equalBytes,
+  isBytes,
+  QuorateError,
+  SLOT_COUNT,
+  slotOfKey,
+  toHex,
+  type Slot,
+} from '../base/index.js';
+import type { Entropy } from '../ports/index.js';
+import { invalidArgument } from './arguments.js';
 
 /** A string is its UTF-8 bytes. At most 65,535 bytes. */
 export type Key = string | Uint8Array;
@@ -127,4 +138,33 @@ export function decodeJson(bytes: Uint8Array, start: number, end: number): unkno
   } catch (error) {
     throw new QuorateError('WRONG_TYPE', 'the value is not JSON', {}, { cause: error });
   }
+}
+
+/** Finds a hash tag for any slot, so that the client can put keys of its own into the shard that it wants. */
+
+/** For each slot the lowest number, from 1, whose digits have that slot; 0 until it is found. */
+const numbers = new Uint32Array(SLOT_COUNT);
+let tried = 0;
+
+/**
+ * Text in braces. A key that has no braces before it belongs to the slot. Clients of all versions must find the same text,
+ * because they share such keys.
+ */
+export function hashTagOf(slot: Slot): string {
+  while (numbers[slot] === 0) numbers[slotOfKey(encodeUtf8(String(++tried)))] ||= tried;
+  return `{${numbers[slot]}}`;
+}
+
+/** What the key of a held lock contains: a fixed text, and random digits that name its owner. */
+const OWNER_PREFIX = 'held by ';
+const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
+const RANDOM_BYTES = 16;
+
+export function drawLockValue(entropy: Entropy): Uint8Array {
+  return encodeUtf8(OWNER_PREFIX + toHex(entropy.bytes(RANDOM_BYTES)));
+}
+
+export function isLockValue(value: Uint8Array): boolean {
+  const { length } = PREFIX_BYTES;
+  return value.length === length + 2 * RANDOM_BYTES && equalBytes(value.subarray(0, length), PREFIX_BYTES);
 }

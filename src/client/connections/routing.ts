@@ -1,0 +1,308 @@
+/**
+ * What the client knows of the cluster: the shard of each slot, the leader of each shard, and the addresses of the nodes.
+ *
+ * Invariants: a map never replaces one of a higher version, nor a leader one of a higher term. Outdated information only costs
+ * one more hop between nodes, since every node serves every key.
+ */
+import {
+  SLOT_COUNT,
+  type GroupId,
+  type MapVersion,
+  type NodeId,
+  type Slot,
+  type Term,
+} from '../../base/index.js';
+import {
+  decodeMapMessage,
+  MalformedMessage,
+  type MapMessage,
+  type MapShardMessage,
+} from '../../codec/cache/index.js';
+import type { CancelTimer, ClientTransport, Entropy, Timers } from '../../ports/index.js';
+import { backoffMs } from './backoff.js';
+
+/** The shard of slots that belong to none, and of all slots until a map comes. */
+export const NO_SHARD: GroupId = -1;
+
+interface KnownLeader {
+  node: NodeId;
+  term: Term;
+}
+
+export type MapChange = 'none' | 'leaders' | 'slots';
+
+export class RouteTable {
+  version: MapVersion = 0;
+  clusterId = '';
+  /** In the order of their slots; none until a map comes. */
+  shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot' | 'lastSlot'>[] = [];
+  private readonly shardBySlot = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
+  private readonly addresses = new Map<NodeId, string>();
+  private readonly leaders = new Map<GroupId, KnownLeader>();
+  private readonly replicas = new Map<GroupId, readonly NodeId[]>();
+
+  get isKnown(): boolean {
+    return this.clusterId !== '';
+  }
+
+  /**
+   * Takes a map. Returns what changed: nothing, leaders and addresses, or the shard of some slot. A map of another
+   * cluster replaces everything.
+   */
+  apply(map: MapMessage): MapChange {
+    const isFirst = map.clusterId !== this.clusterId;
+    if (!isFirst && map.version < this.version) return 'none';
+    if (isFirst) this.leaders.clear();
+    const isNewer = isFirst || map.version > this.version;
+    this.clusterId = map.clusterId;
+    this.version = map.version;
+    if (isNewer) {
+      this.addresses.clear();
+      for (const node of map.nodes) if (node.grpc !== '') this.addresses.set(node.id, node.grpc);
+      this.shards = map.shards;
+      this.replicas.clear();
+      for (const { id, nodes } of map.shards) this.replicas.set(id, nodes);
+    }
+    let change: MapChange = isNewer && this.assignSlots(map.shards) ? 'slots' : 'none';
+    for (const { id, term, leader } of map.shards) {
+      if (this.noteLeader(id, term, leader) && change === 'none') change = 'leaders';
+    }
+    return isNewer && change === 'none' ? 'leaders' : change;
+  }
+
+  shardOf(slot: Slot): GroupId {
+    return this.shardBySlot[slot] as number;
+  }
+
+  /** gRPC address of the shard's leader; empty when unknown. */
+  leaderAddress(shard: GroupId): string {
+    const leader = this.leaders.get(shard);
+    return leader === undefined ? '' : this.addressOf(leader.node);
+  }
+
+  /** gRPC addresses of the nodes with a replica of the shard, its leader's last. */
+  replicaAddresses(shard: GroupId): string[] {
+    const leader = this.leaderAddress(shard);
+    const all = (this.replicas.get(shard) ?? []).map((node) => this.addressOf(node));
+    const others = all.filter((address) => address !== '' && address !== leader);
+    return leader === '' ? others : [...others, leader];
+  }
+
+  addressOf(node: NodeId): string {
+    return this.addresses.get(node) ?? '';
+  }
+
+  /** Addresses of all nodes, in the order of the map. */
+  nodeAddresses(): string[] {
+    return [...this.addresses.values()];
+  }
+
+  /** Whether a node of the map advertises this address. */
+  isNodeAddress(address: string): boolean {
+    for (const known of this.addresses.values()) if (known === address) return true;
+    return false;
+  }
+
+  /** A node leads the shard in this term; node 0: the term's leader is not known. Returns whether the leader changed. */
+  noteLeader(shard: GroupId, term: Term, node: NodeId): boolean {
+    const known = this.leaders.get(shard);
+    if (known === undefined) {
+      if (node === 0 || this.leaders.size >= SLOT_COUNT) return false;
+      this.leaders.set(shard, { node, term });
+      return true;
+    }
+    const isNewer = term > known.term || (term === known.term && known.node === 0 && node !== 0);
+    if (!isNewer) return false;
+    const isChange = known.node !== node;
+    known.term = term;
+    known.node = node;
+    return isChange;
+  }
+
+  /**
+   * The node at `address` refused because it does not lead the shard. `leader`: the leader that it named; 0 when it knows none.
+   * A refusal has no term, so it only counts when it comes from the node that was taken for the leader.
+   */
+  noteRefusal(shard: GroupId, address: string, leader: NodeId): void {
+    const known = this.leaders.get(shard);
+    if (known === undefined) {
+      if (leader !== 0) this.leaders.set(shard, { node: leader, term: 0 });
+    } else if (this.addressOf(known.node) === address && leader !== known.node) {
+      known.node = leader;
+    }
+  }
+
+  private assignSlots(shards: readonly MapShardMessage[]): boolean {
+    const assigned = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
+    for (const { id, firstSlot, lastSlot } of shards) assigned.fill(id, firstSlot, lastSlot + 1);
+    let isChanged = false;
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      if (assigned[slot] === this.shardBySlot[slot]) continue;
+      this.shardBySlot[slot] = assigned[slot] as number;
+      isChanged = true;
+    }
+    return isChanged;
+  }
+}
+
+/**
+ * Keeps a stream of shard maps open to one node, and hands on every map that comes. When the stream ends, or brings no map
+ * within two seconds, the next address is tried: at once until all were tried, then after a wait that grows.
+ */
+const FIRST_MAP_MS_MAX = 2000;
+/** Another node knows a newer map: the stream has this long to bring it. */
+const NEWER_MAP_MS = 500;
+const RETRY_MS_MIN = 50;
+const RETRY_MS_MAX = 1000;
+
+export interface MapWatchPorts {
+  readonly timers: Timers;
+  readonly entropy: Entropy;
+  readonly transport: ClientTransport;
+}
+
+export interface MapWatchOwner {
+  /** Addresses to ask, at least one. */
+  addresses(): readonly string[];
+  /** A map came. Returns why this node must not be asked any more, or an empty string. */
+  onMap(map: MapMessage): string;
+  /** A node has refused the login, and no other one has sent a map. The nodes are still asked. */
+  onLoginRefused(why: string): void;
+  /** All addresses were tried, and none has sent a map. They are still asked. */
+  onUnreachable(why: string): void;
+}
+
+export class MapWatch {
+  private attempt = 0;
+  private turn: number;
+  private failures = 0;
+  private stream: { close(): void } | null = null;
+  private cancelTimer: CancelTimer | null = null;
+  private isClosed = false;
+  private preferred = '';
+  /** Why a node refused the login since the last map came; empty if none did. */
+  private loginRefusal = '';
+  /** The node that the stream goes to. */
+  address = '';
+  /** What went wrong last, for error messages. */
+  lastFailure = 'no node was asked yet';
+  private clusterId = '';
+  private version: MapVersion = 0;
+  /** The newest version that a node spoke of, and that node. */
+  private newerVersion: MapVersion = 0;
+  private newerAddress = '';
+  private cancelNewerTimer: CancelTimer | null = null;
+
+  constructor(
+    private readonly ports: MapWatchPorts,
+    private readonly owner: MapWatchOwner,
+  ) {
+    this.turn = ports.entropy.u32();
+  }
+
+  /** Whether all other addresses were tried since the last map came. */
+  get hasTriedAll(): boolean {
+    return this.failures >= this.owner.addresses().length;
+  }
+
+  start(): void {
+    this.open();
+  }
+
+  /** A node knows a map of this version. If the stream does not bring it soon, that node is asked instead. */
+  onVersion(version: MapVersion, address: string): void {
+    if (version <= this.version || version <= this.newerVersion) return;
+    this.newerVersion = version;
+    this.newerAddress = address;
+    this.cancelNewerTimer ??= this.ports.timers.after(NEWER_MAP_MS, () => {
+      this.cancelNewerTimer = null;
+      if (this.newerVersion > this.version) this.moveTo(this.newerAddress);
+    });
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.cancelNewerTimer?.();
+    this.drop();
+  }
+
+  private moveTo(address: string): void {
+    if (this.isClosed || address === this.address) return;
+    this.preferred = address;
+    this.drop();
+    this.open();
+  }
+
+  private open(): void {
+    const attempt = ++this.attempt;
+    const addresses = this.owner.addresses();
+    this.address = this.preferred || (addresses[this.turn % addresses.length] as string);
+    this.preferred = '';
+    // A stream may still report something after it was dropped.
+    const isCurrent = (): boolean => attempt === this.attempt && !this.isClosed;
+    this.cancelTimer = this.ports.timers.after(FIRST_MAP_MS_MAX, () => {
+      if (isCurrent()) this.fail(`${this.address} sent no shard map within ${FIRST_MAP_MS_MAX} ms`);
+    });
+    this.stream = this.ports.transport.watchShardMap(this.address, {
+      onOpen: () => undefined,
+      onMessage: (bytes) => {
+        if (isCurrent()) this.take(bytes);
+      },
+      onDrain: () => undefined,
+      onEnd: (failure) => {
+        if (!isCurrent()) return;
+        if (failure.code === 'UNAUTHENTICATED') this.loginRefusal ||= failure.message;
+        this.fail(`${this.address}: ${failure.message}`);
+      },
+    });
+  }
+
+  private take(bytes: Uint8Array): void {
+    let map: MapMessage;
+    try {
+      map = decodeMapMessage(bytes);
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      this.fail(`${this.address} sent no shard map: ${error.message}`);
+      return;
+    }
+    const objection = this.owner.onMap(map);
+    if (objection !== '') {
+      this.fail(`${this.address}: ${objection}`);
+      return;
+    }
+    if (map.clusterId !== this.clusterId) this.version = this.newerVersion = 0;
+    this.clusterId = map.clusterId;
+    this.version = Math.max(this.version, map.version);
+    this.failures = 0;
+    this.loginRefusal = '';
+    this.cancelTimer?.();
+    this.cancelTimer = null;
+  }
+
+  private fail(why: string): void {
+    this.lastFailure = why;
+    this.failures++;
+    this.turn++;
+    this.drop();
+    const rounds = Math.floor(this.failures / this.owner.addresses().length);
+    const again = (): void => {
+      if (!this.isClosed) this.open();
+    };
+    if (rounds === 0) this.cancelTimer = this.ports.timers.after(0, again);
+    else {
+      const waitMs = backoffMs(this.ports.entropy, rounds, RETRY_MS_MIN, RETRY_MS_MAX);
+      this.cancelTimer = this.ports.timers.after(waitMs, again);
+      if (this.loginRefusal !== '') this.owner.onLoginRefused(this.loginRefusal);
+      this.owner.onUnreachable(why);
+    }
+  }
+
+  private drop(): void {
+    this.attempt++;
+    this.cancelTimer?.();
+    this.cancelTimer = null;
+    this.stream?.close();
+    this.stream = null;
+  }
+}
