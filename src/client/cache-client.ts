@@ -1,4 +1,4 @@
-/** The public API of `quorate/client`, and the object that has it. Each method's work is done in the folder of its subject. */
+/** The public API of `quorate/client`, the class that implements it, and `connectWith`, which builds a client. */
 import { QuorateError } from '../base/index.js';
 import { CallRunner } from './calls/call-runner.js';
 import { KeyedQueue } from './calls/multi-step.js';
@@ -136,7 +136,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     this.wrappers = new Wrappers(this.namespaces);
   }
 
-  /** For inspect-key.ts. */
+  /** For inspect-key.ts and bulk-client.ts. */
   static depsOf(client: CacheClient): ClientDeps {
     return (client as ConnectedClient).deps;
   }
@@ -244,11 +244,9 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 }
 
-/** Puts a client together, and waits until it knows the cluster's shard map. */
-
 /**
- * Rejects with INVALID_ARGUMENT, UNAUTHENTICATED, or with UNAVAILABLE when no endpoint has sent the map by the deadline. No connection
- * is left open then.
+ * Builds a client, and waits until it has the shard map. Rejects with INVALID_ARGUMENT, UNAUTHENTICATED, or with UNAVAILABLE if no
+ * endpoint has sent the map by the deadline. In that case no connection is left open.
  */
 export function connectWith(ports: ClientPorts, options: ConnectOptions): Promise<CacheClient> {
   return new Promise((resolve, reject) => {

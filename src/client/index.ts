@@ -19,4 +19,31 @@ export {
 } from './dispatch/request-dispatcher.js';
 export { parseDuration } from './arguments.js';
 export { inspectKey, type InspectedEntry, type InspectedKey, type Removal } from './inspect-key.js';
-export type * from './public-types.js';
+
+// The types that `quorate/client` exports.
+export type { CacheClient } from './cache-client.js';
+export type { AbortSource } from './calls/waits.js';
+export type { ItemResult } from './calls/batch-call.js';
+export type { ClientEventMap, ClientLogger } from './client-events.js';
+export type {
+  CallOptions,
+  ClientTlsOptions,
+  ConnectOptions,
+  Consistency,
+  ExpiryOptions,
+  ManyOptions,
+  ReadOptions,
+  WriteOptions,
+} from './client-options.js';
+export type { IdempotentContext, IdempotentOptions } from './coordination/idempotent.js';
+export type { Lock, LockOptions, TryLockOptions } from './coordination/lock.js';
+export type { RateLimitOptions, RateLimitResult } from './coordination/rate-limit.js';
+export type { Transaction, UpdateOptions } from './coordination/transaction.js';
+export type { Duration } from './arguments.js';
+export type { ClearOptions, ScanOptions } from './keys/all-shards.js';
+export type * from './keys/key-client.js';
+export type { Key, Value } from './keys-and-values.js';
+export type * from './namespaces/namespace.js';
+export type { InvalidateOptions } from './namespaces/tags.js';
+export type { CachedMethod, WrapOptions, WrappedMethods, WritingMethod } from './namespaces/wrap.js';
+export type { KeyEvent, ShardEvent, Watch, WatchEvent, WatchOptions } from './watch/key-watch.js';

@@ -1,4 +1,7 @@
-/** Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. */
+/**
+ * Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. Also has the key and value
+ * formats that all clients must agree on: hash tags for slots, and the value of a held lock.
+ */
 import {
   copyBytes,
   encodeUtf8,
@@ -114,13 +117,9 @@ function isForeignPlain(prototype: unknown): boolean {
   );
 }
 
-/** Copies `bytes[start, end)`: a view would keep the whole message in memory. */
-export function decodeBytes(bytes: Uint8Array, start: number, end: number): Uint8Array {
-  return copyBytes(bytes, start, end);
-}
-
+/** Bytes are copied, because a view would keep the whole message in memory. */
 export function decodeValue(bytes: Uint8Array, form: 'bytes' | 'string' | 'json'): unknown {
-  return (form === 'bytes' ? decodeBytes : form === 'string' ? decodeString : decodeJson)(
+  return (form === 'bytes' ? copyBytes : form === 'string' ? decodeString : decodeJson)(
     bytes,
     0,
     bytes.length,
@@ -140,22 +139,20 @@ export function decodeJson(bytes: Uint8Array, start: number, end: number): unkno
   }
 }
 
-/** Finds a hash tag for any slot, so that the client can put keys of its own into the shard that it wants. */
-
 /** For each slot the lowest number, from 1, whose digits have that slot; 0 until it is found. */
-const numbers = new Uint32Array(SLOT_COUNT);
-let tried = 0;
+const tagNumbers = new Uint32Array(SLOT_COUNT);
+let tagsTried = 0;
 
 /**
- * Text in braces. A key that has no braces before it belongs to the slot. Clients of all versions must find the same text,
- * because they share such keys.
+ * A hash tag, with its braces, that maps a key to this slot. The client uses it to put its own keys into a specific shard.
+ * All client versions must find the same tag, because they share these keys.
  */
 export function hashTagOf(slot: Slot): string {
-  while (numbers[slot] === 0) numbers[slotOfKey(encodeUtf8(String(++tried)))] ||= tried;
-  return `{${numbers[slot]}}`;
+  while (tagNumbers[slot] === 0) tagNumbers[slotOfKey(encodeUtf8(String(++tagsTried)))] ||= tagsTried;
+  return `{${tagNumbers[slot]}}`;
 }
 
-/** What the key of a held lock contains: a fixed text, and random digits that name its owner. */
+/** A held lock's value is this prefix and random digits that identify its owner. */
 const OWNER_PREFIX = 'held by ';
 const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
 const RANDOM_BYTES = 16;

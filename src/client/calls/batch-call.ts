@@ -28,6 +28,7 @@ const WINDOW_ITEMS = 16_384;
 const SHARD_WINDOW_ITEMS_MIN = 16;
 /** `onProgress` is called after every so many items, and after the last. */
 const PROGRESS_ITEMS = 1000;
+const NO_ITEM = -1;
 
 /** The items of a call. Their arguments are checked: if `callOf` works for one of them, it does for all. */
 export interface BatchItems<T> {
@@ -184,8 +185,6 @@ export class BatchCall<T> {
  * The keys of a large call, sorted in two ways without an object for each: by shard, to send them as each shard answers, and by
  * hash, to find those on which a later call has to wait. Each item is taken once, and the items of a key in their order.
  */
-const NO_ITEM = -1;
-
 class KeyList {
   /** Items that were not taken yet. */
   count: number;
@@ -250,7 +249,6 @@ class KeyList {
   }
 }
 
-/** The error of a call for many keys, of which some items failed. It has the result of each item. */
 export type ItemResult<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: QuorateError };
 

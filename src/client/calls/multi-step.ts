@@ -1,4 +1,4 @@
-/** One deadline for a call that takes several steps. */
+/** Building blocks for calls that take several steps: a shared deadline, polling with backoff, and a queue per key. */
 import type { ClientDeps } from '../client-deps.js';
 import { callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
 import { backoffMs } from '../connections/backoff.js';
@@ -44,10 +44,10 @@ export function sharedDeadlineIfGiven(deps: ClientDeps, options: CallOptions | u
   return options?.deadline === undefined ? callOptionsOf(options) : sharedDeadline(deps, options);
 }
 
-/** Waits between attempts at something that another process has to finish first. */
 const PAUSE_MS_MIN = 4;
 const PAUSE_MS_MAX = 200;
 
+/** Waits between attempts at something that another process has to finish first. */
 export class Polling {
   private readonly endsAt: number;
   private attempts = 0;

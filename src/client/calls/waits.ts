@@ -1,11 +1,6 @@
-/** Timers and waits of one client. They all end when the client is closed, so that nothing keeps the process running. */
+/** A client's timers, waits and abort signals. All waits end when the client is closed, so nothing keeps the process running. */
 import type { CancelTimer, Timers } from '../../ports/index.js';
 import { clientIsClosed } from '../connections/operation.js';
-
-/**
- * Aborts calls when their signal fires. A signal gets one listener, however many calls use it: Node.js warns of a leak when
- * there are more than ten.
- */
 
 /** An `AbortSignal` that the SDK hands out. In a project without the platform's types it is an `AbortSource`. */
 export type PlatformSignal = typeof globalThis extends { AbortSignal: { prototype: infer Signal } }
@@ -25,6 +20,10 @@ interface Listening {
   readonly abortAll: () => void;
 }
 
+/**
+ * Aborts calls when their signal fires. A signal gets one listener, however many calls use it: Node.js warns of a leak when
+ * there are more than ten.
+ */
 export class AbortSignals {
   private readonly known = new Map<AbortSource, Listening>();
 

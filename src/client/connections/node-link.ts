@@ -253,15 +253,7 @@ function serverMs(leftMs: number): number {
   return Math.floor(leftMs - Math.min(ANSWER_MS, leftMs / 10));
 }
 
-/**
- * Limits the unanswered operations of one stream: their number, their bytes, and the expected bytes of their answers. The other
- * operations wait in the client, where it is certain that they had no effect.
- *
- * The limits are about as high as the amount that a node reads before it waits until its answers are sent. A slow node gets
- * less: if operations were not answered within a fraction of a second, their deadlines would pass in the node's queue. So the
- * window is halved when an answer takes long, and doubled when answers are quick and the window was full. An answer is expected
- * to be as large as the last ones were.
- */
+/** The send window's limits. */
 const COUNT_MAX = 8192;
 const BYTES_MAX = 4 * 1024 * 1024;
 const ANSWER_BYTES_MAX = 8 * 1024 * 1024;
@@ -277,6 +269,15 @@ const FIRST_VALUE_BYTES = 1024;
 /** Weight of each answer in the mean. */
 const WEIGHT = 1 / 16;
 
+/**
+ * Limits the unanswered operations of one stream: their number, their bytes, and the expected bytes of their answers. The other
+ * operations wait in the client, where it is certain that they had no effect.
+ *
+ * The limits are about as high as the amount that a node reads before it waits until its answers are sent. A slow node gets
+ * less: if operations were not answered within a fraction of a second, their deadlines would pass in the node's queue. So the
+ * window is halved when an answer takes long, and doubled when answers are quick and the window was full. An answer is expected
+ * to be as large as the last ones were.
+ */
 export class SendWindow {
   count = 0;
   private bytes = 0;

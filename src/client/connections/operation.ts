@@ -1,6 +1,6 @@
 /**
- * One operation of a caller: what is asked, and the callbacks that get the answer. Each call makes one such object; the
- * dispatcher keeps it in a row of its table.
+ * One operation of a caller: the request, and the callbacks for its answer. Each call makes one such object, which the dispatcher
+ * keeps in a row of its table. Also decides whether a failed operation may be retried, and which error its caller gets.
  */
 import {
   assert,
@@ -128,7 +128,8 @@ export function writeOperation(w: PipelineRequestWriter, id: number, operation: 
   }
 }
 
-/** What a failure means for an operation: whether the SDK may send it again by itself, and which error its caller gets. */
+// Failures
+
 const STATE_MACHINE_ERRORS: ReadonlySet<ErrorReason> = new Set([
   'NOT_A_NUMBER',
   'OVERFLOW',

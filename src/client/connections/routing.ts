@@ -1,5 +1,6 @@
 /**
  * What the client knows of the cluster: the shard of each slot, the leader of each shard, and the addresses of the nodes.
+ * `RouteTable` stores it, and `MapWatch` keeps it current.
  *
  * Invariants: a map never replaces one of a higher version, nor a leader one of a higher term. Outdated information only costs
  * one more hop between nodes, since every node serves every key.
@@ -145,10 +146,6 @@ export class RouteTable {
   }
 }
 
-/**
- * Keeps a stream of shard maps open to one node, and hands on every map that comes. When the stream ends, or brings no map
- * within two seconds, the next address is tried: at once until all were tried, then after a wait that grows.
- */
 const FIRST_MAP_MS_MAX = 2000;
 /** Another node knows a newer map: the stream has this long to bring it. */
 const NEWER_MAP_MS = 500;
@@ -172,6 +169,10 @@ export interface MapWatchOwner {
   onUnreachable(why: string): void;
 }
 
+/**
+ * Keeps a stream of shard maps open to one node, and hands on every map that comes. When the stream ends, or brings no map
+ * within two seconds, the next address is tried: at once until all were tried, then after a wait that grows.
+ */
 export class MapWatch {
   private attempt = 0;
   private turn: number;

@@ -1,4 +1,4 @@
-/** Locks that renew themselves, say when they are lost, and have a fencing token. */
+/** Locks that renew themselves, report when they are lost, and have a fencing token, and the lease that they are built on. */
 import { equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import { checkFunction, checkOptions, invalidArgument, parseDuration, type Duration } from '../arguments.js';
@@ -30,7 +30,7 @@ export interface LockOptions extends TryLockOptions {
 export interface Lock {
   /**
    * The fencing token: higher than that of every earlier holder. Send it along with writes to other systems, and let them refuse
-   * lower ones. Nothing else stops a holder whose process stood still.
+   * lower ones. Nothing else stops a holder whose process was paused.
    */
   readonly token: number;
   /** Fires when the lock is released, or before it expires. If its key is deleted, it fires only at the next renewal. */
@@ -122,20 +122,19 @@ async function acquire(
   };
 }
 
-/**
- * Holds a key for one owner: writes a value that nobody else has, with a time to live, and renews it. Locks and idempotent calls
- * stand on this.
- *
- * Each write is followed by a read, and only the read counts. It shows whether the value is ours, whatever the write's outcome
- * was, and how long it lives, which a rule of the cluster may have shortened. That time is counted from before the read was sent,
- * by this process' monotonic clock. So the owner gives up before the cluster lets anybody else in.
- */
-
 /** The owner counts on this part of the time to live, since clocks differ in speed and timers are late. */
 const TRUSTED_RATIO = 0.9;
 const RENEW_RATIO = 1 / 3;
 const RETRY_MS = 100;
 
+/**
+ * Holds a key for one owner: writes a value that nobody else has, with a time to live, and renews it. Locks and idempotent calls
+ * are built on this.
+ *
+ * Each write is followed by a read, and only the read counts. It shows whether the value is ours, whatever the write's outcome
+ * was, and how long it lives, which a rule of the cluster may have shortened. That time is counted from before the read was sent,
+ * by this process' monotonic clock. So the owner gives up before the cluster lets anybody else in.
+ */
 export class Lease {
   /** The key's version when it was first seen to be ours. Every later owner has a higher one. */
   token = 0;

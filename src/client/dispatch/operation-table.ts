@@ -348,18 +348,17 @@ function grown<A extends Uint8Array | Uint32Array | Int32Array | Float64Array>(f
   return to;
 }
 
-/**
- * Limits for operations without an answer. Past them a call is refused at once, and nothing of it was sent.
- *
- * Single calls and calls for many keys are counted apart, so that a large call for many keys does not have single calls
- * refused. A call for many keys is taken whole or not at all: its caller holds its keys and values in memory anyway.
- */
-
 /** The highest limit for single calls that the options may set. */
 export const PENDING_COUNT_LIMIT = 1 << 17;
 /** A message over the server's limit (16 MiB by default) would end the stream, with all operations that are on it. */
 const OPERATION_BYTES_MAX = 16 * 1024 * 1024 - 64 * 1024;
 
+/**
+ * Limits for unanswered operations. Beyond them a call is rejected immediately, before any of it is sent.
+ *
+ * Single calls and multi-key calls are counted separately, so that a large multi-key call doesn't get single calls rejected. A
+ * multi-key call is accepted whole or not at all, because its caller already holds the keys and values in memory.
+ */
 export interface PendingLimits {
   /** Operations without an answer; at most 131,072. */
   readonly pendingCountMax: number;

@@ -55,8 +55,8 @@ import {
 } from './operation-table.js';
 
 /**
- * The unanswered operations of one shard, in three lists, each in the order of the calls. The rules for them are in
- * shard-queues.ts. `Stream` is what the operations are sent on.
+ * The unanswered operations of one shard, in three lists, each in the order of the calls. `Stream` is what
+ * the operations are sent on.
  */
 export interface ShardQueue<Stream> {
   readonly index: number;

@@ -1,4 +1,4 @@
-/** Makes the calls for operations from the arguments of the public API. Every function throws INVALID_ARGUMENT. */
+/** Builds the `Call` for each operation from the public API's arguments. Every function throws INVALID_ARGUMENT. */
 import { concatBytes, copyBytes, encodeUtf8, equalBytes, QuorateError, type Slot } from '../../base/index.js';
 import {
   CacheExpiryKind,
@@ -22,7 +22,6 @@ import {
 } from '../client-options.js';
 import { errorOf, writeOperation } from '../connections/operation.js';
 import {
-  decodeBytes,
   decodeJson,
   decodeString,
   encodeKey,
@@ -60,8 +59,6 @@ export function readWithMetaCall<T>(
 export function ttlCall(key: Key, options?: ReadOptions): Call<number | null> {
   const call = readCall(key, options, ({ found, ttlMs }) => (found ? ttlMs || Infinity : null));
   call.ttlOnly = true;
-  // For servers that don't know `ttlOnly` yet.
-  call.withMeta = true;
   return call;
 }
 
@@ -164,7 +161,7 @@ export const readWritten: AnswerReader<Written> = ({ version }) => ({ version })
 export const readApplied: AnswerReader<Applied> = ({ applied, version }) => ({ applied, version });
 
 export const readBytes: AnswerReader<Uint8Array | null> = ({ found, bytes, valueStart, valueEnd }) =>
-  found ? decodeBytes(bytes, valueStart, valueEnd) : null;
+  found ? copyBytes(bytes, valueStart, valueEnd) : null;
 export const readString: AnswerReader<string | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? decodeString(bytes, valueStart, valueEnd) : null;
 const readJson: AnswerReader<unknown> = ({ found, bytes, valueStart, valueEnd }) =>
@@ -178,7 +175,8 @@ export function readerOf<T>(form: unknown): AnswerReader<T | null> {
   throw invalidArgument('as', form, "'bytes', 'string' or 'json'");
 }
 
-/** Makes the calls that concern more than one key of a shard: transactions, pages of a scan, and clearing. */
+// Operations on more than one key of a shard
+
 type ResultsOf<Steps extends readonly Call<unknown>[]> = {
   -readonly [I in keyof Steps]: Steps[I] extends Call<infer T> ? T : never;
 };

@@ -1,4 +1,4 @@
-/** A namespace as the program sees it: checks arguments, asks the near cache first, and counts. namespace.ts describes it. */
+/** Implements the `Namespace` interface of namespace.ts, and keeps a client's namespaces by name. */
 import { QuorateError } from '../../base/index.js';
 import { checkFunction, checkOptions, invalidArgument } from '../arguments.js';
 import { beforeDeadline, sharedDeadline } from '../calls/multi-step.js';
@@ -41,6 +41,7 @@ const FALLBACK_RATIO = 1 / 3;
 
 type Outcome = ClientEventMap['read']['outcome'];
 
+/** Checks arguments, asks the near cache first, and counts hits and misses. */
 class CachedNamespace<T> implements Namespace<T> {
   private readonly store: EntryStore;
   private readonly loading: Loading;
@@ -202,11 +203,10 @@ class CachedNamespace<T> implements Namespace<T> {
   }
 }
 
-/** The namespaces of one client, by their names. A name has one near cache and one set of counts, however often it is asked for. */
-
 /** Markers of tags and leases have keys that begin with this. */
 const RESERVED = /^quorate(:|$)/;
 
+/** The namespaces of one client, by their names. A name has one near cache and one set of counts, however often it is asked for. */
 export class Namespaces {
   /** For `cache.getOrLoad`: keys as they are. */
   readonly withoutPrefix: CachedNamespace<unknown>;

@@ -33,6 +33,7 @@ import {
   type StoredTag,
 } from './value-coder.js';
 
+const LEASE_PREFIX = 'quorate:lease:';
 /** A lease lasts this much longer than its loader may take, for the calls before and after it. */
 const LEASE_MARGIN_MS = 2000;
 
@@ -353,9 +354,7 @@ function waitedTooLong(waitMs: number): QuorateError {
  * version of the old value. Either way the loaded value is stored only if the key has not changed since. So any write or delete,
  * by any client, ends the lease.
  */
-const LEASE_PREFIX = 'quorate:lease:';
-
-export interface LoadLease {
+interface LoadLease {
   readonly token: number;
   /** When it was asked for. It lasts at least its time to live from then on. */
   readonly askedAt: MonoMs;

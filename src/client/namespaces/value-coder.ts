@@ -1,4 +1,10 @@
-/** Turns the values of a namespace into bytes and back: schema, codec and compression. No value changes on the way. */
+/**
+ * Converts a namespace's values to bytes and back: schema, codec and compression. A value always comes back unchanged.
+ *
+ * A stored entry is two bytes that can't begin a text, followed by a protobuf message (docs/formats-wire.md, "Entries of
+ * namespaces"). Plain JSON and plain bytes that need none of its fields are stored as is, so that other clients can read and write
+ * them.
+ */
 import { concatBytes, isBytes, QuorateError } from '../../base/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../codec/cache/index.js';
 import type { ValueFormat, ValueFormats } from '../../ports/index.js';
@@ -6,11 +12,6 @@ import { messageOf } from '../client-events.js';
 import { decodeJson, encodeJson, isPlainObject } from '../keys-and-values.js';
 import type { Codec, CodecName, StandardSchema } from './namespace.js';
 
-/**
- * What a namespace stores under a key (docs/formats-wire.md, "Entries of namespaces"): two bytes that begin no text, and a
- * protobuf message. Plain JSON and plain bytes that need none of its fields are stored as they are, so that other clients can read
- * and write them.
- */
 export { EntryKind, type StoredEntry, type StoredTag } from '../../codec/cache/index.js';
 
 const MARK = Uint8Array.of(0xff, 0x51);

@@ -21,7 +21,6 @@ import { decodeString, decodeValue, encodeKey, type Key } from '../keys-and-valu
 import { CALL_OPTIONS } from '../keys/key-operations.js';
 import { WatchStream, type WatchStreamOwner } from './watch-stream.js';
 
-/** The public types of `cache.watch`. */
 export interface WatchOptions {
   /** Keys with this prefix, or with any of these. Without `prefix` and `key`: all keys. At most 64 of both together. */
   readonly prefix?: Key | readonly Key[];
@@ -304,10 +303,6 @@ function bytesOf({ event }: Item): number {
   return ITEM_BYTES + (event === null || event === 'resync' ? 0 : event.key.length + event.value.length);
 }
 
-/**
- * Where a watch is: a position in each shard. Every event has one, so making the next one must be cheap. A `WatchPosition`
- * is therefore a change on top of an earlier one, and becomes text only when the program asks for it.
- */
 type Positions = ReadonlyMap<GroupId, PositionMessage>;
 
 /** After so many changes, and one more for each shard, they are folded into a new map. */
@@ -320,7 +315,11 @@ interface Change {
   readonly count: number;
 }
 
-export class WatchPosition {
+/**
+ * Where a watch is: a position in each shard. Every event has one, so making the next one must be cheap. A `WatchPosition`
+ * is therefore a change on top of an earlier one, and becomes text only when the program asks for it.
+ */
+class WatchPosition {
   constructor(
     private readonly base: Positions = new Map(),
     private readonly last: Change | null = null,
@@ -345,7 +344,7 @@ export class WatchPosition {
 }
 
 /** Throws INVALID_ARGUMENT. */
-export function parsePosition(text: unknown): { clusterId: string; position: WatchPosition } {
+function parsePosition(text: unknown): { clusterId: string; position: WatchPosition } {
   const read = typeof text === 'string' ? positionsFromText(text) : null;
   if (read === null)
     throw invalidArgument('from', text, "the position of an event or a watch, 'now' or 'oldest'");

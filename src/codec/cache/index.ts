@@ -3,7 +3,7 @@
  * server: it imports only `base`, and `codec/index.ts` doesn't import it.
  */
 export { Consistency } from '../../base/index.js';
-export { MalformedMessage, WireReader, WireType, WireWriter } from '../../base/protobuf/index.js';
+export { MalformedMessage } from '../../base/protobuf/index.js';
 export { CacheExpiryKind, NO_EXPIRY, type Expiry } from './expiry.js';
 export * from './generated/cache.js';
 export * from './messages.js';

@@ -59,11 +59,10 @@ export function isShardKind(kind: number): boolean {
   return kind >= OperationKind.transaction && kind <= OperationKind.clear;
 }
 
-/** The place of a watch in all shards, as text. The SDK and the HTTP API give it to programs, and take it back. */
-
 /** `1`, the cluster's id, and for each shard four numbers in base 36: shard, index, term and version. */
-const FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)$/;
+const POSITION_FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)$/;
 
+/** A watch's position in all shards, as the text that the SDK and the HTTP API hand out and accept. */
 export function positionsToText(clusterId: string, positions: ReadonlyMap<number, PositionMessage>): string {
   const shards = [...positions].map(([shard, { index, term, version }]) =>
     [shard, index, term, version].map((number) => number.toString(36)).join('.'),
@@ -75,7 +74,7 @@ export function positionsToText(clusterId: string, positions: ReadonlyMap<number
 export function positionsFromText(
   text: string,
 ): { clusterId: string; positions: Map<number, PositionMessage> } | null {
-  const [, clusterId, shards = ''] = FORM.exec(text) ?? [];
+  const [, clusterId, shards = ''] = POSITION_FORM.exec(text) ?? [];
   const positions = new Map<number, PositionMessage>();
   for (const part of shards.split('_').slice(1)) {
     const [shard = 0, index = 0, term = 0, version = 0] = part

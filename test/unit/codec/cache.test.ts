@@ -6,6 +6,7 @@ import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { ERROR_REASONS, InvariantError } from '../../../src/base/index.js';
+import { WireReader, WireWriter } from '../../../src/base/protobuf/index.js';
 import {
   Consistency,
   CacheExpiryKind,
@@ -23,8 +24,6 @@ import {
   PipelineResponseWriter,
   UNARY_REQUESTS,
   UNARY_RESPONSES,
-  WireReader,
-  WireWriter,
 } from '../../../src/codec/cache/index.js';
 
 const KEY = Uint8Array.of(107);
