@@ -1,6 +1,20 @@
-/** Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. */
-import { copyBytes, isBytes, QuorateError } from '../../base/index.js';
-import { invalidArgument } from '../invalid-argument.js';
+/**
+ * Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. Also has the key and value
+ * formats that all clients must agree on: hash tags for slots, and the value of a held lock.
+ */
+import {
+  copyBytes,
+  encodeUtf8,
+  equalBytes,
+  isBytes,
+  QuorateError,
+  SLOT_COUNT,
+  slotOfKey,
+  toHex,
+  type Slot,
+} from '../base/index.js';
+import type { Entropy } from '../ports/index.js';
+import { invalidArgument } from './arguments.js';
 
 /** A string is its UTF-8 bytes. At most 65,535 bytes. */
 export type Key = string | Uint8Array;
@@ -103,13 +117,9 @@ function isForeignPlain(prototype: unknown): boolean {
   );
 }
 
-/** Copies `bytes[start, end)`: a view would keep the whole message in memory. */
-export function decodeBytes(bytes: Uint8Array, start: number, end: number): Uint8Array {
-  return copyBytes(bytes, start, end);
-}
-
+/** Bytes are copied, because a view would keep the whole message in memory. */
 export function decodeValue(bytes: Uint8Array, form: 'bytes' | 'string' | 'json'): unknown {
-  return (form === 'bytes' ? decodeBytes : form === 'string' ? decodeString : decodeJson)(
+  return (form === 'bytes' ? copyBytes : form === 'string' ? decodeString : decodeJson)(
     bytes,
     0,
     bytes.length,
@@ -127,4 +137,31 @@ export function decodeJson(bytes: Uint8Array, start: number, end: number): unkno
   } catch (error) {
     throw new QuorateError('WRONG_TYPE', 'the value is not JSON', {}, { cause: error });
   }
+}
+
+/** For each slot the lowest number, from 1, whose digits have that slot; 0 until it is found. */
+const tagNumbers = new Uint32Array(SLOT_COUNT);
+let tagsTried = 0;
+
+/**
+ * A hash tag, with its braces, that maps a key to this slot. The client uses it to put its own keys into a specific shard.
+ * All client versions must find the same tag, because they share these keys.
+ */
+export function hashTagOf(slot: Slot): string {
+  while (tagNumbers[slot] === 0) tagNumbers[slotOfKey(encodeUtf8(String(++tagsTried)))] ||= tagsTried;
+  return `{${tagNumbers[slot]}}`;
+}
+
+/** A held lock's value is this prefix and random digits that identify its owner. */
+const OWNER_PREFIX = 'held by ';
+const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
+const RANDOM_BYTES = 16;
+
+export function drawLockValue(entropy: Entropy): Uint8Array {
+  return encodeUtf8(OWNER_PREFIX + toHex(entropy.bytes(RANDOM_BYTES)));
+}
+
+export function isLockValue(value: Uint8Array): boolean {
+  const { length } = PREFIX_BYTES;
+  return value.length === length + 2 * RANDOM_BYTES && equalBytes(value.subarray(0, length), PREFIX_BYTES);
 }
