@@ -3,21 +3,12 @@
  * cache's hits, misses, puts and deletes. The cells of an operation and outcome are looked up once, when they are first needed.
  */
 import type { Counter, ErrorReason, Histogram, MetricsRegistry } from '../base/index.js';
+import { Outcome } from '../kv/index.js';
 
 const MS_A_SECOND = 1000;
 
-/**
- * How an operation ended: it was done, it ran and was refused, it was certainly not applied, or that is not known.
- */
-export const Outcome = { ok: 0, error: 1, failed: 2, unknown: 3 } as const;
-export type Outcome = (typeof Outcome)[keyof typeof Outcome];
 /** Values of the label `outcome`, by number. */
 const OUTCOME_NAMES: readonly string[] = ['ok', 'error', 'failed', 'unknown'];
-
-/** The outcome of an operation that failed for this reason. */
-export function outcomeOf(reason: ErrorReason): Outcome {
-  return reason === 'OUTCOME_UNKNOWN' || reason === 'INTERNAL' ? Outcome.unknown : Outcome.failed;
-}
 
 /** Which of the cache's metrics an operation counts for. */
 export type CacheUse = 'get' | 'put' | 'delete' | 'none';

@@ -20,10 +20,6 @@ export interface VersionRange {
 
 export const KNOWN_VERSIONS: VersionRange = { min: CLUSTER_VERSION_MIN, max: CLUSTER_VERSION_MAX };
 
-export const SESSIONS_SINCE = FIRST_CLUSTER_VERSION;
-export const SLOTS_CHECKED_SINCE = FIRST_CLUSTER_VERSION;
-export const TRANSACTIONS_SINCE = FIRST_CLUSTER_VERSION;
-
 export function knowsVersion(range: VersionRange, version: number): boolean {
   return range.min <= version && version <= range.max;
 }

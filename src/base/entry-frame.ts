@@ -1,11 +1,12 @@
 /**
  * Encoding of a normal log entry, which is the same for every state machine:
  *
- *   u8 version (1) | u64 timestampMs | u32 count | (u32 length | command)…
+ *   u8 version (1) | u64 timestampMs | u32 count | (u32 length | command)… | [u64 aheadOfWallMs]
  *
  * `timestampMs` is the leader's log clock. An entry without commands only advances the group's time.
+ * `aheadOfWallMs` is there only while the log clock is ahead of the leader's wall clock.
  */
-import { readU32, writeU32, type ByteWriter } from './bytes.js';
+import { ByteWriter, readU32, writeU32 } from './bytes.js';
 
 export const ENTRY_VERSION = 1;
 export const ENTRY_HEADER_BYTES = 13;
@@ -37,6 +38,14 @@ export function finishEntry(w: ByteWriter, timestampMs: number, count: number): 
   w.putU32(1, high);
   w.putU32(5, timestampMs - high * 4294967296);
   w.putU32(9, count);
+}
+
+/** A copy of the entry that tells every replica how far the log clock is ahead of the wall clock. */
+export function withWallClock(data: Uint8Array, aheadOfWallMs: number): Uint8Array {
+  const w = new ByteWriter(data.length + 8);
+  w.bytes(data);
+  w.u64(Math.min(Math.round(aheadOfWallMs), entryStampMs(data)));
+  return w.view();
 }
 
 /** Changes the timestamp of an encoded entry in place. */

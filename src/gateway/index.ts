@@ -1,6 +1,5 @@
 /** Routes a client's command to the leader of its shard, in order, and brings the result back. */
 export {
-  EXPIRY_MS_MAX,
   PendingCounts,
   SCRATCH_BYTES_KEPT_MAX,
   type ClusterDirectory,

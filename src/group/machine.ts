@@ -101,11 +101,6 @@ export interface Machine extends StateMachine {
    * has a time of day.
    */
   aheadOfWallMs?: number;
-  /**
-   * Rewrites an entry that is about to be proposed, so that it says how long its items live instead of until
-   * which time of day.
-   */
-  makeExpiriesRelative?(entry: Uint8Array, wallMs: number): void;
   /** The cluster version that the group's log has reached. Absent for the meta group, whose state has it. */
   readonly clusterVersion?: number;
   /** The change feed. Absent for the meta group. */
@@ -148,10 +143,10 @@ export interface MachineMemory extends ValueLengths {
   readonly evictor: Evictor | null;
   /** Writes the command that frees the memory of items which the evictor has chosen. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
-  /** Whether the command's keys can go straight to disk, so that it needn't be refused for want of memory. */
-  mayWriteToDisk(bytes: Uint8Array, start: number, end: number): boolean;
-  /** Whether the command only replaces a value in memory with one that is no larger. */
-  addsNothing(bytes: Uint8Array, start: number, end: number): boolean;
+  /** Whether the keys of the last `growthOf` can go straight to disk, so that the command may run while memory is full. */
+  mayWriteToDisk(): boolean;
+  /** Whether that command only replaces a value in memory with one that is no larger. */
+  addsNothing(): boolean;
   /** Null unless the shard may have items on disk. */
   readonly coldTier: ColdTier | null;
   /** Whether the key of database 0 is on disk. */

@@ -114,16 +114,15 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly budget: Budget;
   readonly rules: ShardRules;
   readonly readOnly: ReadOnlyMode;
-  /** See `encodeRuleCommand` in rules/rule-commands.ts. */
+  /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict; null without a budget, or if neither the policy nor a rule lets any go. */
   readonly evictor: Evictor | null;
   /** Writes the command that frees the memory of items which the evictor has chosen. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
-  /** See cold/disk-fallback.ts. */
-  mayWriteToDisk(bytes: Uint8Array, start: number, end: number): boolean;
-  /** See eviction/overwrite.ts. */
-  addsNothing(bytes: Uint8Array, start: number, end: number): boolean;
+  /** These two are about the request of the last `growthOf`; see requests/admission.ts. */
+  mayWriteToDisk(): boolean;
+  addsNothing(): boolean;
   /** Null unless the shard may have cold items. */
   readonly coldTier: ColdTier | null;
   /** Whether the key of database 0 is on disk. It doesn't count as a use. */
@@ -141,11 +140,9 @@ export interface Kv extends StateMachine, ValueLengths {
   rehash(): StateRehash;
   /**
    * How far the shard's time is ahead of the wall clock, in milliseconds; 0 while they agree. Not part of the state:
-   * reads subtract it, to answer by the wall clock. Writes can't see it.
+   * reads subtract it, to answer by the wall clock. Writes get it from their entry.
    */
   aheadOfWallMs: number;
-  /** Replaces absolute expiries in an entry that is about to be proposed by relative ones (relative-expiry.ts). */
-  makeExpiriesRelative(entry: Uint8Array, wallMs: number): void;
   /** The shard's changes, for readers. After a snapshot was loaded the caller must set its position (`restartAt`). */
   readonly feed: ChangeFeed;
   /**

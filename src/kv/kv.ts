@@ -20,22 +20,22 @@ import {
   ShortBytesError,
   type LogIndex,
   type Term,
+  type VersionRange,
 } from '../base/index.js';
 import type { EntryResults, SnapshotLoader, SnapshotSource, StateRehash } from '../ports/index.js';
 import type { Kv, KvFigures, KvOptions, ReadStatus } from './api.js';
 import type { ColdTier } from './cold/cold-tier.js';
-import { mayWriteToDisk } from './cold/disk-fallback.js';
 import type { Budget } from './eviction/budget.js';
 import { isWriteOp } from './encoding/command-encoding.js';
+import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { Digest } from './table/hashing.js';
 import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evictor.js';
-import { addsNothing } from './eviction/overwrite.js';
 import type { FeedLimits } from './feed/feed-window.js';
 import { ChangeFeed } from './feed/feed.js';
 import type { Item } from './table/item.js';
 import { hashState } from './state/state-hash.js';
 import { hashText, StateHashHistory } from './state/state-hash-history.js';
-import { encodeDemote, encodeEvict, encodeReap } from './commands/internal-commands.js';
+import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-commands.js';
 import { KvRehash } from './state/rehash.js';
 import { KvError, Tag } from './encoding/result.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
@@ -44,14 +44,12 @@ import type { DatabaseFigures, Databases } from './state/databases.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
 import type { ItemRef } from './table/table.js';
-import { makeExpiriesRelative } from './encoding/relative-expiry.js';
-import { RequestRunner } from './request-runner.js';
-import { encodeRuleCommand } from './rules/rule-commands.js';
+import { RequestRunner } from './requests/request-runner.js';
+import { encodeRuleCommand } from './requests/rule-commands.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './usage/key-sampler.js';
-import { SLICE_STEPS } from './work/work-budget.js';
-import { WorkDebt } from './work/work-debt.js';
+import { SLICE_STEPS, WorkDebt } from './work/work-budget.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 
@@ -84,6 +82,7 @@ class ShardKv implements Kv, LocalState {
   aheadOfWallMs = 0;
   private readonly writes: RequestRunner;
   private readonly reads: RequestRunner;
+  private readonly versions: VersionRange;
   private readonly sliceSteps: number;
   private readonly mayPause: boolean;
   private readonly skippedIn: KvOptions['skippedIn'];
@@ -118,9 +117,12 @@ class ShardKv implements Kv, LocalState {
     this.state.feed = this.feed;
     const createRunner = (local: LocalState | null): RequestRunner =>
       new RequestRunner(
-        new CommandContext(this.state, local, valueBytesMax, versions, options.scripts ?? null),
+        new CommandContext(this.state, local, valueBytesMax),
         this.state,
+        versions,
+        options.scripts ?? null,
       );
+    this.versions = versions;
     this.writes = createRunner(null);
     this.reads = createRunner(this);
     this.skippedIn = options.skippedIn;
@@ -154,10 +156,6 @@ class ShardKv implements Kv, LocalState {
 
   get clusterVersion(): number {
     return this.state.clusterVersion;
-  }
-
-  makeExpiriesRelative(entry: Uint8Array, wallMs: number): void {
-    makeExpiriesRelative(entry, wallMs);
   }
 
   get isPaused(): boolean {
@@ -366,13 +364,13 @@ class ShardKv implements Kv, LocalState {
     else encodeEvict(out, items);
   }
 
-  mayWriteToDisk(bytes: Uint8Array, start: number, end: number): boolean {
-    return mayWriteToDisk(this.state, bytes, start, end);
+  mayWriteToDisk(): boolean {
+    return mayWriteToDisk(this.state);
   }
 
-  addsNothing(bytes: Uint8Array, start: number, end: number): boolean {
+  addsNothing(): boolean {
     // A lookup would disturb a paused request.
-    return !this.isApplying && addsNothing(this.state, bytes, start, end);
+    return !this.isApplying && addsNothing(this.state);
   }
 
   get coldTier(): ColdTier | null {
@@ -534,7 +532,7 @@ class ShardKv implements Kv, LocalState {
       this.setEviction(this.policy, this.evictionSeed);
       this.hashHistory.clear();
     };
-    return new KvSnapshotLoader(this.writes.context.versions, install, this.state.cold, this.state.limits);
+    return new KvSnapshotLoader(this.versions, install, this.state.cold, this.state.limits);
   }
 
   /** Checks the whole entry, then advances the shard's time. Returns false, and changes nothing, when it is malformed. */
@@ -545,7 +543,9 @@ class ShardKv implements Kv, LocalState {
       if (frame.u8() !== ENTRY_VERSION) return false;
       const timestampMs = frame.u64();
       for (let left = frame.u32(); left > 0; left--) frame.skip(frame.u32());
-      if (frame.remaining !== 0) return false;
+      const aheadOfWallMs = frame.remaining > 0 ? frame.u64() : 0;
+      if (frame.remaining !== 0 || aheadOfWallMs > timestampMs) return false;
+      this.writes.context.aheadOfWallMs = aheadOfWallMs;
       this.readDebt.onTime(Math.max(0, timestampMs - state.timestampMs));
       state.beginEntry(timestampMs);
       return true;

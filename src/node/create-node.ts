@@ -22,9 +22,8 @@ import {
   type NodeId,
   type VersionRange,
 } from '../base/index.js';
-import { CompiledScripts, createScriptRunner } from '../api/index.js';
 import type { ChangeSubscriptions } from '../group/index.js';
-import { createKv } from '../kv/index.js';
+import { CompiledScripts, createKv, ScriptRunner } from '../kv/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { CloseListener, ControlHandler, Instance, RpcHandlers } from '../ports/index.js';
 import { createRaft } from '../raft/index.js';
@@ -505,7 +504,7 @@ class QuorateNode implements Node {
       cold: (this.cold = openColdTier(ports, settings.data, this.fatal)),
       createRaft: this.options.createRaft ?? createRaft,
       createKv: this.options.createKv ?? createKv,
-      scripts: createScriptRunner(this.compiledScripts),
+      scripts: new ScriptRunner(this.compiledScripts),
       compiledScripts: this.compiledScripts,
       versions: this.versions,
       clusterId: membership.clusterId,

@@ -1,11 +1,10 @@
 import { createSha1 } from '../../src/adapters/sha1.js';
-import { CompiledScripts, createScriptRunner } from '../../src/api/index.js';
 import { ByteWriter, fromHex } from '../../src/base/index.js';
-import { beginScript, putValue, type Script } from '../../src/kv/index.js';
+import { beginScript, CompiledScripts, putValue, ScriptRunner, type Script } from '../../src/kv/index.js';
 
 /** One for the whole process: no script sees what others left. */
 export const compiledScripts = new CompiledScripts(createSha1);
-export const scriptRunner = createScriptRunner(compiledScripts);
+export const scriptRunner = new ScriptRunner(compiledScripts);
 
 export function scriptOf(source: string): Script {
   const text = Buffer.from(source);

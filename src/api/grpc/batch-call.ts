@@ -22,7 +22,7 @@ import {
   UNARY_REQUESTS,
   type RequestHeader,
 } from '../../codec/cache/index.js';
-import { beginMany, encodeKeyCommand, KEY_BYTES_MAX, Op, putKey, skipResult, Tag } from '../../kv/index.js';
+import { beginCall, commandNamed, KEY_BYTES_MAX, putValue, skipResult, Tag } from '../../kv/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';
 import { BATCH_OPERATIONS_MAX, MESSAGE_MARGIN_BYTES } from './limits.js';
@@ -146,11 +146,8 @@ export class BatchCall implements ResultSink {
     if (first === undefined) return;
     const { scratch } = this.deps;
     scratch.reset();
-    if (withMeta) encodeKeyCommand(scratch, Op.getMeta, first);
-    else {
-      beginMany(scratch, Op.mget, keys.length);
-      for (const key of keys) putKey(scratch, key);
-    }
+    beginCall(scratch, commandNamed(withMeta ? 'get-with-meta' : 'mget'));
+    for (const key of keys) putValue(scratch, key);
     this.submit(slotOfKey(first), items);
   }
 

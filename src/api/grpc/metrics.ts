@@ -1,7 +1,8 @@
 /** Metrics of the gRPC front end: the metrics that every front end has, and the number of operations without an answer. */
 import { OVERLOADED_HELP, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
-import { FrontEndMetrics, Outcome, outcomeOf, type CacheUse } from '../front-end-metrics.js';
+import { Outcome, outcomeOf } from '../../kv/index.js';
+import { FrontEndMetrics, type CacheUse } from '../front-end-metrics.js';
 
 const PROTOCOL = 'grpc';
 

@@ -11,8 +11,8 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
-import { KvError, Tag } from '../../kv/index.js';
-import { ResultFlag, type Refusal } from './operation.js';
+import { KvError, readErrorText, Tag } from '../../kv/index.js';
+import { invalid, ResultFlag, type Refusal } from './operation.js';
 
 /** Errors of the state machine as clients get them. */
 export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
@@ -24,7 +24,12 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'TOO_LARGE',
     message: 'the value or the result is larger than this server allows',
   },
-  [KvError.invalidExpire]: { reason: 'INVALID_ARGUMENT', message: 'the expiry is out of range' },
+  [KvError.other]: { reason: 'INVALID_ARGUMENT', message: 'the command was rejected' },
+  [KvError.stringTooLong]: {
+    reason: 'TOO_LARGE',
+    message: 'the value would be larger than this server allows',
+  },
+  [KvError.keyExists]: { reason: 'INVALID_ARGUMENT', message: 'the key exists' },
   [KvError.notFloat]: { reason: 'NOT_A_NUMBER', message: 'the value is not a decimal number' },
   [KvError.infinite]: { reason: 'OVERFLOW', message: 'the sum would not be finite' },
   [KvError.notServedYet]: {
@@ -124,7 +129,8 @@ export class OperationOutcome {
       this.message = reader.string16();
       this.suggestedLeader = reader.u32();
     } else if (tag === Tag.error) {
-      const refusal = KV_REFUSALS[reader.u8() as KvError];
+      const error = reader.u8() as KvError;
+      const refusal = error === KvError.other ? invalid(readErrorText(reader)) : KV_REFUSALS[error];
       this.refuse(refusal ?? { reason: 'INTERNAL', message: 'refused for an unknown reason' });
     } else {
       try {

@@ -14,24 +14,19 @@ import {
 } from '../../codec/cache/index.js';
 import { readFlags } from '../../group/index.js';
 import {
-  beginCas,
-  beginMany,
-  beginSet,
-  encodeCad,
-  encodeExpire,
-  encodeIncrBy,
-  encodeKeyCommand,
-  ExpiryKind,
+  beginCall,
+  Command,
+  commandNamed,
+  EXPIRY_MS_MAX,
   HeaderFlag,
   KEY_BYTES_MAX,
-  Op,
-  putKey,
+  putNumber,
   putSessionFields,
   putValue,
-  SetFlag,
+  putWord,
   type SessionFieldsSlot,
 } from '../../kv/index.js';
-import { EXPIRY_MS_MAX, SESSION_LIFETIME_MS, type ClusterDirectory } from '../../gateway/index.js';
+import { SESSION_LIFETIME_MS, type ClusterDirectory } from '../../gateway/index.js';
 import { STALENESS_MS_DEFAULT } from './limits.js';
 
 /** One operation. Its key and value are positions in bytes that the caller has; `PipelineRequestReader` has this form. */
@@ -68,6 +63,24 @@ export interface Refusal {
 export function invalid(message: string): Refusal {
   return { reason: 'INVALID_ARGUMENT', message };
 }
+
+const GET = commandNamed('get');
+const GET_WITH_META = commandNamed('get-with-meta');
+const PTTL = commandNamed('pttl');
+const SET = commandNamed('set');
+const COMPARE_AND_SET = commandNamed('compare-and-set');
+const COMPARE_AND_DELETE = commandNamed('compare-and-delete');
+const DEL = commandNamed('del');
+const INCRBY = commandNamed('incrby');
+const PEXPIRE = commandNamed('pexpire');
+const PEXPIREAT = commandNamed('pexpireat');
+const PERSIST = commandNamed('persist');
+/** SET's option for each `CacheSetCondition`. */
+const CONDITIONS: Readonly<Record<number, string>> = {
+  [CacheSetCondition.none]: '',
+  [CacheSetCondition.ifAbsent]: 'nx',
+  [CacheSetCondition.ifPresent]: 'xx',
+};
 
 const NO_KIND = invalid('the operation has no kind, or this server does not know it');
 const ONLY_ON_STREAM = invalid(
@@ -168,35 +181,44 @@ export function encodeOperation(
   if (keyEnd - keyStart > KEY_BYTES_MAX) return KEY_TOO_LARGE;
   switch (op.kind) {
     case OperationKind.get:
-      encodeKeyCommand(
-        w,
-        op.ttlOnly ? Op.ttl : op.withMeta ? Op.getMeta : Op.get,
-        keySource,
-        keyStart,
-        keyEnd,
-      );
+      beginKeyCall(w, op.ttlOnly ? PTTL : op.withMeta ? GET_WITH_META : GET, 0, op, keySource);
       return null;
     case OperationKind.set:
-      return encodeSet(w, op, keySource, valueSource, valueBytesMax, versioned);
-    case OperationKind.compareAndSet:
-      return encodeCompareAndSet(w, op, keySource, valueSource, valueBytesMax, flags);
+    case OperationKind.compareAndSet: {
+      const isSet = op.kind === OperationKind.set;
+      const refusal = refuseWrite(op, valueBytesMax);
+      if (refusal !== null) return refusal;
+      const condition = isSet ? CONDITIONS[op.condition] : '';
+      if (condition === undefined) return BAD_CONDITION;
+      beginKeyCall(w, isSet ? SET : COMPARE_AND_SET, isSet ? versioned : flags, op, keySource);
+      putValue(w, valueSource, op.valueStart, op.valueEnd);
+      if (!isSet) putNumber(w, op.expectedVersion);
+      if (condition !== '') putWord(w, condition);
+      if (op.keepTtl) putWord(w, 'keepttl');
+      if (op.expiryKind === CacheExpiryKind.none) return null;
+      putWord(w, op.expiryKind === CacheExpiryKind.at ? 'pxat' : 'px');
+      putNumber(w, op.expiryMs);
+      return null;
+    }
     case OperationKind.compareAndDelete:
-      encodeCad(w, op.expectedVersion, keySource, keyStart, keyEnd, flags);
+      beginKeyCall(w, COMPARE_AND_DELETE, flags, op, keySource);
+      putNumber(w, op.expectedVersion);
       return null;
     case OperationKind.delete:
-      beginMany(w, Op.del, 1, flags);
-      putKey(w, keySource, keyStart, keyEnd);
+      beginKeyCall(w, DEL, flags, op, keySource);
       return null;
     case OperationKind.increment:
-      encodeIncrBy(w, BigInt(op.delta), keySource, keyStart, keyEnd, versioned);
+      beginKeyCall(w, INCRBY, versioned, op, keySource);
+      putNumber(w, op.delta);
       return null;
     case OperationKind.touch:
       if (op.expiryKind === CacheExpiryKind.none) return NO_EXPIRY;
       if (!isExpiry(op)) return BAD_EXPIRY;
-      encodeExpire(w, 0, EXPIRY_KINDS[op.expiryKind], op.expiryMs, keySource, keyStart, keyEnd, flags);
+      beginKeyCall(w, op.expiryKind === CacheExpiryKind.at ? PEXPIREAT : PEXPIRE, flags, op, keySource);
+      putNumber(w, op.expiryMs);
       return null;
     case OperationKind.persist:
-      encodeKeyCommand(w, Op.persist, keySource, keyStart, keyEnd, versioned);
+      beginKeyCall(w, PERSIST, versioned, op, keySource);
       return null;
     case OperationKind.transaction:
     case OperationKind.scan:
@@ -236,11 +258,17 @@ export function encodeWithSession(
   return null;
 }
 
-const EXPIRY_KINDS: Readonly<Record<CacheExpiryKind, number>> = {
-  [CacheExpiryKind.none]: ExpiryKind.none,
-  [CacheExpiryKind.ttl]: ExpiryKind.relative,
-  [CacheExpiryKind.at]: ExpiryKind.absolute,
-};
+/** Starts a call whose first argument is the operation's key. */
+export function beginKeyCall(
+  w: ByteWriter,
+  command: Command,
+  headerFlags: number,
+  { keyStart, keyEnd }: KeyOperation,
+  keySource: Uint8Array,
+): void {
+  beginCall(w, command, headerFlags);
+  putValue(w, keySource, keyStart, keyEnd);
+}
 
 function isExpiry(op: OperationFields): boolean {
   return op.expiryKind === CacheExpiryKind.none || (op.expiryMs >= 1 && op.expiryMs <= EXPIRY_MS_MAX);
@@ -250,42 +278,5 @@ function refuseWrite(op: OperationFields, valueBytesMax: number): Refusal | null
   if (op.valueEnd - op.valueStart > valueBytesMax) return VALUE_TOO_LARGE;
   if (!isExpiry(op)) return BAD_EXPIRY;
   if (op.keepTtl && op.expiryKind !== CacheExpiryKind.none) return TWO_EXPIRIES;
-  return null;
-}
-
-function encodeSet(
-  w: ByteWriter,
-  op: OperationFields,
-  keySource: Uint8Array,
-  valueSource: Uint8Array,
-  valueBytesMax: number,
-  headerFlags: number,
-): Refusal | null {
-  const refusal = refuseWrite(op, valueBytesMax);
-  if (refusal !== null) return refusal;
-  let flags: number = op.keepTtl ? SetFlag.keepTtl : 0;
-  if (op.condition === CacheSetCondition.ifAbsent) flags |= SetFlag.ifAbsent;
-  else if (op.condition === CacheSetCondition.ifPresent) flags |= SetFlag.ifPresent;
-  else if (op.condition !== CacheSetCondition.none) return BAD_CONDITION;
-  beginSet(w, flags, EXPIRY_KINDS[op.expiryKind], op.expiryMs, headerFlags);
-  putKey(w, keySource, op.keyStart, op.keyEnd);
-  putValue(w, valueSource, op.valueStart, op.valueEnd);
-  return null;
-}
-
-function encodeCompareAndSet(
-  w: ByteWriter,
-  op: OperationFields,
-  keySource: Uint8Array,
-  valueSource: Uint8Array,
-  valueBytesMax: number,
-  headerFlags: number,
-): Refusal | null {
-  const refusal = refuseWrite(op, valueBytesMax);
-  if (refusal !== null) return refusal;
-  const flags = op.keepTtl ? SetFlag.keepTtl : 0;
-  beginCas(w, op.expectedVersion, flags, EXPIRY_KINDS[op.expiryKind], op.expiryMs, headerFlags);
-  putKey(w, keySource, op.keyStart, op.keyEnd);
-  putValue(w, valueSource, op.valueStart, op.valueEnd);
   return null;
 }

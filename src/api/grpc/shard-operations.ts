@@ -3,14 +3,7 @@
  * file checks them, encodes their commands, and turns the results into the messages that clients get.
  */
 import { ACTS, KeyUse, type AuditEvent } from '../../access/index.js';
-import {
-  ByteReader,
-  ByteWriter,
-  slotOfKey,
-  TRANSACTIONS_SINCE,
-  type Correlated,
-  type MonoMs,
-} from '../../base/index.js';
+import { ByteReader, ByteWriter, slotOfKey, type Correlated, type MonoMs } from '../../base/index.js';
 import {
   MalformedMessage,
   OperationKind,
@@ -22,29 +15,22 @@ import {
 } from '../../codec/cache/index.js';
 import {
   appendCommand,
-  beginAppend,
-  beginCommand,
-  beginCopy,
+  beginCall,
   beginNestedCommands,
   beginTransaction,
-  CopyFlag,
+  commandNamed,
   DATABASE_COUNT,
-  encodeGetRange,
-  encodeItemProperty,
-  encodeKeyCommand,
   encodeScan,
   finishTransaction,
-  ItemProperty,
   KEY_BYTES_MAX,
   KvError,
-  Op,
+  PATTERN_BYTES_MAX,
   putDatabase,
-  putKey,
+  putNumber,
   putValue,
   putWatchedKey,
   putWriter,
   SCAN_COUNT_MAX,
-  SCAN_PATTERN_BYTES_MAX,
   skipResult,
   Tag,
   TRANSACTION_COMMANDS_MAX,
@@ -53,6 +39,7 @@ import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
 import { KV_REFUSALS, OperationOutcome, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
 import {
+  beginKeyCall,
   encodeOperation,
   invalid,
   KEY_TOO_LARGE,
@@ -86,7 +73,7 @@ const TRANSACTION_TOO_LARGE: Refusal = {
 };
 const PREFIX_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
-  message: `the prefix of a scan has fewer than ${SCAN_PATTERN_BYTES_MAX} bytes; each of *?[]\\ counts twice`,
+  message: `the prefix of a scan has fewer than ${PATTERN_BYTES_MAX} bytes; each of *?[]\\ counts twice`,
 };
 
 /** An operation inside a transaction, as far as its result needs it. */
@@ -154,11 +141,11 @@ export class ShardOperation {
     const { prefix, cursor, count, database } = SCAN_OPERATION.decode(body);
     const refusal = this.checkDatabase(database);
     if (refusal !== null) return refusal;
-    if (prefix.length >= SCAN_PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
+    if (prefix.length >= PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const escaped = [...prefix].flatMap((byte) =>
       GLOB_CHARACTERS.includes(byte) ? [BACKSLASH, byte] : [byte],
     );
-    if (escaped.length >= SCAN_PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
+    if (escaped.length >= PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const pattern = prefix.length === 0 ? null : Uint8Array.of(...escaped, STAR);
     const start = w.length;
     encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern);
@@ -169,7 +156,7 @@ export class ShardOperation {
 
   private encodeClear(w: ByteWriter, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const allKeys = new Uint8Array(0);
-    beginCommand(w, Op.flush, headerFlags);
+    beginCall(w, commandNamed('flushdb'), headerFlags);
     this.audit(this.guard.eventOf(this.request, ACTS.clear, allKeys));
     return this.guard.admitPrefix(this.request, ACTS.clear, KeyUse.write, allKeys, nowMs);
   }
@@ -182,7 +169,6 @@ export class ShardOperation {
     nowMs: MonoMs,
   ): Refusal | null {
     const { guard, deps } = this;
-    if (deps.clusterVersion() < TRANSACTIONS_SINCE) return KV_REFUSALS[KvError.notServedYet];
     const fields = TRANSACTION_COMPARISONS.decode(body);
     const { comparisons, database, writer, isRead, withExpiryTimes, clusterId } = fields;
     const { rangeOffset, rangeLength, isAppend, renameFrom } = fields;
@@ -219,6 +205,7 @@ export class ShardOperation {
       appendCommand(w, command.buffer, 0, command.length);
       command.reset();
     };
+    const begin = (name: string): void => beginKeyCall(command, commandNamed(name), 0, step, body);
     while (step.next()) {
       const { keyStart, keyEnd } = step;
       let { kind } = step;
@@ -230,30 +217,32 @@ export class ShardOperation {
       if (refusal !== null) return refusal;
       if (kind === OperationKind.get && this.isRangeRead) {
         command.reset();
-        const last = BigInt(rangeOffset + rangeLength - 1);
-        encodeGetRange(command, BigInt(rangeOffset), last, body, keyStart, keyEnd);
+        begin('getrange');
+        putNumber(command, rangeOffset);
+        putNumber(command, BigInt(rangeOffset) + BigInt(rangeLength - 1));
         flags = 0;
       } else if (kind === OperationKind.set && (isAppend || renameFrom.length > 0)) {
         command.reset();
-        if (isAppend) beginAppend(command);
-        else {
-          beginCopy(command, CopyFlag.move | CopyFlag.replace | CopyFlag.sourceRequired, database);
-          putKey(command, renameFrom, 0, renameFrom.length);
+        if (isAppend) {
+          begin('append');
+          putValue(command, body, step.valueStart, step.valueEnd);
+          // The result is a number.
+          kind = OperationKind.increment;
+        } else {
+          beginCall(command, commandNamed('rename'));
+          putValue(command, renameFrom);
+          putValue(command, body, keyStart, keyEnd);
         }
-        putKey(command, body, keyStart, keyEnd);
-        if (isAppend) putValue(command, body, step.valueStart, step.valueEnd);
-        // Both commands return a number.
-        kind = OperationKind.increment;
       }
       addCommand();
       if (this.withExpiryTimes) {
-        encodeKeyCommand(command, Op.expireTime, body, keyStart, keyEnd);
+        begin('pexpiretime');
         addCommand();
       }
       if (this.isRangeRead) {
-        encodeKeyCommand(command, Op.strlen, body, keyStart, keyEnd);
+        begin('strlen');
         addCommand();
-        encodeItemProperty(command, ItemProperty.version, body, keyStart, keyEnd);
+        begin('key-version');
         addCommand();
       }
       this.steps.push({ id: step.id, kind, flags: flags | ResultFlag.nested });

@@ -11,7 +11,6 @@ import {
   copyBytes,
   ShortBytesError,
   slotOfKey,
-  TRANSACTIONS_SINCE,
   type GroupId,
   type Slot,
 } from '../../base/index.js';
@@ -30,7 +29,6 @@ import {
   decodeChanges,
   encodeChanges,
   EventKind,
-  KvError,
   Tag,
   type Change,
   type Changes,
@@ -41,7 +39,6 @@ import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '.
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
-import { KV_REFUSALS } from './operation-outcome.js';
 import { invalid, readOf, refusalOfCluster, type Refusal } from './operation.js';
 
 const READS_MAX = 64;
@@ -184,7 +181,6 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
     if (all.length === 0) return NO_FILTER;
     const filterBytes = all.reduce((sum, { length }) => sum + length, 0);
     if (all.length > CHANGES_FILTERS_MAX || filterBytes > FILTER_BYTES_MAX) return FILTER_TOO_LARGE;
-    if (this.deps.clusterVersion() < TRANSACTIONS_SINCE) return KV_REFUSALS[KvError.notServedYet];
     if (gateway.shards().length === 0) return { reason: 'UNAVAILABLE', message: 'the node is starting' };
 
     // Copies, because views would keep the whole request in memory.

@@ -1,15 +1,15 @@
 /**
  * Runs the commands of one connection, and collects their replies.
  *
- * A command is found in the table, checked, and its function called. The function replies at once, or sends commands to
- * shards through the gateway; their results come back by token, and `replies` puts the replies in the order of the
+ * A command is found in the registry and checked. Then the node's function for it replies, or it is sent to shards
+ * through the gateway; their results come back by token, and `replies` puts the replies in the order of the
  * commands.
  */
 import type { Tracer } from '../../ports/index.js';
 import {
   assert,
   Consistency,
-  TRANSACTIONS_SINCE,
+  KNOWN_VERSIONS,
   type ByteWriter,
   type ErrorReason,
   type InputBudget,
@@ -17,27 +17,36 @@ import {
   type Slot,
 } from '../../base/index.js';
 import { readFlags } from '../../group/index.js';
-import { Op, putDatabase, Tag } from '../../kv/index.js';
-import { Outcome } from '../front-end-metrics.js';
+import {
+  Command,
+  findRow,
+  isWord,
+  Outcome,
+  putDatabase,
+  Tag,
+  writeSimple,
+  type Arguments,
+  type Join,
+} from '../../kv/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { ClientAccess } from './access/client-access.js';
+import { CommandSpec, DirectReplies, ShardAccess, type NodeCommand } from './dispatch/command-context.js';
 import { CommandObserver } from './statistics/command-observer.js';
 import { RequestSpans } from './statistics/request-spans.js';
-import { ShardAccess } from './commands/command-table.js';
-import { isWord } from './dispatch/arguments.js';
 import { ClientState } from './dispatch/client-state.js';
-import { notServedYetText, refusalOf, scriptRefusalOf, sizeRefusalOf } from './dispatch/command-check.js';
-import type { CommandSpec } from './dispatch/command-spec.js';
-import { DirectReplies } from './dispatch/direct-replies.js';
+import {
+  notServedYetText,
+  refusalOf,
+  scriptRefusalOf,
+  unknownCommandText,
+} from './dispatch/command-check.js';
 import type { ListenerRouting } from './dispatch/listener-routing.js';
-import { encodePart } from './dispatch/shard-submission.js';
+import { dispatch, encodePart } from './dispatch/shard-submission.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
 import type { PagedMget } from './multi-shard/paged-mget.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import type { ScanQuerySender } from './multi-shard/pending-parts.js';
-import type { Join } from './multi-shard/scatter-gather.js';
-import type { Arguments, RespParser } from './protocol/parser.js';
-import { writeSimple } from './protocol/reply-writer.js';
+import type { RespParser } from './protocol/parser.js';
 import { ReplyQueue, type ReadResender, type ReplyQueueDeps } from './reply-queue.js';
 import type { TransactionCaller, TransactionServer } from './transactions/queued-context.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
@@ -88,7 +97,7 @@ export class CommandRunner
   nowMs: MonoMs;
   /** The command read last was put back, since it has to wait for reads before it. */
   private isPutBack = false;
-  /** The command read last was put back until other nodes have answered (`CommandSpec.prepare`). */
+  /** The command read last was put back until other nodes have answered (`NodeCommand.prepare`). */
   private isPreparing = false;
   private isPrepared = false;
   /** The same, since it has to wait for the end of a CLIENT PAUSE. */
@@ -136,7 +145,7 @@ export class CommandRunner
   }
 
   get lastCommand(): string {
-    return this.server.commands.rows[this.row]?.name ?? 'NULL';
+    return this.server.commands[this.row]?.name ?? 'NULL';
   }
 
   /** Whether the commands under way have to go on before another one may run. */
@@ -172,72 +181,74 @@ export class CommandRunner
     const wasPrepared = this.isPrepared;
     if (client.wantedReplies !== 'on' && !this.isPutBack && !this.isPaused && !wasPrepared) client.endSkip();
     this.isPutBack = this.isPaused = this.isPrepared = false;
-    this.row = server.commands.find(args.bytes, args.start(0), args.end(0));
-    const spec = server.commands.rows[this.row];
-    const mayWrite = client.transaction.mayWrite && spec?.runsCommands === true;
-    if (server.pause.isActive && (mayWrite || server.pause.holds(spec))) {
+    this.row = findRow(args);
+    const spec = server.commands[this.row];
+    const node = spec?.node;
+    if (
+      server.pause.isActive &&
+      server.pause.holds(node?.runsCommands ? client.transaction.mayWrite : spec?.isWrite === true)
+    ) {
       args.putBack();
       this.isPaused = true;
       return;
     }
-    const refusal = refusalOf(spec, args, client);
-    if (spec === undefined && isHttp(args)) return this.quit();
-    if (spec === undefined || refusal !== '') return this.refuse(refusal);
-    const ofCommand = server.commands.rightsOf(this.row);
-    const tooLarge = sizeRefusalOf(spec, ofCommand, args, client);
-    if (tooLarge !== '') return this.deny(spec, tooLarge);
-    const rights = this.login.isNeededFor(ofCommand) ? ofCommand.resolve(args) : null;
-    const denial = rights === null ? '' : this.login.refusalOf(rights, args);
+    if (spec === undefined) return isHttp(args) ? this.quit() : this.refuse(unknownCommandText(args));
+    const command = spec.command.resolve(args);
+    const refusal = refusalOf(spec, command, args, client);
+    if (refusal !== '') return this.refuse(refusal);
+    const isChecked = this.login.isNeededFor(command);
+    const denial =
+      command.sizeErrorOf(args, client.tracking?.options.isBroadcast === false) ||
+      (isChecked ? this.login.refusalOf(command, args) : '');
     if (denial !== '') return this.deny(spec, denial);
     const disabled = scriptRefusalOf(spec, args, server);
     if (disabled !== '') return this.refuse(disabled);
-    if (spec.isNew && server.clusterVersion() < TRANSACTIONS_SINCE)
-      return this.refuse(notServedYetText(spec.name));
+    if (command.clusterVersion > KNOWN_VERSIONS.min && command.clusterVersion > server.clusterVersion())
+      return this.refuse(notServedYetText(command.name));
     this.flags = readFlags(Consistency.linearizable);
     if (this.routing.mode === 'moved') {
-      const anyReplica = client.readOnly && spec.flags.includes('readonly');
-      // A replica may be behind the leader, who has told the client already that the key changed.
+      const anyReplica = client.readOnly && command.flags.includes('readonly');
+      // A replica may be behind the leader, which may have sent the client an invalidation already.
       if (anyReplica && client.tracking === null) this.flags = readFlags(Consistency.follower);
-      const redirect = this.routing.redirectOf(spec.keys, args, anyReplica);
+      const redirect = this.routing.redirectOf(command, args, anyReplica);
       if (redirect !== '') return this.refuse(redirect);
     }
-    if (spec.prepare !== undefined && !wasPrepared && !this.prepare(spec)) return;
-    const isQueued = client.transaction.isOpen && !spec.runsInTransaction;
-    if (!isQueued && this.mustWait && server.commands.accessOf(this.row) === ShardAccess.once) {
+    if (node?.prepare !== undefined && !wasPrepared && !this.prepare(node)) return;
+    const isQueued = client.transaction.isOpen && !node?.runsInTransaction;
+    if (!isQueued && this.mustWait && spec.access === ShardAccess.once) {
       args.putBack();
       this.isPutBack = true;
       return;
     }
-    const excess = rights === null ? '' : this.login.admit(rights, args, this.nowMs);
+    const excess = isChecked ? this.login.admit(command, args, this.nowMs) : '';
     if (excess !== '') return this.deny(spec, excess);
-    if (ofCommand.isDeleting) this.login.noteDeletion(ofCommand, args, this.nowMs);
-    if (isQueued) return this.queue(spec);
-    if (client.tracking !== null) server.tracking.onCommand(client.tracking, spec, args);
-    server.scratch.reset();
-    spec.run(this);
+    if (command.isDeleting) this.login.noteDeletion(command, args, this.nowMs);
+    if (isQueued) return this.queue(spec, command);
+    if (client.tracking !== null) server.tracking.onCommand(client.tracking, command, args);
+    dispatch(this, spec, command);
     if (client.tracking !== null) endCaching(client, spec);
     assert(!replies.isWriting, 'a command began a reply and did not end it');
-    if (server.monitors.isActive) this.observer.tellMonitors(spec);
+    if (server.monitors.isActive) this.observer.tellMonitors(command);
   }
 
   /** Replies to a command that the parser skipped. */
   refuseOversized(): void {
     const { args, server, client } = this;
     client.endSkip();
-    this.row = server.commands.find(args.bytes, args.start(0), args.end(0));
-    const spec = server.commands.rows[this.row];
+    this.row = findRow(args);
+    const spec = server.commands[this.row];
     if (spec === undefined) this.refuse(args.excess);
     else this.deny(spec, args.excess);
   }
 
   /** Whether the command can run now. If not, it is put back until it can. */
-  private prepare(spec: CommandSpec): boolean {
+  private prepare(node: NodeCommand): boolean {
     const done = (): void => {
       this.isPreparing = false;
       this.isPrepared = true;
       if (!this.isClosed) this.source.onReply();
     };
-    if (spec.prepare?.(this.server, this.args, done)) return true;
+    if (node.prepare?.(this.server, this.args, done)) return true;
     this.args.putBack();
     this.isPreparing = true;
     return false;
@@ -247,7 +258,7 @@ export class CommandRunner
   private refuse(text: string): void {
     const { transaction } = this.client;
     this.server.statistics.commands.onRejected(this.row);
-    if (this.server.commands.rows[this.row]?.name === 'exec') {
+    if (this.server.commands[this.row]?.name === 'exec') {
       transaction.end();
       return this.replyError(`EXECABORT Transaction discarded because of: ${text.replace('ERR ', '')}`);
     }
@@ -256,7 +267,7 @@ export class CommandRunner
   }
 
   /** Refuses a command for its size, or for the rights or quotas of its user. Commands that rely on it must not run without it. */
-  private deny({ name, selectsDatabase }: CommandSpec, text: string): void {
+  private deny({ name, node }: CommandSpec, text: string): void {
     const { transaction, user } = this.client;
     // Without a login nothing runs anyway.
     if (user === null) return this.refuse(text);
@@ -264,17 +275,15 @@ export class CommandRunner
     if (name === 'discard') transaction.end();
     if (name === 'watch') (transaction.watched ??= new WatchedKeys()).break();
     this.refuse(text);
-    if (selectsDatabase && !transaction.isOpen) this.quit();
+    if (node?.selectsDatabase && !transaction.isOpen) this.quit();
   }
 
   /** Keeps the command until EXEC. */
-  private queue(spec: CommandSpec): void {
+  private queue({ access }: CommandSpec, command: Command): void {
     const { server, client, args, row } = this;
-    if (server.clusterVersion() < TRANSACTIONS_SINCE) return this.refuse(notServedYetText(spec.name));
     const { transaction } = client;
     const refusal = transaction.add(row, args, server.limits.commandBytesMax, server.input);
     if (refusal !== '') return this.refuse(refusal);
-    const access = server.commands.accessOf(row);
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
     this.login.audit.onQueued();
@@ -282,7 +291,7 @@ export class CommandRunner
     server.encoder.values = server.encoder.nulls = 0;
     writeSimple(this.beginReply(), 'QUEUED');
     this.endReply(Outcome.ok);
-    if (server.monitors.isActive) this.observer.tellMonitors(spec);
+    if (server.monitors.isActive) this.observer.tellMonitors(command);
   }
 
   runTransaction(): void {
@@ -390,7 +399,7 @@ export class CommandRunner
     const sequence = this.addCommand(keys, scratch.length);
     this.replies.keepCommand(sequence, slot, scratch);
     const { tracking } = this.client;
-    const spec = this.server.commands.rows[this.row];
+    const spec = this.server.commands[this.row];
     if (tracking !== null && spec) this.server.tracking.onSent(tracking, sequence, spec.name, this.args);
     this.submitScratch(slot, sequence);
   }
@@ -407,7 +416,7 @@ export class CommandRunner
 
   private addCommand(keys: number, bytes: number): number {
     const sequence = this.replies.addCommand(this.row, this.client.replyForm, keys, bytes, this.nowMs);
-    this.spans?.begin(sequence, this.server.commands.rows[this.row], this.args);
+    this.spans?.begin(sequence, this.server.commands[this.row]?.command, this.args);
     this.observer.onSent(sequence, this.nowMs);
     return sequence;
   }
@@ -448,7 +457,7 @@ export class CommandRunner
     this.replies.beginPage(mget, splitter.partCount, splitter.takePartOfKey());
     for (let part = 0; part < splitter.partCount; part++) {
       scratch.reset();
-      encodePart(scratch, Op.mget, mget, 0, 1, splitter, part);
+      encodePart(scratch, mget.command, mget, 0, splitter, part);
       this.submitPartOf(mget.database, splitter.slotOf(part));
     }
   }

@@ -1,8 +1,7 @@
 /**
  * Limits of the RESP front end that are not settings: Redis' own, and those that guard memory and the event loop
  * whatever the settings say. Those on unread replies and pending commands are in stream-flow-control.ts.
- *
- * The limits on a command's keys and arguments also apply to `redis.call`, so changing them needs a new cluster version.
+ * The limits on a command's keys and arguments are in kv/commands/command.ts.
  */
 
 // What a client sends.
@@ -12,30 +11,12 @@ export const LINE_BYTES_MAX = 64 * 1024;
 /** Redis' limits for one argument, and for their number. Only a command beyond these is a protocol error. */
 export const REDIS_BULK_BYTES_MAX = 512 * 1024 * 1024;
 export const REDIS_ARGUMENTS_MAX = 2 ** 31 - 1;
-/** Arguments of one command. Their positions take eight bytes each. */
-export const ARGUMENTS_MAX = 1024 * 1024;
-/**
- * A command is checked, split and encoded in one turn, so these limits bound that work (dispatch/command-check.ts).
- * Arguments of a command on keys or channels, or of a script:
- */
-export const DATA_ARGUMENTS_MAX = 256 * 1024;
-/** The same where each one goes into a table or to other nodes: PUBSUB, SCRIPT, and reads under CLIENT TRACKING. */
-export const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
-/** Arguments of any other command. Each one may cost a search or a long reply, as in CONFIG GET or COMMAND INFO. */
-export const OTHER_ARGUMENTS_MAX = 1024;
-/** Keys or channels of one command, and their total size. Unlike values, they are hashed and matched byte by byte. */
-export const NAMES_MAX = 128 * 1024;
-export const NAMES_BYTES_MAX = 4 * 1024 * 1024;
-/** The total size where `LOOKUP_ARGUMENTS_MAX` applies. */
-export const LOOKUP_BYTES_MAX = 1024 * 1024;
 /** Commands between MULTI and EXEC. */
 export const QUEUED_COMMANDS_MAX = 100_000;
 /** Every argument may have this length, so that names and keys pass however small `limits.valueBytesMax` is. */
 export const BULK_BYTES_FLOOR = 64 * 1024;
 /** The payload of DUMP may be longer than its value by this: type, length, version and checksum. */
 export const DUMP_OVERHEAD_BYTES = 16;
-/** The longest pattern of SCAN and KEYS; the state machine refuses longer ones. */
-export const PATTERN_BYTES_MAX = 1024;
 
 /** The name of a connection, or of its library. */
 export const NAME_BYTES_MAX = 1024;
@@ -79,13 +60,8 @@ export const TRACKED_PREFIXES_MAX = 256;
 
 /** Keys that one query to a shard reads: 1,000 take the event loop about a millisecond. */
 export const PAGE_KEYS_MAX = 1_000;
-/** Keys that one SCAN reads, whatever COUNT says. */
-export const SCAN_KEYS_MAX = 10_000;
 /** A SCAN that has found this much ends early; the next call goes on from its cursor. */
 export const SCAN_BYTES_ENOUGH = 1024 * 1024;
-/** KEYS is refused when it finds more keys, or more bytes of keys. */
-export const KEYS_COUNT_MAX = 1_000_000;
-export const KEYS_BYTES_MAX = 64 * 1024 * 1024;
 /** Shards that one KEYS reads at the same time. */
 export const KEYS_CURSORS_MAX = 8;
 

@@ -3,9 +3,9 @@
  * when it is answered.
  */
 import type { Counter, MetricsRegistry } from '../../base/index.js';
-import { FrontEndMetrics, type OperationTotals, type Outcome } from '../front-end-metrics.js';
-import type { CommandSpec } from './dispatch/command-spec.js';
-import type { ResultEncoder } from './protocol/result-encoder.js';
+import { FrontEndMetrics, type OperationTotals } from '../front-end-metrics.js';
+import { Outcome, type ResultEncoder } from '../../kv/index.js';
+import { CommandSpec } from './dispatch/command-context.js';
 
 const PROTOCOL = 'resp';
 

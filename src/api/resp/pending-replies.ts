@@ -22,7 +22,7 @@ import { assert, ByteWriter, type Slot } from '../../base/index.js';
 import { IDLE_BUFFER_BYTES_MAX } from './limits.js';
 import { FIRST_PART_TOKEN } from './multi-shard/pending-parts.js';
 import { isMuted, versionIn, type ReplyForm } from './protocol/reply-form.js';
-import type { RespVersion } from './protocol/reply-writer.js';
+import type { RespVersion } from '../../kv/index.js';
 import { ResendBuffer } from './resend-buffer.js';
 
 const SEQUENCE_MASK = FIRST_PART_TOKEN - 1;

@@ -17,22 +17,28 @@ import {
   type MonoMs,
   type Slot,
 } from '../../base/index.js';
-import { KvError, Tag } from '../../kv/index.js';
-import { Outcome } from '../front-end-metrics.js';
-import { ShardAccess, type CommandTable } from './commands/command-table.js';
-import type { CommandSpec } from './dispatch/command-spec.js';
+import {
+  Command,
+  KvError,
+  kvErrorText,
+  Outcome,
+  Tag,
+  writeError,
+  writePush,
+  type Join,
+  type RespVersion,
+  type ResultEncoder,
+} from '../../kv/index.js';
+import { CommandSpec, ShardAccess } from './dispatch/command-context.js';
 import { PAGE_BYTES } from './limits.js';
 import type { RespMetrics } from './metrics.js';
 import type { MultiShardCommand } from './multi-shard/multi-shard-command.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
 import { PagedMget, PageResult } from './multi-shard/paged-mget.js';
 import { FIRST_PART_TOKEN, PendingParts, type ScanQuerySender } from './multi-shard/pending-parts.js';
-import { Join, ScatterGather } from './multi-shard/scatter-gather.js';
+import { ScatterGather } from './multi-shard/scatter-gather.js';
 import { PendingReplies, type CommandResender } from './pending-replies.js';
-import { kvErrorText } from './protocol/error-table.js';
 import { isMuted, type ReplyForm } from './protocol/reply-form.js';
-import { writeError, writePush, type RespVersion } from './protocol/reply-writer.js';
-import type { ResultEncoder } from './protocol/result-encoder.js';
 import { ReplyBudget } from './reply-budget.js';
 import { ReplyOutput } from './reply-output.js';
 import { TransactionReply } from './transactions/transaction-reply.js';
@@ -47,7 +53,7 @@ const UNKNOWN_BYTES = 2 ** 32 - 1;
 export interface ReplyQueueDeps {
   readonly encoder: ResultEncoder;
   readonly metrics: RespMetrics;
-  readonly commands: CommandTable;
+  readonly commands: readonly CommandSpec[];
   readonly statistics: ServerStatistics;
   readonly settings: RuntimeSettings;
   readonly limits: { readonly outputBytesMax: number };
@@ -198,7 +204,7 @@ export class ReplyQueue {
       const next = pending.nextWaiting(this.writesAnsweredTo, sequence);
       this.writesAnsweredTo = next;
       if (next === sequence) return false;
-      if (deps.commands.accessOf(pending.rowOf(next)) === ShardAccess.once) return true;
+      if (deps.commands[pending.rowOf(next)]?.access === ShardAccess.once) return true;
       this.writesAnsweredTo = next + 1;
     }
   }
@@ -218,7 +224,7 @@ export class ReplyQueue {
   /** Keeps the encoded command in `w`, for the shard of `slot`, if it is a read that may be sent again. */
   keepCommand(sequence: number, slot: Slot, w: ByteWriter): void {
     const { pending } = this;
-    if (this.deps.commands.accessOf(pending.rowOf(sequence)) === ShardAccess.resendable) {
+    if (this.deps.commands[pending.rowOf(sequence)]?.access === ShardAccess.resendable) {
       return pending.retainCommand(sequence, slot, w.buffer, 0, w.length);
     }
     pending.markNotResendable(sequence);
@@ -227,7 +233,7 @@ export class ReplyQueue {
 
   /** The command is sent in `parts` parts; `addPart` gives the token of each. */
   beginScatterGather(sequence: number, join: Join, parts: number, partOfKey: Int32Array | null): void {
-    const isWrite = this.spec(this.pending.rowOf(sequence)).flags.includes('write');
+    const isWrite = this.spec(this.pending.rowOf(sequence)).isWrite;
     this.parts.beginParts(new ScatterGather(sequence, join, isWrite, parts, partOfKey));
     if (partOfKey === null) this.pending.markNotResendable(sequence);
   }
@@ -267,7 +273,7 @@ export class ReplyQueue {
     const size = end - start;
     if (spec.returnsValues) budget.onRead(size, pending.keysOf(token));
     const isRefused = bytes[start] === Tag.error && bytes[start + 1] === KvError.tooLarge;
-    const needsPages = spec.canBePaged === true && (isRefused || size > budget.replyBytesMax);
+    const needsPages = spec.canBePaged && (isRefused || size > budget.replyBytesMax);
     const failure = bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null;
     if (this.isWorthResending(token, failure) || this.mustPostpone(token, size, needsPages)) {
       return pending.postpone(token, isRefused ? UNKNOWN_BYTES : size);
@@ -275,7 +281,7 @@ export class ReplyQueue {
     const w = this.beginReply(token);
     let outcome: Outcome = Outcome.error;
     if (size > budget.replyBytesMax || this.keptBytes + size > budget.outputBytesMax) this.refuse(w, spec);
-    else outcome = deps.encoder.encode(w, bytes, start, end, spec.shape, pending.versionOf(token), spec.name);
+    else outcome = deps.encoder.encode(w, bytes, start, end, pending.versionOf(token), spec.name);
     this.endReply(token, outcome, nowMs);
   }
 
@@ -309,8 +315,8 @@ export class ReplyQueue {
     return Math.max(0, this.budget.keptBytesMax - otherBytes);
   }
 
-  private refuse(w: ByteWriter, { name, flags }: CommandSpec): void {
-    if (flags.includes('write')) return writeError(w, kvErrorText(KvError.replyNotKept, name));
+  private refuse(w: ByteWriter, { name, isWrite }: CommandSpec): void {
+    if (isWrite) return writeError(w, kvErrorText(KvError.replyNotKept, name));
     const bytesMax = Math.floor(this.budget.replyBytesMax);
     writeError(
       w,
@@ -388,7 +394,7 @@ export class ReplyQueue {
       const isFirst = pending.unansweredCount === 0;
       const bytes = pending.postponedBytes;
       if (this.spec(pending.postponedRow).canBePaged) {
-        if (isFirst) this.beginPages(resender, bytes);
+        if (isFirst) this.beginPages(resender, this.spec(pending.postponedRow).command, bytes);
         return;
       }
       room -= bytes;
@@ -397,14 +403,14 @@ export class ReplyQueue {
     }
   }
 
-  private beginPages(resender: ReadResender, resultBytes: number): void {
+  private beginPages(resender: ReadResender, command: Command, resultBytes: number): void {
     const { keptBytesMax } = this.budget;
     // If the whole reply can be kept, one page is enough, and the keys of a shard are read at one moment.
     const pageBytes = resultBytes <= keptBytesMax ? keptBytesMax : Math.min(PAGE_BYTES, keptBytesMax / 2);
     let mget: PagedMget | null = null;
     this.pending.resendNext({
       resend: (sequence, _slot, bytes, start, end) => {
-        mget = new PagedMget(sequence, bytes, start, end, resultBytes, pageBytes);
+        mget = new PagedMget(sequence, command, bytes, start, end, resultBytes, pageBytes);
       },
     });
     assert(mget !== null, 'an MGET without a command');
@@ -414,7 +420,7 @@ export class ReplyQueue {
 
   /** The next page is sent in `parts` parts. */
   beginPage(mget: PagedMget, parts: number, partOfKey: Int32Array): void {
-    this.parts.beginParts(new ScatterGather(mget.sequence, Join.array, false, parts, partOfKey));
+    this.parts.beginParts(new ScatterGather(mget.sequence, 'array', false, parts, partOfKey));
   }
 
   private onPage(mget: PagedMget, page: ScatterGather, nowMs: MonoMs): void {
@@ -430,7 +436,7 @@ export class ReplyQueue {
     }
     this.pagedMget = null;
     let outcome: Outcome = Outcome.ok;
-    if (result === PageResult.failed) outcome = page.encode(writer, version, 'mget', encoder);
+    if (result === PageResult.failed) outcome = page.encode(writer, version, mget.command.name, encoder);
     else mget.reportCounts(encoder);
     this.endReply(sequence, outcome, nowMs);
   }
@@ -441,6 +447,6 @@ export class ReplyQueue {
   }
 
   private spec(row: number): CommandSpec {
-    return this.deps.commands.rows[row] as CommandSpec;
+    return this.deps.commands[row] as CommandSpec;
   }
 }

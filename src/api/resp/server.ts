@@ -21,7 +21,7 @@ import {
 import { StreamTurns } from '../stream-turns.js';
 import { AclLog } from './access/acl-log.js';
 import { clientTypeOf } from './commands/client-list.js';
-import { CommandTable } from './commands/command-table.js';
+import { COMMAND_TABLE } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection.js';
 import { ClientPause } from './dispatch/client-pause.js';
 import type { ClientConnection } from './dispatch/client-connection.js';
@@ -30,8 +30,8 @@ import { ListenerRouting } from './dispatch/listener-routing.js';
 import type { NodeOperations } from './dispatch/node-operations.js';
 import { RespMetrics } from './metrics.js';
 import { KeySplitter } from './multi-shard/key-splitter.js';
-import { ResultEncoder } from './protocol/result-encoder.js';
-import { createScriptObserver, type ScriptObserver } from './scripts/script-observer.js';
+import { ResultEncoder, type ScriptObserver } from '../../kv/index.js';
+import { createScriptObserver } from './scripts/script-observer.js';
 import type { ScriptStore } from './scripts/script-store.js';
 import { ShardScripts } from './scripts/shard-scripts.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
@@ -144,7 +144,7 @@ class Server implements RespServer, ConnectionDeps {
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
   readonly turns: StreamTurns;
-  readonly commands = new CommandTable();
+  readonly commands = COMMAND_TABLE;
   readonly shardScripts: ShardScripts;
   readonly encoder = new ResultEncoder();
   readonly splitter = new KeySplitter();
@@ -176,9 +176,9 @@ class Server implements RespServer, ConnectionDeps {
     this.scripts = deps.scripts;
     this.node = deps.node;
     this.tracer = deps.tracer ?? null;
-    this.metrics = new RespMetrics(deps.metrics, this.commands.rows, () => this.connections.size);
+    this.metrics = new RespMetrics(deps.metrics, this.commands, () => this.connections.size);
     this.settings = new RuntimeSettings(deps.limits.connectionsMax);
-    this.statistics = new ServerStatistics(this.commands.rows, this.metrics, this.settings, clock, {
+    this.statistics = new ServerStatistics(this.commands, this.metrics, this.settings, clock, {
       traffic: () => this.traffic(),
       all: () => this.totals(),
     });

@@ -9,17 +9,38 @@
 /** Three bytes become 264 at most. */
 const EXPANSION_MAX = 88;
 
-/** Decompresses `bytes[start, end)`, which is known to become `length` bytes. Returns null when it doesn't. */
+/** The output between two yields. */
+const PIECE_BYTES = 256 * 1024;
+
+/** Decompresses `bytes[start, end)`, which should become `length` bytes. Returns null if it doesn't. */
 export function decompressLzf(
   bytes: Uint8Array,
   start: number,
   end: number,
   length: number,
 ): Uint8Array | null {
+  const pieces = decompressLzfInPieces(bytes, start, end, length);
+  for (;;) {
+    const next = pieces.next();
+    if (next.done) return next.value;
+  }
+}
+
+/** As `decompressLzf`, but yields after each piece of output. */
+export function* decompressLzfInPieces(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  length: number,
+): Generator<undefined, Uint8Array | null, unknown> {
   if (length > EXPANSION_MAX * (end - start)) return null;
   const out = new Uint8Array(length);
   let to = 0;
-  for (let at = start; at < end;) {
+  for (let at = start, pieceEnd = PIECE_BYTES; at < end;) {
+    if (to >= pieceEnd) {
+      pieceEnd += PIECE_BYTES;
+      yield;
+    }
     const control = bytes[at++] as number;
     if (control < 32) {
       const count = control + 1;

@@ -29,7 +29,15 @@ import {
   type LogIndex,
   type MonoMs,
 } from '../../base/index.js';
-import { growth, growthOf, limitGrowth, Op, Tag, type Budget, type ItemRef } from '../../kv/index.js';
+import {
+  growth,
+  growthOf,
+  limitGrowth,
+  mayMoveValues,
+  Tag,
+  type Budget,
+  type ItemRef,
+} from '../../kv/index.js';
 import type { CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
 import type { Machine, MachineMemory } from '../machine.js';
@@ -191,7 +199,7 @@ export class WriteAdmission implements CommandSink {
     this.waitingBytes -= taken.data.length - ENTRY_HEADER_BYTES;
     const reservation = this.reservations.create();
     for (let at = ENTRY_HEADER_BYTES; at < taken.data.length; at += 4 + readU32(taken.data, at))
-      this.reservations.noteOp(reservation, taken.data[at + 4]);
+      this.reservations.noteCommand(reservation, taken.data, at + 4, at + 4 + readU32(taken.data, at));
     admitted.push(withReservation(taken, stampMs, reservation));
     if (others.length > 0) return true;
     this.waitingBytes -= ENTRY_HEADER_BYTES;
@@ -272,11 +280,11 @@ export class WriteAdmission implements CommandSink {
         ? this.judge(item)
         : 'admitted';
       if (verdict === 'waits') break;
-      const isExempt = verdict === 'OUT_OF_MEMORY' && this.mayPassWhileFull(batch.data, start, end);
+      const isExempt = verdict === 'OUT_OF_MEMORY' && this.mayPassWhileFull();
       // A script that frees memory must run while there is none.
       if (verdict === 'admitted' || isExempt || growth.isEstimate) {
         reservations.add(reservation, growth.bytes, growth.items);
-        reservations.noteOp(reservation, batch.data[start]);
+        reservations.noteCommand(reservation, batch.data, start, end);
       } else {
         (refused ??= []).push(item.next);
         this.refuse(batch, item.next, verdict, start, end);
@@ -323,12 +331,12 @@ export class WriteAdmission implements CommandSink {
    * Such a write still reserves its whole size. So if a delete in flight removes the value that it was to replace, no other
    * write gets that memory.
    */
-  private mayPassWhileFull(bytes: Uint8Array, start: number, end: number): boolean {
+  private mayPassWhileFull(): boolean {
     const memory = this.memory as MachineMemory;
-    if (memory.mayWriteToDisk(bytes, start, end)) return true;
+    if (memory.mayWriteToDisk()) return true;
     const { reservations } = this;
     if (!this.isSettled || reservations.isPinnedExcess(0)) return false;
-    return reservations.mayOverwrite(growth.bytes) && memory.addsNothing(bytes, start, end);
+    return reservations.mayOverwrite(growth.bytes) && memory.addsNothing();
   }
 
   private refuse(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
@@ -386,7 +394,7 @@ const EMPTY_BATCH: WriteBatch = {
 /** As `growthOf`, but no more than the rules of the command's key allow. */
 function growthIn(memory: MachineMemory, bytes: Uint8Array, start: number, end: number): boolean {
   if (!growthOf(bytes, start, end, memory)) return false;
-  if (memory.rules.hasLimits) limitGrowth(memory.rules, bytes, start, end);
+  if (memory.rules.hasLimits) limitGrowth(memory.rules);
   return true;
 }
 
@@ -457,9 +465,9 @@ class MemoryReservations {
     this.items += items;
   }
 
-  /** The batch has a command with this op. */
-  noteOp(reservation: MemoryReservation, op: number | undefined): void {
-    if (op !== Op.copy && op !== Op.swapDatabases && op !== Op.eval && op !== Op.transaction) return;
+  /** The batch has the command `bytes[start, end)`. */
+  noteCommand(reservation: MemoryReservation, bytes: Uint8Array, start: number, end: number): void {
+    if (!mayMoveValues(bytes, start, end)) return;
     reservation.moves++;
     this.moves++;
   }

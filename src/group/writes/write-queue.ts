@@ -6,6 +6,7 @@ import {
   APPENDED_ENTRY_BYTES_MAX,
   assert,
   ByteWriter,
+  withWallClock,
   type ErrorReason,
   type LogIndex,
   type MonoMs,
@@ -177,11 +178,7 @@ export class WriteQueue {
   }
 
   private seal(): void {
-    const nowMs = this.replica.logTimeMs();
-    const batch = this.open.close(nowMs);
-    const { machine } = this.replica;
-    if (machine.aheadOfWallMs) machine.makeExpiriesRelative?.(batch.data, nowMs - machine.aheadOfWallMs);
-    this.sealed.push(batch);
+    this.sealed.push(this.open.close(this.replica.logTimeMs()));
   }
 
   private get isApplyBehind(): boolean {
@@ -206,9 +203,11 @@ export class WriteQueue {
       refuseBatch(batch, 'TOO_LARGE', replica.leaderNode);
       return 0;
     }
+    const { aheadOfWallMs } = replica.machine;
+    const data = aheadOfWallMs && batch.count > 0 ? withWallClock(batch.data, aheadOfWallMs) : batch.data;
     const result = this.isApplyBehind
       ? ({ kind: 'dropped', reason: 'overloaded', leader: replica.id } as const)
-      : replica.raft.propose(batch.data);
+      : replica.raft.propose(data);
     if (result.kind === 'appended') {
       host.metrics.proposals.inc();
       this.proposals.add(result.index, result.term, batch, host.clock.monoMs());

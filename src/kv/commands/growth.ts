@@ -1,201 +1,273 @@
 /**
- * Computes the most that a command may add to a shard's charge and number of items. The leader needs this before it
- * appends the command, to keep the shard within its budget. It is 0 for commands that only remove or change nothing, so
- * these never wait for space. It is also 0 for malformed commands, which have no effect.
- *
- * For most commands the bytes say enough. What COPY and BITOP add depends on the present values of other keys, and so is an
- * estimate: writes that are not applied yet may change them. The state machine has the last word (`hasMemoryFor`).
+ * The three uses of what a command declares about its growth (`CommandDefinition.growth`): an estimate for the shard's memory
+ * budget, a plan that is checked against the limits of key prefixes, and a node's limit on the size of values.
  */
-import { readU32 } from '../../base/index.js';
-import { databaseOf, GROWN_VALUE_BYTES_MAX, HeaderFlag, Op } from '../encoding/command-encoding.js';
-import { ITEM_CHARGE_BYTES } from '../eviction/budget.js';
-import { SUM_TEXT_BYTES_MAX } from './numbers/decimal.js';
-import { BIT_FIELD_ACTION_BYTES, BitFieldAction, CopyFlag } from '../encoding/string-encoding.js';
-import { keyCountOfScriptAt } from '../encoding/script-encoding.js';
-import { SESSION_FIELDS_BYTES } from '../encoding/session-fields.js';
-import { NESTED_LENGTH_BYTES, nestedCommandsOf } from '../encoding/transaction-encoding.js';
+import { ArgumentError, lengthOf, type Arguments } from '../encoding/arguments.js';
+import { KEY_BYTES_MAX } from '../encoding/command-encoding.js';
+import { chargeOf, chargeOfItem } from '../eviction/budget.js';
+import { comparePrefix } from '../rules/rule-encoding.js';
+import { END_OF_HASHES } from '../rules/rule-usage.js';
+import type { ReplicatedRule, ReplicatedState } from '../state/replicated-state.js';
+import { stepsForLookup } from '../work/command-costs.js';
+import type { Pausable } from '../work/work-budget.js';
+import { KEY_TOO_LONG, valueTooLongText } from './command-context.js';
+import { firstKeyAt, lastKeyAt, type Command, type Growth, type KeySpec } from './command.js';
 
-const HEADER_BYTES = 4;
-/** Bytes of `set` before its key: u8 setFlags | u8 expiryKind | u64 expiryMs. */
-const SET_FIXED_BYTES = 10;
-const CAS_FIXED_BYTES = 18;
-const SET_IF_FIXED_BYTES = 11;
-const LENGTHS_BYTES = 6;
+/** Whether the command may need memory for some arguments. */
+export function mayGrow({ isWrite, definition }: Command): boolean {
+  return isWrite && definition?.growth !== null;
+}
 
-/**
- * The result of `growthOf`; one object, so that none is created for each command. `isEstimate`: the command may need less,
- * and must not be refused for want of space. It refuses to write by itself when it is applied.
- */
-export const growth = { bytes: 0, items: 0, isEstimate: false };
-const KEY_LENGTH_BYTES = 2;
-/** Bytes that a field of 64 bits may touch. */
-const FIELD_BYTES_MAX = 9;
-/** Length of the longest number that INCR writes. */
-const INTEGER_BYTES_MAX = 20;
+/** Reports what the command adds to one key. Returns false if its arguments are invalid, so that it adds nothing. */
+function declareKey(
+  growth: Growth,
+  command: Command,
+  args: Arguments,
+  spec: KeySpec,
+  keyAt: number,
+): boolean {
+  const declare = command.definition?.growth;
+  try {
+    if (declare) declare(growth, args, keyAt);
+    else growth.append(keyAt, argumentBytesOf(args, spec, keyAt));
+    return true;
+  } catch (error) {
+    if (error instanceof ArgumentError) return false;
+    throw error;
+  }
+}
 
-/** The length of the value that a key of a database has now: 0 for an absent one. The key is `bytes[start, end)`. */
+/** The size of the arguments that belong to a key: those up to the next key if there are any, and else all of them. */
+function argumentBytesOf(args: Arguments, { step }: KeySpec, keyAt: number): number {
+  if (step > 1) return args.end(Math.min(keyAt + step, args.count) - 1) - args.end(keyAt);
+  return args.end(args.count - 1) - args.end(0) - lengthOf(args, keyAt);
+}
+
+function declare(growth: Growth, command: Command, args: Arguments): void {
+  if (!mayGrow(command) || !command.fitsArity(args.count)) return;
+  for (const spec of command.keys) {
+    if (!spec.isWritten) continue;
+    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+      if (!declareKey(growth, command, args, spec, at)) return;
+  }
+}
+
+/** The length of the value that the key `bytes[start, end)` has in a database; 0 if it is absent. */
 export interface ValueLengths {
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number;
 }
 
 /**
- * Fills `growth` for the command `bytes[start, end)`; returns whether the command needs any space. Without `values` the
- * values that it copies don't count.
+ * The most that commands add to a shard's charge and number of items. What COPY and BITOP add depends on values that writes
+ * in flight may change, so these commands check again when they run (`CommandContext.hasMemoryFor`).
  */
-export function growthOf(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  values: ValueLengths | null = null,
-): boolean {
-  growth.bytes = 0;
-  growth.items = 0;
-  growth.isEstimate = false;
-  const flags = bytes[start + 1] as number;
-  let at = start + HEADER_BYTES;
-  if ((flags & HeaderFlag.session) !== 0) at += SESSION_FIELDS_BYTES;
-  if (at >= end) return false;
-  const operandBytes = end - at;
-  switch (bytes[start]) {
-    case Op.set:
-      return one(operandBytes - SET_FIXED_BYTES - LENGTHS_BYTES);
-    case Op.cas:
-      return one(operandBytes - CAS_FIXED_BYTES - LENGTHS_BYTES);
-    case Op.setIf:
-      return one(operandBytes - SET_IF_FIXED_BYTES - LENGTHS_BYTES);
-    case Op.append:
-      return one(operandBytes - LENGTHS_BYTES);
-    case Op.incrby:
-      return one(operandBytes - 10 + INTEGER_BYTES_MAX);
-    case Op.incrByFloat:
-      // A short text such as 1e300 may stand for a long number.
-      return one(operandBytes - 4 + SUM_TEXT_BYTES_MAX);
-    case Op.setRange:
-      // The offset may make the value longer by as much.
-      return grown(operandBytes - 4 - LENGTHS_BYTES, at + 4 <= end ? readU32(bytes, at) : 0);
-    case Op.mset:
-    case Op.msetnx:
-      return many(bytes, at, end);
-    case Op.eval:
-      return script(bytes, at, end);
-    case Op.setBit:
-      return grown(operandBytes - 5 - KEY_LENGTH_BYTES, at + 4 <= end ? readU32(bytes, at) / 8 + 1 : 0);
-    case Op.bitField:
-      return bitField(bytes, at, end);
-    case Op.copy:
-      return copy(databaseOf(bytes, start), bytes, at, end, values);
-    case Op.bitOp:
-      return bitOp(databaseOf(bytes, start), bytes, at, end, values);
-    case Op.transaction:
-      return nested(bytes, start, end, values);
-    default:
+export class GrowthEstimate implements Growth {
+  bytes = 0;
+  items = 0;
+  /** The request may need less, and checks the memory itself when it runs. So it must not be rejected for lack of memory. */
+  isEstimate = false;
+  /** The argument with the key that was declared last. */
+  keyAt = 0;
+  /** The length of that key's new value, if it replaces the old one; else -1. */
+  replacingBytes = -1;
+  private args!: Arguments;
+  private database = 0;
+  private values: ValueLengths | null = null;
+
+  reset(): this {
+    this.bytes = this.items = this.keyAt = 0;
+    this.isEstimate = false;
+    return this;
+  }
+
+  /** Adds a command. Without `values`, the values that it copies don't count. */
+  add(command: Command, args: Arguments, database: number, values: ValueLengths | null): void {
+    this.args = args;
+    this.database = database;
+    this.values = values;
+    declare(this, command, args);
+    this.values = null;
+  }
+
+  replace(keyAt: number, valueBytes: number): void {
+    this.append(keyAt, valueBytes);
+    this.replacingBytes = valueBytes;
+  }
+
+  append(keyAt: number, addedBytes: number): void {
+    this.bytes += chargeOf(lengthOf(this.args, keyAt), addedBytes);
+    this.items++;
+    this.keyAt = keyAt;
+    this.replacingBytes = -1;
+  }
+
+  extend(keyAt: number, valueBytes: number): void {
+    this.append(keyAt, valueBytes);
+  }
+
+  /** A move adds at most its new name, and for a moment one item. */
+  copy(sourceAt: number, targetAt: number, isMove: boolean): void {
+    this.append(targetAt, isMove ? 0 : this.valueLengthOf(sourceAt));
+  }
+
+  valueLengthOf(keyAt: number): number {
+    const { args } = this;
+    return this.values?.valueLengthOf(this.database, args.bytes, args.start(keyAt), args.end(keyAt)) ?? 0;
+  }
+}
+
+/**
+ * Checks the writes of a transaction, or of a command with many keys, against the limits of their prefixes before the first
+ * one changes anything. So a full prefix rejects all of them or none. What they delete or shorten is not credited.
+ *
+ * The sizes of a script's writes, and of copies of values that the same transaction writes, are not known in advance. These
+ * are checked when they are written. The plan decides results, so changing a command's growth needs a new cluster version.
+ */
+export class PrefixPlan implements Growth {
+  private readonly addedBytesOf = new Map<ReplicatedRule, number>();
+  /** The charges that keys will have at most, by database and hash: many commands may edit the same value. */
+  private readonly plannedCharges = new Map<number, number>();
+  private args!: Arguments;
+  private database = 0;
+
+  constructor(private readonly state: ReplicatedState) {}
+
+  /** The command's keys must have been checked. Afterwards a database must be selected again. */
+  *add(command: Command, args: Arguments, database: number): Pausable<void> {
+    if (!mayGrow(command) || !command.fitsArity(args.count)) return;
+    const { work } = this.state;
+    this.args = args;
+    this.database = database;
+    for (const spec of command.keys) {
+      if (!spec.isWritten) continue;
+      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+        if (!declareKey(this, command, args, spec, at)) return;
+        work.check();
+        if (work.shouldPause) yield;
+      }
+    }
+  }
+
+  /** Whether all planned writes fit. */
+  fits(): boolean {
+    for (const [rule, bytes] of this.addedBytesOf) {
+      if (rule.usage.bytes + bytes <= rule.ceilingBytes) continue;
+      rule.onWriteRefused();
       return false;
+    }
+    return true;
+  }
+
+  replace(keyAt: number, valueBytes: number): void {
+    this.addWrite(keyAt, valueBytes, false);
+  }
+
+  append(keyAt: number, addedBytes: number): void {
+    this.addWrite(keyAt, addedBytes, true);
+  }
+
+  extend(keyAt: number, valueBytes: number): void {
+    this.addWrite(keyAt, valueBytes, false);
+  }
+
+  copy(sourceAt: number, targetAt: number, isMove: boolean, database = this.database): void {
+    const { args } = this;
+    const longest = this.ruleOf(targetAt);
+    if (longest === null) return;
+    const charge = chargeOf(lengthOf(args, targetAt), this.valueLengthOf(sourceAt));
+    const bytes = charge - this.countedCharge(longest, database, targetAt);
+    for (let rule: ReplicatedRule | null = longest; rule !== null; rule = rule.parent) {
+      const staysInside =
+        isMove &&
+        comparePrefix(rule.options.prefix, args.bytes, args.start(sourceAt), args.end(sourceAt)) === 0;
+      this.addToRule(rule, staysInside ? lengthOf(args, targetAt) - lengthOf(args, sourceAt) : bytes);
+    }
+  }
+
+  valueLengthOf(keyAt: number): number {
+    const { args, state } = this;
+    const length = state.valueLengthOf(this.database, args.bytes, args.start(keyAt), args.end(keyAt));
+    state.work.spend(stepsForLookup(lengthOf(args, keyAt), state.lookupWasCold));
+    return length;
+  }
+
+  private addWrite(keyAt: number, valueBytes: number, isAppended: boolean): void {
+    const { args, state, plannedCharges, database } = this;
+    const longest = this.ruleOf(keyAt);
+    if (longest === null) return;
+    const key = database * END_OF_HASHES + state.hash(args.bytes, args.start(keyAt), args.end(keyAt));
+    const charge = chargeOf(lengthOf(args, keyAt), valueBytes);
+    const before = plannedCharges.get(key) ?? this.countedCharge(longest, database, keyAt);
+    const after = isAppended ? before + charge : Math.max(before, charge);
+    plannedCharges.set(key, after);
+    for (let rule: ReplicatedRule | null = longest; rule !== null; rule = rule.parent)
+      this.addToRule(rule, after - before);
+  }
+
+  private ruleOf(keyAt: number): ReplicatedRule | null {
+    const { args } = this;
+    return this.state.rules.match(args.bytes, args.start(keyAt), args.end(keyAt));
+  }
+
+  /** The current charge of a key; 0 unless all of its rules have counted it. */
+  private countedCharge(longest: ReplicatedRule, database: number, keyAt: number): number {
+    const { args, state } = this;
+    const hash = state.hash(args.bytes, args.start(keyAt), args.end(keyAt));
+    for (let rule: ReplicatedRule | null = longest; rule !== null; rule = rule.parent) {
+      if (!rule.usage.isCounted(database, hash)) return 0;
+    }
+    const isThere = state.findStored(database, hash, args.bytes, args.start(keyAt), args.end(keyAt));
+    state.work.spend(stepsForLookup(lengthOf(args, keyAt), isThere && state.found.isCold));
+    return isThere ? chargeOfItem(state.found) : 0;
+  }
+
+  private addToRule(rule: ReplicatedRule, bytes: number): void {
+    this.addedBytesOf.set(rule, (this.addedBytesOf.get(rule) ?? 0) + Math.max(0, bytes));
   }
 }
 
-function one(contentBytes: number): boolean {
-  if (contentBytes < 0) return false;
-  growth.bytes = contentBytes + ITEM_CHARGE_BYTES;
-  growth.items = 1;
-  return true;
-}
+class ValueLimit implements Growth {
+  bytesMax = 0;
+  error = '';
 
-/** The value may become longer by `offset` bytes. Beyond the limit the command is refused when it is applied. */
-function grown(contentBytes: number, offset: number): boolean {
-  return offset <= GROWN_VALUE_BYTES_MAX && one(contentBytes + Math.floor(offset));
-}
-
-/** Only writes make the value longer. */
-function bitField(bytes: Uint8Array, at: number, end: number): boolean {
-  const keyEnd = endOfKey(bytes, at, end);
-  let grownBytes = 0;
-  for (let action = keyEnd + 4; action + BIT_FIELD_ACTION_BYTES <= end; action += BIT_FIELD_ACTION_BYTES) {
-    if (bytes[action] === BitFieldAction.get) continue;
-    grownBytes = Math.max(grownBytes, readU32(bytes, action + 3) / 8 + FIELD_BYTES_MAX);
+  replace(_keyAt: number, valueBytes: number): void {
+    if (valueBytes > this.bytesMax) this.error ||= valueTooLongText(this.bytesMax);
   }
-  return grownBytes > 0 && grown(keyEnd - at, grownBytes);
-}
 
-/** A key that is moved adds at most the bytes by which its name becomes longer, and for a moment one item. */
-function copy(
-  database: number,
-  bytes: Uint8Array,
-  at: number,
-  end: number,
-  values: ValueLengths | null,
-): boolean {
-  const sourceAt = at + 2;
-  const sourceEnd = endOfKey(bytes, sourceAt, end);
-  const targetEnd = endOfKey(bytes, sourceEnd, end);
-  if (targetEnd !== end) return false;
-  const isMove = ((bytes[at] as number) & CopyFlag.move) !== 0;
-  const copied =
-    isMove || values === null
-      ? 0
-      : values.valueLengthOf(database, bytes, sourceAt + KEY_LENGTH_BYTES, sourceEnd);
-  return one(targetEnd - sourceEnd + copied);
-}
-
-/** The result is as long as the longest source. */
-function bitOp(
-  database: number,
-  bytes: Uint8Array,
-  at: number,
-  end: number,
-  values: ValueLengths | null,
-): boolean {
-  const targetAt = at + 5;
-  const targetEnd = endOfKey(bytes, targetAt, end);
-  let longest = 0;
-  for (let key = targetEnd; values !== null && key + KEY_LENGTH_BYTES <= end;) {
-    const keyEnd = endOfKey(bytes, key, end);
-    longest = Math.max(longest, values.valueLengthOf(database, bytes, key + KEY_LENGTH_BYTES, keyEnd));
-    key = keyEnd;
+  append(keyAt: number, addedBytes: number): void {
+    this.replace(keyAt, addedBytes);
   }
-  return one(targetEnd - targetAt + longest);
-}
 
-/** The position behind the key whose length is at `at`; at most `end`. */
-function endOfKey(bytes: Uint8Array, at: number, end: number): number {
-  if (at + KEY_LENGTH_BYTES > end) return end;
-  return Math.min(end, at + KEY_LENGTH_BYTES + ((bytes[at] as number) << 8) + (bytes[at + 1] as number));
-}
-
-function many(bytes: Uint8Array, at: number, end: number): boolean {
-  if (at + 4 > end) return false;
-  const count = Math.min(readU32(bytes, at), Math.floor((end - at) / LENGTHS_BYTES));
-  if (count === 0) return false;
-  growth.bytes = end - at - 4 + count * (ITEM_CHARGE_BYTES - LENGTHS_BYTES);
-  growth.items = count;
-  return true;
-}
-
-/** Assume that a script writes as many bytes as its arguments, in one item for each key. */
-function script(bytes: Uint8Array, at: number, end: number): boolean {
-  const keysAt = keyCountOfScriptAt(bytes, at, end);
-  if (keysAt + 8 > end) return false;
-  const keys = Math.min(readU32(bytes, keysAt), end - keysAt);
-  if (keys === 0) return false;
-  growth.bytes = end - keysAt + keys * ITEM_CHARGE_BYTES;
-  growth.items = keys;
-  growth.isEstimate = true;
-  return true;
-}
-
-/** What the commands of a transaction may add together. */
-function nested(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): boolean {
-  let sumBytes = 0;
-  let items = 0;
-  for (let at = nestedCommandsOf(bytes, start, end); at + NESTED_LENGTH_BYTES < end;) {
-    const from = at + NESTED_LENGTH_BYTES;
-    at = from + readU32(bytes, at);
-    // One that is itself a transaction is malformed, and has no effect.
-    if (at > end || bytes[from] === Op.transaction || !growthOf(bytes, from, at, values)) continue;
-    sumBytes += growth.bytes;
-    items += growth.items;
+  extend(_keyAt: number, valueBytes: number, tooLongError = ''): void {
+    if (valueBytes > this.bytesMax) this.error ||= tooLongError;
   }
-  growth.bytes = sumBytes;
-  growth.items = items;
-  growth.isEstimate = false;
-  return items > 0;
+
+  copy(): void {
+    // The value exists already.
+  }
+
+  valueLengthOf(): number {
+    return 0;
+  }
+}
+
+const valueLimit = new ValueLimit();
+
+/**
+ * For front ends: the error for a data command with a key that is too long, or with a value above the node's setting
+ * `limits.valueBytesMax`; else ''.
+ */
+export function limitErrorOf(command: Command, args: Arguments, valueBytesMax: number): string {
+  if (args.end(args.count - 1) - args.start(0) > KEY_BYTES_MAX) {
+    for (const spec of command.keys) {
+      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+        if (lengthOf(args, at) > KEY_BYTES_MAX) return KEY_TOO_LONG;
+    }
+  }
+  // The default growth adds up all arguments, which says nothing about a single value. Parsers limit each argument.
+  if (!command.definition?.growth) return '';
+  valueLimit.bytesMax = valueBytesMax;
+  valueLimit.error = '';
+  declare(valueLimit, command, args);
+  return valueLimit.error;
 }

@@ -1,237 +1,156 @@
 /**
- * Encoding of commands, as clients' requests, in the log, and between nodes: layout and encoders.
+ * The bytes of a shard's requests, in the log and between nodes (docs/formats.md).
  *
- *   u8 op | u8 flags | u8 database | u8 valueType (0: bytes) | [session's fields] | operands
+ *   u8 op | u8 flags | u8 database | u8 0 | [session fields] | operands
  *
- * Encoders write database 0; `putDatabase` changes it. From cluster version 6 on there are databases 0 to 15.
+ * Encoders write database 0; `putDatabase` changes it. Numbers are big-endian, `key` is u16 length + bytes, and `value` is
+ * u32 length + bytes. Operands by op:
  *
- * Flags (`HeaderFlag`): `session` says that the fields of a session are there (session-fields.ts); a read ignores them.
- * `withVersion`, for commands of one key, adds the key's version to the result (commands/with-version.ts).
+ *   call, callRead:     u16 id of the command (commands/registry.ts) | value argument…
+ *   transaction, readTransaction:
+ *                       u32 watchCount | (u8 database | u64 version | key)… | u32 count | (u32 length | request)…
+ *   eval, evalRead:     script | u32 keyCount | u32 argumentCount | value key… | value argument… | [value ACL rules]
+ *   storeScript:        script
+ *     script:           20 bytes SHA-1 digest | u8 hasText | [value text]
+ *   changes:            feed/changes-encoding.ts
  *
- * Operands by op; string-encoding.ts has those on bits, and those that copy or compare. All numbers are big-endian; `key` is u16 length + bytes, `value` is u32 length + bytes:
- *
- *   get:     key                                 set:     u8 setFlags | u8 expiryKind | u64 expiryMs | key | value
- *   del, exists, mget: u32 count | key…          mset:    u32 count | (key | value)…
- *   incrby:  i64 delta | key                     expire:  u8 expireFlags | u8 expiryKind | u64 expiryMs | key
- *   ttl:     key                                 persist: key
- *   type:    key                                 dbsize, flush, flushAll: nothing
- *   swapDatabases: u8 database | u8 other
- *   getMeta, strlen, expireTime, getDel: key     append:  key | value
- *   getRange: i64 start | i64 end | key          setRange: u32 offset | key | value
- *   getEx:   u8 expiryKind | u64 expiryMs | u8 persist | key
- *   cas:     u64 expectedVersion | u8 setFlags (keepTtl alone) | u8 expiryKind | u64 expiryMs | key | value
- *   cad:     u64 expectedVersion | key
- *   scan:    u32 fromHash | u32 countMax | u8 patternGiven | u16 length + glob pattern
- *   randomKey: u32 atHash
- *   incrByFloat: key | u16 length + decimal text
- *   transaction, readTransaction: transaction-encoding.ts
- *   eval, evalRead, storeScript: script-encoding.ts
- *   changes: feed/changes-encoding.ts
- *
- * Internal commands, which only a leader proposes (commands/internal-commands.ts):
+ * Internal commands, which only a leader proposes (requests/internal-commands.ts):
  *
  *   reap, evict, evictForRules, demote: u32 count | (u64 hash | u64 version)…
- *   promote: u32 count | u32 hash…
- *   setBudget: u64 version | u64 bytesMax | u64 itemsMax
- *   setRules: rules/rule-encoding.ts             scanForRules: nothing
- *   setReadOnly: state/read-only.ts
- *   raiseVersion: u32 cluster version            mark, recovered: nothing
+ *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
+ *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
+ *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
- * `expiryKind`: 0 none, 1 relative to the entry's timestamp, 2 absolute (ms since the epoch).
- *
- * A command of unknown op, or with bytes left over, gets the result `malformed`.
+ * A request with an unknown op, or with bytes left over, gets the result `malformed`.
  */
-import type { ByteReader, ByteWriter } from '../../base/index.js';
-import { HeaderFlag, SESSION_FIELDS_BYTES } from './session-fields.js';
+import { EMPTY_BYTES, readU32, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
+import { INT64_TEXT_BYTES_MAX, printInteger, type Arguments } from './arguments.js';
 
-export { HeaderFlag } from './session-fields.js';
-
-/**
- * Numbers are on disk, and must never be reused. Reads are below 64, writes from 64 on, internal commands from 192
- * on.
- */
+/** These numbers are on disk, so never reuse one. Reads are below 64, writes from 64 on, internal commands from 192 on. */
 export const Op = {
-  get: 1,
-  exists: 2,
-  mget: 3,
-  ttl: 4,
-  type: 5,
-  dbsize: 6,
-  /** nil, or array(3) [bytes value, int version, int ttlMs (-1: none)]. */
-  getMeta: 7,
-  /** int length, 0 when absent. */
-  strlen: 8,
-  /** bytes, as Redis' GETRANGE. */
-  getRange: 9,
-  /** int: -2 absent, -1 without expiry, else ms since the epoch. */
-  expireTime: 10,
-  /**
-   * A page of the keys in the order of their hashes: array(2) [int nextHash (2^32 at the end), array of keys]. All
-   * keys with the same hash are in one page. At least `countMax` keys are visited, unless the end or a limit of the
-   * work comes first (`SCAN_COUNT_MAX`, and those in scan-commands.ts); fewer may match the pattern. Error `tooLarge`
-   * for a pattern longer than `SCAN_PATTERN_BYTES_MAX`.
-   */
-  scan: 11,
-  /**
-   * bytes of the first live key at or after `atHash`, wrapping around; nil when the shard is empty (or nearly all
-   * keys are expired).
-   */
-  randomKey: 12,
-  /** int: the bit at an offset; 0 beyond the value. */
-  getBit: 13,
-  /** int: how many bits are set in a range. */
-  bitCount: 14,
-  /** int: offset of the first bit that is set, or clear; -1 for none. */
-  bitPos: 15,
-  /** array of ints. */
-  bitFieldRead: 16,
-  /** The longest common subsequence of two values: bytes, int length, or array(2) [array of places, int length]. */
-  lcs: 17,
-  /** A property of an item that is not its value (`ItemProperty`): bytes or int; nil when the key is absent. */
-  itemProperty: 18,
-  /** bytes: the digest of the value, as 16 hexadecimal digits; nil when the key is absent. */
-  digest: 19,
+  /** A command of the registry that only reads. */
+  callRead: 1,
   /** As `transaction`, of reads alone. */
   readTransaction: 25,
   /** As `eval`, of a script that may only read. */
   evalRead: 26,
   /** bytes: events of the change feed. Only outside the log. */
   changes: 27,
-  set: 64,
-  del: 65,
-  mset: 66,
-  incrby: 67,
-  expire: 68,
-  persist: 69,
-  /** Empties the command's database. */
-  flush: 70,
-  /**
-   * array(2) [int 1 or 0, int present version]: sets the value if the key has the expected version (0: if it is
-   * absent).
-   */
-  cas: 71,
-  /** array(2) [int 1 or 0, int version now]. */
-  cad: 72,
-  /** int new length; the expiry stays. */
-  append: 73,
-  /** int new length, as Redis' SETRANGE. */
-  setRange: 74,
-  /** bytes or nil; the key is gone. */
-  getDel: 75,
-  /** bytes or nil. Sets the expiry, removes it (`persist`), or leaves it alone (kind none). */
-  getEx: 76,
-  /** bytes, the new value: the sum as decimal text (decimal.ts). The expiry stays. */
-  incrByFloat: 77,
-  /** nil when a watched key has changed, else an array with the result of each command. */
+  /** A command of the registry that may write. */
+  call: 64,
+  /** nil if a watched key has changed, else an array with the result of each command. */
   transaction: 78,
-  /** reply: what the script returned, or why it failed. Then it has changed nothing. */
+  /** reply: what the script returned, or why it failed. A script that fails changes nothing. */
   eval: 79,
-  /** int: 1, or 0 when nothing was copied; error `noSuchKey`. Also renames a key, and moves it to another database. */
-  copy: 80,
-  /** int: 1, or 0 when one of the keys existed and nothing was set. */
-  msetnx: 81,
-  /** int: the bit as it was before. */
-  setBit: 82,
-  /** int: length of the result, which is stored under another key. */
-  bitOp: 83,
-  /** array: an int for each action; nil where it was not done because of an overflow. */
-  bitField: 84,
-  /** int: 1, or 0 when the condition didn't hold, or there was no such key. */
-  delIf: 85,
-  /** As `set`, with a condition on the present value. */
-  setIf: 86,
-  /** Empties all databases. */
-  flushAll: 90,
-  /** Exchanges two databases. */
-  swapDatabases: 91,
   /** int: 1 if the shard has the script now, 0 if it has no room or no text for it. */
   storeScript: 92,
+  /** int: items dropped. */
   reap: 192,
   /** int: items dropped. */
   evict: 194,
   /** int: the version of the budget in force. */
   setBudget: 195,
-  /** int index of the entry. */
+  /** int: the index of the entry. */
   mark: 200,
   /** int: the shard's cluster version. */
   raiseVersion: 202,
-  /** int index of the entry. */
+  /** int: the index of the entry. */
   recovered: 204,
   /** int: the version of the rules in force. */
   setRules: 206,
   scanForRules: 207,
   /** int: items dropped. */
   evictForRules: 208,
+  /** int: the version of the mode in force. */
+  setReadOnly: 220,
   /** int: items dropped. */
   demote: 230,
   /** int: items that came back into memory. */
   promote: 231,
-  /** int: the version of the mode in force. */
-  setReadOnly: 220,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 
 export function isWriteOp(op: number): boolean {
-  return op >= 64;
+  return op >= Op.call;
 }
 
-/** Whether the command came with cluster version `TRANSACTIONS_SINCE`. Builds before that don't know it. */
-export function isNewOp(op: number): boolean {
-  if (op === Op.setReadOnly || op === Op.demote || op === Op.promote) return true;
-  if (op >= Op.setRules) return op <= Op.evictForRules;
-  return (op > Op.randomKey && op < Op.set) || (op > Op.incrByFloat && op < Op.reap);
+export function isCall(op: number): boolean {
+  return op === Op.call || op === Op.callRead;
 }
 
-export const SetFlag = { ifAbsent: 1, ifPresent: 2, returnOld: 4, keepTtl: 8 } as const;
-export const ExpireFlag = { ifNone: 1, ifSome: 2, ifGreater: 4, ifLess: 8 } as const;
-export const ExpiryKind = { none: 0, relative: 1, absolute: 2 } as const;
+export function isTransaction(op: number): boolean {
+  return op === Op.transaction || op === Op.readTransaction;
+}
+
+export function isScript(op: number): boolean {
+  return op === Op.eval || op === Op.evalRead;
+}
 
 /** As many as Redis has by default. */
 export const DATABASE_COUNT = 16;
 export const KEY_BYTES_MAX = 65_535;
 /**
- * The longest value that `apply` accepts. A constant, because it decides results, and so must be the same on every
- * replica for ever. The setting `limits.valueBytesMax` is checked where requests arrive, and may differ from node to
- * node.
+ * The longest value that `apply` accepts. It decides results, so it is a constant. The setting `limits.valueBytesMax` is
+ * checked where requests arrive, and may differ from node to node.
  */
 export const APPLY_VALUE_BYTES_MAX = 512 * 1024 * 1024;
-
 /**
- * The longest value that APPEND and SETRANGE make. Much longer than a request of a client, but still short enough to
- * be sent between nodes as a result. Otherwise a few bytes of SETRANGE could make a value that nobody can read.
+ * The longest value that a command such as APPEND or SETRANGE builds. It must still fit into a result between nodes, or a few
+ * bytes of SETRANGE could make a value that nobody can read.
  */
 export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
-/** The most keys that one `scan` visits, except for those with the same hash as the last one. */
-export const SCAN_COUNT_MAX = 10_000;
-/**
- * Longer patterns are refused (`tooLarge`): matching one key of 64 KiB against them can't be split into smaller
- * steps.
- */
-export const SCAN_PATTERN_BYTES_MAX = 1024;
+
+// The header.
 
 /**
- * With `HeaderFlag.session` the fields of the session are left blank: the caller must fill them in with
- * `putSessionFields`.
+ * Bits of the flags in a header; all others are malformed. `withVersion`, for a command with one key, turns the result into
+ * `array(2) [result, int version]`, with version 0 for an absent key. An error stays as it is.
  */
+export const HeaderFlag = { withVersion: 2, session: 4 } as const;
+const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session;
+/** The length of a header without session fields. */
+export const COMMAND_HEADER_BYTES = 4;
+const DATABASE_AT = 2;
+
+/** With `HeaderFlag.session` the session fields are left blank, and the caller fills them in with `putSessionFields`. */
 export function beginCommand(w: ByteWriter, op: Op, headerFlags = 0): void {
   w.u8(op);
   w.u8(headerFlags);
-  w.u8(0);
-  w.u8(0);
+  w.u16(0);
   if ((headerFlags & HeaderFlag.session) === 0) return;
   w.reserve(SESSION_FIELDS_BYTES);
   w.length += SESSION_FIELDS_BYTES;
 }
 
-const DATABASE_AT = 2;
-
-/** Changes the database of the command that begins at `commandStart`. */
+/** Changes the database of the request that starts at `commandStart`. */
 export function putDatabase(bytes: Uint8Array, commandStart: number, database: number): void {
   bytes[commandStart + DATABASE_AT] = database;
 }
 
 export function databaseOf(bytes: Uint8Array, commandStart: number): number {
   return bytes[commandStart + DATABASE_AT] as number;
+}
+
+/** The position of the operands of the request that starts at `start`. */
+export function operandsAt(bytes: Uint8Array, start: number): number {
+  return start + COMMAND_HEADER_BYTES + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0);
+}
+
+/** Reads and checks a header, and leaves the reader at the operands. Throws `ShortBytesError`. */
+export function readOp(reader: ByteReader): number {
+  const op = reader.u8();
+  const flags = reader.u8();
+  if ((flags & ~HEADER_FLAGS) !== 0) throw malformed(`flags ${flags}`);
+  if (reader.u8() >= DATABASE_COUNT) throw malformed('database');
+  if (reader.u8() !== 0) throw malformed('reserved byte');
+  if ((flags & HeaderFlag.session) !== 0) reader.skip(SESSION_FIELDS_BYTES);
+  return op;
+}
+
+// Operands. A request reads all of them before it changes anything, so a malformed one has no effect.
+
+export function malformed(what: string): ShortBytesError {
+  return new ShortBytesError(`command: ${what}`);
 }
 
 export function putKey(w: ByteWriter, source: Uint8Array, start = 0, end = source.length): void {
@@ -244,214 +163,295 @@ export function putValue(w: ByteWriter, source: Uint8Array, start = 0, end = sou
   w.bytes(source, start, end);
 }
 
-/**
- * Encodes a command with a key and no other operands: `get`, `ttl`, `type`, `persist`, `getMeta`, `strlen`,
- * `expireTime`, `getDel`. Here and below `headerFlags` are bits of `HeaderFlag`, and the key is `key[start, end)`.
- */
-export function encodeKeyCommand(
+/** Skips a key, and returns where it starts. It ends at the reader's position. */
+export function readKey(reader: ByteReader): number {
+  const length = reader.u16();
+  reader.skip(length);
+  return reader.position - length;
+}
+
+/** Skips a value, and returns where it starts. It ends at the reader's position. */
+export function readValue(reader: ByteReader): number {
+  const length = reader.u32();
+  reader.skip(length);
+  return reader.position - length;
+}
+
+export function readFlag(reader: ByteReader): boolean {
+  const flag = reader.u8();
+  if (flag > 1) throw malformed(`flag ${flag}`);
+  return flag === 1;
+}
+
+export function expectEnd(reader: ByteReader): void {
+  if (reader.remaining !== 0) throw malformed(`${reader.remaining} bytes left over`);
+}
+
+// Calls.
+
+/** What the encoding needs of a `Command`. */
+interface CallTarget {
+  readonly id: number;
+  readonly isWrite: boolean;
+}
+
+/** Starts a call. The caller appends the arguments after the name, with `putValue`, `putWord` and `putNumber`. */
+export function beginCall(w: ByteWriter, { id, isWrite }: CallTarget, headerFlags = 0): void {
+  beginCommand(w, isWrite ? Op.call : Op.callRead, headerFlags);
+  w.u16(id);
+}
+
+export function encodeCall(w: ByteWriter, command: CallTarget, args: Arguments, headerFlags = 0): void {
+  beginCall(w, command, headerFlags);
+  for (let at = 1; at < args.count; at++) putValue(w, args.bytes, args.start(at), args.end(at));
+}
+
+/** Appends an ASCII argument. */
+export function putWord(w: ByteWriter, word: string): void {
+  w.u32(word.length);
+  w.utf8(word);
+}
+
+const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
+
+/** Appends a safe integer, or any 64-bit bigint, as a decimal argument. */
+export function putNumber(w: ByteWriter, value: number | bigint): void {
+  putValue(w, digits, printInteger(value, digits));
+}
+
+// Sessions. Their fields identify a write, so that it is applied once even if it is sent again:
+//
+//   u64 session | u64 grantedMs | u32 lifetimeMs | u64 sequence | u64 lowestUnanswered
+
+export const SESSION_FIELDS_BYTES = 36;
+
+/** Identifies a session by all three fields. It ends `lifetimeMs` after `grantedMs`, by the time of a shard's log. */
+export interface SessionGrant {
+  /** A safe integer; never 0. */
+  readonly session: number;
+  /** Milliseconds since the epoch. */
+  readonly grantedMs: number;
+  readonly lifetimeMs: number;
+}
+
+export interface SessionFields extends SessionGrant {
+  /** Number of this write among the session's; from 1 on. */
+  readonly sequence: number;
+  /** Below this sequence the client waits for no more answers from this shard. At most `sequence`. */
+  readonly lowestUnanswered: number;
+}
+
+/** Decoded fields. One object is reused, so that none is created for each command. */
+export class SessionFieldsSlot implements SessionFields {
+  session = 0;
+  grantedMs = 0;
+  lifetimeMs = 0;
+  sequence = 0;
+  lowestUnanswered = 0;
+
+  get endMs(): number {
+    return this.grantedMs + this.lifetimeMs;
+  }
+
+  /** Reads the fields at the reader's position. Throws `ShortBytesError` when there are too few bytes. */
+  read(reader: ByteReader): this {
+    this.session = reader.u64();
+    this.grantedMs = reader.u64();
+    this.lifetimeMs = reader.u32();
+    this.sequence = reader.u64();
+    this.lowestUnanswered = reader.u64();
+    return this;
+  }
+}
+
+/** Fills in the fields of a command that begins at `commandStart` and was encoded with `HeaderFlag.session`. */
+export function putSessionFields(w: ByteWriter, commandStart: number, fields: SessionFields): void {
+  const end = w.length;
+  w.length = commandStart + COMMAND_HEADER_BYTES;
+  w.u64(fields.session);
+  w.u64(fields.grantedMs);
+  w.u32(fields.lifetimeMs);
+  w.u64(fields.sequence);
+  w.u64(fields.lowestUnanswered);
+  w.length = end;
+}
+
+/** Appends the command `bytes[start, end)`, which has no session, and adds these fields. */
+export function appendWithSession(
   w: ByteWriter,
-  op: Op,
-  key: Uint8Array,
-  start = 0,
-  end = key.length,
-  headerFlags = 0,
-): void {
-  beginCommand(w, op, headerFlags);
-  putKey(w, key, start, end);
-}
-
-/** Begins a `set`; the caller appends key and value with `putKey` and `putValue`. */
-export function beginSet(
-  w: ByteWriter,
-  setFlags: number,
-  expiryKind: number,
-  expiryMs: number,
-  headerFlags = 0,
-): void {
-  beginCommand(w, Op.set, headerFlags);
-  w.u8(setFlags);
-  w.u8(expiryKind);
-  w.u64(expiryMs);
-}
-
-/**
- * Begins a `cas`; the caller appends key and value with `putKey` and `putValue`. `expectedVersion` 0 means absent. Of
- * `SetFlag` only `keepTtl` is allowed, and not together with an expiry.
- */
-export function beginCas(
-  w: ByteWriter,
-  expectedVersion: number,
-  setFlags: number,
-  expiryKind: number,
-  expiryMs: number,
-  headerFlags = 0,
-): void {
-  beginCommand(w, Op.cas, headerFlags);
-  w.u64(expectedVersion);
-  w.u8(setFlags);
-  w.u8(expiryKind);
-  w.u64(expiryMs);
-}
-
-export function encodeCad(
-  w: ByteWriter,
-  expectedVersion: number,
-  key: Uint8Array,
-  start = 0,
-  end = key.length,
-  headerFlags = 0,
-): void {
-  beginCommand(w, Op.cad, headerFlags);
-  w.u64(expectedVersion);
-  putKey(w, key, start, end);
-}
-
-/** Begins an `append`; the caller appends key and value with `putKey` and `putValue`. */
-export function beginAppend(w: ByteWriter, headerFlags = 0): void {
-  beginCommand(w, Op.append, headerFlags);
-}
-
-/**
- * Begins a `setRange`; the caller appends key and value with `putKey` and `putValue`. `offset` is in bytes, below
- * 2^32.
- */
-export function beginSetRange(w: ByteWriter, offset: number, headerFlags = 0): void {
-  beginCommand(w, Op.setRange, headerFlags);
-  w.u32(offset);
-}
-
-/** `first` and `last` are offsets in bytes, both inclusive; negative ones count from the end (-1 is the last byte). */
-export function encodeGetRange(
-  w: ByteWriter,
-  first: bigint,
-  last: bigint,
-  key: Uint8Array,
-  start = 0,
-  end = key.length,
-  headerFlags = 0,
-): void {
-  beginCommand(w, Op.getRange, headerFlags);
-  w.i64(first);
-  w.i64(last);
-  putKey(w, key, start, end);
-}
-
-/** With kind none the expiry is removed (`persist`) or left alone. `persist` together with an expiry is malformed. */
-export function encodeGetEx(
-  w: ByteWriter,
-  expiryKind: number,
-  expiryMs: number,
-  persist: boolean,
-  key: Uint8Array,
-  start = 0,
-  end = key.length,
-  headerFlags = 0,
-): void {
-  beginCommand(w, Op.getEx, headerFlags);
-  w.u8(expiryKind);
-  w.u64(expiryMs);
-  w.u8(persist ? 1 : 0);
-  putKey(w, key, start, end);
-}
-
-/**
- * Encodes a `scan`. `fromHash` is 0, or `nextHash` of the page before (below 2^32); `countMax` is at least 1.
- * `pattern[start, end)` is a glob of at most `SCAN_PATTERN_BYTES_MAX` bytes; null for every key.
- */
-export function encodeScan(
-  w: ByteWriter,
-  fromHash: number,
-  countMax: number,
-  pattern: Uint8Array | null,
-  start = 0,
-  end = pattern === null ? 0 : pattern.length,
-): void {
-  beginCommand(w, Op.scan);
-  w.u32(fromHash);
-  w.u32(countMax);
-  w.u8(pattern === null ? 0 : 1);
-  if (pattern === null) w.u16(0);
-  else putKey(w, pattern, start, end);
-}
-
-export function encodeSwapDatabases(w: ByteWriter, database: number, other: number): void {
-  beginCommand(w, Op.swapDatabases);
-  w.u8(database);
-  w.u8(other);
-}
-
-/** `atHash` is a random number below 2^32, which the caller draws. */
-export function encodeRandomKey(w: ByteWriter, atHash: number): void {
-  beginCommand(w, Op.randomKey);
-  w.u32(atHash);
-}
-
-/** Begins `del`, `exists` or `mget`, to be followed by `count` keys, or `mset`, to be followed by `count` pairs. */
-export function beginMany(w: ByteWriter, op: Op, count: number, headerFlags = 0): void {
-  beginCommand(w, op, headerFlags);
-  w.u32(count);
-}
-
-export function encodeIncrBy(
-  w: ByteWriter,
-  delta: bigint,
-  key: Uint8Array,
-  start = 0,
-  end = key.length,
-  headerFlags = 0,
-): void {
-  beginCommand(w, Op.incrby, headerFlags);
-  w.i64(delta);
-  putKey(w, key, start, end);
-}
-
-export function encodeExpire(
-  w: ByteWriter,
-  expireFlags: number,
-  expiryKind: number,
-  expiryMs: number,
-  key: Uint8Array,
-  start = 0,
-  end = key.length,
-  headerFlags = 0,
-): void {
-  beginCommand(w, Op.expire, headerFlags);
-  w.u8(expireFlags);
-  w.u8(expiryKind);
-  w.u64(expiryMs);
-  putKey(w, key, start, end);
-}
-
-/** Encodes an `incrByFloat`, which adds `amount[amountStart, amountEnd)`, a decimal number as text. */
-export function encodeIncrByFloat(
-  w: ByteWriter,
-  key: Uint8Array,
+  bytes: Uint8Array,
   start: number,
   end: number,
-  amount: Uint8Array,
-  amountStart = 0,
-  amountEnd = amount.length,
-  headerFlags = 0,
+  fields: SessionFields,
 ): void {
-  beginCommand(w, Op.incrByFloat, headerFlags);
-  putKey(w, key, start, end);
-  putKey(w, amount, amountStart, amountEnd);
+  const commandStart = w.length;
+  w.reserve(end - start + SESSION_FIELDS_BYTES);
+  w.bytes(bytes, start, start + COMMAND_HEADER_BYTES);
+  w.buffer[commandStart + 1] = (bytes[start + 1] as number) | HeaderFlag.session;
+  w.length += SESSION_FIELDS_BYTES;
+  w.bytes(bytes, start + COMMAND_HEADER_BYTES, end);
+  putSessionFields(w, commandStart, fields);
 }
 
-/** Skips a command's header, and leaves the reader at the operands. Returns the op. */
-export function readHeader(reader: ByteReader): number {
-  const op = reader.u8();
-  const flags = reader.u8();
-  reader.skip(2);
-  if (flags & HeaderFlag.session) reader.skip(SESSION_FIELDS_BYTES);
-  return op;
+/** Appends the command `bytes[start, end)` without its session's fields. */
+export function appendWithoutSession(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
+  const commandStart = w.length;
+  w.bytes(bytes, start, start + COMMAND_HEADER_BYTES);
+  w.buffer[commandStart + 1] = (bytes[start + 1] as number) & ~HeaderFlag.session;
+  w.bytes(bytes, start + COMMAND_HEADER_BYTES + SESSION_FIELDS_BYTES, end);
+}
+
+export function hasSession(bytes: Uint8Array, commandStart: number): boolean {
+  return ((bytes[commandStart + 1] as number) & HeaderFlag.session) !== 0;
+}
+
+// Transactions. Their commands have no flags: only the transaction itself has a session.
+
+/** u8 database | u64 version. */
+const WATCHED_FIXED_BYTES = 9;
+/** Each command follows its u32 length. */
+export const NESTED_LENGTH_BYTES = 4;
+/**
+ * The first watched key may have this database and no bytes. Its version is then a writer's token, which is compared with the
+ * writer of a read-only shard (docs/decisions/0057-read-only-cluster.md).
+ */
+export const WRITER_DATABASE = 255;
+
+/** A longer transaction is refused by the front ends, since it would hold up all other shards of the replicas. */
+export const TRANSACTION_COMMANDS_MAX = 10_000;
+
+/** Begins a transaction; `putWatchedKey` follows for each watched key, and then `beginNestedCommands`. */
+export function beginTransaction(w: ByteWriter, watchCount: number, headerFlags = 0): void {
+  beginCommand(w, Op.transaction, headerFlags);
+  w.u32(watchCount);
+}
+
+/** `version` 0 means that the key is absent. */
+export function putWatchedKey(
+  w: ByteWriter,
+  database: number,
+  version: number,
+  key: Uint8Array,
+  start = 0,
+  end = key.length,
+): void {
+  w.u8(database);
+  w.u64(version);
+  putKey(w, key, start, end);
+}
+
+/** Counts as a watched key, and must be the first. */
+export function putWriter(w: ByteWriter, writer: number): void {
+  putWatchedKey(w, WRITER_DATABASE, writer, EMPTY_BYTES);
+}
+
+/** Whether the command `bytes[start, end)` is a write that a read-only cluster refuses: neither internal, nor of a writer. */
+export function isClientWrite(bytes: Uint8Array, start: number, end: number): boolean {
+  const op = bytes[start] as number;
+  if (op !== Op.transaction) return isWriteOp(op) && op < Op.reap;
+  const at = operandsAt(bytes, start);
+  return at + 4 >= end || readU32(bytes, at) === 0 || bytes[at + 4] !== WRITER_DATABASE;
+}
+
+/** To be followed by the commands (`appendCommand`) and `finishTransaction`, which gets the returned position. */
+export function beginNestedCommands(w: ByteWriter): number {
+  w.u32(0);
+  return w.length;
+}
+
+/**
+ * Ends the transaction that began at `start`, with `count` commands from `commandsAt` on. `isRead`: all of them are
+ * reads.
+ */
+export function finishTransaction(
+  w: ByteWriter,
+  start: number,
+  commandsAt: number,
+  count: number,
+  isRead: boolean,
+): void {
+  w.putU32(commandsAt - 4, count);
+  if (isRead) w.buffer[start] = Op.readTransaction;
+}
+
+/**
+ * The position of the first nested command's length in the transaction `bytes[start, end)`, which may be malformed: then
+ * it is `end`.
+ */
+export function nestedCommandsOf(bytes: Uint8Array, start: number, end: number): number {
+  let at = operandsAt(bytes, start);
+  if (at + 4 > end) return end;
+  let watched = readU32(bytes, at);
+  at += 4;
+  for (; watched > 0 && at + WATCHED_FIXED_BYTES + 2 <= end; watched--) {
+    at += WATCHED_FIXED_BYTES;
+    at += 2 + (((bytes[at] as number) << 8) | (bytes[at + 1] as number));
+  }
+  return watched === 0 && at + 4 <= end ? at + 4 : end;
+}
+
+// Scripts (docs/decisions/0041-scripts.md). Without its text, a script must be stored in the shard, or come with its text
+// elsewhere in the same transaction. The ACL rules are left out if the script's user may do everything.
+
+const DIGEST_BYTES = 20;
+
+export interface Script {
+  /** The SHA-1 digest of the text, as 20 characters that are bytes. A shard uses it as a name, and doesn't verify it. */
+  readonly digest: string;
+  readonly text: Uint8Array;
+}
+
+/** Begins a script. `putValue` follows for each key, and then for each argument. */
+export function beginScript(
+  w: ByteWriter,
+  isRead: boolean,
+  keyCount: number,
+  argumentCount: number,
+  script: Script,
+  withText = true,
+): void {
+  beginCommand(w, isRead ? Op.evalRead : Op.eval);
+  putScript(w, script, withText);
+  w.u32(keyCount);
+  w.u32(argumentCount);
+}
+
+/** Without the text, the command only renews a script that is stored already. */
+export function encodeStoreScript(w: ByteWriter, script: Script, withText: boolean): void {
+  beginCommand(w, Op.storeScript);
+  putScript(w, script, withText);
+}
+
+function putScript(w: ByteWriter, { digest, text }: Script, withText: boolean): void {
+  putDigest(w, digest);
+  w.u8(withText ? 1 : 0);
+  if (withText) putValue(w, text);
+}
+
+export function putDigest(w: ByteWriter, digest: string): void {
+  for (let i = 0; i < DIGEST_BYTES; i++) w.u8(digest.charCodeAt(i));
+}
+
+const digestCodes = new Array<number>(DIGEST_BYTES).fill(0);
+
+/** Reads a digest, as in `Script`. Throws `ShortBytesError`. */
+export function readDigest(reader: ByteReader): string {
+  for (let i = 0; i < DIGEST_BYTES; i++) digestCodes[i] = reader.u8();
+  return String.fromCharCode(...digestCodes);
+}
+
+/** The position of `keyCount` in a script whose operands are `bytes[at, end)`. It may be past `end` if they are malformed. */
+export function keyCountOfScriptAt(bytes: Uint8Array, at: number, end: number): number {
+  const textAt = at + DIGEST_BYTES + 1;
+  if (textAt + 4 > end || bytes[textAt - 1] === 0) return textAt;
+  return textAt + 4 + readU32(bytes, textAt);
 }
 
 /** The encoding of entries is the same for every state machine. */
 export {
-  ENTRY_VERSION,
-  ENTRY_HEADER_BYTES,
-  beginEntry,
   appendCommand,
+  beginEntry,
+  ENTRY_HEADER_BYTES,
+  ENTRY_VERSION,
   finishEntry,
 } from '../../base/index.js';

@@ -1,16 +1,21 @@
 /**
- * Encoding of results, which is used from the state machine up to the client's connection, and between nodes.
+ * The encoding of results, which is used from the state machine up to the client's connection, and between nodes.
  *
- *   u8 tag, then:  ok, nil: nothing        int: i64           bytes: u32 length + bytes
- *                  array: u32 count + results                 text: u8 length + ASCII (a status such as `string`)
- *                  error: u8 KvError       failed: u8 reason number, u16 length + UTF-8 message, u32 leader's node id
- *   reply: u32 length + a reply in RESP3, of a script
- *   messages: u32 length + what a script published (script-messages.ts), and then its reply
+ *   u8 tag, then:
+ *     ok, nil, nullArray: nothing             int: i64                bytes: u32 length + bytes
+ *     array, set: u32 count | result…         map: u32 count | (result key | result value)…
+ *     text: u8 length + ASCII, a status such as `string`              double: u8 length + ASCII, as Redis prints it
+ *     error: u8 KvError | for `KvError.other`: u16 length + Redis' error text
+ *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
+ *     reply: u32 length + a script's reply in RESP3
+ *     messages: u32 length | (u8 1 for a shard channel | u32 length + channel | u32 length + message)… | result
  *
- * `error` comes from the state machine: the command was applied and refused. `failed` comes from the cluster: the
- * command was not applied, or it is unknown whether it was.
+ * `error` comes from the state machine: the command was applied and rejected. `failed` comes from the cluster: the command was
+ * not applied, or its outcome is unknown. `messages` is what a script published. Every replica runs the script, and a message
+ * must be sent once, so the client's node publishes it when it gets the result.
  */
 import {
+  copyBytes,
   ERROR_REASONS,
   writeU32,
   type ByteReader,
@@ -18,6 +23,7 @@ import {
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
+import type { Arguments } from './arguments.js';
 
 export const Tag = {
   ok: 0,
@@ -30,6 +36,10 @@ export const Tag = {
   failed: 7,
   reply: 8,
   messages: 9,
+  double: 10,
+  map: 11,
+  set: 12,
+  nullArray: 13,
 } as const;
 export type Tag = (typeof Tag)[keyof typeof Tag];
 
@@ -40,7 +50,8 @@ export const KvError = {
   wrongType: 3,
   malformed: 4,
   tooLarge: 5,
-  invalidExpire: 6,
+  /** Any error that has no number of its own. Its text follows. */
+  other: 6,
   /** The value, or the amount to add, is not a decimal number. */
   notFloat: 7,
   /** The sum is infinite. */
@@ -59,6 +70,10 @@ export const KvError = {
   transactionTooLarge: 14,
   /** A command of a script has a key of another shard. */
   keyOfOtherShard: 16,
+  /** The value would grow beyond the limit. */
+  stringTooLong: 17,
+  /** RESTORE without REPLACE found the key. */
+  keyExists: 18,
   noSuchKey: 21,
   /** The value would not fit into the shard's budget. Not applied. */
   outOfMemory: 22,
@@ -70,7 +85,7 @@ export const KvError = {
   idleTimeNotMeasured: 25,
   /** The request exceeded its budget of memory. Not applied. */
   tooMuchMemory: 26,
-  /** The request exceeded a budget that was reduced because of the requests before it (work/work-debt.ts). Not applied. */
+  /** The request exceeded a budget that was reduced because of the requests before it (kv/work/work-budget.ts). Not applied. */
   shardBusy: 27,
   /** A value is too long for LCS or DIGEST. Not applied. */
   valueTooLong: 28,
@@ -85,15 +100,55 @@ export const KvError = {
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 
-export function putInt(w: ByteWriter, value: number): void {
+/** How a command ended: with a result, with an error of its own, certainly not applied, or with an unknown outcome. */
+export const Outcome = { ok: 0, error: 1, failed: 2, unknown: 3 } as const;
+export type Outcome = (typeof Outcome)[keyof typeof Outcome];
+
+/** The outcome of a command that failed for this reason. */
+export function outcomeOf(reason: ErrorReason): Outcome {
+  return reason === 'OUTCOME_UNKNOWN' || reason === 'INTERNAL' ? Outcome.unknown : Outcome.failed;
+}
+
+/** A longer result is rejected. Otherwise an MGET's result could be a thousand times as large as its request. */
+export const RESULT_BYTES_MAX = 64 * 1024 * 1024;
+const ERROR_TEXT_BYTES_MAX = 1024;
+
+export function putOk(w: ByteWriter): void {
+  w.u8(Tag.ok);
+}
+
+export function putNil(w: ByteWriter): void {
+  w.u8(Tag.nil);
+}
+
+/** The null that RESP2 sends in place of an array. */
+export function putNullArray(w: ByteWriter): void {
+  w.u8(Tag.nullArray);
+}
+
+/** `value` is a safe integer, or any 64-bit bigint. */
+export function putInt(w: ByteWriter, value: number | bigint): void {
   w.u8(Tag.int);
-  if (value >= 0) w.u64(value);
+  if (typeof value === 'number' && value >= 0) w.u64(value);
   else w.i64(BigInt(value));
 }
 
-export function putBigInt(w: ByteWriter, value: bigint): void {
-  w.u8(Tag.int);
-  w.i64(value);
+export function putDouble(w: ByteWriter, value: number): void {
+  const text = formatDouble(value);
+  w.u8(Tag.double);
+  w.u8(text.length);
+  w.utf8(text);
+}
+
+/** As Redis 7.0 prints a double: C's `%.17g`. */
+function formatDouble(value: number): string {
+  if (!Number.isFinite(value)) return value > 0 ? 'inf' : value < 0 ? '-inf' : 'nan';
+  if (Object.is(value, -0)) return '-0';
+  const [mantissa = '', power = ''] = value.toExponential(16).split('e');
+  const exponent = Number(power);
+  const trimmed = (text: string): string => (text.includes('.') ? text.replace(/\.?0*$/, '') : text);
+  if (exponent >= -4 && exponent < 17) return trimmed(value.toFixed(16 - exponent));
+  return `${trimmed(mantissa)}e${exponent < 0 ? '-' : '+'}${String(Math.abs(exponent)).padStart(2, '0')}`;
 }
 
 export function putBytes(w: ByteWriter, source: Uint8Array, start = 0, end = source.length): void {
@@ -102,8 +157,28 @@ export function putBytes(w: ByteWriter, source: Uint8Array, start = 0, end = sou
   w.bytes(source, start, end);
 }
 
+/** A bulk string with ASCII `text`. */
+export function putString(w: ByteWriter, text: string): void {
+  w.u8(Tag.bytes);
+  w.u32(text.length);
+  w.utf8(text);
+}
+
+/** Starts an array; `count` results follow. */
 export function putArray(w: ByteWriter, count: number): void {
   w.u8(Tag.array);
+  w.u32(count);
+}
+
+/** Starts a set; `count` results follow. */
+export function putSet(w: ByteWriter, count: number): void {
+  w.u8(Tag.set);
+  w.u32(count);
+}
+
+/** Starts a map; `count` pairs of results follow. */
+export function putMap(w: ByteWriter, count: number): void {
+  w.u8(Tag.map);
   w.u32(count);
 }
 
@@ -133,6 +208,19 @@ export function putError(w: ByteWriter, error: KvError): void {
   w.u8(error);
 }
 
+/** `text` starts with Redis' error code. Each character is one byte. */
+export function putErrorText(w: ByteWriter, text: string): void {
+  const length = Math.min(text.length, ERROR_TEXT_BYTES_MAX);
+  putError(w, KvError.other);
+  w.u16(length);
+  for (let i = 0; i < length; i++) w.u8(text.charCodeAt(i));
+}
+
+/** Reads the text that follows `KvError.other`. */
+export function readErrorText(reader: ByteReader): string {
+  return String.fromCharCode(...reader.view(reader.u16()));
+}
+
 /** `leader` is the node to try instead; 0 when unknown. */
 export function putFailed(w: ByteWriter, reason: ErrorReason, message: string, leader: NodeId): void {
   w.u8(Tag.failed);
@@ -147,6 +235,7 @@ export function skipResult(reader: ByteReader): void {
   switch (tag) {
     case Tag.ok:
     case Tag.nil:
+    case Tag.nullArray:
       return;
     case Tag.int:
       reader.skip(8);
@@ -155,16 +244,19 @@ export function skipResult(reader: ByteReader): void {
     case Tag.reply:
       reader.skip(reader.u32());
       return;
-    case Tag.array: {
-      const count = reader.u32();
+    case Tag.array:
+    case Tag.set:
+    case Tag.map: {
+      const count = reader.u32() * (tag === Tag.map ? 2 : 1);
       for (let i = 0; i < count; i++) skipResult(reader);
       return;
     }
     case Tag.text:
+    case Tag.double:
       reader.skip(reader.u8());
       return;
     case Tag.error:
-      reader.skip(1);
+      if (reader.u8() === KvError.other) reader.skip(reader.u16());
       return;
     case Tag.failed:
       reader.skip(1);
@@ -177,5 +269,36 @@ export function skipResult(reader: ByteReader): void {
       return;
     default:
       throw new RangeError(`unknown result tag ${tag}`);
+  }
+}
+
+/** Appends the message that arguments 1 and 2 make. */
+export function putMessage(w: ByteWriter, toShardChannel: boolean, args: Arguments): void {
+  w.u8(toShardChannel ? 1 : 0);
+  for (const index of [1, 2]) {
+    w.u32(args.end(index) - args.start(index));
+    w.bytes(args.bytes, args.start(index), args.end(index));
+  }
+}
+
+/** Inserts messages before the result that begins at `resultAt`, and ends the output. */
+export function putMessagesBefore(out: ByteWriter, resultAt: number, messages: ByteWriter): void {
+  const result = copyBytes(out.buffer, resultAt, out.length);
+  out.length = resultAt;
+  out.u8(Tag.messages);
+  out.u32(messages.length);
+  out.bytes(messages.buffer, 0, messages.length);
+  out.bytes(result);
+}
+
+/** Reads the messages behind the tag, and leaves the reader at the result. The bytes are copies. */
+export function readMessages(
+  r: ByteReader,
+  visit: (toShardChannel: boolean, channel: Uint8Array, message: Uint8Array) => void,
+): void {
+  const end = r.u32() + r.position;
+  while (r.position < end) {
+    const toShardChannel = r.u8() === 1;
+    visit(toShardChannel, r.bytes(r.u32()), r.bytes(r.u32()));
   }
 }

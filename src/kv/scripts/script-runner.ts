@@ -1,50 +1,155 @@
 /**
- * What the state machine needs to run scripts. Redis' commands are far above it, so the runner is handed in.
+ * Runs scripts for the state machine: finds a script's text, compiles it, and hands it to the Lua interpreter
+ * (docs/decisions/0041-scripts.md). script-host.ts runs the commands that it calls.
  *
- * Every replica runs every script, and must get the same result and the same changes. So a runner may use nothing but what
- * it gets here: no clock, no random numbers, no settings of the node, and nothing that it remembers from other scripts.
+ * A script that fails has changed nothing: its changes are undone, and readers of the change feed never see them.
  */
-import type { ByteWriter } from '../../base/index.js';
-import type { Script } from '../encoding/script-encoding.js';
-import type { Pausable, RestOfWork } from '../work/work-budget.js';
-import type { ScriptArguments, ScriptInput } from './script-engine.js';
+import { decodeUtf8, equalBytes, type ByteReader } from '../../base/index.js';
+import { Permissions } from '../acl/index.js';
+import type { CommandContext } from '../commands/command-context.js';
+import {
+  expectEnd,
+  malformed,
+  readDigest,
+  readFlag,
+  readValue,
+  type Script,
+} from '../encoding/command-encoding.js';
+import { beginReply, endReply, putInt, putMessagesBefore, REPLY_HEAD_BYTES } from '../encoding/result.js';
+import { writeErrorBytes } from '../resp/reply-writer.js';
+import type { Pausable, WorkBudget } from '../work/work-budget.js';
+import type { CompiledScripts } from './compiled-scripts.js';
+import { runScript, type CompiledScript } from './lua/engine.js';
+import { ShardScriptHost, type ScriptObserver } from './script-host.js';
 
-/** A script that is to be run. `bytes` are those of its command, in the encoding of script-encoding.ts. */
-export interface ScriptCall extends ScriptInput {
-  readonly script: Script;
-  /** The same object for all scripts of a transaction, and only for those; null outside of transactions. */
-  readonly transaction: object | null;
-  /** The rules of the script's user; an empty range if it may do everything. */
-  readonly rulesStart: number;
-  readonly rulesEnd: number;
-  /** Commands that write are refused. */
-  readonly isReadOnly: boolean;
-  /** It runs from the log, on every replica. A script must not be able to find that out. */
-  readonly isReplicated: boolean;
-  /** The time that the script sees, in milliseconds since the epoch. */
-  readonly nowMs: number;
-  readonly firstSlot: number;
-  readonly lastSlot: number;
-  readonly clusterVersion: number;
-  /** The database that is selected when the script begins. */
-  readonly database: number;
-  /**
-   * Runs a command of the state machine, `bytes[start, end)`, and appends its result to `out`.
-   * @throws BudgetExceededError
-   */
-  run(bytes: Uint8Array, start: number, end: number, out: ByteWriter): RestOfWork;
-  /**
-   * Publishes a message to a channel, or a shard channel, once the script has succeeded. `args` has both, as arguments 1 and
-   * 2. Returns false if the script's messages would be too long together.
-   */
-  publish(toShardChannel: boolean, args: ScriptArguments): boolean;
+/** Finding a script, and starting the interpreter. */
+const START_STEPS = 300;
+/** Not charged, since only a replica with a cold cache compiles. */
+const COMPILE_STEPS_PER_BYTE = 10;
+/** Text beyond this length is charged in every request, as if it had to be compiled. */
+const FREE_TEXT_BYTES = 64 * 1024;
+const LONG_TEXT_STEPS_PER_BYTE = 2;
+/** A shorter script compiles about as fast as it starts. */
+const KEPT_TEXT_BYTES_MIN = 256;
+const COMPILED_RULES_MAX = 32;
+
+/** The request names a script that the shard does not have. It is rolled back as a whole. */
+export class MissingScriptError extends Error {
+  override readonly name = 'MissingScriptError';
 }
 
-export interface ScriptRunner {
-  /**
-   * Appends the script's reply to `reply`, in RESP3. Returns false if it failed, and so must be rolled back. Scripts of
-   * several shards may be paused at the same time.
-   * @throws BudgetExceededError
-   */
-  run(call: ScriptCall, reply: ByteWriter): Pausable<boolean>;
+/** What all shards of a node share to run scripts. Nothing in it affects results or the work budget. */
+export class ScriptRunner {
+  observer: ScriptObserver | null = null;
+  /** The ACL rules of recent scripts, the newest first. */
+  private readonly permissions: Permissions[] = [];
+
+  constructor(readonly compiled: CompiledScripts) {}
+
+  /** Returns the script, or the text of its error. The charge doesn't depend on whether this node has it cached. */
+  compile(script: Script, budget: WorkBudget): CompiledScript | string {
+    const { length } = script.text;
+    budget.charge(LONG_TEXT_STEPS_PER_BYTE * Math.max(0, length - FREE_TEXT_BYTES));
+    const { missCount } = this.compiled;
+    const compiled = this.compiled.get(script);
+    if (this.compiled.missCount !== missCount) budget.shortenSlice(COMPILE_STEPS_PER_BYTE * length);
+    return compiled;
+  }
+
+  permissionsOf(bytes: Uint8Array, start: number, end: number): Permissions {
+    for (const known of this.permissions) if (equalBytes(bytes, known.encodedText, start, end)) return known;
+    const permissions = Permissions.parse(decodeUtf8(bytes, start, end));
+    if (this.permissions.unshift(permissions) > COMPILED_RULES_MAX) this.permissions.pop();
+    return permissions;
+  }
+}
+
+/** The scripts of one transaction. */
+export class TransactionScripts {
+  /** Those whose text came with the transaction, by digest. */
+  readonly sent = new Map<string, Script>();
+  private readonly kept = new Map<Script, CompiledScript | string>();
+
+  /** The reader is at the operands of a script. Its text also serves the other commands. */
+  noteText(reader: ByteReader): void {
+    const digest = readDigest(reader);
+    const text = readText(reader);
+    if (text !== null) this.sent.set(digest, { digest, text });
+  }
+
+  /** A transaction keeps its scripts compiled, and pays for their memory. Otherwise it could thrash the cache for free. */
+  compile(runner: ScriptRunner, script: Script, budget: WorkBudget): CompiledScript | string {
+    if (script.text.length < KEPT_TEXT_BYTES_MIN) return runner.compile(script, budget);
+    let compiled = this.kept.get(script);
+    if (compiled === undefined) {
+      this.kept.set(script, (compiled = runner.compile(script, budget)));
+      if (typeof compiled !== 'string') budget.allocate(compiled.memoryBytes);
+    }
+    return compiled;
+  }
+}
+
+/** Reads the text that may follow a digest; null if there is none. */
+function readText(reader: ByteReader): Uint8Array | null {
+  return readFlag(reader) ? reader.buffer.subarray(readValue(reader), reader.position) : null;
+}
+
+/** Runs `storeScript`. The result is 1 if the shard has the script now, else 0. */
+export function runStoreScript({ reader, state, out }: CommandContext): void {
+  const digest = readDigest(reader);
+  const text = readText(reader);
+  expectEnd(reader);
+  state.work.spend(text?.length ?? 0);
+  putInt(out, state.scripts.store(digest, text, state.timestampMs) ? 1 : 0);
+}
+
+/** Runs `eval` or `evalRead`, whose operands `c.reader` is at. `transaction` is null outside of one. */
+export function* runEval(
+  c: CommandContext,
+  isRead: boolean,
+  runner: ScriptRunner | null,
+  transaction: TransactionScripts | null,
+): Pausable<void> {
+  const { reader, state, out } = c;
+  const { work } = state;
+  const { buffer: bytes, end } = reader;
+  const digest = readDigest(reader);
+  const text = readText(reader);
+  // This bounds how much new text a request can bring.
+  if (text !== null) work.charge(text.length);
+  const script =
+    text === null ? (transaction?.sent.get(digest) ?? state.scripts.get(digest)) : { digest, text };
+  if (script === undefined) throw new MissingScriptError();
+  const argumentsStart = reader.position;
+  const keyCount = reader.u32();
+  const count = keyCount + reader.u32();
+  for (let i = 0; i < count; i++) {
+    const start = readValue(reader);
+    if (i < keyCount) c.checkKey(bytes, start, reader.position);
+    work.charge(1);
+    if (work.shouldPause) yield;
+  }
+  const rulesStart = reader.remaining > 0 ? readValue(reader) : end;
+  expectEnd(reader);
+  if (runner === null) throw malformed('a script, and no engine to run it');
+  work.charge(START_STEPS + end - rulesStart);
+
+  const compiled = transaction?.compile(runner, script, work) ?? runner.compile(script, work);
+  const begunAt = beginReply(out);
+  if (typeof compiled === 'string') {
+    writeErrorBytes(out, compiled);
+    return endReply(out, begunAt);
+  }
+  const permissions = rulesStart === end ? null : runner.permissionsOf(bytes, rulesStart, end);
+  const host = new ShardScriptHost(c, isRead, permissions, runner.compiled.createSha1, runner.observer);
+  const savepoint = isRead ? null : state.savepoint();
+  const succeeded = yield* runScript(
+    compiled,
+    { bytes, argumentsStart, seed: c.seed, budget: work },
+    host,
+    out,
+  );
+  endReply(out, begunAt);
+  if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);
+  if (succeeded && host.messages !== null) putMessagesBefore(out, begunAt - REPLY_HEAD_BYTES, host.messages);
 }

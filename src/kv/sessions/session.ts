@@ -7,7 +7,7 @@
  */
 import type { Digest } from '../table/hashing.js';
 import { KvError, Tag } from '../encoding/result.js';
-import type { SessionGrant } from '../encoding/session-fields.js';
+import type { SessionGrant } from '../encoding/command-encoding.js';
 
 /** The most replies kept for one session in one shard. */
 export const SESSION_WINDOW = 1024;

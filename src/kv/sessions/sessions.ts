@@ -16,7 +16,7 @@ import type { ByteReader, ByteWriter } from '../../base/index.js';
 import { Digest } from '../table/hashing.js';
 import { KvError, putError } from '../encoding/result.js';
 import { Session, SESSION_WINDOW } from './session.js';
-import { SessionFieldsSlot } from '../encoding/session-fields.js';
+import { SessionFieldsSlot } from '../encoding/command-encoding.js';
 
 /** The most sessions of a shard, including ended ones that are not dropped yet. */
 export const SESSIONS_MAX = 16_384;

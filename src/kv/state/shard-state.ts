@@ -22,7 +22,7 @@ import { EventKind } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
-import { SCRIPT_LIMITS, ScriptTable } from '../scripts/script-table.js';
+import { SCRIPT_LIMITS, ScriptTable } from './script-table.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { KeyHasher } from '../table/hashing.js';
 import { SEGMENT_BYTES } from '../table/arenas.js';
@@ -39,8 +39,7 @@ import {
   stepsForScannedItem,
   stepsForWrite,
 } from '../work/command-costs.js';
-import { WorkBudget, type Pausable } from '../work/work-budget.js';
-import { WORK_LIMITS, WorkDebt } from '../work/work-debt.js';
+import { WORK_LIMITS, WorkBudget, WorkDebt, type Pausable } from '../work/work-budget.js';
 import { UndoJournal } from './undo-journal.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';

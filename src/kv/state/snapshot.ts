@@ -7,7 +7,7 @@
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
- *   if it has work debt:  u8 10 | u64 steps (work-debt.ts)
+ *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
  *   if any:       u8 3 (sessions), see session-chunks.ts; before the items

@@ -24,7 +24,7 @@ const FOLLOWED_KEYS = 1024;
 
 /** The command that has just looked for a key. */
 export interface KeyLookup {
-  readonly reader: { readonly buffer: Uint8Array };
+  readonly keyBytes: Uint8Array;
   readonly keyStart: number;
   readonly keyEnd: number;
   readonly nowMs: number;
@@ -157,6 +157,6 @@ export class KeySampler {
   }
 }
 
-function keyOf({ reader, keyStart, keyEnd }: KeyLookup): Uint8Array {
-  return reader.buffer.subarray(keyStart, keyEnd);
+function keyOf({ keyBytes, keyStart, keyEnd }: KeyLookup): Uint8Array {
+  return keyBytes.subarray(keyStart, keyEnd);
 }

@@ -11,6 +11,10 @@ import type { WorkBudget } from './work-budget.js';
 
 /** Starting a command inside a transaction or a script. */
 export const NESTED_COMMAND_STEPS = 50;
+/** Decoding one argument of a command, and looking at it. */
+export const ARGUMENT_STEPS = 4;
+/** Throwing and catching the error of a command inside a transaction or a script. */
+export const REJECTION_STEPS = 400;
 /** Replacing a table by an empty one. */
 export const CLEAR_STEPS = 2000;
 /** Keeping the old table for an undo, so that the new one needs fresh memory. */

@@ -3,8 +3,8 @@
  * before the node listens, and before it is a member.
  */
 import { AccessControl, AuditTrail, firstTable, USER_TABLE } from '../../access/index.js';
-import { isRedisName } from '../../api/index.js';
 import { decodeUtf8, QuorateError, type CorrelationIds } from '../../base/index.js';
+import { isRedisName } from '../../kv/index.js';
 import type { MetaState } from '../../meta/index.js';
 import type { Network } from '../../ports/index.js';
 import {

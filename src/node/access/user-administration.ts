@@ -12,9 +12,9 @@ import {
   type UserChange,
   type UserTable,
 } from '../../access/index.js';
-import { isRedisName } from '../../api/index.js';
 import { QuorateError } from '../../base/index.js';
 import { MalformedMessage } from '../../base/protobuf/index.js';
+import { isRedisName } from '../../kv/index.js';
 import { USER_TABLE_BYTES_MAX, type MetaState } from '../../meta/index.js';
 import type { ControlFailure, UsersRequest, UsersResponse } from '../../ports/index.js';
 import type { NodePorts } from '../api.js';

@@ -1,5 +1,5 @@
 /** Runs commands of backups and restores at a replica of this node. They don't pass the gateway, which refuses clients during a restore. */
-import { beginCommand, Op, Tag } from '../../kv/index.js';
+import { beginCall, commandNamed, Tag } from '../../kv/index.js';
 import { ByteReader, ByteWriter, Consistency, reasonFromNumber, type ErrorReason } from '../../base/index.js';
 import { readFlags, type CommandSink, type Replica } from '../../group/index.js';
 import type { ControlFailure, Timers } from '../../ports/index.js';
@@ -19,7 +19,7 @@ export function catchUp(
   done: (failure: ControlFailure | null) => void,
 ): void {
   const w = new ByteWriter(8);
-  beginCommand(w, Op.dbsize);
+  beginCall(w, commandNamed('dbsize'));
   const sink = sinkFor(replica, (failure) => timers.soon(() => done(failure)));
   const consistency = replica.accepts ? Consistency.quorum : Consistency.follower;
   replica.submitRead(w.buffer, 0, w.length, sink, 0, readFlags(consistency));

@@ -16,18 +16,17 @@ import { KeyRecordKind, KeyRecordReader } from '../../codec/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
-  beginCommand,
+  beginCall,
   beginNestedCommands,
-  beginSet,
   beginTransaction,
-  ExpiryKind,
+  commandNamed,
+  EXPIRY_MS_MAX,
   finishTransaction,
   KvError,
-  Op,
   putDatabase,
-  putKey,
+  putNumber,
   putValue,
-  SetFlag,
+  putWord,
   Tag,
   TRANSACTION_COMMANDS_MAX,
 } from '../../kv/index.js';
@@ -223,7 +222,7 @@ class ShardRestores {
     const whole = piece === null ? records : this.addPiece(piece, records);
     if (whole === null) return reply(null, { keys: 0 });
     if ('code' in whole) return reply(whole, null);
-    const command = encodeBatch(whole, action === 'add' ? SetFlag.ifAbsent : 0);
+    const command = encodeBatch(whole, action === 'add');
     if (command === null) return reply({ code: 'INVALID_ARGUMENT', message: 'malformed records' }, null);
     write(replica, command, (failure, result) => {
       const outcome = result === null ? failure : writtenKeys(result);
@@ -261,7 +260,7 @@ function countKeys({ machine }: Replica, withExpiring: boolean): number {
 
 function clear(replica: Replica, reply: Reply): void {
   const command = new ByteWriter(8);
-  beginCommand(command, Op.flushAll);
+  beginCall(command, commandNamed('flushall'));
   write(replica, command, (failure, result) => {
     if (result?.u8() === Tag.ok) reply(null, { keys: 0 });
     else reply(result === null ? failure : failureOf(result.u8()), null);
@@ -269,20 +268,27 @@ function clear(replica: Replica, reply: Reply): void {
 }
 
 /** Null: the bytes are not records to be written. */
-function encodeBatch(bytes: Uint8Array, setFlags: number): ByteWriter | null {
+function encodeBatch(bytes: Uint8Array, ifAbsent: boolean): ByteWriter | null {
   const w = new ByteWriter(bytes.length + 64 * 1024);
   beginTransaction(w, 0);
   const commandsAt = beginNestedCommands(w);
+  const set = commandNamed('set');
   let count = 0;
   try {
     for (const record = new KeyRecordReader(bytes); record.next(); count++) {
       if (record.kind > KeyRecordKind.putWithTtl || count === TRANSACTION_COMMANDS_MAX) return null;
       w.u32(0);
       const start = w.length;
-      beginSet(w, setFlags, expiryKindOf(record), record.ms);
+      beginCall(w, set);
       putDatabase(w.buffer, start, record.database);
-      putKey(w, bytes, record.keyStart, record.keyEnd);
+      putValue(w, bytes, record.keyStart, record.keyEnd);
       putValue(w, bytes, record.valueStart, record.valueEnd);
+      if (ifAbsent) putWord(w, 'nx');
+      const hasTtl = record.kind === KeyRecordKind.putWithTtl;
+      if (hasTtl || record.ms !== 0) {
+        putWord(w, hasTtl ? 'px' : 'pxat');
+        putNumber(w, Math.min(record.ms, EXPIRY_MS_MAX));
+      }
       w.putU32(start - 4, w.length - start);
     }
   } catch (error) {
@@ -291,11 +297,6 @@ function encodeBatch(bytes: Uint8Array, setFlags: number): ByteWriter | null {
   }
   finishTransaction(w, 0, commandsAt, count, false);
   return w;
-}
-
-function expiryKindOf({ kind, ms }: KeyRecordReader): number {
-  if (kind === KeyRecordKind.putWithTtl) return ExpiryKind.relative;
-  return ms === 0 ? ExpiryKind.none : ExpiryKind.absolute;
 }
 
 /** Counts the `ok` results of a batch. A key that existed, and was left alone, has `nil`. */

@@ -9,7 +9,7 @@ import vm from 'node:vm';
 import { createSha1 } from '../../../src/adapters/sha1.js';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
 import { compileScript, runScript, type CompiledScript } from '../../../src/kv/scripts/lua/engine.js';
-import type { ScriptHost } from '../../../src/kv/scripts/script-engine.js';
+import type { ScriptHost } from '../../../src/kv/scripts/lua/host.js';
 import {
   BudgetExceededError,
   SLICE_STEPS,

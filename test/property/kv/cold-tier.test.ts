@@ -4,15 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, copyBytes, must, Prng } from '../../../src/base/index.js';
-import {
-  decodeChanges,
-  encodeChanges,
-  encodePromote,
-  CopyFlag,
-  Op,
-  SetFlag,
-  type FeedPosition,
-} from '../../../src/kv/index.js';
+import { decodeChanges, encodeChanges, encodePromote, Op, type FeedPosition } from '../../../src/kv/index.js';
 import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { CountingStore } from '../../unit/kv/cold/counting-store.js';
@@ -153,7 +145,7 @@ test.each([1, 2])('seed %i', (seed) => {
     checkRuleUsage(tiered.kv);
   }
   expect(coldSteps).toBeGreaterThan(STEPS / 4);
-  tiered.run(cmd.many(Op.del, KEYS));
+  tiered.run(cmd.many('del', KEYS));
   tiered.run(cmd.inDatabase(3, cmd.flush()));
   tiered.nowMs += 10_000;
   tiered.reap();

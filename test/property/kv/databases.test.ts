@@ -5,7 +5,7 @@
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
-import { beginCopy, CopyFlag, DATABASE_COUNT, putKey } from '../../../src/kv/index.js';
+import { DATABASE_COUNT, putKey } from '../../../src/kv/index.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, Op, toBytes, type Shown } from '../../unit/kv/kv-driver.js';
 
 const KEYS = ['a', 'b', 'c', 'd'];
@@ -70,7 +70,7 @@ function stepOf(prng: Prng, model: Model, count: number): Step {
     }
     case 5:
     case 6:
-      return here(cmd.many(Op.del, [key]), map.delete(key) ? 1n : 0n);
+      return here(cmd.many('del', [key]), map.delete(key) ? 1n : 0n);
     case 7:
     case 8:
     case 9:

@@ -71,7 +71,7 @@ class Log {
     const key = this.key();
     switch (prng.below(14)) {
       case 0:
-        return cmd.many(Op.del, [key, this.key()]);
+        return cmd.many('del', [key, this.key()]);
       case 1:
         return cmd.expire(key, { px: prng.below(60) });
       case 2:

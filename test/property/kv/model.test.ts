@@ -5,7 +5,7 @@
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
-import { createKv, ExpireFlag, SetFlag } from '../../../src/kv/index.js';
+import { createKv } from '../../../src/kv/index.js';
 import {
   applyTo,
   chunksOf,

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, encodeUtf8, Prng } from '../../../src/base/index.js';
-import { BitOperation, CopyFlag, createKv, Item, Op, type Kv } from '../../../src/kv/index.js';
+import { createKv, Item, Op, type Kv } from '../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
 import { chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, restOf } from '../../unit/kv/kv-driver.js';
 import { setRules } from '../../unit/kv/rules/rule-driver.js';

@@ -1,7 +1,6 @@
 /** Rules by key prefix against a model that keeps no counts: it adds up all keys for each write. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { CopyFlag } from '../../../src/kv/index.js';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { chunksOf, cmd, loadedFrom, Op } from '../../unit/kv/kv-driver.js';
 import { RuleDriver, SCAN_FOR_RULES, type Rules } from '../../unit/kv/rules/rule-driver.js';
@@ -118,7 +117,7 @@ function play(shard: RuleDriver, { kind, database, key, target, length, ttlMs, r
     const command = {
       set: cmd.set(key, value, ttlMs === Infinity ? {} : { px: ttlMs }),
       append: cmd.append(key, value),
-      del: cmd.many(Op.del, [key]),
+      del: cmd.many('del', [key]),
       copy: stringCmd.copy(key, target, CopyFlag.replace),
       rename: stringCmd.copy(key, target, CopyFlag.replace | CopyFlag.move),
       expire: cmd.expire(key, { px: 100 }),

@@ -34,7 +34,7 @@ class Walked {
       d.apply(...names.map((name) => cmd.set(name, 'v')));
       for (const name of names) this.ever.add(name);
     } else {
-      if (step.kind === 'delete') d.run(cmd.many(Op.del, names));
+      if (step.kind === 'delete') d.run(cmd.many('del', names));
       else d.apply(...names.map((name) => cmd.expire(name, { px: 1 })));
       d.nowMs += 1;
       d.apply();

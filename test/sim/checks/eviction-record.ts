@@ -7,7 +7,7 @@
  */
 import { assert, ByteReader, decodeUtf8 } from '../../../src/base/index.js';
 import { Item, Op, type Kv } from '../../../src/kv/index.js';
-import { COMMAND_HEADER_BYTES } from '../../../src/kv/encoding/session-fields.js';
+import { COMMAND_HEADER_BYTES } from '../../../src/kv/encoding/command-encoding.js';
 import { toOperation } from '../../../chaos/history/evictions.js';
 import type { History, RecordedOperation } from '../../../chaos/history/history-record.js';
 import type { ShardState } from '../../../src/kv/state/shard-state.js';

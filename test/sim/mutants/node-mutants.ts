@@ -99,7 +99,7 @@ const STATE_MUTANTS: readonly Mutant[] = [
     name: 'compare-without-version',
     rule: 'a comparison by version holds only for that version',
     arena: ANY,
-    file: 'src/kv/commands/set-commands.ts',
+    file: 'src/kv/commands/strings.ts',
     find: '  if (version !== expectedVersion) return putCompared(context, false, version);\n  const stored',
     replace: '  if (version < expectedVersion) return putCompared(context, false, version);\n  const stored',
   },
@@ -126,7 +126,7 @@ const STATE_MUTANTS: readonly Mutant[] = [
       faults: ['transfer', 'crash'],
       swarm: { nodes: 3, replicas: 3, memory: { bytesMax: 0, itemsMax: 8 } },
     },
-    file: 'src/kv/commands/internal-commands.ts',
+    file: 'src/kv/requests/internal-commands.ts',
     find: '    if (!state.findVersion(hash, version)) continue;\n',
     replace: `    let isThere = state.findVersion(hash, version);
     if (!isThere) state.table.scan(hash, found, () => {
@@ -143,7 +143,7 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'watched-keys-not-compared',
     rule: 'a transaction runs nothing when a watched key has changed',
     arena: { kind: 'node', faults: ['transfer'], swarm: { nodes: 3, replicas: 3, memory: null } },
-    file: 'src/kv/commands/transaction-commands.ts',
+    file: 'src/kv/requests/transaction.ts',
     find: 'state.found.version : ABSENT) === expected;',
     replace: 'state.found.version : ABSENT) >= 0;',
   },
@@ -155,7 +155,7 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
       faults: ['isolate_leader', 'crash'],
       swarm: { nodes: 3, replicas: 3, memory: null },
     },
-    file: 'src/kv/commands/transaction-commands.ts',
+    file: 'src/kv/requests/transaction.ts',
     find: '    if (!isFull || isWriteOp(buffer[start] as number)) {',
     replace: `    if (at === end && context.index % 50 === 0) context.putNil();
     else if (!isFull || isWriteOp(buffer[start] as number)) {`,

@@ -51,7 +51,7 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     name: 'demotion-drops',
     rule: 'a key that goes to disk is not lost',
     arena: { ...TIER, swarm: { ...TIER.swarm, memory: { bytesMax: 0, itemsMax: 6 } } },
-    file: 'src/kv/commands/internal-commands.ts',
+    file: 'src/kv/requests/internal-commands.ts',
     find: 'freesMemory ? state.rules.mayDemote(found) :',
     replace: 'freesMemory ? false :',
   },

@@ -43,12 +43,12 @@ export const WORK_MUTANTS: readonly Mutant[] = [
 `,
       },
       {
-        file: 'src/kv/request-runner.ts',
+        file: 'src/kv/requests/request-runner.ts',
         find: '    while (!state.commit()) yield;\n',
         replace: '    while (this.context.local === null && !state.commit()) yield;\n',
       },
       {
-        file: 'src/kv/request-runner.ts',
+        file: 'src/kv/requests/request-runner.ts',
         find: 'if (state.canRollBack) ',
         replace: 'if (this.context.local === null && state.canRollBack) ',
       },
@@ -92,7 +92,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'no-rollback',
     rule: 'a request that exceeds its budget changes nothing',
     arena: hostile('transfer'),
-    file: 'src/kv/request-runner.ts',
+    file: 'src/kv/requests/request-runner.ts',
     find: 'if (state.canRollBack) ',
     replace: 'if (false) ',
   },

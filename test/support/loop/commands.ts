@@ -8,54 +8,54 @@ import {
 } from '../../../src/base/index.js';
 import { PendingCounts, type ResultSink } from '../../../src/gateway/gateway-port.js';
 import {
-  SessionFieldsSlot,
-  beginMany,
-  beginSet,
-  encodeIncrBy,
-  encodeKeyCommand,
-  ExpiryKind,
+  beginCall,
+  commandNamed,
+  DATA_COMMAND_LIST,
+  EncodedArguments,
   hasSession,
-  Op,
-  putKey,
+  isCall,
+  KvError,
+  lengthOf,
+  operandsAt,
   putValue,
-  SESSION_FIELDS_BYTES,
+  SessionFieldsSlot,
   Tag,
+  textOf,
 } from '../../../src/kv/index.js';
 
-function build(write: (w: ByteWriter) => void): Uint8Array {
+export type Argument = string | number | bigint | Uint8Array;
+
+/** A command of the registry as bytes: `call('set', 'k', 'v', 'px', 100)`, `call('object|freq', 'freq', 'k')`. */
+export function call(name: string, ...args: readonly Argument[]): Uint8Array {
+  return callWith(name, args);
+}
+
+/** As `call`, for more arguments than a function takes. */
+export function callWith(name: string, args: readonly Argument[]): Uint8Array {
   const w = new ByteWriter();
-  write(w);
+  beginCall(w, commandNamed(name));
+  for (const each of args) putValue(w, each instanceof Uint8Array ? each : encodeUtf8(String(each)));
   return w.take();
 }
 
 export function getCommand(key: string): Uint8Array {
-  return build((w) => encodeKeyCommand(w, Op.get, encodeUtf8(key)));
+  return call('get', key);
 }
 
 export function setCommand(key: string, value: string | Uint8Array, ttlMs = 0): Uint8Array {
-  return build((w) => {
-    beginSet(w, 0, ttlMs === 0 ? ExpiryKind.none : ExpiryKind.relative, ttlMs);
-    putKey(w, encodeUtf8(key));
-    putValue(w, typeof value === 'string' ? encodeUtf8(value) : value);
-  });
+  return ttlMs === 0 ? call('set', key, value) : call('set', key, value, 'px', ttlMs);
 }
 
 export function incrCommand(key: string): Uint8Array {
-  return build((w) => encodeIncrBy(w, 1n, encodeUtf8(key)));
+  return call('incr', key);
 }
 
 export function delCommand(...keys: string[]): Uint8Array {
-  return build((w) => {
-    beginMany(w, Op.del, keys.length);
-    for (const key of keys) putKey(w, encodeUtf8(key));
-  });
+  return callWith('del', keys);
 }
 
 export function mgetCommand(...keys: string[]): Uint8Array {
-  return build((w) => {
-    beginMany(w, Op.mget, keys.length);
-    for (const key of keys) putKey(w, encodeUtf8(key));
-  });
+  return callWith('mget', keys);
 }
 
 /** A result in words: `ok`, `nil`, `"text"`, `7`, `[…]`, `error 1`, or the reason of a failure. */
@@ -84,8 +84,10 @@ function readResult(r: ByteReader): string {
     }
     case Tag.text:
       return r.utf8(r.u8());
-    case Tag.error:
-      return `error ${r.u8()}`;
+    case Tag.error: {
+      const error = r.u8();
+      return error === KvError.other ? r.string16() : `error ${error}`;
+    }
     case Tag.failed: {
       const reason = reasonFromNumber(r.u8());
       r.string16();
@@ -106,21 +108,15 @@ export function sessionOf(bytes: Uint8Array): string | null {
 
 /** The command that a sink was given back, in words: `get a`, `set a=1`. */
 export function describeCommand(bytes: Uint8Array, start = 0, end = bytes.length): string {
-  const r = new ByteReader(bytes, start, end);
-  const op = r.u8();
-  r.skip(3 + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0));
-  if (op === Op.get) return `get ${r.string16()}`;
-  if (op === Op.incrby) {
-    r.skip(8);
-    return `incr ${r.string16()}`;
-  }
-  if (op === Op.set) {
-    r.skip(10);
-    const key = r.string16();
-    const length = r.u32();
-    return `set ${key}=${length > 100 ? `(${length} bytes)` : r.utf8(length)}`;
-  }
-  return `op ${op}`;
+  const op = bytes[start] as number;
+  if (!isCall(op)) return `op ${op}`;
+  const r = new ByteReader(bytes, operandsAt(bytes, start), end);
+  const id = r.u16();
+  const name = DATA_COMMAND_LIST.find((command) => command.id === id)?.name;
+  const args = new EncodedArguments().read(bytes, r.position, end);
+  if (name !== 'set') return `${name} ${textOf(args, 1)}`;
+  const length = lengthOf(args, 2);
+  return `set ${textOf(args, 1)}=${length > 100 ? `(${length} bytes)` : textOf(args, 2)}`;
 }
 
 /** Stands for a front end's connection, or for another part that submitted a command to a replica. */

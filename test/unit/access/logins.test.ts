@@ -3,8 +3,9 @@ import { expect, it } from 'vitest';
 
 import { ACTS, changeTable, credentialsOf, NO_USERS, type UserChange } from '../../../src/access/index.js';
 import { authorizationOf } from '../../../src/adapters/index.js';
-import { isRedisName, type CacheServer, type OperationGuard } from '../../../src/api/index.js';
+import type { CacheServer, OperationGuard } from '../../../src/api/index.js';
 import { encodeUtf8, MetricsRegistry } from '../../../src/base/index.js';
+import { isRedisName } from '../../../src/kv/index.js';
 import { CallLogins, LOGINS_MAX } from '../../../src/node/access/call-logins.js';
 import type { CallHandlers } from '../../../src/ports/index.js';
 import {

@@ -3,9 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { ACTS, DATA_COMMANDS } from '../../../src/access/index.js';
 import { passwordHasher } from '../../../src/adapters/index.js';
-import { firstKeyAt, lastKeyAt } from '../../../src/api/resp/access/command-rights.js';
-import { CommandTable } from '../../../src/api/resp/commands/command-table.js';
-import { redisFactsOf } from '../../../src/api/resp/commands/server/command-facts.js';
+import { firstKeyAt, lastKeyAt } from '../../../src/kv/index.js';
 import { multibulk, RespHarness, type FakeStream } from '../api/resp/resp-harness.js';
 
 const OK = '+OK\r\n';

@@ -1,7 +1,7 @@
 /** One replica around the moment at which a key is over, and commands of many keys while applying goes in slices. */
 import { expect, test } from 'vitest';
 import { ByteWriter, encodeUtf8 } from '../../../src/base/index.js';
-import { beginCommand, beginMany, encodeScan, Op, putKey, putValue } from '../../../src/kv/index.js';
+import { beginCommand, encodeScan, Op, putKey, putValue } from '../../../src/kv/index.js';
 import { getCommand, mgetCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { cmd } from '../kv/kv-driver.js';
@@ -27,7 +27,7 @@ test('E91 asked at once, GET, EXISTS, TTL, MGET, TYPE and SCAN agree at every mo
   t.settle();
   const reads = [
     getCommand('k'),
-    cmd.many(Op.exists, ['k']),
+    cmd.many('exists', ['k']),
     cmd.ttl('k'),
     mgetCommand('k'),
     cmd.type('k'),

@@ -25,7 +25,7 @@ describe('entries', () => {
   test('the state is the same with and without a result callback', () => {
     const d = new KvDriver();
     const silent = createKv(DEFAULTS);
-    d.apply(cmd.set('k', '1'), cmd.incrby('k', 1n), cmd.many(Op.del, ['x']));
+    d.apply(cmd.set('k', '1'), cmd.incrby('k', 1n), cmd.many('del', ['x']));
     for (const entry of d.log) silent.apply(1, 1, entry, null);
     expect(silent.stateHash()).toBe(d.kv.stateHash());
   });
@@ -48,8 +48,8 @@ describe('malformed bytes', () => {
     const commands = [
       cmd.get('k'),
       cmd.set('k', 'value', { px: 5 }),
-      cmd.many(Op.del, ['k', 'l']),
-      cmd.many(Op.mget, ['k', 'l']),
+      cmd.many('del', ['k', 'l']),
+      cmd.many('mget', ['k', 'l']),
       cmd.mset([['k', '1'], ['m', '2']]), // prettier-ignore
       cmd.incrby('k', 1n),
       cmd.expire('k', { px: 5 }),

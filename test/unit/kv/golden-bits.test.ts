@@ -2,18 +2,6 @@
  * Bytes of the commands on bits, and of those that copy and compare values, pinned as in golden.test.ts: what this program
  * writes must be what is in test/golden/kv-bits-v1.json, and what is there must give the same results and state for ever.
  */
-import {
-  BitFieldAction,
-  BitOperation,
-  BitOverflow,
-  CopyFlag,
-  ItemProperty,
-  LcsFlag,
-  RangeFlag,
-  SetFlag,
-  SIGNED_FIELD,
-  ValueCondition,
-} from '../../../src/kv/index.js';
 import { holdEntries } from './golden-entries.js';
 import { cmd, encodeEntry } from './kv-driver.js';
 import { stringCmd } from './string-cmd.js';
@@ -41,7 +29,7 @@ function makeEntries(): Uint8Array[] {
     stringCmd.copy('a', 'copy'),
     stringCmd.copy('c', 'renamed', CopyFlag.move | CopyFlag.replace | CopyFlag.sourceRequired),
     stringCmd.copy('absent', 'x', CopyFlag.sourceRequired),
-    stringCmd.setIf('copy', 'changed', ValueCondition.equal, 'ohmytext', SetFlag.returnOld, NOW_MS + 9000),
+    stringCmd.setIf('copy', 'changed', ValueCondition.equal, 'ohmytext', 'get', NOW_MS + 9000),
     stringCmd.setIf('copy', 'never', ValueCondition.digestEqual, new Uint8Array(8)),
     stringCmd.delIf('xor', ValueCondition.unequal, 'x'),
   ];

@@ -5,7 +5,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { createKv, SetFlag, type Kv } from '../../../src/kv/index.js';
+import { createKv, type Kv } from '../../../src/kv/index.js';
 import { cmd, encodeEntry, Op } from './kv-driver.js';
 
 const NOW_MS = 1_700_000_000_000;
@@ -36,7 +36,7 @@ function makeKv(): Kv {
 function makeEntries(): Uint8Array[] {
   const first = [
     cmd.versioned(cmd.set('a', 'value', { px: 5000 })),
-    cmd.cas('a', 1, 'other', { flags: SetFlag.keepTtl }),
+    cmd.cas('a', 1, 'other', { flags: 'keepttl' }),
     cmd.cas('a', 2 ** 40, 'never', { pxAt: NOW_MS + 9000 }),
     cmd.versioned(cmd.cas('b', 0, '17', { px: 70_000 })),
     cmd.append('a', '-and-more'),
@@ -51,7 +51,7 @@ function makeEntries(): Uint8Array[] {
     cmd.cad('b', 2 ** 33),
     cmd.versioned(cmd.incrby('b', 1n)),
     cmd.versioned(cmd.incrby('a', 1n)),
-    cmd.versioned(cmd.many(Op.del, ['a', 'b'])),
+    cmd.versioned(cmd.many('del', ['a', 'b'])),
   ];
   const second = [
     cmd.getMeta('a'),

@@ -12,34 +12,17 @@ import {
 } from '../../../src/base/index.js';
 import {
   appendWithSession,
-  beginAppend,
-  beginCas,
-  beginMany,
-  beginSet,
-  beginSetRange,
   beginNestedCommands,
   beginTransaction,
   createKv,
-  encodeCad,
-  encodeExpire,
-  encodeGetEx,
-  encodeGetRange,
-  encodeIncrBy,
-  encodeIncrByFloat,
-  encodeKeyCommand,
   encodeMark,
   encodeRandomKey,
   encodeScan,
-  encodeSwapDatabases,
-  beginCommand,
-  ExpiryKind,
+  finishTransaction,
   HeaderFlag,
   KvError,
   Op,
   putDatabase,
-  putKey,
-  finishTransaction,
-  putValue,
   putWatchedKey,
   Tag,
   type Kv,
@@ -47,10 +30,11 @@ import {
   type SessionFields,
 } from '../../../src/kv/index.js';
 import type { SnapshotSource } from '../../../src/ports/index.js';
+import { call, callWith, type Argument } from '../../support/loop/commands.js';
 
 export type Bytes = string | Uint8Array;
 
-/** ok: 'OK'; nil: null; int: bigint; bytes: `$text`; text: `+text`; a script's reply: `=RESP`; error: `-name`; arrays as arrays. */
+/** ok: 'OK'; nil: null; int: bigint; bytes: `$text`; text: `+text`; a script's reply: `=RESP`; error: `-name` or `-text`; arrays and maps as arrays. */
 export type Shown = string | null | bigint | Shown[];
 
 const ERROR_NAMES = Object.fromEntries(Object.entries(KvError).map(([name, number]) => [number, name]));
@@ -68,12 +52,16 @@ export function showResult(reader: ByteReader): Shown {
       return '$' + latin1(reader.bytes(reader.u32()));
     case Tag.array:
       return Array.from({ length: reader.u32() }, () => showResult(reader));
+    case Tag.map:
+      return Array.from({ length: 2 * reader.u32() }, () => showResult(reader));
     case Tag.text:
       return '+' + reader.utf8(reader.u8());
     case Tag.reply:
       return '=' + latin1(reader.bytes(reader.u32()));
-    case Tag.error:
-      return '-' + (ERROR_NAMES[reader.u8()] ?? '?');
+    case Tag.error: {
+      const error = reader.u8();
+      return '-' + (error === KvError.other ? latin1(reader.bytes(reader.u16())) : ERROR_NAMES[error]);
+    }
     case Tag.failed: {
       const reason = reasonFromNumber(reader.u8());
       reader.skip(reader.u16());
@@ -101,87 +89,50 @@ function encode(write: (w: ByteWriter) => void): Uint8Array {
 }
 
 export interface SetOptions {
-  readonly flags?: number;
+  /** Options as the command takes them: `nx get`. */
+  readonly flags?: string;
   readonly px?: number;
   readonly pxAt?: number;
 }
 
-function expiry(px: number | undefined, pxAt: number | undefined): [number, number] {
-  if (px !== undefined) return [ExpiryKind.relative, px];
-  if (pxAt !== undefined) return [ExpiryKind.absolute, pxAt];
-  return [ExpiryKind.none, 0];
+function optionsOf({ flags = '', px, pxAt }: SetOptions): Argument[] {
+  const words: Argument[] = flags.split(' ').filter((word) => word !== '');
+  if (px !== undefined) return [...words, 'px', px];
+  return pxAt === undefined ? words : [...words, 'pxat', pxAt];
 }
 
-/** Commands as bytes. */
+/** Requests as bytes. `call` encodes any other command. */
 export const cmd = {
-  get: (key: Bytes) => encode((w) => encodeKeyCommand(w, Op.get, toBytes(key))),
-  ttl: (key: Bytes) => encode((w) => encodeKeyCommand(w, Op.ttl, toBytes(key))),
-  type: (key: Bytes) => encode((w) => encodeKeyCommand(w, Op.type, toBytes(key))),
-  persist: (key: Bytes) => encode((w) => encodeKeyCommand(w, Op.persist, toBytes(key))),
-  dbsize: () => encode((w) => beginCommand(w, Op.dbsize)),
-  flush: () => encode((w) => beginCommand(w, Op.flush)),
-  flushAll: () => encode((w) => beginCommand(w, Op.flushAll)),
-  swapDatabases: (a: number, b: number) => encode((w) => encodeSwapDatabases(w, a, b)),
-  set: (key: Bytes, value: Bytes, { flags = 0, px, pxAt }: SetOptions = {}) =>
-    encode((w) => {
-      beginSet(w, flags, ...expiry(px, pxAt));
-      putKey(w, toBytes(key));
-      putValue(w, toBytes(value));
-    }),
-  many: (op: Op, keys: readonly Bytes[]) =>
-    encode((w) => {
-      beginMany(w, op, keys.length);
-      for (const key of keys) putKey(w, toBytes(key));
-    }),
-  mset: (pairs: readonly (readonly [Bytes, Bytes])[]) =>
-    encode((w) => {
-      beginMany(w, Op.mset, pairs.length);
-      for (const [key, value] of pairs) {
-        putKey(w, toBytes(key));
-        putValue(w, toBytes(value));
-      }
-    }),
-  incrby: (key: Bytes, delta: bigint) => encode((w) => encodeIncrBy(w, delta, toBytes(key))),
-  incrByFloat: (key: Bytes, amount: Bytes) =>
-    encode((w) => {
-      const bytes = toBytes(key);
-      encodeIncrByFloat(w, bytes, 0, bytes.length, toBytes(amount));
-    }),
+  get: (key: Bytes) => call('get', key),
+  ttl: (key: Bytes) => call('pttl', key),
+  type: (key: Bytes) => call('type', key),
+  persist: (key: Bytes) => call('persist', key),
+  dbsize: () => call('dbsize'),
+  flush: () => call('flushdb'),
+  flushAll: () => call('flushall'),
+  swapDatabases: (a: number, b: number) => call('swapdb', a, b),
+  set: (key: Bytes, value: Bytes, options: SetOptions = {}) => call('set', key, value, ...optionsOf(options)),
+  many: callWith,
+  mset: (pairs: readonly (readonly [Bytes, Bytes])[]) => callWith('mset', pairs.flat()),
+  incrby: (key: Bytes, delta: bigint) => call('incrby', key, delta),
+  incrByFloat: (key: Bytes, amount: Bytes) => call('incrbyfloat', key, amount),
   mark: () => encode(encodeMark),
-  expire: (key: Bytes, { flags = 0, px, pxAt }: SetOptions) =>
-    encode((w) => encodeExpire(w, flags, ...expiry(px, pxAt), toBytes(key))),
-  getMeta: (key: Bytes) => encode((w) => encodeKeyCommand(w, Op.getMeta, toBytes(key))),
-  strlen: (key: Bytes) => encode((w) => encodeKeyCommand(w, Op.strlen, toBytes(key))),
-  expireTime: (key: Bytes) => encode((w) => encodeKeyCommand(w, Op.expireTime, toBytes(key))),
-  getDel: (key: Bytes) => encode((w) => encodeKeyCommand(w, Op.getDel, toBytes(key))),
-  getRange: (key: Bytes, first: bigint, last: bigint) =>
-    encode((w) => encodeGetRange(w, first, last, toBytes(key))),
+  expire: (key: Bytes, { flags = '', px, pxAt = 0 }: SetOptions) =>
+    call(px === undefined ? 'pexpireat' : 'pexpire', key, px ?? pxAt, ...optionsOf({ flags })),
+  getMeta: (key: Bytes) => call('get-with-meta', key),
+  strlen: (key: Bytes) => call('strlen', key),
+  expireTime: (key: Bytes) => call('pexpiretime', key),
+  getDel: (key: Bytes) => call('getdel', key),
+  getRange: (key: Bytes, first: bigint, last: bigint) => call('getrange', key, first, last),
   scan: (fromHash: number, countMax: number, pattern: Bytes | null = null) =>
     encode((w) => encodeScan(w, fromHash, countMax, pattern === null ? null : toBytes(pattern))),
   randomKey: (atHash: number) => encode((w) => encodeRandomKey(w, atHash)),
-  cas: (key: Bytes, expected: number, value: Bytes, { flags = 0, px, pxAt }: SetOptions = {}) =>
-    encode((w) => {
-      beginCas(w, expected, flags, ...expiry(px, pxAt));
-      putKey(w, toBytes(key));
-      putValue(w, toBytes(value));
-    }),
-  cad: (key: Bytes, expected: number) => encode((w) => encodeCad(w, expected, toBytes(key))),
-  append: (key: Bytes, value: Bytes) =>
-    encode((w) => {
-      beginAppend(w);
-      putKey(w, toBytes(key));
-      putValue(w, toBytes(value));
-    }),
-  setRange: (key: Bytes, offset: number, value: Bytes) =>
-    encode((w) => {
-      beginSetRange(w, offset);
-      putKey(w, toBytes(key));
-      putValue(w, toBytes(value));
-    }),
-  getEx: (
-    key: Bytes,
-    { px, pxAt, persist = false }: { px?: number; pxAt?: number; persist?: boolean } = {},
-  ) => encode((w) => encodeGetEx(w, ...expiry(px, pxAt), persist, toBytes(key))),
+  cas: (key: Bytes, expected: number, value: Bytes, options: SetOptions = {}) =>
+    call('compare-and-set', key, value, expected, ...optionsOf(options)),
+  cad: (key: Bytes, expected: number) => call('compare-and-delete', key, expected),
+  append: (key: Bytes, value: Bytes) => call('append', key, value),
+  setRange: (key: Bytes, offset: number, value: Bytes) => call('setrange', key, offset, value),
+  getEx: (key: Bytes, options: SetOptions = {}) => call('getex', key, ...optionsOf(options)),
   /** A transaction; watched keys with the versions that they must have. */
   transaction: (
     commands: readonly Uint8Array[],
@@ -319,4 +270,4 @@ export function loadedFrom(chunks: readonly Uint8Array[], options: Partial<KvOpt
   return kv;
 }
 
-export { decodeUtf8, Op };
+export { call, decodeUtf8, Op };

@@ -1,25 +1,6 @@
 /** Commands on bits, and those that copy and compare values, as bytes. The others are in kv-driver.ts. */
 import { ByteWriter } from '../../../src/base/index.js';
-import {
-  beginBitField,
-  beginBitOp,
-  beginCopy,
-  beginDelIf,
-  beginLcs,
-  beginMany,
-  beginSetIf,
-  encodeBitCount,
-  encodeBitPos,
-  encodeGetBit,
-  encodeItemProperty,
-  encodeKeyCommand,
-  encodeSetBit,
-  ExpiryKind,
-  Op,
-  putBitFieldAction,
-  putKey,
-  putValue,
-} from '../../../src/kv/index.js';
+import { Op, putKey, putValue } from '../../../src/kv/index.js';
 import { toBytes, type Bytes } from './kv-driver.js';
 
 /** action, overflow, type, offset, amount */

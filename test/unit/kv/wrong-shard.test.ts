@@ -25,7 +25,7 @@ test('E83 a shard refuses a write with a key of another shard when it is applied
     cmd.incrby(strange, 1n),
     cmd.getDel(strange),
     cmd.versioned(cmd.set(strange, 'lost')),
-    cmd.many(Op.del, [own, strange]),
+    cmd.many('del', [own, strange]),
     cmd.mset([
       [ownToo, 'half'],
       [strange, 'lost'],
@@ -33,13 +33,13 @@ test('E83 a shard refuses a write with a key of another shard when it is applied
   ];
   expect(d.apply(...commands)).toEqual(commands.map(() => REFUSED));
   expect([d.kv.lastVersion, d.kv.itemCount]).toEqual([before, 1]);
-  expect(d.run(cmd.many(Op.mget, [own, ownToo]))).toEqual(['$kept', null]);
+  expect(d.run(cmd.many('mget', [own, ownToo]))).toEqual(['$kept', null]);
 });
 
 test('E83 a shard refuses a read of such a key too, since its absence here means nothing', () => {
   const d = new KvDriver({ firstSlot: 0, lastSlot: LAST_SLOT });
   expect(d.read(cmd.get(own))).toBe(null);
-  for (const command of [cmd.get(strange), cmd.many(Op.mget, [own, strange]), cmd.many(Op.exists, [strange])])
+  for (const command of [cmd.get(strange), cmd.many('mget', [own, strange]), cmd.many('exists', [strange])])
     expect(d.read(command)).toBe(REFUSED);
 });
 

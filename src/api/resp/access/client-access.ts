@@ -14,21 +14,30 @@ import {
   type Permissions,
   type Principal,
 } from '../../../access/index.js';
-import { encodeUtf8, MatchBudget, type MonoMs } from '../../../base/index.js';
+import { MatchBudget, type MonoMs } from '../../../base/index.js';
 import type { Clock } from '../../../ports/index.js';
-import type { CommandTable } from '../commands/command-table.js';
-import { textOf } from '../dispatch/arguments.js';
+import {
+  Command,
+  commandNamed,
+  firstKeyAt,
+  lastKeyAt,
+  textOf,
+  Verdict,
+  type Arguments,
+} from '../../../kv/index.js';
 import type { ClientState } from '../dispatch/client-state.js';
 import type { ConnectionLogin } from '../dispatch/command-context.js';
-import type { Arguments, RespParser } from '../protocol/parser.js';
+import type { RespParser } from '../protocol/parser.js';
 import { bytesOfName } from '../pubsub/subscriptions.js';
 import type { AclLog, Denial } from './acl-log.js';
-import { CommandAudit, detailOf } from './command-audit.js';
-import { ACL_TOO_MUCH_WORK, firstKeyAt, lastKeyAt, Verdict, type CommandRights } from './command-rights.js';
+import { CommandAudit, detailOf, isAdministrative } from './command-audit.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
 const OTHER_KEYS = 'NOPERM this user has no permissions to access all keys that this command may touch';
+/** The error for `Verdict.tooMuchWork`. */
+export const ACL_TOO_MUCH_WORK =
+  "ERR checking this command against the user's ACL patterns takes too much work; send fewer or shorter keys or channels";
 /** No quota refuses these, because the commands behind them would mean something else. */
 const FREE_OF_CHARGE: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
 
@@ -36,7 +45,6 @@ export interface ClientAccessDeps {
   readonly access: AccessControl;
   readonly aclLog: AclLog;
   readonly clock: Clock;
-  readonly commands: CommandTable;
 }
 
 export interface AccessOwner {
@@ -94,52 +102,52 @@ export class ClientAccess implements Client, ConnectionLogin {
   }
 
   /** Whether the command needs `refusalOf` and `admit`. */
-  isNeededFor(rights: CommandRights): boolean {
+  isNeededFor(command: Command): boolean {
     return (
       this.login === null ||
       this.login.principal.isChecked ||
-      rights.isAdministrative ||
+      isAdministrative(command) ||
       this.audit.awaitsTransaction
     );
   }
 
   /** The error for a command that the user may not run; '' for one that it may. */
-  refusalOf(rights: CommandRights, args: Arguments): string {
-    if (this.login === null) return rights.needsLogin ? this.refusal : '';
+  refusalOf(command: Command, args: Arguments): string {
+    if (this.login === null) return command.needsLogin ? this.refusal : '';
     const { name: user, permissions } = this.login.principal;
-    const verdict = rights.check(permissions, args);
+    const verdict = command.check(permissions, args);
     if (verdict === Verdict.allowed) return '';
     if (verdict === Verdict.tooMuchWork) return ACL_TOO_MUCH_WORK;
-    const reason = rights.reasonOf(verdict);
+    const reason = command.reasonOf(verdict);
     const details = verdict > 0 ? [detailOf(args, verdict)] : [];
     const { refusals, audit, correlationIds } = this.deps.access;
     refusals.permission.inc();
     audit.record(
       'access',
-      { user, client: this, act: rights.name, details, correlationId: correlationIds.of() },
+      { user, client: this, act: command.name, details, correlationId: correlationIds.of() },
       'NOPERM',
     );
-    this.logDenial(reason, verdict > 0 ? textOf(args, verdict) : rights.name, user);
+    this.logDenial(reason, verdict > 0 ? textOf(args, verdict) : command.name, user);
     if (verdict === Verdict.otherKeysDenied) return OTHER_KEYS;
     return reason === 'command'
-      ? `NOPERM this user has no permissions to run the '${rights.name}' command`
+      ? `NOPERM this user has no permissions to run the '${command.name}' command`
       : `NOPERM this user has no permissions to access one of the ${reason}s used as arguments`;
   }
 
   /** To be called once, just before an allowed command runs or is queued. Returns the error if a quota is used up. */
-  admit(rights: CommandRights, args: RespParser, nowMs: MonoMs): string {
+  admit(command: Command, args: RespParser, nowMs: MonoMs): string {
     const { login } = this;
     if (login === null) return '';
     if (login.principal.user.bytesPerSecondMax > 0) this.payer = login.principal;
-    const isFree = !rights.needsLogin || FREE_OF_CHARGE.has(rights.name);
+    const isFree = !command.needsLogin || FREE_OF_CHARGE.has(command.name);
     const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs);
-    if (problem === '') this.audit.begin(login, rights, args);
+    if (problem === '') this.audit.begin(login, command, args);
     else this.deps.access.refusals.quota.inc();
     return problem && `TRYAGAIN ${problem}; nothing was applied`;
   }
 
   /** Remembers who sent a deleting command that was admitted. Only database 0 counts: `quorate explain` knows no other. */
-  noteDeletion({ name, keys }: CommandRights, args: Arguments, nowMs: MonoMs): void {
+  noteDeletion({ name, keys }: Command, args: Arguments, nowMs: MonoMs): void {
     const { login } = this;
     if (login === null || (this.owner.client.database !== 0 && name !== 'flushall')) return;
     const { deletions } = this.deps.access;
@@ -173,11 +181,7 @@ export class ClientAccess implements Client, ConnectionLogin {
 
   private mayGetItsMessages(permissions: Permissions | null): boolean {
     const { isMonitor, tracking, subscriptions } = this.owner.client;
-    const grantsFor = (command: string) => {
-      const name = encodeUtf8(command);
-      const { commands } = this.deps;
-      return permissions?.grantsFor(commands.rightsOf(commands.find(name, 0, name.length))) ?? [];
-    };
+    const grantsFor = (name: string) => permissions?.grantsFor(commandNamed(name)) ?? [];
     const budget = new MatchBudget();
     const allows = (command: string, names: Iterable<string> = []): boolean => {
       const grants = grantsFor(command);

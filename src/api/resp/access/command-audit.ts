@@ -8,10 +8,8 @@ import {
 } from '../../../access/index.js';
 import { decodeUtf8, type CorrelationIds } from '../../../base/index.js';
 import type { AuditFileName, Span } from '../../../ports/index.js';
-import { isWord } from '../dispatch/arguments.js';
-import type { Arguments } from '../protocol/parser.js';
+import { Command, commandNamed, firstKeyAt, isWord, lastKeyAt, type Arguments } from '../../../kv/index.js';
 import { secretsOf } from '../statistics/shown-arguments.js';
-import { firstKeyAt, lastKeyAt, type CommandRights } from './command-rights.js';
 
 /** More than fit into a line, so that the trail says that there are more. */
 const KEYS_MAX = 2049;
@@ -23,6 +21,20 @@ const CODE =
 const KEY_EVENTS = /^(__key|_{0,2}(ke?)?[*?[\\])/;
 const MINUS = 0x2d;
 const CODE_BYTES_MAX = 20;
+
+const ADMINISTRATIVE: ReadonlySet<Command> = new Set(
+  (
+    'acl|setuser acl|deluser config|set config|resetstat client|kill client|pause client|unpause save bgsave bgrewriteaof ' +
+    'monitor script|flush slowlog|reset latency|reset acl|log'
+  )
+    .split(' ')
+    .map(commandNamed),
+);
+
+/** Whether the audit trail always records the command. That includes every write to all keys, such as FLUSHALL. */
+export function isAdministrative(command: Command): boolean {
+  return command.id === 0 ? ADMINISTRATIVE.has(command) : command.isWrite && command.keys.length === 0;
+}
 
 interface OpenEvent extends AuditEvent {
   readonly file: AuditFileName;
@@ -45,13 +57,9 @@ export class CommandAudit {
   }
 
   /** A command is about to run, or to be queued. */
-  begin({ principal: { name: user }, client }: Login, rights: CommandRights, args: Arguments): void {
-    const { name: act } = rights;
-    if (
-      rights.isAdministrative &&
-      rights.subcommands.length === 0 &&
-      (act !== 'acl|log' || isWord(args, args.count - 1, 'reset'))
-    ) {
+  begin({ principal: { name: user }, client }: Login, command: Command, args: Arguments): void {
+    const { name: act } = command;
+    if (isAdministrative(command) && (act !== 'acl|log' || isWord(args, args.count - 1, 'reset'))) {
       this.atHand = {
         file: 'admin',
         user,
@@ -64,7 +72,7 @@ export class CommandAudit {
       this.atHand = { file: this.queuedIn, user, client, act, details: [], correlationId: this.ids.of() };
       this.queuedIn = null;
     } else if (this.trail.hasRules) {
-      const details = this.sampledKeys(user, rights, args);
+      const details = this.sampledKeys(user, command, args);
       if (details !== null)
         this.atHand = { file: 'data', user, client, act, details, correlationId: this.ids.of() };
     }
@@ -106,10 +114,10 @@ export class CommandAudit {
   }
 
   /** Null if the command is not to be recorded. Scripts and scans may touch any key, so they fit every prefix. */
-  private sampledKeys(user: string, rights: CommandRights, args: Arguments): string[] | null {
-    const { keys, categories } = rights;
+  private sampledKeys(user: string, command: Command, args: Arguments): string[] | null {
+    const { keys, categories } = command;
     let sampled: string[] | null = null;
-    const touchesAny = keys.length > 0 ? categories.includes('scripting') : showsAnyKey(rights, args);
+    const touchesAny = keys.length > 0 ? categories.includes('scripting') : showsAnyKey(command, args);
     if (touchesAny && !this.trail.samples(user, null)) return null;
     for (const key of keys) {
       for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step) {
@@ -122,7 +130,7 @@ export class CommandAudit {
 }
 
 /** Whether a command without key arguments may show the names or values of keys. */
-function showsAnyKey({ name, categories }: CommandRights, args: Arguments): boolean {
+function showsAnyKey({ name, categories }: Command, args: Arguments): boolean {
   if (categories.includes('read') || name === 'slowlog|get') return true;
   if (name !== 'client|tracking' && name !== 'subscribe' && name !== 'psubscribe') return false;
   for (let at = 1; at < args.count; at++) {

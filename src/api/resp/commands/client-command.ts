@@ -1,21 +1,26 @@
 /** CLIENT: what a connection tells of itself, and the connections of all Redis clients. */
-import { Outcome } from '../../front-end-metrics.js';
-import { isWord, NOT_AN_INTEGER, SYNTAX_ERROR, textOf } from '../dispatch/arguments.js';
-import { replyForClients } from '../dispatch/clients-reply.js';
-import { ClientsAction } from '../dispatch/cluster-clients.js';
-import type { CommandContext } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
-import { helpSubcommand, runSubcommand, type Subcommand } from '../dispatch/subcommands.js';
-import { parseInteger } from '../protocol/integers.js';
 import {
+  isWord,
+  NOT_AN_INTEGER,
+  Outcome,
+  parseInteger,
+  SYNTAX_ERROR,
+  textOf,
   writeBulkText,
   writeInt,
   writeNull,
   writeSimple,
   writeVerbatim,
   writeVerbatimPieces,
-} from '../protocol/reply-writer.js';
-import { Shape } from '../protocol/result-encoder.js';
+} from '../../../kv/index.js';
+import { replyForClients } from '../dispatch/clients-reply.js';
+import { ClientsAction } from '../dispatch/cluster-clients.js';
+import {
+  helpSubcommand,
+  type CommandContext,
+  type NodeCommand,
+  type Subcommand,
+} from '../dispatch/command-context.js';
 import { runKill } from './client-kill.js';
 import { CLIENT_TYPES, describeClient, FilterKind, type ClientFilter } from './client-list.js';
 import { isPrintable, replySetName } from './connection-commands.js';
@@ -122,20 +127,20 @@ function runUnblock(c: CommandContext): void {
 }
 
 const SERVED: readonly Subcommand[] = [
-  { name: 'id', arity: 2, run: runId },
-  { name: 'getname', arity: 2, run: runGetName },
-  { name: 'setname', arity: 3, run: (c) => replySetName(c, 2) },
-  { name: 'setinfo', arity: 4, run: runSetInfo },
-  { name: 'info', arity: 2, run: runInfo },
-  { name: 'list', arity: -2, run: runList },
+  { name: 'id', run: runId },
+  { name: 'getname', run: runGetName },
+  { name: 'setname', run: (c) => replySetName(c, 2) },
+  { name: 'setinfo', run: runSetInfo },
+  { name: 'info', run: runInfo },
+  { name: 'list', run: runList },
   ...TRACKING_SUBCOMMANDS,
-  { name: 'kill', arity: -3, run: runKill },
-  { name: 'pause', arity: -3, run: runPause },
-  { name: 'unpause', arity: 2, run: runUnpause },
-  { name: 'reply', arity: 3, run: runReply },
-  { name: 'no-evict', arity: 3, run: runSwitch },
-  { name: 'no-touch', arity: 3, run: runSwitch },
-  { name: 'unblock', arity: -3, run: runUnblock },
+  { name: 'kill', run: runKill },
+  { name: 'pause', run: runPause },
+  { name: 'unpause', run: runUnpause },
+  { name: 'reply', run: runReply },
+  { name: 'no-evict', run: runSwitch },
+  { name: 'no-touch', run: runSwitch },
+  { name: 'unblock', run: runUnblock },
   helpSubcommand('client', [
     'CACHING (YES|NO)',
     '    Enable/disable tracking of the keys for next command in OPTIN/OPTOUT modes.',
@@ -182,18 +187,12 @@ const SERVED: readonly Subcommand[] = [
   ]),
 ];
 
-export const CLIENT_COMMAND: CommandSpec = {
+export const CLIENT_COMMAND: NodeCommand = {
   name: 'client',
-  arity: -2,
-  flags: ['noscript', 'loading', 'stale'],
-  keys: [0, 0, 0],
   group: 'connection',
   since: '2.4.0',
   complexity: 'O(1); O(N) for LIST and KILL with N connections',
   summary: 'Name this connection, and list or disconnect others',
-  shape: Shape.plain,
-  cache: 'none',
   subcommands: SERVED,
   prepare: findRedirect,
-  run: (c) => runSubcommand(c, 'client', SERVED, []),
 };

@@ -1,11 +1,17 @@
 /** CLIENT KILL: disconnects clients, by their address or by filters that must all fit. */
-import { Outcome } from '../../front-end-metrics.js';
-import { isWord, SYNTAX_ERROR, textOf } from '../dispatch/arguments.js';
+import {
+  isWord,
+  Outcome,
+  parseInteger,
+  SYNTAX_ERROR,
+  textOf,
+  writeError,
+  writeInt,
+  writeSimple,
+} from '../../../kv/index.js';
 import { replyForClients } from '../dispatch/clients-reply.js';
 import { ClientsAction } from '../dispatch/cluster-clients.js';
 import type { CommandContext } from '../dispatch/command-context.js';
-import { parseInteger } from '../protocol/integers.js';
-import { writeError, writeInt, writeSimple } from '../protocol/reply-writer.js';
 import { CLIENT_TYPES, FilterKind, matcherOf, type ClientFilter } from './client-list.js';
 
 const NO_SUCH_CLIENT = 'ERR No such client';

@@ -3,23 +3,20 @@
  * Redis 7.0. They list the nodes that have a listener of the same kind as the client's (cluster-topology.ts).
  */
 import { SLOT_COUNT, slotOfKey, type ByteWriter, type Slot } from '../../../base/index.js';
-import { Outcome } from '../../front-end-metrics.js';
-import { NOT_AN_INTEGER } from '../dispatch/arguments.js';
-import type { CommandContext } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
-import { SLOT_DOWN_TEXT } from '../dispatch/listener-routing.js';
-import { runSubcommand, type Subcommand } from '../dispatch/subcommands.js';
-import { KeyScan } from '../multi-shard/key-scan.js';
-import { parseInteger } from '../protocol/integers.js';
 import {
+  NOT_AN_INTEGER,
+  Outcome,
+  parseInteger,
   writeArray,
   writeBulkText,
   writeInt,
   writeMap,
   writeSimple,
   writeVerbatim,
-} from '../protocol/reply-writer.js';
-import { Shape } from '../protocol/result-encoder.js';
+} from '../../../kv/index.js';
+import type { CommandContext, NodeCommand, Subcommand } from '../dispatch/command-context.js';
+import { SLOT_DOWN_TEXT } from '../dispatch/listener-routing.js';
+import { KeyScan } from '../multi-shard/key-scan.js';
 import {
   clusterNodeId,
   clusterTopologyOf,
@@ -207,45 +204,20 @@ function runHelp(c: CommandContext): void {
 }
 
 const SERVED: readonly Subcommand[] = [
-  { name: 'slots', arity: 2, run: runSlots },
-  { name: 'shards', arity: 2, run: runShards },
-  { name: 'nodes', arity: 2, run: runNodes },
-  { name: 'info', arity: 2, run: runInfo },
-  { name: 'myid', arity: 2, run: runMyId },
-  { name: 'keyslot', arity: 3, run: runKeySlot },
-  { name: 'countkeysinslot', arity: 3, run: runCountKeysInSlot },
-  { name: 'help', arity: 2, run: runHelp },
-];
-/** Most of them change a Redis cluster; here `quorate` does that. */
-const NOT_SERVED = [
-  'addslots',
-  'addslotsrange',
-  'bumpepoch',
-  'count-failure-reports',
-  'delslots',
-  'delslotsrange',
-  'failover',
-  'flushslots',
-  'forget',
-  'getkeysinslot',
-  'links',
-  'meet',
-  'replicas',
-  'replicate',
-  'reset',
-  'saveconfig',
-  'set-config-epoch',
-  'setslot',
-  'slaves',
+  { name: 'slots', run: runSlots },
+  { name: 'shards', run: runShards },
+  { name: 'nodes', run: runNodes },
+  { name: 'info', run: runInfo },
+  { name: 'myid', run: runMyId },
+  { name: 'keyslot', run: runKeySlot },
+  { name: 'countkeysinslot', run: runCountKeysInSlot },
+  { name: 'help', run: runHelp },
 ];
 
-const CLUSTER = { keys: [0, 0, 0], shape: Shape.plain, cache: 'none', since: '3.0.0' } as const;
+const CLUSTER = { since: '3.0.0' } as const;
 const CLIENT_MODE = {
   ...CLUSTER,
-  arity: 1,
-  flags: ['loading', 'stale', 'fast'],
   group: 'cluster',
-  complexity: 'O(1)',
   run: (c: CommandContext) => c.replyOk(),
 } as const;
 
@@ -255,17 +227,14 @@ function runReadOnly(c: CommandContext, readOnly: boolean): void {
   c.replyOk();
 }
 
-export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
+export const CLUSTER_COMMANDS: readonly NodeCommand[] = [
   {
     ...CLUSTER,
     name: 'cluster',
-    arity: -2,
-    flags: ['stale'],
     group: 'cluster',
     complexity: 'O(S) for S shards; COUNTKEYSINSLOT: O(N) for the N keys of the shard',
     summary: 'Ask which node leads which slots',
     subcommands: SERVED,
-    run: (c) => runSubcommand(c, 'cluster', SERVED, NOT_SERVED),
   },
   {
     ...CLIENT_MODE,
@@ -279,5 +248,5 @@ export const CLUSTER_COMMANDS: readonly CommandSpec[] = [
     summary: 'Be redirected to leaders for reads again',
     run: (c) => runReadOnly(c, false),
   },
-  { ...CLIENT_MODE, name: 'asking', flags: ['fast'], summary: 'Accepted; no slot is ever between two nodes' },
+  { ...CLIENT_MODE, name: 'asking', summary: 'Accepted; no slot is ever between two nodes' },
 ];

@@ -1,22 +1,15 @@
 /** Commands about the connection itself: PING, ECHO, HELLO, AUTH, SELECT, RESET, QUIT. */
 import { DEFAULT_USER, TOKEN_PREFIX } from '../../../access/index.js';
-import { TRANSACTIONS_SINCE, type ByteWriter } from '../../../base/index.js';
-import { Outcome } from '../../front-end-metrics.js';
+import type { ByteWriter } from '../../../base/index.js';
 import {
-  databaseAt,
-  isDatabase,
+  checkDatabase,
+  int32At,
   isWord,
-  NO_SUCH_DATABASE,
+  Outcome,
+  parseInteger,
+  REDIS_VERSION,
   SYNTAX_ERROR,
   textOf,
-  wrongArityText,
-} from '../dispatch/arguments.js';
-import { notServedYetText } from '../dispatch/command-check.js';
-import type { CommandContext } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
-import { parseInteger } from '../protocol/integers.js';
-import type { Arguments } from '../protocol/parser.js';
-import {
   writeArray,
   writeBulk,
   writeBulkText,
@@ -24,12 +17,11 @@ import {
   writeInt,
   writeMap,
   writeSimple,
-} from '../protocol/reply-writer.js';
-import { Shape } from '../protocol/result-encoder.js';
+  wrongArityText,
+  type Arguments,
+} from '../../../kv/index.js';
+import type { CommandContext, NodeCommand } from '../dispatch/command-context.js';
 import { NAME_BYTES_MAX } from '../limits.js';
-
-/** The version of Redis whose replies are given here; HELLO and INFO show it. */
-export const REDIS_VERSION = '7.0.15';
 
 const NO_PASSWORD =
   'ERR AUTH <password> called without any password configured for the default user. ' +
@@ -167,14 +159,9 @@ function logIn(
 }
 
 function runSelect(c: CommandContext): void {
-  const database = databaseAt(c, 1);
-  if (Number.isNaN(database)) return;
+  const database = int32At(c.args, 1);
   if (database !== 0 && c.routing.mode === 'moved') return c.replyError(NOT_IN_CLUSTER_MODE);
-  if (!isDatabase(database)) return c.replyError(NO_SUCH_DATABASE);
-  // Until the cluster has other databases, shards refuse the commands that follow. Most clients don't look at this reply.
-  c.client.database = database;
-  if (database !== 0 && c.server.clusterVersion() < TRANSACTIONS_SINCE)
-    return c.replyError(notServedYetText('select'));
+  c.client.database = checkDatabase(database);
   c.replyOk();
 }
 
@@ -193,30 +180,22 @@ function runQuit(c: CommandContext): void {
 }
 
 const LOCAL = {
-  flags: ['noscript', 'loading', 'stale', 'fast'],
-  keys: [0, 0, 0],
   group: 'connection',
   since: '1.0.0',
-  complexity: 'O(1)',
-  shape: Shape.plain,
-  cache: 'none',
 } as const;
 
-export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
+export const CONNECTION_COMMANDS: readonly NodeCommand[] = [
   {
     ...LOCAL,
     name: 'ping',
     runsWhenSubscribed: true,
-    arity: -1,
-    flags: ['fast'],
     summary: 'Check that the server answers',
     run: runPing,
   },
-  { ...LOCAL, name: 'echo', arity: 2, flags: ['fast'], summary: 'Get the argument back', run: runEcho },
+  { ...LOCAL, name: 'echo', summary: 'Get the argument back', run: runEcho },
   {
     ...LOCAL,
     name: 'hello',
-    arity: -1,
     since: '6.0.0',
     summary: 'Choose the protocol version',
     run: runHello,
@@ -224,7 +203,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
   {
     ...LOCAL,
     name: 'auth',
-    arity: -2,
     summary: 'Log in with a password or a token',
     run: runAuth,
   },
@@ -232,7 +210,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     ...LOCAL,
     name: 'select',
     selectsDatabase: true,
-    arity: 2,
     summary: 'Choose the database',
     run: runSelect,
   },
@@ -241,7 +218,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     name: 'reset',
     runsWhenSubscribed: true,
     runsInTransaction: true,
-    arity: 1,
     since: '6.2.0',
     summary: 'Set the connection back to its first state',
     run: runReset,
@@ -251,7 +227,6 @@ export const CONNECTION_COMMANDS: readonly CommandSpec[] = [
     name: 'quit',
     runsWhenSubscribed: true,
     runsInTransaction: true,
-    arity: -1,
     summary: 'Close the connection',
     run: runQuit,
   },

@@ -1,40 +1,28 @@
-/** Commands on all keys: KEYS, RANDOMKEY, DBSIZE, FLUSHALL and FLUSHDB. SCAN has a file of its own. */
+/** KEYS and RANDOMKEY over all shards. */
+import { assert, ByteWriter, copyBytes, type ByteReader, type Slot } from '../../../base/index.js';
 import {
-  assert,
-  ByteWriter,
-  copyBytes,
-  TRANSACTIONS_SINCE,
-  type ByteReader,
-  type Slot,
-} from '../../../base/index.js';
-import { encodeRandomKey, encodeSwapDatabases, Op, Tag } from '../../../kv/index.js';
-import { Outcome } from '../../front-end-metrics.js';
+  encodeRandomKey,
+  KEYS_BYTES_MAX,
+  KEYS_COUNT_MAX,
+  Outcome,
+  patternAt,
+  Tag,
+  TOO_MANY_KEYS,
+  writeArray,
+  writeBulk,
+  writeNull,
+  type RespVersion,
+} from '../../../kv/index.js';
 import type { ShardRange } from '../../../gateway/index.js';
-import {
-  checkPattern,
-  databaseAt,
-  isDatabase,
-  isWord,
-  NO_SUCH_DATABASE,
-  patternOf,
-  SYNTAX_ERROR,
-} from '../dispatch/arguments.js';
-import type { CommandContext } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
-import { runOnAllShards, submitToAllShards } from '../dispatch/shard-submission.js';
-import { KEYS_BYTES_MAX, KEYS_COUNT_MAX, KEYS_CURSORS_MAX } from '../limits.js';
+import type { CommandContext, NodeCommand } from '../dispatch/command-context.js';
+import { KEYS_CURSORS_MAX } from '../limits.js';
 import { KeyScan } from '../multi-shard/key-scan.js';
 import { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
-import { Join } from '../multi-shard/scatter-gather.js';
-import { writeArray, writeBulk, writeNull, type RespVersion } from '../protocol/reply-writer.js';
-import { Shape } from '../protocol/result-encoder.js';
-
-const TOO_MANY_KEYS = 'ERR KEYS found more than one reply may hold; use SCAN';
 
 function runKeys(c: CommandContext): void {
-  if (!checkPattern(c, 1)) return;
+  const pattern = patternAt(c.args, 1);
   const shards = c.routing.keyspaceShards();
-  if (shards.length > 0) return c.startScan(new AllKeysScan(shards, patternOf(c.args, 1)));
+  if (shards.length > 0) return c.startScan(new AllKeysScan(shards, pattern));
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   writeArray(c.beginReply(), 0);
   c.endReply(Outcome.ok);
@@ -171,95 +159,7 @@ class RandomKeyScan extends MultiShardScan {
   }
 }
 
-/** SYNC and ASYNC mean the same: the reply comes after every shard has deleted its keys. */
-function runFlush(c: CommandContext, op: Op): void {
-  const { args } = c;
-  const known = args.count === 1 || isWord(args, 1, 'async') || isWord(args, 1, 'sync');
-  if (!known || args.count > 2) return c.replyError(SYNTAX_ERROR);
-  runOnAllShards(c, op, Join.ok);
-}
-
-/** Until the cluster has other databases, database 0 is all there is. */
-function runFlushAll(c: CommandContext): void {
-  runFlush(c, c.server.clusterVersion() < TRANSACTIONS_SINCE ? Op.flush : Op.flushAll);
-}
-
-function runSwapDb(c: CommandContext): void {
-  if (c.routing.mode === 'moved') return c.replyError('ERR SWAPDB is not allowed in cluster mode');
-  const first = databaseAt(c, 1, 'ERR invalid first DB index');
-  if (Number.isNaN(first)) return;
-  const second = databaseAt(c, 2, 'ERR invalid second DB index');
-  if (Number.isNaN(second)) return;
-  if (!isDatabase(first) || !isDatabase(second)) return c.replyError(NO_SUCH_DATABASE);
-  encodeSwapDatabases(c.server.scratch, first, second);
-  submitToAllShards(c, Join.ok);
-}
-
-const KEYSPACE = {
-  keys: [0, 0, 0],
-  since: '1.0.0',
-  complexity: 'O(S) for S shards',
-  shape: Shape.plain,
-  cache: 'none',
-} as const;
-
-export const KEYSPACE_COMMANDS: readonly CommandSpec[] = [
-  {
-    ...KEYSPACE,
-    name: 'keys',
-    arity: 2,
-    group: 'generic',
-    flags: ['readonly'],
-    complexity: 'O(N) for all N keys',
-    summary: 'Get all keys that match a pattern, up to a limit',
-    run: runKeys,
-  },
-  {
-    ...KEYSPACE,
-    name: 'randomkey',
-    arity: 1,
-    group: 'generic',
-    flags: ['readonly'],
-    complexity: 'O(S) for S shards, O(1) unless most are empty',
-    summary: 'Get a key drawn at random',
-    run: runRandomKey,
-  },
-  {
-    ...KEYSPACE,
-    name: 'dbsize',
-    arity: 1,
-    group: 'server',
-    flags: ['readonly', 'fast'],
-    summary: 'Count all keys',
-    run: (c) => runOnAllShards(c, Op.dbsize, Join.sum),
-  },
-  {
-    ...KEYSPACE,
-    name: 'flushall',
-    arity: -1,
-    group: 'server',
-    flags: ['write'],
-    summary: 'Delete all keys of all databases, shard by shard',
-    run: runFlushAll,
-  },
-  {
-    ...KEYSPACE,
-    name: 'flushdb',
-    arity: -1,
-    group: 'server',
-    flags: ['write'],
-    summary: 'Delete all keys of the selected database, shard by shard',
-    run: (c) => runFlush(c, Op.flush),
-  },
-  {
-    ...KEYSPACE,
-    name: 'swapdb',
-    arity: 3,
-    group: 'server',
-    flags: ['write', 'fast'],
-    since: '4.0.0',
-    summary: 'Exchange the keys of two databases, shard by shard',
-    isNew: true,
-    run: runSwapDb,
-  },
+export const KEYSPACE_COMMANDS: readonly NodeCommand[] = [
+  { name: 'keys', run: runKeys },
+  { name: 'randomkey', run: runRandomKey },
 ];

@@ -3,15 +3,14 @@
  * (pubsub/cluster-messages.ts). They are not stored: a client gets what is published while it is subscribed.
  */
 import { ByteWriter, copyBytes, Glob } from '../../../base/index.js';
-import { KEY_BYTES_MAX, putArray, putBytes, putInt } from '../../../kv/index.js';
-import { Outcome } from '../../front-end-metrics.js';
-import { checkPattern, textOf } from '../dispatch/arguments.js';
-import type { CommandContext } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
-import { runSubcommand, type Subcommand } from '../dispatch/subcommands.js';
-import { LISTING_BYTES_MAX, MAPPED_NAME_BYTES_MAX, SUBSCRIPTION_BYTES_MAX } from '../limits.js';
-import type { Arguments } from '../protocol/parser.js';
 import {
+  KEY_BYTES_MAX,
+  Outcome,
+  patternAt,
+  putArray,
+  putBytes,
+  putInt,
+  textOf,
   writeArray,
   writeBulkBytes,
   writeError,
@@ -19,8 +18,10 @@ import {
   writeNull,
   writePushHeader,
   writeSimple,
-} from '../protocol/reply-writer.js';
-import { Shape } from '../protocol/result-encoder.js';
+  type Arguments,
+} from '../../../kv/index.js';
+import type { CommandContext, NodeCommand, Subcommand } from '../dispatch/command-context.js';
+import { LISTING_BYTES_MAX, MAPPED_NAME_BYTES_MAX, SUBSCRIPTION_BYTES_MAX } from '../limits.js';
 import { holdReplies } from '../pubsub/hold-replies.js';
 import {
   bytesOfName,
@@ -48,7 +49,7 @@ function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
   const { args, client, server } = c;
   let bytes = client.subscriptions?.bytes ?? 0;
   for (let i = 1; i < args.count; i++) {
-    if (kind === 'pattern' && !checkPattern(c, i)) return;
+    if (kind === 'pattern') patternAt(args, i);
     const length = args.end(i) - args.start(i);
     if (length > MAPPED_NAME_BYTES_MAX) return c.replyError(CHANNEL_TOO_LONG);
     bytes += SUBSCRIPTION_BYTES + length;
@@ -169,8 +170,8 @@ function runChannels(c: CommandContext, kind: SubscriptionKind): void {
       `ERR unknown subcommand or wrong number of arguments for '${textOf(args, 1)}'. Try PUBSUB HELP.`,
     );
   }
-  if (args.count === 3 && !checkPattern(c, 2)) return;
-  const glob = args.count === 3 ? new Glob(copyOf(args, 2)) : null;
+  const pattern = args.count === 3 ? patternAt(args, 2) : null;
+  const glob = pattern === null ? null : new Glob(pattern);
   replyWithListing(c, kind, glob, (w, names) => {
     writeArray(w, names.size);
     for (const name of names) writeBulkBytes(w, name);
@@ -243,59 +244,48 @@ function runHelp(c: CommandContext): void {
 }
 
 const PUBSUB_SUBCOMMANDS: readonly Subcommand[] = [
-  { name: 'channels', arity: -2, run: (c) => runChannels(c, 'channel') },
-  { name: 'numsub', arity: -2, run: (c) => runSubscriberCounts(c, 'channel') },
-  { name: 'numpat', arity: 2, run: runPatternCount },
-  { name: 'shardchannels', arity: -2, run: (c) => runChannels(c, 'shardChannel') },
-  { name: 'shardnumsub', arity: -2, run: (c) => runSubscriberCounts(c, 'shardChannel') },
-  { name: 'help', arity: 2, run: runHelp },
+  { name: 'channels', run: (c) => runChannels(c, 'channel') },
+  { name: 'numsub', run: (c) => runSubscriberCounts(c, 'channel') },
+  { name: 'numpat', run: runPatternCount },
+  { name: 'shardchannels', run: (c) => runChannels(c, 'shardChannel') },
+  { name: 'shardnumsub', run: (c) => runSubscriberCounts(c, 'shardChannel') },
+  { name: 'help', run: runHelp },
 ];
 
 const PUBSUB = {
-  isNew: true,
-  flags: ['pubsub', 'noscript', 'loading', 'stale'],
-  keys: [0, 0, 0],
   group: 'pubsub',
   since: '2.0.0',
   complexity: 'O(N) for N names',
-  shape: Shape.plain,
-  cache: 'none',
 } as const;
 const SUBSCRIBE = { ...PUBSUB, runsWhenSubscribed: true } as const;
-const SHARD_CHANNELS = { keys: [1, -1, 1], since: '7.0.0' } as const;
+const SHARD_CHANNELS = { since: '7.0.0' } as const;
 const PUBLISH = {
   ...PUBSUB,
-  arity: 3,
-  flags: ['pubsub', 'loading', 'stale', 'fast'],
   complexity: 'O(N+M) for N subscribers and M patterns',
 } as const;
 
-export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
+export const PUBSUB_COMMANDS: readonly NodeCommand[] = [
   {
     ...SUBSCRIBE,
     name: 'subscribe',
-    arity: -2,
     summary: 'Get what is published to channels',
     run: (c) => runSubscribe(c, 'channel'),
   },
   {
     ...SUBSCRIBE,
     name: 'unsubscribe',
-    arity: -1,
     summary: 'End subscriptions to channels',
     run: (c) => runUnsubscribe(c, 'channel'),
   },
   {
     ...SUBSCRIBE,
     name: 'psubscribe',
-    arity: -2,
     summary: 'Get what is published to channels whose names match a pattern',
     run: (c) => runSubscribe(c, 'pattern'),
   },
   {
     ...SUBSCRIBE,
     name: 'punsubscribe',
-    arity: -1,
     summary: 'End subscriptions to patterns',
     run: (c) => runUnsubscribe(c, 'pattern'),
   },
@@ -303,7 +293,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     ...SUBSCRIBE,
     ...SHARD_CHANNELS,
     name: 'ssubscribe',
-    arity: -2,
     summary: 'Get what is published to shard channels',
     run: (c) => runSubscribe(c, 'shardChannel'),
   },
@@ -311,7 +300,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
     ...SUBSCRIBE,
     ...SHARD_CHANNELS,
     name: 'sunsubscribe',
-    arity: -1,
     summary: 'End subscriptions to shard channels',
     run: (c) => runUnsubscribe(c, 'shardChannel'),
   },
@@ -324,7 +312,6 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
   {
     ...PUBLISH,
     name: 'spublish',
-    keys: [1, 1, 1],
     since: '7.0.0',
     summary: 'Send a message to the subscribers of a shard channel',
     run: (c) => runPublish(c, 'shardChannel'),
@@ -332,11 +319,8 @@ export const PUBSUB_COMMANDS: readonly CommandSpec[] = [
   {
     ...PUBSUB,
     name: 'pubsub',
-    arity: -2,
-    flags: [],
     since: '2.8.0',
     summary: 'Count the subscribers in the whole cluster',
     subcommands: PUBSUB_SUBCOMMANDS,
-    run: (c) => runSubcommand(c, 'pubsub', PUBSUB_SUBCOMMANDS, []),
   },
 ];

@@ -3,17 +3,24 @@
  * applied (docs/decisions/0041-scripts.md).
  */
 import { assert } from '../../../base/index.js';
-import { beginScript, KEY_BYTES_MAX, putValue } from '../../../kv/index.js';
-import { Outcome } from '../../front-end-metrics.js';
-import { isWord, NOT_AN_INTEGER, textOf } from '../dispatch/arguments.js';
-import type { CommandContext, CommandServer } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
-import { runSubcommand, type Subcommand } from '../dispatch/subcommands.js';
-import { NO_SCRIPT } from '../protocol/error-table.js';
-import { parseInteger } from '../protocol/integers.js';
-import type { Arguments } from '../protocol/parser.js';
-import { writeArray, writeBulkText, writeInt, writeSimple } from '../protocol/reply-writer.js';
-import { Shape } from '../protocol/result-encoder.js';
+import {
+  beginScript,
+  isWord,
+  KEY_BYTES_MAX,
+  KEY_TOO_LONG,
+  NO_SCRIPT,
+  NOT_AN_INTEGER,
+  Outcome,
+  parseInteger,
+  putValue,
+  textOf,
+  writeArray,
+  writeBulkText,
+  writeInt,
+  writeSimple,
+  type Arguments,
+} from '../../../kv/index.js';
+import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../dispatch/command-context.js';
 import type { StoredScript } from '../scripts/script-store.js';
 
 const DIGEST_LENGTH = 40;
@@ -59,7 +66,7 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   const firstArgument = FIRST_KEY + keyCount;
   for (let i = FIRST_KEY; i < firstArgument; i++) {
     if (args.end(i) - args.start(i) > KEY_BYTES_MAX) {
-      return c.replyError(`ERR key is longer than ${KEY_BYTES_MAX} bytes`);
+      return c.replyError(KEY_TOO_LONG);
     }
   }
   const slot = slotOfScript(c, firstArgument);
@@ -69,22 +76,16 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   const isKnown = server.shardScripts.use(script, slot, c.nowMs) || c.sharesScript?.(slot, script) === true;
   beginScript(scratch, isReadOnly || script.writesNothing, keyCount, argumentCount, script, !isKnown);
   for (let i = FIRST_KEY; i < args.count; i++) putValue(scratch, args.bytes, args.start(i), args.end(i));
-  const { tracking, user } = c.client;
+  const { user } = c.client;
   assert(user !== null, 'a script of a client that is not logged in');
   if (!user.permissions.allowsEverything) putValue(scratch, user.permissions.encodedText);
-  if (tracking !== null) server.tracking.rememberKeys(tracking, args, FIRST_KEY, firstArgument - 1);
   c.submit(slot, keyCount);
 }
 
 /** A slot of the shard that runs the script; -1 after an error. A script without keys runs in the shard of slot 0. */
 function slotOfScript(c: CommandContext, firstArgument: number): number {
-  const { args, server, routing } = c;
+  const { args, server } = c;
   if (firstArgument === FIRST_KEY) return 0;
-  const redirect = routing.redirectOf([FIRST_KEY, firstArgument - 1, 1], args, false);
-  if (redirect !== '') {
-    c.replyError(redirect);
-    return -1;
-  }
   const { splitter, gateway } = server;
   splitter.split(gateway, args, FIRST_KEY, 1, firstArgument);
   if (splitter.partCount === 1) return splitter.slotOf(0);
@@ -167,45 +168,37 @@ function runHelp(c: CommandContext): void {
 }
 
 const SCRIPT_SERVED: readonly Subcommand[] = [
-  { name: 'load', arity: 3, run: runLoad },
-  { name: 'exists', arity: -3, run: runExists },
-  { name: 'flush', arity: -2, run: runFlush },
+  { name: 'load', run: runLoad },
+  { name: 'exists', run: runExists },
+  { name: 'flush', run: runFlush },
   // A script is ended after a fraction of a second, and no other command is read meanwhile.
-  { name: 'kill', arity: 2, run: (c) => c.replyError('NOTBUSY No scripts in execution right now.') },
-  { name: 'help', arity: 2, run: runHelp },
+  { name: 'kill', run: (c) => c.replyError('NOTBUSY No scripts in execution right now.') },
+  { name: 'help', run: runHelp },
 ];
 
 const EVAL = {
-  isNew: true,
   returnsValues: true,
-  arity: -3,
-  keys: [0, 0, 0],
   group: 'scripting',
   since: '2.6.0',
   complexity: 'Depends on the script that is run',
-  shape: Shape.plain,
-  cache: 'none',
 } as const;
 const EVALSHA = {
   ...EVAL,
   prepare: (server: CommandServer, args: Arguments, done: () => void): boolean =>
     findScripts(server, args, 1, 1, done),
 } as const;
-const WRITE = ['write', 'noscript', 'stale', 'skip_monitor', 'no_mandatory_keys', 'movablekeys'] as const;
-const READ = ['readonly', 'noscript', 'stale', 'skip_monitor', 'no_mandatory_keys', 'movablekeys'] as const;
 
-export const SCRIPT_COMMANDS: readonly CommandSpec[] = [
+export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
   {
     ...EVAL,
     name: 'eval',
-    flags: WRITE,
+    mayWrite: true,
     summary: 'Run a Lua script, all or nothing',
     run: (c) => runEval(c, false),
   },
   {
     ...EVAL,
     name: 'eval_ro',
-    flags: READ,
     since: '7.0.0',
     summary: 'Run a Lua script that only reads',
     run: (c) => runEval(c, true),
@@ -213,14 +206,13 @@ export const SCRIPT_COMMANDS: readonly CommandSpec[] = [
   {
     ...EVALSHA,
     name: 'evalsha',
-    flags: WRITE,
+    mayWrite: true,
     summary: 'Run a Lua script that was loaded or run before, all or nothing',
     run: (c) => runEvalSha(c, false),
   },
   {
     ...EVALSHA,
     name: 'evalsha_ro',
-    flags: READ,
     since: '7.0.0',
     summary: 'Run a Lua script that was loaded or run before, and only reads',
     run: (c) => runEvalSha(c, true),
@@ -228,14 +220,11 @@ export const SCRIPT_COMMANDS: readonly CommandSpec[] = [
   {
     ...EVAL,
     name: 'script',
-    arity: -2,
-    flags: ['noscript'],
     complexity: 'O(N) for N scripts, or the length of the script',
     summary: 'Load, look for and forget scripts, at all nodes',
     subcommands: SCRIPT_SERVED,
     usesScriptStore: true,
     prepare: (server, args, done) =>
       !isWord(args, 1, 'exists') || findScripts(server, args, 2, args.count - 1, done),
-    run: (c) => runSubcommand(c, 'script', SCRIPT_SERVED, ['debug']),
   },
 ];

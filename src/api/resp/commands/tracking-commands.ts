@@ -1,22 +1,25 @@
 /** The subcommands of CLIENT for clients that keep values themselves: TRACKING, CACHING, TRACKINGINFO, GETREDIR. */
-import { Outcome } from '../../front-end-metrics.js';
-import { isWord, NOT_AN_INTEGER, SYNTAX_ERROR, textOf } from '../dispatch/arguments.js';
-import type { CommandContext, CommandServer } from '../dispatch/command-context.js';
-import type { Subcommand } from '../dispatch/subcommands.js';
-import { parseInteger } from '../protocol/integers.js';
-import type { Arguments } from '../protocol/parser.js';
 import {
+  isWord,
+  NOT_AN_INTEGER,
+  Outcome,
+  parseInteger,
+  PATTERN_BYTES_MAX,
+  SYNTAX_ERROR,
+  textOf,
   writeArray,
   writeBulk,
   writeBulkText,
   writeInt,
   writeMap,
   writeSet,
-} from '../protocol/reply-writer.js';
+  type Arguments,
+} from '../../../kv/index.js';
+import type { CommandContext, CommandServer, Subcommand } from '../dispatch/command-context.js';
 import { holdReplies } from '../pubsub/hold-replies.js';
 import { bytesOfName } from '../pubsub/subscriptions.js';
 import { TrackingClient, type TrackingOptions } from '../pubsub/tracking-client.js';
-import { PATTERN_BYTES_MAX, TRACKED_PREFIXES_MAX } from '../limits.js';
+import { TRACKED_PREFIXES_MAX } from '../limits.js';
 
 const OTHER_MODE =
   'before disabling tracking for this client, and then re-enabling it with a different mode.';
@@ -180,8 +183,8 @@ function redirectIdOf({ client: { tracking } }: CommandContext): number {
 }
 
 export const TRACKING_SUBCOMMANDS: readonly Subcommand[] = [
-  { name: 'tracking', arity: -3, run: runTracking },
-  { name: 'caching', arity: 3, run: runCaching },
-  { name: 'trackinginfo', arity: 2, run: runTrackingInfo },
-  { name: 'getredir', arity: 2, run: runGetRedirect },
+  { name: 'tracking', run: runTracking },
+  { name: 'caching', run: runCaching },
+  { name: 'trackinginfo', run: runTrackingInfo },
+  { name: 'getredir', run: runGetRedirect },
 ];

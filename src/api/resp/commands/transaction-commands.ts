@@ -2,12 +2,8 @@
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC the connection queues all commands but these
  * (command-runner.ts); transactions/ has what becomes of them.
  */
-import { Outcome } from '../../front-end-metrics.js';
-import { checkKey } from '../dispatch/arguments.js';
-import type { CommandContext } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
-import { writeNullArray } from '../protocol/reply-writer.js';
-import { Shape } from '../protocol/result-encoder.js';
+import { KEY_BYTES_MAX, KEY_TOO_LONG, lengthOf, Outcome, reject, writeNullArray } from '../../../kv/index.js';
+import type { CommandContext, NodeCommand } from '../dispatch/command-context.js';
 import { WatchedKeys } from '../transactions/watched-keys.js';
 import { WatchScan } from '../transactions/watch-scan.js';
 
@@ -47,7 +43,10 @@ function runWatch(c: CommandContext): void {
   let bytes = watched.size;
   for (let i = 1; i < args.count; i++) {
     // Many clients send the transaction together with the WATCH. It must not run without it.
-    if (!checkKey(c, i)) return watched.break();
+    if (lengthOf(args, i) > KEY_BYTES_MAX) {
+      watched.break();
+      reject(KEY_TOO_LONG);
+    }
     bytes += args.end(i) - args.start(i);
   }
   if (bytes <= WATCHED_BYTES_MAX) return c.startScan(new WatchScan(args, watched));
@@ -62,26 +61,19 @@ function runUnwatch(c: CommandContext): void {
 }
 
 const QUEUED = {
-  arity: 1,
-  flags: ['noscript', 'loading', 'stale', 'fast'],
-  keys: [0, 0, 0],
   group: 'transactions',
   since: '1.2.0',
-  complexity: 'O(1)',
-  shape: Shape.plain,
-  cache: 'none',
 } as const;
 
 const TRANSACTION = { ...QUEUED, runsInTransaction: true } as const;
 
-export const TRANSACTION_COMMANDS: readonly CommandSpec[] = [
+export const TRANSACTION_COMMANDS: readonly NodeCommand[] = [
   { ...TRANSACTION, name: 'multi', summary: 'Begin a transaction', run: runMulti },
   {
     ...TRANSACTION,
     name: 'exec',
     runsCommands: true,
     returnsValues: true,
-    flags: ['noscript', 'loading', 'stale', 'skip_slowlog'],
     complexity: 'that of the queued commands',
     summary: 'Run the queued commands; atomic among keys of one shard',
     run: runExec,
@@ -96,9 +88,6 @@ export const TRANSACTION_COMMANDS: readonly CommandSpec[] = [
   {
     ...TRANSACTION,
     name: 'watch',
-    isNew: true,
-    arity: -2,
-    keys: [1, -1, 1],
     since: '2.2.0',
     complexity: 'O(N) for N keys',
     summary: 'Have the next EXEC run nothing if one of these keys changes before it',

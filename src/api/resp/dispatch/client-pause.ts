@@ -1,7 +1,6 @@
 /** CLIENT PAUSE: for some time no command of a Redis client of this node runs, or none that writes. */
 import type { MonoMs } from '../../../base/index.js';
 import type { CancelTimer, Clock, Timers } from '../../../ports/index.js';
-import type { CountedCommand } from '../statistics/command-statistics.js';
 
 export interface ClientPauseDeps {
   readonly clock: Clock;
@@ -37,9 +36,7 @@ export class ClientPause {
   }
 
   /** Whether the command has to wait for the end of the pause. */
-  holds(spec: CountedCommand | undefined): boolean {
-    if (!this.isActive) return false;
-    if (this.holdsAll) return true;
-    return spec !== undefined && (spec.flags.includes('write') || spec.flags.includes('may_replicate'));
+  holds(isWrite: boolean): boolean {
+    return this.isActive && (this.holdsAll || isWrite);
   }
 }

@@ -6,7 +6,7 @@ import { DEFAULT_USER, type Principal } from '../../../access/index.js';
 import { isMuted, replyForm, versionIn, type ReplyForm } from '../protocol/reply-form.js';
 import type { ClientSubscriptions } from '../pubsub/subscriptions.js';
 import type { TrackingClient } from '../pubsub/tracking-client.js';
-import type { RespVersion } from '../protocol/reply-writer.js';
+import type { RespVersion } from '../../../kv/index.js';
 import { ClientTransaction } from '../transactions/client-transaction.js';
 
 /**

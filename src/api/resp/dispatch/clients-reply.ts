@@ -1,8 +1,7 @@
 /** Runs a subcommand of CLIENT on the nodes that the listener covers, and replies when all of them have answered. */
 import type { ByteWriter } from '../../../base/index.js';
-import { Outcome } from '../../front-end-metrics.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
-import { writeError } from '../protocol/reply-writer.js';
+import { Outcome, writeError } from '../../../kv/index.js';
 import { ClientsAction, ClientsStatus, type ClientsRequest, type ClientsResult } from './cluster-clients.js';
 import type { CommandContext } from './command-context.js';
 

@@ -1,21 +1,32 @@
 /**
- * What a command's function may do: look at its arguments, reply at once, or send an encoded command to a shard. The
- * connection implements it; command functions know nothing of sockets or of the order of replies.
+ * How the front end defines a command that it answers itself, and what the command's function may do: look at its arguments,
+ * reply at once, or send an encoded command to a shard. Command functions know nothing of sockets or of the order of replies.
  *
  * A command function ends in exactly one of: `beginReply` … `endReply`, one of the `reply…` shorthands, `submit`,
  * `startScan`, or `beginScatterGather` and as many `submitPart` as it has parts.
  */
 import type { AccessControl, Credentials } from '../../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../../base/index.js';
-import type { Script } from '../../../kv/index.js';
+import {
+  Command,
+  failureText,
+  Outcome,
+  outcomeOf,
+  writeArray,
+  writeError,
+  writeErrorBytes,
+  writeSimple,
+  type Arguments,
+  type CommandDocs,
+  type Join,
+  type Script,
+} from '../../../kv/index.js';
 import type { Clock, Entropy } from '../../../ports/index.js';
-import type { Outcome } from '../../front-end-metrics.js';
 import type { ClusterDirectory, CommandGateway } from '../../../gateway/index.js';
+import type { CacheUse } from '../../front-end-metrics.js';
 import type { AclLog } from '../access/acl-log.js';
 import type { KeySplitter } from '../multi-shard/key-splitter.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
-import type { Join } from '../multi-shard/scatter-gather.js';
-import type { Arguments } from '../protocol/parser.js';
 import type { ScriptStore } from '../scripts/script-store.js';
 import type { ShardScripts } from '../scripts/shard-scripts.js';
 import type { ClientConnection } from './client-connection.js';
@@ -42,6 +53,8 @@ export interface ConnectionLogin {
 
 /** What command functions may use of the server; the same for all connections. */
 export interface CommandServer {
+  /** By the rows of the registry. */
+  readonly commands: readonly CommandSpec[];
   readonly access: AccessControl;
   readonly aclLog: AclLog;
   readonly gateway: CommandGateway;
@@ -129,4 +142,134 @@ export interface CommandContext {
   replyOnceDone(): (write: (w: ByteWriter) => Outcome) => void;
   /** Reads no further command, and closes the connection once all replies were sent. */
   quit(): void;
+}
+
+/** The shorthands of `CommandContext`, in terms of `beginReply` and `endReply`. */
+export abstract class DirectReplies {
+  abstract beginReply(): ByteWriter;
+  abstract endReply(outcome: Outcome): void;
+
+  replyOk(): void {
+    writeSimple(this.beginReply(), 'OK');
+    this.endReply(Outcome.ok);
+  }
+
+  replyError(text: string): void {
+    writeError(this.beginReply(), text);
+    this.endReply(Outcome.error);
+  }
+
+  replyErrorBytes(text: string): void {
+    writeErrorBytes(this.beginReply(), text);
+    this.endReply(Outcome.error);
+  }
+
+  replyFailure(reason: ErrorReason): void {
+    writeError(this.beginReply(), failureText(reason, ''));
+    this.endReply(outcomeOf(reason));
+  }
+}
+
+/**
+ * A command that this node answers. Its arity, flags and keys are in the registry (kv/commands/node-commands.ts). It may also
+ * replace how a data command is sent to the shards; then it needs no docs.
+ */
+export interface NodeCommand extends Partial<CommandDocs> {
+  readonly name: string;
+  /** May throw `ArgumentError` before it replies. For a container: what runs without a subcommand. */
+  readonly run?: (c: CommandContext) => void;
+  readonly subcommands?: readonly Subcommand[];
+  /** The reply contains values of keys, and so may be large. */
+  readonly returnsValues?: true;
+  /** May write, although its flags don't say so (EVAL). */
+  readonly mayWrite?: true;
+  /** Runs at once between MULTI and EXEC; all other commands are queued there. */
+  readonly runsInTransaction?: true;
+  /** Changes what the connection's next commands mean, so EXEC runs it in its place (SELECT). */
+  readonly selectsDatabase?: true;
+  /** Reads or changes which scripts the node knows, so EXEC runs it in its place too (SCRIPT). */
+  readonly usesScriptStore?: true;
+  /** Runs other commands, which may write (EXEC). */
+  readonly runsCommands?: true;
+  /** May run while a RESP2 client has subscriptions. */
+  readonly runsWhenSubscribed?: true;
+  /**
+   * For a command that may have to ask other nodes before it runs. Returns true if it can run now. Otherwise it and the
+   * commands after it wait until `done` is called, which never happens inside this call.
+   */
+  readonly prepare?: (server: CommandServer, args: Arguments, done: () => void) => boolean;
+}
+
+export interface Subcommand {
+  /** In lower case, without the container's name. */
+  readonly name: string;
+  readonly run: (c: CommandContext) => void;
+}
+
+/** The subcommand HELP. `lines` describe the others. */
+export function helpSubcommand(command: string, lines: readonly string[]): Subcommand {
+  const title = `${command.toUpperCase()} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:`;
+  const all = [title, ...lines, 'HELP', '    Prints this help.'];
+  return {
+    name: 'help',
+    run: (c) => {
+      const w = c.beginReply();
+      writeArray(w, all.length);
+      for (const line of all) writeSimple(w, line);
+      c.endReply(Outcome.ok);
+    },
+  };
+}
+
+/** How a command uses shards. */
+export const ShardAccess = {
+  none: 0,
+  /** The command only reads keys that it names, so it may be sent to their shards again. */
+  resendable: 1,
+  /** The command writes, or reads without naming keys, so it must not be sent a second time. */
+  once: 2,
+} as const;
+export type ShardAccess = (typeof ShardAccess)[keyof typeof ShardAccess];
+
+/** A row of the registry with what the front end derives from it, and with its `NodeCommand` if it has one. */
+export class CommandSpec {
+  readonly name: string;
+  readonly flags: readonly string[];
+  readonly docs: Partial<CommandDocs>;
+  readonly isWrite: boolean;
+  readonly access: ShardAccess;
+  readonly cache: CacheUse;
+  readonly returnsValues: boolean;
+  /** A reply that is too large to be kept is read and sent in pages (multi-shard/paged-mget.ts). */
+  readonly canBePaged: boolean;
+  /** The subcommands that are served. */
+  readonly subcommands: readonly Command[];
+
+  constructor(
+    readonly command: Command,
+    readonly node: NodeCommand | undefined,
+  ) {
+    const { definition, keys, flags, subcommands } = command;
+    this.name = command.name;
+    this.flags = flags;
+    this.docs = definition ?? node ?? {};
+    this.isWrite = node?.mayWrite ?? (command.isWrite || subcommands.some(({ isWrite }) => isWrite));
+    const usesShards =
+      definition !== null ||
+      subcommands.some(({ id }) => id !== 0) ||
+      (keys.length > 0 && flags.includes('readonly'));
+    if (this.isWrite || node?.runsCommands) this.access = ShardAccess.once;
+    else if (definition !== null && keys.length > 0) this.access = ShardAccess.resendable;
+    else this.access = usesShards ? ShardAccess.once : ShardAccess.none;
+    this.cache = definition?.metric ?? 'none';
+    this.returnsValues = definition?.returnsValues ?? node?.returnsValues ?? false;
+    this.canBePaged = definition?.acrossShards === 'array';
+    this.subcommands = subcommands.filter((each) => each.id !== 0 || this.functionOf(each) !== undefined);
+  }
+
+  /** The node's function for the command or one of its subcommands; undefined if it has none. */
+  functionOf(command: Command): ((c: CommandContext) => void) | undefined {
+    if (command === this.command) return this.node?.run;
+    return this.node?.subcommands?.find(({ name }) => name === command.word)?.run;
+  }
 }

@@ -9,9 +9,9 @@
  * to their caller. Here the command is taken, and waits for the leader as it would on a `forward` listener.
  */
 import { slotOfKey, type NodeId } from '../../../base/index.js';
+import { Command, firstKeyAt, lastKeyAt, type Arguments } from '../../../kv/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../../settings/index.js';
 import type { ClusterDirectory, CommandGateway, ShardRange } from '../../../gateway/index.js';
-import type { Arguments, KeyPositions } from '../protocol/parser.js';
 
 const CROSSSLOT_TEXT = "CROSSSLOT Keys in request don't hash to the same slot";
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
@@ -47,14 +47,17 @@ export class ListenerRouting {
    * The error with which a `moved` listener sends a client elsewhere; '' when the command may run here. `anyReplica`: it is
    * a read that a replica on this node may answer.
    */
-  redirectOf([first, last, step]: KeyPositions, args: Arguments, anyReplica: boolean): string {
-    if (this.mode === 'forward' || first === 0) return '';
+  redirectOf({ keySpecs }: Command, args: Arguments, anyReplica: boolean): string {
     const { directory } = this;
-    const lastAt = last < 0 ? args.count + last : last;
-    const slot = slotOfKey(args.bytes, args.start(first), args.end(first));
-    for (let at = first + step; at <= lastAt; at += step) {
-      if (slotOfKey(args.bytes, args.start(at), args.end(at)) !== slot) return CROSSSLOT_TEXT;
+    let slot = -1;
+    for (const spec of keySpecs) {
+      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+        const next = slotOfKey(args.bytes, args.start(at), args.end(at));
+        if (slot >= 0 && next !== slot) return CROSSSLOT_TEXT;
+        slot = next;
+      }
     }
+    if (slot < 0) return '';
     const shard = directory.map().shardIdOfSlot(slot);
     if (shard < 0) return SLOT_DOWN_TEXT;
     const leader = directory.leaderOf(shard);

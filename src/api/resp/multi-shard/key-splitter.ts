@@ -4,7 +4,7 @@
  */
 import { assert, slotOfKey, type Slot } from '../../../base/index.js';
 import type { CommandGateway } from '../../../gateway/index.js';
-import type { Arguments } from '../protocol/parser.js';
+import type { Arguments } from '../../../kv/index.js';
 
 const KEYS_INITIAL = 64;
 /** Arrays of more keys are given back after the command. */

@@ -1,7 +1,5 @@
 import type { ByteReader, ByteWriter } from '../../../base/index.js';
-import type { Outcome } from '../../front-end-metrics.js';
-import type { RespVersion } from '../protocol/reply-writer.js';
-import type { ResultEncoder } from '../protocol/result-encoder.js';
+import { Outcome, type RespVersion, type ResultEncoder } from '../../../kv/index.js';
 
 /**
  * A command whose reply is made of several results: from several shards (scatter-gather.ts) or one after the other

@@ -13,11 +13,16 @@ import {
   type ErrorReason,
   type Slot,
 } from '../../../base/index.js';
-import { Tag } from '../../../kv/index.js';
-import { Outcome, outcomeOf } from '../../front-end-metrics.js';
-import { failureText, kvErrorText } from '../protocol/error-table.js';
-import { writeError, type RespVersion } from '../protocol/reply-writer.js';
-import type { ResultEncoder } from '../protocol/result-encoder.js';
+import {
+  failureText,
+  kvErrorText,
+  Outcome,
+  outcomeOf,
+  Tag,
+  writeError,
+  type RespVersion,
+  type ResultEncoder,
+} from '../../../kv/index.js';
 import type { MultiShardCommand } from './multi-shard-command.js';
 
 export abstract class MultiShardScan implements MultiShardCommand {

@@ -6,15 +6,22 @@
  * It runs alone: it is the first command without a reply, and no command behind it is sent meanwhile. Once the reply
  * has begun, a failure can't be reported except by closing the connection. So a page that fails is read again first.
  */
-import { assert, ByteReader, copyBytes, type ByteWriter, type MonoMs } from '../../../base/index.js';
-import { databaseOf } from '../../../kv/index.js';
-import type { Arguments } from '../protocol/parser.js';
-import { writeArray, writeError, type RespVersion } from '../protocol/reply-writer.js';
-import type { ResultEncoder } from '../protocol/result-encoder.js';
+import { copyBytes, type ByteWriter, type MonoMs } from '../../../base/index.js';
+import {
+  Command,
+  COMMAND_HEADER_BYTES,
+  databaseOf,
+  EncodedArguments,
+  writeArray,
+  writeError,
+  type Arguments,
+  type RespVersion,
+  type ResultEncoder,
+} from '../../../kv/index.js';
 import type { ScatterGather } from './scatter-gather.js';
 
-/** Bytes before the number of keys in an encoded command (kv/encoding/command-encoding.ts). */
-const KEYS_AT = 4;
+/** The header and the command's id (kv/encoding/command-encoding.ts). */
+const KEYS_AT = COMMAND_HEADER_BYTES + 2;
 /** A page that is too large is read again with this fraction of its keys. */
 const SMALLER_PAGE_DIVISOR = 4;
 
@@ -31,7 +38,8 @@ export class PagedMget implements Arguments {
   private failingSinceMs: MonoMs = Infinity;
   private values = 0;
   private nulls = 0;
-  private readonly starts: Uint32Array;
+  private readonly keys = new EncodedArguments();
+  private readonly keyCount: number;
   private next = 0;
 
   /**
@@ -40,6 +48,7 @@ export class PagedMget implements Arguments {
    */
   constructor(
     readonly sequence: number,
+    readonly command: Command,
     bytes: Uint8Array,
     start: number,
     end: number,
@@ -48,25 +57,17 @@ export class PagedMget implements Arguments {
   ) {
     this.bytes = copyBytes(bytes, start, end);
     this.database = databaseOf(bytes, start);
-    const reader = new ByteReader(this.bytes, KEYS_AT);
-    this.starts = new Uint32Array(reader.u32());
-    for (let key = 0; key < this.starts.length; key++) {
-      const length = reader.u16();
-      this.starts[key] = reader.position;
-      reader.skip(length);
-    }
-    assert(reader.remaining === 0, 'an MGET with more than its keys');
-    this.count = this.starts.length;
-    this.choosePageKeys(resultBytes / this.starts.length);
+    this.keys.read(this.bytes, KEYS_AT, this.bytes.length);
+    this.count = this.keyCount = this.keys.count - 1;
+    this.choosePageKeys(resultBytes / this.keyCount);
   }
 
   start(index: number): number {
-    return this.starts[this.next + index] as number;
+    return this.keys.start(1 + this.next + index);
   }
 
   end(index: number): number {
-    const at = this.start(index);
-    return at + (((this.bytes[at - 2] as number) << 8) | (this.bytes[at - 1] as number));
+    return this.keys.end(1 + this.next + index);
   }
 
   private get hasBegun(): boolean {
@@ -79,7 +80,7 @@ export class PagedMget implements Arguments {
   }
 
   get isComplete(): boolean {
-    return this.next === this.starts.length;
+    return this.next === this.keyCount;
   }
 
   /** Sets the counts of values and missing keys in the encoder, for the metrics. */
@@ -105,10 +106,10 @@ export class PagedMget implements Arguments {
       this.failingSinceMs = Math.min(this.failingSinceMs, nowMs);
       return PageResult.again;
     }
-    if (!this.hasBegun) writeArray(w, this.starts.length);
+    if (!this.hasBegun) writeArray(w, this.keyCount);
     const before = w.length;
     if (page.isTooLarge) writeError(w, page.refusalText);
-    else page.encodeElements(w, version, 'mget', encoder);
+    else page.encodeElements(w, version, this.command.name, encoder);
     this.values += encoder.values;
     this.nulls += encoder.nulls;
     this.next += this.count;
@@ -120,6 +121,6 @@ export class PagedMget implements Arguments {
   /** Chooses how many keys the next page has, by the size of the last values. */
   private choosePageKeys(valueBytes: number): void {
     const fitting = Math.max(1, Math.floor(this.pageBytes / Math.max(1, valueBytes)));
-    this.count = Math.min(fitting, this.starts.length - this.next);
+    this.count = Math.min(fitting, this.keyCount - this.next);
   }
 }

@@ -13,16 +13,26 @@ import {
   type ByteWriter,
   type ErrorReason,
 } from '../../../base/index.js';
-import { KvError, Tag } from '../../../kv/index.js';
-import { Outcome, outcomeOf } from '../../front-end-metrics.js';
-import { failureText, kvErrorText, PARTLY_APPLIED_TEXT, worseFailure } from '../protocol/error-table.js';
-import { writeArray, writeError, writeInt, writeSimple, type RespVersion } from '../protocol/reply-writer.js';
-import { Shape, type ResultEncoder } from '../protocol/result-encoder.js';
+import {
+  failureText,
+  KvError,
+  kvErrorText,
+  Outcome,
+  outcomeOf,
+  PARTLY_APPLIED_TEXT,
+  readErrorText,
+  Tag,
+  worseFailure,
+  writeArray,
+  writeError,
+  writeErrorBytes,
+  writeInt,
+  writeSimple,
+  type Join,
+  type RespVersion,
+  type ResultEncoder,
+} from '../../../kv/index.js';
 import type { MultiShardCommand } from './multi-shard-command.js';
-
-/** How the results of the parts become one reply: as the sum of integers, as OK, or as an array in the order of the keys. */
-export const Join = { sum: 0, ok: 1, array: 2 } as const;
-export type Join = (typeof Join)[keyof typeof Join];
 
 export class ScatterGather implements MultiShardCommand {
   keptBytes = 0;
@@ -38,6 +48,8 @@ export class ScatterGather implements MultiShardCommand {
   failure: ErrorReason | null = null;
   private detail = '';
   private refusal: number | null = null;
+  /** The text that came with `KvError.other`. */
+  private errorText = '';
   private readonly arrays: Uint8Array[] = [];
 
   constructor(
@@ -48,7 +60,7 @@ export class ScatterGather implements MultiShardCommand {
     private readonly partOfKey: Int32Array | null,
   ) {
     assert(parts > 0, 'a command without parts');
-    assert((join === Join.array) === (partOfKey !== null), `join ${join} with or without an order of keys`);
+    assert((join === 'array') === (partOfKey !== null), `join ${join} with or without an order of keys`);
     this.remaining = parts;
   }
 
@@ -72,7 +84,7 @@ export class ScatterGather implements MultiShardCommand {
   }
 
   get refusalText(): string {
-    return this.refusal === null ? '' : kvErrorText(this.refusal, '');
+    return this.refusal === null ? '' : this.errorText || kvErrorText(this.refusal, '');
   }
 
   takeResult(part: number, reader: ByteReader, bytesMax: number): boolean {
@@ -81,13 +93,13 @@ export class ScatterGather implements MultiShardCommand {
     const start = reader.position;
     const tag = reader.u8();
     if (tag === Tag.failed) this.takeFailure(reader);
-    else if (tag === Tag.error) this.refusal ??= reader.u8();
+    else if (tag === Tag.error) this.takeRefusal(reader);
     else {
       this.applied = true;
-      if (this.join === Join.sum) {
+      if (this.join === 'sum') {
         assert(tag === Tag.int, `tag ${tag} in a sum`);
         this.sum += Number(reader.safeI64());
-      } else if (this.join === Join.array) {
+      } else if (this.join === 'array') {
         assert(tag === Tag.array, `tag ${tag} in an array`);
         this.keep(part, reader.buffer, start, reader.end, bytesMax);
       }
@@ -100,12 +112,12 @@ export class ScatterGather implements MultiShardCommand {
     encoder.values = encoder.nulls = 0;
     if (this.failure !== null) return this.encodeFailure(w, encoder, this.failure);
     if (this.refusal !== null) {
-      if (this.isWrite && this.applied) return this.encodePartly(w, encoder, kvErrorText(this.refusal, name));
-      writeError(w, kvErrorText(this.refusal, name));
+      if (this.isWrite && this.applied) return this.encodePartly(w, encoder, this.refusalText);
+      writeErrorBytes(w, this.refusalText);
       return Outcome.error;
     }
-    if (this.join === Join.sum) writeInt(w, this.sum);
-    else if (this.join === Join.ok) writeSimple(w, 'OK');
+    if (this.join === 'sum') writeInt(w, this.sum);
+    else if (this.join === 'ok') writeSimple(w, 'OK');
     else this.encodeArray(w, version, name, encoder);
     return Outcome.ok;
   }
@@ -120,6 +132,12 @@ export class ScatterGather implements MultiShardCommand {
       this.arrays.length = 0; // the reply will be an error
       this.keptBytes = 0;
     }
+  }
+
+  private takeRefusal(reader: ByteReader): void {
+    if (this.refusal !== null) return;
+    this.refusal = reader.u8();
+    if (this.refusal === KvError.other) this.errorText = readErrorText(reader);
   }
 
   private takeFailure(reader: ByteReader): void {
@@ -157,7 +175,7 @@ export class ScatterGather implements MultiShardCommand {
     const order = this.partOfKey as Int32Array;
     for (let key = 0; key < order.length; key++) {
       const reader = readers[order[key] as number] as ByteReader;
-      encoder.encodeOne(w, reader, Shape.plain, version, name);
+      encoder.encodeOne(w, reader, version, name);
     }
   }
 }

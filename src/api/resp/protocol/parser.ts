@@ -11,8 +11,8 @@
  * come, because other requests may share the connection.
  */
 import { assert, ByteWriter, copyBytes } from '../../../base/index.js';
+import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../../kv/index.js';
 import {
-  ARGUMENTS_MAX,
   BULK_BYTES_FLOOR,
   DUMP_OVERHEAD_BYTES,
   IDLE_BUFFER_BYTES_MAX,
@@ -21,7 +21,6 @@ import {
   REDIS_BULK_BYTES_MAX,
 } from '../limits.js';
 import { splitInline, type WordSink } from './inline.js';
-import { parseInteger } from './integers.js';
 
 export const Parsed = { command: 0, more: 1, error: 2, oversized: 3 } as const;
 export type Parsed = (typeof Parsed)[keyof typeof Parsed];
@@ -30,17 +29,6 @@ export interface ParserLimits {
   readonly valueBytesMax: number;
   readonly commandBytesMax: number;
 }
-
-/** The arguments of one command; argument 0 is its name. Valid until the next call of `push` or `next`. */
-export interface Arguments {
-  readonly bytes: Uint8Array;
-  readonly count: number;
-  start(index: number): number;
-  end(index: number): number;
-}
-
-/** Which arguments are keys: the first one, the last one (negative: counted from the end) and the step; zeros for none. */
-export type KeyPositions = readonly [first: number, last: number, step: number];
 
 const CR = 13;
 const LF = 10;

@@ -1,5 +1,5 @@
 /** How the reply to a command is sent: the version of the protocol, and whether the client wants it at all. One integer. */
-import type { RespVersion } from './reply-writer.js';
+import type { RespVersion } from '../../../kv/index.js';
 
 export type ReplyForm = number;
 

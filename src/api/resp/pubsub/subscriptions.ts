@@ -9,7 +9,7 @@ import { assert, ByteWriter, copyBytes, Glob, type Counter } from '../../../base
 import type { Timers } from '../../../ports/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
 import { MAPPED_NAME_BYTES_MAX } from '../limits.js';
-import { writeArray, writeBulk, writeBulkBytes, writeBulkText } from '../protocol/reply-writer.js';
+import { writeArray, writeBulk, writeBulkBytes, writeBulkText } from '../../../kv/index.js';
 import { JobQueue, unitsToSend, type Job } from './sliced-work.js';
 
 /** Gets messages that answer no command. */

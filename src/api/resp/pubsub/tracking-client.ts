@@ -7,7 +7,7 @@ import {
   writeInt,
   writeNull,
   type RespVersion,
-} from '../protocol/reply-writer.js';
+} from '../../../kv/index.js';
 import { OwnWrites } from './own-writes.js';
 import type { PushReceiver } from './subscriptions.js';
 

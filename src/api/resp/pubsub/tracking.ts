@@ -7,11 +7,10 @@
  * everything. The same happens when telling them of each key would take too much work in one turn.
  */
 import { ByteWriter, type MetricsRegistry } from '../../../base/index.js';
-import { EventKind } from '../../../kv/index.js';
+import { Command, EventKind, firstKeyAt, lastKeyAt, type Arguments } from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
 import { MAPPED_NAME_BYTES_MAX, TRACKED_KEYS_BYTES_MAX } from '../limits.js';
-import type { Arguments, KeyPositions } from '../protocol/parser.js';
 import { TurnBudget, unitsToSend } from './sliced-work.js';
 import { nameOfBytes } from './subscriptions.js';
 import { TrackedKeys } from './tracked-keys.js';
@@ -21,12 +20,6 @@ import { encodeKeys, type TrackingClient } from './tracking-client.js';
 const FLUSH_DELAY_MS = 20;
 /** The work of looking a key up or adding it to a set, besides its bytes. */
 const KEY_UNITS = 32;
-
-/** What counts of a command here (dispatch/command-spec.ts). */
-interface CommandFacts {
-  readonly flags: readonly string[];
-  readonly keys: KeyPositions;
-}
 
 /** The clients that are told of all keys with one prefix, and the keys that have just changed. */
 interface PrefixAudience {
@@ -93,19 +86,14 @@ export class Tracking implements KeyChangeListener {
   }
 
   /** The client is about to run a command, by itself or in a transaction. */
-  onCommand(client: TrackingClient, { flags, keys }: CommandFacts, args: Arguments): void {
-    const [first, last, step] = keys;
-    if (first === 0 || !flags.includes('readonly')) return;
-    this.rememberKeys(client, args, first, last < 0 ? args.count + last : last, step);
-  }
-
-  /** The client is about to read the keys in the arguments from `first` to `last`. */
-  rememberKeys(client: TrackingClient, args: Arguments, first: number, last: number, step = 1): void {
-    if (!client.remembersReads || last < first) return;
-    for (let i = first; i <= last; i += step) {
-      this.keys.add(trackedNameOf(args.bytes, args.start(i), args.end(i)), client);
+  onCommand(client: TrackingClient, { keys, readsKeys }: Command, args: Arguments): void {
+    if (!readsKeys || !client.remembersReads) return;
+    for (const spec of keys) {
+      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+        this.keys.add(trackedNameOf(args.bytes, args.start(at), args.end(at)), client);
+        client.hasKeys = true;
+      }
     }
-    client.hasKeys = true;
     this.trim();
   }
 

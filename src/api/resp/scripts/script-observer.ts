@@ -1,9 +1,6 @@
-/**
- * Shows the commands of scripts to MONITOR. This runs inside apply, and only on some replicas, so it must not change
- * anything that a script can see or is charged for.
- */
-import type { ScriptArguments, ScriptCall } from '../../../kv/index.js';
+/** Shows the commands of scripts to MONITOR. */
 import type { ClusterDirectory } from '../../../gateway/index.js';
+import type { ScriptObserver } from '../../../kv/index.js';
 import type { MonitorFeed } from '../statistics/monitor-feed.js';
 import { quotedArguments } from '../statistics/shown-arguments.js';
 
@@ -11,19 +8,16 @@ import { quotedArguments } from '../statistics/shown-arguments.js';
 const LINE_STEPS = 500;
 const STEPS_PER_CHARACTER = 5;
 
-/** Gets each command that a script is about to run. */
-export type ScriptObserver = (script: ScriptCall, database: number, args: ScriptArguments) => void;
-
 export function createScriptObserver(monitors: MonitorFeed, directory: ClusterDirectory): ScriptObserver {
-  return (script, database, args) => {
-    if (!monitors.takesMore) return;
+  return (args, database, slot, isReplicated) => {
+    if (!monitors.takesMore) return 0;
     // Every replica runs a script from the log, and only the leader reports it.
-    if (script.isReplicated) {
-      const shard = directory.map().shardIdOfSlot(script.firstSlot);
-      if (shard < 0 || directory.leaderOf(shard) !== directory.nodeId) return;
+    if (isReplicated) {
+      const shard = directory.map().shardIdOfSlot(slot);
+      if (shard < 0 || directory.leaderOf(shard) !== directory.nodeId) return 0;
     }
     const text = quotedArguments(args);
-    script.budget.shortenSlice(LINE_STEPS + STEPS_PER_CHARACTER * text.length);
     monitors.onCommandInApply(`${database} lua`, text);
+    return LINE_STEPS + STEPS_PER_CHARACTER * text.length;
   };
 }

@@ -7,10 +7,9 @@
  * asked.
  */
 import { copyBytes, EMPTY_BYTES, encodeUtf8, fromHex, hashBytes, type NodeId } from '../../../base/index.js';
-import { SCRIPT_BYTES_MAX, type Script } from '../../../kv/index.js';
+import { SCRIPT_BYTES_MAX, type CompiledScripts, type Script } from '../../../kv/index.js';
 import type { CancelTimer, CreateSha1, Timers } from '../../../ports/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../../gateway/index.js';
-import type { CompiledScripts } from './compiled-scripts.js';
 import { readScriptOptions } from './shebang.js';
 
 /** Scripts beyond these limits are forgotten, the one that was used longest ago first. */

@@ -1,9 +1,9 @@
 /** Tells of one connection's commands: in the slow log, when they took long, in the audit trail, and to clients that monitor. */
 import type { MonoMs } from '../../../base/index.js';
+import { Command } from '../../../kv/index.js';
 import type { CommandAudit } from '../access/command-audit.js';
 import type { ClientState } from '../dispatch/client-state.js';
-import type { CommandServer } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
+import { CommandSpec, type CommandServer } from '../dispatch/command-context.js';
 import type { RespParser } from '../protocol/parser.js';
 import type { ReplyListener } from '../reply-queue.js';
 import type { RequestSpans } from './request-spans.js';
@@ -13,9 +13,7 @@ import { quotedArguments, shortArguments } from './shown-arguments.js';
 const REMEMBERED_MAX = 1_000;
 
 export interface ObserverDeps {
-  readonly server: Pick<CommandServer, 'statistics' | 'monitors'> & {
-    readonly commands: { readonly rows: readonly CommandSpec[] };
-  };
+  readonly server: Pick<CommandServer, 'statistics' | 'monitors' | 'commands'>;
   readonly audit: CommandAudit;
   readonly spans: RequestSpans | null;
   readonly args: RespParser;
@@ -52,7 +50,7 @@ export class CommandObserver implements ReplyListener {
 
   onLongCommand(row: number, sequence: number, durationMs: number): void {
     const { server, args } = this.deps;
-    const spec = server.commands.rows[row] as CommandSpec;
+    const spec = server.commands[row] as CommandSpec;
     if (!server.statistics.onLongCommand(spec, durationMs)) return;
     const last = sequence === this.lastSequence ? args.lastCommand : null;
     this.list(spec, durationMs, this.remembered?.get(sequence) ?? (last && shortArguments(last)));
@@ -61,7 +59,7 @@ export class CommandObserver implements ReplyListener {
   /** The command at hand was answered at once, and took long all the same. `row`: -1 when it is not in the table. */
   onLongCommandAtHand(row: number, durationMs: number): void {
     const { server, args } = this.deps;
-    const spec = server.commands.rows[row];
+    const spec = server.commands[row];
     if (spec !== undefined && server.statistics.onLongCommand(spec, durationMs))
       this.list(spec, durationMs, shortArguments(args));
   }
@@ -73,7 +71,7 @@ export class CommandObserver implements ReplyListener {
   }
 
   /** Administrators' commands are not told, as in Redis. Scripts are: there, `skip_monitor` only means that EVAL tells of itself. */
-  tellMonitors({ flags }: CommandSpec): void {
+  tellMonitors({ flags }: Command): void {
     const { server, client, source, args } = this.deps;
     if (flags.includes('admin')) return;
     server.monitors.onCommand(`${client.database} ${source.remoteAddress}`, quotedArguments(args));

@@ -1,8 +1,7 @@
 /** The spans of one connection's commands. Redis' protocol has no place for a client's context, so the node samples them. */
 import { decodeUtf8 } from '../../../base/index.js';
+import { Command, type Arguments } from '../../../kv/index.js';
 import type { Span, Tracer } from '../../../ports/index.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
-import type { Arguments } from '../protocol/parser.js';
 
 const ERROR = '-'.charCodeAt(0);
 /** The word with which an error begins is never longer. */
@@ -19,11 +18,11 @@ export class RequestSpans {
     private readonly client: string,
   ) {}
 
-  begin(sequence: number, spec: CommandSpec | undefined, args: Arguments): void {
-    this.current = this.tracer.beginRequest('resp', spec?.name ?? 'NULL', '', this.client);
+  begin(sequence: number, command: Command | undefined, args: Arguments): void {
+    this.current = this.tracer.beginRequest('resp', command?.name ?? 'NULL', '', this.client);
     if (this.current === null) return;
-    const keyAt = spec?.keys[0] ?? 0;
-    if (keyAt > 0 && keyAt < args.count) this.current.setKey(args.bytes, args.start(keyAt), args.end(keyAt));
+    const keyAt = command?.firstKeyIn(args) ?? 0;
+    if (keyAt > 0) this.current.setKey(args.bytes, args.start(keyAt), args.end(keyAt));
     (this.open ??= new Map<number, Span>()).set(sequence, this.current);
   }
 

@@ -1,7 +1,6 @@
 /** A command's arguments as SLOWLOG and MONITOR show them: without passwords, and in the slow log shortened. */
 import { PARAMETERS } from '../commands/server/config-parameters.js';
-import { isWord, textOf } from '../dispatch/arguments.js';
-import type { Arguments } from '../protocol/parser.js';
+import { isWord, textOf, type Arguments } from '../../../kv/index.js';
 import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from './slow-log.js';
 
 const ARGUMENTS_SHOWN_MAX = 32;

@@ -6,8 +6,8 @@
  *                                        \--a command is refused--> failed --EXEC (aborted), DISCARD, RESET--> none
  */
 import { SMALL_INPUT_BYTES, type InputBudget } from '../../../base/index.js';
+import type { Arguments } from '../../../kv/index.js';
 import { IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
-import type { Arguments } from '../protocol/parser.js';
 import { QueuedCommands } from './queued-commands.js';
 import type { WatchedKeys } from './watched-keys.js';
 

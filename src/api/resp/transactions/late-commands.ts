@@ -5,12 +5,10 @@
  * The reply to EXEC is encoded after them. Both take as many turns as they need.
  */
 import { ByteWriter } from '../../../base/index.js';
-import { Outcome } from '../../front-end-metrics.js';
-import { Verdict } from '../access/command-rights.js';
-import type { CommandContext } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
+import { CommandSpec, type CommandContext } from '../dispatch/command-context.js';
+import { dispatch } from '../dispatch/shard-submission.js';
 import { SINGLE_REPLY_SHARE } from '../limits.js';
-import type { RespVersion } from '../protocol/reply-writer.js';
+import { Command, Outcome, Verdict, type RespVersion } from '../../../kv/index.js';
 import { QueuedContext, type TransactionCaller, type TransactionServer } from './queued-context.js';
 import type { TransactionReply } from './transaction-reply.js';
 import { FinishedReply } from './transaction-steps.js';
@@ -83,10 +81,10 @@ export class LateCommands extends QueuedContext implements CommandContext {
   private runCommand(command: LateCommand): void {
     const { args, server } = this;
     this.running = command;
-    const row = args.moveTo(command.position);
+    args.moveTo(command.position);
     const bytes = args.end(args.count - 1) - command.position;
-    server.scratch.reset();
-    if (this.isStillAllowed(row)) command.spec.run(this);
+    const resolved = command.spec.command.resolve(args);
+    if (this.isStillAllowed(resolved)) dispatch(this, command.spec, resolved);
     else this.replyError(NO_LONGER_ALLOWED);
     if (this.finished !== null) this.keep(command.index, this.finished);
     this.finished = null;
@@ -94,12 +92,12 @@ export class LateCommands extends QueuedContext implements CommandContext {
   }
 
   /** The user may have been changed or disabled since EXEC began. A change of rules marks the transaction as failed. */
-  private isStillAllowed(row: number): boolean {
+  private isStillAllowed(command: Command): boolean {
     const { args } = this;
     const { user, transaction } = this.client;
     if (user === null) return false;
     if (!transaction.isFailed) return true;
-    return this.server.commands.rightsOf(row).resolve(args).check(user.permissions, args) === Verdict.allowed;
+    return command.check(user.permissions, args) === Verdict.allowed;
   }
 
   private keep(index: number, step: FinishedReply): void {
@@ -116,7 +114,7 @@ export class LateCommands extends QueuedContext implements CommandContext {
       write((w) =>
         result.length === 0
           ? Outcome.ok
-          : this.server.encoder.encode(w, result, 0, result.length, spec.shape, version, spec.name),
+          : this.server.encoder.encode(w, result, 0, result.length, version, spec.name),
       ),
     );
   }

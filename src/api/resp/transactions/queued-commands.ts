@@ -7,7 +7,7 @@
  * One command at a time is current, and can be read as the arguments of a function.
  */
 import { ByteWriter, readU32 } from '../../../base/index.js';
-import type { Arguments } from '../protocol/parser.js';
+import type { Arguments } from '../../../kv/index.js';
 
 const BUFFER_INITIAL = 128;
 const COUNT_AT = 2;

@@ -5,18 +5,20 @@
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
 import type { StreamTurns } from '../../stream-turns.js';
 import type { ClientState } from '../dispatch/client-state.js';
-import type { CommandContext, CommandServer, ConnectionLogin } from '../dispatch/command-context.js';
-import { DirectReplies } from '../dispatch/direct-replies.js';
+import {
+  DirectReplies,
+  type CommandContext,
+  type CommandServer,
+  type ConnectionLogin,
+} from '../dispatch/command-context.js';
 import type { ListenerRouting } from '../dispatch/listener-routing.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
-import type { CommandTable } from '../commands/command-table.js';
-import type { ResultEncoder } from '../protocol/result-encoder.js';
+import type { ResultEncoder } from '../../../kv/index.js';
 import type { QueuedCommands } from './queued-commands.js';
 import { FinishedReply } from './transaction-steps.js';
 
 /** What transactions need of their server. */
 export interface TransactionServer extends CommandServer {
-  readonly commands: CommandTable;
   readonly encoder: ResultEncoder;
   readonly turns: StreamTurns;
   readonly limits: CommandServer['limits'] & {

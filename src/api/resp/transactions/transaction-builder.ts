@@ -3,20 +3,17 @@
  * results. One builder serves all connections: it holds the transaction that was built last. A transaction that takes
  * more than one turn keeps its builder, and the server gets a new one.
  *
- * It runs the functions of the commands, and stands in for the connection: what a function sends to a shard becomes a
- * part of the transaction. Commands that need no shard run when the shards have answered (late-commands.ts). So a message
+ * Data commands are encoded from the registry, as outside a transaction, and become parts of it. Commands that need no shard run when the shards have answered (late-commands.ts). So a message
  * is published only if the transaction took effect, and after that. SELECT and SCRIPT run at once, because they decide
  * what the later commands mean.
  */
 import type { Slot } from '../../../base/index.js';
-import { putDatabase, type Script } from '../../../kv/index.js';
-import { ShardAccess } from '../commands/command-table.js';
+import { failureText, putDatabase, type Join, type Script } from '../../../kv/index.js';
 import { scriptRefusalOf } from '../dispatch/command-check.js';
-import type { CommandContext } from '../dispatch/command-context.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
+import { CommandSpec, ShardAccess, type CommandContext } from '../dispatch/command-context.js';
+import { dispatch } from '../dispatch/shard-submission.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
-import { ScatterGather, type Join } from '../multi-shard/scatter-gather.js';
-import { failureText } from '../protocol/error-table.js';
+import { ScatterGather } from '../multi-shard/scatter-gather.js';
 import { LateCommands } from './late-commands.js';
 import { QueuedContext, type TransactionCaller } from './queued-context.js';
 import { TransactionPart } from './transaction-part.js';
@@ -70,7 +67,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.args = commands;
     this.watched = watched;
     this.database = caller.client.database;
-    this.reply = new TransactionReply(this.server.commands.rows);
+    this.reply = new TransactionReply(this.server.commands);
     this.refusal = '';
     this.slot = NO_SLOT;
     this.partCount = this.encodedBytes = this.replyElements = 0;
@@ -125,16 +122,16 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.refusal = scriptRefusalOf(spec, args, server);
     if (this.refusal !== '') return;
     this.replyElements += args.count >> 1;
-    const runsInPlace = spec.selectsDatabase ?? spec.usesScriptStore;
-    if (server.commands.accessOf(row) === ShardAccess.none && !runsInPlace) {
+    const runsInPlace = spec.node?.selectsDatabase ?? spec.node?.usesScriptStore;
+    if (spec.access === ShardAccess.none && !runsInPlace) {
       this.late ??= new LateCommands(server, this.caller, reply);
       this.late.add({ spec, index: reply.length, position: args.position });
       return reply.addStep(null);
     }
     const { tracking } = this.client;
-    if (tracking !== null) server.tracking.onCommand(tracking, spec, args);
-    server.scratch.reset();
-    if (!this.client.isClosed) spec.run(this);
+    const command = spec.command.resolve(args);
+    if (tracking !== null) server.tracking.onCommand(tracking, command, args);
+    if (!this.client.isClosed) dispatch(this, spec, command);
     if (this.finished !== null) reply.addStep(this.finished);
     this.finished = this.joined = null;
   }
@@ -156,7 +153,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   }
 
   private get spec(): CommandSpec {
-    return this.server.commands.rows[this.row] as CommandSpec;
+    return this.server.commands[this.row] as CommandSpec;
   }
 
   // Commands for shards.
@@ -174,8 +171,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   beginScatterGather(join: Join, parts: number, _keys: number, partOfKey: Int32Array | null): void {
     const { spec } = this;
-    const isWrite = spec.flags.includes('write');
-    this.joined = new JoinedReply(new ScatterGather(NO_SEQUENCE, join, isWrite, parts, partOfKey), spec);
+    this.joined = new JoinedReply(new ScatterGather(NO_SEQUENCE, join, spec.isWrite, parts, partOfKey), spec);
     this.reply.addStep(this.joined);
   }
 

@@ -12,14 +12,24 @@ import {
   reasonFromNumber,
   type ErrorReason,
 } from '../../../base/index.js';
-import { KvError, Tag } from '../../../kv/index.js';
-import { Outcome, outcomeOf } from '../../front-end-metrics.js';
+import {
+  failureText,
+  KvError,
+  kvErrorText,
+  Outcome,
+  outcomeOf,
+  PARTLY_APPLIED_TEXT,
+  Tag,
+  worseFailure,
+  writeArray,
+  writeError,
+  writeNullArray,
+  type RespVersion,
+  type ResultEncoder,
+} from '../../../kv/index.js';
 import type { StreamTurns } from '../../stream-turns.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
+import { CommandSpec } from '../dispatch/command-context.js';
 import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
-import { failureText, kvErrorText, PARTLY_APPLIED_TEXT, worseFailure } from '../protocol/error-table.js';
-import { writeArray, writeError, writeNullArray, type RespVersion } from '../protocol/reply-writer.js';
-import type { ResultEncoder } from '../protocol/result-encoder.js';
 import { FinishedReply, type TransactionStep } from './transaction-steps.js';
 
 /** Behind tag and count of an array. */
@@ -207,8 +217,8 @@ export class TransactionReply implements MultiShardCommand {
       step.write(w, version, this.results, encoder);
       if (step instanceof FinishedReply) this.version = step.versionAfter;
     } else {
-      const { shape, name, cache } = this.specs[this.rows[index] as number] as CommandSpec;
-      encoder.encodeOne(w, this.results[part] as ByteReader, shape, version, name);
+      const { name, cache } = this.specs[this.rows[index] as number] as CommandSpec;
+      encoder.encodeOne(w, this.results[part] as ByteReader, version, name);
       // Only reads count as hits and misses.
       if (cache !== 'get') return;
     }

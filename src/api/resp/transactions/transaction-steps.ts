@@ -3,11 +3,9 @@
  * transaction-reply.ts encodes their results one after the other.
  */
 import { ByteReader, type ByteWriter } from '../../../base/index.js';
-import { skipResult } from '../../../kv/index.js';
-import type { CommandSpec } from '../dispatch/command-spec.js';
+import { skipResult, writeError, type RespVersion, type ResultEncoder } from '../../../kv/index.js';
+import { CommandSpec } from '../dispatch/command-context.js';
 import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
-import { writeError, type RespVersion } from '../protocol/reply-writer.js';
-import type { ResultEncoder } from '../protocol/result-encoder.js';
 
 export interface TransactionStep {
   /** Appends the reply. `results` has a reader for each part of the transaction, at its next result. */

@@ -1,20 +1,12 @@
 /** WATCH: reads the versions of its keys, and has the connection remember them. Commands behind it wait for that. */
-import {
-  assert,
-  copyBytes,
-  slotOfKey,
-  type ByteReader,
-  type ByteWriter,
-  type Slot,
-} from '../../../base/index.js';
-import { encodeKeyCommand, HeaderFlag, Op, Tag } from '../../../kv/index.js';
+import { copyBytes, slotOfKey, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
+import { beginCall, commandNamed, putValue, Tag, writeSimple, type Arguments } from '../../../kv/index.js';
 import { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
-import type { Arguments } from '../protocol/parser.js';
-import { writeSimple } from '../protocol/reply-writer.js';
 import type { WatchedKeys } from './watched-keys.js';
 
 /** Keys that are read at the same time. */
 const CURSORS_MAX = 64;
+const KEY_VERSION = commandNamed('key-version');
 
 export class WatchScan extends MultiShardScan {
   readonly keptBytes = 0;
@@ -36,16 +28,15 @@ export class WatchScan extends MultiShardScan {
 
   encodeQuery(cursor: number, w: ByteWriter): Slot {
     const key = this.keyAt(cursor);
-    encodeKeyCommand(w, Op.strlen, key, 0, key.length, HeaderFlag.withVersion);
+    beginCall(w, KEY_VERSION);
+    putValue(w, key);
     return slotOfKey(key);
   }
 
   protected takeAnswer(cursor: number, reader: ByteReader): boolean {
-    const isPair = reader.u8() === Tag.array && reader.u32() === 2 && reader.u8() === Tag.int;
-    reader.skip(8);
-    assert(isPair && reader.u8() === Tag.int, 'a watched key without a version');
+    const version = reader.u8() === Tag.nil ? 0 : reader.u64();
     const key = this.keyAt(cursor);
-    this.watched.add(slotOfKey(key), this.database, reader.u64(), key);
+    this.watched.add(slotOfKey(key), this.database, version, key);
     const next = (this.keyOfCursor[cursor] as number) + this.cursorCount;
     this.keyOfCursor[cursor] = next;
     return next < this.keys.length;

@@ -1,7 +1,7 @@
 /** Compiles and runs Redis scripts. This is the only file of the Lua engine that the rest of the state machine uses. */
 import type { ByteWriter } from '../../../base/index.js';
 import type { Pausable } from '../../work/work-budget.js';
-import type { ScriptHost, ScriptInput } from '../script-engine.js';
+import type { ScriptHost, ScriptInput } from './host.js';
 import type { Chunk } from './compiler/bytecode.js';
 import { compile, SCRIPT_BYTES_MAX } from './compiler/parser.js';
 import { getGlobal, RunGlobals } from './globals.js';

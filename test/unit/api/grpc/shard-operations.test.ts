@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
-import { reasonFromNumber, TRANSACTIONS_SINCE } from '../../../../src/base/index.js';
+import { reasonFromNumber } from '../../../../src/base/index.js';
 import { theirs } from '../../../property/codec/cache-wire-support.js';
 import { GrpcHarness, utf8 } from './grpc-harness.js';
 

@@ -2,7 +2,6 @@
 import { expect, it } from 'vitest';
 
 import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
-import { TRANSACTIONS_SINCE } from '../../../../src/base/index.js';
 import {
   UNARY_REQUESTS,
   WATCH_REQUEST,

@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { ERROR_REASONS, type ErrorReason, type Histogram } from '../../../../src/base/index.js';
-import { FAILURE_TEXTS } from '../../../../src/api/resp/index.js';
+import { FAILURE_TEXTS } from '../../../../src/kv/index.js';
 import { multibulk, RespHarness } from './resp-harness.js';
 
 /** The texts are those of Redis. */

@@ -6,6 +6,7 @@ import {
   Prng,
   type Counter,
 } from '../../../../src/base/index.js';
+import { isRedisName } from '../../../../src/kv/index.js';
 import {
   COPIED_WRITE_BYTES,
   type ByteStream,
@@ -17,7 +18,6 @@ import {
 } from '../../../../src/ports/index.js';
 import {
   createRespServer,
-  isRedisName,
   ScriptStore,
   type ConfigRow,
   type DatabaseFacts,

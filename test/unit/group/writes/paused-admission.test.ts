@@ -1,7 +1,7 @@
 /** While an entry is paused, its writes count twice: as items, and as memory that is reserved for them. */
 import { expect, test } from 'vitest';
 import { ByteWriter, encodeUtf8 } from '../../../../src/base/index.js';
-import { beginMany, createKv, encodeSetBudget, Op, putKey, putValue } from '../../../../src/kv/index.js';
+import { createKv, encodeSetBudget, Op, putKey, putValue } from '../../../../src/kv/index.js';
 import { RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 

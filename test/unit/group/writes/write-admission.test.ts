@@ -5,15 +5,7 @@
 import { CommandFlag } from '../../../../src/group/index.js';
 import { describe, expect, it, test } from 'vitest';
 import { ByteReader, ByteWriter, encodeUtf8, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
-import {
-  beginCopy,
-  CopyFlag,
-  encodeSetBudget,
-  encodeSwapDatabases,
-  Op,
-  putKey,
-  type EvictionPolicy,
-} from '../../../../src/kv/index.js';
+import { encodeSetBudget, Op, putKey, type EvictionPolicy } from '../../../../src/kv/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/kv/table/segment-store.js';
 import {
   ADMISSION_WAIT_MS,

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8, must } from '../../../../src/base/index.js';
-import { encodeDemote } from '../../../../src/kv/commands/internal-commands.js';
+import { encodeDemote } from '../../../../src/kv/requests/internal-commands.js';
 import { encodeEvict, encodePromote, encodeSetBudget, Op, type ItemRef } from '../../../../src/kv/index.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { chunksOf, cmd, loadedFrom } from '../kv-driver.js';

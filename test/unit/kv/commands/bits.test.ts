@@ -4,14 +4,7 @@
  */
 import { describe, expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
-import {
-  BitFieldAction,
-  BitOperation,
-  BitOverflow,
-  GROWN_VALUE_BYTES_MAX,
-  RangeFlag,
-  SIGNED_FIELD,
-} from '../../../../src/kv/index.js';
+import { GROWN_VALUE_BYTES_MAX } from '../../../../src/kv/index.js';
 import { cmd, KvDriver, latin1 } from '../kv-driver.js';
 import { stringCmd, type FieldAction } from '../string-cmd.js';
 

@@ -1,6 +1,5 @@
 /** SET and DELEX with conditions on the present value, and its digest. The digests were made with another implementation. */
 import { describe, expect, test } from 'vitest';
-import { SetFlag, ValueCondition } from '../../../../src/kv/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';
 
@@ -52,15 +51,15 @@ describe('a condition on the present value', () => {
   test('the old value is returned whether or not the new one is set', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'old'));
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'x', SetFlag.returnOld))).toBe('$old');
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'old', SetFlag.returnOld))).toBe('$old');
+    expect(d.run(stringCmd.setIf('k', 'new', equal, 'x', 'get'))).toBe('$old');
+    expect(d.run(stringCmd.setIf('k', 'new', equal, 'old', 'get'))).toBe('$old');
     expect(d.read(cmd.get('k'))).toBe('$new');
   });
 
   test('an absolute expiry of the past deletes the key; SET has no other flags beside a condition', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'old'));
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'old', SetFlag.ifPresent))).toBe('-malformed');
+    expect(d.run(stringCmd.setIf('k', 'new', equal, 'old', 'xx'))).toBe('-malformed');
     expect(d.run(stringCmd.setIf('k', 'new', equal, 'old', 0, 5))).toBe('OK');
     expect(d.read(cmd.get('k'))).toBeNull();
   });

@@ -1,6 +1,6 @@
 /** Copying and moving values to other keys, and MSETNX. What Redis answers is in test/data/resp/keys-of-one-shard.txt. */
 import { describe, expect, test } from 'vitest';
-import { BitOperation, CopyFlag, encodeSetBudget, growth, growthOf } from '../../../../src/kv/index.js';
+import { encodeSetBudget, growth, growthOf } from '../../../../src/kv/index.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';

@@ -101,9 +101,9 @@ describe('evict', () => {
     expect(names).toHaveLength(4);
     const before = log.kv.lastVersion;
     // Rewritten, moved in its expiry, and deleted and set again: all three survive.
-    log.apply(cmd.set('a', 'new'), cmd.persist('d'), cmd.many(Op.del, ['c']), cmd.set('c', 'again'));
+    log.apply(cmd.set('a', 'new'), cmd.persist('d'), cmd.many('del', ['c']), cmd.set('c', 'again'));
     expect(log.apply(evict(names))).toEqual([int(1)]);
-    expect(log.apply(cmd.many(Op.exists, ['a', 'c', 'd']), cmd.many(Op.exists, ['b']))).toEqual([
+    expect(log.apply(cmd.many('exists', ['a', 'c', 'd']), cmd.many('exists', ['b']))).toEqual([
       int(3),
       int(0),
     ]);
@@ -211,7 +211,7 @@ describe('the most memory that a command may add', () => {
   test('is 0 for deletes, expiry, reads and FLUSHALL', () => {
     const free = [
       cmd.get('key'),
-      cmd.many(Op.del, ['key']),
+      cmd.many('del', ['key']),
       cmd.getDel('key'),
       cmd.cad('key', 1),
       cmd.expire('key', { px: 1 }),
@@ -244,7 +244,7 @@ describe('the most memory that a command may add', () => {
           [key(), value()],
           [key(), value()],
         ]),
-      () => cmd.many(Op.del, [key(), key()]),
+      () => cmd.many('del', [key(), key()]),
       () => cmd.expire(key(), { px: 1 + prng.below(20) }),
     ];
     for (let i = 1; i <= 20_000; i++) {

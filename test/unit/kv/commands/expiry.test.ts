@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { encodeReap, ExpireFlag, SetFlag } from '../../../../src/kv/index.js';
+import { encodeReap } from '../../../../src/kv/index.js';
 import { applyTo, chunksOf, cmd, KvDriver, loadedFrom, Op } from '../kv-driver.js';
 
 const SAFE_MAX = Number.MAX_SAFE_INTEGER;
@@ -10,7 +10,7 @@ describe('setting an expiry', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v', { px: 100 }));
     expect(d.read(cmd.ttl('k'))).toBe(100n);
-    d.run(cmd.set('k', 'w', { flags: SetFlag.keepTtl }));
+    d.run(cmd.set('k', 'w', { flags: 'keepttl' }));
     expect(d.read(cmd.ttl('k'))).toBe(100n);
     d.run(cmd.set('k', 'x'));
     expect(d.read(cmd.ttl('k'))).toBe(-1n);
@@ -22,7 +22,7 @@ describe('setting an expiry', () => {
   test('an absolute expiry in the past deletes', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v'));
-    expect(d.run(cmd.set('k', 'w', { pxAt: d.nowMs, flags: SetFlag.returnOld }))).toBe('$v');
+    expect(d.run(cmd.set('k', 'w', { pxAt: d.nowMs, flags: 'get' }))).toBe('$v');
     expect(d.read(cmd.get('k'))).toBeNull();
     expect(d.run(cmd.set('n', 'w', { pxAt: 1 }))).toBe('OK');
     expect(d.kv.itemCount).toBe(0);
@@ -95,8 +95,8 @@ describe('expired items', () => {
       cmd.get('k'),
       cmd.ttl('k'),
       cmd.type('k'),
-      cmd.many(Op.exists, ['k']),
-      cmd.many(Op.mget, ['a', 'k']),
+      cmd.many('exists', ['k']),
+      cmd.many('mget', ['a', 'k']),
     ];
     const at = d.nowMs + 100;
     expect(reads.map((read) => d.read(read, at - 1))).toEqual(['$v', 1n, '+string', 1n, [null, '$v']]);
@@ -124,15 +124,15 @@ describe('expired items', () => {
     const d = new KvDriver();
     for (const key of ['a', 'b', 'c', 'd', 'e', 'f']) d.run(cmd.set(key, '5', { px: 10 }));
     d.nowMs += 10;
-    expect(d.run(cmd.set('a', 'w', { flags: SetFlag.ifPresent }))).toBeNull();
-    expect(d.run(cmd.set('a', 'w', { flags: SetFlag.ifAbsent | SetFlag.keepTtl }))).toBe('OK');
+    expect(d.run(cmd.set('a', 'w', { flags: 'xx' }))).toBeNull();
+    expect(d.run(cmd.set('a', 'w', { flags: 'nx keepttl' }))).toBe('OK');
     expect(d.read(cmd.ttl('a'))).toBe(-1n);
     expect(d.run(cmd.incrby('b', 1n))).toBe(1n);
     expect(d.read(cmd.ttl('b'))).toBe(-1n);
-    expect(d.run(cmd.many(Op.del, ['c']))).toBe(0n);
+    expect(d.run(cmd.many('del', ['c']))).toBe(0n);
     expect(d.run(cmd.expire('d', { px: 100 }))).toBe(0n);
     expect(d.run(cmd.persist('e'))).toBe(0n);
-    expect(d.run(cmd.set('f', 'w', { flags: SetFlag.returnOld }))).toBeNull();
+    expect(d.run(cmd.set('f', 'w', { flags: 'get' }))).toBeNull();
     expect(d.kv.itemCount).toBe(6);
     expect(d.reap()).toBe(3n);
   });
@@ -220,7 +220,7 @@ test('E90 replay after a checkpoint revives no key, loses none early, and change
   step(30, cmd.expire('cut', { px: 10 }), cmd.set('again', 'w', { px: 500 }));
   step(29, cmd.get('ending'));
   step(1);
-  step(0, cmd.set('ending', 'anew', { flags: SetFlag.ifAbsent, px: 300 }));
+  step(0, cmd.set('ending', 'anew', { flags: 'nx', px: 300 }));
   d.reap();
   step(200);
   for (const { chunks, length } of checkpoints) {

@@ -1,10 +1,9 @@
 /** Requests that would do much more work, or keep much more memory, than their commands suggest. */
 import { describe, expect, test } from 'vitest';
 import { createSha1 } from '../../../../src/adapters/sha1.js';
-import { CompiledScripts, createScriptRunner } from '../../../../src/api/index.js';
 import { writeCrc64 } from '../../../../src/base/rdb/index.js';
 import { decompressLzf } from '../../../../src/base/rdb/lzf.js';
-import { LcsFlag, Op, type Script } from '../../../../src/kv/index.js';
+import { CompiledScripts, Op, ScriptRunner, type Script } from '../../../../src/kv/index.js';
 import { CompactTable } from '../../../../src/kv/table/compact-table.js';
 import { Item } from '../../../../src/kv/table/item.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
@@ -40,7 +39,7 @@ describe('cold values are read only when they are paid for', () => {
   test('not when they have expired', () => {
     const { d, store } = withColdValues();
     d.nowMs += 100;
-    expect(d.run(cmd.many(Op.del, ['c1', 'c2', 'c1']))).toBe(0n);
+    expect(d.run(cmd.many('del', ['c1', 'c2', 'c1']))).toBe(0n);
     expect(store.readBytes).toBeLessThan(1000);
   });
 
@@ -138,7 +137,7 @@ test('a transaction compiles each script once, whatever the cache drops', () => 
     }
   }
   const cache = new EmptyCache(createSha1);
-  const d = new KvDriver({ scripts: createScriptRunner(cache) });
+  const d = new KvDriver({ scripts: new ScriptRunner(cache) });
   const source = `return 1 -- ${'x'.repeat(1000)}`;
   const byDigest = evalCommand(source, [], [], { withText: false });
   expect(d.run(cmd.transaction([evalCommand(source), ...times(9, byDigest)]))).toHaveLength(10);

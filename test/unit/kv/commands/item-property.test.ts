@@ -1,7 +1,7 @@
 /** What OBJECT and MEMORY USAGE tell of an item. */
 import { expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { encodeSetBudget, ItemProperty } from '../../../../src/kv/index.js';
+import { encodeSetBudget } from '../../../../src/kv/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';
 

@@ -1,7 +1,6 @@
 /** The longest common subsequence, compared with the table that the textbook fills in. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
-import { LcsFlag } from '../../../../src/kv/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';
 

@@ -149,7 +149,7 @@ describe('a page of keys', () => {
 
   test('is the same on every replica, however its table grew, also after loading a snapshot', () => {
     const d = filled(3000);
-    for (let i = 0; i < 3000; i += 2) d.run(cmd.many(Op.del, [`${i}`]));
+    for (let i = 0; i < 3000; i += 2) d.run(cmd.many('del', [`${i}`]));
     const froms = [0, 2 ** 30, hashOf('77'), 2 ** 31 + 5];
     const before = froms.map((from) => page(d, from, 33, '*1*'));
     d.kv = loadedFrom(chunksOf(d.kv));

@@ -1,5 +1,4 @@
 import { describe, expect, test } from 'vitest';
-import { SetFlag } from '../../../../src/kv/index.js';
 import { cmd, KvDriver, Op } from '../kv-driver.js';
 
 describe('set and get', () => {
@@ -30,10 +29,10 @@ describe('set and get', () => {
 
   test('NX sets only an absent key, XX only an existing one', () => {
     const d = new KvDriver();
-    expect(d.run(cmd.set('k', '1', { flags: SetFlag.ifPresent }))).toBeNull();
-    expect(d.run(cmd.set('k', '2', { flags: SetFlag.ifAbsent }))).toBe('OK');
-    expect(d.run(cmd.set('k', '3', { flags: SetFlag.ifAbsent }))).toBeNull();
-    expect(d.run(cmd.set('k', '4', { flags: SetFlag.ifPresent }))).toBe('OK');
+    expect(d.run(cmd.set('k', '1', { flags: 'xx' }))).toBeNull();
+    expect(d.run(cmd.set('k', '2', { flags: 'nx' }))).toBe('OK');
+    expect(d.run(cmd.set('k', '3', { flags: 'nx' }))).toBeNull();
+    expect(d.run(cmd.set('k', '4', { flags: 'xx' }))).toBe('OK');
     expect(d.read(cmd.get('k'))).toBe('$4');
   });
 
@@ -71,18 +70,18 @@ describe('many keys', () => {
     const d = new KvDriver();
     const pairs = [['a', '1'], ['b', '2'], ['a', '3']] as const; // prettier-ignore
     expect(d.run(cmd.mset(pairs))).toBe('OK');
-    expect(d.read(cmd.many(Op.mget, ['b', 'x', 'a', 'b']))).toEqual(['$2', null, '$3', '$2']);
-    expect(d.read(cmd.many(Op.exists, ['a', 'a', 'x', 'b']))).toBe(3n);
-    expect(d.run(cmd.many(Op.del, ['a', 'a', 'x']))).toBe(1n);
-    expect(d.read(cmd.many(Op.exists, ['a']))).toBe(0n);
+    expect(d.read(cmd.many('mget', ['b', 'x', 'a', 'b']))).toEqual(['$2', null, '$3', '$2']);
+    expect(d.read(cmd.many('exists', ['a', 'a', 'x', 'b']))).toBe(3n);
+    expect(d.run(cmd.many('del', ['a', 'a', 'x']))).toBe(1n);
+    expect(d.read(cmd.many('exists', ['a']))).toBe(0n);
     expect(d.read(cmd.dbsize())).toBe(1n);
   });
 
   test('an MGET with too large a result is refused', () => {
     const d = new KvDriver({ valueBytesMax: 1024 * 1024 });
     d.run(cmd.set('k', new Uint8Array(1024 * 1024)));
-    expect(d.read(cmd.many(Op.mget, new Array<string>(65).fill('k')))).toBe('-tooLarge');
-    expect(d.read(cmd.many(Op.mget, ['k', 'x']))).toHaveLength(2);
+    expect(d.read(cmd.many('mget', new Array<string>(65).fill('k')))).toBe('-tooLarge');
+    expect(d.read(cmd.many('mget', ['k', 'x']))).toHaveLength(2);
   });
 
   test('FLUSHALL empties the shard, and versions continue to grow', () => {
@@ -109,7 +108,7 @@ test('count and bytes follow every change', () => {
   const d = new KvDriver();
   d.apply(cmd.set('ab', '123'), cmd.set('c', ''), cmd.set('ab', '1'));
   expect([d.kv.itemCount, d.kv.bytes]).toEqual([2, 4]);
-  d.run(cmd.many(Op.del, ['ab']));
+  d.run(cmd.many('del', ['ab']));
   expect([d.kv.itemCount, d.kv.bytes]).toEqual([1, 1]);
 });
 

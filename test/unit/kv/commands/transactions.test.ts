@@ -1,7 +1,6 @@
 /** Transactions in a shard: several commands in one place of the log, if the watched keys have not changed. */
 import { describe, expect, it } from 'vitest';
 import { growth, growthOf, ITEM_CHARGE_BYTES, KvError, Tag } from '../../../../src/kv/index.js';
-import { makeExpiriesRelative } from '../../../../src/kv/encoding/relative-expiry.js';
 import { cmd, encodeEntry, KvDriver, Op } from '../kv-driver.js';
 
 /** The version of a key now; 0 when it is absent. */
@@ -12,7 +11,7 @@ function versionOf(driver: KvDriver, key: string): number {
 describe('transaction', () => {
   it('runs its commands in order, each seeing those before it, and returns their results', () => {
     const driver = new KvDriver();
-    const commands = [cmd.set('a', '1'), cmd.incrby('a', 4n), cmd.get('a'), cmd.many(Op.del, ['a', 'b'])];
+    const commands = [cmd.set('a', '1'), cmd.incrby('a', 4n), cmd.get('a'), cmd.many('del', ['a', 'b'])];
     expect(driver.run(cmd.transaction(commands))).toEqual(['OK', 5n, '$5', 1n]);
     expect(driver.run(cmd.get('a'))).toBeNull();
   });
@@ -32,7 +31,7 @@ describe('transaction', () => {
     expect(driver.run(increment)).toEqual([1n]);
     driver.run(cmd.set('a', '1'));
     expect(driver.run(increment)).toBeNull();
-    driver.run(cmd.many(Op.del, ['a']));
+    driver.run(cmd.many('del', ['a']));
     expect(driver.run(increment)).toBeNull();
     driver.run(cmd.set('a', '1'));
     expect(driver.run(increment)).toBeNull();
@@ -60,7 +59,7 @@ describe('transaction', () => {
   it('is refused as a whole when one key belongs to another shard', () => {
     // The slot of `foo` is 12182, that of `bar` 5061.
     const driver = new KvDriver({ firstSlot: 12000, lastSlot: 16383 });
-    const others = [cmd.get('bar'), cmd.many(Op.exists, ['foo', 'bar']), cmd.mset([['bar', '1']])];
+    const others = [cmd.get('bar'), cmd.many('exists', ['foo', 'bar']), cmd.mset([['bar', '1']])];
     for (const other of [...others, cmd.incrby('bar', 1n), cmd.expire('bar', { px: 1 })]) {
       expect(driver.run(cmd.transaction([cmd.set('foo', '1'), other]))).toBe('!STALE_MAP 0');
     }
@@ -120,7 +119,7 @@ describe('transaction', () => {
 });
 
 describe('readTransaction', () => {
-  const commands = [cmd.get('a'), cmd.strlen('a'), cmd.many(Op.exists, ['a', 'b'])];
+  const commands = [cmd.get('a'), cmd.strlen('a'), cmd.many('exists', ['a', 'b'])];
 
   it('is a read, which needs no place in the log', () => {
     const driver = new KvDriver();
@@ -148,11 +147,11 @@ describe('readTransaction', () => {
 
 describe('before it is proposed', () => {
   it('a transaction needs room for the sum of what its commands may add', () => {
-    const commands = [cmd.set('a', '12345'), cmd.get('a'), cmd.mset([['b', '1']]), cmd.many(Op.del, ['a'])];
+    const commands = [cmd.set('a', '12345'), cmd.get('a'), cmd.mset([['b', '1']]), cmd.many('del', ['a'])];
     const transaction = cmd.transaction(commands, [['watched', 7]]);
     expect(growthOf(transaction, 0, transaction.length)).toBe(true);
     expect(growth).toEqual({ bytes: 6 + 2 + 2 * ITEM_CHARGE_BYTES, items: 2, isEstimate: false });
-    const removal = cmd.transaction([cmd.get('a'), cmd.many(Op.del, ['a'])]);
+    const removal = cmd.transaction([cmd.get('a'), cmd.many('del', ['a'])]);
     expect(growthOf(removal, 0, removal.length)).toBe(false);
   });
 

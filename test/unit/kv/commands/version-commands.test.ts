@@ -1,6 +1,5 @@
 /** Versions: compare and set, compare and delete, getMeta, and results wrapped with the key's version. */
 import { describe, expect, test } from 'vitest';
-import { SetFlag } from '../../../../src/kv/index.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, Op, type Shown } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';
 
@@ -44,7 +43,7 @@ describe('cas', () => {
   test('the expiry is removed, kept with KEEPTTL, or replaced', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'a', { px: 100 }));
-    d.run(cmd.cas('k', 1, 'b', { flags: SetFlag.keepTtl }));
+    d.run(cmd.cas('k', 1, 'b', { flags: 'keepttl' }));
     expect(d.read(cmd.ttl('k'))).toBe(100n);
     d.run(cmd.cas('k', 2, 'c', { px: 70 }));
     expect(d.read(cmd.ttl('k'))).toBe(70n);
@@ -65,7 +64,7 @@ describe('cas', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'a'));
     const version = versionOf(d, 'k');
-    d.apply(cmd.many(Op.del, ['k']), cmd.set('k', 'a'));
+    d.apply(cmd.many('del', ['k']), cmd.set('k', 'a'));
     expect(d.run(cmd.cas('k', version, 'b'))).toEqual([0n, BigInt(versionOf(d, 'k'))]);
   });
 
@@ -75,10 +74,10 @@ describe('cas', () => {
     const before = d.kv.stateHash();
     expect(d.run(cmd.cas('k', 0, '12345'))).toBe('-tooLarge');
     expect(d.run(cmd.cas('k', 0, 'v', { px: 0 }))).toBe('-invalidExpire');
-    for (const flags of [SetFlag.ifAbsent, SetFlag.ifPresent, SetFlag.returnOld, 16]) {
+    for (const flags of ['nx', 'xx', 'get', 16]) {
       expect(d.run(cmd.cas('k', 0, 'v', { flags }))).toBe('-malformed');
     }
-    expect(d.run(cmd.cas('k', 0, 'v', { flags: SetFlag.keepTtl, px: 5 }))).toBe('-malformed');
+    expect(d.run(cmd.cas('k', 0, 'v', { flags: 'keepttl', px: 5 }))).toBe('-malformed');
     expect(d.kv.stateHash()).toBe(before);
   });
 });
@@ -144,8 +143,8 @@ describe('a result wrapped with its key’s version', () => {
   test('has the result of the plain command, and the version after it', () => {
     const rows: [Uint8Array, Shown, bigint][] = [
       [cmd.set('k', '5', { px: 100 }), 'OK', 3n],
-      [cmd.set('k', '5', { flags: SetFlag.ifAbsent }), null, 2n],
-      [cmd.set('n', '5', { flags: SetFlag.ifPresent }), null, 0n],
+      [cmd.set('k', '5', { flags: 'nx' }), null, 2n],
+      [cmd.set('n', '5', { flags: 'xx' }), null, 0n],
       [cmd.set('k', '5', { pxAt: 1 }), 'OK', 0n],
       [cmd.get('k'), '$1', 2n],
       [cmd.get('n'), null, 0n],
@@ -166,9 +165,9 @@ describe('a result wrapped with its key’s version', () => {
       [cmd.getEx('k', { persist: true }), '$1', 3n],
       [cmd.cas('k', 2, 'x'), [1n, 3n], 3n],
       [cmd.cad('k', 1), [0n, 2n], 2n],
-      [cmd.many(Op.del, ['k']), 1n, 0n],
-      [cmd.many(Op.exists, ['k']), 1n, 2n],
-      [cmd.many(Op.mget, ['k']), ['$1'], 2n],
+      [cmd.many('del', ['k']), 1n, 0n],
+      [cmd.many('exists', ['k']), 1n, 2n],
+      [cmd.many('mget', ['k']), ['$1'], 2n],
       [cmd.mset([['k', 'x']]), 'OK', 3n],
       [stringCmd.getBit('k', 7), 1n, 2n],
       [stringCmd.bitCount('k'), 3n, 2n],
@@ -244,12 +243,12 @@ describe('a result wrapped with its key’s version', () => {
       cmd.scan(0, 10),
       cmd.randomKey(0),
       cmd.many(Op.reap, []),
-      cmd.many(Op.del, []),
-      cmd.many(Op.del, ['a', 'b']),
-      cmd.many(Op.exists, ['a', 'a']),
-      cmd.many(Op.mget, ['a', 'b']),
+      cmd.many('del', []),
+      cmd.many('del', ['a', 'b']),
+      cmd.many('exists', ['a', 'a']),
+      cmd.many('mget', ['a', 'b']),
       cmd.mset([['a', '3'], ['b', '4']]), // prettier-ignore
-      cmd.many(Op.del, ['a']).slice(0, 6),
+      cmd.many('del', ['a']).slice(0, 6),
     ];
     for (const command of commands) {
       expect(d.run(cmd.versioned(command)), `op ${command[0]}`).toBe('-malformed');

@@ -1,7 +1,7 @@
 /** One budget covers a whole request with the commands that it runs, and a debt bounds what requests do together. */
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { BitOperation, CopyFlag, createKv, ItemProperty, LcsFlag, Op } from '../../../../src/kv/index.js';
+import { createKv, Op } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';
@@ -27,7 +27,7 @@ describe('a request that exceeds its budget is rolled back', () => {
     ['DIGEST', [stringCmd.digest('long')]],
     ['LCS', [stringCmd.lcs('a', 'a', LcsFlag.length)]],
     ['EXPIRE and APPEND', [cmd.expire('long', { px: 9999 }), cmd.append('long', 'x')]],
-    ['SETRANGE and DEL', [cmd.setRange('x', 8 * MIB, 'x'), cmd.many(Op.del, ['x'])]],
+    ['SETRANGE and DEL', [cmd.setRange('x', 8 * MIB, 'x'), cmd.many('del', ['x'])]],
     ['GET', [evalCommand("redis.call('GET', 'long')")]],
     ['KEYS', [evalCommand("while true do redis.call('KEYS', 'nothing*') end")]],
     ['endless scripts', [evalCommand('while true do end')]],
@@ -56,7 +56,7 @@ describe('a request that exceeds its budget is rolled back', () => {
       sequence: 1,
     });
     expect(d.run(request)).toBe('-tooMuchWork');
-    d.run(cmd.many(Op.del, ['long']));
+    d.run(cmd.many('del', ['long']));
     expect(d.apply(request, cmd.get('n'))).toEqual(['-tooMuchWork', null]);
   });
 });

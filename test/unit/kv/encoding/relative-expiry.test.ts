@@ -1,7 +1,6 @@
 /** Expiries given as a time of day, while the shard's time is ahead of the wall clock. */
 import { expect, test } from 'vitest';
 import { Op } from '../../../../src/kv/index.js';
-import { makeExpiriesRelative } from '../../../../src/kv/encoding/relative-expiry.js';
 import { cmd, encodeEntry } from '../kv-driver.js';
 
 const WALL_MS = 1_700_000_000_000;
@@ -38,7 +37,7 @@ test('an expiry in the past, a relative one, and a command without one stay as t
     cmd.set('a', 'v', { pxAt: WALL_MS }),
     cmd.set('b', 'v', { px: 100 }),
     cmd.set('c', 'v'),
-    cmd.many(Op.del, ['d']),
+    cmd.many('del', ['d']),
     cmd.incrby('e', 2n),
   ];
   expect(counted(commands)).toEqual(encodeEntry(STAMP_MS, commands));

@@ -6,7 +6,6 @@ import { ByteWriter, encodeUtf8, toHex } from '../../../../src/base/index.js';
 import {
   appendCommand,
   beginEntry,
-  beginSet,
   ChangesStatus,
   createKv,
   decodeChanges,

@@ -75,7 +75,7 @@ describe('events', () => {
     d.apply(
       cmd.incrby('a', 2n ** 63n - 1n),
       cmd.persist('absent'),
-      cmd.many(Op.del, ['b', 'c']),
+      cmd.many('del', ['b', 'c']),
       cmd.cas('a', 99, 'no'),
       cmd.cad('b', 0),
       cmd.setRange('a', 0, ''),
@@ -102,7 +102,7 @@ describe('events', () => {
     expect(d.kv.encodeReap(d.nowMs, 10, w)).toBe(2);
     const from = d.kv.feed.newest;
     // Expired, and absent by rule: a write of it is told, its end is not.
-    d.apply(cmd.many(Op.del, ['dead']), cmd.set('again', '3'), w.take());
+    d.apply(cmd.many('del', ['dead']), cmd.set('again', '3'), w.take());
     expect(toldSince(d.kv, from)).toEqual(['3 set again', '4 expired dead']);
   });
 

@@ -1,10 +1,9 @@
 /** The `redis` library, and the conversions between Lua and RESP. */
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { writeScriptReply } from '../../../../src/api/resp/protocol/script-reply.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { createSha1 } from '../../../../src/adapters/sha1.js';
-import type { ScriptHost } from '../../../../src/kv/scripts/script-engine.js';
+import type { ScriptHost } from '../../../../src/kv/scripts/lua/host.js';
 import { DIGEST, evalLua, runLua, startLua } from './run-lua.js';
 
 const lines = (text: string): string => `${text.replaceAll('|', '\r\n')}\r\n`;

@@ -2,7 +2,7 @@
 import { createSha1 } from '../../../../src/adapters/sha1.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { compileScript, runScript, type CompiledScript } from '../../../../src/kv/scripts/lua/engine.js';
-import type { ScriptHost } from '../../../../src/kv/scripts/script-engine.js';
+import type { ScriptHost } from '../../../../src/kv/scripts/lua/host.js';
 import {
   BudgetExceededError,
   REQUEST_MEMORY_BYTES_MAX,

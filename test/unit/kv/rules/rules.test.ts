@@ -1,6 +1,6 @@
 /** Rules by key prefix in one shard's state machine: limits, times to live and eviction. */
 import { describe, expect, it } from 'vitest';
-import { CopyFlag, encodeEvict, encodeSetBudget, SetFlag, type ItemRef } from '../../../../src/kv/index.js';
+import { encodeEvict, encodeSetBudget, type ItemRef } from '../../../../src/kv/index.js';
 import { cmd, Op } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';
 import { encoded, RuleDriver, setRules, type Rules } from './rule-driver.js';
@@ -11,7 +11,7 @@ const keys = (prefix: string, count: number): string[] => Array.from({ length: c
 const fill = (shard: RuleDriver, names: string[], options = {}): unknown =>
   shard.apply(...names.map((key) => set100(key, options)));
 const existing = (shard: RuleDriver, names: string[]): number =>
-  Number(shard.read(cmd.many(Op.exists, names)));
+  Number(shard.read(cmd.many('exists', names)));
 
 describe('a full prefix', () => {
   function full(): RuleDriver {
@@ -23,7 +23,7 @@ describe('a full prefix', () => {
   it.each(
     Object.entries({
       set: cmd.set('a:2', ''),
-      'set with the old value': cmd.set('a:0', 'x'.repeat(82), { flags: SetFlag.returnOld }),
+      'set with the old value': cmd.set('a:0', 'x'.repeat(82), { flags: 'get' }),
       'set with a version': cmd.versioned(cmd.set('a:2', '')),
       'set in another database': cmd.inDatabase(9, cmd.set('a:0', '')),
       cas: cmd.cas('a:2', 0, ''),

@@ -1,6 +1,6 @@
 /** Goal: a shard's databases share nothing but its log, its memory and its versions. */
 import { describe, expect, test } from 'vitest';
-import { ByteWriter, TRANSACTIONS_SINCE } from '../../../../src/base/index.js';
+import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeEvict } from '../../../../src/kv/index.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, Op, type Shown } from '../kv-driver.js';
 
@@ -28,7 +28,7 @@ describe('the same key in several databases', () => {
       ['$three', 2n, 50n],
       null,
     ]);
-    expect(runIn(d, 3, cmd.many(Op.del, ['k']))).toBe(1n);
+    expect(runIn(d, 3, cmd.many('del', ['k']))).toBe(1n);
     expect([0, 3].map((n) => runIn(d, n, cmd.get('k')))).toEqual(['$zero', null]);
   });
 
@@ -52,7 +52,7 @@ test('DBSIZE, SCAN and RANDOMKEY see one database', () => {
 test('the figures of each database are those of its items', () => {
   const d = filled();
   runIn(d, 2, cmd.set('passing', 'x', { px: 5 }));
-  runIn(d, 2, cmd.many(Op.del, ['passing']));
+  runIn(d, 2, cmd.many('del', ['passing']));
   runIn(d, 15, cmd.set('key-0', 'now for ever'));
   runIn(d, 15, cmd.expire('key-1', { px: 1_000_000 }));
   expect(d.kv.databaseFigures()).toEqual([

@@ -35,7 +35,7 @@ function filled(count: number): KvDriver {
 
 test('the loaded state equals the written one, including versions, time, seed and slots', () => {
   const d = filled(3000);
-  d.run(cmd.many(Op.del, ['key-5']));
+  d.run(cmd.many('del', ['key-5']));
   const kv = loadedFrom(chunksOf(d.kv));
   expect(kv.stateHash()).toBe(d.kv.stateHash());
   expect([kv.itemCount, kv.bytes, kv.lastVersion]).toEqual([d.kv.itemCount, d.kv.bytes, d.kv.lastVersion]);
@@ -116,7 +116,7 @@ test('E116: items that are overwritten, deleted or flushed while a snapshot is r
     chunks.push(copyBytes(chunk));
     for (let i = 0; i < 60; i++) {
       const key = `key-${(turn * 60 + i) % 2500}`;
-      d.apply(cmd.set(key, `new-${turn}`), cmd.many(Op.del, [`key-${(turn * 7 + i * 31) % 2000}`]));
+      d.apply(cmd.set(key, `new-${turn}`), cmd.many('del', [`key-${(turn * 7 + i * 31) % 2000}`]));
     }
     if (turn++ === 40) d.run(cmd.flush());
   }

@@ -99,7 +99,7 @@ test('writes, deletes, reaps and flushes between the steps make no difference', 
   const rehash = d.kv.rehash();
   for (let turn = 0; rehash.step(); turn++) {
     for (let i = 0; i < 100; i++) d.run(cmd.set(`key-${(turn * 100 + i) % 4000}`, `new ${turn}`));
-    d.run(cmd.many(Op.del, ['size-65537', `key-${turn}`]));
+    d.run(cmd.many('del', ['size-65537', `key-${turn}`]));
     if (turn === 3) d.nowMs += 1000;
     d.reap();
     if (turn === 8) d.run(cmd.flush());

@@ -9,22 +9,19 @@ import {
   usersOf,
 } from '../../../../access/index.js';
 import { decodeUtf8, toHex, type ByteWriter, type QuorateError } from '../../../../base/index.js';
-import { Outcome } from '../../../front-end-metrics.js';
-import { ACL_TOO_MUCH_WORK, Verdict, type CommandRights } from '../../access/command-rights.js';
 import {
-  fitsArity,
+  argumentsFrom,
+  CATEGORIES,
+  Command,
+  COMMANDS,
+  findRow,
   isWord,
   NOT_AN_INTEGER,
+  Outcome,
+  parseInteger,
   SYNTAX_ERROR,
   textOf,
-  wrongArityText,
-} from '../../dispatch/arguments.js';
-import type { CommandContext } from '../../dispatch/command-context.js';
-import type { CommandSpec } from '../../dispatch/command-spec.js';
-import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
-import { parseInteger } from '../../protocol/integers.js';
-import type { Arguments } from '../../protocol/parser.js';
-import {
+  Verdict,
   writeArray,
   writeBulkBytes,
   writeBulkText,
@@ -33,19 +30,19 @@ import {
   writeMap,
   writeNull,
   writeSimple,
-} from '../../protocol/reply-writer.js';
-import { Shape } from '../../protocol/result-encoder.js';
-import { CATEGORIES, isCategory } from './command-facts.js';
+  wrongArityText,
+} from '../../../../kv/index.js';
+import { ACL_TOO_MUCH_WORK } from '../../access/client-access.js';
+import {
+  helpSubcommand,
+  type CommandContext,
+  type NodeCommand,
+  type Subcommand,
+} from '../../dispatch/command-context.js';
 
 const WORD_BYTES_MAX = 4096;
 const PASSWORD_BITS_MAX = 4096;
 const NO_FILE = 'ERR users are kept by the cluster, not in a file; change them with ACL SETUSER';
-
-interface Table {
-  readonly rows: readonly CommandSpec[];
-  find(bytes: Uint8Array, start: number, end: number): number;
-  rightsOf(row: number): CommandRights;
-}
 
 function writeTexts(w: ByteWriter, texts: readonly string[]): void {
   writeArray(w, texts.length);
@@ -150,40 +147,33 @@ function writeRules(w: ByteWriter, rules: readonly string[]): void {
   }
 }
 
-function runCategories(c: CommandContext, table: Table): void {
+function runCategories(c: CommandContext): void {
   if (c.args.count === 2) return replyTexts(c, CATEGORIES);
   if (c.args.count > 3) return c.replyError(SYNTAX_ERROR);
   const category = textOf(c.args, 2).toLowerCase();
-  if (!isCategory(category)) return c.replyErrorBytes(`ERR Unknown category '${textOf(c.args, 2)}'`);
-  const all = table.rows.flatMap((_, row) => [table.rightsOf(row), ...table.rightsOf(row).subcommands]);
+  if (!CATEGORIES.includes(category)) return c.replyErrorBytes(`ERR Unknown category '${textOf(c.args, 2)}'`);
+  const all = c.server.commands.flatMap(({ command, subcommands }) => [command, ...subcommands]);
   replyTexts(
     c,
     all.filter(({ categories }) => categories.includes(category)).map(({ name }) => name),
   );
 }
 
-function runDryRun(c: CommandContext, table: Table): void {
+function runDryRun(c: CommandContext): void {
   const { args } = c;
   const principal = c.server.access.principal(textOf(args, 2));
   if (principal === undefined) return c.replyErrorBytes(`ERR User '${textOf(args, 2)}' not found`);
-  const row = table.find(args.bytes, args.start(3), args.end(3));
-  const spec = table.rows[row];
-  if (spec === undefined) return c.replyErrorBytes(`ERR Command '${textOf(args, 3)}' not found`);
-  const tried: Arguments = {
-    bytes: args.bytes,
-    count: args.count - 3,
-    start: (at) => args.start(at + 3),
-    end: (at) => args.end(at + 3),
-  };
-  if (!fitsArity(spec.arity, tried.count)) return c.replyError(wrongArityText(spec.name));
-  const rights = table.rightsOf(row).resolve(tried);
-  const verdict = rights.check(principal.permissions, tried);
+  const tried = argumentsFrom(args, 3);
+  const command = COMMANDS[findRow(tried)]?.resolve(tried);
+  if (command === undefined) return c.replyErrorBytes(`ERR Command '${textOf(args, 3)}' not found`);
+  if (!command.fitsArity(tried.count)) return c.replyError(wrongArityText(command.name));
+  const verdict = command.check(principal.permissions, tried);
   if (verdict === Verdict.allowed) return c.replyOk();
   if (verdict === Verdict.tooMuchWork) return c.replyError(ACL_TOO_MUCH_WORK);
   const what =
     verdict === Verdict.commandDenied
-      ? `run the '${rights.name}' command`
-      : `access the '${verdict > 0 ? textOf(tried, verdict) : '*'}' ${rights.reasonOf(verdict)}`;
+      ? `run the '${command.name}' command`
+      : `access the '${verdict > 0 ? textOf(tried, verdict) : '*'}' ${command.reasonOf(verdict)}`;
   replyText(c, `This user has no permissions to ${what}`);
 }
 
@@ -251,43 +241,35 @@ const HELP = [
   ['WHOAMI', 'Show the user of this connection.'],
 ].flatMap(([usage = '', text]) => [usage, `    ${text}`]);
 
-export function aclCommand(table: Table): CommandSpec {
-  const subcommands: readonly Subcommand[] = [
-    { name: 'cat', arity: -2, run: (c) => runCategories(c, table) },
-    { name: 'deluser', arity: -3, run: runDeleteUsers },
-    { name: 'dryrun', arity: -4, run: (c) => runDryRun(c, table) },
-    { name: 'genpass', arity: -2, run: runGeneratePassword },
-    { name: 'getuser', arity: 3, run: runGetUser },
-    { name: 'list', arity: 2, run: runList },
-    { name: 'load', arity: 2, run: (c) => c.replyError(NO_FILE) },
-    { name: 'log', arity: -2, run: runLog },
-    // Every change is saved already.
-    { name: 'save', arity: 2, run: (c) => c.replyOk() },
-    { name: 'setuser', arity: -3, run: runSetUser },
-    {
-      name: 'users',
-      arity: 2,
-      run: (c) =>
-        replyTexts(
-          c,
-          usersOf(c.server.access.table).map(({ name }) => name),
-        ),
-    },
-    { name: 'whoami', arity: 2, run: (c) => replyText(c, c.client.userName) },
-    helpSubcommand('acl', HELP),
-  ];
-  return {
-    name: 'acl',
-    arity: -2,
-    flags: ['admin', 'noscript', 'loading', 'stale'],
-    keys: [0, 0, 0],
-    group: 'server',
-    since: '6.0.0',
-    complexity: 'O(N) for N users',
-    summary: 'Show and change the users of the cluster',
-    shape: Shape.plain,
-    cache: 'none',
-    subcommands,
-    run: (c) => runSubcommand(c, 'acl', subcommands, []),
-  };
-}
+const SUBCOMMANDS: readonly Subcommand[] = [
+  { name: 'cat', run: runCategories },
+  { name: 'deluser', run: runDeleteUsers },
+  { name: 'dryrun', run: runDryRun },
+  { name: 'genpass', run: runGeneratePassword },
+  { name: 'getuser', run: runGetUser },
+  { name: 'list', run: runList },
+  { name: 'load', run: (c) => c.replyError(NO_FILE) },
+  { name: 'log', run: runLog },
+  // Every change is saved already.
+  { name: 'save', run: (c) => c.replyOk() },
+  { name: 'setuser', run: runSetUser },
+  {
+    name: 'users',
+    run: (c) =>
+      replyTexts(
+        c,
+        usersOf(c.server.access.table).map(({ name }) => name),
+      ),
+  },
+  { name: 'whoami', run: (c) => replyText(c, c.client.userName) },
+  helpSubcommand('acl', HELP),
+];
+
+export const ACL_COMMAND: NodeCommand = {
+  name: 'acl',
+  group: 'server',
+  since: '6.0.0',
+  complexity: 'O(N) for N users',
+  summary: 'Show and change the users of the cluster',
+  subcommands: SUBCOMMANDS,
+};

@@ -1,13 +1,17 @@
 /** COMMAND: describes the commands served here, for clients that ask before they send. */
 import type { ByteWriter } from '../../../../base/index.js';
-import { Outcome } from '../../../front-end-metrics.js';
-import { fitsArity, isWord, SYNTAX_ERROR, textOf } from '../../dispatch/arguments.js';
-import type { CommandContext } from '../../dispatch/command-context.js';
-import type { CommandSpec } from '../../dispatch/command-spec.js';
-import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
-import { parseInteger } from '../../protocol/integers.js';
-import type { Arguments } from '../../protocol/parser.js';
 import {
+  argumentsFrom,
+  Command,
+  COMMANDS,
+  findRow,
+  firstKeyAt,
+  isWord,
+  lastKeyAt,
+  Outcome,
+  parseInteger,
+  SYNTAX_ERROR,
+  textOf,
   writeArray,
   writeBulk,
   writeBulkText,
@@ -16,90 +20,78 @@ import {
   writeNull,
   writeSet,
   writeSimple,
+  type Arguments,
+  type KeySpec,
   type RespVersion,
-} from '../../protocol/reply-writer.js';
-import { Shape } from '../../protocol/result-encoder.js';
+} from '../../../../kv/index.js';
 import {
-  factsOf,
-  isCategory,
-  positionsOf,
-  redisFactsOf,
-  type CommandFacts,
-  type KeySpecification,
-} from './command-facts.js';
+  CommandSpec,
+  helpSubcommand,
+  type CommandContext,
+  type NodeCommand,
+  type Subcommand,
+} from '../../dispatch/command-context.js';
 import { matchesGlob } from './config-command.js';
-
-/** The command table, which this command describes and is itself a row of. */
-interface Table {
-  readonly rows: readonly CommandSpec[];
-  /** Number of the row named by `bytes[start, end)`, -1 for none. */
-  find(bytes: Uint8Array, start: number, end: number): number;
-}
 
 /** Where the command begins whose keys are asked for. */
 const ASKED_AT = 2;
 const INFO_FIELDS = 10;
 
-export function commandCommand(table: Table): CommandSpec {
-  const subcommands: readonly Subcommand[] = [
-    { name: 'count', arity: 2, run: (c) => runCount(c, table) },
-    { name: 'docs', arity: -2, run: (c) => runDocs(c, table) },
-    { name: 'getkeys', arity: -4, run: (c) => runGetKeys(c, table, false) },
-    { name: 'getkeysandflags', arity: -4, run: (c) => runGetKeys(c, table, true) },
-    { name: 'info', arity: -2, run: (c) => runInfo(c, table) },
-    { name: 'list', arity: -2, run: (c) => runList(c, table) },
-    helpSubcommand('command', [
-      '(no subcommand)',
-      '    Return details about all Redis commands.',
-      'COUNT',
-      '    Return the total number of commands in this Redis server.',
-      'LIST',
-      '    Return a list of all commands in this Redis server.',
-      'INFO [<command-name> ...]',
-      '    Return details about multiple Redis commands.',
-      '    If no command names are given, documentation details for all',
-      '    commands are returned.',
-      'DOCS [<command-name> ...]',
-      '    Return documentation details about multiple Redis commands.',
-      '    If no command names are given, documentation details for all',
-      '    commands are returned.',
-      'GETKEYS <full-command>',
-      '    Return the keys from a full Redis command.',
-      'GETKEYSANDFLAGS <full-command>',
-      '    Return the keys and the access flags from a full Redis command.',
-    ]),
-  ];
-  return {
-    name: 'command',
-    arity: -1,
-    flags: ['loading', 'stale'],
-    keys: [0, 0, 0],
-    group: 'server',
-    since: '2.8.13',
-    complexity: 'O(N) for N commands',
-    summary: 'Get facts about the commands served here',
-    shape: Shape.plain,
-    cache: 'none',
-    subcommands,
-    run: (c) => (c.args.count > 1 ? runSubcommand(c, 'command', subcommands, []) : runInfo(c, table)),
-  };
-}
+const SUBCOMMANDS: readonly Subcommand[] = [
+  { name: 'count', run: runCount },
+  { name: 'docs', run: runDocs },
+  { name: 'getkeys', run: (c) => runGetKeys(c, false) },
+  { name: 'getkeysandflags', run: (c) => runGetKeys(c, true) },
+  { name: 'info', run: runInfo },
+  { name: 'list', run: runList },
+  helpSubcommand('command', [
+    '(no subcommand)',
+    '    Return details about all Redis commands.',
+    'COUNT',
+    '    Return the total number of commands in this Redis server.',
+    'LIST',
+    '    Return a list of all commands in this Redis server.',
+    'INFO [<command-name> ...]',
+    '    Return details about multiple Redis commands.',
+    '    If no command names are given, documentation details for all',
+    '    commands are returned.',
+    'DOCS [<command-name> ...]',
+    '    Return documentation details about multiple Redis commands.',
+    '    If no command names are given, documentation details for all',
+    '    commands are returned.',
+    'GETKEYS <full-command>',
+    '    Return the keys from a full Redis command.',
+    'GETKEYSANDFLAGS <full-command>',
+    '    Return the keys and the access flags from a full Redis command.',
+  ]),
+];
 
-function runCount(c: CommandContext, { rows }: Table): void {
-  writeInt(c.beginReply(), rows.length);
+export const COMMAND_COMMAND: NodeCommand = {
+  name: 'command',
+  group: 'server',
+  since: '2.8.13',
+  complexity: 'O(N) for N commands',
+  summary: 'Describe the commands that this server has',
+  subcommands: SUBCOMMANDS,
+  run: runInfo,
+};
+
+function runCount(c: CommandContext): void {
+  writeInt(c.beginReply(), c.server.commands.length);
   c.endReply(Outcome.ok);
 }
 
 // Lists.
 
-function runList(c: CommandContext, { rows }: Table): void {
+function runList(c: CommandContext): void {
   const { args } = c;
-  let names = rows.map((row) => row.name);
+  const { commands } = c.server;
+  let names = commands.map(({ name }) => name);
   if (args.count > 2) {
     const filter = args.count === 5 && isWord(args, 2, 'filterby') ? filterOf(args) : null;
     if (filter === null) return c.replyError(SYNTAX_ERROR);
-    const all = rows.flatMap((row) => [factsOf(row), ...subcommandFactsOf(row)]);
-    names = all.filter(filter).map((facts) => facts.name);
+    const all = commands.flatMap(({ command, subcommands }) => [command, ...subcommands]);
+    names = all.filter(filter).map(({ name }) => name);
   }
   const w = c.beginReply();
   writeArray(w, names.length);
@@ -108,29 +100,23 @@ function runList(c: CommandContext, { rows }: Table): void {
 }
 
 /** The filter in arguments 3 and 4; null when there is no such filter. */
-function filterOf(args: Arguments): ((facts: CommandFacts) => boolean) | null {
+function filterOf(args: Arguments): ((command: Command) => boolean) | null {
   const value = textOf(args, 4);
   if (isWord(args, 3, 'module')) return () => false;
   if (isWord(args, 3, 'pattern')) return ({ name }) => matchesGlob(value, name);
-  if (!isWord(args, 3, 'aclcat')) return null;
-  const category = value.toLowerCase();
-  return ({ categories }) => isCategory(category) && categories.includes(category);
-}
-
-/** Facts of the subcommands that are served and that Redis 7.0 has. */
-function subcommandFactsOf({ name, subcommands = [] }: CommandSpec): CommandFacts[] {
-  return subcommands.flatMap((subcommand) => redisFactsOf(`${name}|${subcommand.name}`) ?? []);
+  return isWord(args, 3, 'aclcat') ? ({ categories }) => categories.includes(value.toLowerCase()) : null;
 }
 
 // Descriptions.
 
 /** COMMAND and COMMAND INFO: the commands that are named from argument 2 on, or all. */
-function runInfo(c: CommandContext, { rows }: Table): void {
+function runInfo(c: CommandContext): void {
   const { version } = c.client;
+  const rows = c.server.commands;
   const w = c.beginReply();
   if (c.args.count <= 2) {
     writeArray(w, rows.length);
-    for (const row of rows) writeInfo(w, version, factsOf(row), subcommandFactsOf(row));
+    for (const { command, subcommands } of rows) writeInfo(w, version, command, subcommands);
   } else {
     writeArray(w, c.args.count - 2);
     for (let at = 2; at < c.args.count; at++)
@@ -147,33 +133,42 @@ function writeNamedInfo(
 ): void {
   const [container] = name.split('|');
   const row = rows.find((candidate) => candidate.name === container);
-  const subcommands = row === undefined ? [] : subcommandFactsOf(row);
-  const subcommand = subcommands.find((facts) => facts.name === name);
+  const subcommand = row?.subcommands.find((each) => each.name === name);
   if (subcommand !== undefined) writeInfo(w, version, subcommand, []);
-  else if (row?.name === name) writeInfo(w, version, factsOf(row), subcommands);
+  else if (row?.name === name) writeInfo(w, version, row.command, row.subcommands);
   else writeNull(w, version);
+}
+
+/** The first key, the last and the step, as clients of older versions ask for them; zeros for none. */
+function positionsOf({ keySpecs }: Command): readonly [first: number, last: number, step: number] {
+  const fixed = keySpecs.filter(({ isCounted }) => !isCounted);
+  const first = fixed[0];
+  const last = fixed.at(-1);
+  if (first === undefined || last === undefined) return [0, 0, 0];
+  const lastAt = last.last < 0 ? last.last : last.firstAt + last.last;
+  return [first.firstAt, lastAt, Math.max(...fixed.map(({ step }) => step))];
 }
 
 function writeInfo(
   w: ByteWriter,
   version: RespVersion,
-  facts: CommandFacts,
-  subcommands: readonly CommandFacts[],
+  command: Command,
+  subcommands: readonly Command[],
 ): void {
   writeArray(w, INFO_FIELDS);
-  writeBulkText(w, facts.name);
-  writeInt(w, facts.arity);
-  writeWords(w, version, facts.flags);
-  for (const position of positionsOf(facts)) writeInt(w, position);
+  writeBulkText(w, command.name);
+  writeInt(w, command.arity);
+  writeWords(w, version, command.flags);
+  for (const position of positionsOf(command)) writeInt(w, position);
   writeWords(
     w,
     version,
-    facts.categories.map((category) => `@${category}`),
+    command.categories.map((category) => `@${category}`),
   );
-  writeSet(w, version, facts.tips.length);
-  for (const tip of facts.tips) writeBulkText(w, tip);
-  writeSet(w, version, facts.keys.length);
-  for (const key of facts.keys) writeKeySpecification(w, version, key);
+  writeSet(w, version, command.tips.length);
+  for (const tip of command.tips) writeBulkText(w, tip);
+  writeSet(w, version, command.keySpecs.length);
+  for (const key of command.keySpecs) writeKeySpec(w, version, key);
   writeSet(w, version, subcommands.length);
   for (const subcommand of subcommands) writeInfo(w, version, subcommand, []);
 }
@@ -183,7 +178,7 @@ function writeWords(w: ByteWriter, version: RespVersion, words: readonly string[
   for (const word of words) writeSimple(w, word);
 }
 
-function writeKeySpecification(w: ByteWriter, version: RespVersion, key: KeySpecification): void {
+function writeKeySpec(w: ByteWriter, version: RespVersion, key: KeySpec): void {
   writeMap(w, version, 3);
   writeBulkText(w, 'flags');
   writeWords(w, version, key.flags);
@@ -222,50 +217,33 @@ function writeSearch(
   }
 }
 
-function runDocs(c: CommandContext, table: Table): void {
-  const rows = c.args.count > 2 ? namedRows(c, table) : table.rows;
+function runDocs(c: CommandContext): void {
+  const { args, server } = c;
+  const named = Array.from({ length: args.count - 2 }, (_, i) => server.commands[findRow(args, i + 2)]);
+  const rows = args.count > 2 ? named.filter((row) => row !== undefined) : server.commands;
   const w = c.beginReply();
   writeMap(w, c.client.version, rows.length);
-  for (const row of rows) {
-    writeBulkText(w, row.name);
+  for (const { name, docs } of rows) {
+    const { summary = '', since = '', group = '', complexity = 'O(1)' } = docs;
+    writeBulkText(w, name);
     writeMap(w, c.client.version, 4);
-    writeBulkText(w, 'summary');
-    writeBulkText(w, row.summary);
-    writeBulkText(w, 'since');
-    writeBulkText(w, row.since);
-    writeBulkText(w, 'group');
-    writeBulkText(w, row.group);
-    writeBulkText(w, 'complexity');
-    writeBulkText(w, row.complexity);
+    for (const field of Object.entries({ summary, since, group, complexity }))
+      for (const text of field) writeBulkText(w, text);
   }
   c.endReply(Outcome.ok);
 }
 
-function namedRows({ args }: CommandContext, table: Table): CommandSpec[] {
-  const rows = Array.from({ length: args.count - 2 }, (_, i) => rowAt(args, i + 2, table));
-  return rows.filter((row) => row !== undefined);
-}
-
-function rowAt(args: Arguments, index: number, table: Table): CommandSpec | undefined {
-  return table.rows[table.find(args.bytes, args.start(index), args.end(index))];
-}
-
 // Keys.
 
-function runGetKeys(c: CommandContext, table: Table, withFlags: boolean): void {
-  const { args } = c;
-  const row = rowAt(args, ASKED_AT, table);
-  if (row === undefined) return c.replyError('ERR Invalid command specified');
-  const facts = subcommandFactsOf(row).find(({ name }) =>
-    isWord(args, ASKED_AT + 1, name.split('|')[1] ?? ''),
-  );
-  const { keys, arity } = facts ?? factsOf(row);
-  if (keys.length === 0) return c.replyError('ERR The command has no key arguments');
-  if (!fitsArity(arity, args.count - ASKED_AT)) {
+function runGetKeys(c: CommandContext, withFlags: boolean): void {
+  const args = argumentsFrom(c.args, ASKED_AT);
+  const command = COMMANDS[findRow(args)]?.resolve(args);
+  if (command === undefined) return c.replyError('ERR Invalid command specified');
+  if (command.keySpecs.length === 0) return c.replyError('ERR The command has no key arguments');
+  if (!command.fitsArity(args.count))
     return c.replyError('ERR Invalid number of arguments specified for command');
-  }
-  const found = keys.flatMap((key) =>
-    keysOf(args, key).map((at) => ({ at, flags: flagsOf(args, row.name, key) })),
+  const found = command.keySpecs.flatMap((spec) =>
+    keysOf(args, spec).map((at) => ({ at, flags: command.keyFlags?.(args) ?? spec.flags })),
   );
   const w = c.beginReply();
   writeArray(w, found.length);
@@ -278,25 +256,11 @@ function runGetKeys(c: CommandContext, table: Table, withFlags: boolean): void {
 }
 
 /** The arguments that a key specification means; none when the number of keys is wrong. */
-function keysOf(args: Arguments, { firstAt, last, step, isCounted }: KeySpecification): number[] {
-  const first = ASKED_AT + firstAt + (isCounted ? 1 : 0);
-  let lastAt = last < 0 ? args.count + last : first + last;
-  if (isCounted) {
-    lastAt = first - 1 + parseInteger(args.bytes, args.start(first - 1), args.end(first - 1));
-    if (!(lastAt < args.count)) return [];
-  }
+function keysOf(args: Arguments, spec: KeySpec): number[] {
   const found: number[] = [];
-  for (let at = first; at <= lastAt; at += step) found.push(at);
-  return found;
-}
-
-/** What SET and BITFIELD do with their key depends on their other arguments. */
-function flagsOf(args: Arguments, command: string, { flags }: KeySpecification): readonly string[] {
-  if (!flags.includes('variable_flags')) return flags;
-  const has = (word: string): boolean => {
-    for (let at = ASKED_AT + 2; at < args.count; at++) if (isWord(args, at, word)) return true;
-    return false;
-  };
-  if (command === 'set') return has('get') ? ['RW', 'access', 'update'] : ['OW', 'update'];
-  return has('set') || has('incrby') ? ['RW', 'access', 'update'] : ['RO', 'access'];
+  for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) found.push(at);
+  const { firstAt, isCounted } = spec;
+  return !isCounted || parseInteger(args.bytes, args.start(firstAt), args.end(firstAt)) === found.length
+    ? found
+    : [];
 }

@@ -1,20 +1,24 @@
 /** CONFIG: shows settings by Redis' names, and changes those that can be changed while the node runs. */
 import { ACTS } from '../../../../access/index.js';
 import { encodeUtf8, Glob, MatchBudget } from '../../../../base/index.js';
-import { Outcome } from '../../../front-end-metrics.js';
-import { SYNTAX_ERROR, textOf } from '../../dispatch/arguments.js';
-import type { CommandContext, CommandServer } from '../../dispatch/command-context.js';
-import type { CommandSpec } from '../../dispatch/command-spec.js';
-import type { ConfigRow } from '../../dispatch/node-operations.js';
-import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
 import {
+  Outcome,
+  SYNTAX_ERROR,
+  textOf,
   writeBulkBytes,
   writeBulkText,
   writeError,
   writeMap,
   writeSimple,
-} from '../../protocol/reply-writer.js';
-import { Shape } from '../../protocol/result-encoder.js';
+} from '../../../../kv/index.js';
+import {
+  helpSubcommand,
+  type CommandContext,
+  type CommandServer,
+  type NodeCommand,
+  type Subcommand,
+} from '../../dispatch/command-context.js';
+import type { ConfigRow } from '../../dispatch/node-operations.js';
 import { PARAMETERS, type Change, type Parameter } from './config-parameters.js';
 
 const VALUE_BYTES_MAX = 4096;
@@ -134,10 +138,10 @@ function runResetStat(c: CommandContext): void {
 }
 
 const SUBCOMMANDS: readonly Subcommand[] = [
-  { name: 'get', arity: -3, run: runGet },
-  { name: 'set', arity: -4, run: runSet },
-  { name: 'resetstat', arity: 2, run: runResetStat },
-  { name: 'rewrite', arity: 2, run: (c) => c.replyError('ERR The server is running without a config file') },
+  { name: 'get', run: runGet },
+  { name: 'set', run: runSet },
+  { name: 'resetstat', run: runResetStat },
+  { name: 'rewrite', run: (c) => c.replyError('ERR The server is running without a config file') },
   helpSubcommand('config', [
     'GET <pattern>',
     '    Return parameters matching the glob-like <pattern> and their values.',
@@ -150,17 +154,11 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   ]),
 ];
 
-export const CONFIG_COMMAND: CommandSpec = {
+export const CONFIG_COMMAND: NodeCommand = {
   name: 'config',
-  arity: -2,
-  flags: ['admin', 'noscript', 'loading', 'stale'],
-  keys: [0, 0, 0],
   group: 'server',
   since: '2.0.0',
   complexity: 'O(N) for N settings',
   summary: 'Get and change settings',
-  shape: Shape.plain,
-  cache: 'none',
   subcommands: SUBCOMMANDS,
-  run: (c) => runSubcommand(c, 'config', SUBCOMMANDS, []),
 };

@@ -1,12 +1,8 @@
 /** INFO: figures of this node, in sections with Redis' names, and one section of Quorate's own. */
 import type { ByteWriter } from '../../../../base/index.js';
-import { Outcome } from '../../../front-end-metrics.js';
-import { textOf } from '../../dispatch/arguments.js';
-import type { CommandContext } from '../../dispatch/command-context.js';
-import type { CommandSpec } from '../../dispatch/command-spec.js';
+import { Outcome, textOf, writeVerbatim } from '../../../../kv/index.js';
+import type { CommandContext, NodeCommand } from '../../dispatch/command-context.js';
 import type { DatabaseFacts, InfoRow } from '../../dispatch/node-operations.js';
-import { writeVerbatim } from '../../protocol/reply-writer.js';
-import { Shape } from '../../protocol/result-encoder.js';
 import { describeServer, INFO_SECTIONS } from './info-sections.js';
 
 /** Arguments that ask for all sections that INFO shows by itself. */
@@ -52,16 +48,10 @@ function describe(
   return texts.join('\r\n');
 }
 
-export const INFO_COMMAND: CommandSpec = {
+export const INFO_COMMAND: NodeCommand = {
   name: 'info',
-  arity: -1,
-  flags: ['loading', 'stale'],
-  keys: [0, 0, 0],
   group: 'server',
   since: '1.0.0',
-  complexity: 'O(1)',
   summary: 'Get figures of this node',
-  shape: Shape.plain,
-  cache: 'none',
   run: runInfo,
 };

@@ -1,11 +1,19 @@
 /** LATENCY: long times that were noted (statistics/latency-events.ts), and how long commands take by name. */
-import { Outcome } from '../../../front-end-metrics.js';
-import { textOf } from '../../dispatch/arguments.js';
-import type { CommandContext } from '../../dispatch/command-context.js';
-import type { CommandSpec } from '../../dispatch/command-spec.js';
-import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
-import { writeArray, writeBulkText, writeInt, writeMap, writeVerbatim } from '../../protocol/reply-writer.js';
-import { Shape } from '../../protocol/result-encoder.js';
+import {
+  Outcome,
+  textOf,
+  writeArray,
+  writeBulkText,
+  writeInt,
+  writeMap,
+  writeVerbatim,
+} from '../../../../kv/index.js';
+import {
+  helpSubcommand,
+  type CommandContext,
+  type NodeCommand,
+  type Subcommand,
+} from '../../dispatch/command-context.js';
 import { BOUNDS_MICROS, type CommandFigures } from '../../statistics/command-statistics.js';
 import type { LatencySeries } from '../../statistics/latency-events.js';
 
@@ -126,12 +134,12 @@ function histogramOf({ counts }: CommandFigures): (readonly [bound: number, coun
 }
 
 const SUBCOMMANDS: readonly Subcommand[] = [
-  { name: 'doctor', arity: 2, run: runDoctor },
-  { name: 'graph', arity: 3, run: runGraph },
-  { name: 'histogram', arity: -2, run: runHistogram },
-  { name: 'history', arity: 3, run: runHistory },
-  { name: 'latest', arity: 2, run: runLatest },
-  { name: 'reset', arity: -2, run: runReset },
+  { name: 'doctor', run: runDoctor },
+  { name: 'graph', run: runGraph },
+  { name: 'histogram', run: runHistogram },
+  { name: 'history', run: runHistory },
+  { name: 'latest', run: runLatest },
+  { name: 'reset', run: runReset },
   helpSubcommand('latency', [
     'DOCTOR',
     '    Return a human readable latency analysis report.',
@@ -150,17 +158,11 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   ]),
 ];
 
-export const LATENCY_COMMAND: CommandSpec = {
+export const LATENCY_COMMAND: NodeCommand = {
   name: 'latency',
-  arity: -2,
-  flags: ['admin', 'noscript', 'loading', 'stale'],
-  keys: [0, 0, 0],
   group: 'server',
   since: '2.8.13',
   complexity: 'O(N) for N samples or commands',
   summary: 'Get how long commands take on this node',
-  shape: Shape.plain,
-  cache: 'none',
   subcommands: SUBCOMMANDS,
-  run: (c) => runSubcommand(c, 'latency', SUBCOMMANDS, []),
 };

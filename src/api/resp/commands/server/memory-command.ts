@@ -1,19 +1,20 @@
 /** MEMORY: what takes memory on this node, and the cluster's advice. */
 import { must } from '../../../../base/index.js';
-import { Outcome } from '../../../front-end-metrics.js';
-import type { CommandContext } from '../../dispatch/command-context.js';
-import type { CommandSpec } from '../../dispatch/command-spec.js';
-import type { NodeFacts } from '../../dispatch/node-operations.js';
-import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
 import {
+  helpSubcommand,
+  type CommandContext,
+  type NodeCommand,
+  type Subcommand,
+} from '../../dispatch/command-context.js';
+import type { NodeFacts } from '../../dispatch/node-operations.js';
+import {
+  Outcome,
   writeBulkText,
   writeDouble,
   writeInt,
   writeMap,
   writeVerbatim,
-} from '../../protocol/reply-writer.js';
-import { Shape } from '../../protocol/result-encoder.js';
-import { MEMORY_USAGE } from '../values/object-command.js';
+} from '../../../../kv/index.js';
 import { describeBytes } from './info-sections.js';
 
 /** Tables that take more than this part of `maxmemory` are worth a word. */
@@ -93,12 +94,11 @@ function runMallocStats(c: CommandContext): void {
 }
 
 const SUBCOMMANDS: readonly Subcommand[] = [
-  { name: 'doctor', arity: 2, run: runDoctor },
-  { name: 'malloc-stats', arity: 2, run: runMallocStats },
+  { name: 'doctor', run: runDoctor },
+  { name: 'malloc-stats', run: runMallocStats },
   // The engine collects garbage by itself. Redis, too, answers OK where its allocator can't be asked.
-  { name: 'purge', arity: 2, run: (c) => c.replyOk() },
-  { name: 'stats', arity: 2, run: runStats },
-  MEMORY_USAGE,
+  { name: 'purge', run: (c) => c.replyOk() },
+  { name: 'stats', run: runStats },
   helpSubcommand('memory', [
     'DOCTOR',
     '    Return memory problems reports.',
@@ -114,17 +114,18 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   ]),
 ];
 
-export const MEMORY_COMMAND: CommandSpec = {
+export const MEMORY_COMMAND: NodeCommand = {
   name: 'memory',
-  arity: -2,
-  flags: ['readonly'],
-  keys: [0, 0, 0],
   group: 'server',
   since: '4.0.0',
-  complexity: 'O(1)',
   summary: 'Get what takes memory on this node',
-  shape: Shape.plain,
-  cache: 'none',
   subcommands: SUBCOMMANDS,
-  run: (c) => runSubcommand(c, 'memory', SUBCOMMANDS, []),
+};
+
+/** Its subcommands are all data commands. */
+export const OBJECT_COMMAND: NodeCommand = {
+  name: 'object',
+  group: 'generic',
+  since: '2.2.3',
+  summary: 'Get what is known about a key besides its value',
 };

@@ -1,21 +1,25 @@
 /** The other commands about the node: its clock, its checkpoints, how many replicas a write has, and MONITOR. */
-import { Outcome } from '../../../front-end-metrics.js';
-import { isWord, NOT_AN_INTEGER, SYNTAX_ERROR } from '../../dispatch/arguments.js';
-import type { CommandContext } from '../../dispatch/command-context.js';
-import type { CommandSpec } from '../../dispatch/command-spec.js';
-import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
-import { parseInteger } from '../../protocol/integers.js';
 import {
+  isWord,
+  NOT_AN_INTEGER,
+  Outcome,
+  parseInteger,
+  REDIS_VERSION,
+  SYNTAX_ERROR,
   writeArray,
   writeBulkText,
   writeError,
   writeInt,
   writeSimple,
   writeVerbatim,
-} from '../../protocol/reply-writer.js';
-import { Shape } from '../../protocol/result-encoder.js';
+} from '../../../../kv/index.js';
+import {
+  helpSubcommand,
+  type CommandContext,
+  type NodeCommand,
+  type Subcommand,
+} from '../../dispatch/command-context.js';
 import { holdReplies } from '../../pubsub/hold-replies.js';
-import { REDIS_VERSION } from '../connection-commands.js';
 
 const SAVE_STARTED = 'Background saving started';
 const REWRITE_STARTED = 'Background append only file rewriting started';
@@ -124,7 +128,7 @@ function runListModules(c: CommandContext): void {
 }
 
 const MODULE_SUBCOMMANDS: readonly Subcommand[] = [
-  { name: 'list', arity: 2, run: runListModules },
+  { name: 'list', run: runListModules },
   helpSubcommand('module', ['LIST', '    Return a list of loaded modules.']),
 ];
 
@@ -134,21 +138,14 @@ function runLolwut(c: CommandContext): void {
 }
 
 const SERVER = {
-  arity: 1,
-  keys: [0, 0, 0],
   group: 'server',
   since: '1.0.0',
-  complexity: 'O(1)',
-  shape: Shape.plain,
-  cache: 'none',
 } as const;
-const ADMIN = ['admin', 'noscript', 'no_async_loading'];
 
-export const SERVER_COMMANDS: readonly CommandSpec[] = [
+export const SERVER_COMMANDS: readonly NodeCommand[] = [
   {
     ...SERVER,
     name: 'time',
-    flags: ['loading', 'stale', 'fast'],
     since: '2.6.0',
     summary: "Get the time of this node's clock",
     run: runTime,
@@ -156,8 +153,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
   {
     ...SERVER,
     name: 'wait',
-    arity: 3,
-    flags: ['noscript'],
     group: 'generic',
     since: '3.0.0',
     summary: 'Get how many replicas certainly have the writes of this connection',
@@ -166,8 +161,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
   {
     ...SERVER,
     name: 'waitaof',
-    arity: 4,
-    flags: ['noscript'],
     group: 'generic',
     since: '7.2.0',
     summary: 'Get on how many disks the writes of this connection certainly are',
@@ -176,7 +169,6 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
   {
     ...SERVER,
     name: 'role',
-    flags: ['noscript', 'loading', 'stale', 'fast'],
     since: '2.8.12',
     summary: 'Get the role of this node: every node takes writes',
     run: runRole,
@@ -184,14 +176,12 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
   {
     ...SERVER,
     name: 'lastsave',
-    flags: ['loading', 'stale', 'fast'],
     summary: 'Get when this node wrote its last checkpoint',
     run: runLastSave,
   },
   {
     ...SERVER,
     name: 'save',
-    flags: [...ADMIN, 'no_multi'],
     complexity: 'O(N) for N keys',
     summary: 'Write a checkpoint of all replicas on this node',
     run: runSave,
@@ -199,22 +189,18 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
   {
     ...SERVER,
     name: 'bgsave',
-    arity: -1,
-    flags: ADMIN,
     summary: 'Begin to write a checkpoint of all replicas on this node',
     run: runBackgroundSave,
   },
   {
     ...SERVER,
     name: 'bgrewriteaof',
-    flags: ADMIN,
     summary: 'Begin to write checkpoints, behind which the log is truncated',
     run: (c) => startCheckpoints(c, REWRITE_STARTED),
   },
   {
     ...SERVER,
     name: 'monitor',
-    flags: ['admin', 'noscript', 'loading', 'stale'],
     complexity: 'O(N) for N commands',
     summary: 'Get every command that clients send to this node',
     run: runMonitor,
@@ -222,18 +208,13 @@ export const SERVER_COMMANDS: readonly CommandSpec[] = [
   {
     ...SERVER,
     name: 'module',
-    arity: -2,
-    flags: [],
     since: '4.0.0',
     summary: 'List modules: there are none',
     subcommands: MODULE_SUBCOMMANDS,
-    run: (c) => runSubcommand(c, 'module', MODULE_SUBCOMMANDS, ['load', 'loadex', 'unload']),
   },
   {
     ...SERVER,
     name: 'lolwut',
-    arity: -1,
-    flags: ['fast'],
     since: '5.0.0',
     summary: 'Get the version, as a text',
     run: runLolwut,

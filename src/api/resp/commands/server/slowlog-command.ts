@@ -1,22 +1,25 @@
 /** SLOWLOG: the commands that took longest from their arrival to their reply (statistics/slow-log.ts). */
 import type { ByteWriter } from '../../../../base/index.js';
-import { textOfBytes } from '../../../../kv/index.js';
-import type { SlowCommandInfo } from '../../../../ports/index.js';
-import { Outcome } from '../../../front-end-metrics.js';
-import { isWord, textOf } from '../../dispatch/arguments.js';
-import type { CommandContext } from '../../dispatch/command-context.js';
-import type { CommandSpec } from '../../dispatch/command-spec.js';
-import { helpSubcommand, runSubcommand, type Subcommand } from '../../dispatch/subcommands.js';
-import { LISTING_BYTES_MAX } from '../../limits.js';
-import { parseInteger } from '../../protocol/integers.js';
 import {
+  isWord,
+  Outcome,
+  parseInteger,
+  textOf,
+  textOfBytes,
   writeArray,
   writeBulkBytes,
   writeBulkText,
   writeError,
   writeInt,
-} from '../../protocol/reply-writer.js';
-import { Shape } from '../../protocol/result-encoder.js';
+} from '../../../../kv/index.js';
+import type { SlowCommandInfo } from '../../../../ports/index.js';
+import {
+  helpSubcommand,
+  type CommandContext,
+  type NodeCommand,
+  type Subcommand,
+} from '../../dispatch/command-context.js';
+import { LISTING_BYTES_MAX } from '../../limits.js';
 import type { SlowCommand } from '../../statistics/slow-log.js';
 
 const COUNT_DEFAULT = 10;
@@ -79,9 +82,9 @@ function runReset(c: CommandContext): void {
 }
 
 const SUBCOMMANDS: readonly Subcommand[] = [
-  { name: 'get', arity: -2, run: runGet },
-  { name: 'len', arity: 2, run: runLength },
-  { name: 'reset', arity: 2, run: runReset },
+  { name: 'get', run: runGet },
+  { name: 'len', run: runLength },
+  { name: 'reset', run: runReset },
   helpSubcommand('slowlog', [
     'GET [<count>]',
     '    Return top <count> entries from the slowlog (default: 10, -1 mean all).',
@@ -95,17 +98,11 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   ]),
 ];
 
-export const SLOWLOG_COMMAND: CommandSpec = {
+export const SLOWLOG_COMMAND: NodeCommand = {
   name: 'slowlog',
-  arity: -2,
-  flags: ['admin', 'loading', 'stale'],
-  keys: [0, 0, 0],
   group: 'server',
   since: '2.2.12',
   complexity: 'O(N) for N entries',
   summary: 'Get the commands that took longest on this node',
-  shape: Shape.plain,
-  cache: 'none',
   subcommands: SUBCOMMANDS,
-  run: (c) => runSubcommand(c, 'slowlog', SUBCOMMANDS, []),
 };

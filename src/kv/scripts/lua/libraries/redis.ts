@@ -1,8 +1,9 @@
 /** The `redis` library of Redis 7.0, and the conversion of a script's arguments and result. */
 import { ByteWriter } from '../../../../base/index.js';
 import type { Sha1 } from '../../../../ports/index.js';
+import type { Arguments } from '../../../encoding/arguments.js';
 import type { Pausable, WorkBudget } from '../../../work/work-budget.js';
-import type { ScriptArguments, ScriptHost } from '../../script-engine.js';
+import type { ScriptHost } from '../host.js';
 import {
   chargeScan,
   finishJob,
@@ -62,7 +63,7 @@ export function writeReply(runtime: Runtime, value: LuaValue, out: ByteWriter): 
 }
 
 /** The bytes of a command and of its reply. */
-class CommandBuffers implements ScriptArguments {
+class CommandBuffers implements Arguments {
   readonly command = new ByteWriter(1024);
   readonly reply = new ByteWriter(1024);
   readonly reader = new RespReader();
@@ -78,7 +79,8 @@ class CommandBuffers implements ScriptArguments {
   }
 
   end(index: number): number {
-    return this.ends[index] as number;
+    // Positions left from earlier commands would differ between replicas.
+    return this.ends[Math.min(index, this.count - 1)] as number;
   }
 }
 

@@ -4,8 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { CommandTable } from '../../../../../src/api/resp/commands/command-table.js';
-import { isRedisCommand } from '../../../../../src/api/resp/dispatch/redis-command-names.js';
+import { isRedisCommand } from '../../../../../src/kv/index.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 

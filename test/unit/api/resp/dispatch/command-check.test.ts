@@ -3,7 +3,6 @@
  * Method: pipelines as clients send them.
  */
 import { describe, expect, it } from 'vitest';
-import { TRANSACTIONS_SINCE } from '../../../../../src/base/index.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 

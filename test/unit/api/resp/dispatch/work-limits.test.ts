@@ -1,8 +1,7 @@
 /** No command, and no pipeline of commands, does unbounded work in one turn. */
 import { describe, expect, it } from 'vitest';
-import { CommandTable } from '../../../../../src/api/resp/commands/command-table.js';
-import { DATA_ARGUMENTS_MAX, NAMES_MAX } from '../../../../../src/api/resp/limits.js';
 import { TURN_WORK_MS } from '../../../../../src/api/stream-turns.js';
+import { DATA_ARGUMENTS_MAX, NAMES_MAX } from '../../../../../src/kv/index.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 /** A command with these words, followed by `count` times `last`. */

@@ -4,7 +4,6 @@
  */
 import { describe, expect, it } from 'vitest';
 import { ByteWriter, Prng } from '../../../../../src/base/index.js';
-import { putDumpPayload, readDumpPayload } from '../../../../../src/api/resp/protocol/dump-payload.js';
 import { writeCrc64 } from '../../../../../src/base/rdb/crc64.js';
 
 const VALUE_BYTES_MAX = 100_000;

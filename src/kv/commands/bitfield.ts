@@ -1,0 +1,219 @@
+/**
+ * BITFIELD: reads, sets and increments integers of any number of bits at any place in a value. The command reads the value as
+ * if zeros followed it, and makes it long enough for all its writes.
+ */
+import { EMPTY_BYTES } from '../../base/index.js';
+import {
+  hasWord,
+  INT64_MAX,
+  int64At,
+  isWord,
+  lengthOf,
+  parseInteger,
+  reject,
+  SYNTAX_ERROR,
+  wordAt,
+  type Arguments,
+} from '../encoding/arguments.js';
+import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
+import { putArray, putInt, putNil } from '../encoding/result.js';
+import { BAD_BIT_OFFSET, checkBitOffset } from './bitmaps.js';
+import type { CommandContext } from './command-context.js';
+import { key, type CommandDefinition, type Growth } from './command.js';
+
+/** Bounds the time that one command takes. */
+const ACTIONS_MAX = 10_000;
+/** An action computes with 64-bit integers. */
+const ACTION_STEPS = 150;
+const FIRST_ACTION_AT = 2;
+const KINDS = ['get', 'set', 'incrby'] as const;
+/** What happens to a number that doesn't fit: its highest bits are lost, it stays at the limit, or nothing is written. */
+const OVERFLOWS = ['wrap', 'sat', 'fail'] as const;
+const HASH = 35;
+const LOWER_I = 105;
+const LOWER_U = 117;
+const BAD_TYPE =
+  'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.';
+
+/** The action that `readAction` read last. */
+const action = { kind: 'get', overflow: 'wrap', isSigned: false, bits: 0, offset: 0, amount: 0n };
+/** What `checkActions` found: the bytes of the value that the actions touch and that they write, as half-open ranges. */
+const span = { count: 0, from: 0, to: 0, writtenFrom: 0, writtenTo: 0 };
+/** Holds the touched bytes if they are few. */
+const keptPart = new Uint8Array(1024);
+
+/** Reads the next action from argument `at` on. Returns the argument after it, or -1 if there is no action left. */
+function readAction(args: Arguments, at: number): number {
+  if (at === FIRST_ACTION_AT) action.overflow = 'wrap';
+  for (; at + 1 < args.count && isWord(args, at, 'overflow'); at += 2)
+    action.overflow = wordAt(args, at + 1, OVERFLOWS) ?? reject('ERR Invalid OVERFLOW type specified');
+  if (at === args.count) return -1;
+  action.kind = wordAt(args, at, KINDS) ?? reject(SYNTAX_ERROR);
+  const end = at + (action.kind === 'get' ? 3 : 4);
+  if (end > args.count) reject(SYNTAX_ERROR);
+
+  const letter = firstByteOf(args, at + 1);
+  action.isSigned = letter === LOWER_I;
+  if (!action.isSigned && letter !== LOWER_U) reject(BAD_TYPE);
+  action.bits = parseInteger(args.bytes, args.start(at + 1) + 1, args.end(at + 1));
+  if (!(action.bits >= 1 && action.bits <= (action.isSigned ? 64 : 63))) reject(BAD_TYPE);
+
+  // After a `#` the offset counts fields of this size.
+  const inFields = firstByteOf(args, at + 2) === HASH;
+  const offset = parseInteger(args.bytes, args.start(at + 2) + (inFields ? 1 : 0), args.end(at + 2));
+  action.offset = checkBitOffset(inFields ? offset * action.bits : offset);
+  if (action.kind === 'get') return end;
+  checkBitOffset(action.offset + action.bits - 1, GROWN_VALUE_BYTES_MAX);
+  action.amount = BigInt(int64At(args, at + 3));
+  return end;
+}
+
+function firstByteOf(args: Arguments, at: number): number | undefined {
+  return lengthOf(args, at) > 0 ? args.bytes[args.start(at)] : undefined;
+}
+
+/** Checks all actions, and fills `span`. */
+function checkActions(args: Arguments): void {
+  span.from = span.writtenFrom = Infinity;
+  span.count = span.to = span.writtenTo = 0;
+  for (let at = FIRST_ACTION_AT; (at = readAction(args, at)) >= 0;) {
+    if (++span.count > ACTIONS_MAX) reject(`ERR more than ${ACTIONS_MAX} operations in one BITFIELD`);
+    const from = Math.floor(action.offset / 8);
+    const to = Math.floor((action.offset + action.bits - 1) / 8) + 1;
+    span.from = Math.min(span.from, from);
+    span.to = Math.max(span.to, to);
+    if (action.kind === 'get') continue;
+    span.writtenFrom = Math.min(span.writtenFrom, from);
+    span.writtenTo = Math.max(span.writtenTo, to);
+  }
+}
+
+function growthOfBitfield(growth: Growth, args: Arguments): void {
+  checkActions(args);
+  if (span.writtenTo > 0) growth.extend(1, span.writtenTo, BAD_BIT_OFFSET);
+}
+
+/** Writes change a copy of the part that the actions touch, and then that part is stored. */
+function runBitfield(c: CommandContext): void {
+  c.state.work.charge(Math.min(Math.ceil(c.args.count / 4), ACTIONS_MAX) * ACTION_STEPS);
+  checkActions(c.args);
+  const { from, to, writtenFrom, writtenTo } = span;
+  if (writtenTo > 0 && !c.isWrite) reject('ERR BITFIELD_RO only supports the GET subcommand');
+  if (writtenTo > c.grownBytesMax) reject(BAD_BIT_OFFSET);
+  const exists = c.find(1);
+  const value = exists ? c.foundValue : EMPTY_BYTES;
+  if (writtenTo === 0) return void runActions(c, value, 0, value.length);
+
+  const length = Math.min(to, Math.max(value.length, writtenTo)) - from;
+  c.chargeBytes(length);
+  const part = length > keptPart.length ? new Uint8Array(length) : keptPart.fill(0, 0, length);
+  part.set(value.subarray(from, from + length));
+  const writes = runActions(c, part, from, length);
+  if (writes > 0 || writtenTo > value.length)
+    c.storePart(exists, writtenFrom, part, writtenFrom - from, writtenTo - from);
+}
+
+/**
+ * Runs the actions on `part[0, length)`, which starts at byte `from` of the value and is followed by zeros. Writes the result,
+ * and returns the number of fields that were written.
+ */
+function runActions({ args, out }: CommandContext, part: Uint8Array, from: number, length: number): number {
+  let writes = 0;
+  putArray(out, span.count);
+  for (let at = FIRST_ACTION_AT; (at = readAction(args, at)) >= 0;) {
+    action.offset -= from * 8;
+    const { kind, overflow } = action;
+    const old = readField(part, length);
+    if (kind === 'get') {
+      putInt(out, old);
+      continue;
+    }
+    const wanted = kind === 'set' ? amountToSet() : old + action.amount;
+    const fitting = fit(wanted, overflow === 'sat');
+    if (fitting !== wanted && overflow === 'fail') {
+      putNil(out);
+      continue;
+    }
+    writeField(part, fitting);
+    putInt(out, kind === 'set' ? old : fitting);
+    writes++;
+  }
+  return writes;
+}
+
+/** A negative number for a field without a sign counts as one above 2^63, as in Redis. */
+function amountToSet(): bigint {
+  return action.isSigned ? action.amount : BigInt.asUintN(64, action.amount);
+}
+
+/** The number itself if the field of the action can hold it. Else the nearest one that it can hold, or the lowest bits. */
+function fit(number: bigint, saturates: boolean): bigint {
+  const { kind, isSigned, bits } = action;
+  if (!saturates) return isSigned ? BigInt.asIntN(bits, number) : BigInt.asUintN(bits, number);
+  const lowest = isSigned ? -(1n << BigInt(bits - 1)) : 0n;
+  const highest = (1n << BigInt(isSigned ? bits - 1 : bits)) - 1n;
+  // Redis subtracts 64-bit numbers here, so to it the lowest of them are too high for a smaller field.
+  if (kind === 'set' && isSigned && bits < 64 && highest - number > INT64_MAX) return highest;
+  if (number < lowest) return lowest;
+  return number > highest ? highest : number;
+}
+
+/** The field of the action in `part[0, length)`, which is followed by zeros. */
+function readField(part: Uint8Array, length: number): bigint {
+  const { isSigned, bits, offset } = action;
+  const lastByte = Math.floor((offset + bits - 1) / 8);
+  let number = 0n;
+  for (let at = Math.floor(offset / 8); at <= lastByte; at++) {
+    number = (number << 8n) | BigInt(at < length ? (part[at] as number) : 0);
+  }
+  number >>= BigInt(7 - ((offset + bits - 1) % 8));
+  return isSigned ? BigInt.asIntN(bits, number) : BigInt.asUintN(bits, number);
+}
+
+/** Writes the field of the action from its lowest bit to its highest. */
+function writeField(part: Uint8Array, number: bigint): void {
+  const { bits, offset } = action;
+  const unsigned = BigInt.asUintN(64, number);
+  let word = Number(unsigned & 0xffffffffn);
+  for (let i = 0; i < bits; i++) {
+    if (i === 32) word = Number(unsigned >> 32n);
+    const position = offset + bits - 1 - i;
+    const at = Math.floor(position / 8);
+    const mask = 0x80 >>> (position % 8);
+    const isSet = ((word >>> (i & 31)) & 1) === 1;
+    part[at] = isSet ? (part[at] as number) | mask : (part[at] as number) & ~mask;
+  }
+}
+
+const WRITING_KINDS: readonly string[] = ['set', 'incrby'];
+const READ_AND_WRITTEN: readonly string[] = ['RW', 'access', 'update'];
+const ONLY_READ: readonly string[] = ['RO', 'access'];
+const BITFIELD = {
+  arity: -2,
+  group: 'bitmap',
+  complexity: 'O(N) for N operations, and for the length of a value that is written',
+  run: runBitfield,
+} as const;
+
+export const BITFIELD_COMMANDS: readonly CommandDefinition[] = [
+  {
+    ...BITFIELD,
+    id: 205,
+    name: 'bitfield',
+    flags: ['write', 'denyoom'],
+    keys: [key(1, 'RW access update variable_flags')],
+    keyFlags: (args) => (hasWord(args, FIRST_ACTION_AT, WRITING_KINDS) ? READ_AND_WRITTEN : ONLY_READ),
+    since: '3.2.0',
+    summary: 'Read and write integers of any number of bits in a value',
+    growth: growthOfBitfield,
+  },
+  {
+    ...BITFIELD,
+    id: 206,
+    name: 'bitfield_ro',
+    flags: ['readonly', 'fast'],
+    keys: [key(1, 'RO access')],
+    since: '6.0.0',
+    summary: 'Read integers of any number of bits in a value',
+  },
+];

@@ -1,0 +1,349 @@
+/**
+ * The definition of a command, and everything that is derived from it: what COMMAND reports, where its keys are, which
+ * rights it needs, and how large it may be (docs/decisions/0086-command-registry.md).
+ */
+import { KNOWN_VERSIONS, MatchBudget } from '../../base/index.js';
+import { KeyUse, type Act, type Grant, type Permissions } from '../acl/index.js';
+import { isWord, lengthOf, parseInteger, type Arguments } from '../encoding/arguments.js';
+import type { RestOfWork } from '../work/work-budget.js';
+import type { CommandContext } from './command-context.js';
+
+/** What Redis' COMMAND reports about a command. `redis-cli command info NAME` shows the values to use. */
+export interface CommandFacts {
+  /** In lower case; `container|name` for a subcommand. */
+  readonly name: string;
+  /** The number of arguments, including the name: exactly n, or at least n if it is -n. */
+  readonly arity: number;
+  /** A data command has either `write` or `readonly`, which decides whether it goes through the log. */
+  readonly flags: readonly string[];
+  readonly keys?: readonly KeySpec[];
+  /** ACL categories beyond those that follow from the flags. Default: the one for `group`. */
+  readonly categories?: readonly string[];
+  readonly tips?: readonly string[];
+  /** For a key with `variable_flags`: its flags for these arguments. ACL checks use them too. */
+  readonly keyFlags?: (args: Arguments) => readonly string[];
+  /** Replaces the ACL check of the keys, for a command that touches keys or channels that `keys` doesn't describe. */
+  readonly checkAccess?: AccessCheck | undefined;
+}
+
+/** What COMMAND DOCS and docs/commands.md show. */
+export interface CommandDocs {
+  /** The group in Redis' documentation. */
+  readonly group: string;
+  /** The Redis version that introduced the command. */
+  readonly since: string;
+  readonly summary: string;
+  /** Default: `O(1)`. */
+  readonly complexity?: string;
+}
+
+/** A command that runs on a shard. Every optional field has a safe default. */
+export interface CommandDefinition extends CommandFacts, CommandDocs {
+  /** Identifies the command in the log, so it must never change or be reused. From 1 to 65,535. */
+  readonly id: number;
+  /** The cluster version that introduced the command. Default: the oldest one. */
+  readonly clusterVersion?: number;
+  /** The command has no Redis name, and only the server's own code calls it. */
+  readonly isInternal?: true;
+  /**
+   * Declares the most that the command adds to the key in argument `keyAt`; called for each key that it may write. Null if it
+   * adds nothing, and so must run even when memory is full. Default: the size of the key's arguments is added to its value.
+   * @throws ArgumentError The command then counts as adding nothing, so `run` must reject the same arguments.
+   */
+  readonly growth?: ((growth: Growth, args: Arguments, keyAt: number) => void) | null;
+  /**
+   * Splits the command by shard, or sends it to all shards if it has no keys, and joins the results: as the sum of integers,
+   * as OK, or as an array in the order of the keys. Default: all keys must be in one shard, or the reply is CROSSSLOT.
+   */
+  readonly acrossShards?: Join;
+  /** The error for clients of Redis Cluster, or '' if they may send these arguments. */
+  readonly clusterModeError?: (args: Arguments) => string;
+  /** For a read without keys: the argument with a pattern that all keys in its reply match; 0 for none. */
+  readonly patternAt?: (args: Arguments) => number;
+  /** Which cache metrics count the command. Default: none. */
+  readonly metric?: 'get' | 'put' | 'delete';
+  /** The reply contains values, so connections limit how many such commands are in flight. */
+  readonly returnsValues?: true;
+  /** The command may take a value from its key without freeing its memory. Default: if it has several key specs. */
+  readonly movesValues?: true;
+  /** `quorate explain` shows who sent it. Default: if its first key has the flag `delete`. */
+  readonly isDeleting?: true;
+  /**
+   * Runs on every replica, and again after a restart, so it must be deterministic. The arity and the keys' slots have been
+   * checked. It appends exactly one result to `c.out`. It may throw `ArgumentError`, and whatever the context's methods throw,
+   * but only before its first change. Long work returns a generator that yields whenever `c.state.work.shouldPause`.
+   */
+  readonly run: (c: CommandContext) => RestOfWork;
+}
+
+export type Join = 'sum' | 'ok' | 'array';
+
+/** Takes a command's declaration of what it writes (growth.ts). Keys are given as the indexes of their arguments. */
+export interface Growth {
+  /** The key gets a value of exactly this length. */
+  replace(keyAt: number, valueBytes: number): void;
+  append(keyAt: number, addedBytes: number): void;
+  /**
+   * The value stays as long as it is, or becomes at most `valueBytes` long. With `tooLongError`, the client's node replies
+   * with that error if `valueBytes` exceeds its `limits.valueBytesMax`.
+   */
+  extend(keyAt: number, valueBytes: number, tooLongError?: string): void;
+  /** The target gets the source's value. `database` is the target's; default: the command's. */
+  copy(sourceAt: number, targetAt: number, isMove: boolean, database?: number): void;
+  /** The current length of the key's value; 0 if it is absent or not known. */
+  valueLengthOf(keyAt: number): number;
+}
+
+// Keys.
+
+/** Which arguments are keys, and what the command does with them: one of Redis' key specifications. */
+export interface KeySpec {
+  readonly flags: readonly string[];
+  readonly firstAt: number;
+  /** Counted from the first key, or from the end of the command if it is negative. */
+  readonly last: number;
+  readonly step: number;
+  /** The argument at `firstAt` is the number of keys that follow. */
+  readonly isCounted: boolean;
+  /** The `KeyUse` that an ACL pattern must allow. */
+  readonly uses: number;
+  /** Whether the command may store something under these keys. */
+  readonly isWritten: boolean;
+}
+
+/** The key in argument `at`, and the `more` keys after it. `flags` are Redis', such as `RW access update`. */
+export function key(at: number, flags: string, more = 0): KeySpec {
+  const list = flags.split(' ');
+  const isWritten = list.includes('RW') || list.includes('OW');
+  return { flags: list, firstAt: at, last: more, step: 1, isCounted: false, uses: usesOf(list), isWritten };
+}
+
+/** Every `step`-th argument from `at` to the end. */
+export function keysFrom(at: number, flags: string, step = 1): KeySpec {
+  return { ...key(at, flags, -1), step };
+}
+
+/** As many keys as argument `countAt` says, right after it and `step` arguments apart. */
+export function countedKeys(countAt: number, flags: string, step = 1): KeySpec {
+  return { ...key(countAt, flags), step, isCounted: true };
+}
+
+export function firstKeyAt({ firstAt, isCounted }: KeySpec): number {
+  return isCounted ? firstAt + 1 : firstAt;
+}
+
+/** Never past the last argument. It is below `firstKeyAt` if there are no keys. */
+export function lastKeyAt({ firstAt, last, step, isCounted }: KeySpec, args: Arguments): number {
+  if (last < 0) return args.count + last;
+  if (!isCounted || firstAt >= args.count) return Math.min(firstAt + last, args.count - 1);
+  const count = parseInteger(args.bytes, args.start(firstAt), args.end(firstAt)) || 0;
+  return Math.min(firstAt + 1 + (count - 1) * step, args.count - 1);
+}
+
+function usesOf(flags: readonly string[]): number {
+  const writes = flags.includes('insert') || flags.includes('update') || flags.includes('delete');
+  return (flags.includes('access') ? KeyUse.read : 0) | (writes ? KeyUse.write : 0);
+}
+
+// Rights.
+
+/** Results of `Command.check`. Any other result is the index of the key or channel that is not allowed. */
+export const Verdict = { allowed: -1, commandDenied: -2, otherKeysDenied: -3, tooMuchWork: -4 } as const;
+
+/** Returns a `Verdict`. It must not allocate. */
+export type AccessCheck = (grant: Grant, args: Arguments, budget: MatchBudget) => number;
+
+/** For a command that touches any key. Redis lets every user list and flush all keys; here key patterns apply. */
+export function allKeys(uses: number): AccessCheck {
+  return (grant) => (grant.allowsAllKeys(uses) ? Verdict.allowed : Verdict.otherKeysDenied);
+}
+
+/** Whether the user may see the names of all keys that match the pattern or prefix in argument `at`. */
+export function allowsNamesLike(grant: Grant, args: Arguments, at: number, budget: MatchBudget): boolean {
+  return grant.allowsKeysLike(KeyUse.none, args.bytes, args.start(at), args.end(at), budget);
+}
+
+/** All ACL categories, in Redis' order. */
+export const CATEGORIES: readonly string[] = (
+  'keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking ' +
+  'dangerous connection transaction scripting'
+).split(' ');
+
+function categoriesOf(flags: readonly string[], others: readonly string[]): string[] {
+  const found = new Set(others);
+  const has = (flag: string): boolean => flags.includes(flag);
+  if (has('write')) found.add('write');
+  if (has('readonly') && !found.has('scripting')) found.add('read');
+  if (has('admin')) found.add('admin').add('dangerous');
+  if (has('pubsub')) found.add('pubsub');
+  if (has('blocking')) found.add('blocking');
+  found.add(has('fast') ? 'fast' : 'slow');
+  return CATEGORIES.filter((category) => found.has(category));
+}
+
+// Sizes. A command is checked, split and encoded in one turn of the event loop, and these limits bound that work. They also
+// apply to `redis.call`, so changing one needs a new cluster version.
+
+/** Arguments of a command on keys or channels, or of a script. */
+export const DATA_ARGUMENTS_MAX = 256 * 1024;
+/** The same where each one goes into a table or to other nodes: PUBSUB, SCRIPT, and reads under CLIENT TRACKING. */
+export const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
+/** Arguments of any other command. Each one may cost a search or a long reply, as in CONFIG GET or COMMAND INFO. */
+export const OTHER_ARGUMENTS_MAX = 1024;
+/** Keys or channels of one command, and their total size. Unlike values, they are hashed and matched byte by byte. */
+export const NAMES_MAX = 128 * 1024;
+export const NAMES_BYTES_MAX = 4 * 1024 * 1024;
+/** The total size where `LOOKUP_ARGUMENTS_MAX` applies. */
+export const LOOKUP_BYTES_MAX = 1024 * 1024;
+const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
+
+/** One row of the registry: a data command, a command that a node answers itself, or a container of subcommands. */
+export class Command implements Act {
+  readonly name: string;
+  /** For a subcommand, the two parts of its name. Otherwise both are the name. */
+  readonly container: string;
+  readonly word: string;
+  readonly arity: number;
+  readonly flags: readonly string[];
+  readonly categories: readonly string[];
+  readonly tips: readonly string[];
+  /** What decides the slot in Redis Cluster: `keys`, and the names of shard channels. */
+  readonly keySpecs: readonly KeySpec[];
+  readonly keys: readonly KeySpec[];
+  /** The index of the key, for a command that always has exactly one; else 0. */
+  readonly onlyKeyAt: number;
+  readonly subcommands: Command[] = [];
+  /** 0 unless it is a data command. */
+  readonly id: number;
+  readonly clusterVersion: number;
+  readonly isWrite: boolean;
+  readonly needsLogin: boolean;
+  readonly isDeleting: boolean;
+  readonly keyFlags: CommandFacts['keyFlags'];
+  private readonly checkAccess: AccessCheck | undefined;
+
+  /** `definition` is null unless it is a data command. */
+  constructor(
+    facts: CommandFacts,
+    readonly definition: CommandDefinition | null,
+  ) {
+    const { name, flags, keys = [] } = facts;
+    const group = definition?.group ?? '';
+    this.name = name;
+    [this.container = name, this.word = name] = name.split('|');
+    this.arity = facts.arity;
+    this.flags = flags;
+    this.categories = categoriesOf(flags, facts.categories ?? [group === 'generic' ? 'keyspace' : group]);
+    this.tips = facts.tips ?? [];
+    this.keySpecs = keys;
+    this.keys = keys.filter((spec) => !spec.flags.includes('not_key'));
+    const [first] = this.keys;
+    this.onlyKeyAt = this.keys.length === 1 && first?.last === 0 && !first.isCounted ? first.firstAt : 0;
+    this.id = definition?.id ?? 0;
+    this.clusterVersion = definition?.clusterVersion ?? KNOWN_VERSIONS.min;
+    this.isWrite = flags.includes('write');
+    this.needsLogin = !flags.includes('no_auth');
+    this.isDeleting = definition?.isDeleting ?? first?.flags.includes('delete') ?? false;
+    this.keyFlags = facts.keyFlags;
+    this.checkAccess = facts.checkAccess;
+  }
+
+  /** Whether `count` arguments, including the name, fit the arity. */
+  fitsArity(count: number): boolean {
+    return this.arity >= 0 ? count === this.arity : count >= -this.arity;
+  }
+
+  /** Whether a last list of keys is complete: MSET needs a value for each key. Redis checks this after queuing. */
+  hasWholeKeys(count: number): boolean {
+    const spec = this.keys[this.keys.length - 1];
+    return spec === undefined || spec.last >= 0 || (count + spec.last + 1 - spec.firstAt) % spec.step === 0;
+  }
+
+  /** The subcommand that the arguments name, or else this command. */
+  resolve(args: Arguments): Command {
+    if (this.subcommands.length === 0 || args.count < 2) return this;
+    for (const subcommand of this.subcommands) if (isWord(args, 1, subcommand.word)) return subcommand;
+    return this;
+  }
+
+  /** The index of the first key in these arguments; 0 if there is none. */
+  firstKeyIn(args: Arguments): number {
+    for (const spec of this.keys) if (firstKeyAt(spec) <= lastKeyAt(spec, args)) return firstKeyAt(spec);
+    return 0;
+  }
+
+  /**
+   * Checks the command against a user's ACL rules, and returns a `Verdict`. It allocates nothing. The steps that it adds to
+   * `budget` depend only on the rules and the arguments.
+   */
+  check(permissions: Permissions, args: Arguments, budget = resetBudget()): number {
+    if (permissions.allowsEverything || !this.needsLogin) return Verdict.allowed;
+    let verdict: number = Verdict.commandDenied;
+    for (const grant of permissions.grantsFor(this)) {
+      verdict = this.checkAccess?.(grant, args, budget) ?? this.checkKeys(grant, args, budget);
+      if (verdict === Verdict.allowed) break;
+      if (budget.isSpent) return Verdict.tooMuchWork;
+    }
+    return verdict;
+  }
+
+  /** What a verdict of `check` denies. */
+  reasonOf(verdict: number): 'command' | 'key' | 'channel' {
+    if (verdict === Verdict.commandDenied) return 'command';
+    return this.categories.includes('pubsub') ? 'channel' : 'key';
+  }
+
+  private checkKeys(grant: Grant, args: Arguments, budget: MatchBudget): number {
+    for (const spec of this.keys) {
+      const uses = this.keyFlags === undefined ? spec.uses : usesOf(this.keyFlags(args));
+      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+        if (!grant.allowsKey(uses, args.bytes, args.start(at), args.end(at), budget)) return at;
+      }
+    }
+    return Verdict.allowed;
+  }
+
+  /**
+   * The error for more arguments, keys or channels than one turn can handle; else ''. `isTracked`: the client has the keys
+   * that it reads remembered (CLIENT TRACKING).
+   */
+  sizeErrorOf(args: Arguments, isTracked = false): string {
+    if (args.count <= OTHER_ARGUMENTS_MAX && args.end(args.count - 1) - args.start(0) <= LOOKUP_BYTES_MAX)
+      return '';
+    const isData = this.id !== 0 || this.categories.some((category) => DATA_CATEGORIES.includes(category));
+    const isLookup = this.word !== this.name || (isTracked && this.readsKeys);
+    const countMax = !isData ? OTHER_ARGUMENTS_MAX : isLookup ? LOOKUP_ARGUMENTS_MAX : DATA_ARGUMENTS_MAX;
+    if (args.count > countMax)
+      return `ERR too many arguments for '${this.container}' command: the limit is ${countMax}`;
+    const bytesMax = countMax === LOOKUP_ARGUMENTS_MAX ? LOOKUP_BYTES_MAX : NAMES_BYTES_MAX;
+    if (this.categories.includes('pubsub'))
+      return namesErrorOf(args, 1, this.name.endsWith('publish') ? 1 : args.count - 1, 1, bytesMax);
+    for (const spec of this.keys) {
+      const error = namesErrorOf(args, firstKeyAt(spec), lastKeyAt(spec, args), spec.step, bytesMax);
+      if (error !== '') return error;
+    }
+    return '';
+  }
+
+  /** Whether a client may cache what the command returns about its keys. */
+  get readsKeys(): boolean {
+    return this.flags.includes('readonly') || this.categories.includes('scripting');
+  }
+}
+
+const sharedBudget = new MatchBudget();
+
+function resetBudget(): MatchBudget {
+  sharedBudget.reset();
+  return sharedBudget;
+}
+
+function namesErrorOf(args: Arguments, first: number, last: number, step: number, bytesMax: number): string {
+  if ((last - first) / step >= NAMES_MAX)
+    return `ERR too many keys or channels in one command: the limit is ${NAMES_MAX}`;
+  let bytes = 0;
+  for (let at = first; at <= last; at += step) bytes += lengthOf(args, at);
+  return bytes > bytesMax
+    ? `ERR the keys or channels of this command are too long: the limit is ${bytesMax} bytes in total`
+    : '';
+}

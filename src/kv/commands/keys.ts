@@ -1,0 +1,544 @@
+/** Commands on keys of any type. Those on all keys are in keyspace.ts, and DUMP and RESTORE in dump.ts. */
+import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
+import {
+  INT64_MIN,
+  int64At,
+  integerAt,
+  isWord,
+  NOT_AN_INTEGER,
+  parseInt64,
+  parseInteger,
+  reject,
+  SYNTAX_ERROR,
+  textOf,
+  type Arguments,
+} from '../encoding/arguments.js';
+import { DATABASE_COUNT } from '../encoding/command-encoding.js';
+import {
+  KvError,
+  putArray,
+  putError,
+  putInt,
+  putNil,
+  putOk,
+  putString,
+  putText,
+} from '../encoding/result.js';
+import { chargeOfItem } from '../eviction/budget.js';
+import { Item } from '../table/item.js';
+import { stepsForWrite } from '../work/command-costs.js';
+import { EXPIRY_MS_MAX, invalidExpireText, type CommandContext } from './command-context.js';
+import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
+
+// DEL and EXISTS.
+
+function deleteAndCount(c: CommandContext, keyAt: number): void {
+  if (!c.find(keyAt)) return;
+  c.deleteFound();
+  c.tally++;
+}
+
+/** A key that is named twice counts twice. */
+function countIfFound(c: CommandContext, keyAt: number): void {
+  if (c.find(keyAt)) c.tally++;
+}
+
+function putTally(c: CommandContext): void {
+  putInt(c.out, c.tally);
+}
+
+// Expiry. Every change of it gives the item a new version.
+
+const ABSENT = -2;
+const NEVER = -1;
+
+/** Gives the item that was found an expiry, or deletes it if that is in the past. */
+export function expireFound(c: CommandContext, expiryMs: number): void {
+  if (expiryMs <= c.state.timestampMs) c.deleteFound();
+  else rewriteFound(c, expiryMs);
+}
+
+/** Removes the expiry of the item that was found. Returns false if it has none, or a rule requires one. */
+export function persistFound(c: CommandContext): boolean {
+  const { found, rules } = c.state;
+  if (found.expiryMs === 0 || !rules.mayPersist(found)) return false;
+  rewriteFound(c, 0);
+  return true;
+}
+
+/** The item is stored again, at a cost that grows with its value. */
+function rewriteFound({ state }: CommandContext, expiryMs: number): void {
+  state.work.ensure(stepsForWrite(state.found));
+  state.putFoundWithExpiry(expiryMs);
+}
+
+/**
+ * The time to live of the item that was found; -1 without an expiry. It counts from the later of the applied timestamp and
+ * the leader's clock, because the timestamp of a shard without writes doesn't advance. An item that is expired by the leader's
+ * clock has set `needsTime`, and then this result is discarded.
+ */
+export function ttlMsOfFound({ state, nowMs }: CommandContext): number {
+  const { expiryMs } = state.found;
+  return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - Math.max(nowMs, state.timestampMs));
+}
+
+/** By the wall clock. */
+function expiryMsOfFound({ state, aheadOfWallMs }: CommandContext): number {
+  const { expiryMs } = state.found;
+  return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - aheadOfWallMs);
+}
+
+/** Seconds are rounded, as in Redis. */
+function putTime(c: CommandContext, timeMsOfFound: (c: CommandContext) => number, unitMs: number): void {
+  const timeMs = c.find(1) ? timeMsOfFound(c) : ABSENT;
+  putInt(c.out, timeMs < 0 || unitMs === 1 ? timeMs : Math.floor((timeMs + unitMs / 2) / unitMs));
+}
+
+/** For GT and LT, a key without an expiry counts as one that never expires. */
+function runExpire(c: CommandContext, unitMs: number, isAbsolute: boolean): void {
+  const { args } = c;
+  let nx = false;
+  let xx = false;
+  let gt = false;
+  let lt = false;
+  for (let at = 3; at < args.count; at++) {
+    if (isWord(args, at, 'nx')) nx = true;
+    else if (isWord(args, at, 'xx')) xx = true;
+    else if (isWord(args, at, 'gt')) gt = true;
+    else if (isWord(args, at, 'lt')) lt = true;
+    else reject(`ERR Unsupported option ${textOf(args, at)}`);
+  }
+  if (nx && (xx || gt || lt)) reject('ERR NX and XX, GT or LT options at the same time are not compatible');
+  if (gt && lt) reject('ERR GT and LT options at the same time are not compatible');
+  const time = int64At(args, 2);
+  const timeMs = Number(time) * unitMs;
+  // Redis keeps times as 64-bit integers of milliseconds.
+  if (timeMs > EXPIRY_MS_MAX || (time < 0 && BigInt(time) * BigInt(unitMs) < INT64_MIN))
+    reject(invalidExpireText(c.name));
+  const expiryMs = c.expiryOf(timeMs, isAbsolute);
+
+  if (!c.find(1)) return putInt(c.out, 0);
+  const presentMs = c.state.found.expiryMs || Infinity;
+  const isRefused =
+    (presentMs === Infinity ? xx : nx) || (gt && expiryMs <= presentMs) || (lt && expiryMs >= presentMs);
+  if (!isRefused) expireFound(c, expiryMs);
+  putInt(c.out, isRefused ? 0 : 1);
+}
+
+// COPY, RENAME and MOVE.
+
+const INT32_MIN = -(2 ** 31);
+const INT32_MAX = 2 ** 31 - 1;
+const SAME_OBJECT = 'ERR source and destination objects are the same';
+
+/**
+ * The 32-bit integer in argument `at`, which should be the number of a database.
+ * @throws ArgumentError
+ */
+export function int32At(args: Arguments, at: number, errorText = ''): number {
+  const number = integerAt(args, at, errorText || NOT_AN_INTEGER);
+  if (number >= INT32_MIN && number <= INT32_MAX) return number;
+  return reject(errorText || `ERR value is out of range, value must between ${INT32_MIN} and ${INT32_MAX}`);
+}
+
+/** @throws ArgumentError unless there is such a database. */
+export function checkDatabase(database: number): number {
+  return database >= 0 && database < DATABASE_COUNT ? database : reject('ERR DB index is out of range');
+}
+
+/** The key and the length of the item that is being moved, for the rules of its prefix. */
+const moved = new Item();
+
+/**
+ * Copies the value that was found under the key in argument 1, with its expiry, to another key. Returns whether it did, or
+ * null after writing an error. A key that is moved to itself stays as it is, which counts as a success only with `replaces`.
+ */
+function copyFound(
+  c: CommandContext,
+  targetAt: number,
+  database: number,
+  replaces: boolean,
+  isMove: boolean,
+): boolean | null {
+  const { args, state } = c;
+  const { found, draft } = state;
+  const { version, isCold } = found;
+  const length = c.foundLength;
+  const sourceDatabase = state.database;
+  draft.setValue(found.valueBytes, found.valueStart, found.valueEnd);
+  draft.expiryMs = found.expiryMs;
+  try {
+    state.select(database);
+    const exists = c.find(targetAt);
+    if (exists && (found.version === version || !replaces)) return replaces;
+    // A key that is moved takes no more memory, unless it comes from disk.
+    if ((!isMove || isCold) && !c.hasMemoryFor(length)) {
+      putError(c.out, KvError.outOfMemory);
+      return null;
+    }
+    c.chargeBytes(length);
+    draft.setKey(args.bytes, args.start(targetAt), args.end(targetAt));
+    moved.setKey(args.bytes, args.start(1), args.end(1));
+    moved.setValue(EMPTY_BYTES, 0, length);
+    state.putDraft(isMove ? moved : null);
+  } finally {
+    moved.release();
+    draft.release();
+    state.select(sourceDatabase);
+  }
+  if (isMove && c.find(1)) c.deleteFound();
+  return true;
+}
+
+function putFlag(c: CommandContext, isDone: boolean | null): void {
+  if (isDone !== null) putInt(c.out, isDone ? 1 : 0);
+}
+
+function runRename(c: CommandContext, replaces: boolean): void {
+  if (!c.find(1)) return putError(c.out, KvError.noSuchKey);
+  const isDone = copyFound(c, 2, c.state.database, replaces, true);
+  if (!replaces) putFlag(c, isDone);
+  else if (isDone) putOk(c.out);
+}
+
+function copyOptionsOf(args: Arguments): { replaces: boolean; database: number | undefined } {
+  let replaces = false;
+  let database: number | undefined;
+  for (let at = 3; at < args.count; at++) {
+    if (isWord(args, at, 'replace')) replaces = true;
+    else if (isWord(args, at, 'db') && at + 1 < args.count) database = checkDatabase(int32At(args, ++at));
+    else reject(SYNTAX_ERROR);
+  }
+  return { replaces, database };
+}
+
+function runCopy(c: CommandContext): void {
+  const { args } = c;
+  const { replaces, database = c.state.database } = copyOptionsOf(args);
+  const isSameKey = equalBytes(
+    args.bytes,
+    args.bytes,
+    args.start(1),
+    args.end(1),
+    args.start(2),
+    args.end(2),
+  );
+  if (isSameKey && database === c.state.database) reject(SAME_OBJECT);
+  putFlag(c, c.find(1) && copyFound(c, 2, database, replaces, false));
+}
+
+function clusterModeErrorOfCopy(args: Arguments): string {
+  for (let at = 3; at + 1 < args.count; at++) {
+    if (isWord(args, at, 'db') && parseInteger(args.bytes, args.start(at + 1), args.end(at + 1)) > 0)
+      return 'ERR Copying to another database is not allowed in cluster mode';
+  }
+  return '';
+}
+
+function runMove(c: CommandContext): void {
+  const database = checkDatabase(int32At(c.args, 2));
+  if (database === c.state.database) reject(SAME_OBJECT);
+  putFlag(c, c.find(1) && copyFound(c, 1, database, false, true));
+}
+
+// OBJECT and MEMORY USAGE.
+
+/** Redis stores longer strings apart from their headers. */
+const EMBEDDED_BYTES_MAX = 44;
+
+/** Runs `put` for the key in argument `keyAt`, if it exists. This doesn't count as a use of the key. */
+function inspect(put: (c: CommandContext) => void, keyAt = 2): (c: CommandContext) => void {
+  return (c) => {
+    c.state.countReads(false);
+    if (c.find(keyAt)) put(c);
+    else putNil(c.out);
+  };
+}
+
+/** Redis' names for a value that was just set. */
+function putEncoding(c: CommandContext): void {
+  const { valueBytes, valueStart, valueEnd } = c.state.found;
+  if (parseInt64(valueBytes, valueStart, valueEnd) !== null) putString(c.out, 'int');
+  else putString(c.out, c.foundLength <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw');
+}
+
+/**
+ * Each replica counts uses by itself, from the shard's first eviction on. They are not part of the state, so a transaction
+ * or a script that may write never sees them.
+ */
+function putFrequency({ state, local, out }: CommandContext): void {
+  if (local?.state.countsUses !== true) putError(out, KvError.frequencyNotCounted);
+  else putInt(out, local.state.evictor?.frequencyOf(state.found.hash) ?? 0);
+}
+
+const putMemoryUsage = inspect((c) => putInt(c.out, chargeOfItem(c.state.found)));
+
+/** SAMPLES is for values with many members; a string needs none. */
+function runMemoryUsage(c: CommandContext): void {
+  const { args } = c;
+  for (let at = 3; at < args.count; at += 2) {
+    if (!isWord(args, at, 'samples') || at + 1 === args.count || integerAt(args, at + 1) < 0)
+      reject(SYNTAX_ERROR);
+  }
+  putMemoryUsage(c);
+}
+
+const OBJECT_HELP = [
+  'OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:',
+  'ENCODING <key>',
+  '    Return the kind of internal representation used in order to store the value',
+  '    associated with a <key>.',
+  'FREQ <key>',
+  '    Return the access frequency index of the <key>. The returned integer is',
+  '    proportional to the logarithm of the recent access frequency of the key.',
+  'IDLETIME <key>',
+  '    Return the idle time of the <key>, that is the approximated number of',
+  '    seconds elapsed since the last access to the key.',
+  'REFCOUNT <key>',
+  '    Return the number of references of the value associated with the specified',
+  '    <key>.',
+  'HELP',
+  '    Prints this help.',
+];
+
+// Definitions.
+
+const GENERIC = { group: 'generic', since: '1.0.0' } as const;
+const MANY = {
+  ...GENERIC,
+  arity: -2,
+  tips: ['request_policy:multi_shard', 'response_policy:agg_sum'],
+  complexity: 'O(N) for N keys',
+  acrossShards: 'sum',
+} as const;
+const DEL = {
+  ...MANY,
+  keys: [keysFrom(1, 'RM delete')],
+  growth: null,
+  metric: 'delete',
+  run: (c: CommandContext) => c.forEachKey(1, deleteAndCount, putTally),
+} as const;
+const EXISTS = {
+  ...MANY,
+  flags: ['readonly', 'fast'],
+  keys: [keysFrom(1, 'RO')],
+  run: (c: CommandContext) => c.forEachKey(1, countIfFound, putTally),
+} as const;
+const EXPIRE = {
+  ...GENERIC,
+  arity: -3,
+  flags: ['write', 'fast'],
+  keys: [key(1, 'RW update')],
+  growth: null,
+} as const;
+const READ = { ...GENERIC, arity: 2, flags: ['readonly', 'fast'], keys: [key(1, 'RO access')] } as const;
+const COPYING = {
+  ...GENERIC,
+  arity: 3,
+  flags: ['write', 'fast'],
+  complexity: 'O(N) for a value of N bytes',
+} as const;
+const RENAME = {
+  ...COPYING,
+  growth(growth: Growth, _args: Arguments, keyAt: number) {
+    if (keyAt === 2) growth.copy(1, 2, true);
+  },
+} as const;
+const OBJECT = {
+  ...GENERIC,
+  arity: 3,
+  flags: ['readonly'],
+  keys: [key(2, 'RO')],
+  tips: ['nondeterministic_output'],
+  since: '2.2.3',
+} as const;
+
+export const KEY_COMMANDS: readonly CommandDefinition[] = [
+  { ...DEL, id: 100, name: 'del', flags: ['write'], summary: 'Delete keys; atomic within each shard' },
+  { ...DEL, id: 101, name: 'unlink', flags: ['write', 'fast'], since: '4.0.0', summary: 'The same as DEL' },
+  { ...EXISTS, id: 102, name: 'exists', summary: 'Count the keys that exist' },
+  { ...EXISTS, id: 103, name: 'touch', since: '3.2.1', summary: 'The same as EXISTS' },
+  {
+    ...EXPIRE,
+    id: 104,
+    name: 'expire',
+    summary: "Set a key's time to live in seconds",
+    run: (c) => runExpire(c, 1000, false),
+  },
+  {
+    ...EXPIRE,
+    id: 105,
+    name: 'pexpire',
+    since: '2.6.0',
+    summary: "Set a key's time to live in milliseconds",
+    run: (c) => runExpire(c, 1, false),
+  },
+  {
+    ...EXPIRE,
+    id: 106,
+    name: 'expireat',
+    since: '1.2.0',
+    summary: "Set a key's expiry as a Unix time in seconds",
+    run: (c) => runExpire(c, 1000, true),
+  },
+  {
+    ...EXPIRE,
+    id: 107,
+    name: 'pexpireat',
+    since: '2.6.0',
+    summary: "Set a key's expiry as a Unix time in milliseconds",
+    run: (c) => runExpire(c, 1, true),
+  },
+  {
+    ...EXPIRE,
+    id: 108,
+    name: 'persist',
+    arity: 2,
+    since: '2.2.0',
+    summary: "Remove a key's expiry",
+    run: (c) => putFlag(c, c.find(1) && persistFound(c)),
+  },
+  {
+    ...READ,
+    id: 109,
+    name: 'expiretime',
+    since: '7.0.0',
+    summary: "Get a key's expiry as a Unix time in seconds",
+    run: (c) => putTime(c, expiryMsOfFound, 1000),
+  },
+  {
+    ...READ,
+    id: 110,
+    name: 'pexpiretime',
+    since: '7.0.0',
+    summary: "Get a key's expiry as a Unix time in milliseconds",
+    run: (c) => putTime(c, expiryMsOfFound, 1),
+  },
+  {
+    ...READ,
+    id: 111,
+    name: 'ttl',
+    tips: ['nondeterministic_output'],
+    summary: "Get a key's time to live in seconds",
+    run: (c) => putTime(c, ttlMsOfFound, 1000),
+  },
+  {
+    ...READ,
+    id: 112,
+    name: 'pttl',
+    tips: ['nondeterministic_output'],
+    since: '2.6.0',
+    summary: "Get a key's time to live in milliseconds",
+    run: (c) => putTime(c, ttlMsOfFound, 1),
+  },
+  {
+    ...READ,
+    id: 113,
+    name: 'type',
+    keys: [key(1, 'RO')],
+    summary: "Get the type of a key's value",
+    run: (c) => putText(c.out, c.find(1) ? 'string' : 'none'),
+  },
+  {
+    ...RENAME,
+    id: 114,
+    name: 'rename',
+    flags: ['write'],
+    keys: [key(1, 'RW access delete'), key(2, 'OW update')],
+    summary: 'Rename a key within its shard',
+    run: (c) => runRename(c, true),
+  },
+  {
+    ...RENAME,
+    id: 115,
+    name: 'renamenx',
+    keys: [key(1, 'RW access delete'), key(2, 'OW insert')],
+    summary: 'Rename a key within its shard, unless the new name is taken',
+    run: (c) => runRename(c, false),
+  },
+  {
+    ...COPYING,
+    id: 116,
+    name: 'copy',
+    arity: -3,
+    flags: ['write', 'denyoom'],
+    keys: [key(1, 'RO access'), key(2, 'OW update')],
+    since: '6.2.0',
+    summary: 'Copy a value to another key in the same shard',
+    growth: (growth, args) => growth.copy(1, 2, false, copyOptionsOf(args).database),
+    clusterModeError: clusterModeErrorOfCopy,
+    run: runCopy,
+  },
+  {
+    ...COPYING,
+    id: 117,
+    name: 'move',
+    keys: [key(1, 'RW access update')],
+    summary: 'Move a key to another database',
+    growth: (growth, args) => growth.copy(1, 1, true, checkDatabase(int32At(args, 2))),
+    clusterModeError: () => 'ERR MOVE is not allowed in cluster mode',
+    movesValues: true,
+    isDeleting: true,
+    run: runMove,
+  },
+  {
+    ...OBJECT,
+    id: 118,
+    name: 'object|encoding',
+    summary: "Get Redis' name for how it would store a value",
+    run: inspect(putEncoding),
+  },
+  {
+    ...OBJECT,
+    id: 119,
+    name: 'object|freq',
+    summary: 'Get how often a key was used recently',
+    run: inspect(putFrequency),
+  },
+  {
+    ...OBJECT,
+    id: 120,
+    name: 'object|idletime',
+    summary: 'Fails: idle times are not tracked',
+    run: inspect((c) => putError(c.out, KvError.idleTimeNotMeasured)),
+  },
+  {
+    ...OBJECT,
+    id: 121,
+    name: 'object|refcount',
+    summary: 'Get the number of references to a value, which is always 1',
+    run: inspect((c) => putInt(c.out, 1)),
+  },
+  {
+    ...GENERIC,
+    id: 122,
+    name: 'object|help',
+    arity: 2,
+    flags: ['loading', 'stale'],
+    since: '6.2.0',
+    summary: 'List the subcommands of OBJECT',
+    run({ out }) {
+      putArray(out, OBJECT_HELP.length);
+      for (const line of OBJECT_HELP) putText(out, line);
+    },
+  },
+  {
+    id: 123,
+    name: 'memory|usage',
+    arity: -3,
+    flags: ['readonly'],
+    keys: [key(2, 'RO')],
+    group: 'server',
+    since: '4.0.0',
+    summary: 'Get the bytes that a key counts against the memory limit',
+    run: runMemoryUsage,
+  },
+  {
+    ...READ,
+    id: 124,
+    name: 'key-version',
+    isInternal: true,
+    summary: "KEY: the key's version, or nil",
+    run: inspect((c) => putInt(c.out, c.state.found.version), 1),
+  },
+];

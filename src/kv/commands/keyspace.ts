@@ -1,0 +1,372 @@
+/**
+ * Commands on all keys of a shard. For a client, the front end combines the shards; a script sees only its own.
+ *
+ * Scans go through the keys in the order of their hashes. The hash seed is replicated, so this order is the same on every
+ * replica and in every snapshot, however the table grows. So a scan returns every key that exists from its first page to its
+ * last. The limits here decide results, so changing one needs a new cluster version.
+ */
+import { ByteWriter, Glob, SLOT_COUNT } from '../../base/index.js';
+import { KeyUse } from '../acl/index.js';
+import {
+  integerAt,
+  isWord,
+  lengthOf,
+  parseDigits,
+  patternAt,
+  reject,
+  SYNTAX_ERROR,
+  wordAt,
+  type Arguments,
+} from '../encoding/arguments.js';
+import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js';
+import { putArray, putBytes, putErrorText, putInt, putNil, putOk, putString } from '../encoding/result.js';
+import { END_OF_HASHES } from '../rules/rule-usage.js';
+import type { Pausable } from '../work/work-budget.js';
+import type { CommandContext } from './command-context.js';
+import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
+import { checkDatabase, int32At } from './keys.js';
+
+/** The most keys that one page visits, except for those with the same hash as the last one. */
+export const SCAN_COUNT_MAX = 10_000;
+const SCAN_COUNT_DEFAULT = 10;
+const CURSOR_DIGITS_MAX = 16;
+/** A page ends at the next hash once it has this many bytes of keys, … */
+const PAGE_BYTES_MAX = 1024 * 1024;
+/** … or this many steps of pattern matching: a few milliseconds. */
+const PAGE_STEPS_MAX = 1_000_000;
+/** A page is read in parts of this many steps, and can pause between them. Cold keys make it long. */
+const PART_STEPS = 200_000;
+/** KEYS fails if it finds more keys, or more bytes of keys. */
+export const KEYS_COUNT_MAX = 1_000_000;
+export const KEYS_BYTES_MAX = 64 * 1024 * 1024;
+export const TOO_MANY_KEYS = 'ERR KEYS found more than one reply may hold; use SCAN';
+/** The search for a random key skips at most this many expired items, … */
+const EXPIRED_PASSED_MAX = 10_000;
+/** … and takes at most this many steps, which matters for cold items. */
+const RANDOM_KEY_STEPS_MAX = 3_000_000;
+
+const SCAN_PAGE = { id: 157, isWrite: false };
+const KEY_AFTER = { id: 158, isWrite: false };
+
+/**
+ * Encodes the read of one page of keys. `fromHash` is 0, or the next hash of the page before. `pattern` is a glob; null for
+ * every key. The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`.
+ */
+export function encodeScan(
+  w: ByteWriter,
+  fromHash: number,
+  countMax: number,
+  pattern: Uint8Array | null,
+): void {
+  beginCall(w, SCAN_PAGE);
+  putNumber(w, fromHash);
+  putNumber(w, countMax);
+  if (pattern !== null) putValue(w, pattern);
+}
+
+/** Encodes the read of the first key at or after a hash, which the caller draws at random. The result is the key, or nil. */
+export function encodeRandomKey(w: ByteWriter, atHash: number): void {
+  beginCall(w, KEY_AFTER);
+  putNumber(w, atHash);
+}
+
+/**
+ * Visits keys from a hash on until it has seen `countMax` of them, including expired ones, and then the rest of those with
+ * the same hash as the last. Appends the matching ones to `out`, and counts them in `c.tally`. Returns the next hash.
+ */
+function* scanPage(
+  c: CommandContext,
+  fromHash: number,
+  countMax: number,
+  pattern: Uint8Array | null,
+  out: ByteWriter,
+): Pausable<number> {
+  const { state } = c;
+  const { found, work, database } = state;
+  const glob = pattern === null ? null : new Glob(pattern);
+  const mark = out.length;
+  let nextHash = END_OF_HASHES;
+  let lastHash = fromHash;
+  let visited = 0;
+  let partEnd = 0;
+  let isPageOver = false;
+  const visit = (): boolean => {
+    if (found.hash !== lastHash) {
+      const steps = glob === null ? 0 : glob.steps;
+      isPageOver = visited >= countMax || out.length - mark > PAGE_BYTES_MAX || steps > PAGE_STEPS_MAX;
+      if (isPageOver || work.stepsLeft < partEnd) {
+        nextHash = found.hash;
+        return false;
+      }
+      lastHash = found.hash;
+    }
+    visited++;
+    const matches = glob === null || glob.matches(found.keyBytes, found.keyStart, found.keyEnd);
+    if (matches && state.isLive(c.nowMs)) {
+      putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
+      c.tally++;
+    }
+    return true;
+  };
+  for (;;) {
+    partEnd = work.stepsLeft - PART_STEPS;
+    state.scan(database, lastHash, visit);
+    if (isPageOver || nextHash === END_OF_HASHES) break;
+    lastHash = nextHash;
+    nextHash = END_OF_HASHES;
+    if (c.shouldPause()) yield;
+  }
+  work.spend(glob === null ? 0 : Math.ceil(glob.steps / 2));
+  return nextHash;
+}
+
+function hashAt(args: Arguments, at: number): number {
+  const hash = integerAt(args, at);
+  return hash >= 0 && hash < END_OF_HASHES ? hash : reject(SYNTAX_ERROR);
+}
+
+function countAt(args: Arguments, at: number): number {
+  const count = integerAt(args, at);
+  return count >= 1 ? Math.min(count, SCAN_COUNT_MAX) : reject(SYNTAX_ERROR);
+}
+
+function putKeys(c: CommandContext, keys: ByteWriter): void {
+  putArray(c.out, c.tally);
+  c.out.bytes(keys.buffer, 0, keys.length);
+}
+
+function* runScanPage(c: CommandContext): Pausable<void> {
+  const { args, out } = c;
+  if (args.count > 4) reject(SYNTAX_ERROR);
+  const pattern = args.count === 4 ? patternAt(args, 3) : null;
+  const keys = new ByteWriter();
+  c.tally = 0;
+  const nextHash = yield* scanPage(c, hashAt(args, 1), countAt(args, 2), pattern, keys);
+  putArray(out, 2);
+  putInt(out, nextHash);
+  putKeys(c, keys);
+}
+
+export interface ScanOptions {
+  /** The cursor is `slot * 2^32 + hash`: a position among the keys of the shard that owns the slot. 0 is the start. */
+  readonly cursor: number;
+  count: number;
+  pattern: Uint8Array | null;
+  /** False if TYPE names a type that no key can have. */
+  typeExists: boolean;
+}
+
+/**
+ * Reads the arguments of SCAN. If an option is repeated, the last one counts.
+ * @throws ArgumentError
+ */
+export function scanOptionsOf(args: Arguments): ScanOptions {
+  const digits = lengthOf(args, 1);
+  const cursor =
+    digits > 0 && digits <= CURSOR_DIGITS_MAX ? parseDigits(args.bytes, args.start(1), args.end(1)) : -1;
+  if (cursor < 0 || cursor >= SLOT_COUNT * END_OF_HASHES) reject('ERR invalid cursor');
+  const options: ScanOptions = { cursor, count: SCAN_COUNT_DEFAULT, pattern: null, typeExists: true };
+  for (let at = 2; at < args.count; at += 2) {
+    if (at + 1 === args.count) reject(SYNTAX_ERROR);
+    if (isWord(args, at, 'count')) options.count = countAt(args, at + 1);
+    else if (isWord(args, at, 'match')) options.pattern = patternAt(args, at + 1);
+    else if (isWord(args, at, 'type')) options.typeExists = isWord(args, at + 1, 'string');
+    else reject(SYNTAX_ERROR);
+  }
+  return options;
+}
+
+function* runScan(c: CommandContext): Pausable<void> {
+  const { cursor, count, pattern, typeExists } = scanOptionsOf(c.args);
+  const { firstSlot, lastSlot } = c.state.seed;
+  const slot = cursor === 0 ? firstSlot : Math.floor(cursor / END_OF_HASHES);
+  const keys = new ByteWriter();
+  c.tally = 0;
+  const hasKeys = typeExists && slot >= firstSlot && slot <= lastSlot;
+  const nextHash = hasKeys ? yield* scanPage(c, cursor % END_OF_HASHES, count, pattern, keys) : END_OF_HASHES;
+  putArray(c.out, 2);
+  putString(c.out, String(nextHash === END_OF_HASHES ? 0 : slot * END_OF_HASHES + nextHash));
+  putKeys(c, keys);
+}
+
+function lastMatchAt(args: Arguments): number {
+  let found = 0;
+  for (let at = 2; at + 1 < args.count; at += 2) if (isWord(args, at, 'match')) found = at + 1;
+  return found;
+}
+
+const allNames = allKeys(KeyUse.none);
+
+const checkScan: AccessCheck = (grant, args, budget) => {
+  const at = lastMatchAt(args);
+  if (at === 0) return allNames(grant, args, budget);
+  return allowsNamesLike(grant, args, at, budget) ? Verdict.allowed : Verdict.otherKeysDenied;
+};
+
+function* runKeys(c: CommandContext): Pausable<void> {
+  const pattern = patternAt(c.args, 1);
+  const keys = new ByteWriter();
+  c.tally = 0;
+  for (let hash = 0; hash !== END_OF_HASHES;) {
+    hash = yield* scanPage(c, hash, SCAN_COUNT_MAX, pattern, keys);
+    if (c.tally > KEYS_COUNT_MAX || keys.length > KEYS_BYTES_MAX) return putErrorText(c.out, TOO_MANY_KEYS);
+    if (c.shouldPause()) yield;
+  }
+  putKeys(c, keys);
+}
+
+/**
+ * Returns the first live key at or after a hash, wrapping around. The probability of a key is proportional to the gap before
+ * its hash. Nil if the shard is empty, or if too many expired items come first.
+ */
+function putKeyAfter(c: CommandContext, atHash: number): void {
+  const { state, out } = c;
+  const { found, database } = state;
+  const mark = out.length;
+  const stepsBefore = state.work.stepsLeft;
+  let passed = 0;
+  const canContinue = (): boolean =>
+    passed <= EXPIRED_PASSED_MAX && stepsBefore - state.work.stepsLeft <= RANDOM_KEY_STEPS_MAX;
+  const visit = (): boolean => {
+    if (!state.isLive(c.nowMs)) {
+      passed++;
+      return canContinue();
+    }
+    putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
+    return false;
+  };
+  state.scan(database, atHash, visit);
+  if (out.length === mark && canContinue()) state.scan(database, 0, () => found.hash < atHash && visit());
+  if (out.length === mark) putNil(out);
+}
+
+/** SYNC and ASYNC mean the same: the reply comes after every shard has deleted its keys. */
+function runFlush({ args, state, out }: CommandContext, isAll: boolean): void {
+  if (args.count > 2 || (args.count === 2 && wordAt(args, 1, ['sync', 'async']) === undefined))
+    reject(SYNTAX_ERROR);
+  if (isAll) state.clearAll();
+  else state.clear();
+  putOk(out);
+}
+
+function runSwapdb({ args, state, out }: CommandContext): void {
+  const first = int32At(args, 1, 'ERR invalid first DB index');
+  const second = int32At(args, 2, 'ERR invalid second DB index');
+  state.swap(checkDatabase(first), checkDatabase(second));
+  putOk(out);
+}
+
+const READ = { flags: ['readonly'], group: 'generic', since: '1.0.0' } as const;
+const SERVER = { group: 'server', since: '1.0.0', complexity: 'O(S) for S shards' } as const;
+const WRITE = {
+  ...SERVER,
+  categories: ['keyspace', 'dangerous'],
+  checkAccess: allKeys(KeyUse.write),
+  growth: null,
+  acrossShards: 'ok',
+} as const;
+const FLUSH = {
+  ...WRITE,
+  arity: -1,
+  flags: ['write'],
+  tips: ['request_policy:all_shards', 'response_policy:all_succeeded'],
+  isDeleting: true,
+} as const;
+
+export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
+  {
+    ...READ,
+    id: 150,
+    name: 'scan',
+    arity: -2,
+    tips: ['nondeterministic_output', 'request_policy:special'],
+    since: '2.8.0',
+    complexity: 'O(1) for each call, O(N) for all N keys',
+    summary: 'Get some keys, and a cursor for the next call',
+    checkAccess: checkScan,
+    patternAt: lastMatchAt,
+    run: runScan,
+  },
+  {
+    ...READ,
+    id: 151,
+    name: 'keys',
+    arity: 2,
+    categories: ['keyspace', 'dangerous'],
+    tips: ['request_policy:all_shards', 'nondeterministic_output_order'],
+    complexity: 'O(N) for all N keys',
+    summary: 'Get all keys that match a pattern, up to a limit',
+    checkAccess: (grant, args, budget) =>
+      allowsNamesLike(grant, args, 1, budget) ? Verdict.allowed : Verdict.otherKeysDenied,
+    patternAt: () => 1,
+    run: runKeys,
+  },
+  {
+    ...READ,
+    id: 152,
+    name: 'randomkey',
+    arity: 1,
+    tips: ['request_policy:all_shards', 'nondeterministic_output'],
+    complexity: 'O(S) for S shards, O(1) unless most are empty',
+    summary: 'Get a random key',
+    checkAccess: allNames,
+    run: (c) => putKeyAfter(c, c.random.u32()),
+  },
+  {
+    ...SERVER,
+    id: 153,
+    name: 'dbsize',
+    arity: 1,
+    flags: ['readonly', 'fast'],
+    categories: ['keyspace'],
+    tips: ['request_policy:all_shards', 'response_policy:agg_sum'],
+    summary: 'Count the keys of the selected database',
+    acrossShards: 'sum',
+    // Expired keys count until they are removed, as in Redis.
+    run: (c) => putInt(c.out, c.state.table.itemCount),
+  },
+  {
+    ...FLUSH,
+    id: 154,
+    name: 'flushall',
+    summary: 'Delete all keys of all databases, shard by shard',
+    run: (c) => runFlush(c, true),
+  },
+  {
+    ...FLUSH,
+    id: 155,
+    name: 'flushdb',
+    summary: 'Delete all keys of the selected database, shard by shard',
+    run: (c) => runFlush(c, false),
+  },
+  {
+    ...WRITE,
+    id: 156,
+    name: 'swapdb',
+    arity: 3,
+    flags: ['write', 'fast'],
+    since: '4.0.0',
+    summary: 'Swap two databases, shard by shard',
+    clusterModeError: () => 'ERR SWAPDB is not allowed in cluster mode',
+    movesValues: true,
+    run: runSwapdb,
+  },
+  {
+    ...READ,
+    id: SCAN_PAGE.id,
+    name: 'scan-page',
+    isInternal: true,
+    arity: -3,
+    summary: 'HASH COUNT [PATTERN]: see encodeScan',
+    run: runScanPage,
+  },
+  {
+    ...READ,
+    id: KEY_AFTER.id,
+    name: 'key-after',
+    isInternal: true,
+    arity: 2,
+    summary: 'HASH: see encodeRandomKey',
+    run: (c) => putKeyAfter(c, hashAt(c.args, 1)),
+  },
+];

@@ -1,0 +1,726 @@
+/** Commands on strings. LCS is in lcs.ts, and the commands on bits are in bitmaps.ts and bitfield.ts. */
+import { EMPTY_BYTES, encodeUtf8, equalBytes } from '../../base/index.js';
+import {
+  hasWord,
+  INT64_MAX,
+  INT64_MIN,
+  INT64_TEXT_BYTES_MAX,
+  int64At,
+  integerAt,
+  lengthOf,
+  parseInt64,
+  printInteger,
+  reject,
+  SYNTAX_ERROR,
+  textOf,
+  wordAt,
+  wrongArityText,
+  type Arguments,
+} from '../encoding/arguments.js';
+import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
+import {
+  KvError,
+  putArray,
+  putBytes,
+  putError,
+  putInt,
+  putNil,
+  putOk,
+  putString,
+  RESULT_BYTES_MAX,
+} from '../encoding/result.js';
+import { STRING_TOO_LONG } from '../resp/error-texts.js';
+import { stepsForBytes } from '../work/command-costs.js';
+import type { Pausable, RestOfWork } from '../work/work-budget.js';
+import {
+  EXPIRY_MS_MAX,
+  invalidExpireText,
+  KEEP_EXPIRY,
+  NO_EXPIRY,
+  type CommandContext,
+} from './command-context.js';
+import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
+import { addDecimals, parseDecimal, SUM_TEXT_BYTES_MAX, TEXT_BYTES_MAX, type Decimal } from './decimal.js';
+import { expireFound, persistFound, ttlMsOfFound } from './keys.js';
+import { xxh3 } from './xxh3.js';
+
+// Options of SET and its relatives.
+
+const UNITS = ['ex', 'px', 'exat', 'pxat'] as const;
+const COMPARISONS = ['ifeq', 'ifne', 'ifdeq', 'ifdne'] as const;
+const CONDITIONS = ['nx', 'xx', ...COMPARISONS] as const;
+const EXPIRY_OPTIONS = [...UNITS, 'keepttl'] as const;
+const SET_OPTIONS = [...EXPIRY_OPTIONS, ...CONDITIONS, 'get'] as const;
+const GETEX_OPTIONS = [...UNITS, 'persist'] as const;
+type Option = (typeof SET_OPTIONS | typeof GETEX_OPTIONS)[number];
+
+/** What `readOptions` read last. It is shared by all shards, so copy what you need before a pause. */
+const options = {
+  condition: undefined as Option | undefined,
+  /** The argument that a comparison compares with. */
+  comparedAt: 0,
+  returnsOld: false,
+  /** As `CommandContext.store` takes it. */
+  expiryMs: NO_EXPIRY,
+  persists: false,
+};
+
+/** Reads the options from argument `first` on. As in Redis, one may be repeated, but two of a kind are an error. */
+function readOptions(c: CommandContext, first: number, allowed: readonly Option[]): typeof options {
+  const { args } = c;
+  let condition: Option | undefined;
+  let expiry: Option | undefined;
+  let timeAt = 0;
+  options.comparedAt = 0;
+  options.returnsOld = false;
+  for (let at = first; at < args.count; at++) {
+    const option = wordAt(args, at, allowed) ?? reject(SYNTAX_ERROR);
+    if (option === 'get') {
+      options.returnsOld = true;
+    } else if (isOneOf(option, CONDITIONS)) {
+      if ((condition ?? option) !== option || options.comparedAt !== 0) reject(SYNTAX_ERROR);
+      condition = option;
+      if (isOneOf(option, COMPARISONS)) options.comparedAt = ++at;
+    } else {
+      if ((expiry ?? option) !== option) reject(SYNTAX_ERROR);
+      expiry = option;
+      if (isOneOf(option, UNITS)) timeAt = ++at;
+    }
+    if (at === args.count) reject(SYNTAX_ERROR);
+  }
+  options.condition = condition;
+  options.persists = expiry === 'persist';
+  if (timeAt !== 0) options.expiryMs = expiryAt(c, timeAt, expiry as Option);
+  else options.expiryMs = expiry === 'keepttl' ? KEEP_EXPIRY : NO_EXPIRY;
+  return options;
+}
+
+function isOneOf(option: Option, list: readonly Option[]): boolean {
+  return list.includes(option);
+}
+
+function expiryAt(c: CommandContext, at: number, unit: Option): number {
+  const timeMs = integerAt(c.args, at) * (unit === 'ex' || unit === 'exat' ? 1000 : 1);
+  if (timeMs <= 0 || timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.name));
+  return c.expiryOf(timeMs, unit === 'exat' || unit === 'pxat');
+}
+
+// Comparisons of a value, or of its digest, with an argument.
+
+/** Digesting a longer value would take more than about 40 ms. */
+const DIGESTED_BYTES_MAX = 16 * 1024 * 1024;
+/** Digesting takes this many times as long as counting bits. */
+const DIGEST_COST = 4;
+const DIGEST_DIGITS = 16;
+
+/** The XXH3 digest of the value that was found, in hexadecimal; null if the value is too long. */
+function digestOfFound(c: CommandContext): string | null {
+  if (c.foundLength > DIGESTED_BYTES_MAX) return null;
+  c.chargeBytes(c.foundLength * DIGEST_COST);
+  const { valueBytes, valueStart, valueEnd } = c.state.found;
+  return xxh3(valueBytes, valueStart, valueEnd).toString(16).padStart(DIGEST_DIGITS, '0');
+}
+
+/** Looks up the key in argument 1, after checking the argument that `condition` compares with. */
+function findToCompare(c: CommandContext, condition: Option | undefined, comparedAt: number): boolean {
+  if ((condition === 'ifdeq' || condition === 'ifdne') && !/^[0-9a-f]{16}$/i.test(textOf(c.args, comparedAt)))
+    reject(`ERR a digest has exactly ${DIGEST_DIGITS} hexadecimal characters`);
+  return c.find(1);
+}
+
+/** Whether the condition holds for the key that was looked up; null if its value is too long to digest. */
+function holds(c: CommandContext, exists: boolean, condition: Option, comparedAt: number): boolean | null {
+  if (condition === 'nx' || condition === 'xx') return exists === (condition === 'xx');
+  const wantsEqual = condition === 'ifeq' || condition === 'ifdeq';
+  if (!exists) return !wantsEqual;
+  const { args } = c;
+  if (condition === 'ifdeq' || condition === 'ifdne') {
+    const digest = digestOfFound(c);
+    return digest === null ? null : (digest === textOf(args, comparedAt).toLowerCase()) === wantsEqual;
+  }
+  const { valueBytes, valueStart, valueEnd } = c.state.found;
+  c.chargeBytes(Math.min(c.foundLength, lengthOf(args, comparedAt)));
+  const isEqual = equalBytes(
+    valueBytes,
+    args.bytes,
+    valueStart,
+    valueEnd,
+    args.start(comparedAt),
+    args.end(comparedAt),
+  );
+  return isEqual === wantsEqual;
+}
+
+function deleteIf(c: CommandContext, condition: Option, comparedAt: number): void {
+  const isMet = findToCompare(c, condition, comparedAt) && holds(c, true, condition, comparedAt);
+  if (isMet === null) return putError(c.out, KvError.valueTooLong);
+  if (isMet) c.deleteFound();
+  putInt(c.out, isMet ? 1 : 0);
+}
+
+function runDelex(c: CommandContext): void {
+  if (c.args.count === 2) return deleteIf(c, 'xx', 0);
+  if (c.args.count !== 4) reject(wrongArityText(c.name));
+  deleteIf(c, wordAt(c.args, 2, COMPARISONS) ?? reject(SYNTAX_ERROR), 3);
+}
+
+function runDigest(c: CommandContext): void {
+  if (!c.find(1)) return putNil(c.out);
+  const digest = digestOfFound(c);
+  if (digest === null) putError(c.out, KvError.valueTooLong);
+  else putString(c.out, digest);
+}
+
+// Whole values.
+
+/** Appends the key's value, or nil. Returns whether the key exists. */
+function putValueOrNil(c: CommandContext, keyAt = 1): boolean {
+  const exists = c.find(keyAt);
+  if (exists) c.putFoundValue();
+  else putNil(c.out);
+  return exists;
+}
+
+function runSet(c: CommandContext): void {
+  c.checkValue(2);
+  const { condition, comparedAt, returnsOld, expiryMs } = readOptions(c, 3, SET_OPTIONS);
+  const exists = findToCompare(c, condition, comparedAt);
+  const isMet = condition === undefined || holds(c, exists, condition, comparedAt);
+  if (isMet === null) return putError(c.out, KvError.valueTooLong);
+  if (returnsOld && exists) c.putFoundValue();
+  else if (returnsOld || !isMet) putNil(c.out);
+  else putOk(c.out);
+  if (isMet) c.storeArgument(exists, expiryMs, 2);
+}
+
+const READING_OPTIONS: readonly string[] = ['get', ...COMPARISONS];
+const READ_AND_WRITTEN: readonly string[] = ['RW', 'access', 'update'];
+const OVERWRITTEN: readonly string[] = ['OW', 'update'];
+
+function runSetnx(c: CommandContext): void {
+  c.checkValue(2);
+  const exists = c.find(1);
+  if (!exists) c.storeArgument(false, NO_EXPIRY, 2);
+  putInt(c.out, exists ? 0 : 1);
+}
+
+function runSetex(c: CommandContext, unit: Option): void {
+  c.checkValue(3);
+  const expiryMs = expiryAt(c, 2, unit);
+  c.storeArgument(c.find(1), expiryMs, 3);
+  putOk(c.out);
+}
+
+function runGetset(c: CommandContext): void {
+  c.checkValue(2);
+  c.storeArgument(putValueOrNil(c), NO_EXPIRY, 2);
+}
+
+function runGetex(c: CommandContext): void {
+  const { expiryMs, persists } = readOptions(c, 2, GETEX_OPTIONS);
+  if (!putValueOrNil(c)) return;
+  if (persists) persistFound(c);
+  else if (expiryMs !== NO_EXPIRY) expireFound(c, expiryMs);
+}
+
+// Several keys.
+
+/** `c.tally` counts the bytes of the values so far. */
+function putNextValue(c: CommandContext, keyAt: number): boolean {
+  const before = c.out.length;
+  if (!c.find(keyAt)) putNil(c.out);
+  else if (c.tally + c.foundLength <= RESULT_BYTES_MAX) {
+    c.putFoundValue();
+    c.state.work.shortenSlice(stepsForBytes(c.foundLength));
+  } else {
+    c.out.length -= c.tally + ARRAY_HEAD_BYTES;
+    putError(c.out, KvError.tooLarge);
+    return false;
+  }
+  c.tally += c.out.length - before;
+  return true;
+}
+
+const ARRAY_HEAD_BYTES = 5;
+
+function runMget(c: CommandContext): RestOfWork {
+  putArray(c.out, c.args.count - 1);
+  return c.forEachKey(1, putNextValue, doNothing);
+}
+
+function doNothing(): void {
+  // The result is complete.
+}
+
+function runMset(c: CommandContext): RestOfWork {
+  for (let at = 2; at < c.args.count; at += 2) c.checkValue(at);
+  putOk(c.out);
+  return c.forEachKey(2, storePair, doNothing);
+}
+
+function storePair(c: CommandContext, keyAt: number): void {
+  c.storeArgument(c.find(keyAt), NO_EXPIRY, keyAt + 1);
+}
+
+/** Sets the pairs of keys and values in the arguments `[first, end)` if the condition holds for all keys. Returns 1 or 0. */
+function* setAll(
+  c: CommandContext,
+  first: number,
+  end: number,
+  condition: Option | undefined,
+  expiryMs: number,
+): Pausable<void> {
+  for (let at = first; at < end; at += 2) c.checkValue(at + 1);
+  for (let at = first; at < end && condition !== undefined; at += 2) {
+    if (!holds(c, c.find(at), condition, 0)) return putInt(c.out, 0);
+    if (c.shouldPause()) yield;
+  }
+  for (let at = first; at < end; at += 2) {
+    c.storeArgument(c.find(at), expiryMs, at + 1);
+    if (c.shouldPause()) yield;
+  }
+  putInt(c.out, 1);
+}
+
+// Parts of a value.
+
+/** A negative offset counts from the end, and one before the start counts as 0, as in Redis. */
+export function toOffset(index: number | bigint, length: number): number {
+  return Math.max(0, index < 0 ? length + Number(index) : Number(index));
+}
+
+function runGetrange(c: CommandContext): void {
+  const first = int64At(c.args, 2);
+  const last = int64At(c.args, 3);
+  if (!c.find(1) || (first < 0 && last < 0 && first > last)) return putBytes(c.out, EMPTY_BYTES);
+  const from = toOffset(first, c.foundLength);
+  const end = Math.min(toOffset(last, c.foundLength) + 1, c.foundLength);
+  if (from >= end) return putBytes(c.out, EMPTY_BYTES);
+  c.state.work.ensure(stepsForBytes(end - from));
+  const { valueBytes, valueStart } = c.state.found;
+  putBytes(c.out, valueBytes, valueStart + from, valueStart + end);
+}
+
+function runAppend(c: CommandContext): void {
+  const exists = c.find(1);
+  splice(c, exists, exists ? c.foundLength : 0, 2);
+}
+
+function offsetOf(args: Arguments): number {
+  const offset = integerAt(args, 2);
+  return offset >= 0 ? offset : reject('ERR offset is out of range');
+}
+
+/** With no bytes to write it only returns the length, whatever the offset. */
+function runSetrange(c: CommandContext): void {
+  const offset = offsetOf(c.args);
+  const exists = c.find(1);
+  if (lengthOf(c.args, 3) === 0) putInt(c.out, exists ? c.foundLength : 0);
+  else splice(c, exists, offset, 3);
+}
+
+function growthOfSetrange(growth: Growth, args: Arguments): void {
+  if (lengthOf(args, 3) === 0) return;
+  const length = offsetOf(args) + lengthOf(args, 3);
+  if (length <= GROWN_VALUE_BYTES_MAX) growth.extend(1, length, STRING_TOO_LONG);
+}
+
+/** Writes argument `partAt` over the value at `offset`, and returns the new length. */
+function splice(c: CommandContext, exists: boolean, offset: number, partAt: number): void {
+  const { args } = c;
+  const oldLength = exists ? c.foundLength : 0;
+  const end = offset + lengthOf(args, partAt);
+  if (end > c.grownBytesMax) return putError(c.out, KvError.stringTooLong);
+  c.storePart(exists, offset, args.bytes, args.start(partAt), args.end(partAt));
+  putInt(c.out, Math.max(oldLength, end));
+}
+
+// Counters. An absent key counts as 0, and the expiry stays.
+
+const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
+
+function incrementBy(c: CommandContext, delta: number | bigint): void {
+  const exists = c.find(1);
+  const { valueBytes, valueStart, valueEnd } = c.state.found;
+  const present = exists ? parseInt64(valueBytes, valueStart, valueEnd) : 0;
+  if (present === null) return putError(c.out, KvError.notInteger);
+  const sum = add(present, delta);
+  if (sum === null) return putError(c.out, KvError.overflow);
+  c.store(exists, KEEP_EXPIRY, digits, printInteger(sum, digits), digits.length);
+  putInt(c.out, sum);
+}
+
+/** The sum, as a number if it is a safe one; null if it leaves the 64-bit range. */
+function add(a: number | bigint, b: number | bigint): number | bigint | null {
+  if (typeof a === 'number' && typeof b === 'number' && Number.isSafeInteger(a + b)) return a + b;
+  const sum = BigInt(a) + BigInt(b);
+  return sum >= INT64_MIN && sum <= INT64_MAX ? sum : null;
+}
+
+function runDecrby(c: CommandContext): void {
+  const delta = int64At(c.args, 2);
+  incrementBy(c, delta === INT64_MIN ? reject('ERR decrement would overflow') : -delta);
+}
+
+const ZERO: Decimal = { coefficient: 0n, exponent: 0 };
+/** Exact arithmetic with several hundred digits. */
+const DECIMAL_STEPS = 200;
+const STEPS_PER_DIGIT = 8;
+
+function runIncrbyfloat(c: CommandContext): void {
+  const { args, out } = c;
+  const { found, work } = c.state;
+  const exists = c.find(1);
+  const textBytes =
+    Math.min(lengthOf(args, 2), TEXT_BYTES_MAX) + (exists ? Math.min(c.foundLength, TEXT_BYTES_MAX) : 0);
+  work.spend(STEPS_PER_DIGIT * textBytes);
+  const present = exists ? parseDecimal(found.valueBytes, found.valueStart, found.valueEnd) : ZERO;
+  const amount = parseDecimal(args.bytes, args.start(2), args.end(2));
+  if (present === null || amount === null) return putError(out, KvError.notFloat);
+  if (present === 'infinite' || amount === 'infinite') return putError(out, KvError.infinite);
+  work.spend(DECIMAL_STEPS + STEPS_PER_DIGIT * (Math.abs(present.exponent) + Math.abs(amount.exponent)));
+  const sum = addDecimals(present, amount);
+  if (sum === null) return putError(out, KvError.infinite);
+  const text = encodeUtf8(sum);
+  if (text.length > c.valueBytesMax) return putError(out, KvError.tooLarge);
+  c.store(exists, KEEP_EXPIRY, text, 0, text.length);
+  putBytes(out, text);
+}
+
+// Versions, for the SDK. They are unique within a shard and never reused, so an equal version means that the key has not
+// changed. Version 0 means that the key is absent.
+
+function runGetWithMeta(c: CommandContext): void {
+  if (!c.find(1)) return putNil(c.out);
+  putArray(c.out, 3);
+  c.putFoundValue();
+  putInt(c.out, c.state.found.version);
+  putInt(c.out, ttlMsOfFound(c));
+}
+
+function runCompareAndSet(c: CommandContext): void {
+  c.checkValue(2);
+  const expected = integerAt(c.args, 3);
+  const { expiryMs } = readOptions(c, 4, EXPIRY_OPTIONS);
+  const exists = c.find(1);
+  const version = exists ? c.state.found.version : 0;
+  if (version !== expected) return putCompared(c, false, version);
+  putCompared(c, true, c.storeArgument(exists, expiryMs, 2) ? c.state.lastVersion : 0);
+}
+
+function runCompareAndDelete(c: CommandContext): void {
+  const expected = integerAt(c.args, 2);
+  const exists = c.find(1);
+  const version = exists ? c.state.found.version : 0;
+  if (version !== expected) return putCompared(c, false, version);
+  if (exists) c.deleteFound();
+  putCompared(c, true, 0);
+}
+
+function putCompared({ out }: CommandContext, isEqual: boolean, versionNow: number): void {
+  putArray(out, 2);
+  putInt(out, isEqual ? 1 : 0);
+  putInt(out, versionNow);
+}
+
+// Definitions.
+
+/** The growth of a command that stores the argument `offset` places after the key. */
+function storesValue(offset: number): CommandDefinition['growth'] & {} {
+  return (growth, args, keyAt) => growth.replace(keyAt, lengthOf(args, keyAt + offset));
+}
+
+const STRING = { group: 'string', since: '1.0.0' } as const;
+const LINEAR = 'O(N) for a value of N bytes';
+const READ = { ...STRING, flags: ['readonly', 'fast'], keys: [key(1, 'RO access')] } as const;
+const WRITE = { ...STRING, flags: ['write', 'denyoom', 'fast'], keys: [key(1, 'RW access update')] } as const;
+const SETEX = {
+  ...STRING,
+  arity: 4,
+  flags: ['write', 'denyoom'],
+  keys: [key(1, 'OW update')],
+  growth: storesValue(2),
+  metric: 'put',
+} as const;
+const DELETE = {
+  ...STRING,
+  flags: ['write', 'fast'],
+  keys: [key(1, 'RW access delete')],
+  growth: null,
+} as const;
+const GETRANGE = {
+  ...READ,
+  arity: 4,
+  flags: ['readonly'],
+  complexity: LINEAR,
+  returnsValues: true,
+  run: runGetrange,
+} as const;
+const COUNTER = { ...WRITE, growth: (growth: Growth) => growth.extend(1, INT64_TEXT_BYTES_MAX) } as const;
+const MSET = {
+  ...STRING,
+  arity: -3,
+  flags: ['write', 'denyoom'],
+  since: '1.0.1',
+  complexity: 'O(N) for N keys',
+  growth: storesValue(1),
+} as const;
+
+export const STRING_COMMANDS: readonly CommandDefinition[] = [
+  {
+    ...READ,
+    id: 1,
+    name: 'get',
+    arity: 2,
+    summary: 'Get the value of a key',
+    metric: 'get',
+    returnsValues: true,
+    run: (c) => void putValueOrNil(c),
+  },
+  {
+    ...STRING,
+    id: 2,
+    name: 'set',
+    arity: -3,
+    flags: ['write', 'denyoom'],
+    keys: [key(1, 'RW access update variable_flags')],
+    keyFlags: (args) => (hasWord(args, 3, READING_OPTIONS) ? READ_AND_WRITTEN : OVERWRITTEN),
+    summary: 'Set the value of a key',
+    growth: storesValue(1),
+    metric: 'put',
+    run: runSet,
+  },
+  {
+    ...WRITE,
+    id: 3,
+    name: 'setnx',
+    arity: 3,
+    keys: [key(1, 'OW insert')],
+    summary: 'Set the value of a key unless it exists',
+    growth: storesValue(1),
+    metric: 'put',
+    run: runSetnx,
+  },
+  {
+    ...SETEX,
+    id: 4,
+    name: 'setex',
+    since: '2.0.0',
+    summary: 'Set the value of a key, and its time to live in seconds',
+    run: (c) => runSetex(c, 'ex'),
+  },
+  {
+    ...SETEX,
+    id: 5,
+    name: 'psetex',
+    since: '2.6.0',
+    summary: 'Set the value of a key, and its time to live in milliseconds',
+    run: (c) => runSetex(c, 'px'),
+  },
+  {
+    ...WRITE,
+    id: 6,
+    name: 'getset',
+    arity: 3,
+    summary: 'Set the value of a key, and get the previous one',
+    growth: storesValue(1),
+    metric: 'put',
+    returnsValues: true,
+    run: runGetset,
+  },
+  {
+    ...WRITE,
+    id: 7,
+    name: 'getex',
+    arity: -2,
+    flags: ['write', 'fast'],
+    since: '6.2.0',
+    summary: 'Get the value of a key, and set or remove its expiry',
+    growth: null,
+    metric: 'get',
+    returnsValues: true,
+    run: runGetex,
+  },
+  {
+    ...DELETE,
+    id: 8,
+    name: 'getdel',
+    arity: 2,
+    since: '6.2.0',
+    summary: 'Get the value of a key, and delete it',
+    metric: 'get',
+    returnsValues: true,
+    run(c) {
+      if (putValueOrNil(c)) c.deleteFound();
+    },
+  },
+  {
+    ...READ,
+    id: 9,
+    name: 'mget',
+    arity: -2,
+    keys: [keysFrom(1, 'RO access')],
+    tips: ['request_policy:multi_shard'],
+    complexity: 'O(N) for N keys',
+    summary: 'Get the values of several keys; the keys of one shard are read at the same moment',
+    acrossShards: 'array',
+    metric: 'get',
+    returnsValues: true,
+    run: runMget,
+  },
+  {
+    ...MSET,
+    id: 10,
+    name: 'mset',
+    keys: [keysFrom(1, 'OW update', 2)],
+    tips: ['request_policy:multi_shard', 'response_policy:all_succeeded'],
+    summary: 'Set several keys; atomic within each shard',
+    acrossShards: 'ok',
+    metric: 'put',
+    run: runMset,
+  },
+  {
+    ...MSET,
+    id: 11,
+    name: 'msetnx',
+    keys: [keysFrom(1, 'OW insert', 2)],
+    tips: ['request_policy:multi_shard', 'response_policy:agg_min'],
+    summary: 'Set several keys of one shard unless any of them exists',
+    run: (c) => setAll(c, 1, c.args.count, 'nx', NO_EXPIRY),
+  },
+  {
+    ...COUNTER,
+    id: 12,
+    name: 'incr',
+    arity: 2,
+    summary: 'Add one to an integer',
+    run: (c) => incrementBy(c, 1),
+  },
+  {
+    ...COUNTER,
+    id: 13,
+    name: 'decr',
+    arity: 2,
+    summary: 'Subtract one from an integer',
+    run: (c) => incrementBy(c, -1),
+  },
+  {
+    ...COUNTER,
+    id: 14,
+    name: 'incrby',
+    arity: 3,
+    summary: 'Add to an integer',
+    run: (c) => incrementBy(c, int64At(c.args, 2)),
+  },
+  { ...COUNTER, id: 15, name: 'decrby', arity: 3, summary: 'Subtract from an integer', run: runDecrby },
+  {
+    ...WRITE,
+    id: 16,
+    name: 'incrbyfloat',
+    arity: 3,
+    since: '2.6.0',
+    summary: 'Add to a decimal number',
+    // A short argument such as 1e300 may stand for a long number.
+    growth: (growth) => growth.extend(1, SUM_TEXT_BYTES_MAX),
+    run: runIncrbyfloat,
+  },
+  {
+    ...WRITE,
+    id: 17,
+    name: 'append',
+    arity: 3,
+    keys: [key(1, 'RW insert')],
+    since: '2.0.0',
+    complexity: LINEAR,
+    summary: 'Append to a value',
+    growth: (growth, args) => growth.append(1, lengthOf(args, 2)),
+    run: runAppend,
+  },
+  {
+    ...READ,
+    id: 18,
+    name: 'strlen',
+    arity: 2,
+    keys: [key(1, 'RO')],
+    since: '2.2.0',
+    summary: 'Get the length of a value',
+    run: (c) => putInt(c.out, c.find(1) ? c.foundLength : 0),
+  },
+  { ...GETRANGE, id: 19, name: 'getrange', since: '2.4.0', summary: 'Get a part of a value' },
+  { ...GETRANGE, id: 20, name: 'substr', summary: 'Get a part of a value; the old name of GETRANGE' },
+  {
+    ...STRING,
+    id: 21,
+    name: 'setrange',
+    arity: 4,
+    flags: ['write', 'denyoom'],
+    keys: [key(1, 'RW update')],
+    since: '2.2.0',
+    complexity: LINEAR,
+    summary: 'Overwrite a part of a value',
+    growth: growthOfSetrange,
+    run: runSetrange,
+  },
+  {
+    ...DELETE,
+    id: 22,
+    name: 'delex',
+    arity: -2,
+    since: '8.4.0',
+    complexity: LINEAR,
+    summary: 'Delete a key, optionally only if its value or digest does or does not match',
+    metric: 'delete',
+    run: runDelex,
+  },
+  {
+    ...DELETE,
+    id: 23,
+    name: 'delifeq',
+    arity: 3,
+    since: '9.0.0',
+    complexity: LINEAR,
+    summary: "Delete a key if it has this value; Valkey's name for DELEX with IFEQ",
+    metric: 'delete',
+    run: (c) => deleteIf(c, 'ifeq', 2),
+  },
+  {
+    ...READ,
+    id: 24,
+    name: 'digest',
+    arity: 2,
+    since: '8.4.0',
+    complexity: LINEAR,
+    summary: 'Get the XXH3 digest of a value, for comparing long values',
+    metric: 'get',
+    run: runDigest,
+  },
+  {
+    ...READ,
+    id: 25,
+    name: 'get-with-meta',
+    isInternal: true,
+    arity: 2,
+    summary: 'KEY: nil, or [value, version, time to live in milliseconds or -1]',
+    run: runGetWithMeta,
+  },
+  {
+    ...WRITE,
+    id: 26,
+    name: 'compare-and-set',
+    isInternal: true,
+    arity: -4,
+    summary:
+      'KEY VALUE VERSION [expiry option]: [1 if the key had that version and was set, else 0; its version now]',
+    growth: storesValue(1),
+    run: runCompareAndSet,
+  },
+  {
+    ...DELETE,
+    id: 27,
+    name: 'compare-and-delete',
+    isInternal: true,
+    arity: 3,
+    summary: 'KEY VERSION: [1 if the key had that version and is gone, else 0; its version now]',
+    run: runCompareAndDelete,
+  },
+];

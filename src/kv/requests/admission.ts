@@ -1,0 +1,170 @@
+/**
+ * What a leader needs to know about a request before it appends it: how much memory it may need, and whether the shard's
+ * cluster version has it. No bytes make these functions throw. A malformed request has no effect, so it needs nothing.
+ */
+import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../base/index.js';
+import type { Command } from '../commands/command.js';
+import { GrowthEstimate, type ValueLengths } from '../commands/growth.js';
+import { commandWithId, readCall } from '../commands/registry.js';
+import { EncodedArguments } from '../encoding/arguments.js';
+import {
+  COMMAND_HEADER_BYTES,
+  databaseOf,
+  isCall,
+  isTransaction,
+  keyCountOfScriptAt,
+  NESTED_LENGTH_BYTES,
+  nestedCommandsOf,
+  Op,
+  operandsAt,
+  readOp,
+} from '../encoding/command-encoding.js';
+import { KvError } from '../encoding/result.js';
+import { COLD_ITEM_CHARGE_BYTES, ITEM_CHARGE_BYTES } from '../eviction/budget.js';
+import type { Rule } from '../rules/rule.js';
+import type { ShardRules } from '../rules/shard-rules.js';
+import type { ShardState } from '../state/shard-state.js';
+
+/** The result of `growthOf`: one object, so that none is created for each command. */
+export const growth = new GrowthEstimate();
+
+const reader = new ByteReader(EMPTY_BYTES);
+const args = new EncodedArguments();
+/** The arguments and the database of the last `growthOf`, if that was for a call that stores a single value. */
+let isSingleWrite = false;
+let database = 0;
+
+/**
+ * Fills `growth` with the most that the request `bytes[start, end)` may add to a shard. Returns whether it needs any memory.
+ * Without `values`, the values that it copies don't count.
+ */
+export function growthOf(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  values: ValueLengths | null = null,
+): boolean {
+  growth.reset();
+  if (bytes[start] === Op.transaction) {
+    for (let at = nestedCommandsOf(bytes, start, end); at + NESTED_LENGTH_BYTES < end;) {
+      const from = at + NESTED_LENGTH_BYTES;
+      at = from + readU32(bytes, at);
+      if (at <= end) addGrowth(bytes, from, at, values);
+    }
+    growth.isEstimate = false;
+  } else {
+    addGrowth(bytes, start, end, values);
+  }
+  isSingleWrite = bytes[start] === Op.call && growth.items === 1;
+  return growth.items > 0;
+}
+
+function addGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
+  if (end - start < COMMAND_HEADER_BYTES) return;
+  if (bytes[start] === Op.eval) return addScriptGrowth(bytes, operandsAt(bytes, start), end);
+  if (bytes[start] !== Op.call) return;
+  try {
+    const command = readCall(reader, readOp(reader.reset(bytes, start, end)), args);
+    database = databaseOf(bytes, start);
+    if (command !== undefined) growth.add(command, args, database, values);
+  } catch (error) {
+    if (!(error instanceof ShortBytesError)) throw error;
+  }
+}
+
+/** Assumes that a script writes as many bytes as its arguments, in one item for each key. */
+function addScriptGrowth(bytes: Uint8Array, at: number, end: number): void {
+  const keysAt = keyCountOfScriptAt(bytes, at, end);
+  const keys = keysAt + 8 > end ? 0 : Math.min(readU32(bytes, keysAt), end - keysAt);
+  if (keys === 0) return;
+  growth.bytes += end - keysAt + keys * ITEM_CHARGE_BYTES;
+  growth.items += keys;
+  growth.isEstimate = true;
+}
+
+/** The rule for the key that the request of the last `growthOf` writes; null if there is none, or it writes several. */
+function ruleOfWrittenKey(rules: ShardRules): Rule | null {
+  return isSingleWrite ? rules.match(args.bytes, args.start(growth.keyAt), args.end(growth.keyAt)) : null;
+}
+
+/**
+ * Lowers `growth` to what the prefix of the written key has left. Otherwise writes that a full prefix is going to reject would
+ * evict other keys, or take the memory that other writes need.
+ */
+export function limitGrowth(rules: ShardRules): void {
+  for (let rule = ruleOfWrittenKey(rules); rule !== null; rule = rule.parent) {
+    // These two can take more than they have left now: one evicts meanwhile, the other doesn't count every write yet.
+    if (rule.evicts || rule.usage.isScanning) continue;
+    growth.bytes = Math.min(growth.bytes, Math.max(0, rule.ceilingBytes - rule.usage.bytes));
+  }
+}
+
+/**
+ * Whether the request of the last `growthOf` may run although memory is full, because its keys can go straight to disk. The
+ * state machine puts them there once the shard is a sixteenth above its budget (`ShardState.hasRoomInMemory`). A request that
+ * writes several keys may run only if all keys of the shard may go to disk.
+ */
+export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolean {
+  if (!rules.hasTier) return false;
+  // Cold keys take memory too.
+  if (budget.bytesMax > 0 && databases.coldItemCount * COLD_ITEM_CHARGE_BYTES >= budget.bytesMax)
+    return false;
+  if (rules.withPrefix(EMPTY_BYTES) !== null && rules.list.every(({ hasDiskRoom }) => hasDiskRoom))
+    return true;
+  return ruleOfWrittenKey(rules)?.hasDiskRoom === true;
+}
+
+/**
+ * Whether the request of the last `growthOf` replaces a value that is at least as large, in the applied state. A value on disk
+ * frees no memory, so it doesn't count.
+ */
+export function addsNothing(state: ShardState): boolean {
+  const { keyAt, replacingBytes } = growth;
+  if (!isSingleWrite || replacingBytes < 0) return false;
+  state.select(database, true);
+  if (!state.find(args.bytes, args.start(keyAt), args.end(keyAt), state.timestampMs)) return false;
+  const { found } = state;
+  return !found.isCold && replacingBytes <= found.valueEnd - found.valueStart;
+}
+
+/** The command of the call `bytes[start, end)`; undefined if it is cut off, or this build has no such command. */
+function commandOfCall(bytes: Uint8Array, start: number, end: number): Command | undefined {
+  const at = operandsAt(bytes, start);
+  return at + 2 > end ? undefined : commandWithId(((bytes[at] as number) << 8) | (bytes[at + 1] as number));
+}
+
+/** Whether the request `bytes[start, end)` may take a value from its key without freeing that memory. */
+export function mayMoveValues(bytes: Uint8Array, start: number, end: number): boolean {
+  if (bytes[start] !== Op.call) return bytes[start] === Op.eval || bytes[start] === Op.transaction;
+  const command = commandOfCall(bytes, start, end);
+  return command !== undefined && (command.definition?.movesValues ?? command.keys.length > 1);
+}
+
+const KNOWN_OPS: ReadonlySet<number> = new Set(Object.values(Op));
+
+/**
+ * The error for the request `bytes[start, end)` if it, or a command in it, is newer than `clusterVersion`; else null. An op or
+ * a command that this build doesn't have may come from a newer build, so no version allows it.
+ */
+export function versionErrorOf(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  clusterVersion: number,
+): KvError | null {
+  if (isTooNew(bytes, start, end, clusterVersion)) return KvError.notServedYet;
+  if (!isTransaction(bytes[start] as number)) return null;
+  for (let at = nestedCommandsOf(bytes, start, end); at + NESTED_LENGTH_BYTES < end;) {
+    const from = at + NESTED_LENGTH_BYTES;
+    at = from + readU32(bytes, at);
+    if (at <= end && isTooNew(bytes, from, at, clusterVersion)) return KvError.notServedYet;
+  }
+  return null;
+}
+
+function isTooNew(bytes: Uint8Array, start: number, end: number, clusterVersion: number): boolean {
+  if (end - start < COMMAND_HEADER_BYTES) return false;
+  const op = bytes[start] as number;
+  if (!isCall(op)) return !KNOWN_OPS.has(op);
+  return (commandOfCall(bytes, start, end)?.clusterVersion ?? Infinity) > clusterVersion;
+}

@@ -1,0 +1,295 @@
+/**
+ * Runs one request: a command of an entry, or a read outside the log. It checks the request's session, gives it a work
+ * budget, pauses it when its slice is over, and rolls it back if it exceeds the budget.
+ *
+ * While a request is paused, its changes are in the tables, so the shard must not be read. Where it pauses has no effect on
+ * its result. No bytes make this throw: a request that can't be read gets the result `malformed`, and changes nothing.
+ */
+import { ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
+import { WrongShardError, type CommandContext } from '../commands/command-context.js';
+import { readCall } from '../commands/registry.js';
+import { runCommand } from '../commands/run-command.js';
+import { ArgumentError } from '../encoding/arguments.js';
+import {
+  COMMAND_HEADER_BYTES,
+  databaseOf,
+  hasSession,
+  HeaderFlag,
+  isCall,
+  isClientWrite,
+  isWriteOp,
+  malformed,
+  Op,
+  readOp,
+} from '../encoding/command-encoding.js';
+import { KvError, putArray, putError, putErrorText, putFailed, putInt, Tag } from '../encoding/result.js';
+import { PREFIX_FULL } from '../rules/shard-rules.js';
+import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
+import type { ShardState } from '../state/shard-state.js';
+import { stepsForBytes } from '../work/command-costs.js';
+import { BudgetExceededError, type Pausable, type RestOfWork, type WorkDebt } from '../work/work-budget.js';
+import { runChanges } from './changes-command.js';
+import {
+  runMark,
+  runPromote,
+  runRaiseVersion,
+  runRecovered,
+  runRemoveItems,
+  runSetBudget,
+  runSetReadOnly,
+} from './internal-commands.js';
+import { runScanForRules, runSetRules } from './rule-commands.js';
+import { runTransaction } from './transaction.js';
+
+const ARRAY_HEAD_BYTES = 5;
+
+export class RequestRunner {
+  /** Steps until the next pause. The caller sets it; all requests until then share it. */
+  sliceSteps = 0;
+  /** The rest of the request; null unless it is paused. */
+  private rest: Pausable<void> | null = null;
+  private out: ByteWriter;
+  /** Where the result begins in `out`. */
+  private mark = 0;
+  private debt: WorkDebt | null = null;
+  private allowedSteps = 0;
+  private isInSession = false;
+  /** With `HeaderFlag.withVersion`: the argument with the key. Otherwise 0. */
+  private versionedKeyAt = 0;
+  // What a paused request needs back, since other code selects databases and looks up keys in between.
+  private database = 0;
+  private isReading = false;
+  private hasCaller = false;
+
+  constructor(
+    readonly context: CommandContext,
+    private state: ShardState,
+    /** The cluster versions that this build knows. */
+    private readonly versions: VersionRange,
+    /** Null if this state machine never gets a script. */
+    private readonly scripts: ScriptRunner | null,
+  ) {
+    this.out = context.out;
+  }
+
+  get isPaused(): boolean {
+    return this.rest !== null;
+  }
+
+  /** What a paused request has allocated so far, with its result; 0 if none is paused. */
+  get memoryBytes(): number {
+    return this.rest === null ? 0 : this.state.work.allocatedBytes + this.out.length - this.mark;
+  }
+
+  /** Drops a paused request without undoing it, and runs the next ones on this state. */
+  reset(state: ShardState): void {
+    this.rest = null;
+    this.state = this.context.state = state;
+  }
+
+  /**
+   * Begins the request `bytes[start, end)`, and appends its result to `out`. Returns false if it paused; the bytes and `out`
+   * must then stay as they are until `resume` returns true.
+   *
+   * @param debt Limits the budget, and is charged for the request. Null for a read outside the log.
+   * @param isSkipped The request gets an error instead of running. Its session keeps that error for a retry.
+   */
+  start(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    nowMs: number,
+    debt: WorkDebt | null,
+    out: ByteWriter,
+    isSkipped = false,
+  ): boolean {
+    const { context, state } = this;
+    this.rest = null;
+    this.out = out;
+    this.mark = out.length;
+    this.debt = debt;
+    this.isInSession = false;
+    this.versionedKeyAt = 0;
+    context.beginRequest(out, nowMs);
+    this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
+    state.work.reset(this.allowedSteps, state.limits.requestMemoryBytesMax);
+    state.work.beginSlice(this.sliceSteps);
+    let rest: RestOfWork = undefined;
+    try {
+      rest = this.run(bytes, start, end, isSkipped);
+    } catch (error) {
+      this.putFailure(error);
+    }
+    if (rest !== undefined) return this.proceed(this.finishOrRollBack(rest));
+    this.finish();
+    return true;
+  }
+
+  /** Continues the paused request. Returns false if it paused again. */
+  resume(): boolean {
+    const { state } = this;
+    state.select(this.database, !this.context.isWrite);
+    state.isReading = this.isReading;
+    state.hasCaller = this.hasCaller;
+    state.work.beginSlice(this.sliceSteps);
+    return this.proceed(this.rest as Pausable<void>);
+  }
+
+  private run(bytes: Uint8Array, start: number, end: number, isSkipped: boolean): RestOfWork {
+    const { context, state, out } = this;
+    const op = readOp(context.reader.reset(bytes, start, end));
+    const database = databaseOf(bytes, start);
+    context.isWrite = isWriteOp(op);
+    if (context.isWrite && context.local !== null) throw malformed(`op ${op} is not a read`);
+    state.select(database, !context.isWrite);
+    if (context.isWrite && hasSession(bytes, start) && !this.admit(start)) return;
+    if (isSkipped) return putError(out, KvError.skipped);
+    if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
+    const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
+    if (isCall(op)) return this.call(op, wantsVersion);
+    if (wantsVersion) throw malformed(`op ${op} with a version`);
+    switch (op) {
+      case Op.transaction:
+      case Op.readTransaction:
+        return runTransaction(context, op === Op.readTransaction, this.scripts);
+      case Op.eval:
+      case Op.evalRead:
+        return runEval(context, op === Op.evalRead, this.scripts, null);
+      case Op.storeScript:
+        return runStoreScript(context);
+      case Op.changes:
+        if (context.local === null || this.debt !== null) throw malformed('changes in the log');
+        return runChanges(context, context.local);
+      case Op.reap:
+        return runRemoveItems(context, 'reap');
+      case Op.evict:
+        return runRemoveItems(context, 'evict');
+      case Op.demote:
+        return runRemoveItems(context, 'demote');
+      case Op.evictForRules:
+        return runRemoveItems(context, 'evictForRules');
+      case Op.promote:
+        return runPromote(context);
+      case Op.setBudget:
+        return runSetBudget(context);
+      case Op.mark:
+        return runMark(context);
+      case Op.raiseVersion:
+        return runRaiseVersion(context, this.versions);
+      case Op.recovered:
+        return runRecovered(context);
+      case Op.setReadOnly:
+        return runSetReadOnly(context);
+      case Op.setRules:
+        return runSetRules(context);
+      case Op.scanForRules:
+        return runScanForRules(context);
+      default:
+        throw malformed(`op ${op} is unknown`);
+    }
+  }
+
+  private call(op: number, wantsVersion: boolean): RestOfWork {
+    const { context } = this;
+    const args = context.decodedArgs;
+    const command = readCall(context.reader, op, args);
+    if (wantsVersion && command !== undefined) {
+      if (command.onlyKeyAt === 0) throw malformed(`${command.name} with a version`);
+      this.versionedKeyAt = command.onlyKeyAt;
+      context.storedVersion = -1;
+      putArray(this.out, 2);
+    }
+    return runCommand(context, command, args);
+  }
+
+  /** Returns false when the write is a repetition, or is refused by its session; the result is then written. */
+  private admit(commandStart: number): boolean {
+    const { state, out } = this;
+    const { reader } = this.context;
+    const operandsAt = reader.position;
+    reader.position = commandStart + COMMAND_HEADER_BYTES;
+    this.isInSession = state.sessions.admit(reader, state.timestampMs, out);
+    reader.position = operandsAt;
+    return this.isInSession;
+  }
+
+  private *finishOrRollBack(rest: Pausable<void>): Pausable<void> {
+    const { state } = this;
+    try {
+      yield* rest;
+    } catch (error) {
+      this.putFailure(error);
+      const lastVersion = this.context.versionBefore;
+      if (state.canRollBack) yield* state.rollBack({ changeCount: 0, lastVersion });
+    }
+    while (!state.commit()) yield;
+  }
+
+  private proceed(rest: Pausable<void>): boolean {
+    const { state } = this;
+    this.rest = null;
+    if (rest.next().done === true) {
+      this.finish();
+      return true;
+    }
+    this.rest = rest;
+    this.database = state.database;
+    this.isReading = state.isReading;
+    this.hasCaller = state.hasCaller;
+    state.isReading = false;
+    return false;
+  }
+
+  /** Replaces the result by an error. Anything unexpected is a bug, and is thrown again. */
+  private putFailure(error: unknown): void {
+    const { out } = this;
+    out.length = this.mark;
+    this.versionedKeyAt = 0;
+    this.state.draft.release();
+    if (error === PREFIX_FULL) return putError(out, KvError.prefixFull);
+    if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
+    if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
+    // These depend on the request's bytes alone, so its session needn't remember them.
+    this.isInSession = false;
+    if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
+    else if (error instanceof ArgumentError) putErrorText(out, error.text);
+    else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
+    else throw error;
+  }
+
+  private errorFor({ resource }: BudgetExceededError): KvError {
+    if (resource === 'memory') return KvError.tooMuchMemory;
+    return this.allowedSteps < this.state.limits.requestStepsMax ? KvError.shardBusy : KvError.tooMuchWork;
+  }
+
+  /** Completes the array that `call` began. An error stands alone. */
+  private addVersion(): void {
+    const { context, state, out, mark, versionedKeyAt: keyAt } = this;
+    const resultAt = mark + ARRAY_HEAD_BYTES;
+    if (out.buffer[resultAt] === Tag.error) {
+      out.buffer.copyWithin(mark, resultAt, out.length);
+      out.length -= ARRAY_HEAD_BYTES;
+    } else if (context.storedVersion === state.lastVersion) {
+      putInt(out, context.storedVersion);
+    } else {
+      const { args, nowMs } = context;
+      // This second lookup is not a use of the key.
+      state.countReads(false);
+      putInt(
+        out,
+        state.find(args.bytes, args.start(keyAt), args.end(keyAt), nowMs) ? state.found.version : 0,
+      );
+    }
+  }
+
+  private finish(): void {
+    const { state, out, mark } = this;
+    const { work } = state;
+    if (this.versionedKeyAt !== 0) this.addVersion();
+    if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
+    work.spend(stepsForBytes(out.length - mark));
+    this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));
+    this.sliceSteps = work.sliceStepsLeft;
+    state.isReading = false;
+  }
+}

@@ -1,0 +1,147 @@
+/**
+ * The commands for rules by key prefix, which only a shard's leader proposes.
+ *
+ * - `setRules` replaces the shard's rules. Their version never goes back, so a late or repeated command changes nothing.
+ * - `scanForRules` applies new rules to the next existing keys: it counts them, and shortens their expiries.
+ * - `evictForRules` (kv/requests/internal-commands.ts) removes items of prefixes that are above their limits, or moves them to
+ *   disk.
+ */
+import type { ByteWriter } from '../../base/index.js';
+import type { CommandContext } from '../commands/command-context.js';
+import { encodeEvictForRules } from './internal-commands.js';
+import { beginCommand, DATABASE_COUNT, expectEnd, Op } from '../encoding/command-encoding.js';
+import { putInt, putOk } from '../encoding/result.js';
+import type { SweepSource } from '../eviction/evictor.js';
+import { chargeOfItem } from '../eviction/budget.js';
+import type { ReplicatedState } from '../state/replicated-state.js';
+import type { ShardState } from '../state/shard-state.js';
+import type { Item } from '../table/item.js';
+import type { ItemRef } from '../table/table.js';
+import { putRuleList, readRuleList, type RuleList } from '../rules/rule-encoding.js';
+import type { RuleEvictor } from '../rules/rule-evictor.js';
+import { END_OF_HASHES } from '../rules/rule-usage.js';
+import type { Rule } from '../rules/rule.js';
+import { hasPrefixOf, outlives } from '../rules/shard-rules.js';
+
+/**
+ * One step of a scan visits this many items. An item that gets another expiry is written again, and counts as one more for each
+ * `REWRITTEN_BYTES_PER_ITEM`. Both decide the state, so they belong to the cluster version.
+ */
+const SCAN_ITEMS_MAX = 1024;
+const REWRITTEN_BYTES_PER_ITEM = 1024;
+/** A search that found fewer items to evict, and not enough, was mostly wasted. */
+const WORTHWHILE_VICTIMS_MIN = 16;
+/** Items of each tier that one command names where there is a disk: some milliseconds of work. */
+const TIER_VICTIMS_MAX = 512;
+
+export function encodeSetRules(w: ByteWriter, list: RuleList): void {
+  beginCommand(w, Op.setRules);
+  putRuleList(w, list);
+}
+
+/** The result is the version of the rules in force. The first step of the scan is all that a small shard needs. */
+export function runSetRules(context: CommandContext): void {
+  const { reader, state } = context;
+  const list = readRuleList(reader);
+  expectEnd(reader);
+  if (list.version > state.rules.version) {
+    state.replaceRules(list);
+    scanStep(state);
+  }
+  putInt(context.out, state.rules.version);
+}
+
+export function runScanForRules(context: CommandContext): void {
+  expectEnd(context.reader);
+  scanStep(context.state);
+  putOk(context.out);
+}
+
+/** Whether the leader has a command to propose for this rule. */
+export function needsCommand(rule: Rule): boolean {
+  return (
+    rule.usage.isScanning ||
+    (rule.excessBytes > 0 && rule.evictor?.isExhausted === false) ||
+    (rule.coldExcessBytes > 0 && rule.coldEvictor?.isExhausted === false)
+  );
+}
+
+/**
+ * Writes the next command for a rule that needs one; nothing if no item to evict was found. Returns false when the next search
+ * for such items should wait, because this one cost much and found little.
+ */
+export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter): boolean {
+  const { rules, databases, lastVersion } = state;
+  const { evictor, coldEvictor, usage, excessBytes, coldExcessBytes } = rule;
+  if (usage.isScanning) {
+    beginCommand(w, Op.scanForRules);
+    return true;
+  }
+  let visited = 0;
+  const isCandidate = (item: Item): boolean => {
+    visited++;
+    if (!hasPrefixOf(rule, item)) return false;
+    return rules.mayEvict(item, false) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
+  };
+  const choose = (from: RuleEvictor | null, source: SweepSource, bytes: number): ItemRef[] =>
+    from === null || from.isExhausted || bytes === 0
+      ? []
+      : from
+          .choose(source, isCandidate, bytes, lastVersion)
+          .slice(0, databases.tier === null ? Infinity : TIER_VICTIMS_MAX);
+  // Cold items go first, and make room on the disk for the others.
+  const victims = [
+    ...choose(coldEvictor, databases.onDisk, coldExcessBytes),
+    ...choose(evictor, databases.inMemory, excessBytes),
+  ];
+  if (victims.length === 0) return false;
+  encodeEvictForRules(w, victims);
+  return victims.length >= WORTHWHILE_VICTIMS_MIN || visited <= SCAN_ITEMS_MAX;
+}
+
+function scanStep(state: ReplicatedState): void {
+  let itemsLeft = SCAN_ITEMS_MAX;
+  for (let database = 0; database < DATABASE_COUNT && itemsLeft > 0; database++) {
+    const fromHash = Math.min(...state.rules.list.map(({ usage }) => usage.scannedTo(database)));
+    if (fromHash < END_OF_HASHES) itemsLeft -= scanDatabase(state, database, fromHash, itemsLeft);
+  }
+}
+
+/** Scans `itemsMax` items, and the rest of those with the same hash as the last. Returns the work done, in items. */
+function scanDatabase(state: ReplicatedState, database: number, fromHash: number, itemsMax: number): number {
+  const { rules, found, timestampMs } = state;
+  const outliving: ItemRef[] = [];
+  let nextHash = END_OF_HASHES;
+  let lastHash = fromHash;
+  let work = 0;
+  const visit = (): boolean => {
+    const { hash, version } = found;
+    if (work >= itemsMax && hash !== lastHash) {
+      nextHash = hash;
+      return false;
+    }
+    lastHash = hash;
+    work++;
+    const longest = rules.ruleOf(found);
+    for (let rule = longest; rule !== null; rule = rule.parent) {
+      if (rule.usage.isCounted(database, hash)) continue;
+      rule.usage.add(database, chargeOfItem(found), 1);
+      if (found.isCold) rule.usage.addCold(database, chargeOfItem(found), 1);
+    }
+    if (longest !== null && outlives(longest, found, timestampMs)) {
+      outliving.push({ hash, version });
+      work += Math.floor(chargeOfItem(found) / REWRITTEN_BYTES_PER_ITEM);
+    }
+    return true;
+  };
+  state.scan(database, fromHash, visit);
+  for (const { usage } of rules.list) usage.advance(database, nextHash);
+  for (const { hash, version } of outliving) {
+    state.findVersion(hash, version);
+    // A write needs a lookup by key before it. The rule shortens the expiry, as for any write.
+    state.find(found.keyBytes, found.keyStart, found.keyEnd, timestampMs);
+    state.loadFound();
+    state.putFoundWithExpiry(found.expiryMs);
+  }
+  return work;
+}

@@ -1,0 +1,148 @@
+/**
+ * Transactions (docs/decisions/0040-transactions.md): compares the versions of the watched keys, and then runs all
+ * commands, or none.
+ *
+ * All keys are checked first. So a transaction with a key of another shard, or with bytes that can't be read, changes
+ * nothing. A command that fails has its error in the result, and the others still run, as in Redis. A transaction that
+ * exceeds its work budget is rolled back as a whole.
+ */
+import { readU32, type ByteReader } from '../../base/index.js';
+import type { CommandContext } from '../commands/command-context.js';
+import { PrefixPlan } from '../commands/growth.js';
+import { readCall } from '../commands/registry.js';
+import { beginNested, checkKeys, runCommand, runNested } from '../commands/run-command.js';
+import {
+  DATABASE_COUNT,
+  databaseOf,
+  expectEnd,
+  isCall,
+  isScript,
+  isWriteOp,
+  malformed,
+  NESTED_LENGTH_BYTES,
+  Op,
+  readKey,
+  readOp,
+  WRITER_DATABASE,
+} from '../encoding/command-encoding.js';
+import { KvError, putArray, putError, putNil, RESULT_BYTES_MAX } from '../encoding/result.js';
+import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
+import { ARGUMENT_STEPS } from '../work/command-costs.js';
+import type { Pausable, RestOfWork } from '../work/work-budget.js';
+
+const ABSENT = 0;
+/** Reading the head of a nested command. */
+const CHECK_STEPS = 10;
+
+export function* runTransaction(
+  c: CommandContext,
+  isRead: boolean,
+  runner: ScriptRunner | null,
+): Pausable<void> {
+  const { reader, state, out } = c;
+  const { work } = state;
+  const { buffer, end } = reader;
+  let watched = reader.u32();
+  const writer = watched > 0 ? readWriter(reader) : 0;
+  if (writer !== 0) watched--;
+  let isUnchanged = writer === 0 || writer === state.readOnly.writer;
+  for (let left = watched; left > 0; left--) {
+    if (!hasWatchedVersion(c)) isUnchanged = false;
+    if (c.shouldPause()) yield;
+  }
+  const count = reader.u32();
+  const commandsAt = reader.position;
+  let scripts: TransactionScripts | null = null;
+  for (let left = count; left > 0; left--) {
+    const length = reader.u32();
+    reader.skip(length);
+    const commandEnd = reader.position;
+    const op = readOp(reader.reset(buffer, commandEnd - length, commandEnd));
+    if (isScript(op)) (scripts ??= new TransactionScripts()).noteText(reader);
+    else checkCall(c, op);
+    reader.reset(buffer, commandEnd, end);
+    work.charge(CHECK_STEPS);
+    if (work.shouldPause) yield;
+  }
+  expectEnd(reader);
+  if (!isUnchanged) return putNil(out);
+  if (!isRead && state.rules.hasLimits && !(yield* commandsFit(c, buffer, commandsAt, end)))
+    return putError(out, KvError.prefixFull);
+
+  if (!isRead) state.savepoint();
+  const mark = out.length;
+  const runNext = (): RestOfWork => {
+    const start = reader.position;
+    const op = readOp(reader);
+    if (buffer[start + 1] !== 0) throw malformed('flags of a nested command');
+    if (isRead && isWriteOp(op)) throw malformed('a write in a transaction of reads');
+    beginNested(c, databaseOf(buffer, start), isWriteOp(op));
+    if (isScript(op)) return runEval(c, op === Op.evalRead, runner, scripts);
+    return runCommand(c, readCall(reader, op, c.decodedArgs), c.decodedArgs);
+  };
+  putArray(out, count);
+  let isFull = false;
+  for (let at = commandsAt; at < end;) {
+    const start = at + NESTED_LENGTH_BYTES;
+    at = start + readU32(buffer, at);
+    const resultAt = out.length;
+    // A read whose result has no room needn't run.
+    if (!isFull || isWriteOp(buffer[start] as number)) {
+      reader.reset(buffer, start, at);
+      const rest = runNested(c, at - start, out, runNext);
+      if (rest !== undefined) yield* rest;
+    }
+    isFull ||= out.length - mark > RESULT_BYTES_MAX;
+    if (isFull) {
+      out.length = resultAt;
+      putError(out, KvError.transactionTooLarge);
+    }
+    if (work.shouldPause) yield;
+  }
+}
+
+/** Reads the watched key that stands for a writer, and returns its token; 0 if the next one is an ordinary key. */
+function readWriter(reader: ByteReader): number {
+  if (reader.remaining === 0 || reader.buffer[reader.position] !== WRITER_DATABASE) return 0;
+  reader.skip(1);
+  const writer = reader.u64();
+  if (writer === 0 || reader.u16() !== 0) throw malformed('writer of a transaction');
+  return writer;
+}
+
+/** Reads a watched key, and compares its version. */
+function hasWatchedVersion(c: CommandContext): boolean {
+  const { reader, state } = c;
+  const database = reader.u8();
+  if (database >= DATABASE_COUNT) throw malformed('database of a watched key');
+  state.select(database, true);
+  const expected = reader.u64();
+  const exists = c.findKey(reader.buffer, readKey(reader), reader.position);
+  return (exists ? state.found.version : ABSENT) === expected;
+}
+
+/** Checks the keys of the nested call whose operands the reader is at. */
+function checkCall(c: CommandContext, op: number): void {
+  if (!isCall(op)) throw malformed(`op ${op} in a transaction`);
+  const command = readCall(c.reader, op, c.decodedArgs);
+  c.state.work.spend(ARGUMENT_STEPS * c.decodedArgs.count);
+  if (command !== undefined && command.clusterVersion <= c.state.clusterVersion)
+    checkKeys(c, command, c.decodedArgs);
+}
+
+/** Whether the commands `bytes[from, end)`, which were checked, fit into the limits of their keys' prefixes. */
+function* commandsFit(c: CommandContext, bytes: Uint8Array, from: number, end: number): Pausable<boolean> {
+  const { reader, state, decodedArgs: args } = c;
+  const plan = new PrefixPlan(state);
+  for (let at = from; at < end;) {
+    const start = at + NESTED_LENGTH_BYTES;
+    at = start + readU32(bytes, at);
+    if (readOp(reader.reset(bytes, start, at)) !== Op.call) continue;
+    const command = readCall(reader, Op.call, args);
+    state.work.charge(CHECK_STEPS + ARGUMENT_STEPS * args.count);
+    if (command !== undefined && command.clusterVersion <= state.clusterVersion)
+      yield* plan.add(command, args, databaseOf(bytes, start));
+    if (state.work.shouldPause) yield;
+  }
+  return plan.fits();
+}

@@ -1,0 +1,128 @@
+/**
+ * The error texts for Redis clients: of failures in the cluster, and of errors of the state machine. A missing row does
+ * not compile.
+ *
+ * Clients decide by the first word what to do. They repeat a command after Redis' words `TRYAGAIN` and `CLUSTERDOWN`,
+ * so those stand only where nothing was applied. No client knows the word `OUTCOMEUNKNOWN`, so none repeats a write
+ * that may have been applied.
+ */
+import { ERROR_REASONS, type ErrorReason } from '../../base/index.js';
+import { KvError } from '../encoding/result.js';
+
+export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
+  OUTCOME_UNKNOWN: 'OUTCOMEUNKNOWN the command may or may not have been applied; read before repeating it',
+  NOT_LEADER: 'CLUSTERDOWN the shard is changing its leader; nothing was applied',
+  SHARD_NOT_LOCAL: 'CLUSTERDOWN this node does not serve the shard; nothing was applied',
+  SHARD_LEADER_UNKNOWN: 'CLUSTERDOWN the shard has no known leader; nothing was applied',
+  STALE_MAP: 'CLUSTERDOWN the shard map has changed; nothing was applied',
+  OVERLOADED: 'TRYAGAIN the node is overloaded; nothing was applied',
+  OUT_OF_MEMORY: "OOM command not allowed when used memory > 'maxmemory'.",
+  PREFIX_FULL:
+    'OOM the prefix of the key has reached its memory limit (see quorate rules list); nothing was applied',
+  DISK_FULL: 'MISCONF the disk is nearly full, writes are refused; nothing was applied',
+  DEADLINE_EXCEEDED: 'TRYAGAIN the command was not started in time; nothing was applied',
+  TOO_MANY_HOPS: 'CLUSTERDOWN the shard has no settled leader; nothing was applied',
+  INVALID_ARGUMENT: 'ERR invalid argument; nothing was applied',
+  TOO_LARGE: 'ERR the command is too large; nothing was applied',
+  NOT_INITIALISED: 'CLUSTERDOWN the node belongs to no cluster yet; nothing was applied',
+  ALREADY_INITIALISED: 'ERR the cluster is already initialised; nothing was applied',
+  WRONG_CLUSTER: 'CLUSTERDOWN the node belongs to another cluster; nothing was applied',
+  REPLICA_REMOVED: 'CLUSTERDOWN the replica was removed from its shard; nothing was applied',
+  SESSION_EXPIRED: 'ERR the session has expired; nothing was applied',
+  STALE_COORDINATOR: 'CLUSTERDOWN the order came from an earlier coordinator; nothing was applied',
+  OLD_DATA_DIRECTORY: 'CLUSTERDOWN the node has an outdated data directory; nothing was applied',
+  UNAVAILABLE: 'CLUSTERDOWN the shard is not available; nothing was applied',
+  NOT_A_NUMBER: 'ERR value is not an integer or out of range',
+  OVERFLOW: 'ERR increment or decrement would overflow',
+  WRONG_TYPE: 'WRONGTYPE Operation against a key holding the wrong kind of value',
+  TOO_STALE: 'TRYAGAIN the replica here is too far behind and does not reach its leader; nothing was applied',
+  UNSUPPORTED_VERSION: 'CLUSTERDOWN the node does not know the version of the cluster; nothing was applied',
+  REFUSED: 'ERR refused as things stand; nothing was applied',
+  NODE_REMOVED: 'CLUSTERDOWN the node was removed from the cluster; nothing was applied',
+  TARGET_TOO_SLOW: 'TRYAGAIN the replica is too far behind; nothing was applied',
+  RESTORING: 'LOADING the cluster is being restored from a backup; nothing was applied',
+  BAD_BACKUP: 'ERR the backup is damaged; nothing was applied',
+  UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
+  PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
+  SESSIONS_FULL: 'TRYAGAIN the shard has no room for more writes in sessions; nothing was applied',
+  QUOTA_EXCEEDED: 'TRYAGAIN a quota of the user is used up; nothing was applied',
+  READ_ONLY: 'READONLY the cluster is read-only; nothing was applied',
+  INTERNAL: 'OUTCOMEUNKNOWN internal error; the command may or may not have been applied',
+};
+
+/** For a command over several shards that was applied on some of them only. */
+export const PARTLY_APPLIED_TEXT = 'OUTCOMEUNKNOWN a part of the command was applied, another was not';
+
+/** Redis' text for a value that would grow beyond the limit. */
+export const STRING_TOO_LONG = 'ERR string exceeds maximum allowed size (proto-max-bulk-len)';
+
+const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
+  [KvError.other]: 'ERR the command was rejected',
+  [KvError.stringTooLong]: STRING_TOO_LONG,
+  [KvError.keyExists]: 'BUSYKEY Target key name already exists.',
+  [KvError.notInteger]: 'ERR value is not an integer or out of range',
+  [KvError.overflow]: 'ERR increment or decrement would overflow',
+  [KvError.wrongType]: 'WRONGTYPE Operation against a key holding the wrong kind of value',
+  [KvError.malformed]: 'ERR malformed command',
+  [KvError.notFloat]: 'ERR value is not a valid float',
+  [KvError.infinite]: 'ERR increment would produce NaN or Infinity',
+  [KvError.sessionExpired]: FAILURE_TEXTS.SESSION_EXPIRED,
+  [KvError.sessionsFull]: FAILURE_TEXTS.SESSIONS_FULL,
+  [KvError.sequenceAnswered]: FAILURE_TEXTS.OUTCOME_UNKNOWN,
+  [KvError.replyNotKept]: 'OUTCOMEUNKNOWN the command was applied, its reply was lost',
+  [KvError.notServedYet]:
+    'TRYAGAIN the cluster is being upgraded, and does not serve this command yet; nothing was applied',
+  [KvError.noSuchKey]: 'ERR no such key',
+  [KvError.tooMuchWork]:
+    'ERR the request exceeded its work budget; nothing was applied. Split it into smaller scripts or transactions',
+  [KvError.tooMuchMemory]:
+    'ERR the request exceeded its memory budget; nothing was applied. Split it into smaller scripts or transactions',
+  [KvError.shardBusy]: 'TRYAGAIN the shard is busy with long scripts or transactions; nothing was applied',
+  [KvError.valueTooLong]: 'ERR the values are too long for this command',
+  [KvError.scriptMissing]: 'TRYAGAIN the shard no longer has the script; nothing was applied',
+  [KvError.transactionTooLarge]:
+    'ERR the replies of the transaction are larger than this server allows; its writes were applied',
+  [KvError.keyOfOtherShard]:
+    'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +
+    'Use a hash tag, or a cluster with one shard (--shards 1)',
+  [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
+  [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
+  [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,
+  [KvError.skipped]:
+    'ERR the command hit a bug in the server and was skipped by an operator; nothing was applied',
+  [KvError.idleTimeNotMeasured]: 'ERR Quorate does not track when keys were used last',
+  [KvError.frequencyNotCounted]:
+    'ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching ' +
+    'between policies at runtime LRU and LFU data will take some time to adjust.',
+  [KvError.tooLarge]: 'ERR the value or the reply is larger than this server allows',
+};
+
+export const NO_SCRIPT = 'NOSCRIPT No matching script. Please use EVAL.';
+
+/** The text for an error of the state machine (`KvError`) after the command `name`. */
+export function kvErrorText(error: number, name: string): string {
+  // Clients answer this error by sending the script's text.
+  if (error === KvError.scriptMissing && name.startsWith('evalsha')) return NO_SCRIPT;
+  return KV_ERROR_TEXTS[error as KvError] ?? `ERR refused with unknown error ${error}`;
+}
+
+/** The text for a failure. `detail` is for people to read, and may be empty. */
+export function failureText(reason: ErrorReason, detail: string): string {
+  const text = FAILURE_TEXTS[reason];
+  // Clients compare the whole text of this one.
+  if (detail === '' || reason === 'OUT_OF_MEMORY') return text;
+  return `${text} (${detail})`;
+}
+
+/**
+ * The failure to report when a command has two: an unknown outcome is worse than a command that was certainly not
+ * applied.
+ */
+export function worseFailure(a: ErrorReason, b: ErrorReason): ErrorReason {
+  return rank(b) > rank(a) ? b : a;
+}
+
+function rank(reason: ErrorReason): number {
+  if (reason === 'OUTCOME_UNKNOWN') return 2;
+  return ERROR_REASONS[reason].definite ? 0 : 1;
+}

@@ -1,0 +1,237 @@
+/** Encodes the state machine's results (encoding/result.ts) as RESP replies, for clients and for scripts. */
+import {
+  assert,
+  ByteReader,
+  EMPTY_BYTES,
+  reasonFromNumber,
+  type ByteWriter,
+  type ErrorReason,
+} from '../../base/index.js';
+import { KvError, Outcome, outcomeOf, readErrorText, readMessages, Tag } from '../encoding/result.js';
+import { failureText, kvErrorText } from './error-texts.js';
+import {
+  writeArray,
+  writeBigInt,
+  writeBulk,
+  writeDouble,
+  writeError,
+  writeErrorBytes,
+  writeInt,
+  writeMap,
+  writeNull,
+  writeNullArray,
+  writeSet,
+  writeSimple,
+  type RespVersion,
+} from './reply-writer.js';
+
+type Publish = (toShardChannel: boolean, channel: Uint8Array, message: Uint8Array) => void;
+
+/** One encoder serves all connections of a server. Its fields describe the result that was encoded last. */
+export class ResultEncoder {
+  private readonly reader = new ByteReader(EMPTY_BYTES);
+  /** Why the command failed; only valid after the outcomes `failed` and `unknown`. */
+  reason: ErrorReason = 'INTERNAL';
+  /** Gets what a script published. It is called while a reply is being written, so it must not write itself. */
+  publish: Publish = () => undefined;
+  /** A shard lacked a script that was sent without its text. */
+  onScriptMissing = (): void => undefined;
+  /** Values and nulls in the result: the hits and misses of a read. */
+  values = 0;
+  nulls = 0;
+
+  /** Appends the reply for the result `bytes[start, end)` of the command `name`. */
+  encode(
+    w: ByteWriter,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    version: RespVersion,
+    name: string,
+  ): Outcome {
+    const reader = this.reader.reset(bytes, start, end);
+    this.values = this.nulls = 0;
+    const outcome = this.encodeOne(w, reader, version, name);
+    if (reader.remaining !== 0) assert(false, `result of ${name} has ${reader.remaining} bytes left over`);
+    return outcome;
+  }
+
+  /** Appends the reply for the result at the reader, and moves the reader past it. */
+  encodeOne(w: ByteWriter, reader: ByteReader, version: RespVersion, name: string): Outcome {
+    const tag = reader.u8();
+    switch (tag) {
+      case Tag.ok:
+        writeSimple(w, 'OK');
+        return Outcome.ok;
+      case Tag.nil:
+        writeNull(w, version);
+        this.nulls++;
+        return Outcome.ok;
+      case Tag.int: {
+        const value = reader.safeI64();
+        if (typeof value === 'bigint') writeBigInt(w, value);
+        else writeInt(w, value);
+        return Outcome.ok;
+      }
+      case Tag.bytes: {
+        const length = reader.u32();
+        reader.skip(length);
+        writeBulk(w, reader.buffer, reader.position - length, reader.position);
+        this.values++;
+        return Outcome.ok;
+      }
+      case Tag.array:
+      case Tag.set:
+      case Tag.map: {
+        const count = reader.u32();
+        if (tag === Tag.array) writeArray(w, count);
+        else if (tag === Tag.set) writeSet(w, version, count);
+        else writeMap(w, version, count);
+        for (let left = tag === Tag.map ? 2 * count : count; left > 0; left--)
+          this.encodeOne(w, reader, version, name);
+        return Outcome.ok;
+      }
+      case Tag.nullArray:
+        writeNullArray(w, version);
+        return Outcome.ok;
+      case Tag.text:
+        writeSimple(w, reader.utf8(reader.u8()));
+        return Outcome.ok;
+      case Tag.double:
+        writeDouble(w, version, reader.utf8(reader.u8()));
+        return Outcome.ok;
+      case Tag.reply: {
+        const length = reader.u32();
+        reader.skip(length);
+        const isError = writeScriptReply(
+          w,
+          reader.buffer,
+          reader.position - length,
+          reader.position,
+          version,
+        );
+        return isError ? Outcome.error : Outcome.ok;
+      }
+      case Tag.messages:
+        readMessages(reader, this.publish);
+        return this.encodeOne(w, reader, version, name);
+      case Tag.error: {
+        const error = reader.u8();
+        if (error !== KvError.other) return this.encodeError(w, error, name);
+        writeErrorBytes(w, readErrorText(reader));
+        return Outcome.error;
+      }
+      default:
+        assert(tag === Tag.failed, `unknown result tag ${tag} for ${name}`);
+        return this.encodeFailure(w, reader);
+    }
+  }
+
+  /** Appends the reply for a `KvError` without a text of its own. */
+  encodeError(w: ByteWriter, error: number, name: string): Outcome {
+    if (error === KvError.scriptMissing) this.onScriptMissing();
+    writeError(w, kvErrorText(error, name));
+    return Outcome.error;
+  }
+
+  private encodeFailure(w: ByteWriter, reader: ByteReader): Outcome {
+    this.reason = reasonFromNumber(reader.u8());
+    const detail = reader.string16();
+    reader.skip(4); // the leader's node: only for gRPC clients
+    writeError(w, failureText(this.reason, detail));
+    return outcomeOf(this.reason);
+  }
+}
+
+// The state machine keeps a script's reply in RESP3. A RESP2 client gets it as Redis would send it: null as a null bulk
+// string, maps and sets as arrays, booleans as 1 or 0, and the other new types as bulk strings.
+
+const ARRAY = 42; // *
+const BIG_NUMBER = 40; // (
+const BULK = 36; // $
+const CR = 13;
+const DOUBLE = 44; // ,
+const ERROR = 45; // -
+const INTEGER = 58; // :
+const MAP = 37; // %
+const NULL = 95; // _
+const SET = 126; // ~
+const STATUS = 43; // +
+const TRUE = 116; // t
+const TRUTH = 35; // #
+const VERBATIM = 61; // =
+const DIGIT_0 = 48;
+/** Of a verbatim string: three characters and a colon. */
+const FORMAT_BYTES = 4;
+
+/** Appends the RESP3 reply `bytes[start, end)` in the client's version. Returns whether it is an error. */
+function writeScriptReply(
+  w: ByteWriter,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  version: RespVersion,
+): boolean {
+  if (version === 3) w.bytes(bytes, start, end);
+  else writeAsResp2(w, bytes, start, end);
+  return bytes[start] === ERROR;
+}
+
+/**
+ * The elements of an aggregate simply follow its header, so nesting needs no stack. Elements that are the same in both
+ * versions are copied together, since a reply may have millions of them.
+ */
+function writeAsResp2(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
+  let copiedTo = start;
+  for (let at = start; at < end;) {
+    const type = bytes[at];
+    let lineEnd = at + 1;
+    while (lineEnd < end && bytes[lineEnd] !== CR) lineEnd++;
+    if (type === BULK) {
+      at = lineEnd + 2 + lengthAt(bytes, at + 1, lineEnd) + 2;
+    } else if (type === INTEGER || type === ARRAY || type === STATUS || type === ERROR) {
+      at = lineEnd + 2;
+    } else {
+      w.bytes(bytes, copiedTo, at);
+      at = copiedTo = writeConverted(w, bytes, at, lineEnd);
+    }
+  }
+  w.bytes(bytes, copiedTo, end);
+}
+
+/** Appends the element at `at`, whose type RESP2 doesn't have, and returns the position after it. */
+function writeConverted(w: ByteWriter, bytes: Uint8Array, at: number, lineEnd: number): number {
+  const next = lineEnd + 2;
+  switch (bytes[at]) {
+    case NULL:
+      writeNull(w, 2);
+      return next;
+    case TRUTH:
+      writeInt(w, bytes[at + 1] === TRUE ? 1 : 0);
+      return next;
+    case MAP:
+      writeArray(w, 2 * lengthAt(bytes, at + 1, lineEnd));
+      return next;
+    case SET:
+      writeArray(w, lengthAt(bytes, at + 1, lineEnd));
+      return next;
+    case DOUBLE:
+    case BIG_NUMBER:
+      writeBulk(w, bytes, at + 1, lineEnd);
+      return next;
+    case VERBATIM: {
+      const stringEnd = next + lengthAt(bytes, at + 1, lineEnd);
+      writeBulk(w, bytes, next + FORMAT_BYTES, stringEnd);
+      return stringEnd + 2;
+    }
+    default:
+      w.bytes(bytes, at, next);
+      return next;
+  }
+}
+
+function lengthAt(bytes: Uint8Array, from: number, to: number): number {
+  let length = 0;
+  for (let i = from; i < to; i++) length = length * 10 + (bytes[i] as number) - DIGIT_0;
+  return length;
+}

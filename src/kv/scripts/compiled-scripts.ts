@@ -1,0 +1,67 @@
+/**
+ * A node's cache of compiled scripts, for all of its shards. What it holds has no effect on results or on the work budget.
+ */
+import { copyBytes, equalBytes, toHex } from '../../base/index.js';
+import type { CreateSha1 } from '../../ports/index.js';
+import type { Script } from '../encoding/command-encoding.js';
+import { CompiledScript, compileScript } from './lua/engine.js';
+
+const CACHE_BYTES_MAX = 64 * 1024 * 1024;
+/** What an entry takes besides its text and its code. */
+const ENTRY_BYTES = 1024;
+
+interface Entry {
+  readonly text: Uint8Array;
+  readonly compiled: CompiledScript;
+  /** Scripts that are known to have this text. SHA-1 collisions can be constructed, so the digest alone isn't enough. */
+  readonly verified: WeakSet<Script>;
+  /** Whether it was used since eviction last passed it. */
+  isUsed: boolean;
+}
+
+export class CompiledScripts {
+  /** How many scripts were compiled. */
+  missCount = 0;
+  /** By digest, the oldest first. */
+  private readonly entries = new Map<string, Entry>();
+  private bytes = 0;
+
+  constructor(readonly createSha1: CreateSha1) {}
+
+  /** The compiled script, or the text of the error if it does not compile. */
+  get(script: Script): CompiledScript | string {
+    const { digest, text } = script;
+    const known = this.entries.get(digest);
+    if (known !== undefined) {
+      known.isUsed = true;
+      if (known.verified.has(script)) return known.compiled;
+      if (equalBytes(known.text, text)) {
+        known.verified.add(script);
+        return known.compiled;
+      }
+    }
+    this.missCount++;
+    const compiled = compileScript(text, toHex(Uint8Array.from(digest, (byte) => byte.charCodeAt(0))));
+    if (known === undefined && typeof compiled !== 'string')
+      this.add(digest, { text: copyBytes(text), compiled, verified: new WeakSet(), isUsed: false });
+    return compiled;
+  }
+
+  /** Evicts by the second-chance policy, so that scripts which are used once don't displace the others. */
+  private add(digest: string, added: Entry): void {
+    const { entries } = this;
+    this.bytes += bytesOf(added);
+    for (const [oldDigest, old] of entries) {
+      if (this.bytes <= CACHE_BYTES_MAX) break;
+      entries.delete(oldDigest);
+      if (old.isUsed) entries.set(oldDigest, old);
+      else this.bytes -= bytesOf(old);
+      old.isUsed = false;
+    }
+    entries.set(digest, added);
+  }
+}
+
+function bytesOf({ text, compiled }: Entry): number {
+  return ENTRY_BYTES + text.length + compiled.memoryBytes;
+}

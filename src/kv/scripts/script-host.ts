@@ -1,0 +1,276 @@
+/**
+ * `redis.call`: finds the command in the registry, checks it, and runs it on the script's shard.
+ *
+ * A reply here can decide what the script writes. So which commands a script may call, and the text of every error, must be
+ * the same on all replicas, and again when an old log is applied. Read docs/decisions/0041-scripts.md before you change them.
+ */
+import { ByteWriter, MatchBudget, SLOT_COUNT, slotOfKey } from '../../base/index.js';
+import type { CreateSha1 } from '../../ports/index.js';
+import type { Permissions } from '../acl/index.js';
+import type { CommandContext } from '../commands/command-context.js';
+import { Verdict, type Command } from '../commands/command.js';
+import { GrowthEstimate } from '../commands/growth.js';
+import { checkDatabase, int32At } from '../commands/keys.js';
+import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-names.js';
+import { COMMANDS, findRow } from '../commands/registry.js';
+import { beginNested, runCommand, runNested } from '../commands/run-command.js';
+import { hasWord, lengthOf, reject, textOf, wrongArityText, type Arguments } from '../encoding/arguments.js';
+import {
+  beginReply,
+  endReply,
+  KvError,
+  putArray,
+  putBytes,
+  putError,
+  putInt,
+  putMessage,
+  putOk,
+  putString,
+  putText,
+} from '../encoding/result.js';
+import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
+import { writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
+import { ResultEncoder } from '../resp/result-encoder.js';
+import { stepsForBytes } from '../work/command-costs.js';
+import type { Pausable, RestOfWork } from '../work/work-budget.js';
+import type { ScriptHost } from './lua/host.js';
+
+/** The total size of the messages that a script publishes. They travel with its reply. */
+const MESSAGES_BYTES_MAX = 1024 * 1024;
+/**
+ * The leader made room for as much as the script's keys and arguments, but a script may write more. It may exceed the shard's
+ * budget by this much.
+ */
+const OVERDRAFT_BYTES = 1024 * 1024;
+/** Finding the command, and encoding its reply. */
+const CALL_STEPS = 100;
+const ARGUMENT_STEPS = 10;
+/** A script can pause between getting a longer result and encoding it. */
+const LONG_RESULT_BYTES = 1024 * 1024;
+
+const NOT_ALLOWED = 'ERR This Redis command is not allowed from script';
+const UNKNOWN = 'ERR Unknown Redis command called from script';
+const WRONG_ARITY = 'ERR Wrong number of args calling Redis command from script';
+const NO_WRITES = 'ERR Write commands are not allowed from read-only scripts.';
+const DENIED = {
+  command: "ERR The user executing the script can't run this command or subcommand",
+  key: "ERR The user executing the script can't access at least one of the keys mentioned in the command arguments",
+  channel: "ERR The user executing the script can't publish to the channel mentioned in the command",
+};
+
+/**
+ * Gets each command that a script is about to run, for MONITOR. It runs on only some replicas, so it must not change anything
+ * that the script can see or is charged for. It returns the steps that it took, which bring the next pause closer.
+ * `isReplicated`: the script runs from the log, on every replica of the shard with that slot.
+ */
+export type ScriptObserver = (
+  args: Arguments,
+  database: number,
+  slot: number,
+  isReplicated: boolean,
+) => number;
+
+// These are never used across a pause.
+const encoder = new ResultEncoder();
+const estimate = new GrowthEstimate();
+const matchBudget = new MatchBudget();
+
+/** One run of a script. */
+export class ShardScriptHost implements ScriptHost {
+  database: number;
+  /** What the script has published; null if nothing. */
+  messages: ByteWriter | null = null;
+  private readonly result = new ByteWriter(64);
+  // The command that is running.
+  private command!: Command;
+  private args!: Arguments;
+
+  constructor(
+    private readonly context: CommandContext,
+    private readonly isReadOnly: boolean,
+    /** Null if the script may do everything. */
+    private readonly permissions: Permissions | null,
+    readonly createSha1: CreateSha1,
+    private readonly observer: ScriptObserver | null,
+  ) {
+    this.database = context.state.database;
+  }
+
+  call(args: Arguments, version: RespVersion, reply: ByteWriter): Pausable<void> | null {
+    const { context, result } = this;
+    const { work, seed } = context.state;
+    work.charge(CALL_STEPS + ARGUMENT_STEPS * args.count);
+    const command = this.find(args);
+    const error = command === undefined ? unknownText(args) : this.errorOf(command, args);
+    if (command === undefined || error !== '') {
+      writeError(reply, error);
+      return null;
+    }
+    work.shortenSlice(this.observer?.(args, this.database, seed.firstSlot, context.local === null) ?? 0);
+    this.command = command;
+    this.args = args;
+    result.reset();
+    const rest = runNested(context, args.end(args.count - 1) - args.start(0), result, this.run);
+    if (rest !== undefined || result.length > LONG_RESULT_BYTES) return this.finish(rest, version, reply);
+    encoder.encode(reply, result.buffer, 0, result.length, version, command.name);
+    return null;
+  }
+
+  isAllowed(args: Arguments): boolean | undefined {
+    const command = this.find(args);
+    return command && (!command.fitsArity(args.count) || this.denialOf(command, args) === '');
+  }
+
+  /** A command that is newer than the shard's cluster version is as unknown as it is to an older build. */
+  private find(args: Arguments): Command | undefined {
+    const container = COMMANDS[findRow(args)];
+    const { clusterVersion } = this.context.state;
+    if (container === undefined || container.clusterVersion > clusterVersion) return undefined;
+    const command = container.resolve(args);
+    return command.clusterVersion > clusterVersion ? container : command;
+  }
+
+  /** Why the script may not run the command; '' if it may. */
+  private errorOf(command: Command, args: Arguments): string {
+    if (!command.fitsArity(args.count)) return WRONG_ARITY;
+    const isData = command.id !== 0;
+    if (!isData && !NODE_COMMANDS.has(command.name))
+      return command.subcommands.some(({ id }) => id !== 0) ? UNKNOWN : NOT_ALLOWED;
+    // Redis allows FLUSHALL and SWAPDB, but here they would reach only one shard.
+    if (command.flags.includes('noscript') || (command.isWrite && command.keys.length === 0))
+      return NOT_ALLOWED;
+    const error = command.sizeErrorOf(args) || this.denialOf(command, args);
+    if (error !== '') return error;
+    if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
+    return isData && this.needsOtherShards(command, args) ? otherShardsText(command.name) : '';
+  }
+
+  private denialOf(command: Command, args: Arguments): string {
+    const { permissions } = this;
+    if (permissions === null) return '';
+    matchBudget.reset();
+    const verdict = command.check(permissions, args, matchBudget);
+    this.context.state.work.charge(
+      args.count * stepsForBytes(permissions.encodedText.length) + matchBudget.steps,
+    );
+    return verdict === Verdict.allowed ? '' : DENIED[command.reasonOf(verdict)];
+  }
+
+  /**
+   * Whether a read without keys, such as KEYS or DBSIZE, could depend on other shards. An answer from this shard alone would
+   * look complete: a script that deletes all keys of a pattern would succeed, and leave most of them.
+   */
+  private needsOtherShards({ keys, flags, definition }: Command, args: Arguments): boolean {
+    const { firstSlot, lastSlot } = this.context.state.seed;
+    if (keys.length > 0 || !flags.includes('readonly') || lastSlot - firstSlot + 1 === SLOT_COUNT)
+      return false;
+    const at = definition?.patternAt?.(args) ?? 0;
+    const slot = at === 0 ? ANY_SLOT : slotOfPattern(args.bytes.subarray(args.start(at), args.end(at)));
+    return slot < firstSlot || slot > lastSlot;
+  }
+
+  private readonly run = (c: CommandContext): RestOfWork => {
+    const { command, args } = this;
+    if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
+    if (this.exceedsMemory(command, args)) return putError(c.out, KvError.outOfMemory);
+    beginNested(c, this.database, command.isWrite);
+    return runCommand(c, command, args);
+  };
+
+  /** As in Redis, only commands that need memory are rejected while there is none. */
+  private exceedsMemory(command: Command, args: Arguments): boolean {
+    if (!command.isWrite) return false;
+    estimate.reset().add(command, args, this.database, null);
+    const { budget, charge } = this.context.state;
+    const limit = Math.min(chargeLimit(NO_BUDGET), (budget.bytesMax || Infinity) + OVERDRAFT_BYTES);
+    return estimate.items > 0 && charge + estimate.bytes > limit;
+  }
+
+  private *finish(rest: RestOfWork, version: RespVersion, reply: ByteWriter): Pausable<void> {
+    if (rest !== undefined) yield* rest;
+    if (this.context.state.work.shouldPause) yield;
+    encoder.encode(reply, this.result.buffer, 0, this.result.length, version, this.command.name);
+  }
+}
+
+function unknownText(args: Arguments): string {
+  const name = textOf(args, 0).toLowerCase();
+  return isRedisCommand(name) ? notServedText(name) : UNKNOWN;
+}
+
+function otherShardsText(name: string): string {
+  return (
+    `ERR '${name}' in a script would miss the keys of other shards. Call it outside the script, use a pattern that begins ` +
+    "with the hash tag of the script's keys, or use a cluster with one shard (--shards 1)"
+  );
+}
+
+/** The bytes that have a meaning in a pattern: `*`, `?`, `[` and the backslash. */
+const WILDCARDS: readonly number[] = [0x2a, 0x3f, 0x5b, 0x5c];
+const OPEN_BRACE = 0x7b;
+const CLOSE_BRACE = 0x7d;
+const ANY_SLOT = -1;
+
+/** The slot of all keys that match. There is one if the pattern has no wildcard, or a hash tag before the first one. */
+function slotOfPattern(pattern: Uint8Array): number {
+  const wildcard = pattern.findIndex((byte) => WILDCARDS.includes(byte));
+  if (wildcard < 0) return slotOfKey(pattern);
+  const prefix = pattern.subarray(0, wildcard);
+  const open = prefix.indexOf(OPEN_BRACE);
+  return open >= 0 && prefix.indexOf(CLOSE_BRACE, open) > open + 1 ? slotOfKey(prefix) : ANY_SLOT;
+}
+
+// The commands without a shard that a script may call. Their results are the same on every replica.
+
+type NodeCommand = (c: CommandContext, args: Arguments, host: ShardScriptHost) => void;
+
+const echo: NodeCommand = ({ out }, args) => putBytes(out, args.bytes, args.start(1), args.end(1));
+
+const ping: NodeCommand = (c, args, host) => {
+  if (args.count > 2) reject(wrongArityText('ping'));
+  if (args.count === 2) echo(c, args, host);
+  else putText(c.out, 'PONG');
+};
+
+const time: NodeCommand = ({ out, wallMs }) => {
+  putArray(out, 2);
+  putString(out, String(Math.floor(wallMs / 1000)));
+  putString(out, String(Math.floor((wallMs % 1000) * 1000)));
+};
+
+const select: NodeCommand = ({ out }, args, host) => {
+  host.database = checkDatabase(int32At(args, 1));
+  putOk(out);
+};
+
+const INFO_SECTIONS: readonly (readonly [name: string, text: string])[] = [
+  ['server', `# Server\r\nredis_version:${REDIS_VERSION}\r\nredis_mode:standalone\r\narch_bits:64\r\n`],
+  ['replication', '# Replication\r\nrole:master\r\n'],
+  ['cluster', '# Cluster\r\ncluster_enabled:0\r\n'],
+];
+
+const info: NodeCommand = ({ out }, args) => {
+  const wantsAll = args.count === 1 || hasWord(args, 1, ['default', 'all', 'everything']);
+  const texts = INFO_SECTIONS.filter(([name]) => wantsAll || hasWord(args, 1, [name])).map(
+    ([, text]) => text,
+  );
+  const begunAt = beginReply(out);
+  writeVerbatim(out, 3, texts.join('\r\n'));
+  endReply(out, begunAt);
+};
+
+/** The client's node sends the message once the script has succeeded. Nobody knows yet how many clients will get it. */
+function publisher(toShardChannel: boolean): NodeCommand {
+  return ({ out, state }, args, host) => {
+    const length = lengthOf(args, 1) + lengthOf(args, 2);
+    if ((host.messages?.length ?? 0) + length > MESSAGES_BYTES_MAX)
+      reject(`ERR a script may publish at most ${MESSAGES_BYTES_MAX} bytes`);
+    state.work.allocate(2 * length);
+    putMessage((host.messages ??= new ByteWriter(64)), toShardChannel, args);
+    putInt(out, 0);
+  };
+}
+
+const NODE_COMMANDS: ReadonlyMap<string, NodeCommand> = new Map(
+  Object.entries({ echo, ping, time, select, info, publish: publisher(false), spublish: publisher(true) }),
+);
