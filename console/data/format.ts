@@ -1,5 +1,5 @@
 /** Numbers, times and bytes as text. */
-export { count } from '../../src/cli/output/text.js';
+export { count } from '../../src/operations/text.js';
 
 export const NONE = '–';
 

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 
 import { isMoveOver } from '../../src/cli/output/plan-text.js';
-import { findWeakShards } from '../../src/cli/output/problems.js';
+import { findWeakShards } from '../../src/operations/problems.js';
 import type { ClusterResponse, ShardInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, size, whole } from '../data/format.js';

@@ -1,7 +1,7 @@
 /** The moves of a plan, and the buttons that ask for plans. Their questions are those of the command line. */
 import type { VNode } from 'preact';
 
-import { dangerOf } from '../../src/cli/output/dangers.js';
+import { dangerOf } from '../../src/operations/dangers.js';
 import { planName, sentShare } from '../../src/cli/output/plan-text.js';
 import type { AdminRequest, PlanInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';

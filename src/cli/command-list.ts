@@ -5,8 +5,8 @@
 import type { Command } from 'commander';
 
 import type { DataJobs } from '../api/index.js';
-import type { FactSources } from './commands/doctor/facts.js';
-import type { Finding } from './commands/doctor/finding.js';
+import type { FactSources } from '../operations/findings/facts.js';
+import type { Finding } from '../operations/findings/finding.js';
 import type { DataJobsDeps } from './jobs/data-jobs.js';
 import type { CliDeps } from './runtime/cli-deps.js';
 import { ClusterCommands } from './runtime/cluster-commands.js';
@@ -82,7 +82,7 @@ export async function addCommands(
 /** The findings of `quorate doctor` without a command line, for a node's HTTP API. Their code is loaded at the first call. */
 export async function examineCluster(sources: FactSources): Promise<Finding[]> {
   const [{ collectFactsFrom }, { diagnose }] = await Promise.all([
-    import('./commands/doctor/facts.js'),
+    import('../operations/findings/facts.js'),
     import('./commands/doctor/doctor-command.js'),
   ]);
   return diagnose(await collectFactsFrom(sources));

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, it } from 'vitest';
 
-import { FINDING_KINDS } from '../../src/cli/commands/doctor/finding.js';
+import { FINDING_KINDS } from '../../src/operations/findings/finding.js';
 
 const FOLDER = path.resolve(import.meta.dirname, '..', 'sim', 'doctor');
 const TITLE = /test\(\s*['"`]finding ([a-z_, ]+): /g;

@@ -3,7 +3,7 @@ import path from 'node:path';
 import { InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
-import { alignColumns } from '../output/text.js';
+import { alignColumns } from '../../operations/text.js';
 import { endpoints } from '../runtime/arguments.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { contextNamed, readContexts, writeContexts, type Contexts } from '../runtime/contexts.js';

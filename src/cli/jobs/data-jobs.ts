@@ -1,23 +1,23 @@
 /** The commands that move data, as jobs of a node's HTTP API (docs/decisions/0069-data-over-http.md). */
-import type { DataJobs, RestoreQuery } from '../../api/index.js';
+import { Upload, type DataJobs, type RestoreQuery, type ScratchFile } from '../../api/index.js';
 import { QuorateError } from '../../base/errors/index.js';
 import { BulkClient } from '../../client/index.js';
-import { backUp } from '../commands/backup/create/run-create.js';
-import { Target } from '../commands/backup/format/target.js';
+import { backUp } from '../../operations/backups/run-create.js';
+import { Target } from '../../operations/backups/target.js';
 import { BACKUP_RATE, bytesPerSecond, PERSISTENT, RATE_MIN } from '../commands/backup/options.js';
 import {
   abortRestore,
   refuseEarly,
   restoreFrom,
   type RestoreOptions,
-} from '../commands/backup/restore/run-restore.js';
-import { membersFor } from '../commands/debug/each-node.js';
+} from '../../operations/backups/run-restore.js';
+import { membersFor } from '../../operations/each-node.js';
 import { collectBundle } from '../commands/debug/support-bundle.js';
-import { collectFactsFrom, type Facts } from '../commands/doctor/facts.js';
+import { collectFactsFrom, type Facts } from '../../operations/findings/facts.js';
 import { withCache } from '../commands/keys/with-cache.js';
 import { exportChunks, refuseIfUnfinished } from '../commands/migrate/export-command.js';
-import { entriesOf, reportTo } from '../commands/migrate/files/file-entries.js';
-import { ProgressLine } from '../commands/migrate/progress-line.js';
+import { entriesOf, reportTo } from '../../operations/copies/file-entries.js';
+import { ProgressLine } from '../../operations/copies/progress-line.js';
 import { promote, PROMOTION_MS } from '../commands/migrate/promote-command.js';
 import {
   checkEntries,
@@ -26,14 +26,13 @@ import {
   dryRun,
   importOnce,
   type Input,
-} from '../commands/migrate/run-import.js';
-import { Tally } from '../commands/migrate/tally.js';
-import { CALL_TIMEOUT } from '../commands/migrate/with-bulk.js';
+} from '../../operations/copies/run-import.js';
+import { Tally } from '../../operations/copies/tally.js';
+import { CALL_TIMEOUT } from '../../operations/copies/with-bulk.js';
 import type { BackupAdapters, CliDeps } from '../runtime/cli-deps.js';
 import type { ClusterRun } from '../runtime/command-run.js';
-import { DownloadedArchive, UploadedArchive } from './archive-stores.js';
+import { DownloadedArchive, UploadedArchive } from '../../operations/backups/archive-stores.js';
 import { runAsJob, type JobPorts } from './job-run.js';
-import { Upload, type ScratchFile } from './upload.js';
 
 /** For one call of the support bundle, which must not wait long for a node that is gone. */
 const BUNDLE_CALL_MS = 5_000;

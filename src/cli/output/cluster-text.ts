@@ -1,7 +1,7 @@
 /** Nodes and shards of a cluster as tables. */
 import { describeVersions } from '../../base/index.js';
 import type { NodeInfo, ShardInfo } from '../../ports/index.js';
-import { alignColumns, shardName } from './text.js';
+import { alignColumns, shardName } from '../../operations/text.js';
 
 export function describeNodes(nodes: readonly NodeInfo[]): string[] {
   const rows = nodes.map((node) => [

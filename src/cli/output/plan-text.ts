@@ -1,6 +1,6 @@
 /** Plans as text: the table of their moves, and a line of progress. */
 import type { MoveInfo, PlanInfo } from '../../ports/index.js';
-import { alignColumns, bytesText, count, durationText, indent, shardName } from './text.js';
+import { alignColumns, bytesText, count, durationText, indent, shardName } from '../../operations/text.js';
 
 const BAR_COLUMNS = 20;
 const BAR_FITS_COLUMNS = 60;

@@ -5,11 +5,11 @@
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import type { NodeId } from '../../base/index.js';
 import type { ControlMethod, ControlMethods, StatusResponse } from '../../ports/index.js';
-import { fitLines } from '../output/text.js';
+import { fitLines } from '../../operations/text.js';
 import type { CliDeps } from './cli-deps.js';
-import { callControl } from './control-call.js';
+import { callControl } from '../../operations/control-call.js';
 import { isAccessError, nextStepOf } from './failures.js';
-import { unlessInterrupted } from './interrupt.js';
+import { unlessInterrupted } from '../../operations/interrupt.js';
 import type { LoginFlags, TlsOptions } from './security/options.js';
 
 /** How long one of several nodes may take to show that it is there. */

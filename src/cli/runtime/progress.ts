@@ -1,5 +1,5 @@
 /** Progress of a command that waits long for answers, on standard error. */
-import { durationText } from '../output/text.js';
+import { durationText } from '../../operations/text.js';
 import type { ClusterRun } from './command-run.js';
 
 /** A command that is done sooner prints no progress. */

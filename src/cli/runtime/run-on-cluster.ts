@@ -4,7 +4,7 @@ import type { CliDeps } from './cli-deps.js';
 import { CommandRun, type CommonOptions } from './command-run.js';
 import { addressesOf, chooseContext, contextNamed, learningNodes, readContexts } from './contexts.js';
 import { EXIT } from './exit-codes.js';
-import { Interrupt } from './interrupt.js';
+import { Interrupt } from '../../operations/interrupt.js';
 import { tlsFilesOf } from './security/options.js';
 import { readLogin } from './security/secrets.js';
 

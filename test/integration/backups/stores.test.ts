@@ -9,8 +9,8 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { openStore } from '../../../src/adapters/disk/backup/index.js';
-import { asChunks, joinChunks } from '../../../src/cli/commands/backup/format/chunk-reader.js';
-import { asTargetError } from '../../../src/cli/commands/backup/format/errors.js';
+import { asChunks, joinChunks } from '../../../src/operations/backups/chunk-reader.js';
+import { asTargetError } from '../../../src/operations/backups/errors.js';
 import type { BackupStore } from '../../../src/cli/index.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {

@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { afterAll, afterEach, expect, it, onTestFinished, vi } from 'vitest';
 
 import { openStore } from '../../../src/adapters/disk/backup/index.js';
-import { asChunks, joinChunks } from '../../../src/cli/commands/backup/format/chunk-reader.js';
+import { asChunks, joinChunks } from '../../../src/operations/backups/chunk-reader.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
 const MIB = 1024 * 1024;

@@ -7,7 +7,7 @@ import { Redis } from 'ioredis';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
-import type { Explanation } from '../../../src/cli/commands/keys/explanation.js';
+import type { Explanation } from '../../../src/operations/explain.js';
 import type { Tty } from '../../../src/cli/index.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
 import { connect, type CacheClient } from '../../../src/sdk.js';

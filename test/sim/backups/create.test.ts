@@ -1,7 +1,7 @@
 /** `quorate backup` against a simulated cluster: cuts, increments, schedules, and targets and clusters that fail meanwhile. */
 import { expect, test } from 'vitest';
 
-import type { Manifest } from '../../../src/cli/commands/backup/format/manifest.js';
+import type { Manifest } from '../../../src/operations/backups/manifest.js';
 import type { MemoryStore } from '../../support/memory-store.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { BackupWorld } from '../worlds/backup-world.js';

@@ -3,7 +3,12 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
 import { STALL_MS_MAX } from '../../../src/api/http/jobs/http-job.js';
-import { BLOCK_BYTES, decodeTarHeader, encodeTarHeader, inWholeBlocks } from '../../../src/cli/jobs/tar.js';
+import {
+  BLOCK_BYTES,
+  decodeTarHeader,
+  encodeTarHeader,
+  inWholeBlocks,
+} from '../../../src/operations/backups/tar.js';
 import type { ControlMethods } from '../../../src/ports/index.js';
 import { HttpWorld, type HttpCall } from '../worlds/http-world.js';
 

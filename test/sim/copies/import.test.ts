@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 
-import { ExportWriter } from '../../../src/cli/commands/migrate/files/json-lines.js';
+import { ExportWriter } from '../../../src/operations/copies/json-lines.js';
 import type { KeyState } from '../../../src/client/index.js';
 import { stateOf } from '../../support/clients/cluster-keys.js';
 import type { RanCommand } from '../../support/clients/command-line.js';

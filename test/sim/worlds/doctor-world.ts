@@ -4,7 +4,7 @@
  */
 import { authorizationOf } from '../../../src/adapters/grpc/authorization.js';
 import { Counter, type MetricsRegistry } from '../../../src/base/index.js';
-import type { Finding, FindingKind } from '../../../src/cli/commands/doctor/finding.js';
+import type { Finding, FindingKind } from '../../../src/operations/findings/finding.js';
 import type { CliDeps } from '../../../src/cli/index.js';
 import type { NodeStatus } from '../../../src/node/api.js';
 import type { ControlClient, ControlMethod } from '../../../src/ports/index.js';

@@ -2,8 +2,8 @@
 import { describe, expect, it } from 'vitest';
 
 import { diagnose } from '../../../src/cli/commands/doctor/doctor-command.js';
-import type { Facts, NodeFacts } from '../../../src/cli/commands/doctor/facts.js';
-import { MetricsPage } from '../../../src/cli/runtime/metrics-page.js';
+import type { Facts, NodeFacts } from '../../../src/operations/findings/facts.js';
+import { MetricsPage } from '../../../src/operations/metrics-page.js';
 import { leaseSettings } from '../../../src/node/status.js';
 import type { NodeInfo, StatusResponse } from '../../../src/ports/index.js';
 import { nodeSettingsSchema } from '../../../src/settings/index.js';

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { describeLoads, loadOf } from '../../../src/cli/commands/top/load.js';
-import { MetricsPage } from '../../../src/cli/runtime/metrics-page.js';
+import { MetricsPage } from '../../../src/operations/metrics-page.js';
 import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';
 

@@ -5,9 +5,9 @@ import { countBetween, durationMs } from '../../runtime/arguments.js';
 import { ignoringConnectionOptions } from '../../runtime/cluster-commands.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { withExamples } from '../../runtime/examples.js';
-import type { CreateOptions } from './create/run-create.js';
+import type { CreateOptions } from '../../../operations/backups/run-create.js';
 import { BACKUP_RATE, backupOption, keyFileOption, PERSISTENT, rateOption, TARGET_HELP } from './options.js';
-import type { VerifyOptions } from './verify-backup.js';
+import type { VerifyOptions } from '../../../operations/backups/verify-backup.js';
 
 const EVERY_MS_MIN = 1000;
 
@@ -31,7 +31,7 @@ export function define(backup: Command, { cluster, deps, setExitCode }: CommandS
     .define(
       backup.command('create').description('copy all keys, users, rules and settings to a folder or to S3'),
       async (run, target: string, options: CreateOptions) =>
-        (await import('./create/run-create.js')).runCreate(run, target, options),
+        (await import('../../../operations/backups/run-create.js')).runCreate(run, target, options),
       {
         ...PERSISTENT,
         examples: [
@@ -61,7 +61,9 @@ export function define(backup: Command, { cluster, deps, setExitCode }: CommandS
     .option('--json', 'print as JSON')
     .addHelpText('after', LIST_HELP)
     .action(async (target: string, { json = false }: { json?: boolean }) =>
-      setExitCode(await (await import('./list-backups.js')).listBackups(deps, target, json)),
+      setExitCode(
+        await (await import('../../../operations/backups/list-backups.js')).listBackups(deps, target, json),
+      ),
     );
 
   withExamples(ignoringConnectionOptions(backup.command('verify')), 'quorate backup verify ./backups')
@@ -72,7 +74,11 @@ export function define(backup: Command, { cluster, deps, setExitCode }: CommandS
     .option('--json', 'print as JSON')
     .addHelpText('after', VERIFY_HELP)
     .action(async (target: string, options: VerifyOptions) =>
-      setExitCode(await (await import('./verify-backup.js')).verifyBackup(deps, target, options)),
+      setExitCode(
+        await (
+          await import('../../../operations/backups/verify-backup.js')
+        ).verifyBackup(deps, target, options),
+      ),
     );
 }
 

@@ -3,7 +3,7 @@ import { Option, type Command } from 'commander';
 
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { backupOption, keyFileOption, PERSISTENT, rateOption, TARGET_HELP } from './options.js';
-import type { RestoreOptions } from './restore/run-restore.js';
+import type { RestoreOptions } from '../../../operations/backups/run-restore.js';
 
 const HELP = `
 Without --into the cluster must have no keys; it may have any number of nodes, shards and replicas. It refuses all clients
@@ -17,7 +17,7 @@ export function define(restore: Command, { cluster }: CommandSetup): void {
     .define(
       restore,
       async (run, target: string | undefined, options: RestoreOptions) =>
-        (await import('./restore/run-restore.js')).runRestore(run, target, options),
+        (await import('../../../operations/backups/run-restore.js')).runRestore(run, target, options),
       {
         ...PERSISTENT,
         asks: true,

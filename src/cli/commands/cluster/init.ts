@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 
 import { QuorateError, type NodeAddresses } from '../../../base/index.js';
 import type { InitResponse } from '../../../ports/index.js';
-import { count, durationText } from '../../output/text.js';
+import { count, durationText } from '../../../operations/text.js';
 import { countBetween, durationMs } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { QuorateError } from '../../../base/errors/index.js';
 import type { PlanInfo } from '../../../ports/index.js';
 import { describePlan, planData } from '../../output/plan-text.js';
-import { alignColumns, count } from '../../output/text.js';
+import { alignColumns, count } from '../../../operations/text.js';
 import { idNumber } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

@@ -5,16 +5,16 @@ import { QuorateError, type ErrorReason } from '../../../base/errors/index.js';
 import { isInMemory } from '../../../base/index.js';
 import type { ClusterResponse } from '../../../ports/index.js';
 import { describeNodes, describeShards } from '../../output/cluster-text.js';
-import { describeStatus, parseStatus } from '../../output/node-status.js';
-import { describeOutage, outageOf } from '../../output/outage.js';
+import { describeStatus, parseStatus } from '../../../operations/node-status.js';
+import { describeOutage, outageOf } from '../../../operations/outage.js';
 import { isOver, planData, progressLine } from '../../output/plan-text.js';
-import { outageOfCluster, problemsOf } from '../../output/problems.js';
-import { alignColumns, count, durationText, indent } from '../../output/text.js';
+import { outageOfCluster, problemsOf } from '../../../operations/problems.js';
+import { alignColumns, count, durationText, indent } from '../../../operations/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import { isAccessError } from '../../runtime/failures.js';
-import { membersKnownTo } from '../doctor/facts.js';
+import { membersKnownTo } from '../../../operations/findings/facts.js';
 
 export function define(status: Command, { cluster }: CommandSetup): void {
   cluster

@@ -12,8 +12,8 @@ import {
   type PrefixRule,
   type RuleReport,
 } from '../../../settings/rules/index.js';
-import { ruleArguments, ruleReportsOf, usageOf } from '../../output/rule-reports.js';
-import { alignColumns, bytesText, count } from '../../output/text.js';
+import { ruleArguments, ruleReportsOf, usageOf } from '../../../operations/rule-reports.js';
+import { alignColumns, bytesText, count } from '../../../operations/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 

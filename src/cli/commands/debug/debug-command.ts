@@ -4,15 +4,15 @@ import { Option, type Command } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import { PROFILE_MS_MAX, type TracedCommand } from '../../../ports/index.js';
-import { jsonLineOf, lineOf } from '../../output/bytes-text.js';
-import { bytesText, durationText } from '../../output/text.js';
+import { jsonLineOf, lineOf } from '../../../operations/bytes-text.js';
+import { bytesText, durationText } from '../../../operations/text.js';
 import { countBetween, durationMs, idNumber } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { withExamples } from '../../runtime/examples.js';
-import { Interrupt } from '../../runtime/interrupt.js';
+import { Interrupt } from '../../../operations/interrupt.js';
 import { timeText } from '../monitor/monitor-text.js';
-import { askEach, membersFor } from './each-node.js';
+import { askEach, membersFor } from '../../../operations/each-node.js';
 import { timeStamp, writeNewFile } from './new-file.js';
 
 const PROFILE_MS_DEFAULT = 10_000;

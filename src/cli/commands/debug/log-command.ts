@@ -2,13 +2,13 @@
 import type { Command } from 'commander';
 
 import { LOG_COMPONENTS, LOG_LEVELS, type ComponentLevel } from '../../../ports/index.js';
-import { durationText } from '../../output/text.js';
+import { durationText } from '../../../operations/text.js';
 import { durationMs, idNumber } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { withExamples } from '../../runtime/examples.js';
 import { EXIT } from '../../runtime/exit-codes.js';
-import { askEach, membersFor } from './each-node.js';
+import { askEach, membersFor } from '../../../operations/each-node.js';
 
 const FOR_MS_DEFAULT = 600_000;
 const EXAMPLES = [

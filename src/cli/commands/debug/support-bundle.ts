@@ -2,13 +2,13 @@
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
-import { parseStatus } from '../../output/node-status.js';
-import { bytesText, count } from '../../output/text.js';
+import { parseStatus } from '../../../operations/node-status.js';
+import { bytesText, count } from '../../../operations/text.js';
 import type { ClusterRun, CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { diagnose } from '../doctor/doctor-command.js';
-import { collectFacts, type Facts, type Member } from '../doctor/facts.js';
-import { askEach, membersFor } from './each-node.js';
+import { collectFacts, type Facts, type Member } from '../../../operations/findings/facts.js';
+import { askEach, membersFor } from '../../../operations/each-node.js';
 import { timeStamp, writeNewFile } from './new-file.js';
 
 const EVENTS_MAX = 2000;

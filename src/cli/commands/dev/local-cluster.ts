@@ -12,11 +12,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { EXIT_CODES, QuorateError } from '../../../base/index.js';
 import type { StatusResponse } from '../../../ports/index.js';
 import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../../settings/index.js';
-import { callControl } from '../../runtime/control-call.js';
+import { callControl } from '../../../operations/control-call.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import type { CliDeps } from '../../runtime/cli-deps.js';
-import { parseStatus } from '../../output/node-status.js';
-import { count } from '../../output/text.js';
+import { parseStatus } from '../../../operations/node-status.js';
+import { count } from '../../../operations/text.js';
 import { commandLine, NodeProcess, restartCommand } from './children.js';
 import {
   findRunning,
@@ -28,8 +28,15 @@ import {
   writeRunning,
 } from './data-folder.js';
 import { watchForEnd } from './end-of-run.js';
-import { checkPorts, decideShape, planNodes } from './plan.js';
-import type { ClusterShape, DevOptions, PlannedNode, Refusal } from './plan.js';
+import {
+  checkPorts,
+  decideShape,
+  planNodes,
+  type ClusterShape,
+  type DevOptions,
+  type PlannedNode,
+  type Refusal,
+} from './plan.js';
 import { findPortInUse } from './ports-in-use.js';
 import { findServers, signalServers, stopServers } from './restarted-nodes.js';
 import { isAccessError } from '../../runtime/failures.js';

@@ -1,24 +1,24 @@
 /** `quorate doctor`: prints everything that is wrong, the worst first, with the commands that fix it. */
 import type { Command } from 'commander';
 
-import { parseStatus } from '../../output/node-status.js';
-import { outageOf, type Outage } from '../../output/outage.js';
-import { outageOfCluster } from '../../output/problems.js';
-import { count } from '../../output/text.js';
+import { parseStatus } from '../../../operations/node-status.js';
+import { outageOf, type Outage } from '../../../operations/outage.js';
+import { outageOfCluster } from '../../../operations/problems.js';
+import { count } from '../../../operations/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { EXIT } from '../../runtime/exit-codes.js';
-import { findInAccess } from './access-findings.js';
-import { findAdvice } from './advice-findings.js';
-import { findInBackups } from './backup-findings.js';
-import { findInCluster, findUnequalSettings } from './cluster-findings.js';
-import { findCoordinators } from './coordinator-findings.js';
-import { collectFacts, type Facts } from './facts.js';
-import type { Finding } from './finding.js';
-import { findInNodes } from './node-findings.js';
-import { isItself } from './node-reports.js';
-import { findFullPrefixes } from './rule-findings.js';
-import { findCrossShardTransactions } from './transaction-findings.js';
+import { findInAccess } from '../../../operations/findings/access-findings.js';
+import { findAdvice } from '../../../operations/findings/advice-findings.js';
+import { findInBackups } from '../../../operations/findings/backup-findings.js';
+import { findInCluster, findUnequalSettings } from '../../../operations/findings/cluster-findings.js';
+import { findCoordinators } from '../../../operations/findings/coordinator-findings.js';
+import { collectFacts, type Facts } from '../../../operations/findings/facts.js';
+import type { Finding } from '../../../operations/findings/finding.js';
+import { findInNodes } from '../../../operations/findings/node-findings.js';
+import { isItself } from '../../../operations/findings/node-reports.js';
+import { findFullPrefixes } from '../../../operations/findings/rule-findings.js';
+import { findCrossShardTransactions } from '../../../operations/findings/transaction-findings.js';
 
 const HELP = `
 It asks the coordinator, and every node for its status and its metrics, and changes nothing.

@@ -2,8 +2,8 @@
 import { Option, type Command } from 'commander';
 
 import type { CacheClient } from '../../../client/index.js';
-import { jsonLineOf, lineOf } from '../../output/bytes-text.js';
-import { count, indent } from '../../output/text.js';
+import { jsonLineOf, lineOf } from '../../../operations/bytes-text.js';
+import { count, indent } from '../../../operations/text.js';
 import { countBetween } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

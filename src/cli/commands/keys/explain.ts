@@ -1,7 +1,7 @@
 /** `quorate explain`: where a key lives and what it holds, or why it is gone. */
 import type { Command } from 'commander';
 
-import { jsonLineOf } from '../../output/bytes-text.js';
+import { jsonLineOf } from '../../../operations/bytes-text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { explanationLines } from './explanation-text.js';
@@ -20,7 +20,7 @@ export function define(command: Command, { cluster }: CommandSetup): void {
 }
 
 async function explain(run: CommandRun, key: string): Promise<void> {
-  const { explainKey } = await import('./explanation.js');
+  const { explainKey } = await import('../../../operations/explain.js');
   const explanation = await withCache(run, (cache) => explainKey(run, cache, key));
   const isJson = run.options.json === true;
   await writeOut(run, isJson ? jsonLineOf(explanation) : `${explanationLines(explanation).join('\n')}\n`);

@@ -1,8 +1,8 @@
 /** The text of `quorate explain`: a row for each fact. */
-import { lineOf } from '../../output/bytes-text.js';
-import { ruleArguments } from '../../output/rule-reports.js';
-import { alignColumns, bytesText, count, durationText } from '../../output/text.js';
-import type { ExplainedEntry, Explanation, Gone, Placement, Request } from './explanation.js';
+import { lineOf } from '../../../operations/bytes-text.js';
+import { ruleArguments } from '../../../operations/rule-reports.js';
+import { alignColumns, bytesText, count, durationText } from '../../../operations/text.js';
+import type { ExplainedEntry, Explanation, Gone, Placement, Request } from '../../../operations/explain.js';
 
 /** A name, and its lines. A row without lines is left out. */
 type Row = readonly [name: string, ...lines: string[]];

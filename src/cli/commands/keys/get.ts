@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import type { CacheClient, InspectedEntry, InspectedKey } from '../../../client/index.js';
-import { fieldOf, jsonLineOf, lineOf, terminalTextOf } from '../../output/bytes-text.js';
+import { fieldOf, jsonLineOf, lineOf, terminalTextOf } from '../../../operations/bytes-text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { EXIT } from '../../runtime/exit-codes.js';

@@ -1,7 +1,7 @@
 /** `quorate scan`: lists keys, one a line. */
 import { Option, type Command } from 'commander';
 
-import { fieldOf, jsonLineOf, lineOf } from '../../output/bytes-text.js';
+import { fieldOf, jsonLineOf, lineOf } from '../../../operations/bytes-text.js';
 import { countBetween } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

@@ -3,8 +3,8 @@ import { Option, type Command } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import type { Applied, CacheClient } from '../../../client/index.js';
-import { jsonLineOf, lineOf } from '../../output/bytes-text.js';
-import { bytesText } from '../../output/text.js';
+import { jsonLineOf, lineOf } from '../../../operations/bytes-text.js';
+import { bytesText } from '../../../operations/text.js';
 import { countBetween, durationMs } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

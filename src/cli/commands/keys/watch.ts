@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 
 import type { QuorateError } from '../../../base/errors/index.js';
 import type { CacheClient, Watch, WatchEvent } from '../../../client/index.js';
-import { fieldOf, jsonLineOf, lineOf } from '../../output/bytes-text.js';
+import { fieldOf, jsonLineOf, lineOf } from '../../../operations/bytes-text.js';
 import { countBetween } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

@@ -2,7 +2,7 @@
 import { QuorateError, type ErrorReason } from '../../../base/errors/index.js';
 import type { CacheClient } from '../../../client/index.js';
 import type { ClusterRun, CommandRun } from '../../runtime/command-run.js';
-import { unlessInterrupted } from '../../runtime/interrupt.js';
+import { unlessInterrupted } from '../../../operations/interrupt.js';
 
 const MAY_BE_DONE = 'a write may have been applied all the same: read the key before you repeat it';
 const SEE_HELP = '--help shows what the command accepts';

@@ -8,14 +8,14 @@ import { BulkClient } from '../../../client/index.js';
 import { countBetween } from '../../runtime/arguments.js';
 import type { ClusterRun, CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
-import { copiedUpToOf, readOnlyOf } from '../../runtime/read-only.js';
+import { copiedUpToOf, readOnlyOf } from '../../../operations/copies/read-only.js';
 import { usageError, withCache, writeOut } from '../keys/with-cache.js';
-import { ExportWriter } from './files/json-lines.js';
-import { pagesOf } from './mirror/cluster-source.js';
-import { ProgressLine } from './progress-line.js';
-import { Tally } from './tally.js';
-import { DATABASES } from './target.js';
-import { CALL_TIMEOUT } from './with-bulk.js';
+import { ExportWriter } from '../../../operations/copies/json-lines.js';
+import { pagesOf } from '../../../operations/copies/cluster-source.js';
+import { ProgressLine } from '../../../operations/copies/progress-line.js';
+import { Tally } from '../../../operations/copies/tally.js';
+import { DATABASES } from '../../../operations/copies/target.js';
+import { CALL_TIMEOUT } from '../../../operations/copies/with-bulk.js';
 
 interface ExportFlags {
   readonly prefix?: string;

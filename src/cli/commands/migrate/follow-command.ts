@@ -8,12 +8,12 @@ import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { addressesOf, contextNamed, readContexts } from '../../runtime/contexts.js';
 import { usageError } from '../keys/with-cache.js';
-import { ClusterSource } from './mirror/cluster-source.js';
-import { followSource } from './mirror/follow-source.js';
-import { ProgressLine } from './progress-line.js';
+import { ClusterSource } from '../../../operations/copies/cluster-source.js';
+import { followSource } from '../../../operations/copies/follow-source.js';
+import { ProgressLine } from '../../../operations/copies/progress-line.js';
 import { sourceLoginOf, sourceTlsOf, withSourceOptions, type SourceOptions } from './source-options.js';
-import { Tally } from './tally.js';
-import { CALL_TIMEOUT, withBulk } from './with-bulk.js';
+import { Tally } from '../../../operations/copies/tally.js';
+import { CALL_TIMEOUT, withBulk } from '../../../operations/copies/with-bulk.js';
 
 interface FollowFlags extends SourceOptions {
   readonly replace?: true;

@@ -8,12 +8,12 @@ import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import { usageError } from '../keys/with-cache.js';
-import { entriesOf, reportTo, type Report } from './files/file-entries.js';
-import { followSource } from './mirror/follow-source.js';
-import { copyOnce } from './mirror/following.js';
-import { ProgressLine } from './progress-line.js';
+import { entriesOf, reportTo, type Report } from '../../../operations/copies/file-entries.js';
+import { followSource } from '../../../operations/copies/follow-source.js';
+import { copyOnce } from '../../../operations/copies/following.js';
+import { ProgressLine } from '../../../operations/copies/progress-line.js';
 import { isRedisUrl, readRedisUrl } from './redis/redis-url.js';
-import { RedisSource, type Method } from './redis/redis-source.js';
+import { RedisSource, type Method } from '../../../operations/copies/redis/redis-source.js';
 import {
   checkEntries,
   claimOptionsOf,
@@ -22,11 +22,11 @@ import {
   importOnce,
   type Input,
   type TargetFlags,
-} from './run-import.js';
+} from '../../../operations/copies/run-import.js';
 import { withSourceOptions, type SourceOptions } from './source-options.js';
-import { Tally } from './tally.js';
-import { DATABASES } from './target.js';
-import { CALL_TIMEOUT, withBulk } from './with-bulk.js';
+import { Tally } from '../../../operations/copies/tally.js';
+import { DATABASES } from '../../../operations/copies/target.js';
+import { CALL_TIMEOUT, withBulk } from '../../../operations/copies/with-bulk.js';
 
 interface ImportFlags extends SourceOptions, TargetFlags {
   readonly follow?: true;

@@ -14,9 +14,9 @@ import {
   readOnlyOf,
   setCopiedUpTo,
   setCopyNote,
-} from '../../runtime/read-only.js';
-import { CHECK } from './mirror/following.js';
-import { withBulk } from './with-bulk.js';
+} from '../../../operations/copies/read-only.js';
+import { CHECK } from '../../../operations/copies/following.js';
+import { withBulk } from '../../../operations/copies/with-bulk.js';
 
 /** How long the follower is waited for, by default. */
 export const PROMOTION_MS = 30_000;

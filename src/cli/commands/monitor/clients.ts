@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 
 import type { ClientInfo } from '../../../ports/index.js';
-import { alignColumns, count, durationText } from '../../output/text.js';
+import { alignColumns, count, durationText } from '../../../operations/text.js';
 import { countBetween } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

@@ -3,11 +3,11 @@ import { InvalidArgumentError, Option, type Command } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import { EVENT_SEVERITIES, type ClusterEvent, type EventsResponse } from '../../../ports/index.js';
-import { jsonLineOf, lineOf } from '../../output/bytes-text.js';
+import { jsonLineOf, lineOf } from '../../../operations/bytes-text.js';
 import { countBetween, durationMs } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
-import { Interrupt } from '../../runtime/interrupt.js';
+import { Interrupt } from '../../../operations/interrupt.js';
 import { timeText } from './monitor-text.js';
 
 const KINDS = Object.keys(EVENT_SEVERITIES);

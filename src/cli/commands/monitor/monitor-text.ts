@@ -1,6 +1,6 @@
 /** What the commands that look at the whole cluster print alike. */
 import type { NodeId, WallMs } from '../../../base/index.js';
-import { lineOf } from '../../output/bytes-text.js';
+import { lineOf } from '../../../operations/bytes-text.js';
 
 /** `2026-03-01T12:00:05Z` */
 export function timeText(atMs: WallMs): string {

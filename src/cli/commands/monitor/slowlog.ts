@@ -2,8 +2,8 @@
 import type { Command } from 'commander';
 
 import type { SlowCommandInfo } from '../../../ports/index.js';
-import { lineOf } from '../../output/bytes-text.js';
-import { alignColumns } from '../../output/text.js';
+import { lineOf } from '../../../operations/bytes-text.js';
+import { alignColumns } from '../../../operations/text.js';
 import { countBetween } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

@@ -1,7 +1,7 @@
 /** `quorate token`: random secrets with a name and an end, by which programs log in as a user. */
 import { Option, type Command } from 'commander';
 
-import { alignColumns } from '../../output/text.js';
+import { alignColumns } from '../../../operations/text.js';
 import { durationMs } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';

@@ -3,7 +3,7 @@ import { InvalidArgumentError, type Command } from 'commander';
 
 import type { UsersRequest, UsersResponse } from '../../../ports/index.js';
 import type { CommandRun } from '../../runtime/command-run.js';
-import { alignColumns } from '../../output/text.js';
+import { alignColumns } from '../../../operations/text.js';
 
 export function callUsers(
   run: CommandRun,

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import type { CheckpointResponse, CheckpointRow } from '../../../ports/index.js';
-import { alignColumns, indent } from '../../output/text.js';
+import { alignColumns, indent } from '../../../operations/text.js';
 import type { ClusterCommands } from '../../runtime/cluster-commands.js';
 import { EXIT } from '../../runtime/exit-codes.js';
 import { ShardProgress } from '../../runtime/progress.js';

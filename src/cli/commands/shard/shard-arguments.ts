@@ -2,7 +2,7 @@
 import { InvalidArgumentError } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
-import { parseStatus } from '../../output/node-status.js';
+import { parseStatus } from '../../../operations/node-status.js';
 import { countBetween } from '../../runtime/arguments.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 

@@ -6,11 +6,11 @@ import type { Command } from 'commander';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import type { ReplicaVerdict, VerifyResponse } from '../../../ports/index.js';
-import { alignColumns, indent } from '../../output/text.js';
+import { alignColumns, indent } from '../../../operations/text.js';
 import type { ClusterCommands } from '../../runtime/cluster-commands.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import { EXIT } from '../../runtime/exit-codes.js';
-import { unlessInterrupted } from '../../runtime/interrupt.js';
+import { unlessInterrupted } from '../../../operations/interrupt.js';
 import { ShardProgress } from '../../runtime/progress.js';
 import { ANSWER_MS, EACH_SHARD, shardOrAll, shardsOf } from './shard-arguments.js';
 

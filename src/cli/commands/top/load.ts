@@ -1,7 +1,7 @@
 /** The load of a node between two of its metrics pages, and the table that `quorate top` prints. */
 import type { NodeId } from '../../../base/index.js';
-import type { MetricsPage } from '../../runtime/metrics-page.js';
-import { alignColumns, bytesText } from '../../output/text.js';
+import type { MetricsPage } from '../../../operations/metrics-page.js';
+import { alignColumns, bytesText } from '../../../operations/text.js';
 
 export interface PageAt {
   readonly atMs: number;

@@ -1,7 +1,7 @@
 /** `quorate top --keys`: the keys that are used most, and the largest ones, of the whole cluster. */
 import type { BigKey, HotKey, TopKeysResponse } from '../../../ports/index.js';
-import { fieldOf, lineOf } from '../../output/bytes-text.js';
-import { alignColumns, bytesText, count, durationText } from '../../output/text.js';
+import { fieldOf, lineOf } from '../../../operations/bytes-text.js';
+import { alignColumns, bytesText, count, durationText } from '../../../operations/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import { silenceLines } from '../monitor/monitor-text.js';
 

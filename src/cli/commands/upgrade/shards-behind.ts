@@ -5,7 +5,7 @@
 import { QuorateError, type GroupId, type NodeId } from '../../../base/index.js';
 import type { StatusResponse, UpgradeResponse } from '../../../ports/index.js';
 import type { CommandRun } from '../../runtime/command-run.js';
-import { parseStatus } from '../../output/node-status.js';
+import { parseStatus } from '../../../operations/node-status.js';
 
 export interface ShardsBehind {
   readonly shardsBehind: readonly { readonly shard: GroupId; readonly clusterVersion: number }[];

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 
 import { describeVersions } from '../../../base/index.js';
 import type { UpgradeResponse } from '../../../ports/index.js';
-import { alignColumns } from '../../output/text.js';
+import { alignColumns } from '../../../operations/text.js';
 import type { CommandRun } from '../../runtime/command-run.js';
 import type { CommandSetup } from '../../runtime/command-setup.js';
 import { describeShardsBehind, findShardsBehind } from './shards-behind.js';

@@ -6,7 +6,7 @@ import { QuorateError, type ErrorReason } from '../../../base/errors/index.js';
 import type { PlanInfo } from '../../../ports/index.js';
 import { isOver, planName } from '../../output/plan-text.js';
 import type { CommandRun } from '../command-run.js';
-import { Interrupt } from '../interrupt.js';
+import { Interrupt } from '../../../operations/interrupt.js';
 import { PlanProgress } from './plan-progress.js';
 
 /** Between two polls: short at first, since some plans are done at once. */

@@ -3,7 +3,7 @@
  * end.
  */
 import type { AdminRequest, ManageResponse, PlanInfo } from '../../../ports/index.js';
-import { dangerOf } from '../../output/dangers.js';
+import { dangerOf } from '../../../operations/dangers.js';
 import { describePlan, planData, planName } from '../../output/plan-text.js';
 import type { CommandRun } from '../command-run.js';
 import { EXIT } from '../exit-codes.js';

@@ -7,20 +7,12 @@ import { expect, it } from 'vitest';
 
 import { compressor, crc32 } from '../../../../src/adapters/disk/backup/index.js';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { asChunks, joinChunks } from '../../../../src/cli/commands/backup/format/chunk-reader.js';
-import { BackupKey } from '../../../../src/cli/commands/backup/format/encryption.js';
-import {
-  encodeManifest,
-  filesOf,
-  type Manifest,
-} from '../../../../src/cli/commands/backup/format/manifest.js';
-import { readShard } from '../../../../src/cli/commands/backup/format/shard-content.js';
-import {
-  chooseManifest,
-  keyFor,
-  readMeta,
-} from '../../../../src/cli/commands/backup/format/stored-backup.js';
-import { Target } from '../../../../src/cli/commands/backup/format/target.js';
+import { asChunks, joinChunks } from '../../../../src/operations/backups/chunk-reader.js';
+import { BackupKey } from '../../../../src/operations/backups/encryption.js';
+import { encodeManifest, filesOf, type Manifest } from '../../../../src/operations/backups/manifest.js';
+import { readShard } from '../../../../src/operations/backups/shard-content.js';
+import { chooseManifest, keyFor, readMeta } from '../../../../src/operations/backups/stored-backup.js';
+import { Target } from '../../../../src/operations/backups/target.js';
 import { KeyRecordReader, putKeyRecord } from '../../../../src/codec/index.js';
 import { META_BACKUP } from '../../../../src/ports/index.js';
 import { MemoryStore } from '../../../support/memory-store.js';

@@ -5,11 +5,11 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { describe, expect, it } from 'vitest';
 
-import { entriesOf } from '../../../../../src/cli/commands/migrate/files/file-entries.js';
-import { ExportWriter } from '../../../../../src/cli/commands/migrate/files/json-lines.js';
-import { StateFile } from '../../../../../src/cli/commands/migrate/mirror/state-file.js';
-import { checkEntries } from '../../../../../src/cli/commands/migrate/run-import.js';
-import type { SourceEntry } from '../../../../../src/cli/commands/migrate/tally.js';
+import { entriesOf } from '../../../../../src/operations/copies/file-entries.js';
+import { ExportWriter } from '../../../../../src/operations/copies/json-lines.js';
+import { StateFile } from '../../../../../src/operations/copies/state-file.js';
+import { checkEntries } from '../../../../../src/operations/copies/run-import.js';
+import type { SourceEntry } from '../../../../../src/operations/copies/tally.js';
 import { slotOfKey } from '../../../../../src/base/index.js';
 import { RdbReader } from '../../../../../src/codec/rdb/index.js';
 import { FakeCluster } from '../../../../support/clients/cluster-answers.js';

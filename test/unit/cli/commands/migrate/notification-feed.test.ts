@@ -1,8 +1,8 @@
 /** The scans that stand in for keyspace notifications on a server that hides its settings. */
 import { afterEach, expect, test, vi } from 'vitest';
 
-import { NotificationFeed } from '../../../../../src/cli/commands/migrate/redis/notification-feed.js';
-import type { ServerFeedDeps } from '../../../../../src/cli/commands/migrate/redis/server-feed.js';
+import { NotificationFeed } from '../../../../../src/operations/copies/redis/notification-feed.js';
+import type { ServerFeedDeps } from '../../../../../src/operations/copies/redis/server-feed.js';
 
 afterEach(() => void vi.useRealTimers());
 

@@ -1,0 +1,142 @@
+/**
+ * Calls of backups and restores to the nodes that hold a group. While nodes fail and replicas move, work is tried again with a new
+ * map, until it has made no progress for the time of `--timeout`.
+ */
+import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
+import { META_GROUP, type GroupId } from '../../base/index.js';
+import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
+import type { ClusterRun } from '../../cli/runtime/command-run.js';
+import { callControl } from '../control-call.js';
+import { TargetError } from './errors.js';
+
+/** For one call: a node that has stopped must not use up all the time. */
+const CALL_MS_MAX = 10_000;
+const PAUSE_MS_MIN = 20;
+const PAUSE_MS_MAX = 1000;
+
+/** `OUT_OF_MEMORY` passes when a shard gets a larger share of the memory, or its checkpoint ends. */
+const PASSING: ReadonlySet<ErrorReason> = new Set([
+  'UNAVAILABLE',
+  'NOT_LEADER',
+  'SHARD_NOT_LOCAL',
+  'SHARD_LEADER_UNKNOWN',
+  'STALE_MAP',
+  'REPLICA_REMOVED',
+  'NOT_INITIALISED',
+  'OVERLOADED',
+  'QUOTA_EXCEEDED',
+  'OUT_OF_MEMORY',
+  'DEADLINE_EXCEEDED',
+  'OUTCOME_UNKNOWN',
+]);
+
+type Request<M extends ControlMethod> = ControlMethods[M]['request'];
+type Response<M extends ControlMethod> = Promise<ControlMethods[M]['response']>;
+
+export class ClusterCalls {
+  private refreshing: Promise<void> | null = null;
+
+  private constructor(
+    readonly run: ClusterRun,
+    /** As the coordinator described it last. */
+    public cluster: ClusterResponse,
+  ) {}
+
+  /** Fails at once if no node answers, and waits if the cluster is only electing its coordinator. */
+  static async connect(run: ClusterRun): Promise<ClusterCalls> {
+    const { clusterId } = await run.call('status', {}, Math.min(run.timeoutMs, CALL_MS_MAX));
+    const cluster = await (clusterId === '' ? describe(run) : persist(run, () => describe(run)));
+    return new ClusterCalls(run, cluster);
+  }
+
+  /** Without the meta group. */
+  get shards(): readonly ShardInfo[] {
+    return this.cluster.shards.filter(({ id }) => id !== META_GROUP);
+  }
+
+  ask<M extends ControlMethod>(address: string, method: M, request: Request<M>): Response<M> {
+    const { deps, timeoutMs } = this.run;
+    return callControl(deps.control, address, method, request, Math.min(timeoutMs, CALL_MS_MAX));
+  }
+
+  askLeader<M extends ControlMethod>(group: GroupId, method: M, request: Request<M>): Response<M> {
+    return this.atLeader(group, (address) => this.ask(address, method, request));
+  }
+
+  atLeader<T>(group: GroupId, work: (address: string) => Promise<T>): Promise<T> {
+    return this.persist(() => {
+      const leader = group === META_GROUP ? this.cluster.coordinator : this.shardOf(group)?.leader;
+      return work(this.addressOf(leader, group));
+    });
+  }
+
+  /** Followers are asked first, since they have less to do. After a failure it is the next replica's turn. */
+  atReplica<T>(group: GroupId, work: (address: string) => Promise<T>): Promise<T> {
+    return this.persist((attempt) => {
+      const { replicas = [], leader = 0 } = this.shardOf(group) ?? {};
+      const alive = new Set(this.cluster.nodes.filter(({ isAlive }) => isAlive).map(({ id }) => id));
+      const followers = replicas.filter(
+        ({ node, isLearner }) => !isLearner && node !== leader && alive.has(node),
+      );
+      const nodes = [...followers.map(({ node }) => node), leader];
+      return work(this.addressOf(nodes[attempt % nodes.length], group));
+    });
+  }
+
+  persist<T>(work: (attempt: number) => Promise<T>): Promise<T> {
+    return persist(this.run, async (attempt) => {
+      if (attempt > 0) await this.refresh();
+      return work(attempt);
+    });
+  }
+
+  /** Without a coordinator the known map may still be right. */
+  private refresh(): Promise<void> {
+    this.refreshing ??= describe(this.run)
+      .then(
+        (cluster) => void (this.cluster = cluster),
+        (error: unknown) => {
+          if (!isPassing(error)) throw error;
+        },
+      )
+      .finally(() => (this.refreshing = null));
+    return this.refreshing;
+  }
+
+  private shardOf(group: GroupId): ShardInfo | undefined {
+    return this.cluster.shards.find(({ id }) => id === group);
+  }
+
+  private addressOf(node: number | undefined, group: GroupId): string {
+    const address = this.cluster.nodes.find(({ id }) => id === node)?.addresses.grpc;
+    if (address === undefined) throw new QuorateError('SHARD_LEADER_UNKNOWN', `shard ${group} has no leader`);
+    return address;
+  }
+}
+
+async function describe(run: ClusterRun): Promise<ClusterResponse> {
+  const cluster = await run.call('cluster', { forwarded: false }, Math.min(run.timeoutMs, CALL_MS_MAX));
+  run.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
+  return cluster;
+}
+
+/** The time counts from the first failure, since one attempt may rightly take long. */
+async function persist<T>(
+  { deps: { tty }, timeoutMs }: ClusterRun,
+  work: (attempt: number) => Promise<T>,
+): Promise<T> {
+  let endMs = Infinity;
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return await work(attempt);
+    } catch (error) {
+      endMs = Math.min(endMs, tty.monoMs() + timeoutMs);
+      if (!isPassing(error) || tty.monoMs() >= endMs) throw error;
+    }
+    await tty.sleep(Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** attempt));
+  }
+}
+
+function isPassing(error: unknown): boolean {
+  return QuorateError.is(error) && !(error instanceof TargetError) && PASSING.has(error.code);
+}

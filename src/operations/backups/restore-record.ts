@@ -1,0 +1,101 @@
+/** The cluster's record of a restore, as one run of the command holds it (docs/decisions/0056-restores.md). */
+import { randomUUID } from 'node:crypto';
+
+import { QuorateError } from '../../base/errors/index.js';
+import { EMPTY_BYTES, META_GROUP } from '../../base/index.js';
+import type { RestoreState } from '../../ports/index.js';
+import type { ClusterCalls } from './cluster-calls.js';
+
+/** A node that has not heard of a change by then is cut off. Its commands fail at the leaders, which have. */
+const SPREAD_MS_MAX = 10_000;
+const LOOK_MS = 20;
+const GET = { action: 'get', expected: '', restore: null, users: EMPTY_BYTES } as const;
+
+export class RestoreRecord {
+  private constructor(
+    private readonly calls: ClusterCalls,
+    public state: RestoreState,
+  ) {}
+
+  /** Stores the record under a new id, in place of `former`. From then on an earlier run can write no more. */
+  static async take(
+    calls: ClusterCalls,
+    former: RestoreState | null,
+    state: Omit<RestoreState, 'id'>,
+  ): Promise<RestoreRecord> {
+    const record = new RestoreRecord(calls, { ...state, id: randomUUID() });
+    await record.store(former?.id ?? '', record.state);
+    await record.untilNodesSee((id) => id === record.state.id);
+    return record;
+  }
+
+  async update(changes: Partial<RestoreState>): Promise<void> {
+    const state = { ...this.state, ...changes };
+    await this.store(state.id, state);
+    this.state = state;
+  }
+
+  /** Ends the restore. `users` are added in the same call, since this run may not be let in afterwards. */
+  async remove(users: Uint8Array = EMPTY_BYTES): Promise<void> {
+    await this.store(this.state.id, null, users);
+    await this.untilNodesSee((id) => id !== this.state.id);
+  }
+
+  private async store(
+    expected: string,
+    restore: RestoreState | null,
+    users: Uint8Array = EMPTY_BYTES,
+  ): Promise<void> {
+    await this.calls.askLeader(META_GROUP, 'restoreState', { action: 'set', expected, restore, users });
+  }
+
+  /** A node that doesn't answer, or refuses this user, is not waited for. */
+  private async untilNodesSee(isRight: (id: string) => boolean): Promise<void> {
+    const { calls } = this;
+    const { tty } = calls.run.deps;
+    const endMs = tty.monoMs() + SPREAD_MS_MAX;
+    const untilItSees = async (address: string): Promise<void> => {
+      try {
+        while (
+          !isRight((await calls.ask(address, 'restoreState', GET)).restore?.id ?? '') &&
+          tty.monoMs() < endMs
+        )
+          await tty.sleep(LOOK_MS);
+      } catch (error) {
+        if (!QuorateError.is(error)) throw error;
+      }
+    };
+    const alive = calls.cluster.nodes.filter(({ isAlive }) => isAlive);
+    await Promise.all(alive.map(({ addresses }) => untilItSees(addresses.grpc)));
+  }
+}
+
+/** The cluster's time. */
+export async function clusterTimeMs(calls: ClusterCalls): Promise<number> {
+  return (await calls.askLeader(META_GROUP, 'restoreState', GET)).nowMs;
+}
+
+/** The keys in all shards. With the id of a restore, each leader counts only once it knows that restore. */
+export async function countKeys(
+  calls: ClusterCalls,
+  restore = '',
+  action: 'count' | 'count_lasting' = 'count',
+): Promise<number> {
+  let sum = 0;
+  for (const { id: shard } of calls.shards) {
+    const request = { action, shard, restore, records: EMPTY_BYTES, piece: null } as const;
+    sum += (await calls.askLeader(shard, 'restoreShard', request)).keys;
+  }
+  return sum;
+}
+
+export async function clearShards(calls: ClusterCalls, restore: string): Promise<void> {
+  for (const { id: shard } of calls.shards)
+    await calls.askLeader(shard, 'restoreShard', {
+      action: 'clear',
+      shard,
+      restore,
+      records: EMPTY_BYTES,
+      piece: null,
+    });
+}

@@ -1,0 +1,206 @@
+/**
+ * A command's hold on the cluster that it fills: decides whether it may, makes the cluster read-only for all others, and
+ * notices when that has ended (docs/decisions/0058-import-and-follow.md).
+ */
+import { QuorateError } from '../../base/errors/index.js';
+import type { BulkClient } from '../../client/index.js';
+import type { ReadOnlySetting } from '../../settings/index.js';
+import type { ClusterRun } from '../../cli/runtime/command-run.js';
+import {
+  becomeWriter,
+  copyNoteOf,
+  drawWriter,
+  makeWritable,
+  readOnlyOf,
+  setCopiedUpTo,
+  setCopyNote,
+} from './read-only.js';
+import { KeySample } from './key-sample.js';
+import type { Tally } from './tally.js';
+import { DATABASES, Target, type DatabaseChoice } from './target.js';
+
+/** How the reason of every follower begins. */
+export const FOLLOWING = 'it follows ';
+
+export interface ClaimOptions {
+  /** What refused clients and `quorate status` are told. A command with the same reason and choice resumes an earlier one. */
+  readonly reason: string;
+  readonly choice: DatabaseChoice | null;
+  /** What to do with a cluster that has keys: leave it alone, delete them, or add to them while clients go on writing. */
+  readonly mode: 'refuse' | 'replace' | 'merge';
+  /** The options that the refusal suggests. */
+  readonly advice: string;
+  /** The source's name, if the command keeps following it. */
+  readonly follows?: string;
+}
+
+export class Claim {
+  /** The setting as it was before this command; null: the cluster was writable. */
+  former: ReadOnlySetting | null = null;
+  private wasEmpty = false;
+  /** Every token that this command has tried to store: an answer may have been lost. */
+  private readonly tokens = new Set<number>();
+  private target: Target | null = null;
+  private writer = 0;
+  private hasMarked = false;
+  private readonly sample = new KeySample();
+
+  constructor(
+    private readonly run: ClusterRun,
+    private readonly bulk: BulkClient,
+    private readonly options: ClaimOptions,
+  ) {}
+
+  /** Whether an earlier run of the same command has left the cluster read-only. */
+  get isResumed(): boolean {
+    return this.former !== null && this.former.writer !== 0 && this.former.reason === this.reason;
+  }
+
+  /** Includes the databases, because a resumed command deletes keys in them without asking again. */
+  private get reason(): string {
+    const { reason, choice } = this.options;
+    return choice === null ? reason : `${reason} (database ${choice.from} into ${choice.to})`;
+  }
+
+  /** The present token; 0 when merging. */
+  get token(): number {
+    return this.writer;
+  }
+
+  /** Whether this command has sent no key to the cluster. */
+  get isUnused(): boolean {
+    return this.target?.isEmpty ?? this.wasEmpty;
+  }
+
+  /** Changes nothing. Rejects with REFUSED if the cluster has something to lose, and the user has not agreed to that. */
+  async check(): Promise<void> {
+    const { run, options } = this;
+    this.former = await readOnlyOf(run);
+    await this.refuseIfPromoted();
+    this.wasEmpty = !(await hasKeys(this.bulk));
+    if (options.mode !== 'merge' && this.isResumed) return;
+    if (this.former !== null && (options.mode !== 'replace' || this.former.writer === 0)) {
+      throw new QuorateError('REFUSED', `the cluster is read-only: ${this.former.reason}`, {
+        next: 'nothing was changed; `quorate promote` makes it writable',
+      });
+    }
+    if (options.mode === 'merge' || (this.wasEmpty && this.former === null)) return;
+    if (options.mode === 'refuse')
+      throw new QuorateError('REFUSED', 'the cluster has keys', {
+        next: `nothing was changed; ${options.advice}`,
+      });
+    await run.confirm(`Cluster ${this.bulk.clusterId} will lose all keys that the source does not have`);
+  }
+
+  /** A supervisor may restart a follower after the promotion, with --replace and on any machine. */
+  private async refuseIfPromoted(): Promise<void> {
+    const { former } = this;
+    const isFollowing = former !== null && former.writer !== 0 && former.reason.startsWith(FOLLOWING);
+    if (this.options.follows === undefined || isFollowing) return;
+    const followed = await copyNoteOf(this.run, 'followed');
+    if (followed === null) return;
+    throw new QuorateError(
+      'REFUSED',
+      `the cluster was promoted after following ${followed}, and following again would undo its clients' writes`,
+      { next: 'nothing was changed; to follow again, first run `quorate config reset readOnly.followed`' },
+    );
+  }
+
+  /** Reads back a sample of the written keys, and reports those that the cluster has dropped, for example by eviction. */
+  async checkWritten(tally: Tally): Promise<void> {
+    const { checked, lost } = await this.sample.check(this.bulk);
+    const doubt = `${lost} of ${checked} keys that were read back are gone: check the cluster's memory, eviction policy and rules`;
+    tally.setDoubt('lost keys', lost === 0 ? null : doubt);
+  }
+
+  /** Stores a new token, so that no write under an earlier one is applied any more. Rejects as `verify` does. */
+  async renew(tally: Tally): Promise<Target> {
+    const { run, bulk, options } = this;
+    await bulk.syncClock();
+    if (options.mode !== 'merge') {
+      const isFirst = this.tokens.size === 0;
+      const seen = isFirst ? this.former : await this.verify();
+      if (isFirst && !this.isResumed) await setCopiedUpTo(run, 0);
+      this.writer = drawWriter();
+      this.tokens.add(this.writer);
+      await becomeWriter(run, bulk, seen, { reason: this.reason, writer: this.writer });
+      // A client may have written since the check.
+      if (isFirst && this.wasEmpty) {
+        this.wasEmpty = !(await hasKeys(bulk));
+        if (!this.wasEmpty && this.former === null && options.mode === 'refuse') {
+          await this.release();
+          throw new QuorateError('REFUSED', 'clients write to the cluster', { next: options.advice });
+        }
+      }
+      // Stored before the first write, so that the cluster remembers it however it becomes writable.
+      if (options.follows !== undefined && !this.hasMarked)
+        await setCopyNote(run, 'followed', options.follows);
+      this.hasMarked = options.follows !== undefined;
+    }
+    return (this.target = new Target(bulk, tally, {
+      ...options,
+      writer: this.writer,
+      isEmpty: this.isUnused,
+      // When merging, clients may delete keys.
+      sample: options.mode === 'merge' ? null : this.sample,
+    }));
+  }
+
+  /** Returns the setting. Rejects with `Promoted` if the cluster is writable, and with REFUSED if it has another writer. */
+  async verify(): Promise<ReadOnlySetting> {
+    const setting = await readOnlyOf(this.run);
+    if (setting === null) throw new Promoted();
+    if (this.tokens.has(setting.writer)) return setting;
+    throw new QuorateError('REFUSED', `another command has taken over the cluster: ${setting.reason}`, {
+      next: 'this one writes no more; `quorate status` shows the state of the cluster',
+    });
+  }
+
+  /** Makes the cluster writable. */
+  async release(): Promise<void> {
+    if (this.tokens.size === 0) return;
+    const setting = await this.verify();
+    if (this.hasMarked) await setCopyNote(this.run, 'followed', null);
+    await makeWritable(this.run, this.bulk, setting);
+  }
+
+  /** After a failure: releases a cluster that is as it was found, or else adds to the error what state it is in. */
+  async explain(error: unknown): Promise<unknown> {
+    if (
+      !QuorateError.is(error) ||
+      error.code === 'REFUSED' ||
+      error.code === 'WRONG_CLUSTER' ||
+      this.target === null
+    )
+      return error;
+    if (this.isUnused && this.former === null)
+      return this.release().then(
+        () => error,
+        () => error,
+      );
+    const state = this.writer === 0 ? 'some keys may have been written' : 'the cluster stays read-only';
+    const isFull =
+      error.code === 'PREFIX_FULL' ||
+      error.code === 'OUT_OF_MEMORY' ||
+      error.details['lastReason'] === 'OUT_OF_MEMORY';
+    const first = isFull ? 'give the cluster more memory (`quorate doctor`)' : error.details['next'];
+    const next = `${first === undefined ? '' : `${first}; `}${state}: repeat the command to finish the copy`;
+    return new QuorateError(error.code, error.message, { next });
+  }
+}
+
+async function hasKeys(bulk: BulkClient): Promise<boolean> {
+  for (const shard of bulk.shards) {
+    const pages = await Promise.all(DATABASES.map((database) => bulk.keysOf(shard, database).next()));
+    if (pages.some(({ done }) => done !== true)) return true;
+  }
+  return false;
+}
+
+export class Promoted extends QuorateError {
+  constructor() {
+    super('REFUSED', 'the cluster was promoted before the copy was complete', {
+      next: 'clients may write to it now; --merge adds the keys all the same',
+    });
+  }
+}

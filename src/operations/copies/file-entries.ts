@@ -1,0 +1,122 @@
+/** Reads the keys of an RDB file or of an export, and notices files that hold only a part of a server's data. */
+import { isError, QuorateError } from '../../base/errors/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
+import { COPIED_VALUE_BYTES_MAX } from '../../client/index.js';
+import { MalformedRdb, RdbReader } from '../../codec/rdb/index.js';
+import { count } from '../text.js';
+import type { SourceEntry, Tally } from './tally.js';
+import { ExportReader, MalformedExport } from './json-lines.js';
+
+/** Input is read in slices of this size, because compression can make each byte of it a hundred. */
+const SLICE_BYTES = 256 * 1024;
+const RDB_FIRST_BYTES = Buffer.from('RV');
+/** A command, a timestamp annotation, or a manifest's first word. */
+const AOF_FIRST_BYTES = Buffer.from('*#f');
+/** A snapshot that a server has streamed, as to `redis-cli --rdb -`, ends with this marker. */
+const END_MARKER = /^[0-9a-f]{40}$/;
+const END_MARKER_BYTES = 40;
+/** So many slots, spread by a hash, practically never leave a gap of this size. */
+const USED_SLOTS_MIN = 500;
+const SLOT_GAP_MIN = SLOT_COUNT / 4;
+const AOF = 'it is an append-only file, or a part of one';
+const TRAILING = 'bytes follow its end, as in an append-only file';
+
+/** Gets what the user should know about a snapshot. `isDoubt`: data is or may be missing. */
+export type Report = (line: string, isDoubt: boolean) => void;
+
+export function reportTo(note: (line: string) => void, tally: Tally): Report {
+  return (line, isDoubt) => (isDoubt ? tally.setDoubt(line, line) : note(line));
+}
+
+/**
+ * Rejects with INVALID_ARGUMENT if the input can't be read or is damaged. That may turn out only at its end. `valueBytesMax` bounds the
+ * memory for one key.
+ */
+export async function* entriesOf(
+  name: string,
+  input: AsyncIterable<Uint8Array>,
+  report: Report,
+  valueBytesMax = COPIED_VALUE_BYTES_MAX,
+): AsyncGenerator<readonly SourceEntry[]> {
+  let reader: RdbFile | ExportReader | null = null;
+  try {
+    // Valkey can reuse a replication snapshot as the base, so only the name shows what it is.
+    if (/\.\d+\.base\.rdb$/.test(name)) throw new MalformedRdb(AOF);
+    for await (const chunk of input) {
+      for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
+        reader ??= readerFor(chunk[0] as number, Math.min(valueBytesMax, COPIED_VALUE_BYTES_MAX));
+        yield reader.push(chunk.subarray(at, at + SLICE_BYTES));
+      }
+    }
+    if (reader === null) throw new MalformedExport('it is empty');
+    if (reader instanceof ExportReader) yield reader.finish();
+    else reader.finish(report);
+  } catch (error) {
+    if (error instanceof MalformedRdb || error instanceof MalformedExport) {
+      throw new QuorateError('INVALID_ARGUMENT', `${name} cannot be imported: ${error.message}`, {
+        next: adviceFor(error.message),
+      });
+    }
+    if (!isError(error) || !('syscall' in error)) throw error;
+    throw new QuorateError('INVALID_ARGUMENT', `${name} cannot be read: ${error.message}`, {
+      next: 'name an RDB file, an export, or a server as redis://HOST:PORT',
+    });
+  }
+}
+
+/** Reports on a snapshot that was read to its end. */
+export function reportSnapshot({ hasChecksum, functionLibraries }: RdbReader, report: Report): void {
+  if (!hasChecksum) report('the snapshot has no checksum, so damage may have gone unnoticed', false);
+  if (functionLibraries > 0)
+    report(`${count(functionLibraries, 'function library', 'function libraries')} skipped`, true);
+}
+
+function readerFor(firstByte: number, valueBytesMax: number): RdbFile | ExportReader {
+  if (AOF_FIRST_BYTES.includes(firstByte)) throw new MalformedRdb(AOF);
+  return RDB_FIRST_BYTES.includes(firstByte) ? new RdbFile(valueBytesMax) : new ExportReader(valueBytesMax);
+}
+
+function adviceFor(problem: string): string {
+  if (problem.includes('append-only'))
+    return 'load the whole AOF into a Redis server, and import from that server';
+  if (/unknown (type|opcode)/.test(problem))
+    return 'if a newer server wrote it, import from that server with --method scan';
+  return 'copy the file again, or make a new one; it must be an RDB file or lines of `quorate export`, and not compressed';
+}
+
+class RdbFile {
+  private readonly reader: RdbReader;
+  private readonly usedSlots = new Set<number>();
+
+  constructor(valueBytesMax: number) {
+    this.reader = new RdbReader(valueBytesMax);
+  }
+
+  push(bytes: Uint8Array): SourceEntry[] {
+    const { reader } = this;
+    const entries = reader.push(bytes);
+    if (reader.isAofBase) throw new MalformedRdb(AOF);
+    if (reader.isDone && reader.finish().length > END_MARKER_BYTES) throw new MalformedRdb(TRAILING);
+    for (const { key } of entries) this.usedSlots.add(slotOfKey(key));
+    return entries;
+  }
+
+  finish(report: Report): void {
+    const rest = Buffer.from(this.reader.finish()).toString('latin1');
+    if (rest !== '' && !END_MARKER.test(rest)) throw new MalformedRdb(TRAILING);
+    reportSnapshot(this.reader, report);
+    if (this.reader.isOfCluster || this.hasSlotGap())
+      report(
+        'the file appears to be from one node of a Redis Cluster: import the files of the other primaries with --merge',
+        true,
+      );
+  }
+
+  /** Before Redis 7.4, nothing else shows that a cluster node wrote the file. */
+  private hasSlotGap(): boolean {
+    const slots = [...this.usedSlots].sort((a, b) => a - b);
+    const gapAfter = (slot: number, i: number): number =>
+      (slots[i + 1] ?? (slots[0] ?? 0) + SLOT_COUNT) - slot;
+    return slots.length >= USED_SLOTS_MIN && slots.some((slot, i) => gapAfter(slot, i) > SLOT_GAP_MIN);
+  }
+}

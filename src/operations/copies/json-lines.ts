@@ -1,0 +1,164 @@
+/**
+ * The format of `quorate export`: one object of JSON on each line (docs/formats.md).
+ *
+ *   {"format":"quorate-export","version":1,"clusterId":…,"begunAt":…}
+ *   {"database":0,"key":"greeting","value":"hello","expiresAtMs":…}       keyBase64, valueBase64 for bytes that are no UTF-8
+ *   {"end":true,"keys":1,"crc64":…}                                       the checksum is that of all lines before
+ *
+ * Lines of keys alone can be imported, too. A file that has the first line must have the last.
+ */
+import { isUtf8 } from 'node:buffer';
+
+import type { KeyState } from '../../client/index.js';
+import { Crc64 } from '../../codec/rdb/index.js';
+import { fieldOf, jsonLineOf } from '../bytes-text.js';
+
+const FORMAT = 'quorate-export';
+const VERSION = 1;
+const NEWLINE = 0x0a;
+/** JSON may need six bytes for one. */
+const ESCAPE_BYTES_MAX = 6;
+/** Enough for all of a line but its value. */
+const LINE_REST_BYTES_MAX = 1024 * 1024;
+const KEY_FIELDS = new Set(['database', 'key', 'keyBase64', 'value', 'valueBase64', 'expiresAtMs']);
+
+export class MalformedExport extends Error {}
+
+export class ExportWriter {
+  private readonly crc = new Crc64();
+  private keys = 0;
+
+  head(clusterId: string, nowMs: number): Buffer {
+    return this.add(
+      jsonLineOf({ format: FORMAT, version: VERSION, clusterId, begunAt: new Date(nowMs).toISOString() }),
+    );
+  }
+
+  /** Keys that are absent get no line. */
+  lines(states: readonly KeyState[]): Buffer {
+    let text = '';
+    for (const { database, key, value, expiresAtMs } of states) {
+      if (value === null) continue;
+      this.keys++;
+      text += jsonLineOf({
+        database,
+        ...fieldOf('key', key),
+        ...fieldOf('value', value),
+        ...(expiresAtMs !== 0 && { expiresAtMs }),
+      });
+    }
+    return this.add(text);
+  }
+
+  end(): Buffer {
+    return Buffer.from(jsonLineOf({ end: true, keys: this.keys, crc64: this.crc.toString() }));
+  }
+
+  private add(text: string): Buffer {
+    const bytes = Buffer.from(text);
+    this.crc.add(bytes);
+    return bytes;
+  }
+}
+
+/** Reads lines that come in pieces of any size. Throws `MalformedExport`. */
+export class ExportReader {
+  private readonly crc = new Crc64();
+  private partial: Uint8Array[] = [];
+  private partialBytes = 0;
+  private lineNumber = 0;
+  private keys = 0;
+  private hasHead = false;
+  private hasEnd = false;
+
+  constructor(private readonly valueBytesMax: number) {}
+
+  push(bytes: Uint8Array): KeyState[] {
+    const states: KeyState[] = [];
+    let start = 0;
+    for (let end = bytes.indexOf(NEWLINE); end >= 0; end = bytes.indexOf(NEWLINE, start)) {
+      this.readLine(Buffer.concat([...this.partial, bytes.subarray(start, end + 1)]), states);
+      [this.partial, this.partialBytes, start] = [[], 0, end + 1];
+    }
+    this.partial.push(bytes.subarray(start));
+    this.partialBytes += bytes.length - start;
+    if (this.partialBytes > ESCAPE_BYTES_MAX * this.valueBytesMax + LINE_REST_BYTES_MAX)
+      throw new MalformedExport(`line ${this.lineNumber + 1} is too long`);
+    return states;
+  }
+
+  /** Returns the key of a last line that has no line break. */
+  finish(): KeyState[] {
+    const states: KeyState[] = [];
+    this.readLine(Buffer.concat(this.partial), states);
+    if (this.hasHead && !this.hasEnd) throw new MalformedExport(`it is cut off after ${this.keys} keys`);
+    return states;
+  }
+
+  private readLine(line: Buffer, states: KeyState[]): void {
+    this.lineNumber++;
+    const text = line.toString().trim();
+    if (text !== '') {
+      const fields = isUtf8(line) ? parseObject(text) : null;
+      if (fields === null) this.refuse('is no object of JSON, or is cut off');
+      if (this.hasEnd) this.refuse('follows the last line of an export');
+      if ('format' in fields) this.readHead(fields);
+      else if ('end' in fields) this.readEnd(fields);
+      else states.push(this.readKey(fields));
+    }
+    this.crc.add(line);
+  }
+
+  private readHead({ format, version }: Record<string, unknown>): void {
+    if (format !== FORMAT || this.lineNumber !== 1) this.refuse('is not the first line of an export');
+    if (version !== VERSION)
+      this.refuse(`has the version ${JSON.stringify(version)}, and this program knows ${VERSION}`);
+    this.hasHead = true;
+  }
+
+  private readEnd({ end, keys, crc64 }: Record<string, unknown>): void {
+    if (end !== true || keys !== this.keys)
+      this.refuse(`counts ${JSON.stringify(keys)} keys, and there are ${this.keys}`);
+    if (crc64 !== this.crc.toString()) this.refuse('has another checksum than the lines before it');
+    this.hasEnd = true;
+  }
+
+  private readKey(fields: Record<string, unknown>): KeyState {
+    const unknown = Object.keys(fields).find((name) => !KEY_FIELDS.has(name));
+    if (unknown !== undefined) this.refuse(`has the unknown field ${JSON.stringify(unknown)}`);
+    this.keys++;
+    return {
+      database: this.numberOf(fields, 'database'),
+      key: this.bytesOf(fields, 'key'),
+      value: this.bytesOf(fields, 'value'),
+      expiresAtMs: this.numberOf(fields, 'expiresAtMs'),
+    };
+  }
+
+  private numberOf(fields: Record<string, unknown>, name: string): number {
+    const number = fields[name] ?? 0;
+    if (typeof number === 'number' && Number.isSafeInteger(number) && number >= 0) return number;
+    return this.refuse(`needs a whole number as ${name}`);
+  }
+
+  private bytesOf(fields: Record<string, unknown>, name: string): Buffer {
+    const [text, base64] = [fields[name], fields[`${name}Base64`]];
+    if (typeof text === 'string' && /\p{Cs}/u.test(text)) this.refuse(`has an unpaired surrogate in ${name}`);
+    if (typeof text === 'string' && base64 === undefined) return Buffer.from(text);
+    const bytes = typeof base64 === 'string' && text === undefined ? Buffer.from(base64, 'base64') : null;
+    if (bytes !== null && bytes.toString('base64') === base64) return bytes;
+    return this.refuse(`needs either a string as ${name}, or Base64 as ${name}Base64`);
+  }
+
+  private refuse(problem: string): never {
+    throw new MalformedExport(`line ${this.lineNumber} ${problem}`);
+  }
+}
+
+function parseObject(text: string): Record<string, unknown> | null {
+  try {
+    return text.startsWith('{') ? (JSON.parse(text) as Record<string, unknown>) : null;
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,171 @@
+/**
+ * Keeps a target equal to a source that goes on changing (docs/decisions/0058-import-and-follow.md).
+ *
+ * The source says which keys have changed. The mirror reads what they hold now, and writes that. Each read and its write are done
+ * before the next begins, so an older value never replaces a newer one, and a key may be named any number of times.
+ */
+import type { SourceEntry } from './tally.js';
+import type { KeyPage, SlotRange, Target } from './target.js';
+
+/** With so many changed keys waiting, the source stops taking changes. */
+const CHANGED_KEYS_MAX = 200_000;
+const BATCH_KEYS_MIN = 16;
+const BATCH_KEYS_MAX = 8000;
+const BATCH_BYTES = 8 * 1024 * 1024;
+const IDLE_MS = 20;
+
+/** A point in the source's changes. */
+export interface Progress {
+  /** What the source needs to go on from here, as data for JSON. */
+  readonly position: unknown;
+  /** All writes that the source had answered by this time lie before the position. In milliseconds since the epoch. */
+  readonly completeAtMs: number;
+}
+
+export interface Source {
+  /** Names the source to users, and tells it from others. It has no secret. */
+  readonly name: string;
+  /**
+   * Tells the mirror of all changes behind the position, or has it copy what the position doesn't cover. It ends by rejecting:
+   * when something fails, or when the signal has fired.
+   */
+  feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never>;
+  /** What the keys hold now, in any order. */
+  read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]>;
+  /** Up to where it has told the mirror of all changes; null while it can't say. */
+  progress(): Progress | null;
+  /** From now on, progress must not rest on changes that may have been missed. Sources with a reliable feed omit this. */
+  recheck?(): void;
+}
+
+/** Goes through keys page by page, and returns the size of each page. */
+type Scan = AsyncGenerator<number>;
+
+export class Mirror {
+  /** The target has everything before this point; null until its copy is complete. */
+  applied: Progress | null = null;
+  /** By database. Keys are strings with one character for each byte. */
+  private changed = new Map<number, Set<string>>();
+  private changedCount = 0;
+  private readonly scans = new Map<string, Scan>();
+  /** Keys may be on their way to the target. */
+  private hasRead = false;
+  /** A key was put off in this round, so the round proves no progress. */
+  private hasDeferred = false;
+  private batchKeys = BATCH_KEYS_MIN;
+  private lastWrite: Promise<void> = Promise.resolve();
+
+  constructor(
+    private readonly source: Source,
+    readonly target: Target,
+    private readonly sleep: (ms: number) => Promise<void>,
+  ) {}
+
+  get isFull(): boolean {
+    return this.changedCount >= CHANGED_KEYS_MAX;
+  }
+
+  get isScanning(): boolean {
+    return this.scans.size > 0;
+  }
+
+  onChanged(database: number, key: Uint8Array): void {
+    if (!this.target.wants(database)) return;
+    const keys = this.changed.get(database) ?? new Set();
+    this.changed.set(database, keys);
+    this.changedCount -= keys.size;
+    keys.add(Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1'));
+    this.changedCount += keys.size;
+  }
+
+  /** The key could not be read. It is tried again in the next round. */
+  defer(database: number, key: Uint8Array): void {
+    this.hasDeferred = true;
+    this.onChanged(database, key);
+  }
+
+  async untilNotFull(signal: AbortSignal): Promise<void> {
+    while (this.isFull && !signal.aborted) await this.sleep(IDLE_MS);
+  }
+
+  /** Copies all these keys. A copy of the same name that is under way begins again. */
+  copy(name: string, pages: AsyncIterable<KeyPage>): void {
+    this.scans.set(`copy ${name}`, this.scan(pages, 'copy'));
+  }
+
+  /** Deletes the target's keys in these slots that the source doesn't have. Returns false if the target has keys of others. */
+  prune(slots: SlotRange): boolean {
+    const { target } = this;
+    // Skipped keys aren't in the target, and may be gone as well.
+    for (const { database, key } of target.tally.skippedKeys()) this.onChanged(database, key);
+    if (target.isExclusive && (this.hasRead || !target.isEmpty))
+      this.scans.set(`prune ${slots.firstSlot}`, this.scan(target.keysIn(slots), 'prune'));
+    return target.isExclusive;
+  }
+
+  /** Writes entries of a snapshot. The source must tell of all changes behind that snapshot afterwards. */
+  load(entries: readonly SourceEntry[]): Promise<void> {
+    return this.inTurn(() => this.target.write(entries, false));
+  }
+
+  /** Works until the signal fires, or something fails. */
+  async run(signal: AbortSignal): Promise<never> {
+    for (;;) {
+      signal.throwIfAborted();
+      const { changed, changedCount } = this;
+      const progress = this.source.progress();
+      this.changed = new Map();
+      this.changedCount = 0;
+      this.hasDeferred = false;
+      for (const [database, keys] of changed)
+        await this.transfer({ database, keys: [...keys].map((key) => Buffer.from(key, 'latin1')) }, 'change');
+      await this.advanceScans(changedCount);
+      if (this.isScanning) continue;
+      if (!this.hasDeferred) this.applied = progress ?? this.applied;
+      if (this.changedCount === 0) await this.sleep(IDLE_MS);
+    }
+  }
+
+  /** Scans get as much work as changes have got, so that neither starves. */
+  private async advanceScans(keyCount: number): Promise<void> {
+    let done = 0;
+    for (const [name, scan] of this.scans) {
+      while (done <= keyCount) {
+        const page = await scan.next();
+        if (page.done !== true) done += page.value + 1;
+        else {
+          if (this.scans.get(name) === scan) this.scans.delete(name);
+          break;
+        }
+      }
+    }
+  }
+
+  private async *scan(pages: AsyncIterable<KeyPage>, purpose: 'copy' | 'prune'): Scan {
+    for await (const page of pages) {
+      await this.transfer(page, purpose);
+      yield page.keys.length;
+    }
+  }
+
+  private async transfer({ database, keys }: KeyPage, purpose: 'change' | 'copy' | 'prune'): Promise<void> {
+    for (let done = 0; done < keys.length;) {
+      const batch = keys.slice(done, done + this.batchKeys);
+      done += batch.length;
+      await this.inTurn(async () => {
+        this.hasRead = true;
+        const entries = await this.source.read(database, batch);
+        const bytes = entries.reduce((sum, { value }) => sum + (value?.length ?? 0), 1);
+        const fitting = Math.ceil((batch.length * BATCH_BYTES) / bytes);
+        this.batchKeys = Math.min(fitting, Math.max(this.batchKeys, 4 * batch.length), BATCH_KEYS_MAX);
+        const wanted = purpose === 'prune' ? entries.filter(({ value }) => value === null) : entries;
+        await this.target.write(wanted, purpose !== 'copy');
+      });
+    }
+  }
+
+  /** After a failure nothing more is written. */
+  private inTurn(work: () => Promise<void>): Promise<void> {
+    return (this.lastWrite = this.lastWrite.then(work));
+  }
+}

@@ -1,0 +1,141 @@
+/**
+ * Hears a Redis server's changes through keyspace notifications, where it refuses PSYNC, as most managed services do. They are lost
+ * with the connection, so each run scans all keys. FLUSHALL, FLUSHDB and SWAPDB send none: their counters in INFO show them.
+ *
+ * If the server hides its settings or those counters, some changes may go unreported. Then only a full scan counts as progress.
+ */
+import { QuorateError } from '../../../base/errors/index.js';
+import { ErrorReply, listOf, textOf, type RedisConnection, type Reply } from './redis-connection.js';
+import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
+
+const SETTING = 'notify-keyspace-events';
+const UNNOTIFIED = ['cmdstat_flushall', 'cmdstat_flushdb', 'cmdstat_swapdb'];
+/** Scans that make up for unverified notifications are at least this far apart, and take at most a tenth of the time. */
+const RESCAN_MS_MIN = 30_000;
+const RESCAN_FACTOR = 10;
+const CHANNEL = /^__key(event|space)@(\d+)__:/;
+
+export class NotificationFeed implements ServerFeed {
+  readonly position = null;
+  completeAtMs = 0;
+  /** How often the commands that send no notifications have run. */
+  private unnotified = '';
+  private isScanDue = true;
+  /** When `recheck` was last called. Only a scan that is dated later satisfies it. */
+  private recheckedAtMs = 0;
+  /** When the last scan began, and when it was last seen running. */
+  private scan = { beganMs: 0, runningMs: 0 };
+  /** Whether the server is known to send any notifications. */
+  private isProven = false;
+  /** The server's count of changes at the first poll; null before it. */
+  private firstChanges: number | null = null;
+  /** The PING whose answer is awaited. All notifications of earlier writes come before that. */
+  private ping: {
+    readonly atMs: number;
+    readonly isAfterWrites: boolean;
+    readonly isVerified: boolean;
+  } | null = null;
+
+  private constructor(
+    private readonly deps: ServerFeedDeps,
+    private readonly control: RedisConnection,
+    private readonly subscriber: RedisConnection,
+    /** The server's notification classes; null if it hides them. */
+    private readonly classes: string | null,
+  ) {}
+
+  /** Rejects with INVALID_ARGUMENT if the server sends too few notifications. It changes no setting of the server. */
+  static async open(deps: ServerFeedDeps): Promise<NotificationFeed> {
+    const control = await deps.servers.at(deps.address);
+    const classes = await classesOf(control);
+    const feed = new NotificationFeed(deps, control, await deps.servers.connectTo(deps.address), classes);
+    if (classes === null)
+      deps.note(
+        `${deps.address} does not show whether ${SETTING} is EA, so only full scans prove that the copy is current`,
+      );
+    else if (!/[KE]/.test(classes) || !classes.includes('A'))
+      throw feed.notNotified(`has ${SETTING} "${classes}"`);
+    feed.isProven = classes !== null;
+    if (classes?.includes('E') !== false) await feed.subscriber.call('PSUBSCRIBE', '__keyevent@*__:*');
+    if (classes?.includes('E') !== true) feed.subscriber.send([['PSUBSCRIBE', '__keyspace@*__:*']]);
+    return feed;
+  }
+
+  async run(): Promise<never> {
+    const { subscriber, deps } = this;
+    for (;;) {
+      for (let reply = subscriber.nextReply(); reply !== undefined; reply = subscriber.nextReply())
+        this.onReply(reply);
+      await deps.mirror.untilNotFull(deps.signal);
+      await subscriber.receive();
+    }
+  }
+
+  async poll(): Promise<void> {
+    if (this.ping !== null) return;
+    const atMs = Date.now();
+    if (this.classes !== null && (await classesOf(this.control)) !== this.classes)
+      throw new QuorateError('UNAVAILABLE', `${SETTING} of ${this.deps.address} has changed`);
+    const calls = await this.control.info('commandstats');
+    const unnotified = UNNOTIFIED.map((name) => calls.get(name)?.split(',')[0]).join();
+    if (unnotified !== this.unnotified) [this.isScanDue, this.firstChanges] = [true, null];
+    this.unnotified = unnotified;
+    const changes = this.isProven
+      ? 0
+      : Number((await this.control.info('persistence')).get('rdb_changes_since_last_save'));
+    this.firstChanges = Math.min(this.firstChanges ?? changes, changes);
+    const isVerified = this.classes !== null && calls.size > 0;
+    const { scan } = this;
+    const { mirror } = this.deps;
+    if (mirror.isScanning) scan.runningMs = atMs;
+    const pauseMs = Math.max(RESCAN_MS_MIN, RESCAN_FACTOR * (scan.runningMs - scan.beganMs));
+    // When merging, another scan would overwrite what clients have written.
+    if (!isVerified && mirror.target.isExclusive && atMs > scan.runningMs + pauseMs) this.isScanDue = true;
+    this.ping = { atMs, isAfterWrites: changes > this.firstChanges, isVerified };
+    this.subscriber.send([['PING']]);
+  }
+
+  recheck(): void {
+    this.isScanDue = true;
+    this.recheckedAtMs = Date.now();
+  }
+
+  private onReply(reply: Reply): void {
+    const { deps, ping } = this;
+    if (reply instanceof ErrorReply) throw this.subscriber.refusal('PSUBSCRIBE or PING', reply);
+    const [kind, , channel, message] = listOf(reply) as readonly Buffer[];
+    if (textOf(kind) === 'pong' && ping !== null) {
+      if (ping.isAfterWrites && !this.isProven)
+        throw this.notNotified('has taken writes, and sent no notification');
+      // The scan begins when the subscriptions are known to be in force.
+      if (this.isScanDue) {
+        deps.prune();
+        deps.copyAll();
+        this.scan = { beganMs: ping.atMs, runningMs: ping.atMs };
+      }
+      if (this.isScanDue || ping.isVerified) this.completeAtMs = ping.atMs;
+      this.isScanDue &&= ping.atMs <= this.recheckedAtMs;
+      this.ping = null;
+    } else if (channel !== undefined && message !== undefined) {
+      const [head, form, database] = CHANNEL.exec(channel.toString('latin1')) ?? [];
+      if (head !== undefined)
+        deps.mirror.onChanged(Number(database), form === 'event' ? message : channel.subarray(head.length));
+      this.isProven = true;
+    }
+  }
+
+  private notNotified(problem: string): QuorateError {
+    return new QuorateError(
+      'INVALID_ARGUMENT',
+      `${this.deps.address} ${problem}, so its changes cannot be followed`,
+      {
+        next: `switch notifications on: CONFIG SET ${SETTING} EA, or the same in the parameters of the managed service`,
+      },
+    );
+  }
+}
+
+async function classesOf(connection: RedisConnection): Promise<string | null> {
+  const [, classes] = listOf(await connection.callIfAllowed('CONFIG', 'GET', SETTING));
+  return classes === undefined ? null : textOf(classes);
+}

@@ -1,0 +1,224 @@
+/** The servers that have the source's keys: one, or the primaries of a Redis Cluster. Reads keys from the right one. */
+import { QuorateError } from '../../../base/errors/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../../base/index.js';
+import { clockOffsetOf } from '../../../client/index.js';
+import type { SourceEntry } from '../tally.js';
+import { onTargetClock } from '../target.js';
+import { inDatabase } from './key-scan.js';
+import {
+  ErrorReply,
+  listOf,
+  RedisConnection,
+  textOf,
+  type ConnectionSettings,
+  type Reply,
+} from './redis-connection.js';
+
+const REDIRECT = /^(MOVED|ASK) \d+ (\S+)/;
+const REDIRECTS_MAX = 5;
+/** In CLUSTER NODES, a slot that is moving from this node to the one with this id. */
+const MIGRATING = /\[\d+->-(\w+)\]/g;
+
+export class RedisServers {
+  /** Addresses, in ascending order. */
+  primaries: readonly string[];
+  /** The primary that the source replicates, as of the last `check`; null if the source is no replica. */
+  upstream: string | null = null;
+  /** Set this if no feed reports changes: a scan alone misses keys that move between servers. */
+  needsStableSlots = false;
+  private isCluster = false;
+  /** How far each server's clock is ahead of the target's; null if the server doesn't show its clock. */
+  private readonly clocks = new Map<string, number | null>();
+  private readonly addressOfSlot = new Array<string>(SLOT_COUNT);
+  private readonly connections = new Map<string, Promise<RedisConnection>>();
+  /** PEXPIRETIME, which came with Redis 7, is exact however long a reply takes. */
+  private hasExpireTime = true;
+
+  private constructor(
+    private readonly seed: string,
+    private readonly settings: ConnectionSettings,
+    private readonly signal: AbortSignal,
+    private readonly nowMs: () => number,
+  ) {
+    this.primaries = [seed];
+  }
+
+  /** All connections last until the signal fires. `nowMs` is the target's clock. */
+  static async find(
+    seed: string,
+    settings: ConnectionSettings,
+    signal: AbortSignal,
+    nowMs: () => number,
+  ): Promise<RedisServers> {
+    const servers = new RedisServers(seed, settings, signal, nowMs);
+    const first = await servers.at(seed);
+    // Without INFO, a replica or a cluster node could not be told from a whole data set.
+    await first.call('INFO', 'server');
+    const info = await first.info('server');
+    const mode = info.get('redis_mode') ?? info.get('server_mode');
+    if (mode === 'sentinel') {
+      throw new QuorateError('INVALID_ARGUMENT', `${seed} is a sentinel`, {
+        next: 'name the primary that it watches',
+      });
+    }
+    const enabled = (await first.info('cluster')).get('cluster_enabled');
+    servers.isCluster =
+      enabled === undefined
+        ? mode === 'cluster' || listOf(await first.callIfAllowed('CLUSTER', 'SLOTS')).length > 0
+        : enabled === '1';
+    if (servers.isCluster) servers.primaries = await servers.readSlots();
+    await servers.check();
+    return servers;
+  }
+
+  /** The connection that all calls to this server share. */
+  at(address: string): Promise<RedisConnection> {
+    const connection = this.connections.get(address) ?? this.connectTo(address);
+    this.connections.set(address, connection);
+    return connection;
+  }
+
+  /** A connection of its own, for a stream. */
+  connectTo(address: string): Promise<RedisConnection> {
+    return RedisConnection.open(address, this.settings, this.signal);
+  }
+
+  /** Rejects with UNAVAILABLE if the known servers don't have all current data, and compares their clocks again. */
+  async check(): Promise<void> {
+    const slots = this.needsStableSlots ? this.addressOfSlot.join() : null;
+    if (this.isCluster && (await this.readSlots()).join() !== this.primaries.join())
+      throw unavailable('the source has other primaries now');
+    if (slots !== null && slots !== this.addressOfSlot.join())
+      throw unavailable('the source has moved slots');
+    await Promise.all(this.primaries.map((address) => this.checkServer(address)));
+  }
+
+  /** How far the server's clock is ahead of the target's; null if that isn't known. */
+  aheadMsOf(address: string): number | null {
+    return this.clocks.get(address) ?? null;
+  }
+
+  private async checkServer(address: string): Promise<void> {
+    const connection = await this.at(address);
+    await this.compareClocks(connection);
+    const info = await connection.info('replication');
+    const isReplica = info.get('role') === 'slave';
+    if (isReplica && info.get('master_link_status') !== 'up')
+      throw unavailable(
+        `${address} is a replica that is not in sync with its primary`,
+        'name the primary instead',
+      );
+    if (!this.isCluster) {
+      this.upstream = isReplica ? `${info.get('master_host')}:${info.get('master_port')}` : null;
+      return;
+    }
+    // A node that is getting its first slot already has keys, but CLUSTER SLOTS doesn't list it.
+    const nodes = textOf(await connection.callIfAllowed('CLUSTER', 'NODES'));
+    for (const [, id = ''] of nodes.matchAll(MIGRATING)) {
+      const hasSlots = new RegExp(`^${id} .*connected \\d`, 'm').test(nodes);
+      if (this.needsStableSlots || !hasSlots)
+        throw unavailable(`${address} is migrating a slot`, 'wait until the resharding has finished');
+    }
+  }
+
+  private async compareClocks(connection: RedisConnection): Promise<void> {
+    const beforeMs = this.nowMs();
+    const [seconds, micros] = listOf(await connection.callIfAllowed('TIME'));
+    const remoteMs =
+      micros === undefined
+        ? Number((await connection.info('server')).get('server_time_usec')) / 1000
+        : 1000 * Number(textOf(seconds)) + Number(textOf(micros)) / 1000;
+    const assumedMs = this.aheadMsOf(connection.address) ?? 0;
+    const aheadMs = remoteMs > 0 ? clockOffsetOf(remoteMs, beforeMs, this.nowMs(), assumedMs) : null;
+    this.clocks.set(connection.address, aheadMs);
+  }
+
+  async read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
+    const groups = new Map<string, Uint8Array[]>();
+    for (const key of keys) {
+      const address = (this.isCluster && this.addressOfSlot[slotOfKey(key)]) || this.seed;
+      if (!groups.has(address)) groups.set(address, []);
+      groups.get(address)?.push(key);
+    }
+    return (
+      await Promise.all([...groups].map(([address, group]) => this.readAt(address, database, group, 0)))
+    ).flat();
+  }
+
+  private async readAt(
+    address: string,
+    database: number,
+    keys: readonly Uint8Array[],
+    redirects: number,
+  ): Promise<SourceEntry[]> {
+    const connection = await this.at(address);
+    const aheadMs = this.aheadMsOf(address);
+    const hasExpireTime = this.hasExpireTime && aheadMs !== null;
+    // A key that is being moved is served only after ASKING, which does no harm to others.
+    const asking = redirects > 0 ? [['ASKING']] : [];
+    const commands = keys.flatMap((key) => [
+      ...asking,
+      ['GET', key],
+      ...asking,
+      [hasExpireTime ? 'PEXPIRETIME' : 'PTTL', key],
+    ]);
+    const all = await inDatabase(connection, database, commands);
+    // The target has keys in a database that the source lacks.
+    if (all === null) return keys.map((key) => ({ database, key, value: null, expiresAtMs: 0 }));
+    const replies = all.filter((_, i) => redirects === 0 || i % 2 === 1);
+    const nowMs = Math.floor(this.nowMs());
+    const entries: SourceEntry[] = [];
+    const others: Uint8Array[] = [];
+    for (const [i, key] of keys.entries()) {
+      const [value, expiry] = [replies[2 * i], replies[2 * i + 1]];
+      const error = [value, expiry].find((reply) => reply instanceof ErrorReply);
+      const redirect = error && REDIRECT.exec(error.text)?.[2];
+      if (error === undefined) {
+        if (typeof expiry !== 'number' || (value !== null && !Buffer.isBuffer(value)))
+          throw connection.refusal('GET', new ErrorReply('the reply is not a value with its expiry'));
+        const expiresAtMs = expiry < 0 ? 0 : hasExpireTime ? expiry : nowMs + expiry;
+        const entry = { database, key, value: expiry === -2 ? null : value, expiresAtMs };
+        entries.push(...onTargetClock([entry], hasExpireTime ? aheadMs : 0));
+      } else if (error.text.startsWith('WRONGTYPE')) others.push(key);
+      else if (redirect !== undefined && redirects < REDIRECTS_MAX)
+        entries.push(...(await this.readAt(this.withHost(redirect), database, [key], redirects + 1)));
+      else if (error === expiry && hasExpireTime && /^(ERR unknown|NOPERM)/.test(error.text)) {
+        this.hasExpireTime = false;
+        return this.readAt(address, database, keys, redirects);
+      } else throw connection.refusal(error === value ? 'GET' : 'PTTL', error);
+    }
+    const typeCommands = others.map((key) => ['TYPE', key]);
+    const types = others.length === 0 ? [] : await inDatabase(connection, database, typeCommands);
+    const otherOf = (key: Uint8Array, reply: Reply | undefined): SourceEntry => {
+      // The server may refuse TYPE, and the key may have become a string since GET.
+      const type = textOf(reply).replace(/^(string)?$/, 'unknown');
+      return { database, key, value: null, expiresAtMs: 0, ...(type !== 'none' && { type }) };
+    };
+    return [...entries, ...others.map((key, i) => otherOf(key, types?.[i]))];
+  }
+
+  private async readSlots(): Promise<string[]> {
+    const primaries = new Set<string>();
+    let served = 0;
+    for (const range of listOf(await (await this.at(this.seed)).call('CLUSTER', 'SLOTS'))) {
+      const [first, last, primary] = listOf(range);
+      const [host, port] = listOf(primary);
+      const address = this.withHost(`${textOf(host)}:${textOf(port)}`);
+      this.addressOfSlot.fill(address, first as number, (last as number) + 1);
+      primaries.add(address);
+      served += (last as number) - (first as number) + 1;
+    }
+    if (!(served >= SLOT_COUNT))
+      throw unavailable(`the cluster at ${this.seed} serves only ${served} of ${SLOT_COUNT} slots`);
+    return [...primaries].sort();
+  }
+
+  /** A server leaves out a host that is the one by which it was reached. */
+  private withHost(address: string): string {
+    return address.startsWith(':') ? this.seed.slice(0, this.seed.lastIndexOf(':')) + address : address;
+  }
+}
+
+function unavailable(message: string, next = 'check the source'): QuorateError {
+  return new QuorateError('UNAVAILABLE', message, { next });
+}

@@ -1,0 +1,160 @@
+/** A Redis or Valkey server, or a cluster of them, as the source of a mirror. Each primary has a feed of its own. */
+import { setMaxListeners } from 'node:events';
+
+import { QuorateError } from '../../../base/errors/index.js';
+import { lineOf } from '../../bytes-text.js';
+import type { Mirror, Progress, Source } from '../mirror.js';
+import type { SourceEntry } from '../tally.js';
+import { ALL_SLOTS, type KeyPage } from '../target.js';
+import { scanKeys } from './key-scan.js';
+import { NotificationFeed } from './notification-feed.js';
+import { ErrorReply, type ConnectionSettings } from './redis-connection.js';
+import { RedisServers } from './redis-servers.js';
+import { ReplicationFeed, type ReplicationPosition } from './replication-feed.js';
+import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
+
+const POLL_MS = 250;
+/** The name becomes part of the setting `readOnly`, whose length is limited. */
+const ADDRESS_LENGTH_MAX = 120;
+
+export type Method = 'auto' | 'psync' | 'scan';
+
+export interface RedisSourceOptions extends ConnectionSettings {
+  readonly address: string;
+  readonly method: Method;
+  /** False: one copy is enough, so no notifications are needed. */
+  readonly follows: boolean;
+}
+
+export interface RedisSourceDeps {
+  sleep(ms: number): Promise<void>;
+  note(line: string): void;
+}
+
+/** By the address of each primary. */
+type Positions = Readonly<Record<string, ReplicationPosition | null>>;
+
+export class RedisSource implements Source {
+  readonly name: string;
+  private servers: RedisServers | null = null;
+  private feeds = new Map<string, ServerFeed>();
+  /** Where to ask for the primaries: the first that answers. */
+  private seeds: readonly string[];
+
+  constructor(
+    private readonly options: RedisSourceOptions,
+    private readonly deps: RedisSourceDeps,
+  ) {
+    this.name = `Redis at ${options.address.slice(-ADDRESS_LENGTH_MAX)}`;
+    this.seeds = [options.address];
+  }
+
+  /** Rejects if a server can't be reached, refuses the login, or doesn't have all data. */
+  async verify(): Promise<void> {
+    const ended = new AbortController();
+    try {
+      await this.findServers(ended.signal, Date.now);
+    } finally {
+      ended.abort();
+    }
+  }
+
+  async feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never> {
+    const feeds = new Map<string, ServerFeed>();
+    [this.feeds, this.servers] = [feeds, null];
+    const servers = await this.findServers(signal, () => mirror.target.nowMs);
+    this.servers = servers;
+    const reportUpstream = (): void => {
+      const { upstream } = servers;
+      const doubt = `the source is a replica of ${upstream}, and may lack the latest writes: follow the primary instead`;
+      mirror.target.tally.setDoubt('replica', upstream !== null && this.options.follows ? doubt : null);
+    };
+    reportUpstream();
+    // A primary that is gone may have had changes that were not read.
+    const isSameShape = Object.keys(position ?? {}).join() === servers.primaries.join();
+    const follow = async (address: string): Promise<never> => {
+      const from = isSameShape ? ((position as Positions)[address] ?? null) : null;
+      const feed = await this.openFeed(this.depsOf(address, servers, mirror, signal), from);
+      feeds.set(address, feed);
+      return Promise.race([feed.run(), this.repeat(() => feed.poll(), POLL_MS, signal)]);
+    };
+    return Promise.race([
+      ...servers.primaries.map(follow),
+      this.repeat(() => servers.check().then(reportUpstream), POLL_MS, signal),
+    ]);
+  }
+
+  read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
+    return (this.servers as RedisServers).read(database, keys);
+  }
+
+  recheck(): void {
+    for (const feed of this.feeds.values()) feed.recheck?.();
+  }
+
+  progress(): Progress | null {
+    const primaries = this.servers?.primaries ?? [];
+    const completeAtMs = Math.min(...primaries.map((address) => this.feeds.get(address)?.completeAtMs ?? 0));
+    if (completeAtMs === 0 || primaries.length === 0) return null;
+    const position = Object.fromEntries(
+      primaries.map((address) => [address, this.feeds.get(address)?.position]),
+    );
+    return { position, completeAtMs };
+  }
+
+  private async findServers(signal: AbortSignal, nowMs: () => number): Promise<RedisServers> {
+    setMaxListeners(0, signal);
+    const [seed = this.options.address, ...others] = this.seeds;
+    this.seeds = [...others, seed];
+    const servers = await RedisServers.find(seed, this.options, signal, nowMs);
+    this.seeds = [...new Set([seed, ...servers.primaries])];
+    return servers;
+  }
+
+  private async openFeed(deps: ServerFeedDeps, from: ReplicationPosition | null): Promise<ServerFeed> {
+    const { method, follows } = this.options;
+    if (method !== 'scan') {
+      const feed = await ReplicationFeed.open(deps, from);
+      if (!(feed instanceof ErrorReply)) return feed;
+      const refusal = `${deps.address} cannot be read with PSYNC (${lineOf(feed.text)})`;
+      if (method === 'psync')
+        throw new QuorateError('PERMISSION_DENIED', refusal, { next: 'use --method scan' });
+      deps.note(`${refusal}: using SCAN${follows ? ' and keyspace notifications' : ''}`);
+    }
+    if (follows) return NotificationFeed.open(deps);
+    deps.servers.needsStableSlots = true;
+    await deps.servers.check();
+    deps.prune();
+    deps.copyAll();
+    const never = (): Promise<never> => new Promise(() => undefined);
+    return { position: null, completeAtMs: Date.now(), run: never, poll: () => Promise.resolve() };
+  }
+
+  private depsOf(
+    address: string,
+    servers: RedisServers,
+    mirror: Mirror,
+    signal: AbortSignal,
+  ): ServerFeedDeps {
+    const { note } = this.deps;
+    async function* pages(): AsyncGenerator<KeyPage> {
+      yield* scanKeys(await servers.at(address), mirror.target);
+    }
+    return {
+      ...{ address, servers, mirror, signal, note },
+      prune: () => {
+        if (!mirror.prune(ALL_SLOTS) && mirror.applied !== null)
+          note(`${address} has dropped keys without naming them; with --merge they stay in the cluster`);
+      },
+      copyAll: () => mirror.copy(address, pages()),
+    };
+  }
+
+  private async repeat(work: () => Promise<void>, everyMs: number, signal: AbortSignal): Promise<never> {
+    for (;;) {
+      signal.throwIfAborted();
+      await work();
+      await this.deps.sleep(everyMs);
+    }
+  }
+}

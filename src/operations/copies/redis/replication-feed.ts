@@ -1,0 +1,166 @@
+/**
+ * Hears a Redis server's changes as its replica: PSYNC brings a snapshot, and then every write. After a break the server goes on at
+ * the replica's offset, as long as its backlog reaches back to it.
+ */
+import { QuorateError } from '../../../base/errors/index.js';
+import { COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
+import { MalformedRdb, RdbReader } from '../../../codec/rdb/index.js';
+import { reportSnapshot, reportTo } from '../file-entries.js';
+import { onTargetClock } from '../target.js';
+import { changeOf } from './changed-keys.js';
+import { ErrorReply, listOf, TRANSIENT, type RedisConnection } from './redis-connection.js';
+import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
+
+const SLICE_BYTES = 256 * 1024;
+/** A snapshot of unknown length ends with a mark of this length. */
+const END_MARK_BYTES = 40;
+const PROBES_MAX = 64;
+
+export interface ReplicationPosition {
+  readonly id: string;
+  /** Bytes of the stream that were read. */
+  readonly offset: number;
+  /** The stream names a database only when it changes. */
+  readonly database: number;
+}
+
+export class ReplicationFeed implements ServerFeed {
+  completeAtMs = 0;
+  private id: string;
+  private offset: number;
+  private database: number;
+  private isStreaming = false;
+  /** The offsets that the server had at these times, the oldest first. */
+  private probes: { readonly offset: number; readonly atMs: number }[] = [];
+
+  private constructor(
+    private readonly deps: ServerFeedDeps,
+    private readonly connection: RedisConnection,
+    private readonly answer: readonly string[],
+    private readonly from: ReplicationPosition | null,
+  ) {
+    ({
+      id: this.id,
+      offset: this.offset,
+      database: this.database,
+    } = from ?? { id: '?', offset: 0, database: 0 });
+  }
+
+  /** Returns an error if the server doesn't allow PSYNC, or hides what is needed to use it. */
+  static async open(
+    deps: ServerFeedDeps,
+    from: ReplicationPosition | null,
+  ): Promise<ReplicationFeed | ErrorReply> {
+    if (deps.servers.aheadMsOf(deps.address) === null) return new ErrorReply('it hides its clock');
+    if (!(await (await deps.servers.at(deps.address)).info('replication')).has('master_repl_offset'))
+      return new ErrorReply('it hides its replication offset');
+    const connection = await deps.servers.connectTo(deps.address);
+    // Without these the server needs its disk for the snapshot, and a new one after each failover.
+    await connection.pipeline([['REPLCONF', 'capa', 'eof', 'capa', 'psync2']]);
+    // Valkey 9 sends its snapshot only to a replica that knows its format.
+    await connection.pipeline([['REPLCONF', 'version', '9.1.0']]);
+    connection.send([['PSYNC', from?.id ?? '?', String(from === null ? -1 : from.offset + 1)]]);
+    const answer = await connection.line();
+    if (TRANSIENT.test(answer.slice(1))) throw connection.refusal('PSYNC', new ErrorReply(answer.slice(1)));
+    if (!/^\+(FULLRESYNC|CONTINUE)/.test(answer)) return new ErrorReply(answer.slice(1));
+    return new ReplicationFeed(deps, connection, answer.split(' '), from);
+  }
+
+  get position(): ReplicationPosition {
+    return { id: this.id, offset: this.offset, database: this.database };
+  }
+
+  async run(): Promise<never> {
+    const { connection, deps } = this;
+    const [kind, id = this.id, offset] = this.answer;
+    this.id = id;
+    if (kind === '+FULLRESYNC') {
+      if (this.from !== null)
+        deps.note(`${deps.address} no longer has all changes since the last one here: copying it anew`);
+      deps.prune();
+      await this.loadSnapshot();
+      this.offset = Number(offset);
+    }
+    this.isStreaming = true;
+    const base = this.offset - connection.replyBytes;
+    for (;;) {
+      for (let reply = connection.nextReply(); reply !== undefined; reply = connection.nextReply()) {
+        const [name, ...args] = listOf(reply) as readonly Buffer[];
+        if (name !== undefined) this.onCommand(name.toString().toUpperCase(), args);
+        this.offset = base + connection.replyBytes;
+      }
+      this.settleProbes();
+      await deps.mirror.untilNotFull(deps.signal);
+      await connection.receive();
+    }
+  }
+
+  async poll(): Promise<void> {
+    const atMs = Date.now();
+    const info = await (await this.deps.servers.at(this.deps.address)).info('replication');
+    if (!this.isStreaming) return;
+    // The server drops a silent replica, and begins the stream only after the first of these.
+    this.connection.send([['REPLCONF', 'ACK', String(this.offset)]]);
+    // A replica that has lost its primary doesn't have all writes either.
+    if (info.get('master_link_status') === 'down') return;
+    if (this.probes.length < PROBES_MAX)
+      this.probes.push({ offset: Number(info.get('master_repl_offset')), atMs });
+    this.settleProbes();
+  }
+
+  private settleProbes(): void {
+    while ((this.probes[0]?.offset ?? Infinity) <= this.offset)
+      this.completeAtMs = this.probes.shift()?.atMs ?? 0;
+  }
+
+  private onCommand(name: string, args: readonly Buffer[]): void {
+    const { deps } = this;
+    const change = changeOf(name, args);
+    if (change.kind === 'select') this.database = change.database;
+    else if (change.kind === 'keys') {
+      for (const key of change.keys) {
+        deps.mirror.onChanged(this.database, key);
+        if (change.otherDatabase !== undefined) deps.mirror.onChanged(change.otherDatabase, key);
+      }
+    } else {
+      deps.prune();
+      if (change.kind === 'swap') deps.copyAll();
+    }
+  }
+
+  private async loadSnapshot(): Promise<void> {
+    const { connection, deps } = this;
+    const head = await connection.line();
+    if (!head.startsWith('$')) throw connection.refusal('PSYNC', new ErrorReply(head.slice(1)));
+    const reader = new RdbReader(COPIED_VALUE_BYTES_MAX);
+    try {
+      // The next entries are read while the last ones are written.
+      let writing = Promise.resolve();
+      while (!reader.isDone) {
+        const entries = reader.push(await connection.bytes(SLICE_BYTES));
+        await writing;
+        writing = deps.mirror.load(onTargetClock(entries, deps.servers.aheadMsOf(deps.address) ?? 0));
+        writing.catch(() => undefined);
+      }
+      await writing;
+    } catch (error) {
+      if (!(error instanceof MalformedRdb)) throw error;
+      throw new QuorateError(
+        'INVALID_ARGUMENT',
+        `the snapshot of ${deps.address} cannot be read: ${error.message}`,
+        {
+          next: 'use --method scan, which needs no snapshot',
+        },
+      );
+    }
+    connection.unread(reader.finish().length);
+    for (let left = head.startsWith('$EOF:') ? END_MARK_BYTES : 0; left > 0;)
+      left -= (await connection.bytes(left)).length;
+    // A replica passes on its primary's stream, which doesn't begin with SELECT.
+    this.database = reader.streamDatabase;
+    reportSnapshot(
+      reader,
+      reportTo((line) => deps.note(line), deps.mirror.target.tally),
+    );
+  }
+}

@@ -1,0 +1,152 @@
+/** Counts the keys that a command copies, and names those that it skips and whatever else may be missing. */
+import type { KeyState } from '../../client/index.js';
+import { fieldOf, jsonLineOf, lineOf } from '../bytes-text.js';
+import { alignColumns, bytesText, count, indent } from '../text.js';
+
+/** A key as a source has it. One that is no string has no value here. */
+export interface SourceEntry extends KeyState {
+  /** As Redis' TYPE names it; default: a string. A `string` without a value was too large to be read. */
+  readonly type?: string;
+}
+
+const EXAMPLES_MAX = 3;
+/** So many skipped keys are remembered, so that one that changes again and again is counted once. */
+const REMEMBERED_MAX = 100_000;
+const KEY_BYTES_SHOWN_MAX = 60;
+const ID_KEY_BYTES_MAX = 1024;
+
+export type KeyName = Pick<KeyState, 'database' | 'key'>;
+
+/** A key for maps. Null if the key is too long to be kept in one. */
+export function keyIdOf({ database, key }: KeyName): string | null {
+  if (key.length > ID_KEY_BYTES_MAX) return null;
+  return `${database} ${Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')}`;
+}
+
+export function keyOfId(id: string): KeyName {
+  const blank = id.indexOf(' ');
+  return { database: Number(id.slice(0, blank)), key: Buffer.from(id.slice(blank + 1), 'latin1') };
+}
+
+interface Skipped {
+  /** The type of the keys, or what is wrong with them. */
+  readonly reason: string;
+  /** They are strings, which the cluster would normally hold. */
+  readonly isRejected: boolean;
+  keys: number;
+  readonly examples: string[];
+}
+
+export class Tally {
+  keys = 0;
+  /** The size of the keys and values that were written. */
+  bytes = 0;
+  deleted = 0;
+  expired = 0;
+  private readonly skipped = new Map<string, Skipped>();
+  private readonly remembered = new Map<string, Skipped>();
+  private readonly announced = new Set<string>();
+  private readonly doubts = new Map<string, string>();
+
+  /** `onSkipped` gets a line of JSON for each key that is left out, and `onNewReason` a sentence for the first of each kind. */
+  constructor(
+    private readonly onSkipped: (line: string) => void = () => undefined,
+    private readonly onNewReason: (sentence: string) => void = () => undefined,
+  ) {}
+
+  /** Nothing was skipped, and nothing is in doubt. */
+  get isComplete(): boolean {
+    return this.skipped.size === 0 && this.doubts.size === 0;
+  }
+
+  /** Records why the copy may lack data, or with null that it no longer does. Each topic has one text at a time. */
+  setDoubt(topic: string, text: string | null): void {
+    if (text !== null && !this.doubts.has(topic)) this.onNewReason(text);
+    if (text === null) this.doubts.delete(topic);
+    else this.doubts.set(topic, text);
+  }
+
+  /** The skipped keys that are remembered. */
+  skippedKeys(): KeyName[] {
+    return [...this.remembered.keys()].map(keyOfId);
+  }
+
+  /** The source has deleted the key, or it has been copied after all. */
+  unskip(name: KeyName): void {
+    const id = this.remembered.size === 0 ? '' : (keyIdOf(name) ?? '');
+    const skipped = this.remembered.get(id);
+    if (skipped === undefined) return;
+    this.remembered.delete(id);
+    const example = skipped.examples.indexOf(shownNameOf(name.key));
+    if (example >= 0) skipped.examples.splice(example, 1);
+    if (--skipped.keys === 0) this.skipped.delete(skipped.reason);
+  }
+
+  add({ key, value }: KeyState): void {
+    if (value === null) this.deleted++;
+    else {
+      this.keys++;
+      this.bytes += key.length + value.length;
+    }
+  }
+
+  skip({ database, key }: KeyName, reason: string, isRejected: boolean): void {
+    const id = keyIdOf({ database, key });
+    if (this.remembered.get(id ?? '')?.reason === reason) return;
+    this.unskip({ database, key });
+    const skipped = this.skipped.get(reason) ?? { reason, isRejected, keys: 0, examples: [] };
+    this.skipped.set(reason, skipped);
+    if (id !== null && this.remembered.size < REMEMBERED_MAX) this.remembered.set(id, skipped);
+    const name = shownNameOf(key);
+    skipped.keys++;
+    if (!this.announced.has(reason)) this.onNewReason(`skipping ${name}, and all keys like it: ${reason}`);
+    this.announced.add(reason);
+    if (skipped.examples.length < EXAMPLES_MAX) skipped.examples.push(name);
+    this.onSkipped(jsonLineOf({ database, ...fieldOf('key', key), reason }));
+  }
+
+  /** For `--json`. */
+  data(): object {
+    const { keys, bytes, deleted, expired } = this;
+    return {
+      keys,
+      bytes,
+      deleted,
+      expired,
+      skipped: [...this.skipped.values()],
+      doubts: [...this.doubts.values()],
+    };
+  }
+
+  /** Everything that is skipped or in doubt, in one line; null if the copy is complete. */
+  problemsText(): string | null {
+    const skipped = [...this.skipped.values()].map(
+      ({ reason, keys, examples }) =>
+        `${count(keys, 'key')} skipped (${[reason, ...examples.slice(0, 1)].join(', such as ')})`,
+    );
+    return this.isComplete ? null : [...this.doubts.values(), ...skipped].join('; ');
+  }
+
+  /** `12 keys (3.0 KiB)`. */
+  sizeText(): string {
+    return `${count(this.keys, 'key')} (${bytesText(this.bytes)})`;
+  }
+
+  /** What was left out; no lines if nothing was. */
+  skippedLines(): string[] {
+    const rows = [...this.skipped.values()].map(({ reason, keys, examples }) => [
+      count(keys, 'key'),
+      reason,
+      `${examples.join(', ')}${keys > examples.length ? ', …' : ''}`,
+    ]);
+    return [
+      ...(this.expired === 0 ? [] : [`${count(this.expired, 'key')} had expired`]),
+      ...(rows.length === 0 ? [] : ['! skipped:', ...indent(alignColumns(rows))]),
+      ...[...this.doubts.values()].map((doubt) => `! ${doubt}`),
+    ];
+  }
+}
+
+function shownNameOf(key: Uint8Array): string {
+  return lineOf(key.subarray(0, KEY_BYTES_SHOWN_MAX));
+}

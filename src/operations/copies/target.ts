@@ -1,0 +1,164 @@
+/** Where a copy goes: sorts out what Quorate can't hold, writes the rest, and counts both. */
+import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
+import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
+import { KEY_BYTES_MAX } from '../../kv/index.js';
+import type { KeySample } from './key-sample.js';
+import type { SourceEntry, Tally } from './tally.js';
+
+/** The latest expiry time that a cluster accepts, in the year 144,683. Redis accepts later ones. */
+const EXPIRES_AT_MS_MAX = 2 ** 52;
+
+export const DATABASES = Array.from({ length: 16 }, (_, database) => database);
+export const ALL_SLOTS: SlotRange = { firstSlot: 0, lastSlot: SLOT_COUNT - 1 };
+
+/** Both are inclusive. */
+export interface SlotRange {
+  readonly firstSlot: number;
+  readonly lastSlot: number;
+}
+
+export interface KeyPage {
+  readonly database: number;
+  readonly keys: readonly Uint8Array[];
+}
+
+/** The one database that is copied, and the one that gets its keys. */
+export interface DatabaseChoice {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** A cluster, or what stands for one in a dry run. */
+export type KeyStore = Pick<BulkClient, 'shards' | 'keysOf' | 'write' | 'clusterMs'>;
+
+export interface TargetOptions {
+  /** The token in the setting `readOnly`; 0: the cluster has other writers, whose keys must stay. */
+  readonly writer: number;
+  /** Null: all databases, each into that of its number. */
+  readonly choice: DatabaseChoice | null;
+  readonly isEmpty: boolean;
+  /** Gets the keys that are written. */
+  readonly sample: KeySample | null;
+}
+
+export class Target {
+  /** It has no keys, and none were sent to it. */
+  isEmpty: boolean;
+
+  constructor(
+    private readonly store: KeyStore,
+    readonly tally: Tally,
+    private readonly options: TargetOptions,
+  ) {
+    this.isEmpty = options.isEmpty;
+  }
+
+  /** Whether all its keys are the source's, so that those which the source lacks are to be deleted. */
+  get isExclusive(): boolean {
+    return this.options.writer !== 0;
+  }
+
+  /** The time by the cluster's clock, to which all expiry times that are written here must refer. */
+  get nowMs(): number {
+    return this.store.clusterMs;
+  }
+
+  /** Whether the keys of this database of the source are wanted. */
+  wants(database: number): boolean {
+    return this.options.choice === null || this.options.choice.from === database;
+  }
+
+  /**
+   * Writes the strings among the entries. With `deletes`, the keys of all others are deleted; else what the cluster has under
+   * these keys stays.
+   */
+  async write(entries: readonly SourceEntry[], deletes: boolean): Promise<void> {
+    const { nowMs } = this;
+    const states: KeyState[] = [];
+    for (const entry of entries) {
+      const state = this.stateOf(entry, nowMs);
+      if (state === null) continue;
+      if (
+        state.value !== null ||
+        deletes ||
+        (entry.type === 'string' && this.isExclusive && !this.options.isEmpty)
+      )
+        states.push(state);
+    }
+    const rejected = await this.send(states);
+    for (const { state, error } of rejected)
+      this.tally.skip(
+        { ...state, database: this.options.choice?.from ?? state.database },
+        error.message,
+        true,
+      );
+    // An older value of such a key must not look like the present one.
+    if (deletes || this.isExclusive)
+      await this.send(rejected.map(({ state }) => ({ ...state, value: null })));
+  }
+
+  /** Its keys in these slots, with the numbers that their databases have in the source. */
+  async *keysIn({ firstSlot, lastSlot }: SlotRange): AsyncGenerator<KeyPage> {
+    const { choice } = this.options;
+    const isInside = (key: Uint8Array): boolean => firstSlot <= slotOfKey(key) && slotOfKey(key) <= lastSlot;
+    for (const shard of this.store.shards) {
+      if (shard.lastSlot < firstSlot || lastSlot < shard.firstSlot) continue;
+      for (const database of choice === null ? DATABASES : [choice.to]) {
+        for await (const keys of this.store.keysOf(shard, database))
+          yield { database: choice?.from ?? database, keys: keys.filter(isInside) };
+      }
+    }
+  }
+
+  /** Deletes all keys of the databases that are copied to. */
+  async clear(): Promise<void> {
+    for await (const { database, keys } of this.keysIn(ALL_SLOTS))
+      await this.write(
+        keys.map((key) => ({ database, key, value: null, expiresAtMs: 0 })),
+        true,
+      );
+  }
+
+  /** Null: the key has no place in the cluster. */
+  private stateOf(entry: SourceEntry, nowMs: number): KeyState | null {
+    const { key, value, type } = entry;
+    const expiresAtMs = Math.min(entry.expiresAtMs, EXPIRES_AT_MS_MAX);
+    const database = this.options.choice?.to ?? entry.database;
+    if (!this.wants(entry.database)) return null;
+    const isExpired = expiresAtMs !== 0 && expiresAtMs <= nowMs;
+    const misfit =
+      database >= DATABASES.length
+        ? `the database has a number above ${DATABASES.length - 1}`
+        : key.length > KEY_BYTES_MAX
+          ? `the key is longer than ${KEY_BYTES_MAX} bytes`
+          : null;
+    if (isExpired) this.tally.expired++;
+    if (isExpired || (value === null ? type === undefined : misfit === null)) this.tally.unskip(entry);
+    else if (value !== null) this.tally.skip(entry, misfit ?? '', true);
+    else if (type === 'string') this.tally.skip(entry, 'the value is too large', true);
+    else this.tally.skip(entry, `type ${type}`, false);
+    return misfit === null ? { database, key, value: isExpired ? null : value, expiresAtMs } : null;
+  }
+
+  private async send(states: readonly KeyState[]): Promise<RejectedKey[]> {
+    if (states.length === 0) return [];
+    this.isEmpty = false;
+    this.options.sample?.forget(states);
+    const rejected = await this.store.write(states, this.options.writer);
+    const failed = new Set(rejected.map(({ state }) => state));
+    for (const state of states) {
+      if (failed.has(state)) continue;
+      this.tally.add(state);
+      this.options.sample?.add(state);
+    }
+    return rejected;
+  }
+}
+
+/** Converts expiry times from a source's clock, which is `aheadMs` ahead of the target's. */
+export function onTargetClock<T extends KeyState>(entries: T[], aheadMs: number): T[] {
+  if (aheadMs === 0) return entries;
+  return entries.map((entry) =>
+    entry.expiresAtMs === 0 ? entry : { ...entry, expiresAtMs: Math.max(1, entry.expiresAtMs - aheadMs) },
+  );
+}

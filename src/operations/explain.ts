@@ -1,0 +1,181 @@
+/**
+ * Collects what `quorate explain` says, in the form of its JSON. The SDK tells of the key itself. Control calls add nodes,
+ * rules and senders of deletions; where a right or a node is missing for them, `notes` says so.
+ */
+import { QuorateError } from '../base/errors/index.js';
+import type { NodeId } from '../base/index.js';
+import { inspectKey, type CacheClient, type InspectedEntry, type Removal } from '../client/index.js';
+import type { DeletionRequest, NodeInfo } from '../ports/index.js';
+import { RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
+import type { CommandRun } from '../cli/runtime/command-run.js';
+
+const REQUESTS_SHOWN_MAX = 5;
+
+export interface Explanation {
+  readonly key: string;
+  /** `invalidated`: the key is stored, but programs don't get it. */
+  readonly state: 'present' | 'invalidated' | 'absent';
+  readonly slot: number;
+  readonly shard: number;
+  readonly leader: Placement | null;
+  readonly replicas: readonly Placement[];
+  /** These three are null for an absent key. `bytes` is the size of the stored value. */
+  readonly version: number | null;
+  readonly ttlMs: number | null;
+  readonly bytes: number | null;
+  /** Null for an absent key, for one that no rule lets go to disk, and if the leader could not be asked. */
+  readonly tier: 'memory' | 'disk' | null;
+  /** Null if they could not be read. */
+  readonly rules: readonly PrefixRule[] | null;
+  readonly entry: ExplainedEntry | null;
+  readonly gone: Gone | null;
+  readonly notes: readonly string[];
+}
+
+export interface Placement {
+  /** Null if the user may not list the nodes. */
+  readonly node: NodeId | null;
+  readonly address: string;
+}
+
+export interface ExplainedEntry extends Pick<InspectedEntry, 'kind' | 'codec' | 'freshMs'> {
+  readonly compressed: boolean;
+  /** `gone` says what became of the marker of a tag whose state is `hard`. */
+  readonly tags: readonly { name: string; state: 'valid' | 'soft' | 'hard'; gone: Gone | null }[];
+}
+
+export interface Gone {
+  readonly cause: Removal['cause'] | 'never_seen';
+  readonly version: number | null;
+  readonly existed: boolean;
+  /** The changes that the shard's leader keeps; null if that is not known. */
+  readonly keptChanges: number | null;
+  /** For `deleted` and `cleared`, newest first; null if no node was asked. */
+  readonly requests: readonly Request[] | null;
+}
+
+export interface Request extends Omit<DeletionRequest, 'isOfAllKeys'> {
+  readonly node: NodeId;
+}
+
+export async function explainKey(run: CommandRun, cache: CacheClient, key: string): Promise<Explanation> {
+  const { slot, shard, leader, replicas, stored, entry, removal } = await inspectKey(
+    cache,
+    Buffer.from(key),
+    {
+      withHistory: true,
+    },
+  );
+  const calls = new OptionalCalls(run);
+  const [nodes, rules] = await Promise.all([calls.nodes(), calls.rules()]);
+  const placementOf = (address: string): Placement => ({
+    node: nodes.find(({ addresses }) => addresses.grpc === address)?.id ?? null,
+    address,
+  });
+  const goneOf = (name: string, found: Removal | null): Promise<Gone | null> =>
+    found === null ? Promise.resolve(null) : calls.trace(nodes, { key: name, shard, leader }, found);
+  const tags = await Promise.all(
+    (entry?.tags ?? []).map(async ({ name, state, marker, removal }) => ({
+      name,
+      state,
+      gone: await goneOf(marker, removal),
+    })),
+  );
+  const gone = await goneOf(key, removal);
+  const matching = rules?.filter(({ pattern }) => key.startsWith(pattern.slice(0, -1))) ?? null;
+  const hasTier = stored !== null && matching?.some(({ maxDiskBytes }) => maxDiskBytes !== null) === true;
+  const tier = hasTier ? await calls.tier(nodes, { key, shard, leader }) : null;
+  return {
+    key,
+    state:
+      stored === null ? 'absent' : tags.some(({ state }) => state === 'hard') ? 'invalidated' : 'present',
+    slot,
+    shard,
+    leader: leader === '' ? null : placementOf(leader),
+    replicas: replicas.map(placementOf).sort((a, b) => (a.node ?? 0) - (b.node ?? 0)),
+    version: stored?.version ?? null,
+    ttlMs: stored?.ttlMs ?? null,
+    bytes: stored?.value.length ?? null,
+    tier,
+    rules: matching,
+    entry: entry && {
+      kind: entry.kind,
+      codec: entry.codec,
+      compressed: entry.isCompressed,
+      freshMs: entry.freshMs,
+      tags,
+    },
+    gone,
+    notes: [...calls.notes].sort(),
+  };
+}
+
+/** Control calls without which the explanation is only shorter. */
+class OptionalCalls {
+  readonly notes = new Set<string>();
+
+  constructor(private readonly run: CommandRun) {}
+
+  async nodes(): Promise<NodeInfo[]> {
+    const call = this.run.call('cluster', { forwarded: false });
+    const cluster = await this.orNote(call, 'the nodes are not known, so none was asked about deletions');
+    return cluster?.nodes.filter(({ state }) => state !== 'removed') ?? [];
+  }
+
+  async rules(): Promise<PrefixRule[] | null> {
+    const call = this.run.call('config', { action: 'list', name: RULE_SETTING, value: '' });
+    const config = await this.orNote(call, 'the rules are not known');
+    return config && rulesOf(config.settings);
+  }
+
+  async tier(
+    nodes: readonly NodeInfo[],
+    { key, shard, leader }: { key: string; shard: number; leader: string },
+  ): Promise<Explanation['tier']> {
+    const node = nodes.find(({ addresses }) => addresses.grpc === leader);
+    const [answer] = node === undefined ? [] : await this.traceAt(node, key, shard);
+    return answer === undefined ? null : answer.isCold ? 'disk' : 'memory';
+  }
+
+  /** Adds to a removal what the nodes remember. */
+  async trace(
+    nodes: readonly NodeInfo[],
+    { key, shard, leader }: { key: string; shard: number; leader: string },
+    { cause, version, hasExisted }: Removal,
+  ): Promise<Gone> {
+    const gone = { cause, version, existed: hasExisted, keptChanges: null, requests: null };
+    const hasSender = cause === 'deleted' || cause === 'cleared';
+    if (!hasSender && cause !== 'no_trace') return gone;
+    const asked = nodes.filter(({ addresses }) => hasSender || addresses.grpc === leader);
+    const answers = (await Promise.all(asked.map((node) => this.traceAt(node, key, shard)))).flat();
+    const ofLeader = answers.find(({ address }) => address === leader);
+    const keptChanges = ofLeader?.keptChanges ?? null;
+    if (!hasExisted && ofLeader?.hasAllChanges === true)
+      return { ...gone, cause: 'never_seen', version: null, keptChanges };
+    if (!hasSender || answers.length === 0) return { ...gone, keptChanges };
+    const requests = answers.flatMap(({ node, deletions }) =>
+      deletions.flatMap(({ isOfAllKeys, ...request }) =>
+        isOfAllKeys === (cause === 'cleared') ? [{ ...request, node }] : [],
+      ),
+    );
+    requests.sort((a, b) => a.ageMs - b.ageMs);
+    return { ...gone, keptChanges, requests: requests.slice(0, REQUESTS_SHOWN_MAX) };
+  }
+
+  /** One answer, or none. */
+  private async traceAt({ id: node, addresses: { grpc: address } }: NodeInfo, key: string, shard: number) {
+    const call = this.run.at(address).call('traceKey', { key: Buffer.from(key), shard });
+    const answer = await this.orNote(call, `what node ${node} remembers is not known`);
+    return answer === null ? [] : [{ ...answer, node, address }];
+  }
+
+  private async orNote<T>(call: Promise<T>, what: string): Promise<T | null> {
+    try {
+      return await call;
+    } catch (error) {
+      if (!QuorateError.is(error)) throw error;
+      this.notes.add(`${what}: ${error.message}`);
+      return null;
+    }
+  }
+}

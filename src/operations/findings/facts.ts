@@ -1,0 +1,99 @@
+/** Collects what `quorate doctor` judges: the coordinator's answer, and every node's status and metrics. */
+import { QuorateError, type NodeId } from '../../base/index.js';
+import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
+import type { CommandRun } from '../../cli/runtime/command-run.js';
+import { MetricsPage } from '../metrics-page.js';
+import { addressProblemsOf, parseStatus, secretProblemsOf } from '../node-status.js';
+
+export interface NodeFacts {
+  readonly id: NodeId;
+  /** Address of its gRPC listener. */
+  readonly address: string;
+  /** Null when the node does not answer the machine on which the command runs. */
+  readonly status: StatusResponse | null;
+  readonly metrics: MetricsPage | null;
+}
+
+export interface Facts {
+  readonly clusterId: string;
+  /** Null when there is no coordinator. */
+  readonly cluster: ClusterResponse | null;
+  /** Members of the cluster. */
+  readonly nodes: readonly NodeFacts[];
+  /** Settings of the cluster by name; none without a coordinator. */
+  readonly settings: ReadonlyMap<string, string>;
+  /** None from a node of an older build. */
+  readonly advice: readonly Advice[];
+}
+
+/** Where the facts come from: the command line asks over the network, and a node asks for a client of its HTTP API. */
+export interface FactSources extends Pick<CommandRun, 'call'> {
+  statusOf(member: Member): Promise<StatusResponse>;
+  /** Resolves to null if the node does not answer. */
+  metricsPageOf(member: Member): Promise<string | null>;
+}
+
+export function collectFacts(run: CommandRun): Promise<Facts> {
+  return collectFactsFrom({
+    call: run.call.bind(run),
+    statusOf: ({ grpc }) => run.at(grpc).call('status', {}),
+    metricsPageOf: ({ http }) => run.deps.readPage(http, '/metrics'),
+  });
+}
+
+export async function collectFactsFrom(run: FactSources): Promise<Facts> {
+  const asked = await run.call('status', {});
+  if (asked.clusterId === '') {
+    const problems = [...addressProblemsOf(asked), ...secretProblemsOf(asked)].map(
+      (problem) => `; ${problem}`,
+    );
+    throw new QuorateError('NOT_INITIALISED', `the node belongs to no cluster yet${problems.join('')}`);
+  }
+  const cluster = await orNull(run.call('cluster', { forwarded: false }));
+  const config = cluster && (await orNull(run.call('config', { action: 'list', name: '', value: '' })));
+  const members = cluster === null ? membersKnownTo(asked) : membersOf(cluster);
+  const [nodes, advised] = await Promise.all([
+    Promise.all(members.map((member) => askNode(run, member))),
+    orNull(run.call('advice', {})),
+  ]);
+  return {
+    clusterId: asked.clusterId,
+    cluster,
+    nodes,
+    advice: advised?.advice ?? [],
+    settings: new Map(config?.settings.map(({ name, value }) => [name, value])),
+  };
+}
+
+export interface Member {
+  readonly id: NodeId;
+  readonly grpc: string;
+  readonly http: string;
+}
+
+function membersOf({ nodes }: ClusterResponse): Member[] {
+  return nodes
+    .filter(({ state }) => state !== 'removed')
+    .map(({ id, addresses }) => ({ id, grpc: addresses.grpc, http: addresses.http }));
+}
+
+/** The members that one node knows of; this needs no coordinator. */
+export function membersKnownTo(status: StatusResponse): Member[] {
+  const { nodes = [] } = parseStatus(status) as { nodes?: (Member & { state: string })[] };
+  return nodes.filter(({ state }) => state !== 'removed');
+}
+
+async function askNode(sources: FactSources, member: Member): Promise<NodeFacts> {
+  const { id, grpc } = member;
+  const [status, page] = await Promise.all([orNull(sources.statusOf(member)), sources.metricsPageOf(member)]);
+  return { id, address: grpc, status, metrics: page === null ? null : new MetricsPage(page) };
+}
+
+async function orNull<T>(answer: Promise<T>): Promise<T | null> {
+  try {
+    return await answer;
+  } catch (error) {
+    if (QuorateError.is(error)) return null;
+    throw error;
+  }
+}

@@ -1,0 +1,125 @@
+/** Shards that are unavailable, or have too few replicas. */
+import type { ClusterResponse, ShardInfo } from '../../ports/index.js';
+import { count } from '../text.js';
+import { findWeakShards, namesOf } from '../problems.js';
+import type { Facts, NodeFacts } from './facts.js';
+import { wrong, type Finding } from './finding.js';
+import { nodesText, replicasOn, unservedBy } from './node-reports.js';
+
+export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Finding[] {
+  const { lost, leaderless, short } = findWeakShards(cluster);
+  const silent = cluster.shards.filter(
+    (shard) => !lost.includes(shard) && (leaderless.includes(shard) || isUnserved(shard, nodes)),
+  );
+  const damaged = silent.filter((shard) => isDamaged(shard, nodes));
+  const passing = silent.filter((shard) => !damaged.includes(shard) && findHalted(shard, nodes).length === 0);
+  const found = cluster.shards.flatMap((shard) => findHalted(shard, nodes));
+  if (lost.length > 0) found.push(withoutMajority(lost, cluster, nodes));
+  if (damaged.length > 0) {
+    const next =
+      'nothing brings them back by itself. What is lost by going on from the replica that has most, this shows first';
+    const what = `${namesOf(damaged)}: most replicas may have lost acknowledged writes, and there is no leader`;
+    found.push(wrong('shards_damaged', what, next, ...recoveries(damaged, nodes)));
+  }
+  if (passing.length > 0) {
+    const next = 'an election takes some seconds; if it stays so, look at the nodes that have replicas';
+    const what = `${namesOf(passing)}: no leader at the moment`;
+    found.push(wrong('shards_leaderless', what, next, 'quorate shard list'));
+  }
+  const few = short.filter((shard) => !silent.includes(shard));
+  if (few.length > 0) found.push(withFewReplicas(few, cluster));
+  return found;
+}
+
+/** Names the furthest request at which a replica halted. Replicas that halted earlier are rebuilt once it is resolved. */
+function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
+  const replicas = nodes.flatMap((node) =>
+    replicasOn(node)
+      .filter(({ group, suspect }) => group === id && suspect === null)
+      .map((replica) => ({ ...replica, node: node.id })),
+  );
+  const halts = replicas.flatMap(({ halt, node }) => (halt === undefined ? [] : [{ ...halt, node }]));
+  const [last] = halts.sort((a, b) => b.index - a.index || b.position - a.position);
+  if (last === undefined) return [];
+  const { index, position } = last;
+  const where = nodesText(halts.filter((halt) => halt.index === index).map(({ node }) => node));
+  const what = `shard ${id}: applying entry ${index} failed on ${where}`;
+  const report = 'This is a bug: report the log line "apply threw"';
+  const healthy = replicas.find(({ halt, applied }) => halt === undefined && applied >= index);
+  if (healthy !== undefined) {
+    const { voters } = healthy.configuration;
+    const isStuck =
+      voters.length === 2 &&
+      replicas.some(({ halt, replica }) => halt !== undefined && voters.includes(replica));
+    const remedy = isStuck
+      ? `but a shard with two replicas can't rebuild one: restart ${where} with a fixed build`
+      : 'and the halted ones are rebuilt from it while a majority is up';
+    return [wrong('replicas_halted', what, `${report}. Another replica applied the entry, ${remedy}`)];
+  }
+  const down = `${what}, and the shard is unavailable`;
+  const next = `${report}. If it began with an upgrade, go back to the old build`;
+  if (position < 0)
+    return [wrong('replicas_halted', down, `${next}. Otherwise restart the nodes with a fixed build`)];
+  const skip = `quorate shard skip ${id} --entry ${index} --request ${position}`;
+  return [wrong('replicas_halted', down, `${next}. Otherwise turn the failing request into an error`, skip)];
+}
+
+function withoutMajority(
+  lost: readonly ShardInfo[],
+  { nodes: members }: ClusterResponse,
+  nodes: readonly NodeFacts[],
+): Finding {
+  const what = `${namesOf(lost)}: too few replicas are alive to serve`;
+  const homes = new Set(lost.flatMap(({ replicas }) => replicas.map(({ node }) => node)));
+  const away = members.filter(({ id, isAlive }) => homes.has(id) && !isAlive).map(({ id }) => id);
+  const running = away.filter((id) => nodes.some((node) => node.id === id && node.status?.nodeId === id));
+  // They have the missing replicas. To recover without them would lose data for nothing but a broken connection.
+  if (running.length > 0)
+    return wrong(
+      'shards_lost',
+      what,
+      `${nodesText(running)} runs: let the others reach it, which loses nothing`,
+    );
+  const commands = recoveries(lost, nodes);
+  const again = `start ${nodesText(away)} again, which loses nothing`;
+  if (commands.length === 0) return wrong('shards_lost', what, `${again}. Nobody else has a copy`);
+  return wrong('shards_lost', what, `${again}. Only if they are gone for good, look first`, ...commands);
+}
+
+function withFewReplicas(few: readonly ShardInfo[], { nodes, replicas }: ClusterResponse): Finding {
+  const alive = nodes.filter(({ state, isAlive }) => state === 'up' && isAlive).length;
+  const next =
+    alive < replicas
+      ? 'start the node that is away again, or another one with --join'
+      : 'they get new ones once their node is back, was removed, or was away for `repair.afterMs`';
+  const what = `${namesOf(few)}: fewer than ${count(replicas, 'replica')} alive`;
+  return wrong('shards_short', what, next, 'quorate plan list');
+}
+
+/** The nodes with its replicas say that it has no leader. They know it before the coordinator does. */
+function isUnserved({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): boolean {
+  const homes = replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
+  const answering = nodes.filter((node) => homes.includes(node.id) && node.status?.nodeId === node.id);
+  return answering.length > 0 && answering.every((node) => unservedBy(node)?.includes(id) === true);
+}
+
+/** A replica whose disk lost data takes no part until it is replaced, which needs a majority of sound ones. */
+function isDamaged({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): boolean {
+  const voters = replicas.filter(({ isLearner }) => !isLearner);
+  const suspect = nodes.flatMap(replicasOn).filter((own) => own.group === id && own.suspect !== null);
+  return 2 * suspect.length >= voters.length;
+}
+
+/**
+ * The command that recovers each shard from the replica with the longest log, a sound one if there is any.
+ * Shards without a replica that answers are left out.
+ */
+function recoveries(shards: readonly ShardInfo[], nodes: readonly NodeFacts[]): string[] {
+  const all = nodes.flatMap(replicasOn);
+  return shards.flatMap(({ id }) => {
+    const own = all.filter(({ group }) => group === id);
+    const sound = own.filter(({ suspect }) => suspect === null);
+    const best = (sound.length > 0 ? sound : own).sort((a, b) => b.lastIndex - a.lastIndex)[0];
+    return best === undefined ? [] : [`quorate shard recover ${id} --from ${best.replica} --dry-run`];
+  });
+}

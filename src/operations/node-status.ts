@@ -1,0 +1,97 @@
+/** The status of one node and its replicas, as `quorate node show` prints it. */
+import type { StatusResponse } from '../ports/index.js';
+import { alignColumns, count, shardName } from './text.js';
+
+/** Columns of the table of replicas; the JSON has more fields. */
+const COLUMNS = [
+  'group',
+  'replica',
+  'role',
+  'term',
+  'leaderNode',
+  'commit',
+  'applied',
+  'quiesced',
+  'suspect',
+] as const;
+
+/** The fields of the answer, and those of the JSON in it. */
+export function wholeStatus(status: StatusResponse): Record<string, unknown> {
+  const { clusterId, nodeId, ready, missing } = status;
+  return { clusterId, nodeId, ready, missing, ...parseStatus(status) };
+}
+
+export function parseStatus({ json }: StatusResponse): Record<string, unknown> {
+  if (json === '') return {};
+  const value: unknown = JSON.parse(json);
+  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
+}
+
+/**
+ * How often the node's disk failed its checks within a week (storage/disk-failures.ts); 0 for older builds,
+ * which don't report it.
+ */
+export function diskFailuresOf(status: StatusResponse): number {
+  const { diskFailures } = parseStatus(status);
+  return typeof diskFailures === 'number' ? diskFailures : 0;
+}
+
+/**
+ * Addresses that don't lead where they should (node/cluster/address-problems.ts); none for older builds, which
+ * don't report them.
+ */
+export function addressProblemsOf(status: StatusResponse): readonly string[] {
+  const { addressProblems } = parseStatus(status);
+  return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];
+}
+
+/** Problems with the cluster secret or the join token; none for older builds. */
+export function secretProblemsOf(status: StatusResponse): readonly string[] {
+  const { secretProblems } = parseStatus(status);
+  return Array.isArray(secretProblems) ? secretProblems.filter(isText) : [];
+}
+
+export function describeStatus(status: StatusResponse): string[] {
+  const lines = [
+    `cluster  ${status.clusterId === '' ? 'none: waits to be part of one (quorate init)' : status.clusterId}`,
+    `node     ${status.nodeId === 0 ? '-' : status.nodeId}`,
+    `ready    ${status.ready ? 'yes' : 'no'}`,
+    ...status.missing.map((missing) => `missing  ${missing}`),
+    ...(status.ready ? addressProblemsOf(status).map((problem) => `address  ${problem}`) : []),
+    ...(status.ready ? secretProblemsOf(status).map((problem) => `secret   ${problem}`) : []),
+  ];
+  const { unserved } = parseStatus(status);
+  if (Array.isArray(unserved) && unserved.length > 0)
+    lines.push(`unserved ${(unserved as number[]).map(shardName).join(', ')}`);
+  const failures = diskFailuresOf(status);
+  if (failures > 0) {
+    lines.push(
+      `disk     failed its checks ${count(failures, 'time')} within a week; what to do: quorate doctor`,
+    );
+  }
+  const { replicas, nodes } = parseStatus(status);
+  lines.push(...describeListeners(nodes, status.nodeId));
+  if (!Array.isArray(replicas) || replicas.length === 0) return lines;
+  const rows = (replicas as Record<string, unknown>[]).map((replica) =>
+    COLUMNS.map((column) => cell(replica[column])),
+  );
+  return [...lines, '', ...alignColumns([[...COLUMNS], ...rows])];
+}
+
+/** The advertised addresses of the node's RESP listeners. */
+function describeListeners(nodes: unknown, nodeId: number): string[] {
+  if (!Array.isArray(nodes)) return [];
+  const self = (nodes as Record<string, unknown>[]).find((node) => node['id'] === nodeId);
+  const lines: string[] = [];
+  if (isText(self?.['resp'])) lines.push(`resp     ${self['resp']}`);
+  if (isText(self?.['respMoved'])) lines.push(`resp     ${self['respMoved']} (routing=moved)`);
+  return lines;
+}
+
+function isText(value: unknown): value is string {
+  return typeof value === 'string' && value !== '';
+}
+
+function cell(value: unknown): string {
+  return value === undefined || value === null ? '-' : String(value as string | number | boolean);
+}
