@@ -1,6 +1,5 @@
 /** Whether clients are being served. It also works without a coordinator, when `cluster` has no answer or an old one. */
-import { outageOf, type KnownCluster, type Outage } from '../../src/operations/outage.js';
-import { outageOfCluster } from '../../src/operations/problems.js';
+import { outageOf, outageOfCluster, type KnownCluster, type Outage } from '../../src/operations/health.js';
 import { may, type ResponseOf } from './api.js';
 import { useFollowed, type Load } from './live.js';
 

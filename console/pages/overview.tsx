@@ -3,8 +3,8 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
 import type { Finding } from '../../src/operations/findings/finding.js';
-import { isOver } from '../../src/cli/output/plan-text.js';
-import { problemsOf } from '../../src/operations/problems.js';
+import { isOver } from '../../src/cli/output/cluster-text.js';
+import { problemsOf } from '../../src/operations/health.js';
 import type { ResponseOf } from '../data/api.js';
 import { useCell } from '../data/cell.js';
 import { compact, count, latency, NONE, percent, sentence, size, sum } from '../data/format.js';

@@ -1,8 +1,8 @@
 /** The shards as a map of the slots, with their leaders and sizes, and what can be done with a single one. */
 import type { VNode } from 'preact';
 
-import { isMoveOver } from '../../src/cli/output/plan-text.js';
-import { findWeakShards } from '../../src/operations/problems.js';
+import { isMoveOver } from '../../src/cli/output/cluster-text.js';
+import { findWeakShards } from '../../src/operations/health.js';
 import type { ClusterResponse, ShardInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, size, whole } from '../data/format.js';

@@ -1,8 +1,8 @@
 /** The moves of a plan, and the buttons that ask for plans. Their questions are those of the command line. */
 import type { VNode } from 'preact';
 
-import { dangerOf } from '../../src/operations/dangers.js';
-import { planName, sentShare } from '../../src/cli/output/plan-text.js';
+import { dangerOf } from '../../src/operations/plans.js';
+import { planName, sentShare } from '../../src/cli/output/cluster-text.js';
 import type { AdminRequest, PlanInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, duration, NONE, sentence, size, sum, whole } from '../data/format.js';

@@ -9,54 +9,57 @@ import type { FactSources } from '../operations/findings/facts.js';
 import type { Finding } from '../operations/findings/finding.js';
 import type { DataJobsDeps } from './jobs/data-jobs.js';
 import type { CliDeps } from './runtime/cli-deps.js';
-import { ClusterCommands } from './runtime/cluster-commands.js';
-import type { CommandModule, CommandSetup } from './runtime/command-setup.js';
-import { addExamplesToHelp } from './runtime/examples.js';
+import {
+  addExamplesToHelp,
+  ClusterCommands,
+  type CommandSetup,
+  type DefineCommand,
+} from './runtime/command-setup.js';
 
-type Row = readonly [summary: string, load: () => Promise<CommandModule>];
+type Row = readonly [summary: string, load: () => Promise<DefineCommand>];
 
 // prettier-ignore
 export const COMMANDS: Readonly<Record<string, Row>> = {
-  dev: ['run a local cluster: every node a child process, data kept between starts', () => import('./commands/dev/dev-command.js')],
-  server: ['run a node', () => import('./commands/server.js')],
-  init: ['found a cluster of the nodes that wait for one', () => import('./commands/cluster/init.js')],
-  'join-token': ['make a token with which servers may join the cluster', () => import('./commands/node/join-token.js')],
-  status: ['show the whole cluster, and what is wrong with it', () => import('./commands/cluster/status.js')],
-  top: ['watch rates, latencies, leaders, lag and moves, or hot and big keys', () => import('./commands/top/top-command.js')],
-  doctor: ['look for problems everywhere, and say how to fix them', () => import('./commands/doctor/doctor-command.js')],
-  events: ['show what happened to the cluster, or follow it', () => import('./commands/monitor/events.js')],
-  slowlog: ['show the slow commands of all nodes', () => import('./commands/monitor/slowlog.js')],
-  clients: ['show the clients of all nodes', () => import('./commands/monitor/clients.js')],
-  log: ['change what running nodes log, for some time', () => import('./commands/debug/log-command.js')],
-  debug: ["profile a node, or trace a client's commands", () => import('./commands/debug/debug-command.js')],
-  'support-bundle': ['collect settings, logs, metrics and events in one file', () => import('./commands/debug/support-bundle.js')],
-  get: ['print the value of a key', () => import('./commands/keys/get.js')],
-  set: ['write a key', () => import('./commands/keys/set.js')],
-  del: ['delete keys, or all keys with a prefix', () => import('./commands/keys/del.js')],
-  scan: ['list keys, in their order', () => import('./commands/keys/scan.js')],
-  watch: ['print changes of keys as they happen', () => import('./commands/keys/watch.js')],
-  explain: ['show where a key lives and what it holds, or why it is gone', () => import('./commands/keys/explain.js')],
-  import: ['copy keys from Redis or Valkey, an RDB file, or an export', () => import('./commands/migrate/import-command.js')],
-  export: ['write all keys as lines of JSON', () => import('./commands/migrate/export-command.js')],
-  follow: ['keep this cluster a read-only copy of another one', () => import('./commands/migrate/follow-command.js')],
-  promote: ['end the following, and let clients write', () => import('./commands/migrate/promote-command.js')],
-  node: ['show, admit, drain and remove nodes', () => import('./commands/node/node-command.js')],
-  shard: ['show, move, verify and recover single shards', () => import('./commands/shard/shard-command.js')],
-  rebalance: ['even out replicas and leaders over the nodes', () => import('./commands/cluster/rebalance.js')],
-  plan: ['show, pause and abort plans, which move replicas', () => import('./commands/cluster/plan.js')],
-  config: ['show and change settings of the whole cluster while it runs', () => import('./commands/config/config-command.js')],
-  rules: ['limit memory, time to live and eviction by key prefix', () => import('./commands/config/rules-command.js')],
-  backup: ['create, list and verify backups, in a folder or in S3', () => import('./commands/backup/backup-command.js')],
-  restore: ['write a backup into a new cluster, or one prefix into a running one', () => import('./commands/backup/restore-command.js')],
-  chaos: ['damage a cluster under load, and check that it keeps its promises', () => import('./commands/cluster/chaos.js')],
-  upgrade: ['show and raise the cluster version', () => import('./commands/upgrade/upgrade-command.js')],
-  context: ['name clusters, so that commands need no addresses', () => import('./commands/context.js')],
-  user: ['add, change and remove users, with their rights and quotas', () => import('./commands/security/user.js')],
-  role: ['name sets of rights', () => import('./commands/security/role.js')],
-  token: ['make and revoke tokens, by which programs log in', () => import('./commands/security/token.js')],
-  cert: ['make certificates for TLS: a CA, nodes and clients', () => import('./commands/security/cert.js')],
-  'recover-meta': ['recover the meta group from the copy of one stopped node', () => import('./commands/cluster/recover-meta.js')],
-  completion: ['print a script that lets a shell complete commands and options', () => import('./commands/completion/completion-command.js')],
+  dev: ['run a local cluster: every node a child process, data kept between starts', async () => (await import('./commands/dev/dev-command.js')).define],
+  server: ['run a node', async () => (await import('./commands/server.js')).define],
+  init: ['found a cluster of the nodes that wait for one', async () => (await import('./commands/init.js')).define],
+  'join-token': ['make a token with which servers may join the cluster', async () => (await import('./commands/join-token.js')).define],
+  status: ['show the whole cluster, and what is wrong with it', async () => (await import('./commands/status.js')).define],
+  top: ['watch rates, latencies, leaders, lag and moves, or hot and big keys', async () => (await import('./commands/top.js')).define],
+  doctor: ['look for problems everywhere, and say how to fix them', async () => (await import('./commands/doctor.js')).define],
+  events: ['show what happened to the cluster, or follow it', async () => (await import('./commands/monitor.js')).defineEvents],
+  slowlog: ['show the slow commands of all nodes', async () => (await import('./commands/monitor.js')).defineSlowlog],
+  clients: ['show the clients of all nodes', async () => (await import('./commands/monitor.js')).defineClients],
+  log: ['change what running nodes log, for some time', async () => (await import('./commands/debug.js')).defineLog],
+  debug: ["profile a node, or trace a client's commands", async () => (await import('./commands/debug.js')).defineDebug],
+  'support-bundle': ['collect settings, logs, metrics and events in one file', async () => (await import('./commands/debug.js')).defineSupportBundle],
+  get: ['print the value of a key', async () => (await import('./commands/keys.js')).defineGet],
+  set: ['write a key', async () => (await import('./commands/keys.js')).defineSet],
+  del: ['delete keys, or all keys with a prefix', async () => (await import('./commands/keys.js')).defineDel],
+  scan: ['list keys, in their order', async () => (await import('./commands/keys.js')).defineScan],
+  watch: ['print changes of keys as they happen', async () => (await import('./commands/keys.js')).defineWatch],
+  explain: ['show where a key lives and what it holds, or why it is gone', async () => (await import('./commands/explain.js')).define],
+  import: ['copy keys from Redis or Valkey, an RDB file, or an export', async () => (await import('./commands/migrate.js')).defineImport],
+  export: ['write all keys as lines of JSON', async () => (await import('./commands/migrate.js')).defineExport],
+  follow: ['keep this cluster a read-only copy of another one', async () => (await import('./commands/migrate.js')).defineFollow],
+  promote: ['end the following, and let clients write', async () => (await import('./commands/migrate.js')).definePromote],
+  node: ['show, admit, drain and remove nodes', async () => (await import('./commands/node.js')).define],
+  shard: ['show, move, verify and recover single shards', async () => (await import('./commands/shard.js')).define],
+  rebalance: ['even out replicas and leaders over the nodes', async () => (await import('./commands/plan.js')).defineRebalance],
+  plan: ['show, pause and abort plans, which move replicas', async () => (await import('./commands/plan.js')).definePlan],
+  config: ['show and change settings of the whole cluster while it runs', async () => (await import('./commands/config.js')).define],
+  rules: ['limit memory, time to live and eviction by key prefix', async () => (await import('./commands/rules.js')).define],
+  backup: ['create, list and verify backups, in a folder or in S3', async () => (await import('./commands/backup.js')).defineBackup],
+  restore: ['write a backup into a new cluster, or one prefix into a running one', async () => (await import('./commands/backup.js')).defineRestore],
+  chaos: ['damage a cluster under load, and check that it keeps its promises', async () => (await import('./commands/chaos.js')).define],
+  upgrade: ['show and raise the cluster version', async () => (await import('./commands/upgrade.js')).define],
+  context: ['name clusters, so that commands need no addresses', async () => (await import('./commands/context.js')).define],
+  user: ['add, change and remove users, with their rights and quotas', async () => (await import('./commands/users.js')).defineUser],
+  role: ['name sets of rights', async () => (await import('./commands/users.js')).defineRole],
+  token: ['make and revoke tokens, by which programs log in', async () => (await import('./commands/users.js')).defineToken],
+  cert: ['make certificates for TLS: a CA, nodes and clients', async () => (await import('./commands/cert.js')).define],
+  'recover-meta': ['recover the meta group from the copy of one stopped node', async () => (await import('./commands/recover-meta.js')).define],
+  completion: ['print a script that lets a shell complete commands and options', async () => (await import('./commands/completion.js')).define],
 };
 
 /** Defines those that `words` name. Of the others only name and summary are added, for the list of commands. */
@@ -74,7 +77,7 @@ export async function addCommands(
   };
   for (const [name, [summary, load]] of Object.entries(COMMANDS)) {
     const command = program.command(name).description(summary);
-    if (words.includes(name)) (await load()).define(command, setup);
+    if (words.includes(name)) (await load())(command, setup);
   }
   addExamplesToHelp(program);
 }
@@ -83,7 +86,7 @@ export async function addCommands(
 export async function examineCluster(sources: FactSources): Promise<Finding[]> {
   const [{ collectFactsFrom }, { diagnose }] = await Promise.all([
     import('../operations/findings/facts.js'),
-    import('./commands/doctor/doctor-command.js'),
+    import('./commands/doctor.js'),
   ]);
   return diagnose(await collectFactsFrom(sources));
 }

@@ -7,7 +7,6 @@
  * it is needed.
  */
 import { Command, CommanderError } from 'commander';
-
 import { addCommands } from './command-list.js';
 import type { CliDeps } from './runtime/cli-deps.js';
 import { EXIT, EXIT_HELP } from './runtime/exit-codes.js';
@@ -56,4 +55,13 @@ export async function runCommandLine(given: readonly string[], deps: CliDeps): P
     const { reportFailure } = await import('./runtime/failures.js');
     return reportFailure(thrown, isJson, deps);
   }
+}
+
+const LOCAL_ENDPOINTS = ['127.0.0.1:7600', '127.0.0.1:7601', '127.0.0.1:7602'];
+
+/** Reads the folder only when a command asks a cluster, and not for `--help`. */
+export async function defaultEndpoints(): Promise<readonly string[]> {
+  const { DEV_DATA, runningEndpoints } = await import('./commands/dev/data-folder.js');
+  const running = runningEndpoints(DEV_DATA);
+  return running.length > 0 ? running : LOCAL_ENDPOINTS;
 }

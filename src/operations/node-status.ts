@@ -1,5 +1,10 @@
-/** The status of one node and its replicas, as `quorate node show` prints it. */
+/** Reads the JSON in a node's status, and asks several nodes at once. None of this needs a coordinator. */
+import { QuorateError, type NodeId } from '../base/index.js';
+import type { ClusterRun } from '../cli/runtime/command-run.js';
+import { isAccessError } from '../cli/runtime/failures.js';
 import type { StatusResponse } from '../ports/index.js';
+import { describeRule, sumOfReports, type PrefixRule, type RuleReport } from '../settings/rules/index.js';
+import { membersKnownTo, type Member } from './findings/facts.js';
 import { alignColumns, count, shardName } from './text.js';
 
 /** Columns of the table of replicas; the JSON has more fields. */
@@ -94,4 +99,54 @@ function isText(value: unknown): value is string {
 
 function cell(value: unknown): string {
   return value === undefined || value === null ? '-' : String(value as string | number | boolean);
+}
+
+/** The reports of all nodes that answered. Older builds send none. */
+export function ruleReportsOf(statuses: readonly (StatusResponse | null)[]): RuleReport[] {
+  return statuses.flatMap((status) =>
+    status === null ? [] : ((parseStatus(status) as { rules?: RuleReport[] }).rules ?? []),
+  );
+}
+
+/** The usage of a rule in the whole cluster. Nodes that still have other options for its prefix don't count. */
+export function usageOf(rule: PrefixRule, reports: readonly RuleReport[]): RuleReport {
+  const isSame = (other: PrefixRule): boolean =>
+    other.pattern === rule.pattern && describeRule(other) === describeRule(rule);
+  return sumOfReports(rule, reports.filter(isSame));
+}
+
+/** The rule as the words after `quorate rules set`. */
+export function ruleArguments(rule: PrefixRule): string {
+  return `'${rule.pattern}' ${describeRule(rule).replace(/(\S+)=/g, '--$1 ')}`;
+}
+
+export type NodeAnswer<T> =
+  { readonly node: NodeId; readonly answer: T } | { readonly node: NodeId; readonly problem: string };
+
+/** All members, or the one that the user named. */
+export async function membersFor(run: ClusterRun, node?: NodeId): Promise<Member[]> {
+  const members = membersKnownTo(await run.call('status', {}));
+  if (members.length === 0) throw new QuorateError('NOT_INITIALISED', 'the node belongs to no cluster yet');
+  const named = members.filter(({ id }) => node === undefined || id === node);
+  if (named.length > 0) return named;
+  throw new QuorateError('INVALID_ARGUMENT', `the cluster has no node ${node}`, {
+    next: '`quorate node list` shows its nodes',
+  });
+}
+
+/** Rejects if the request is wrong, or the user may not make it: then all nodes would say the same. */
+export function askEach<T>(
+  members: readonly Member[],
+  ask: (member: Member) => Promise<T>,
+): Promise<NodeAnswer<T>[]> {
+  return Promise.all(
+    members.map(async (member) => {
+      try {
+        return { node: member.id, answer: await ask(member) };
+      } catch (error) {
+        if (!QuorateError.is(error) || error.code === 'INVALID_ARGUMENT' || isAccessError(error)) throw error;
+        return { node: member.id, problem: error.message };
+      }
+    }),
+  );
 }

@@ -1,7 +1,10 @@
-/** Responses in JSON, and failures with the codes of base/errors and the nearest HTTP status. */
+/**
+ * Responses: JSON, failures with the nearest HTTP status, server-sent events, and large bodies that are built over
+ * several turns.
+ */
 import { ERROR_REASONS, isBytes, QuorateError, type ErrorReason } from '../../base/index.js';
-import type { HttpResponse } from '../../ports/index.js';
-import { toBase64 } from './bytes-text.js';
+import type { CancelTimer, HttpRequest, HttpResponse, HttpStream, Timers } from '../../ports/index.js';
+import { textOf, toBase64 } from './bytes-text.js';
 import { object, oneOf, text } from './route.js';
 
 /** Outcomes that other protocols report as results, and HTTP as failures. */
@@ -104,4 +107,128 @@ export async function orFailure<T>(work: Promise<T>): Promise<T | QuorateError> 
 
 function isReason(code: string): code is ErrorReason {
   return code in ERROR_REASONS;
+}
+
+const HEARTBEAT_MS = 10_000;
+
+/** A response of server-sent events. While nothing happens it sends comments, so that proxies keep it and clients see that it lives. */
+export class EventStream {
+  /** The client has not read what was sent before. */
+  isFull = false;
+  isClosed = false;
+  private readonly stream: HttpStream;
+  private cancelHeartbeat: CancelTimer;
+
+  constructor(
+    request: HttpRequest,
+    private readonly timers: Timers,
+    listener: { onDrain?(): void; onClose?(): void } = {},
+  ) {
+    this.stream = request.openStream('text/event-stream', {
+      onDrain: () => {
+        this.isFull = false;
+        listener.onDrain?.();
+      },
+      onClose: () => {
+        this.end();
+        listener.onClose?.();
+      },
+    });
+    this.cancelHeartbeat = this.beatLater();
+  }
+
+  /** A client that connects again sends the last `id` as the header `Last-Event-ID`. */
+  send(event: string, json: string, id?: string): void {
+    this.write(`event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${json}\n\n`);
+  }
+
+  end(): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.cancelHeartbeat();
+    this.stream.end();
+  }
+
+  private write(text: string): void {
+    if (!this.isClosed && !this.stream.write(text)) this.isFull = true;
+  }
+
+  private beatLater(): CancelTimer {
+    return this.timers.after(HEARTBEAT_MS, () => {
+      if (!this.isFull) this.write(':\n\n');
+      this.cancelHeartbeat = this.beatLater();
+    });
+  }
+}
+
+/** Work for one turn, in bytes or characters. A multiple of three, so that slices of Base64 need no padding. */
+const SLICE_LENGTH = 3 * 64 * 1024;
+/** Copying is much faster than encoding. */
+const COPIED_BYTES_PER_TURN = 4 * 1024 * 1024;
+const UTF8 = new TextEncoder();
+
+/**
+ * Builds a large response body over many turns of the event loop. A value of megabytes takes too long to encode as JSON in
+ * one turn, and may grow sixfold.
+ */
+export class SlicedBody {
+  private readonly pieces: Uint8Array[] = [];
+  private bytes = 0;
+  private encodedInTurn = 0;
+
+  constructor(
+    private readonly nextTurn: () => Promise<void>,
+    private readonly bytesMax: number,
+  ) {}
+
+  add(json: string): void {
+    const piece = UTF8.encode(json);
+    this.pieces.push(piece);
+    this.bytes += piece.length;
+  }
+
+  /**
+   * Adds an object with these fields, and with `value` if the bytes are UTF-8, or else `valueBase64`. Adds nothing and
+   * returns false if the body would exceed its limit.
+   */
+  async addWithValue(fields: object, value: Uint8Array): Promise<boolean> {
+    const [pieceCount, bytes] = [this.pieces.length, this.bytes];
+    await this.pace(value.length);
+    const text = textOf(value);
+    this.add(`${JSON.stringify(fields).slice(0, -1)},"${text === null ? 'valueBase64' : 'value'}":"`);
+    for (let at = 0; at < (text ?? value).length && this.bytes <= this.bytesMax; at += SLICE_LENGTH) {
+      if (at > 0) await this.nextTurn();
+      const end = at + SLICE_LENGTH;
+      // The halves of a surrogate pair that is cut here are written as escapes, which parsers join again.
+      this.add(
+        text === null ? toBase64(value.subarray(at, end)) : JSON.stringify(text.slice(at, end)).slice(1, -1),
+      );
+    }
+    this.add('"}');
+    if (this.bytes <= this.bytesMax) return true;
+    this.pieces.length = pieceCount;
+    this.bytes = bytes;
+    return false;
+  }
+
+  async finish(): Promise<Uint8Array> {
+    const body = new Uint8Array(this.bytes);
+    let [at, pauseAt] = [0, COPIED_BYTES_PER_TURN];
+    for (const piece of this.pieces) {
+      body.set(piece, at);
+      at += piece.length;
+      if (at < pauseAt) continue;
+      pauseAt = at + COPIED_BYTES_PER_TURN;
+      await this.nextTurn();
+    }
+    return body;
+  }
+
+  /** Waits for the next turn if this one has no room for `length` more bytes. */
+  private async pace(length: number): Promise<void> {
+    this.encodedInTurn += length;
+    if (this.encodedInTurn <= SLICE_LENGTH) return;
+    this.encodedInTurn = length;
+    await this.nextTurn();
+  }
 }

@@ -8,9 +8,8 @@
  *   5. The route calls the same handlers as gRPC does, which check rights and quotas.
  */
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
-import type { HttpRequest, HttpResponse, Logger, Span } from '../../ports/index.js';
+import type { HttpListeners, HttpRequest, HttpResponse, Logger, Span } from '../../ports/index.js';
 import { fromBase64, fromPercentEncoding } from './bytes-text.js';
-import { ConsolePages } from './console-pages.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 import { openApiDocument } from './openapi.js';
 import { refusalOfClient, refusalOfHost, refusalOfOrigin } from './request-guard.js';
@@ -18,12 +17,10 @@ import { invalidArgument, readJson, readLargeJson, readQuery } from './request-v
 import { failureResponse, jsonResponse } from './responses.js';
 import { object, type Route } from './route.js';
 import { adminRoutes } from './routes/admin-routes.js';
-import { BATCH_ROUTE } from './routes/batch-route.js';
 import { clusterRoutes } from './routes/cluster-routes.js';
 import { dataRoutes } from './routes/data-routes.js';
 import { EXPLAIN_ROUTE } from './routes/explain-route.js';
-import { KEY_ROUTES } from './routes/key-routes.js';
-import { SCAN_ROUTE } from './routes/scan-route.js';
+import { BATCH_ROUTE, KEY_ROUTES, SCAN_ROUTE } from './routes/key-routes.js';
 import { WATCH_ROUTE } from './routes/watch-route.js';
 
 const KEY = '{key}';
@@ -206,4 +203,45 @@ function readBody(request: HttpRequest, bytesMax: number, limit: string): Promis
       else resolve(body);
     }),
   );
+}
+
+/** The page may load its own files and call its own node. No text can become markup or script. */
+const POLICY =
+  "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; " +
+  "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
+
+const FILES: ReadonlyMap<string, { readonly name: string; readonly contentType: string }> = new Map([
+  ['/', { name: 'index.html', contentType: 'text/html; charset=utf-8' }],
+  ['/console.js', { name: 'console.js', contentType: 'text/javascript; charset=utf-8' }],
+  ['/console.css', { name: 'console.css', contentType: 'text/css; charset=utf-8' }],
+  ['/icon.svg', { name: 'icon.svg', contentType: 'image/svg+xml' }],
+]);
+
+const NOT_BUILT: HttpResponse = {
+  status: 404,
+  contentType: 'text/plain',
+  body: 'this installation has no dist/console: run `npm run build`\n',
+};
+
+/** The files of the web console. They hold no data, so they need no login. */
+class ConsolePages {
+  private readonly read = new Map<string, Promise<Uint8Array | null>>();
+
+  constructor(private readonly files: Pick<HttpListeners, 'readConsoleFile'>) {}
+
+  /** Resolves to null if the path is not one of the console's. */
+  async page(path: string): Promise<HttpResponse | null> {
+    const file = FILES.get(path);
+    if (file === undefined) return null;
+    const reading =
+      this.read.get(path) ?? new Promise((resolve) => this.files.readConsoleFile(file.name, resolve));
+    this.read.set(path, reading);
+    const body = await reading;
+    if (body === null) {
+      this.read.delete(path);
+      return NOT_BUILT;
+    }
+    const headers = { 'content-security-policy': POLICY, 'cross-origin-opener-policy': 'same-origin' };
+    return { status: 200, contentType: file.contentType, body, headers };
+  }
 }

@@ -4,18 +4,17 @@ import { InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
 import { alignColumns } from '../../operations/text.js';
-import { endpoints } from '../runtime/arguments.js';
-import type { CommandSetup } from '../runtime/command-setup.js';
-import { contextNamed, readContexts, writeContexts, type Contexts } from '../runtime/contexts.js';
-import { withExamples } from '../runtime/examples.js';
-import { EXIT_HELP } from '../runtime/exit-codes.js';
 import {
+  endpoints,
   tlsFilesOf,
   withLoginOptions,
   withTlsOptions,
   type LoginFlags,
   type TlsOptions,
-} from '../runtime/security/options.js';
+} from '../runtime/arguments.js';
+import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
+import { contextNamed, readContexts, writeContexts, type Contexts } from '../runtime/contexts.js';
+import { EXIT_HELP } from '../runtime/exit-codes.js';
 
 const HELP = `
 All other commands use the current context, or the one that --context or QUORATE_CONTEXT names. They learn the

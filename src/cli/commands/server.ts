@@ -8,8 +8,7 @@ import {
   SETTINGS,
   type SettingName,
 } from '../../settings/flags/index.js';
-import type { CommandSetup } from '../runtime/command-setup.js';
-import { withExamples } from '../runtime/examples.js';
+import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 
 const EXAMPLES = [
   'quorate server --data ./data --single',

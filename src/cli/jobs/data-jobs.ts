@@ -2,23 +2,17 @@
 import { Upload, type DataJobs, type RestoreQuery, type ScratchFile } from '../../api/index.js';
 import { QuorateError } from '../../base/errors/index.js';
 import { BulkClient } from '../../client/index.js';
-import { backUp } from '../../operations/backups/run-create.js';
+import { backUp } from '../../operations/backup.js';
 import { Target } from '../../operations/backups/target.js';
-import { BACKUP_RATE, bytesPerSecond, PERSISTENT, RATE_MIN } from '../commands/backup/options.js';
-import {
-  abortRestore,
-  refuseEarly,
-  restoreFrom,
-  type RestoreOptions,
-} from '../../operations/backups/run-restore.js';
-import { membersFor } from '../../operations/each-node.js';
-import { collectBundle } from '../commands/debug/support-bundle.js';
+import { BACKUP_RATE, bytesPerSecond, PERSISTENT, RATE_MIN } from '../commands/backup.js';
+import { abortRestore, refuseEarly, restoreFrom, type RestoreOptions } from '../../operations/restore.js';
+import { membersFor } from '../../operations/node-status.js';
+import { collectBundle } from '../commands/debug.js';
 import { collectFactsFrom, type Facts } from '../../operations/findings/facts.js';
-import { withCache } from '../commands/keys/with-cache.js';
-import { exportChunks, refuseIfUnfinished } from '../commands/migrate/export-command.js';
+import { withCache, type ClusterRun } from '../runtime/command-run.js';
+import { exportChunks, promote, PROMOTION_MS, refuseIfUnfinished } from '../commands/migrate.js';
 import { entriesOf, reportTo } from '../../operations/copies/file-entries.js';
 import { ProgressLine } from '../../operations/copies/progress-line.js';
-import { promote, PROMOTION_MS } from '../commands/migrate/promote-command.js';
 import {
   checkEntries,
   claimOptionsOf,
@@ -26,12 +20,11 @@ import {
   dryRun,
   importOnce,
   type Input,
-} from '../../operations/copies/run-import.js';
+} from '../../operations/import.js';
 import { Tally } from '../../operations/copies/tally.js';
-import { CALL_TIMEOUT } from '../../operations/copies/with-bulk.js';
+import { CALL_TIMEOUT } from '../../operations/copies/claim.js';
 import type { BackupAdapters, CliDeps } from '../runtime/cli-deps.js';
-import type { ClusterRun } from '../runtime/command-run.js';
-import { DownloadedArchive, UploadedArchive } from '../../operations/backups/archive-stores.js';
+import { DownloadedArchive, UploadedArchive } from '../../operations/backups/archive.js';
 import { runAsJob, type JobPorts } from './job-run.js';
 
 /** For one call of the support bundle, which must not wait long for a node that is gone. */

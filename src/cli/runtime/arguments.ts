@@ -1,10 +1,10 @@
 /**
- * Parses arguments of commands. Each function returns the value, or throws an error that says what was
- * expected.
+ * Argument parsers, and the TLS and login options. A parser returns the value, or throws an error that says what was
+ * expected. No option takes a secret, because other users can read command lines.
  */
-import { InvalidArgumentError } from 'commander';
-
+import { InvalidArgumentError, Option, type Command } from 'commander';
 import { isAddress } from '../../base/addresses/index.js';
+import type { TlsFiles } from './cli-deps.js';
 
 const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
@@ -35,4 +35,48 @@ export function endpoints(text: string): string[] {
   const isEndpoint = (address: string): boolean => isAddress(address) && !address.endsWith(':0');
   if (addresses.every(isEndpoint)) return addresses;
   throw new InvalidArgumentError('Expected HOST:PORT, for example 127.0.0.1:7600, or several: A,B.');
+}
+
+export interface TlsOptions {
+  readonly tls?: boolean;
+  readonly tlsCa?: string;
+  readonly tlsCert?: string;
+  readonly tlsKey?: string;
+}
+
+export function withTlsOptions(command: Command): Command {
+  return command
+    .option('--tls', 'encrypt, and trust the CAs of this machine')
+    .addOption(new Option('--tls-ca <FILE>', 'encrypt, and trust the CA in this file').env('QUORATE_TLS_CA'))
+    .addOption(
+      new Option('--tls-cert <FILE>', 'certificate to show, where nodes ask for one').env('QUORATE_TLS_CERT'),
+    )
+    .addOption(new Option('--tls-key <FILE>', 'its key').env('QUORATE_TLS_KEY'));
+}
+
+/** Null: nothing is to be encrypted. */
+export function tlsFilesOf({ tls, tlsCa: ca, tlsCert: cert, tlsKey: key }: TlsOptions): TlsFiles | null {
+  return tls === true || ca !== undefined || cert !== undefined ? { ca, cert, key } : null;
+}
+
+export interface LoginFlags {
+  readonly user?: string | undefined;
+  readonly passwordFile?: string | undefined;
+  readonly tokenFile?: string | undefined;
+}
+
+export function withLoginOptions(command: Command): Command {
+  return command
+    .addOption(
+      new Option(
+        '--user <NAME>',
+        'log in; asks for the password, unless a file or QUORATE_PASSWORD has it',
+      ).env('QUORATE_USER'),
+    )
+    .addOption(new Option('--password-file <FILE>', 'file with the password').env('QUORATE_PASSWORD_FILE'))
+    .addOption(
+      new Option('--token-file <FILE>', 'log in with the token in this file, or in QUORATE_TOKEN').env(
+        'QUORATE_TOKEN_FILE',
+      ),
+    );
 }

@@ -1,16 +1,19 @@
 /**
- * One run of a command that asks a cluster. It finds a node that answers, prints data on standard output and
- * everything else on standard error, and asks for confirmation.
+ * One run of a command against a cluster, once or repeatedly with `--watch`. Results go to standard output, and
+ * everything else to standard error.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import type { NodeId } from '../../base/index.js';
-import type { ControlMethod, ControlMethods, StatusResponse } from '../../ports/index.js';
+import type { CacheClient } from '../../client/index.js';
+import { callControl, Interrupt, unlessInterrupted } from '../../operations/cluster.js';
 import { fitLines } from '../../operations/text.js';
+import type { ControlMethod, ControlMethods, StatusResponse } from '../../ports/index.js';
+import { tlsFilesOf, type LoginFlags, type TlsOptions } from './arguments.js';
 import type { CliDeps } from './cli-deps.js';
-import { callControl } from '../../operations/control-call.js';
+import { addressesOf, chooseContext, contextNamed, learningNodes, readContexts } from './contexts.js';
+import { EXIT } from './exit-codes.js';
 import { isAccessError, nextStepOf } from './failures.js';
-import { unlessInterrupted } from '../../operations/interrupt.js';
-import type { LoginFlags, TlsOptions } from './security/options.js';
+import { readLogin } from './secrets.js';
 
 /** How long one of several nodes may take to show that it is there. */
 const PROBE_MS = 2_000;
@@ -290,4 +293,140 @@ function withPlainNames(_key: string, value: unknown): unknown {
       inner as unknown,
     ]),
   );
+}
+
+const WATCH_MS = 2_000;
+
+/** By the group of commands: what lists the names that they accept. */
+const LISTS: Readonly<Record<string, string>> = {
+  node: 'quorate node list',
+  shard: 'quorate shard list',
+  user: 'quorate user list',
+  role: 'quorate role list',
+  token: 'quorate token list',
+  plan: 'quorate plan list',
+  config: 'quorate config list',
+};
+
+/** Resolves to the exit code. `group`: the word before the command's own, as in `quorate node list`. */
+export async function runOnCluster(
+  deps: CliDeps,
+  { group, options, timeoutMs }: { group: string; options: CommonOptions; timeoutMs: number },
+  body: (run: CommandRun) => Promise<number | void>,
+): Promise<number> {
+  const run = new CommandRun(await inContext(deps, options), options, options.timeout ?? timeoutMs);
+  try {
+    const code = await (options.watch === true ? repeat(run, WATCH_MS, body) : body(run));
+    return code ?? EXIT.done;
+  } catch (error) {
+    throw QuorateError.is(error) ? run.explained(error, LISTS[group] ?? 'quorate status') : error;
+  }
+}
+
+/** Applies the context that counts, if there is one. Options take precedence over it. */
+async function inContext(deps: CliDeps, options: CommonOptions): Promise<CliDeps> {
+  const { contextsFile: file, control } = deps;
+  const known = file === null ? null : readContexts(file);
+  const name = known === null ? '' : chooseContext(known, options.context, options.endpoint);
+  const context = known === null || name === '' ? null : contextNamed(known, name);
+  const tls = tlsFilesOf(options) ?? context?.tls ?? null;
+  if (tls !== null) await deps.useTls(tls);
+  const login = await readLogin(options, context?.login ?? {}, deps.tty);
+  if (login !== null) await deps.useLogin(login);
+  if (file === null || context === null) return deps;
+  return {
+    ...deps,
+    control: learningNodes(control, file, name),
+    defaultEndpoints: () => Promise.resolve(addressesOf(context)),
+  };
+}
+
+/**
+ * Runs the body again and again, until Ctrl-C or until the reader of the output is gone. On a terminal each
+ * output is drawn over the one before; elsewhere they follow each other, in JSON a line each.
+ */
+export async function repeat(
+  run: CommandRun,
+  everyMs: number,
+  body: (run: CommandRun) => Promise<unknown>,
+): Promise<number> {
+  const { deps, options } = run;
+  const screen = options.json === true ? null : deps.tty.screen;
+  const interrupt = new Interrupt(deps.tty);
+  let lines: string[] = [];
+  let hasSucceeded = false;
+  const frame = run.asFrame((line) => void lines.push(line));
+  try {
+    while (!interrupt.hasCome && deps.hasReader()) {
+      const before = lines;
+      lines = [];
+      try {
+        await Promise.race([body(frame), interrupt.came]);
+        hasSucceeded = true;
+      } catch (error) {
+        // A cluster that answered may answer again. One that never did is most likely the wrong address.
+        if (!hasSucceeded || !QuorateError.is(error)) throw error;
+        if (screen === null) run.printNote(`quorate: ${error.message} (${error.code})`);
+        else
+          lines = [
+            `no answer: ${error.message}`,
+            ...before.filter((line) => !line.startsWith('no answer: ')),
+          ];
+      }
+      if (interrupt.hasCome) break;
+      if (screen !== null) screen.draw(lines);
+      else lines.forEach((line) => deps.print(line));
+      await Promise.race([deps.tty.sleep(everyMs), interrupt.came]);
+    }
+    return EXIT.done;
+  } finally {
+    interrupt.forget();
+  }
+}
+
+const MAY_BE_DONE = 'a write may have been applied all the same: read the key before you repeat it';
+const SEE_HELP = '--help shows what the command accepts';
+
+/** Where the advice for commands on the cluster doesn't fit. */
+const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
+  INVALID_ARGUMENT: SEE_HELP,
+  OUTCOME_UNKNOWN: MAY_BE_DONE,
+  DEADLINE_EXCEEDED: '`quorate status` shows whether all shards have a leader; --timeout waits longer',
+  OUT_OF_MEMORY: 'nothing was written; `quorate doctor` says how to get more memory',
+  PREFIX_FULL: 'nothing was written; `quorate rules list` shows the limit',
+  READ_ONLY: 'nothing was written; `quorate status` shows why the cluster is read-only',
+  TOO_LARGE: 'nothing was written; docs/settings.md has the limits',
+};
+
+export async function withCache<T>(run: ClusterRun, work: (cache: CacheClient) => Promise<T>): Promise<T> {
+  let cache: CacheClient | null = null;
+  try {
+    cache = await run.deps.connect({ endpoints: [await run.chosenAddress()], deadline: run.timeoutMs });
+    return await work(cache);
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    const next = error.details['next'] ?? NEXT_BY_CODE[error.code];
+    throw next === undefined ? error : new QuorateError(error.code, error.message, { next });
+  } finally {
+    await cache?.close();
+  }
+}
+
+/** The result of a write. After Ctrl-C it rejects with OUTCOME_UNKNOWN. */
+export function awaitWrite<T>(run: CommandRun, write: Promise<T>): Promise<T> {
+  return unlessInterrupted(run.deps.tty, write, () => new QuorateError('OUTCOME_UNKNOWN', 'interrupted'));
+}
+
+export function usageError(message: string, next = SEE_HELP): QuorateError {
+  return new QuorateError('INVALID_ARGUMENT', message, { next });
+}
+
+/** Writes to standard output, as slowly as its reader reads. Returns false if the reader is gone, which is no failure. */
+export async function writeOut(run: CommandRun, data: Uint8Array | string): Promise<boolean> {
+  const error: NodeJS.ErrnoException | null = await run.deps.write(data);
+  if (error === null) return true;
+  if (error.code === 'EPIPE' || error.code === 'ECONNRESET') return false;
+  throw new QuorateError('INTERNAL', `standard output can't be written: ${error.message}`, {
+    next: 'the output is incomplete: check where it goes, and repeat the command',
+  });
 }

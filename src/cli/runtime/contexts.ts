@@ -10,7 +10,7 @@ import path from 'node:path';
 import { QuorateError } from '../../base/errors/index.js';
 import type { ControlClient } from '../../ports/index.js';
 import type { TlsFiles } from './cli-deps.js';
-import type { LoginFlags } from './security/options.js';
+import type { LoginFlags } from './arguments.js';
 
 export interface Context {
   /** gRPC addresses that the user named. */

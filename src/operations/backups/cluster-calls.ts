@@ -6,8 +6,8 @@ import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { META_GROUP, type GroupId } from '../../base/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
 import type { ClusterRun } from '../../cli/runtime/command-run.js';
-import { callControl } from '../control-call.js';
-import { TargetError } from './errors.js';
+import { callControl } from '../cluster.js';
+import { TargetError } from './manifest.js';
 
 /** For one call: a node that has stopped must not use up all the time. */
 const CALL_MS_MAX = 10_000;

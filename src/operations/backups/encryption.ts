@@ -11,7 +11,7 @@
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, scryptSync } from 'node:crypto';
 
 import { ChunkReader } from './chunk-reader.js';
-import { damaged } from './errors.js';
+import { damaged } from './manifest.js';
 
 export const CIPHER = 'aes-256-gcm';
 /** A shorter secret could be guessed. */

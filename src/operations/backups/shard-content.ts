@@ -19,8 +19,7 @@ import { SnapshotReader } from '../../kv/index.js';
 import type { BackupAdapters } from '../../cli/runtime/cli-deps.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';
-import { damaged, ofNewerProgram } from './errors.js';
-import type { BackupFile, ShardBackup } from './manifest.js';
+import { damaged, ofNewerProgram, type BackupFile, type ShardBackup } from './manifest.js';
 import type { Target } from './target.js';
 
 export interface KeyVisitor {

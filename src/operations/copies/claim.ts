@@ -3,9 +3,10 @@
  * notices when that has ended (docs/decisions/0058-import-and-follow.md).
  */
 import { QuorateError } from '../../base/errors/index.js';
-import type { BulkClient } from '../../client/index.js';
+import { READ_ONLY_SINCE } from '../../base/index.js';
+import { withCache, type ClusterRun } from '../../cli/runtime/command-run.js';
+import { BulkClient } from '../../client/index.js';
 import type { ReadOnlySetting } from '../../settings/index.js';
-import type { ClusterRun } from '../../cli/runtime/command-run.js';
 import {
   becomeWriter,
   copyNoteOf,
@@ -15,9 +16,8 @@ import {
   setCopiedUpTo,
   setCopyNote,
 } from './read-only.js';
-import { KeySample } from './key-sample.js';
 import type { Tally } from './tally.js';
-import { DATABASES, Target, type DatabaseChoice } from './target.js';
+import { DATABASES, KeySample, Target, type DatabaseChoice } from './target.js';
 
 /** How the reason of every follower begins. */
 export const FOLLOWING = 'it follows ';
@@ -203,4 +203,20 @@ export class Promoted extends QuorateError {
       next: 'clients may write to it now; --merge adds the keys all the same',
     });
   }
+}
+
+/** For one call of these commands. It outlasts the election of a leader, and the restart of a node. */
+export const CALL_TIMEOUT = { timeoutMs: 30_000, timeoutHelp: 'how long to wait for each answer' };
+
+/** Gives a command that copies data a client for batches, and the addresses of all nodes, since it may outlive any of them. */
+export async function withBulk<T>(run: ClusterRun, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
+  const { clusterVersion, nodes } = await run.call('cluster', { forwarded: false });
+  if (clusterVersion < READ_ONLY_SINCE) {
+    throw new QuorateError(
+      'UNSUPPORTED_VERSION',
+      `this needs cluster version ${READ_ONLY_SINCE}, and the cluster has ${clusterVersion}`,
+    );
+  }
+  run.addAddresses(nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc));
+  return withCache(run, (cache) => work(new BulkClient(cache)));
 }

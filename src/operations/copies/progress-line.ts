@@ -1,6 +1,6 @@
 /** Shows the progress of a long copy on standard error, and ends the copy at Ctrl-C. */
 import type { ClusterRun } from '../../cli/runtime/command-run.js';
-import { Interrupt } from '../interrupt.js';
+import { Interrupt } from '../cluster.js';
 
 const REDRAW_MS = 500;
 /** Where the line can't be drawn over, as in a log. */

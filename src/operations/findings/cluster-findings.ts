@@ -1,15 +1,12 @@
-/** What is wrong with the cluster as a whole: members, shards, plans, versions and settings. */
+/** Findings about the cluster as a whole: its coordinator, members, plans, versions and settings. */
 import { META_GROUP, type NodeId } from '../../base/index.js';
-import type { ClusterResponse } from '../../ports/index.js';
-import { count } from '../text.js';
+import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
+import { findWeakShards, namesOf } from '../health.js';
 import { parseStatus } from '../node-status.js';
-import { findWeakShards } from '../problems.js';
-import type { Facts } from './facts.js';
+import { count } from '../text.js';
+import { isItself, nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
 import { notice, wrong, type Finding } from './finding.js';
-import { findInMembers } from './member-findings.js';
-import { withoutCoordinator } from './coordinator-findings.js';
 import { findInShards } from './shard-findings.js';
-import { nodesText } from './node-reports.js';
 
 /** With fewer replicas no failure of a node is survived. */
 const SAFE_REPLICAS = 3;
@@ -126,4 +123,197 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
   return [
     wrong('settings_unequal', `reads under leases may be out of date, since nodes differ: ${what}`, next),
   ];
+}
+
+/** Compares which node each node takes for the coordinator. */
+export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
+  const reportedBy = new Map<NodeId, NodeId[]>();
+  for (const { id, status } of nodes) {
+    if (status?.clusterId !== clusterId) continue;
+    // Older builds don't report it, and a node that has just started doesn't know yet.
+    const { coordinator } = parseStatus(status);
+    if (typeof coordinator !== 'number' || coordinator === 0) continue;
+    reportedBy.set(coordinator, [...(reportedBy.get(coordinator) ?? []), id]);
+  }
+  if (reportedBy.size < 2) return [];
+  const reports = [...reportedBy].map(
+    ([coordinator, ids]) => `node ${coordinator} according to node ${ids.join(', ')}`,
+  );
+  const leading = [...reportedBy].filter(([coordinator, ids]) => ids.includes(coordinator)).map(([id]) => id);
+  if (leading.length < 2) {
+    const what = `nodes differ about which node coordinates the cluster: ${reports.join('; ')}`;
+    return [
+      notice(
+        'coordinators_differ',
+        what,
+        'after an election this lasts for a moment: look again',
+        'quorate doctor',
+      ),
+    ];
+  }
+  const names = leading.map((id) => `node ${id}`).join(' and ');
+  return [
+    wrong(
+      'coordinators_two',
+      `${names} both coordinate the cluster, and acknowledge changes of which the other one never learns (${reports.join('; ')})`,
+      'let them reach each other: within seconds one gives way, and its log names what is lost. If none does, stop the one whose ' +
+        'changes you can do without, and start it with an empty data directory',
+      'quorate doctor',
+    ),
+  ];
+}
+
+/** An election is under way, or most nodes with a replica of the meta group are down. */
+function withoutCoordinator({ nodes }: Facts): Finding {
+  const copies = nodes.flatMap(replicasOn).filter(({ group }) => group === META_GROUP);
+  const homes = copies[0]?.configuration.homes ?? [];
+  const voters = homes.filter(({ replica }) => copies[0]?.configuration.voters.includes(replica));
+  const silent = nodes.filter(({ status }) => status === null).map(({ id }) => id);
+  const away = voters.map(({ node }) => node).filter((id) => silent.includes(id));
+  const hasMajority = copies.length > 0 && (voters.length - away.length) * 2 > voters.length;
+  if (hasMajority || nodes.some(hasLeader)) {
+    return wrong(
+      'no_coordinator',
+      'no node coordinates at the moment',
+      'look again in some seconds',
+      'quorate doctor',
+    );
+  }
+  const named = away.length === 0 ? silent : away;
+  const best = [...copies].sort((a, b) => b.lastIndex - a.lastIndex)[0];
+  const home = homes.find(({ replica }) => replica === best?.replica)?.node;
+  const last = home === undefined ? 'a node that has a replica' : `node ${home}`;
+  return wrong(
+    'meta_group_lost',
+    `most replicas of the meta group are down: no answer from ${nodesText(named)}`,
+    `start ${nodesText(named)} again on the same data directories, which loses nothing${joinHint(nodes)}. ` +
+      `Only if they are gone for good: stop ${last}, and run there, on its data directory`,
+    'quorate recover-meta --data DIR',
+  );
+}
+
+/** The node knows a leader of the meta group, or did some seconds ago: then it is too early to recover it. */
+function hasLeader(node: NodeFacts): boolean {
+  return unservedBy(node)?.includes(META_GROUP) === false;
+}
+
+function joinHint(nodes: readonly NodeFacts[]): string {
+  const answering = nodes.find(({ status }) => status !== null);
+  return answering === undefined ? '' : ` (where addresses changed, with --join ${answering.address})`;
+}
+
+/** What is wrong with single members of the cluster: down, cut off, replaced by another node, or not in use. */
+function findInMembers(cluster: ClusterResponse, { nodes, clusterId }: Facts): Finding[] {
+  return cluster.nodes
+    .filter(({ state }) => state !== 'removed')
+    .flatMap((member) => {
+      const facts = nodes.find(({ id }) => id === member.id);
+      const isRunning = facts !== undefined && isItself(facts, clusterId);
+      return judgeReachability(member, cluster, isRunning, facts ?? null) ?? judgeState(member);
+    });
+}
+
+/** Returns the finding for a member that other nodes can't reach; null when they reach it. */
+function judgeReachability(
+  member: NodeInfo,
+  cluster: ClusterResponse,
+  isRunning: boolean,
+  facts: NodeFacts | null,
+): Finding[] | null {
+  const { id, isAlive, unheardBy, addresses } = member;
+  const deafNodes = isAlive ? unheardBy : [...new Set([cluster.coordinator, ...unheardBy])];
+  if (deafNodes.length > 0 && isRunning) {
+    return [
+      wrong(
+        'connection_broken',
+        `node ${id} runs, and ${nodesText(deafNodes)} hears nothing of it`,
+        `let ${addresses.peer} be reached from there, and theirs from it: look for a broken route or a firewall`,
+      ),
+    ];
+  }
+  if (isAlive) return null;
+  const status = facts?.status ?? null;
+  if (status === null) return [nodeAway(member, cluster)];
+  return [addressTaken(member, cluster, status.clusterId, status.nodeId)];
+}
+
+function nodeAway(member: NodeInfo, cluster: ClusterResponse): Finding {
+  const { id, addresses, replicas } = member;
+  const what = `node ${id} (${addresses.grpc}) does not answer; it has ${count(replicas, 'replica')}`;
+  const again = 'start it again on its data directory';
+  const needing = shardsThatNeed(member, cluster);
+  if (needing !== null) return wrong('node_away', what, `${again}: ${needing} can't go on without it`);
+  return wrong(
+    'node_away',
+    what,
+    `${again}; if it is gone for good${replacementFirst(member, cluster)}`,
+    removal(member),
+  );
+}
+
+/**
+ * Another node answers at the address of a member that is down. Most often the member's data directory was
+ * lost.
+ */
+export function addressTaken(
+  member: NodeInfo,
+  cluster: ClusterResponse,
+  otherCluster: string,
+  otherNode: number,
+): Finding {
+  const { id, addresses } = member;
+  const owner = otherCluster === '' ? 'no cluster' : `cluster ${otherCluster}`;
+  const what =
+    otherCluster === cluster.clusterId
+      ? `node ${otherNode} runs where node ${id} was`
+      : `at ${addresses.grpc}, where node ${id} should be, is a node of ${owner}`;
+  const again = `if node ${id} still has its data directory, start it on that`;
+  const needing = shardsThatNeed(member, cluster);
+  if (needing !== null) return wrong('address_taken', what, `${again}: ${needing} can't go on without it`);
+  return wrong(
+    'address_taken',
+    what,
+    `${again}; if not${replacementFirst(member, cluster)}`,
+    removal(member),
+  );
+}
+
+/**
+ * Shards without a majority that have a replica on the node. Its copy may be the only one, so it must not be
+ * removed.
+ */
+function shardsThatNeed({ id }: NodeInfo, cluster: ClusterResponse): string | null {
+  return namesOf(
+    findWeakShards(cluster).lost.filter(({ replicas }) => replicas.some(({ node }) => node === id)),
+  );
+}
+
+/** `node remove` is refused when too few nodes would be left. */
+function replacementFirst({ id }: NodeInfo, { nodes, replicas }: ClusterResponse): string {
+  const others = nodes.filter((other) => other.state === 'up' && other.id !== id).length;
+  return others < replicas ? ', start another one with --join, and then' : '';
+}
+
+function removal({ id }: NodeInfo): string {
+  return `quorate node remove ${id}`;
+}
+
+function judgeState({ id, state, isUnsteady }: NodeInfo): Finding[] {
+  if (state === 'joining')
+    return [
+      wrong(
+        'node_joining',
+        `node ${id} waits to be admitted`,
+        'if it belongs here',
+        `quorate node add ${id}`,
+      ),
+    ];
+  if (isUnsteady) {
+    const what = `node ${id} was down so often that for an hour it gets no replicas that only even out the nodes`;
+    return [notice('node_unsteady', what, 'once it is stable again', 'quorate rebalance')];
+  }
+  if (state !== 'drained') return [];
+  const next = 'take it back, or end its membership';
+  const commands = [`quorate node undrain ${id}`, `quorate node remove ${id}`];
+  return [notice('node_drained', `node ${id} is drained`, next, ...commands)];
 }

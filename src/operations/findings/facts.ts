@@ -1,7 +1,7 @@
-/** Collects what `quorate doctor` judges: the coordinator's answer, and every node's status and metrics. */
+/** Collects the facts that the doctor judges: the coordinator's answer, and every node's status and metrics. */
 import { QuorateError, type NodeId } from '../../base/index.js';
-import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
 import type { CommandRun } from '../../cli/runtime/command-run.js';
+import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
 import { MetricsPage } from '../metrics-page.js';
 import { addressProblemsOf, parseStatus, secretProblemsOf } from '../node-status.js';
 
@@ -96,4 +96,38 @@ async function orNull<T>(answer: Promise<T>): Promise<T | null> {
     if (QuorateError.is(error)) return null;
     throw error;
   }
+}
+
+export interface ReportedReplica {
+  readonly group: number;
+  readonly replica: number;
+  readonly lastIndex: number;
+  readonly applied: number;
+  readonly suspect: string | null;
+  readonly halt?: { readonly index: number; readonly position: number };
+  readonly configuration: {
+    readonly voters: readonly number[];
+    readonly homes: readonly { readonly replica: number; readonly node: number }[];
+  };
+}
+
+export function replicasOn({ status }: NodeFacts): readonly ReportedReplica[] {
+  if (status === null) return [];
+  return (parseStatus(status) as { replicas?: ReportedReplica[] }).replicas ?? [];
+}
+
+/** Groups that the node can't serve; null: unknown. */
+export function unservedBy({ status }: NodeFacts): readonly number[] | null {
+  if (status === null) return null;
+  return (parseStatus(status) as { unserved?: number[] }).unserved ?? null;
+}
+
+/** Whether the answer came from the node itself, and not from another node at its address. */
+export function isItself({ id, status }: NodeFacts, clusterId: string): boolean {
+  return status !== null && status.clusterId === clusterId && status.nodeId === id;
+}
+
+/** `node 2, 3` */
+export function nodesText(ids: readonly NodeId[]): string {
+  return `node ${[...ids].sort((a, b) => a - b).join(', ')}`;
 }

@@ -1,18 +1,16 @@
 /**
- * What is wrong with single nodes: disks, clocks, replicas, their own settings. The limits are those of the
- * alerts (docs/metrics.md). Counters count since the node's last start.
+ * Findings about single nodes: their replicas, clocks, disks, memory and certificates. The thresholds are those of the
+ * alerts (docs/metrics.md). Counters start at zero when a node restarts.
  */
-import type { ClusterResponse } from '../../ports/index.js';
-import { count } from '../text.js';
+import type { NodeId } from '../../base/index.js';
+import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
+import { findWeakShards } from '../health.js';
 import type { MetricsPage } from '../metrics-page.js';
-import { addressProblemsOf, secretProblemsOf } from '../node-status.js';
-import { findWeakShards } from '../problems.js';
-import { judgeCertificates } from './certificate-findings.js';
-import { judgeDisk, judgeFailures } from './disk-findings.js';
+import { addressProblemsOf, diskFailuresOf, secretProblemsOf } from '../node-status.js';
+import { bytesText, count } from '../text.js';
+import { addressTaken } from './cluster-findings.js';
 import type { Facts, NodeFacts } from './facts.js';
 import { notice, wrong, type Finding } from './finding.js';
-import { judgeMemory } from './memory-findings.js';
-import { addressTaken } from './member-findings.js';
 
 const LAG_SECONDS_MAX = 30;
 const LOOP_SECONDS_MAX = 0.2;
@@ -199,4 +197,180 @@ function judgeReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): F
     );
   }
   return found;
+}
+
+const LOG_WRITE_SECONDS_MAX = 0.1;
+/** The first failure is repaired in place, and may stay the only one. */
+const FAILURES_MIN = 2;
+
+/**
+ * A disk that failed its checks repeatedly. The node then asks by itself to be drained; the finding says how
+ * far that is, and what is left to do. Returns null when the disk is sound, as far as is known.
+ */
+function judgeFailures({ id, status }: NodeFacts, cluster: ClusterResponse | null): Finding | null {
+  const failures = status === null ? 0 : diskFailuresOf(status);
+  if (failures < FAILURES_MIN) return null;
+  const what = `node ${id}: its disk failed its checks ${count(failures, 'time')} within a week`;
+  const own = cluster?.nodes.find((node) => node.id === id);
+  if (own?.state === 'draining')
+    return wrong(
+      'disk_failing',
+      what,
+      'its replicas move to other nodes; then replace the disk',
+      'quorate plan list',
+    );
+  if (own?.state === 'drained') {
+    const next =
+      'it is empty: end its membership, replace the disk, and start it with an empty directory and --join';
+    return wrong('disk_failing', what, next, `quorate node remove ${id}`);
+  }
+  return wrong('disk_failing', what, howToEmpty(id, cluster), `quorate node drain ${id}`);
+}
+
+/** The advice that goes with `quorate node drain`, which is refused when there are too few other nodes. */
+function howToEmpty(id: NodeInfo['id'], cluster: ClusterResponse | null): string {
+  const first = cluster !== null && isNeeded(cluster, id) ? 'start another node with --join, then ' : '';
+  return `${first}empty the node, and replace the disk`;
+}
+
+function isNeeded({ nodes, replicas }: ClusterResponse, id: NodeInfo['id']): boolean {
+  return nodes.filter((node) => node.state === 'up' && node.id !== id).length < replicas;
+}
+
+/** `isFailing`: there is a finding of `judgeFailures` already. */
+function judgeDisk(
+  id: number,
+  metrics: MetricsPage,
+  cluster: ClusterResponse | null,
+  isFailing: boolean,
+): Finding[] {
+  const found: Finding[] = [];
+  const look = 'look for what else uses the disk; if it is going, empty the node';
+  const drain = `quorate node drain ${id}`;
+  const free = metrics.sum('disk_free_bytes');
+  const reserve = metrics.sum('disk_reserve_bytes');
+  const space = `${bytesText(free)} of its disk are free`;
+  const more = 'free or add space; it takes writes again by itself';
+  if (free < reserve)
+    found.push(
+      wrong(
+        'disk_full',
+        `node ${id} refuses writes: ${space}, and ${bytesText(reserve)} are its reserve`,
+        more,
+      ),
+    );
+  else if (free < 2 * reserve) {
+    found.push(
+      wrong(
+        'disk_nearly_full',
+        `node ${id}: ${space}; it refuses writes below ${bytesText(reserve)}`,
+        'free or add space',
+      ),
+    );
+  }
+  if (metrics.sum('log_corrupt_records_total') > 0 && !isFailing) {
+    found.push(
+      wrong(
+        'log_damaged',
+        `node ${id}: its disk returned other data than was written`,
+        `its replicas are replaced by themselves. If it happens again, ${howToEmpty(id, cluster)}`,
+        drain,
+      ),
+    );
+  }
+  if (metrics.sum('log_write_stalled') > 0)
+    found.push(wrong('log_stalled', `node ${id}: its disk does not respond`, look, drain));
+  else if (metrics.quantile('log_fsync_seconds', 0.99) > LOG_WRITE_SECONDS_MAX) {
+    found.push(
+      notice(
+        'log_slow',
+        `node ${id}: since its start one log write in a hundred took longer than 100 ms`,
+        'look for what else uses its disk, and whether it is still so',
+        'quorate top',
+      ),
+    );
+  }
+  if (metrics.sum('snapshots_failed_total') > 0) {
+    found.push(
+      notice(
+        'checkpoints_failed',
+        `node ${id}: checkpoints failed since its start`,
+        'its log names the reason; try again',
+        'quorate shard checkpoint all',
+      ),
+    );
+  }
+  if (metrics.sum('storage_in_memory') > 0) {
+    found.push(
+      notice(
+        'storage_in_memory',
+        `node ${id}: \`storage\` is memory, so keys, users and settings are lost when most nodes restart`,
+        'to keep them, start a new cluster without --storage memory',
+      ),
+    );
+  } else if (metrics.sum('log_sync_disabled') > 0) {
+    found.push(
+      notice(
+        'log_not_synced',
+        `node ${id}: \`log.sync\` is false, and acknowledged writes die with the power`,
+        'start it with --log-sync true',
+      ),
+    );
+  }
+  return found;
+}
+
+/** Settings of the cluster that lower the limits of the nodes; the value `node` means that they don't. */
+const LIMITS = ['memory.max', 'memory.maxItems'] as const;
+
+/** Full memory: writes are refused, or keys evicted. The eviction policy decides which of the two. */
+function judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['settings']): Finding[] {
+  const full = metrics.sum('shards_out_of_memory');
+  const evicted = metrics.sum('cache_evicted_total');
+  const resets = LIMITS.filter((name) => (settings.get(name) ?? 'node') !== 'node').map(
+    (name) => `quorate config reset ${name}`,
+  );
+  const more =
+    resets.length > 0
+      ? 'let the nodes give their tables more memory'
+      : 'start the nodes with a higher --memory-max, or more nodes with --join';
+  const found: Finding[] = [];
+  if (full > 0) {
+    const what = `node ${id} refuses writes: memory is full for ${count(full, 'shard')} that it leads`;
+    if (resets.length > 0) found.push(wrong('memory_full', what, more, ...resets));
+    else {
+      const next = `${more}. Only if keys may be evicted`;
+      found.push(wrong('memory_full', what, next, 'quorate config set eviction.policy lru'));
+    }
+  }
+  if (evicted > 0) {
+    const what = `node ${id}: ${count(evicted, 'key')} went before their time since its start, to make room`;
+    const next = `if every key has to stay, ${more}. To refuse writes instead`;
+    found.push(notice('keys_evicted', what, next, 'quorate config set eviction.policy none'));
+  }
+  return found;
+}
+
+const DAY_SECONDS = 86_400;
+const NOTICE_DAYS = 30;
+const WRONG_DAYS = 7;
+const RENEW =
+  'renew its certificate (`quorate cert node`), or the CA if that expires first (`quorate cert show FILE`); the node reloads the files';
+
+/** What is wrong with the certificates of a node. A node without TLS has no such metrics. */
+function judgeCertificates(id: number, metrics: MetricsPage): Finding[] {
+  const found: Finding[] = [];
+  if (metrics.sum('tls_files_unusable') > 0) {
+    const next =
+      'its log names the files and the reason. It uses the old ones, but would not start again: fix the files before any restart';
+    found.push(wrong('certificates_unusable', `node ${id} can't use its new certificates`, next));
+  }
+  const days = Math.floor(Math.min(...metrics.values('tls_certificate_seconds_left')) / DAY_SECONDS);
+  if (days >= NOTICE_DAYS) return found;
+  const what =
+    days < 0
+      ? `node ${id}: its certificate or CA has expired, and new connections fail`
+      : `node ${id}: its certificate or CA expires in ${count(days, 'day')}`;
+  const judge = days < WRONG_DAYS ? wrong : notice;
+  return [...found, judge('certificate_expires', what, RENEW)];
 }

@@ -1,10 +1,9 @@
 /** Shards that are unavailable, or have too few replicas. */
 import type { ClusterResponse, ShardInfo } from '../../ports/index.js';
 import { count } from '../text.js';
-import { findWeakShards, namesOf } from '../problems.js';
-import type { Facts, NodeFacts } from './facts.js';
+import { findWeakShards, namesOf } from '../health.js';
+import { nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
 import { wrong, type Finding } from './finding.js';
-import { nodesText, replicasOn, unservedBy } from './node-reports.js';
 
 export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Finding[] {
   const { lost, leaderless, short } = findWeakShards(cluster);

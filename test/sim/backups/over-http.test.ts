@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
-import { STALL_MS_MAX } from '../../../src/api/http/jobs/http-job.js';
+import { STALL_MS_MAX } from '../../../src/api/http/jobs.js';
 import {
   BLOCK_BYTES,
   decodeTarHeader,

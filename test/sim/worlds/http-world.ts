@@ -4,7 +4,7 @@ import { crc32 } from '../../../src/adapters/disk/crc32.js';
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
 import { createDataJobs } from '../../../src/cli/jobs/data-jobs.js';
-import type { ScratchFile } from '../../../src/api/http/jobs/upload.js';
+import type { ScratchFile } from '../../../src/api/http/jobs.js';
 import { createNode } from '../../../src/node/index.js';
 import type { HttpListeners, HttpResponse } from '../../../src/ports/index.js';
 import { FakeCaller } from '../../support/access.js';

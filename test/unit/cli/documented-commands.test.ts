@@ -5,8 +5,8 @@ import { beforeAll, expect, it } from 'vitest';
 
 import { ALERTS } from '../../../scripts/docs/alerts.js';
 import { addCommands, COMMANDS } from '../../../src/cli/command-list.js';
-import { flattenCommands, type CommandNode } from '../../../src/cli/commands/completion/command-tree.js';
-import { examplesOf } from '../../../src/cli/runtime/examples.js';
+import { flattenCommands, type CommandNode } from '../../../src/cli/commands/completion.js';
+import { examplesOf } from '../../../src/cli/runtime/command-setup.js';
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';
 

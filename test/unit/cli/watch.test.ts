@@ -1,7 +1,7 @@
 /** `--watch` and `top`, Ctrl-C while the cluster is at work, readers that go away, and endpoints of two clusters. */
 import { describe, expect, it } from 'vitest';
 
-import { describeLoads, loadOf } from '../../../src/cli/commands/top/load.js';
+import { describeLoads, loadOf } from '../../../src/cli/commands/top.js';
 import { MetricsPage } from '../../../src/operations/metrics-page.js';
 import { FakeCluster, makeCluster, makeNode, makePlan } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';

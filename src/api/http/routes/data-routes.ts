@@ -2,7 +2,7 @@
 import { DATABASE_COUNT } from '../../../kv/index.js';
 import { BACKUP_STATUS } from '../../../ports/index.js';
 import { ACTS } from '../../../access/index.js';
-import { JobRunner, type JobKind } from '../jobs/job-runner.js';
+import { JobRunner, type JobKind } from '../jobs.js';
 import { callControl } from '../node-calls.js';
 import { jsonResponse } from '../responses.js';
 import {

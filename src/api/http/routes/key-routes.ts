@@ -1,11 +1,42 @@
-/** One key as a resource. The body is its value, and the ETag its version. */
-import { EMPTY_BYTES } from '../../../base/index.js';
-import { CacheExpiryKind, CacheSetCondition, PipelineRequestWriter } from '../../../codec/cache/index.js';
+/** Routes for keys: one key as a resource, whose ETag is its version; scans; and batches. */
+import { EMPTY_BYTES, encodeUtf8 } from '../../../base/index.js';
+import {
+  CacheExpiryKind,
+  CacheSetCondition,
+  OperationKind,
+  PipelineRequestWriter,
+  SCAN_OPERATION,
+  SCAN_PAGE,
+  type MapShardMessage,
+} from '../../../codec/cache/index.js';
+import { SCAN_COUNT_MAX } from '../../../kv/index.js';
 import type { HttpRequest, HttpResponse } from '../../../ports/index.js';
-import { runOperation, type Caller, type OperationResult } from '../node-calls.js';
+import { BATCH_OPERATIONS_MAX } from '../../grpc/limits.js';
+import { bytesField } from '../bytes-text.js';
+import { runOperation, runOperations, shardMap, type Caller, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
-import { FAILURE_SCHEMA, failureResponse, jsonResponse } from '../responses.js';
-import { flag, integer, nullable, object, oneOf, type Route, type RouteCall } from '../route.js';
+import {
+  ERROR_SCHEMA,
+  errorOf,
+  FAILURE_SCHEMA,
+  failureResponse,
+  jsonResponse,
+  SlicedBody,
+} from '../responses.js';
+import {
+  base64,
+  binary,
+  flag,
+  integer,
+  list,
+  nullable,
+  object,
+  oneOf,
+  text,
+  type Route,
+  type RouteCall,
+} from '../route.js';
+import { hasKey } from './watch-route.js';
 
 export const KEY_ENCODING = {
   keyEncoding: oneOf('`base64url` is for keys that clients would change in a path, such as `..`.', [
@@ -198,4 +229,217 @@ function conditionFailed(condition: Condition): HttpResponse {
 
 function etagOf(version: number): string {
   return `"${version}"`;
+}
+
+/** Pages of shards that one request reads at most. */
+const PAGES_MAX = 32;
+/** The response is encoded in one turn, and a key may take six times its size in JSON. */
+const KEY_BYTES_ENOUGH = 256 * 1024;
+const COUNT_DEFAULT = 100;
+
+export const SCAN_ROUTE: Route = {
+  method: 'GET',
+  path: '/v1/keys',
+  id: 'scanKeys',
+  tag: 'Keys',
+  summary: 'List keys by their prefix',
+  description:
+    'Repeat the request with the cursor of each page, until that is null. Every key that exists from the first page to the last ' +
+    'is in one of them, in no useful order. A page may be empty although more follow.',
+  query: object(
+    {},
+    {
+      prefix: binary('What the keys begin with.'),
+      cursor: text('The cursor of the page before.'),
+      count: integer(
+        `About how many keys a page should have; ${COUNT_DEFAULT} if it is left out.`,
+        1,
+        SCAN_COUNT_MAX,
+      ),
+    },
+  ),
+  responses: {
+    200: {
+      description: 'A page of keys.',
+      body: object({
+        keys: list('The keys.', object({}, KEY_FIELDS)),
+        cursor: nullable(text('Where to go on; null after the last page.')),
+      }),
+    },
+  },
+  async serve(call) {
+    const {
+      prefix = EMPTY_BYTES,
+      cursor: from = '0.0',
+      count = COUNT_DEFAULT,
+    } = call.query as { prefix?: Uint8Array; cursor?: string; count?: number };
+    const { shards } = await shardMap(call);
+    let [place = NaN, cursor = NaN] = /^\d{1,5}\.\d{1,10}$/.test(from) ? from.split('.').map(Number) : [];
+    if (!(place < shards.length && cursor <= 0xffff_ffff))
+      throw invalidArgument('cursor: expected that of the page before');
+    const keys: object[] = [];
+    let keyBytes = 0;
+    let lookedAt = count;
+    for (let pages = 0; pages < PAGES_MAX && keys.length < count && keyBytes < KEY_BYTES_ENOUGH; pages++) {
+      const shard = shards[place];
+      if (shard === undefined) break;
+      const body = SCAN_OPERATION.encode({ prefix, cursor, count: lookedAt });
+      const { value } = await runOne(call, (w) => w.ofShard(0, keyIn(shard), OperationKind.scan, body));
+      const page = SCAN_PAGE.decode(value);
+      for (const key of page.keys) keys.push(bytesField('key', key));
+      keyBytes += value.length;
+      // A prefix that few keys have needs larger steps.
+      if (!page.isLast && page.keys.length < count / 4) lookedAt = Math.min(lookedAt * 4, SCAN_COUNT_MAX);
+      cursor = page.cursor;
+      if (page.isLast) place++;
+    }
+    return jsonResponse({ keys, cursor: place < shards.length ? `${place}.${cursor}` : null });
+  },
+};
+
+/** An operation on a whole shard names any key of it. */
+function keyIn(shard: MapShardMessage): Uint8Array {
+  for (let number = 0; ; number++) {
+    const key = encodeUtf8(String(number));
+    if (hasKey(shard, key)) return key;
+  }
+}
+
+/** The fields that each kind of operation takes, besides its key. */
+const FIELDS = {
+  get: [],
+  set: ['value', 'valueBase64', 'ttlMs', 'keepTtl', 'ifVersion'],
+  delete: ['ifVersion'],
+  increment: ['delta'],
+  touch: ['ttlMs'],
+  persist: [],
+} satisfies Record<string, string[]>;
+
+/** The response may be this many times `limits.outputBytesMax`, since JSON makes values longer. */
+const RESPONSE_RATIO_MAX = 2;
+const RESPONSE_TOO_LARGE = {
+  error: errorOf({ code: 'TOO_LARGE', message: 'the values are too large as JSON: ask for fewer' }),
+};
+
+interface Operation {
+  readonly op: keyof typeof FIELDS;
+  readonly key?: string;
+  readonly keyBase64?: Uint8Array;
+  readonly value?: string;
+  readonly valueBase64?: Uint8Array;
+  readonly ttlMs?: number;
+  readonly keepTtl?: boolean;
+  readonly ifVersion?: number;
+  readonly delta?: number;
+}
+
+const KEY_FIELDS = {
+  key: text('The key, if it is UTF-8.'),
+  keyBase64: base64('In the place of `key`, for any bytes.'),
+};
+const VALUE_FIELDS = {
+  value: text('The value, if it is UTF-8.'),
+  valueBase64: base64('In the place of `value`, for any bytes.'),
+};
+
+const OPERATION = object(
+  { op: oneOf('`touch` sets the time to live, and `persist` takes it away.', Object.keys(FIELDS)) },
+  {
+    ...KEY_FIELDS,
+    ...VALUE_FIELDS,
+    ttlMs: integer('The time to live, for `set` and `touch`.', 1),
+    keepTtl: flag('For `set`: keep the time to live that the key has.'),
+    ifVersion: integer('For `set` and `delete`: the version that the key must have; 0: it must be absent.'),
+    delta: integer('For `increment`; 1 if it is left out.', Number.MIN_SAFE_INTEGER),
+  },
+);
+
+const RESULT = object(
+  {},
+  {
+    error: ERROR_SCHEMA,
+    found: flag('The key was there. For `get`, `delete`, `touch` and `persist`.'),
+    applied: flag('The write took effect.'),
+    ...VALUE_FIELDS,
+    version: integer('The version of the key after the operation, where it is known.'),
+    ttlMs: integer('For `get`: the time to live that is left. Absent if the key does not expire.'),
+  },
+);
+
+export const BATCH_ROUTE: Route = {
+  method: 'POST',
+  path: '/v1/batch',
+  id: 'batch',
+  tag: 'Keys',
+  summary: 'Read and write many keys',
+  description:
+    'Operations take effect in their order for each shard. A batch is not atomic. The `value` of an increment is the new number, in decimal digits.',
+  body: object({ operations: { ...list('What is to be done.', OPERATION), maxItems: BATCH_OPERATIONS_MAX } }),
+  responses: {
+    200: {
+      description: 'Each operation has a result, or an error.',
+      body: object({ results: list('In the order of the operations.', RESULT) }),
+    },
+  },
+  async serve(call) {
+    const { operations } = call.body as { operations: readonly Operation[] };
+    const writer = new PipelineRequestWriter();
+    writer.begin({});
+    operations.forEach((operation, id) => writeOperation(writer, id, operation));
+    const results = await runOperations(call, writer);
+    const body = new SlicedBody(call.nextTurn, RESPONSE_RATIO_MAX * call.deps.limits.outputBytesMax);
+    body.add('{"results":[');
+    for (const [id, { op }] of operations.entries()) {
+      const result = results[id] as OperationResult;
+      const fields = resultOf(op, result);
+      if (id > 0) body.add(',');
+      if (op !== 'get' || result.error !== null || !result.found) body.add(JSON.stringify(fields));
+      else if (!(await body.addWithValue(fields, result.value))) body.add(JSON.stringify(RESPONSE_TOO_LARGE));
+    }
+    body.add(']}\n');
+    return { status: 200, contentType: 'application/json', body: await body.finish() };
+  },
+};
+
+function writeOperation(w: PipelineRequestWriter, id: number, operation: Operation): void {
+  const { op, ttlMs = 0, keepTtl = false, ifVersion, delta = 1 } = operation;
+  const taken: readonly string[] = ['op', 'key', 'keyBase64', ...FIELDS[op]];
+  const surplus = Object.keys(operation).find((name) => !taken.includes(name));
+  if (surplus !== undefined) throw invalidArgument(`operations[${id}]: ${op} takes no ${surplus}`);
+  const bytesOf = (name: 'key' | 'value'): Uint8Array => {
+    const [asText, asBytes] = [operation[name], operation[`${name}Base64`]];
+    if ((asText === undefined) === (asBytes === undefined))
+      throw invalidArgument(`operations[${id}]: expected either ${name} or ${name}Base64`);
+    return asBytes ?? new TextEncoder().encode(asText);
+  };
+  const key = bytesOf('key');
+  const expiry = ttlMs === 0 ? CacheExpiryKind.none : CacheExpiryKind.ttl;
+  switch (op) {
+    case 'get':
+      return w.get(id, key, true);
+    case 'set':
+      if (ifVersion !== undefined)
+        return w.compareAndSet(id, key, ifVersion, bytesOf('value'), expiry, ttlMs, keepTtl);
+      return w.set(id, key, bytesOf('value'), expiry, ttlMs, CacheSetCondition.none, keepTtl);
+    case 'delete':
+      return ifVersion === undefined ? w.delete(id, key) : w.compareAndDelete(id, key, ifVersion);
+    case 'increment':
+      return w.increment(id, key, delta);
+    case 'touch':
+      if (ttlMs === 0) throw invalidArgument(`operations[${id}].ttlMs is missing`);
+      return w.touch(id, key, expiry, ttlMs);
+    case 'persist':
+      return w.persist(id, key);
+  }
+}
+
+/** Without the value of a `get`. */
+function resultOf(
+  op: Operation['op'],
+  { error, found, applied, version, number, ttlMs }: OperationResult,
+): object {
+  if (error !== null) return { error: errorOf(error) };
+  if (op === 'get') return found ? { found, version, ...(ttlMs > 0 && { ttlMs }) } : { found };
+  if (op === 'increment') return { applied: true, value: String(number), version };
+  return op === 'set' ? { applied, version } : { found, applied };
 }

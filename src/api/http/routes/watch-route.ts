@@ -12,10 +12,9 @@ import {
   type ShardChangesMessage,
 } from '../../../codec/cache/index.js';
 import { bytesField } from '../bytes-text.js';
-import { EventStream } from '../event-stream.js';
+import { errorOf, EventStream } from '../responses.js';
 import { CacheStream, shardMap } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
-import { errorOf } from '../responses.js';
 import { binary, flag, list, object, text, type Route, type RouteCall } from '../route.js';
 
 export const EVENT_NAMES = new Map<number, string>(

@@ -2,8 +2,7 @@
 import { Option, type Command } from 'commander';
 
 import { countBetween } from '../../runtime/arguments.js';
-import type { CommandSetup } from '../../runtime/command-setup.js';
-import { withExamples } from '../../runtime/examples.js';
+import { withExamples, type CommandSetup } from '../../runtime/command-setup.js';
 import { DEV_DATA } from './data-folder.js';
 import type { DevListener, DevOptions } from './plan.js';
 

@@ -7,17 +7,25 @@
  * If a node ends before the cluster is ready, the others are stopped, and the reason is printed. Later the
  * others continue, as in any cluster.
  */
+import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-
 import { EXIT_CODES, QuorateError } from '../../../base/index.js';
-import type { StatusResponse } from '../../../ports/index.js';
-import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../../settings/index.js';
-import { callControl } from '../../../operations/control-call.js';
-import { EXIT } from '../../runtime/exit-codes.js';
-import type { CliDeps } from '../../runtime/cli-deps.js';
+import { callControl } from '../../../operations/cluster.js';
 import { parseStatus } from '../../../operations/node-status.js';
 import { count } from '../../../operations/text.js';
-import { commandLine, NodeProcess, restartCommand } from './children.js';
+import type { StatusResponse } from '../../../ports/index.js';
+import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../../settings/index.js';
+import type { CliDeps } from '../../runtime/cli-deps.js';
+import { EXIT } from '../../runtime/exit-codes.js';
+import { isAccessError } from '../../runtime/failures.js';
+import {
+  commandLine,
+  findServers,
+  NodeProcess,
+  restartCommand,
+  signalServers,
+  stopServers,
+} from './children.js';
 import {
   findRunning,
   forgetRunning,
@@ -27,19 +35,17 @@ import {
   wipeFolder,
   writeRunning,
 } from './data-folder.js';
-import { watchForEnd } from './end-of-run.js';
 import {
   checkPorts,
   decideShape,
+  DEV_HOST,
+  DEV_LISTENERS,
   planNodes,
   type ClusterShape,
   type DevOptions,
   type PlannedNode,
   type Refusal,
 } from './plan.js';
-import { findPortInUse } from './ports-in-use.js';
-import { findServers, signalServers, stopServers } from './restarted-nodes.js';
-import { isAccessError } from '../../runtime/failures.js';
 
 const POLL_MS = 100;
 const STATUS_DEADLINE_MS = 2_000;
@@ -346,4 +352,81 @@ class LocalCluster {
   private printNote(line: string): void {
     this.deps.printError(`quorate: ${line}`);
   }
+}
+
+const PARENT_POLL_MS = 500;
+/** One Ctrl-C may arrive twice: from the terminal, and forwarded by npm. */
+const SAME_SIGNAL_MS = 500;
+
+export interface EndWatcher {
+  /** The first request to end. */
+  readonly onEnd: (why: string) => void;
+  /** The second request: end at once. */
+  readonly onEndNow: () => void;
+}
+
+/** Returns a function that stops watching. */
+function watchForEnd(watcher: EndWatcher): () => void {
+  let askedAtMs: number | null = null;
+  const ask = (why: string): void => {
+    const nowMs = performance.now();
+    if (askedAtMs === null) {
+      askedAtMs = nowMs;
+      watcher.onEnd(why);
+    } else if (nowMs - askedAtMs > SAME_SIGNAL_MS) {
+      watcher.onEndNow();
+    }
+  };
+  const onInterrupt = (): void => ask('interrupted');
+  const onTerminate = (): void => ask('asked to end');
+  process.on('SIGINT', onInterrupt);
+  process.on('SIGTERM', onTerminate);
+  process.on('SIGHUP', onTerminate);
+  const unwatchParent =
+    process.env['npm_lifecycle_event'] === undefined
+      ? () => undefined
+      : watchParent(() => {
+          if (askedAtMs === null) ask('npm is gone');
+        });
+  return () => {
+    process.off('SIGINT', onInterrupt);
+    process.off('SIGTERM', onTerminate);
+    process.off('SIGHUP', onTerminate);
+    unwatchParent();
+  };
+}
+
+function watchParent(onGone: () => void): () => void {
+  const parentPid = process.ppid;
+  const timer = setInterval(() => {
+    if (process.ppid === parentPid) return;
+    clearInterval(timer);
+    onGone();
+  }, PARENT_POLL_MS);
+  return () => clearInterval(timer);
+}
+
+/** Returns a problem with the first port in use; null if all are free. */
+async function findPortInUse(nodes: readonly PlannedNode[]): Promise<Refusal | null> {
+  for (const node of nodes) {
+    for (const listener of DEV_LISTENERS) {
+      const port = node.ports[listener];
+      const code = await tryListen(port);
+      if (code === null) continue;
+      const why = code === 'EADDRINUSE' ? 'is in use' : `can't be listened on (${code})`;
+      return {
+        problem: `port ${port} on ${DEV_HOST} (${listener} of node ${node.number}) ${why}`,
+        next: `stop what uses it, or choose others with --base-${listener}`,
+      };
+    }
+  }
+  return null;
+}
+
+function tryListen(port: number): Promise<string | null> {
+  return new Promise((resolve) => {
+    const server = createServer();
+    server.once('error', (error: NodeJS.ErrnoException) => resolve(error.code ?? error.message));
+    server.listen({ port, host: DEV_HOST, exclusive: true }, () => server.close(() => resolve(null)));
+  });
 }

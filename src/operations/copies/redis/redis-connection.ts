@@ -7,7 +7,7 @@ import tls from 'node:tls';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import { lineOf } from '../../bytes-text.js';
-import type { RedisUrl } from '../../../cli/commands/migrate/redis/redis-url.js';
+import type { RedisUrl } from '../../../cli/commands/migrate.js';
 
 /** An error that the server has sent. */
 export class ErrorReply {

@@ -6,10 +6,9 @@ import { lineOf } from '../../bytes-text.js';
 import type { Mirror, Progress, Source } from '../mirror.js';
 import type { SourceEntry } from '../tally.js';
 import { ALL_SLOTS, type KeyPage } from '../target.js';
-import { scanKeys } from './key-scan.js';
+import { RedisServers, scanKeys } from './redis-servers.js';
 import { NotificationFeed } from './notification-feed.js';
 import { ErrorReply, type ConnectionSettings } from './redis-connection.js';
-import { RedisServers } from './redis-servers.js';
 import { ReplicationFeed, type ReplicationPosition } from './replication-feed.js';
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 

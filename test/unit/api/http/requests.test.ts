@@ -9,7 +9,7 @@ import type { ApiExposure, ExamineCluster, HttpApiDeps } from '../../../../src/a
 import { refusalOfClient, refusalOfHost, refusalOfOrigin } from '../../../../src/api/http/request-guard.js';
 import { readJson } from '../../../../src/api/http/request-values.js';
 import { adminRoutes } from '../../../../src/api/http/routes/admin-routes.js';
-import { FINDINGS_KEPT_MS, RecentFindings } from '../../../../src/api/http/routes/doctor-route.js';
+import { FINDINGS_KEPT_MS, RecentFindings } from '../../../../src/api/http/routes/cluster-routes.js';
 import type { Caller } from '../../../../src/api/http/node-calls.js';
 import { rightFor } from '../../../../src/node/access/call-rights.js';
 import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.js';

@@ -1,6 +1,6 @@
 /** Large values become JSON over many turns, and the body has a limit. */
 import { expect, it } from 'vitest';
-import { SlicedBody } from '../../../../src/api/http/sliced-body.js';
+import { SlicedBody } from '../../../../src/api/http/responses.js';
 
 function bodyOf(bytesMax: number): { body: SlicedBody; turns: () => number; parsed: () => Promise<unknown> } {
   let turns = 0;

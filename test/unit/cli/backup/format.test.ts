@@ -11,8 +11,7 @@ import { asChunks, joinChunks } from '../../../../src/operations/backups/chunk-r
 import { BackupKey } from '../../../../src/operations/backups/encryption.js';
 import { encodeManifest, filesOf, type Manifest } from '../../../../src/operations/backups/manifest.js';
 import { readShard } from '../../../../src/operations/backups/shard-content.js';
-import { chooseManifest, keyFor, readMeta } from '../../../../src/operations/backups/stored-backup.js';
-import { Target } from '../../../../src/operations/backups/target.js';
+import { chooseManifest, keyFor, readMeta, Target } from '../../../../src/operations/backups/target.js';
 import { KeyRecordReader, putKeyRecord } from '../../../../src/codec/index.js';
 import { META_BACKUP } from '../../../../src/ports/index.js';
 import { MemoryStore } from '../../../support/memory-store.js';

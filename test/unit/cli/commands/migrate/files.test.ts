@@ -7,8 +7,8 @@ import { describe, expect, it } from 'vitest';
 
 import { entriesOf } from '../../../../../src/operations/copies/file-entries.js';
 import { ExportWriter } from '../../../../../src/operations/copies/json-lines.js';
-import { StateFile } from '../../../../../src/operations/copies/state-file.js';
-import { checkEntries } from '../../../../../src/operations/copies/run-import.js';
+import { StateFile } from '../../../../../src/operations/follow.js';
+import { checkEntries } from '../../../../../src/operations/import.js';
 import type { SourceEntry } from '../../../../../src/operations/copies/tally.js';
 import { slotOfKey } from '../../../../../src/base/index.js';
 import { RdbReader } from '../../../../../src/base/rdb/index.js';

@@ -1,0 +1,169 @@
+/** `quorate cert`: makes a CA, and certificates of nodes and clients, for those who have no CA. It asks no cluster. */
+import { X509Certificate } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { isIP } from 'node:net';
+import path from 'node:path';
+import { InvalidArgumentError, type Command } from 'commander';
+
+import { QuorateError } from '../../base/errors/index.js';
+import { countBetween } from '../runtime/arguments.js';
+import type { KeyAndCertificate } from '../runtime/cli-deps.js';
+import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
+import { EXIT_HELP } from '../runtime/exit-codes.js';
+
+const HELP = `
+One CA stands for one cluster: it trusts every certificate of that CA. Keep ca.key away from the nodes, since
+whoever has it can make certificates. docs/security.md shows how a cluster changes to TLS, and to another CA.`;
+
+const CA_DAYS = 3_650;
+const DAYS = 825;
+const DAYS_MAX = 36_500;
+const HOST =
+  /^(?=.{1,253}$)(\*\.)?([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)*[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$/;
+const NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$/;
+/** At these a node is reached from its own machine. */
+const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
+
+interface Options {
+  readonly dir: string;
+  readonly days: number;
+  readonly overwrite?: boolean;
+}
+
+export function define(cert: Command, { deps }: CommandSetup): void {
+  cert.addHelpText('after', HELP);
+  const withOptions = (command: Command, days: number, ...examples: readonly string[]): Command =>
+    withExamples(command, ...examples)
+      .option('--dir <DIR>', 'folder of the files, with ca.crt and ca.key', 'certs')
+      .option('--days <COUNT>', 'how long the certificate is valid', countBetween(1, DAYS_MAX), days)
+      .option('--overwrite', 'replace files that are there')
+      .addHelpText('after', `\n${EXIT_HELP}`);
+
+  withOptions(cert.command('ca').description('make a CA: ca.crt and ca.key'), CA_DAYS, 'quorate cert ca')
+    .option('--name <NAME>', 'name in the certificate (default: Quorate CA, with the date)')
+    .action(async ({ dir, days, overwrite, name = defaultName() }: Options & { readonly name?: string }) => {
+      const { makeAuthority } = await deps.loadCertificateMaker();
+      const files = write(dir, 'ca', await makeAuthority(name, days), overwrite === true);
+      deps.print(`${files.cert}  for all nodes and clients`);
+      deps.print(`${files.key}  signs certificates: keep it in a safe place, and not on the nodes`);
+    });
+
+  withOptions(
+    cert.command('node').description('make the certificate of a node'),
+    DAYS,
+    'quorate cert node db1.example.com',
+    'quorate cert node 10.0.0.1 db1 db1.example.com  # every name at which others reach it',
+  )
+    .argument('<HOST...>', 'host names and IP addresses at which clients and other nodes reach it', hostNames)
+    .action(async (hosts: readonly string[], { dir, days, overwrite }: Options) => {
+      const [name = ''] = hosts;
+      const { issueCertificate } = await deps.loadCertificateMaker();
+      const request = { name, hosts: [...new Set([...hosts, ...LOCAL_HOSTS])], days };
+      const issued = await issueCertificate(readAuthority(dir), request);
+      const files = write(dir, name.replaceAll(':', '-').replace('*', '_'), issued, overwrite === true);
+      const ca = path.join(dir, 'ca.crt');
+      deps.print(`${files.cert}, ${files.key}`);
+      deps.printError(`  next: copy them and ${ca} to the node, and start it with these settings:`);
+      deps.printError(`    --tls-cert ${files.cert} --tls-key ${files.key} --tls-ca ${ca}`);
+    });
+
+  withOptions(
+    cert.command('client').description('make the certificate of a client'),
+    DAYS,
+    'quorate cert client alice',
+  )
+    .argument('<NAME>', 'name of the user or the program', clientName)
+    .action(async (name: string, { dir, days, overwrite }: Options) => {
+      const { issueCertificate } = await deps.loadCertificateMaker();
+      const issued = await issueCertificate(readAuthority(dir), { name, hosts: [], days });
+      const files = write(dir, `client.${name}`, issued, overwrite === true);
+      deps.print(`${files.cert}, ${files.key}`);
+    });
+
+  withExamples(
+    cert.command('show').description('show what is in certificates'),
+    'quorate cert show certs/ca.crt certs/db1.example.com.crt',
+  )
+    .argument('<FILE...>', 'files in PEM')
+    .addHelpText('after', `\n${EXIT_HELP}`)
+    .action((files: readonly string[]) => {
+      for (const file of files) describe(file).forEach((line) => deps.print(line));
+    });
+}
+
+/** With the date, so that an old and a new CA can be told apart. */
+function defaultName(): string {
+  return `Quorate CA ${new Date().toISOString().slice(0, 10)}`;
+}
+
+/** Collects the words of an argument that may be repeated. */
+function hostNames(word: string, before: readonly string[] | undefined): readonly string[] {
+  if (isIP(word) === 0 && !HOST.test(word)) {
+    throw new InvalidArgumentError('Expected a host name or an IP address, without a port.');
+  }
+  return [...(before ?? []), word];
+}
+
+function clientName(word: string): string {
+  if (NAME.test(word)) return word;
+  throw new InvalidArgumentError('Expected a name of letters, digits and . _ @ -');
+}
+
+function readAuthority(dir: string): KeyAndCertificate {
+  return { cert: read(path.join(dir, 'ca.crt')), key: read(path.join(dir, 'ca.key')) };
+}
+
+function read(file: string): string {
+  try {
+    return readFileSync(file, 'utf8');
+  } catch {
+    throw new QuorateError('INVALID_ARGUMENT', `there is no file ${file} that this user may read`, {
+      next: '`quorate cert ca` makes a CA; --dir DIR names the folder of yours',
+    });
+  }
+}
+
+/** The key is readable for this user alone. Both files are written before either takes its place. */
+function write(
+  dir: string,
+  name: string,
+  { cert, key }: KeyAndCertificate,
+  overwrite: boolean,
+): KeyAndCertificate {
+  const files = { cert: path.join(dir, `${name}.crt`), key: path.join(dir, `${name}.key`) };
+  const existing = [files.cert, files.key].find((file) => existsSync(file));
+  if (existing !== undefined && !overwrite) {
+    throw new QuorateError('REFUSED', `${existing} exists already`, {
+      next: 'give --overwrite to replace it, or another --dir',
+    });
+  }
+  mkdirSync(dir, { recursive: true });
+  writeFileSync(`${files.key}.new`, key, { mode: 0o600 });
+  writeFileSync(`${files.cert}.new`, cert);
+  renameSync(`${files.key}.new`, files.key);
+  renameSync(`${files.cert}.new`, files.cert);
+  return files;
+}
+
+function describe(file: string): string[] {
+  const found = read(file).match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+  if (found.length === 0) {
+    throw new QuorateError('INVALID_ARGUMENT', `${file} holds no certificate in PEM`, {
+      next: 'name the file that ends with .crt or .pem, and not the key',
+    });
+  }
+  return found.flatMap((pem) => {
+    const { subject, issuer, subjectAltName, validTo, ca, fingerprint256 } = new X509Certificate(pem);
+    return [
+      `${file}: ${oneLine(subject)}${ca ? ', a CA' : ''}`,
+      `  for      ${subjectAltName ?? (ca ? 'signing certificates' : 'a client')}`,
+      `  from     ${oneLine(issuer)}`,
+      `  until    ${validTo}`,
+      `  SHA-256  ${fingerprint256}`,
+    ];
+  });
+}
+
+function oneLine(name: string): string {
+  return name.replaceAll('\n', ', ');
+}

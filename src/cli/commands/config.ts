@@ -1,0 +1,129 @@
+/**
+ * `quorate config`: reads and changes settings of the whole cluster while it runs, and checks the settings of a
+ * node here.
+ */
+import type { Command } from 'commander';
+
+import type { ConfigRequest, ConfigResponse } from '../../ports/index.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
+import { EXIT_HELP } from '../runtime/exit-codes.js';
+
+type Setting = ConfigResponse['settings'][number];
+
+export function define(config: Command, { cluster, deps }: CommandSetup): void {
+  cluster.define(
+    config.command('list').description('show all settings: their values, and what they accept'),
+    showAll,
+    { examples: ['quorate config list'] },
+  );
+  cluster
+    .define(
+      config.command('get').description('show one setting, or all of them'),
+      (run, name: string | undefined) =>
+        name === undefined ? showAll(run) : showOne(run, { action: 'get', name, value: '' }),
+      { examples: ['quorate config get replicas'] },
+    )
+    .argument('[NAME]');
+  cluster
+    .define(
+      config.command('set').description('change a setting on every node'),
+      (run, name: string, value: string) => changeOne(run, { action: 'set', name, value }),
+      {
+        examples: [
+          'quorate config set repair.afterMs 10m',
+          'quorate config set moves.bytesPerSecondMax 16MiB',
+        ],
+        asks: true,
+      },
+    )
+    .argument('<NAME>')
+    .argument('<VALUE>');
+  cluster
+    .define(
+      config.command('reset').description('set a setting back to its default'),
+      (run, name: string) => changeOne(run, { action: 'reset', name, value: '' }),
+      { examples: ['quorate config reset repair.afterMs'], asks: true },
+    )
+    .argument('<NAME>');
+  withExamples(config.command('check'), 'quorate config check --config /etc/quorate.yaml')
+    .description("check a node's settings here: quorate.yaml, the environment, the data directory")
+    .option('--config <FILE>', 'settings file (default: ./quorate.yaml, if there is one)')
+    .option('--json', 'print as JSON')
+    .addHelpText('after', `\n${EXIT_HELP}`)
+    .action(async ({ config: file, json }: { config?: string; json?: boolean }) => {
+      // The schema of settings takes longer to load than most commands take.
+      const { printSettings } = await import('../runtime/print-settings.js');
+      await printSettings(deps, { flags: new Map(), configPath: file ?? null }, json);
+    });
+}
+
+async function showAll(run: CommandRun): Promise<void> {
+  const { settings } = await run.call('config', { action: 'list', name: '', value: '' });
+  const lines = settings.flatMap((setting) => [
+    describe(setting),
+    `    ${setting.help}; accepts ${setting.accepts}`,
+  ]);
+  run.print({ settings }, lines);
+}
+
+/**
+ * Settings whose change may delete data. Each function says what is lost; null: nothing, or the change will be
+ * refused.
+ */
+const LOSSES: ReadonlyMap<string, (now: Setting, request: ConfigRequest) => Promise<string | null>> = new Map(
+  [
+    ['replicas', lossOfCopies],
+    ['memory.max', lossOfItems],
+    ['memory.maxItems', lossOfItems],
+  ],
+);
+
+/** Asks for confirmation where data may be lost. */
+async function changeOne(run: CommandRun, request: ConfigRequest): Promise<void> {
+  const { name } = request;
+  const loss = LOSSES.get(name);
+  if (loss !== undefined) {
+    const { settings } = await run.call('config', { action: 'get', name, value: '' });
+    const danger = settings[0] === undefined ? null : await loss(settings[0], request);
+    if (danger !== null) await run.confirm(danger);
+  }
+  await showOne(run, request);
+}
+
+function lossOfCopies(
+  { value: now, isDefault }: Setting,
+  { action, value }: ConfigRequest,
+): Promise<string | null> {
+  const copies = Number(value);
+  let loss: string | null = null;
+  // Only the cluster knows the number that was given to `init`. It may be lower than the present one.
+  if (action === 'reset')
+    loss = isDefault ? null : `each shard gets as many copies as at \`init\`, instead of ${now}`;
+  else if (copies >= 1 && copies < Number(now))
+    loss = `each shard keeps ${copies} of its ${now} copies, and drops the others`;
+  return Promise.resolve(loss);
+}
+
+/** A limit may evict items if it is lower than before. How much the nodes hold is not known here. */
+async function lossOfItems(
+  { value: now }: Setting,
+  { action, name, value }: ConfigRequest,
+): Promise<string | null> {
+  if (action === 'reset') return null;
+  const { parseByteSize, readClusterSetting } = await import('../../settings/index.js');
+  const wanted = readClusterSetting(name, value);
+  // A number of items parses as a number of bytes.
+  const limit = wanted.ok ? parseByteSize(wanted.value) : null;
+  if (limit === null || limit >= (parseByteSize(now) ?? Infinity)) return null;
+  return `${name} ${value}, ${now} before: what the nodes hold beyond it is evicted`;
+}
+
+async function showOne(run: CommandRun, request: ConfigRequest): Promise<void> {
+  const { settings } = await run.call('config', request);
+  run.print(settings[0], settings.map(describe));
+}
+
+function describe({ name, value, isDefault }: Setting): string {
+  return `${name} = ${value}${isDefault ? ' (default)' : ''}`;
+}

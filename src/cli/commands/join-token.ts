@@ -1,0 +1,82 @@
+/** `quorate join-token`: makes a token with which servers may join a cluster, or found one. */
+import { randomBytes } from 'node:crypto';
+import { renameSync, rmSync, writeFileSync } from 'node:fs';
+import { InvalidArgumentError, type Command } from 'commander';
+
+import { QuorateError } from '../../base/index.js';
+import {
+  encodeTokenId,
+  formatJoinToken,
+  SECRET_KEY_BYTES,
+  TOKEN_NONCE_BYTES,
+  TOKEN_VALID_MS_MAX,
+} from '../../codec/index.js';
+import type { ControlMethods } from '../../ports/index.js';
+import { parseDurationMs } from '../../settings/index.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+
+const VALID_MS = 3_600_000;
+const HELP = `
+Give the token to a new server by --join-token-file FILE, or in QUORATE_JOIN_TOKEN. Any number of servers
+can join with it until it expires, so keep it like a password. Members need no token to start again.
+Servers on 127.0.0.1, and servers with certificates of nodes, need none at all.`;
+
+interface TokenOptions {
+  readonly ttl?: number;
+  readonly newCluster?: boolean;
+  readonly out?: string;
+}
+
+export function define(command: Command, { cluster }: CommandSetup): void {
+  cluster
+    .define(command, makeToken, {
+      examples: [
+        'quorate join-token --endpoint 10.0.0.1:7600 --out join-token',
+        'quorate join-token --new-cluster --out join-token  # before `quorate init`',
+      ],
+    })
+    .option('--ttl <DURATION>', 'time until the token expires: 10m, 24h (default: 1h)', validMs)
+    .option('--new-cluster', 'ask no node: make the token that all first servers of a new cluster share')
+    .option('--out <FILE>', 'write it to a file that only this user may read, and not to standard output')
+    .addHelpText('after', HELP);
+}
+
+async function makeToken(run: CommandRun, { ttl = VALID_MS, newCluster, out }: TokenOptions): Promise<void> {
+  const { token, expiresMs } =
+    newCluster === true ? drawToken(ttl) : await run.call('joinToken', { validMs: ttl });
+  const expires = new Date(expiresMs).toISOString();
+  if (out === undefined) run.print({ token, expires }, [token]);
+  else {
+    write(out, token);
+    run.print({ file: out, expires }, [`${out}: a join token, valid until ${expires}`]);
+  }
+}
+
+function drawToken(validForMs: number): ControlMethods['joinToken']['response'] {
+  const expiresMs = Date.now() + validForMs;
+  const id = encodeTokenId(null, expiresMs, randomBytes(TOKEN_NONCE_BYTES));
+  return { token: formatJoinToken({ id, key: randomBytes(SECRET_KEY_BYTES) }), expiresMs };
+}
+
+/** A server may be reading the file, so it is replaced at once. */
+function write(file: string, token: string): void {
+  const temporary = `${file}.new`;
+  try {
+    rmSync(temporary, { force: true });
+    writeFileSync(temporary, `${token}\n`, { mode: 0o600, flag: 'wx' });
+    renameSync(temporary, file);
+  } catch (error) {
+    const why = (error as NodeJS.ErrnoException).code ?? 'unknown error';
+    throw new QuorateError('INVALID_ARGUMENT', `${file} can't be written (${why})`, {
+      next: 'name a file in a folder that this user may write to',
+    });
+  }
+}
+
+function validMs(text: string): number {
+  // A bare number means seconds, as in other options.
+  const ms = parseDurationMs(/^\d+$/.test(text) ? `${text}s` : text);
+  if (ms !== null && ms >= 1 && ms <= TOKEN_VALID_MS_MAX) return ms;
+  throw new InvalidArgumentError('Expected a duration of at most a year, such as 10m or 24h.');
+}

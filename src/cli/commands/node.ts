@@ -1,0 +1,104 @@
+/** `quorate node`: the nodes of a cluster, from admission to removal. */
+import type { Command } from 'commander';
+
+import { QuorateError } from '../../base/errors/index.js';
+import { describeNodes } from '../output/cluster-text.js';
+import { describeStatus, parseStatus, wholeStatus } from '../../operations/node-status.js';
+import { idNumber } from '../runtime/arguments.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+import { EXIT } from '../runtime/exit-codes.js';
+import { requestPlan } from '../runtime/plans.js';
+
+const HELP = `
+A node joins when it is started with --join, and with a token where it needs one (\`quorate join-token\`).
+To take one away, \`drain\` it: that moves its leaders and replicas
+to other nodes, while it still forwards requests. \`remove\` drains it and then ends its membership: it can't
+come back with the same data directory.`;
+
+export function define(node: Command, { cluster }: CommandSetup): void {
+  node.addHelpText('after', HELP);
+  cluster.define(
+    node.command('list').description('show all nodes'),
+    async (run) => {
+      const { nodes } = await run.call('cluster', { forwarded: false });
+      run.print({ nodes }, describeNodes(nodes));
+    },
+    { examples: ['quorate node list --endpoint 10.0.0.1:7600,10.0.0.2:7600'], watches: true },
+  );
+  cluster
+    .define(node.command('show').description("show a node's own status, and its replicas"), showNode, {
+      examples: [
+        'quorate node show 3',
+        'quorate node show --endpoint 10.0.0.3:7600  # also without a cluster',
+      ],
+      watches: true,
+    })
+    .argument('[NODE]', 'number of the node (default: the node at the endpoint)', idNumber);
+  cluster
+    .define(node.command('can-stop').description('check that a node can stop without an outage'), canStop, {
+      examples: ['quorate node can-stop 3 && kill -TERM PID'],
+    })
+    .argument('<NODE>', 'number of the node', idNumber)
+    .addHelpText(
+      'after',
+      '\nExit codes: 0 every shard keeps its quorum without the node; 1 some shard does not.',
+    );
+  const takeIn = (name: string, summary: string, action: 'admit' | 'undrain'): Command =>
+    cluster
+      .define(
+        node.command(name).description(summary),
+        (run, id: number) => {
+          const nothingToMove = `node ${id} may have replicas`;
+          return requestPlan(run, { action, node: id }, { follows: false, nothingToMove });
+        },
+        { examples: [`quorate node ${name} 4`] },
+      )
+      .argument('<NODE>', 'number of the node', idNumber);
+  const empty = (action: 'drain' | 'remove', summary: string): Command =>
+    cluster
+      .define(
+        node.command(action).description(summary),
+        (run, id: number, { dryRun }: { readonly dryRun?: boolean }) =>
+          requestPlan(run, { action, node: id }, { follows: true, dryRun }),
+        {
+          examples: [`quorate node ${action} 3 --dry-run`, `quorate node ${action} 3`],
+          asks: true,
+          waits: 'by default',
+        },
+      )
+      .argument('<NODE>', 'number of the node', idNumber)
+      .option('--dry-run', 'only show what would be moved');
+  takeIn('add', 'admit a node that waits for it, where `admission` is manual', 'admit');
+  empty('drain', 'move leaders and replicas off a node');
+  takeIn('undrain', 'take a drained node back', 'undrain');
+  empty('remove', 'drain a node and end its membership, for good');
+}
+
+async function canStop(run: CommandRun, node: number): Promise<number> {
+  const answer = await run.call('canStop', { node });
+  const { reasons, waitingFor } = answer;
+  run.print(answer, [
+    answer.canStop
+      ? `node ${node} can stop: every shard keeps its quorum`
+      : `node ${node} can't stop without an outage`,
+    ...reasons.map((reason) => `! ${reason}`),
+    ...(waitingFor.length === 0 ? [] : [`next: wait until node ${waitingFor.join(', ')} is up and ready`]),
+  ]);
+  return answer.canStop ? EXIT.done : EXIT.failed;
+}
+
+/** The node is found without the coordinator, so that this works while there is none. */
+async function showNode(run: CommandRun, id: number | undefined): Promise<void> {
+  let status = await run.call('status', {});
+  if (id !== undefined && id !== status.nodeId) {
+    const nodes = (parseStatus(status)['nodes'] ?? []) as { id: number; grpc: string }[];
+    const node = nodes.find((other) => other.id === id);
+    if (node === undefined) {
+      const known = nodes.map((other) => other.id).join(', ') || 'none';
+      throw new QuorateError('INVALID_ARGUMENT', `there is no node ${id}; known: ${known}`);
+    }
+    status = await run.statusOfNode(id, node.grpc);
+  }
+  run.print(wholeStatus(status), describeStatus(status));
+}

@@ -1,0 +1,79 @@
+/** `quorate plan` shows and steers what the coordinator is doing, and `quorate rebalance` asks for a plan. */
+import type { Command } from 'commander';
+import { QuorateError } from '../../base/errors/index.js';
+import { alignColumns, count } from '../../operations/text.js';
+import type { PlanInfo } from '../../ports/index.js';
+import { describePlan, planData } from '../output/cluster-text.js';
+import { idNumber } from '../runtime/arguments.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+import { followToEnd, requestPlan } from '../runtime/plans.js';
+
+const PLAN_HELP = `
+Everything that moves replicas is a plan: a drain, a removal, a move by hand, a repair. The cluster carries it
+out by itself, also when no command waits for it, and keeps the last 32 plans that ended.`;
+
+export function definePlan(plan: Command, { cluster }: CommandSetup): void {
+  plan.addHelpText('after', PLAN_HELP);
+  cluster.define(
+    plan.command('list').description('show running plans, and the last that ended'),
+    async (run) => {
+      const { plans } = await run.call('cluster', { forwarded: false });
+      run.print({ plans: plans.map(planData) }, plans.length === 0 ? ['no plans'] : describePlans(plans));
+    },
+    { examples: ["quorate plan list --json | jq '.plans[].state'"], watches: true },
+  );
+  cluster
+    .define(plan.command('show').description('show every move of a plan'), showPlan, {
+      examples: ['quorate plan show 7 --wait  # follows it to its end'],
+      waits: 'on request',
+      watches: true,
+    })
+    .argument('<PLAN>', 'number of the plan', idNumber);
+  const steer = (action: 'pause' | 'resume' | 'abort', summary: string): Command =>
+    cluster
+      .define(
+        plan.command(action).description(summary),
+        (run, id: number) => requestPlan(run, { action, plan: id }, { follows: false }),
+        { examples: [`quorate plan ${action} 7`], asks: action === 'abort', waits: 'on request' },
+      )
+      .argument('<PLAN>', 'number of the plan', idNumber);
+  steer('pause', 'start no more moves; those under way continue');
+  steer('resume', 'continue a paused plan');
+  steer('abort', 'undo what can be undone, and finish the rest');
+}
+
+async function showPlan(run: CommandRun, id: number): Promise<number | void> {
+  const { plans } = await run.call('cluster', { forwarded: false });
+  const plan = plans.find((other) => other.id === id);
+  if (plan === undefined) {
+    const known = plans.map((other) => other.id).join(', ') || 'none';
+    throw new QuorateError('INVALID_ARGUMENT', `there is no plan ${id}; known: ${known}`);
+  }
+  if (run.options.wait === true) return followToEnd(run, plan);
+  run.print(planData(plan), describePlan(plan));
+}
+
+function describePlans(plans: readonly PlanInfo[]): string[] {
+  const rows = plans.map(({ id, kind, node, state, moves, note }) => [
+    String(id),
+    kind,
+    node === 0 ? '-' : String(node),
+    state,
+    `${moves.filter(({ phase }) => phase === 'done').length} of ${count(moves.length, 'move')}`,
+    note,
+  ]);
+  return alignColumns([['plan', 'kind', 'node', 'state', 'done', ''], ...rows]);
+}
+
+/** `quorate rebalance`: asks for a plan that evens out replicas and leaders. */
+export function defineRebalance(rebalance: Command, { cluster }: CommandSetup): void {
+  cluster
+    .define(
+      rebalance,
+      (run, { dryRun }: { readonly dryRun?: boolean }) =>
+        requestPlan(run, { action: 'rebalance' }, { follows: true, dryRun }),
+      { examples: ['quorate rebalance --dry-run', 'quorate rebalance'], waits: 'by default' },
+    )
+    .option('--dry-run', 'only show what would be moved');
+}

@@ -1,0 +1,178 @@
+/** `quorate rules`: sets, lists and removes rules by key prefix (docs/rules.md). */
+import type { Command } from 'commander';
+
+import { QuorateError } from '../../base/errors/index.js';
+import type { StatusResponse } from '../../ports/index.js';
+import {
+  describeDurationMs,
+  describeRule,
+  readRule,
+  RULE_SETTING,
+  rulesOf,
+  type PrefixRule,
+  type RuleReport,
+} from '../../settings/rules/index.js';
+import { ruleArguments, ruleReportsOf, usageOf } from '../../operations/node-status.js';
+import { alignColumns, bytesText, count } from '../../operations/text.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+
+interface SetOptions {
+  readonly ttl?: string;
+  readonly maxMemory?: string;
+  readonly maxDisk?: string;
+  readonly evict?: string;
+}
+
+const PATTERN_HELP = "a prefix and *, in quotes: 'session:*'";
+const SET_HELP = `
+A rule holds for existing keys too, in all databases. It replaces the whole rule with the same pattern.
+Each shard gets its part of --max-memory. At that limit writes are refused, unless --evict lets keys go.
+With --max-disk the least used keys go to disk when the prefix or the node has no more memory, and come back when they
+are used. Writes are then refused, or keys evicted, only when that limit is reached too (docs/cold-tier.md).`;
+
+export function define(rules: Command, { cluster }: CommandSetup): void {
+  cluster.define(
+    rules.command('list').description('show all rules, and the memory that their keys use'),
+    list,
+    {
+      examples: ['quorate rules list'],
+      watches: true,
+    },
+  );
+  cluster
+    .define(rules.command('set').description('make or replace the rule for a prefix'), set, {
+      examples: [
+        "quorate rules set 'tenant7:*' --max-memory 1gb",
+        "quorate rules set 'session:*' --ttl 30m --max-memory 1gb --evict lru",
+        "quorate rules set 'lock:*' --evict never",
+        "quorate rules set 'page:*' --max-memory 1gb --max-disk 20gb --evict lfu",
+      ],
+      asks: true,
+    })
+    .argument('<PATTERN>', PATTERN_HELP)
+    .option('--ttl <TIME>', 'longest time to live, also of keys that are written without one')
+    .option('--max-memory <SIZE>', 'most memory for these keys in the whole cluster, without copies')
+    .option(
+      '--max-disk <SIZE>',
+      'let as much go to disk when memory has no room; whole cluster, without copies',
+    )
+    .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among the keys that expire)')
+    .addHelpText('after', SET_HELP);
+  cluster
+    .define(
+      rules.command('remove').description('remove a rule; its keys stay, with their expiries'),
+      remove,
+      {
+        examples: ["quorate rules remove 'session:*'"],
+      },
+    )
+    .argument('<PATTERN>', PATTERN_HELP);
+}
+
+async function readRules(run: CommandRun): Promise<PrefixRule[]> {
+  const { settings } = await run.call('config', { action: 'list', name: RULE_SETTING, value: '' });
+  return rulesOf(settings);
+}
+
+async function set(
+  run: CommandRun,
+  pattern: string,
+  { ttl, maxMemory, maxDisk, evict }: SetOptions,
+): Promise<void> {
+  const given = Object.entries({ ttl, 'max-memory': maxMemory, 'max-disk': maxDisk, evict }).filter(
+    ([, value]) => value !== undefined,
+  );
+  const read = readRule(pattern, given.map((option) => option.join('=')).join(' '));
+  if (!read.ok)
+    throw new QuorateError('INVALID_ARGUMENT', read.problem, {
+      next: '`quorate rules set --help` has examples',
+    });
+  const { rule } = read;
+  const former = (await readRules(run)).find((other) => other.pattern === pattern);
+  const losses = lossesOf(rule, former);
+  if (losses.length > 0)
+    await run.confirm(`keys that match ${pattern}, existing ones too, ${losses.join(' and ')}`);
+  await run.call('config', { action: 'set', name: RULE_SETTING + pattern, value: describeRule(rule) });
+  run.print(rule, [
+    `set ${ruleArguments(rule)}`,
+    ...(former === undefined ? [] : [`was ${ruleArguments(former)}`]),
+  ]);
+}
+
+/** How the rule may delete keys that the former one kept. */
+function lossesOf(
+  { ttlMs, maxMemoryBytes, maxDiskBytes, evict }: PrefixRule,
+  former: PrefixRule | undefined,
+): string[] {
+  const losses: string[] = [];
+  if (ttlMs !== null && ttlMs < (former?.ttlMs ?? Infinity))
+    losses.push(`expire within ${describeDurationMs(ttlMs)}`);
+  const isLower =
+    (maxMemoryBytes ?? Infinity) < (former?.maxMemoryBytes ?? Infinity) ||
+    (maxDiskBytes ?? 0) < (former?.maxDiskBytes ?? 0);
+  const evictsMore = evict === null ? former?.evict === 'never' : evict !== former?.evict || isLower;
+  if (evict !== 'never' && evictsMore) losses.push('may be evicted');
+  return losses;
+}
+
+async function remove(run: CommandRun, pattern: string): Promise<void> {
+  const rule = (await readRules(run)).find((other) => other.pattern === pattern);
+  if (rule === undefined)
+    throw new QuorateError('INVALID_ARGUMENT', `there is no rule for "${pattern}"`, {
+      next: '`quorate rules list` shows the rules',
+    });
+  await run.call('config', { action: 'reset', name: RULE_SETTING + pattern, value: '' });
+  run.print(rule, [`removed ${ruleArguments(rule)}`]);
+}
+
+async function list(run: CommandRun): Promise<void> {
+  const stored = await readRules(run);
+  const cluster = await run.call('cluster', { forwarded: false });
+  // The first of them is the meta group.
+  const shards = cluster.shards.length - 1;
+  if (stored.length === 0)
+    return run.print({ shards, rules: [] }, ['there are no rules: `quorate rules set` makes one']);
+  const nodes = cluster.nodes.filter(({ state, isAlive }) => isAlive && state !== 'removed');
+  const reports = ruleReportsOf(
+    await Promise.all(nodes.map(({ id, addresses }) => statusOf(run, id, addresses.grpc))),
+  );
+  const rules = stored.map((rule) => usageOf(rule, reports));
+  const hasTier = rules.some(({ maxDiskBytes, coldKeys }) => maxDiskBytes !== null || coldKeys > 0);
+  const ofTier = hasTier ? ['DISK LIMIT', 'ON DISK', 'COLD KEYS'] : [];
+  const head = ['PATTERN', 'TTL', 'EVICT', 'LIMIT', 'USED', 'KEYS', ...ofTier, 'FULLEST SHARD', 'STATE'];
+  run.print({ shards, rules }, alignColumns([head, ...rules.map((rule) => rowOf(rule, shards, hasTier))]));
+}
+
+async function statusOf(run: CommandRun, id: number, address: string): Promise<StatusResponse | null> {
+  try {
+    return await run.statusOfNode(id, address);
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    run.printNote(`the shards that node ${id} leads are not counted: ${error.message}`);
+    return null;
+  }
+}
+
+function rowOf(rule: RuleReport, shards: number, hasTier: boolean): string[] {
+  const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards } = rule;
+  const progress =
+    appliedShards < shards ? `counted in ${appliedShards} of ${count(shards, 'shard')}` : 'in force';
+  return [
+    rule.pattern,
+    ttlMs === null ? '-' : describeDurationMs(ttlMs),
+    rule.evict ?? '-',
+    maxMemoryBytes === null ? '-' : bytesText(maxMemoryBytes),
+    bytesText(rule.usedBytes),
+    String(rule.keys),
+    ...(hasTier
+      ? [
+          maxDiskBytes === null ? '-' : bytesText(maxDiskBytes),
+          bytesText(rule.diskBytes),
+          String(rule.coldKeys),
+        ]
+      : []),
+    (maxMemoryBytes ?? maxDiskBytes) === null ? '-' : `${Math.round(100 * rule.fullestShardRatio)} %`,
+    fullShards > 0 ? `full in ${count(fullShards, 'shard')}` : progress,
+  ];
+}

@@ -1,0 +1,361 @@
+/** `quorate shard`: where the shards are, which nodes lead them, and actions on single shards. */
+import { InvalidArgumentError, type Command } from 'commander';
+import { QuorateError } from '../../base/errors/index.js';
+import { unlessInterrupted } from '../../operations/cluster.js';
+import { parseStatus } from '../../operations/node-status.js';
+import { alignColumns, indent } from '../../operations/text.js';
+import type {
+  CheckpointResponse,
+  CheckpointRow,
+  ReplicaVerdict,
+  ShardInfo,
+  VerifyResponse,
+} from '../../ports/index.js';
+import { describeShards } from '../output/cluster-text.js';
+import { countBetween, idNumber } from '../runtime/arguments.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { ClusterCommands, CommandSetup } from '../runtime/command-setup.js';
+import { EXIT } from '../runtime/exit-codes.js';
+import { requestPlan } from '../runtime/plans.js';
+import { ShardProgress } from '../runtime/progress.js';
+
+const SHARD_MAX = 16_384;
+/** The node waits `--timeout` for the replicas; the command waits this much longer for the node's answer. */
+const ANSWER_MS = 2_000;
+
+const EACH_SHARD = { timeoutMs: 60_000, timeoutHelp: 'how long each shard may take' };
+
+const shardNumber = countBetween(1, SHARD_MAX);
+
+function shardOrAll(text: string): number | 'all' {
+  if (text === 'all') return 'all';
+  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('Expected the number of a shard, or all.');
+  return shardNumber(text);
+}
+
+/** Numbers of the shards. All of them are those that the asked node knows: that works without a coordinator. */
+async function shardsOf(run: CommandRun, which: number | 'all'): Promise<number[]> {
+  if (which !== 'all') return [which];
+  const { shards = [] } = parseStatus(await run.call('status', {})) as { shards?: { id: number }[] };
+  if (shards.length === 0) throw new QuorateError('NOT_INITIALISED', 'the node knows no shards yet');
+  return shards.map(({ id }) => id);
+}
+
+/** `quorate shard`: where the shards are, who leads them, and what can be done with a single one. */
+export function define(shard: Command, { cluster }: CommandSetup): void {
+  cluster.define(
+    shard.command('list').description('show all shards: their leaders, and where their replicas are'),
+    async (run) => {
+      const { shards } = await run.call('cluster', { forwarded: false });
+      run.print({ shards }, describeShards(shards));
+    },
+    { examples: ['quorate shard list --watch'], watches: true },
+  );
+  cluster
+    .define(shard.command('show').description('show one shard'), showShard, {
+      examples: ['quorate shard show 5'],
+      watches: true,
+    })
+    .argument('<SHARD>', 'number of the shard', shardNumber);
+  cluster
+    .define(
+      shard.command('migrate').description('move a replica from one node to another, while clients write'),
+      (run, group: number, { from, to, dryRun }: { from: number; to: number; dryRun?: boolean }) =>
+        requestPlan(run, { action: 'migrate', group, from, to }, { follows: true, dryRun }),
+      { examples: ['quorate shard migrate 5 --from 1 --to 4'], waits: 'by default' },
+    )
+    .argument('<SHARD>', 'number of the shard', shardNumber)
+    .requiredOption('--from <NODE>', 'the node that has the replica', idNumber)
+    .requiredOption('--to <NODE>', 'the node that gets it', idNumber)
+    .option('--dry-run', 'only show what would be moved');
+  cluster
+    .define(
+      shard.command('transfer').description('transfer the leadership to another replica'),
+      async (run, group: number, { to = 0 }: { to?: number }) => {
+        const answer = await run.call('transfer', { group, node: to, forwarded: false });
+        run.print(answer, [`node ${answer.leader} leads shard ${group}, after ${answer.tookMs} ms`]);
+      },
+      { examples: ['quorate shard transfer 5 --to 2'] },
+    )
+    .argument('<SHARD>', 'number of the shard', shardNumber)
+    .option('--to <NODE>', 'the node that is to lead (default: the one whose log is longest)', idNumber);
+  cluster
+    .define(
+      shard
+        .command('recover')
+        .description('continue from one replica, when most of the others are lost for good'),
+      (run, group: number, { from, dryRun }: { from: number; dryRun?: boolean }) =>
+        requestPlan(run, { action: 'recover', group, replica: from }, { follows: true, dryRun }),
+      {
+        examples: ['quorate shard recover 5 --from 2 --dry-run', 'quorate shard recover 5 --from 2'],
+        asks: true,
+        waits: 'by default',
+      },
+    )
+    .argument('<SHARD>', 'number of the shard', shardNumber)
+    .requiredOption('--from <REPLICA>', 'the replica to continue from: quorate shard show', idNumber)
+    .option('--dry-run', 'only show which replicas answer, and what would be lost');
+  defineSkip(shard.command('skip'), cluster);
+  defineVerify(shard.command('verify'), cluster);
+  defineCheckpoint(shard.command('checkpoint'), cluster);
+}
+
+async function showShard(run: CommandRun, id: number): Promise<void> {
+  const { shards } = await run.call('cluster', { forwarded: false });
+  const found = shards.find((other) => other.id === id);
+  if (found === undefined) {
+    const last = shards.at(-1)?.id ?? 0;
+    throw new QuorateError('INVALID_ARGUMENT', `there is no shard ${id}: there are 1 to ${last}`);
+  }
+  run.print(found, describeShard(found));
+}
+
+function describeShard({
+  id,
+  firstSlot,
+  lastSlot,
+  leader,
+  configurationVersion,
+  replicas,
+}: ShardInfo): string[] {
+  const rows = replicas.map(({ replica, node, isLearner }) => [
+    String(replica),
+    String(node),
+    isLearner ? 'learner' : node === leader ? 'leader' : 'voter',
+  ]);
+  return [
+    `shard ${id}: slots ${firstSlot} to ${lastSlot}, configuration ${configurationVersion}`,
+    ...alignColumns([['replica', 'node', 'role'], ...rows]),
+  ];
+}
+
+const SKIP_HELP = `
+Use this when a bug makes every replica of a shard halt at the same request. \`quorate doctor\` prints the
+full command. The request has no effect, and the other requests in its entry run normally. The command is
+rejected if a replica has applied the request, or may have.
+If the replicas halted right after an upgrade, go back to the old build instead: it may have applied and
+acknowledged the request.`;
+
+interface SkipOptions {
+  readonly entry: number;
+  readonly request: number;
+  readonly withoutNode?: readonly number[];
+  readonly dryRun?: boolean;
+}
+
+/** `quorate shard skip`: turns a request that no replica can apply into an error. */
+function defineSkip(skip: Command, cluster: ClusterCommands): void {
+  skip.description('turn a request that no replica can apply into an error');
+  cluster
+    .define(
+      skip,
+      (run, group: number, { entry, request, withoutNode = [], dryRun }: SkipOptions) =>
+        requestPlan(
+          run,
+          { action: 'skip', group, index: entry, position: request, withoutNodes: withoutNode },
+          { follows: false, dryRun, nothingToMove: `shard ${group} continues without the request` },
+        ),
+      { examples: ['quorate shard skip 5 --entry 1234 --request 0'], asks: true },
+    )
+    .argument('<SHARD>', 'number of the shard', shardNumber)
+    .requiredOption('--entry <INDEX>', 'index of the log entry', countBetween(1, Number.MAX_SAFE_INTEGER))
+    .requiredOption('--request <POSITION>', 'position in the entry, from 0', countBetween(0, 2 ** 32 - 1))
+    .option('--without-node <NODES>', 'give up the replicas on these lost nodes, such as 2,3', (text) =>
+      text.split(',').map(idNumber),
+    )
+    .option('--dry-run', 'only check whether the request can be skipped')
+    .addHelpText('after', SKIP_HELP);
+}
+
+const VERIFY_HELP = `
+The shard's leader appends a mark to its log. Every replica, learners too, reports the hash of its state at the
+mark, and hashes all its items again from memory, in small slices beside its other work. Verdicts on replicas:
+  equal        the same state as most replicas, and its memory is sound
+  differs      another state than most replicas have
+  rotten       its memory does not hold what was written there
+  unreachable  it did not answer in time: nothing is known of it
+Exit codes: 0 every replica is equal; 1 a replica differs or is rotten, or a shard could not be asked; 5 all
+replicas that answered are equal, and others did not answer.`;
+
+/**
+ * `quorate shard verify`: checks that the replicas of a shard have the same state, and that their memory is
+ * sound.
+ */
+function defineVerify(verify: Command, cluster: ClusterCommands): void {
+  verify.description('compare the replicas of a shard, and check their memory');
+  cluster
+    .define(
+      verify,
+      async (run, which: number | 'all') => {
+        const answers: VerifyResponse[] = [];
+        const shards = await shardsOf(run, which);
+        const progress = new ShardProgress(run, shards.length);
+        for (const group of shards) {
+          const asked = verifyOne(run, group, which === 'all');
+          const answer = await progress.next(
+            unlessInterrupted(run.deps.tty, asked, () => verifyInterrupted(group)),
+          );
+          if (typeof answer === 'string') run.printNote(answer);
+          else {
+            answers.push(answer);
+            run.printLines(describeVerified(answer));
+          }
+        }
+        const isAsked = answers.length === shards.length;
+        const isGood = isAsked && answers.every(isEqual);
+        run.printData({
+          equal: isGood,
+          complete: isAsked && answers.every(({ replicas }) => replicas.every(hasAnswered)),
+          shards: answers.map(({ group, ...rest }) => ({ id: group, ...rest })),
+        });
+        if (isGood) return EXIT.done;
+        return isAsked && !answers.some(isUnequal) ? EXIT.unreachable : EXIT.failed;
+      },
+      { ...EACH_SHARD, examples: ['quorate shard verify 5', 'quorate shard verify all --json'] },
+    )
+    .argument('[SHARD]', 'number of the shard, or all', shardOrAll, 'all')
+    .addHelpText('after', VERIFY_HELP);
+}
+
+/**
+ * With `isOneOfAll` a shard that can't be verified, for want of a leader, gives a line that says so instead of
+ * an error.
+ */
+async function verifyOne(
+  run: CommandRun,
+  group: number,
+  isOneOfAll: boolean,
+): Promise<VerifyResponse | string> {
+  const { timeoutMs } = run;
+  try {
+    return await run.call('verify', { group, timeoutMs }, timeoutMs + ANSWER_MS);
+  } catch (error) {
+    if (!isOneOfAll || !QuorateError.is(error)) throw error;
+    return `shard ${group}: not verified: ${error.message} (${error.code})`;
+  }
+}
+
+function verifyInterrupted(group: number): QuorateError {
+  const what = `interrupted: the replicas of shard ${group} finish the comparison by themselves, which changes nothing`;
+  return new QuorateError('OUTCOME_UNKNOWN', what, {
+    next: `\`quorate shard verify ${group}\` compares them again`,
+  });
+}
+
+function isEqual({ replicas }: VerifyResponse): boolean {
+  return replicas.every(({ verdict }) => verdict === 'equal');
+}
+
+/** A replica that answered differs or is rotten. */
+function isUnequal({ replicas }: VerifyResponse): boolean {
+  return replicas.some((replica) => hasAnswered(replica) && replica.verdict !== 'equal');
+}
+
+function hasAnswered({ verdict }: ReplicaVerdict): boolean {
+  return verdict !== 'unreachable';
+}
+
+/** `equal at index 77` or `NOT equal at index 77`, and which replicas did not answer. */
+function summaryOf(answer: VerifyResponse): string {
+  const { index, differsFrom, replicas } = answer;
+  const silent = replicas.filter((replica) => !hasAnswered(replica));
+  const since = differsFrom === 0 ? '' : `, different from index ${differsFrom} on`;
+  const compared = `${isUnequal(answer) ? 'NOT equal' : 'equal'} at index ${index}${since}`;
+  if (silent.length === 0) return compared;
+  const number = silent.length === 1 ? 'one replica' : `${silent.length} replicas`;
+  const names = silent.map(({ replica, node }) => `replica ${replica} on node ${node}`).join(', ');
+  const others = silent.length === replicas.length ? 'nothing was compared' : `the others are ${compared}`;
+  return `${number} did not answer (${names}); ${others}`;
+}
+
+function describeVerified(answer: VerifyResponse): string[] {
+  const { group, replicas } = answer;
+  const rows = replicas.map((row) => [
+    String(row.replica),
+    String(row.node),
+    row.isLearner ? 'learner' : 'voter',
+    row.verdict,
+    row.hash === '' ? '-' : row.hash,
+    row.rehashedIndex === 0 ? '-' : String(row.items),
+    row.detail,
+  ]);
+  const header = ['replica', 'node', 'role', 'verdict', 'hash', 'items', ''];
+  return [`shard ${group}: ${summaryOf(answer)}`, ...indent(alignColumns([header, ...rows]))];
+}
+
+const CHECKPOINT_HELP = `
+Every replica of the shard, learners too, writes a checkpoint of its state, beside its other work and one at a
+time on a node. A restart then replays only the log behind it, and the log before the older of two checkpoints
+can be deleted. Outcomes:
+  written      a new checkpoint is on disk
+  current      the newest one held everything already
+  empty        nothing was ever applied: there is nothing to write
+  refused      the replica can't write one; the last column says why
+  unreachable  it did not answer in time; it may still be writing
+Exit codes: 0 no replica refused or was unreachable; 1 one did or was.`;
+
+/** `quorate shard checkpoint`: lets every replica of a shard write its state to disk now. */
+function defineCheckpoint(checkpoint: Command, cluster: ClusterCommands): void {
+  checkpoint.description('let all replicas of a shard write a checkpoint now');
+  cluster
+    .define(
+      checkpoint,
+      async (run, which: number | 'all') => {
+        const { timeoutMs } = run;
+        const answers: CheckpointResponse[] = [];
+        const shards = await shardsOf(run, which);
+        const progress = new ShardProgress(run, shards.length);
+        for (const group of shards) {
+          const answer = await progress.next(
+            run.call('checkpoint', { group, timeoutMs }, timeoutMs + ANSWER_MS, () =>
+              checkpointInterrupted(group),
+            ),
+          );
+          answers.push(answer);
+          run.printLines(describeCheckpoints(answer));
+        }
+        const isDone = answers.every(({ replicas }) => replicas.every(isGood));
+        run.printData({
+          done: isDone,
+          shards: answers.map(({ group, ...rest }) => ({ id: group, ...rest })),
+        });
+        return isDone ? EXIT.done : EXIT.failed;
+      },
+      {
+        ...EACH_SHARD,
+        examples: ['quorate shard checkpoint all  # before all nodes are stopped: they start sooner'],
+      },
+    )
+    .argument('<SHARD>', 'number of the shard, or all', shardOrAll)
+    .addHelpText('after', CHECKPOINT_HELP);
+}
+
+function checkpointInterrupted(group: number): QuorateError {
+  const what = `interrupted: the nodes finish the checkpoints of shard ${group}, and begin none of another shard`;
+  return new QuorateError('OUTCOME_UNKNOWN', what, {
+    next: `\`quorate shard checkpoint ${group}\` shows whether they are written`,
+  });
+}
+
+function isGood({ outcome }: CheckpointRow): boolean {
+  return outcome !== 'refused' && outcome !== 'unreachable';
+}
+
+function describeCheckpoints({ group, replicas }: CheckpointResponse): string[] {
+  const good = replicas.filter(isGood).length;
+  const rows = replicas.map((row) => [
+    String(row.replica),
+    String(row.node),
+    row.isLearner ? 'learner' : 'voter',
+    row.outcome,
+    row.index === 0 ? '-' : String(row.index),
+    row.bytes === 0 ? '-' : String(row.bytes),
+    row.outcome === 'written' ? `${row.tookMs} ms` : '-',
+    row.detail,
+  ]);
+  const header = ['replica', 'node', 'role', 'checkpoint', 'index', 'bytes', 'took', ''];
+  return [
+    `shard ${group}: ${good} of ${replicas.length} replicas`,
+    ...indent(alignColumns([header, ...rows])),
+  ];
+}

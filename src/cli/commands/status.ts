@@ -1,0 +1,133 @@
+/** `quorate status`: the cluster in a line, what is wrong with it, its nodes, shards and running plans. */
+import type { Command } from 'commander';
+
+import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
+import { isInMemory } from '../../base/index.js';
+import type { ClusterResponse } from '../../ports/index.js';
+import { describeNodes, describeShards, isOver, planData, progressLine } from '../output/cluster-text.js';
+import { describeStatus, parseStatus } from '../../operations/node-status.js';
+import { describeOutage, outageOf, outageOfCluster, problemsOf } from '../../operations/health.js';
+import { alignColumns, count, durationText, indent } from '../../operations/text.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+import { EXIT } from '../runtime/exit-codes.js';
+import { isAccessError } from '../runtime/failures.js';
+import { membersKnownTo } from '../../operations/findings/facts.js';
+
+export function define(status: Command, { cluster }: CommandSetup): void {
+  cluster
+    .define(status, showStatus, {
+      examples: ['quorate status --watch', "quorate status --json | jq '.troubles'"],
+      watches: true,
+    })
+    .addHelpText('after', '\nFor one node alone, also while it belongs to no cluster: quorate node show.');
+}
+
+/** With more shards than this the table is left out. */
+const SHARDS_SHOWN = 32;
+/** How long a node may take to show that it is up. */
+const PROBE_MS = 3_000;
+
+/** Failures of a cluster without a coordinator. */
+const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
+  'NOT_INITIALISED',
+  'SHARD_LEADER_UNKNOWN',
+  'UNAVAILABLE',
+  'DEADLINE_EXCEEDED',
+  'OUTCOME_UNKNOWN',
+]);
+
+async function showStatus(run: CommandRun): Promise<number> {
+  let answer: ClusterResponse;
+  try {
+    answer = await run.call('cluster', { forwarded: false });
+  } catch (error) {
+    if (!QuorateError.is(error) || !NO_COORDINATOR.has(error.code)) throw error;
+    return showWithoutCoordinator(run, error);
+  }
+  const outage = outageOfCluster(answer);
+  const problems = problemsOf(answer);
+  const storage = isInMemory(answer.clusterId) ? 'memory' : 'disk';
+  run.print({ ...answer, storage, plans: answer.plans.map(planData), troubles: problems }, [
+    ...(outage === null ? [] : describeOutage(outage)),
+    summary(answer),
+    ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
+    ...describeReadOnly(answer, Date.now()),
+    ...problems.map((problem) => `! ${problem}`),
+    ...describeCluster(answer, run.deps.tty.width),
+  ]);
+  return EXIT.done;
+}
+
+/** Asks each node whether it is up. If that shows no outage, the user sees the status of the asked node, and the error. */
+async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Promise<number> {
+  const status = await run.call('status', {}, PROBE_MS).catch(() => Promise.reject(error));
+  const nodes = await Promise.all(
+    membersKnownTo(status).map(async ({ id, grpc }) => ({
+      id,
+      address: grpc,
+      isAlive: id === status.nodeId || (await answers(run, id, grpc)),
+    })),
+  );
+  const down = nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id);
+  const outage = outageOf(parseStatus(status), down);
+  if (outage === null) {
+    run.printLines(describeStatus(status));
+    throw error;
+  }
+  const rows = nodes.map(({ id, isAlive, address }) => [String(id), isAlive ? 'yes' : 'NO', address]);
+  run.print({ error: { code: error.code, message: outage.headline, next: outage.next }, nodes }, [
+    ...describeOutage(outage),
+    '',
+    `cluster ${status.clusterId}: no coordinator; as seen by node ${status.nodeId}`,
+    '',
+    ...alignColumns([['node', 'alive', 'address'], ...rows]),
+  ]);
+  return EXIT.failed;
+}
+
+async function answers(run: CommandRun, id: number, address: string): Promise<boolean> {
+  try {
+    return (await run.at(address).call('status', {}, PROBE_MS)).nodeId === id;
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    return isAccessError(error);
+  }
+}
+
+function summary({
+  clusterId,
+  clusterVersion,
+  coordinator,
+  nodes,
+  shards,
+  replicas,
+}: ClusterResponse): string {
+  const members = nodes.filter(({ state }) => state !== 'removed').length;
+  const size = `${count(members, 'node')}, ${count(shards.length - 1, 'shard')}, ${count(replicas, 'replica')} of each`;
+  return `cluster ${clusterId}: ${size}, version ${clusterVersion}, coordinated by node ${coordinator}`;
+}
+
+function describeReadOnly({ readOnly, copiedUpToMs }: ClusterResponse, nowMs: number): string[] {
+  if (readOnly === '') return [];
+  const lag = `lag ${durationText(Math.max(0, nowMs - copiedUpToMs))}`;
+  const progress = `${lag}: changes are copied up to ${new Date(copiedUpToMs).toISOString()}`;
+  return [`read-only: ${readOnly}`, ...(copiedUpToMs === 0 ? [] : [progress])];
+}
+
+function describeCluster({ nodes, shards, plans }: ClusterResponse, width: number): string[] {
+  const running = plans.filter((plan) => !isOver(plan));
+  const table =
+    shards.length <= SHARDS_SHOWN
+      ? describeShards(shards)
+      : [`${count(shards.length - 1, 'shard')}: quorate shard list shows them`];
+  return [
+    '',
+    ...describeNodes(nodes.filter(({ state }) => state !== 'removed')),
+    '',
+    ...table,
+    ...(running.length === 0
+      ? []
+      : ['', 'running plans', ...indent(running.map((plan) => progressLine(plan, { columns: width })))]),
+  ];
+}

@@ -1,0 +1,247 @@
+/**
+ * `quorate top`: rates and latencies of all nodes, computed from two reads of their metrics, or the cluster's hot and
+ * big keys.
+ */
+import type { Command } from 'commander';
+import type { NodeId } from '../../base/index.js';
+import { fieldOf, lineOf } from '../../operations/bytes-text.js';
+import { problemsOf } from '../../operations/health.js';
+import { MetricsPage } from '../../operations/metrics-page.js';
+import { alignColumns, bytesText, count, durationText } from '../../operations/text.js';
+import type { BigKey, ClusterResponse, HotKey, TopKeysResponse } from '../../ports/index.js';
+import { isOver, planData, progressLine } from '../output/cluster-text.js';
+import { countBetween } from '../runtime/arguments.js';
+import { repeat, type CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+import { silenceLines } from '../output/tables.js';
+
+const HELP = `
+ops/s: commands of clients that the node answered. p50, p99: their latency, as the upper bound of its bucket.
+leads: groups that it leads. lag: log entries that the slowest replica is behind a leader here. log p99: time to
+write and fsync the log. cold: keys and values on disk, if a rule has --max-disk. cold reads/s: reads that found them.
+
+With --keys: hot keys are estimated from a sample of the last minute, of all protocols, scripts and transactions. Big
+keys are searched in small steps while you look. Keys that you may not read are shown as (hidden).`;
+
+interface TopOptions {
+  readonly keys?: boolean;
+  readonly limit: number;
+  readonly once?: boolean;
+}
+
+export function define(top: Command, { cluster }: CommandSetup): void {
+  top
+    .option('--keys', 'show hot keys and big keys instead of nodes')
+    .option('--limit <COUNT>', 'with --keys: so many of each', countBetween(1, 100), 10)
+    .option('--once', 'look once, and end');
+  cluster
+    .define(top, watch, {
+      examples: [
+        'quorate top                                                   # until Ctrl-C',
+        'quorate top --keys                                            # the hottest and the biggest keys',
+        "quorate top --json | jq -c '[.nodes[].operationsPerSecond]'   # a line a second, for programs",
+      ],
+    })
+    .addHelpText('after', HELP);
+}
+
+const EVERY_MS = 1_000;
+
+/** Resolves to the exit code, after Ctrl-C. */
+async function watch(run: CommandRun, { keys, limit, once = false }: TopOptions): Promise<number | void> {
+  const look = keys === true ? (frame: CommandRun) => showTopKeys(frame, limit, once) : await beginLoads(run);
+  return once ? look(run) : repeat(run, EVERY_MS, look);
+}
+
+/** Reads the first pages, and returns the function that shows the loads since its last call. */
+async function beginLoads(run: CommandRun): Promise<(frame: CommandRun) => Promise<void>> {
+  let before = await readPages(run, await run.call('cluster', { forwarded: false }));
+  await run.deps.tty.sleep(EVERY_MS);
+  return async (frame) => {
+    const answer = await frame.call('cluster', { forwarded: false });
+    const now = await readPages(frame, answer);
+    show(frame, answer, before, now);
+    before = now;
+  };
+}
+
+type Pages = ReadonlyMap<NodeId, PageAt>;
+
+async function readPages({ deps }: CommandRun, { nodes }: ClusterResponse): Promise<Pages> {
+  const pages = new Map<NodeId, PageAt>();
+  const read = async (id: NodeId, address: string): Promise<void> => {
+    const page = await deps.readPage(address, '/metrics');
+    if (page !== null) pages.set(id, { atMs: deps.tty.monoMs(), metrics: new MetricsPage(page) });
+  };
+  const living = nodes.filter(({ isAlive, state }) => isAlive && state !== 'removed');
+  await Promise.all(living.map(({ id, addresses }) => read(id, addresses.http)));
+  return pages;
+}
+
+function show(run: CommandRun, answer: ClusterResponse, before: Pages, now: Pages): void {
+  const loads = [...now].map(([id, page]) => loadOf(id, before.get(id) ?? page, page));
+  loads.sort((a, b) => a.id - b.id);
+  const ids = answer.nodes.filter(({ state }) => state !== 'removed').map(({ id }) => id);
+  const plans = answer.plans.filter((plan) => !isOver(plan));
+  const problems = problemsOf(answer);
+  const rate = loads.reduce((sum, load) => sum + load.operationsPerSecond, 0);
+  run.print({ clusterId: answer.clusterId, nodes: loads, plans: plans.map(planData), troubles: problems }, [
+    `${rate} ops/s, ${count(ids.length, 'node')}, ${count(plans.length, 'plan')} running`,
+    ...problems.map((problem) => `! ${problem}`),
+    ...describeLoads(ids, loads),
+    ...plans.map((plan) => progressLine(plan, { columns: run.deps.tty.width })),
+  ]);
+}
+
+export interface PageAt {
+  readonly atMs: number;
+  readonly metrics: MetricsPage;
+}
+
+export interface NodeLoad {
+  readonly id: NodeId;
+  readonly operationsPerSecond: number;
+  readonly readsPerSecond: number;
+  readonly writesPerSecond: number;
+  /** Latency of clients' commands, as the upper bound of its bucket; 0: there were none. */
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  readonly leaders: number;
+  /** How far the slowest replica is behind a leader on this node. */
+  readonly lagEntries: number;
+  readonly memoryBytes: number;
+  /** Bytes of keys and values in the cold tier, and reads that found their key there. */
+  readonly coldBytes: number;
+  readonly coldReadsPerSecond: number;
+  /** Time to write and fsync the log, as p99. */
+  readonly logWriteMs: number;
+}
+
+export function loadOf(id: NodeId, before: PageAt, now: PageAt): NodeLoad {
+  const seconds = (now.atMs - before.atMs) / 1000;
+  // After a restart counters begin at 0 again.
+  const rate = (name: string): number =>
+    seconds <= 0 ? 0 : Math.max(0, Math.round((now.metrics.sum(name) - before.metrics.sum(name)) / seconds));
+  const latencyMs = (name: string, part: number): number =>
+    now.metrics.quantile(name, part, before.metrics) * 1000;
+  return {
+    id,
+    operationsPerSecond: rate('requests_total'),
+    readsPerSecond: rate('cache_get_total'),
+    writesPerSecond: rate('cache_put_total'),
+    p50Ms: latencyMs('request_duration_seconds', 0.5),
+    p99Ms: latencyMs('request_duration_seconds', 0.99),
+    leaders: now.metrics.sum('raft_led_groups'),
+    lagEntries: now.metrics.max('raft_replication_lag_entries'),
+    memoryBytes: now.metrics.sum('cache_bytes'),
+    coldBytes: now.metrics.sum('cold_bytes'),
+    coldReadsPerSecond: rate('cold_hits_total'),
+    logWriteMs: latencyMs('log_fsync_seconds', 0.99),
+  };
+}
+
+const HEADER = ['node', 'ops/s', 'p99', 'leads', 'lag', 'p50', 'reads/s', 'writes/s', 'memory', 'log p99'];
+/** These are shown only while there are cold keys. */
+const COLD_HEADER = ['cold', 'cold reads/s'];
+
+/** The most important columns first: a narrow terminal cuts the others off. */
+export function describeLoads(ids: readonly NodeId[], loads: readonly NodeLoad[]): string[] {
+  const hasCold = loads.some(({ coldBytes }) => coldBytes > 0);
+  const rows = ids.map((id) => {
+    const load = loads.find((other) => other.id === id);
+    if (load === undefined) return [String(id), 'silent'];
+    return [
+      String(id),
+      String(load.operationsPerSecond),
+      msText(load.p99Ms),
+      String(load.leaders),
+      String(load.lagEntries),
+      msText(load.p50Ms),
+      String(load.readsPerSecond),
+      String(load.writesPerSecond),
+      bytesText(load.memoryBytes),
+      msText(load.logWriteMs),
+      ...(hasCold ? [bytesText(load.coldBytes), String(load.coldReadsPerSecond)] : []),
+    ];
+  });
+  return alignColumns([hasCold ? [...HEADER, ...COLD_HEADER] : HEADER, ...rows]);
+}
+
+function msText(ms: number): string {
+  if (ms === 0) return '-';
+  return ms === Infinity ? '>10 s' : `${Number(ms.toPrecision(3))} ms`;
+}
+
+const KEY_LENGTH_MAX = 40;
+/** The rates of a shorter window would be inflated. */
+const WINDOW_MS_MIN = 1000;
+const SEARCH_CALLS_MAX = 200;
+
+/** `waitsForSearch`: asks until the search for big keys has gone through all keys. */
+async function showTopKeys(run: CommandRun, limit: number, waitsForSearch: boolean): Promise<void> {
+  const ask = (): Promise<TopKeysResponse> =>
+    run.call('topKeys', { limit, withBigKeys: true, forwarded: false });
+  let answer = await ask();
+  for (let calls = 1; waitsForSearch && isSearching(answer) && calls < SEARCH_CALLS_MAX; calls++) {
+    run.printNote(searchText(answer));
+    answer = await ask();
+  }
+  const named = ({ key, ...row }: HotKey | BigKey): object => ({ ...fieldOf('key', key), ...row });
+  run.print({ ...answer, hot: answer.hot.map(named), big: answer.big.map(named) }, [
+    ...describeHot(answer),
+    '',
+    ...describeBig(answer),
+    ...silenceLines(answer.silentNodes),
+  ]);
+}
+
+function describeHot({ isSampling, windowMs, reads, writes, hot }: TopKeysResponse): string[] {
+  if (!isSampling) return ['hot keys: not measured; `quorate config set keys.sampling on` begins to'];
+  if (reads + writes === 0) return ['hot keys: no key was used in the last minute'];
+  const spanMs = Math.max(windowMs, WINDOW_MS_MIN);
+  const rate = (uses: number): string => {
+    const perSecond = (1000 * uses) / spanMs;
+    return perSecond.toFixed(perSecond > 0 && perSecond < 10 ? 2 : 0);
+  };
+  const title = `hot keys of the last ${durationText(spanMs)}, among ${rate(reads)} reads/s and ${rate(writes)} writes/s`;
+  if (hot.length === 0) return [`${title}: none stands out`];
+  const rows = hot.map((row) => [
+    keyText(row),
+    `${((100 * (row.reads + row.writes)) / (reads + writes)).toFixed(1)} %`,
+    ...[row.reads, row.writes, row.misses].map(rate),
+    String(row.shard),
+    bytesText(row.valueBytes),
+  ]);
+  return [
+    title,
+    ...alignColumns([['key', 'share', 'reads/s', 'writes/s', 'misses/s', 'shard', 'size'], ...rows]),
+  ];
+}
+
+function describeBig(answer: TopKeysResponse): string[] {
+  const { big, totalKeys } = answer;
+  const title = isSearching(answer) ? searchText(answer) : `big keys, among ${count(totalKeys, 'key')}`;
+  const ttlText = (expiresMs: number): string =>
+    expiresMs === 0 ? '-' : durationText(Math.max(0, expiresMs - Date.now()));
+  const rows = big.map((row) => [
+    keyText(row),
+    bytesText(row.valueBytes),
+    String(row.shard),
+    ttlText(row.expiresMs),
+  ]);
+  return rows.length === 0 ? [title] : [title, ...alignColumns([['key', 'size', 'shard', 'ttl'], ...rows])];
+}
+
+function isSearching({ searchedKeys, totalKeys }: TopKeysResponse): boolean {
+  return searchedKeys < totalKeys;
+}
+
+function searchText({ searchedKeys, totalKeys }: TopKeysResponse): string {
+  return `big keys: ${searchedKeys} of ${totalKeys} keys are searched`;
+}
+
+function keyText({ key, isHidden, database }: HotKey | BigKey): string {
+  const whole = isHidden ? '(hidden)' : lineOf(key);
+  const shown = whole.length > KEY_LENGTH_MAX ? `${whole.slice(0, KEY_LENGTH_MAX - 1)}…` : whole;
+  return database === 0 ? shown : `${shown} (database ${database})`;
+}

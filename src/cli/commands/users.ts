@@ -1,0 +1,318 @@
+/** `quorate user`, `role` and `token`, which share one control call. */
+import { InvalidArgumentError, Option, type Command } from 'commander';
+import { QuorateError } from '../../base/errors/index.js';
+import { alignColumns } from '../../operations/text.js';
+import type { UsersRequest, UsersResponse } from '../../ports/index.js';
+import { durationMs } from '../runtime/arguments.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+import { readSecret } from '../runtime/secrets.js';
+
+const NEW_PASSWORD = [
+  '--new-password-file <FILE>',
+  'file with the new password (default: QUORATE_NEW_PASSWORD, or it is asked for)',
+] as const;
+const STILL_OPEN = 'Clients still need no login. Once all of them have a user: quorate user disable default';
+
+interface UserOptions extends RightOptions {
+  readonly role?: readonly string[];
+  readonly subject?: readonly string[];
+  readonly maxConnections?: string;
+  readonly maxRequests?: string;
+  readonly maxBytes?: string;
+  readonly newPasswordFile?: string;
+  /** False after `--no-password`. */
+  readonly password?: boolean;
+  readonly keepOld?: boolean;
+}
+
+export function defineUser(user: Command, { cluster }: CommandSetup): void {
+  const named = (name: string, description: string): Command =>
+    user.command(name).description(description).argument('<NAME>', 'name of the user');
+
+  cluster.define(user.command('list').description('show all users with their rights'), listUsers, {
+    examples: ['quorate user list'],
+  });
+  cluster.define(
+    withUserOptions(named('add', 'add a user'))
+      .option(...NEW_PASSWORD)
+      .option('--no-password', 'the user logs in by tokens or certificates alone'),
+    add,
+    {
+      examples: [
+        'quorate user add alice --role admin',
+        "quorate user add shop --write 'cart:*' --read 'price:*'",
+      ],
+    },
+  );
+  cluster.define(
+    withUserOptions(
+      named('set', 'change a user: roles, patterns or subjects that are given replace the earlier ones'),
+    ),
+    async (run, name: string, options: UserOptions) => change(run, name, await userRulesOf(options)),
+    { examples: ['quorate user set shop --max-requests 5000 --max-bytes 10mb'] },
+  );
+  cluster.define(
+    named('password', "change a user's password, and close the connections that used another one")
+      .option(...NEW_PASSWORD)
+      .option('--keep-old', 'the old passwords stay valid, until this is repeated without the option'),
+    async (run, name: string, options: UserOptions) =>
+      change(run, name, [...(options.keepOld ? [] : ['resetpass']), await passwordRule(run, name, options)]),
+    { examples: ['quorate user password shop'] },
+  );
+  cluster.define(
+    named('disable', "refuse a user's logins, and close its connections"),
+    (run, name: string) => change(run, name, ['off']),
+    {
+      examples: ['quorate user disable default   # from now on every client has to log in'],
+    },
+  );
+  cluster.define(
+    named('enable', 'let a disabled user log in again'),
+    (run, name: string) => change(run, name, ['on']),
+    {
+      examples: ['quorate user enable shop'],
+    },
+  );
+  cluster.define(named('remove', 'remove a user, and close its connections'), removeUser, {
+    examples: ['quorate user remove shop'],
+    asks: true,
+  });
+}
+
+function withUserOptions(command: Command): Command {
+  command.option(
+    '--role <ROLE>',
+    'admin, operator, writer, reader, monitor, or one of your own; may be repeated',
+    repeated,
+  );
+  return withRightOptions(command)
+    .option(
+      '--subject <SUBJECT>',
+      'a certificate with this subject logs in as the user, such as CN=alice',
+      repeated,
+    )
+    .option('--max-connections <COUNT>', 'connections at each node; 0: no limit')
+    .option('--max-requests <COUNT>', 'requests a second at each node; 0: no limit')
+    .option('--max-bytes <SIZE>', 'bytes of requests and replies a second at each node; 0: no limit');
+}
+
+async function userRulesOf(options: UserOptions): Promise<string[]> {
+  const { role, subject, maxConnections: connections, maxRequests: requests, maxBytes: bytes } = options;
+  const quotas = Object.entries({ connections, requests, bytes }).filter(
+    ([, amount]) => amount !== undefined,
+  );
+  return [
+    ...(role === undefined ? [] : ['resetroles', ...role.map((name) => `role=${name}`)]),
+    ...(subject === undefined ? [] : ['resetsubjects', ...subject.map((name) => `subject=${name}`)]),
+    ...quotas.map(([name, amount]) => `${name}=${amount}`),
+    ...(await rulesOf(options)),
+  ];
+}
+
+async function passwordRule(
+  run: CommandRun,
+  name: string,
+  { newPasswordFile }: UserOptions,
+): Promise<string> {
+  const given =
+    newPasswordFile === undefined ? process.env['QUORATE_NEW_PASSWORD'] : readSecret(newPasswordFile);
+  if (given) return `>${given}`;
+  const { ask } = run.deps.tty;
+  if (ask === null) {
+    throw new QuorateError('INVALID_ARGUMENT', `there is no terminal to ask for a new password of ${name}`, {
+      next: 'give it by --new-password-file FILE, or in QUORATE_NEW_PASSWORD',
+    });
+  }
+  const password = await ask(`New password of ${name}: `, 'hidden');
+  if (password !== '' && password === (await ask('Once more: ', 'hidden'))) return `>${password}`;
+  throw new QuorateError('INVALID_ARGUMENT', 'the password is empty, or the two differ', {
+    next: 'repeat the command',
+  });
+}
+
+async function listUsers(run: CommandRun): Promise<void> {
+  const { users } = await callUsers(run, 'list');
+  run.print({ users }, await linesOf(users));
+}
+
+async function add(run: CommandRun, name: string, options: UserOptions): Promise<void> {
+  const password = options.password === false ? [] : [await passwordRule(run, name, options)];
+  const { users } = await callUsers(run, 'addUser', {
+    name,
+    rules: ['on', ...password, ...(await userRulesOf(options))],
+  });
+  await show(run, users, name);
+  const ofDefault = users.find((user) => user.name === 'default')?.rules ?? [];
+  if (ofDefault.includes('on') && ofDefault.includes('nopass')) run.printNote(STILL_OPEN);
+}
+
+async function change(run: CommandRun, name: string, rules: readonly string[]): Promise<void> {
+  await show(run, (await callUsers(run, 'changeUser', { name, rules })).users, name);
+}
+
+async function removeUser(run: CommandRun, name: string): Promise<void> {
+  await run.confirm(`user ${name} is removed with its tokens, and its connections are closed`);
+  await callUsers(run, 'removeUser', { name });
+  run.print({ removed: name }, [`user ${name} is removed`]);
+}
+
+async function show(run: CommandRun, users: UsersResponse['users'], name: string): Promise<void> {
+  const shown = users.filter((user) => user.name === name);
+  run.print(shown[0], await linesOf(shown));
+}
+
+/** `quorate role`: rights under a name, which several users can have. */
+export function defineRole(role: Command, { cluster }: CommandSetup): void {
+  const named = (name: string, description: string): Command =>
+    role.command(name).description(description).argument('<NAME>', 'name of the role');
+
+  cluster.define(role.command('list').description('show all roles with their rules'), listRoles, {
+    examples: ['quorate role list'],
+  });
+  cluster.define(withRightOptions(named('set', 'add a role, or replace its rules')), setRole, {
+    examples: ["quorate role set sessions --read 'session:*'"],
+  });
+  cluster.define(named('remove', 'remove a role that no user has'), removeRole, {
+    examples: ['quorate role remove sessions'],
+  });
+}
+
+async function listRoles(run: CommandRun): Promise<void> {
+  const { roles } = await callUsers(run, 'list');
+  run.print({ roles }, await linesOf(roles));
+}
+
+async function setRole(run: CommandRun, name: string, options: RightOptions): Promise<void> {
+  const { roles } = await callUsers(run, 'setRole', { name, rules: await rulesOf(options) });
+  const shown = roles.filter((role) => role.name === name);
+  run.print(shown[0], await linesOf(shown));
+}
+
+async function removeRole(run: CommandRun, name: string): Promise<void> {
+  await callUsers(run, 'removeRole', { name });
+  run.print({ removed: name }, [`role ${name} is removed`]);
+}
+
+const DEFAULT_TTL = '90d';
+
+/** `quorate token`: random secrets with a name and an end, by which programs log in as a user. */
+export function defineToken(token: Command, { cluster }: CommandSetup): void {
+  const named = (name: string, description: string): Command =>
+    token
+      .command(name)
+      .description(description)
+      .argument('<USER>', 'the user that it logs in as')
+      .argument('<NAME>', 'name of the token');
+
+  cluster.define(token.command('list').description('show the names and ends of all tokens'), listTokens, {
+    examples: ['quorate token list'],
+  });
+  cluster.define(
+    named('create', 'make a token and print it; it is never shown again').addOption(
+      new Option('--ttl <DURATION>', 'how long it is valid')
+        .argParser(durationMs)
+        .default(durationMs(DEFAULT_TTL), DEFAULT_TTL),
+    ),
+    create,
+    { examples: ['quorate token create shop checkout --ttl 30d'] },
+  );
+  cluster.define(named('revoke', 'end a token now, and close its connections'), revoke, {
+    examples: ['quorate token revoke shop checkout'],
+  });
+}
+
+async function listTokens(run: CommandRun): Promise<void> {
+  const { users } = await callUsers(run, 'list');
+  const tokens = users.flatMap(({ name: user, tokens: own }) =>
+    own.map(({ name, expiresMs }) => ({ user, name, expires: new Date(expiresMs).toISOString() })),
+  );
+  const rows = tokens.map(({ user, name, expires }) => [user, name, expires]);
+  run.print(
+    { tokens },
+    rows.length === 0 ? ['there are no tokens'] : alignColumns([['user', 'name', 'expires'], ...rows]),
+  );
+}
+
+async function create(
+  run: CommandRun,
+  user: string,
+  name: string,
+  { ttl }: { readonly ttl: number },
+): Promise<void> {
+  const { token } = await callUsers(run, 'createToken', { name: user, tokenName: name, lifetimeMs: ttl });
+  // Not as a line of text, which a narrow terminal would break.
+  if (run.options.json === true) run.printData({ user, name, token });
+  else run.deps.print(token);
+}
+
+async function revoke(run: CommandRun, user: string, name: string): Promise<void> {
+  await callUsers(run, 'revokeToken', { name: user, tokenName: name });
+  run.print({ user, revoked: name }, [`token ${name} of ${user} is revoked`]);
+}
+
+function callUsers(
+  run: CommandRun,
+  action: UsersRequest['action'],
+  fields: Partial<UsersRequest> = {},
+): Promise<UsersResponse> {
+  return run.call('users', { action, name: '', rules: [], tokenName: '', lifetimeMs: 0, ...fields });
+}
+
+export interface RightOptions {
+  readonly read?: readonly string[];
+  readonly write?: readonly string[];
+  readonly channel?: readonly string[];
+  readonly rules?: readonly string[];
+}
+
+/** Collects the values of an option that may be repeated. */
+function repeated(value: string, earlier: readonly string[] = []): string[] {
+  return [...earlier, value];
+}
+
+function withRightOptions(command: Command): Command {
+  return command
+    .option('--read <PATTERN>', 'keys that may be read; may be repeated', repeated)
+    .option('--write <PATTERN>', 'keys that may be read and written; may be repeated', repeated)
+    .option('--channel <PATTERN>', 'channels to publish and subscribe to; may be repeated', repeated)
+    .option(
+      '--rules <WORDS>',
+      "further rules in the words of Redis' ACL SETUSER, such as '+get -keys ~a:*'",
+      ruleWords,
+    );
+}
+
+function ruleWords(text: string): string[] {
+  const words = text.match(/\S+/g) ?? [];
+  if (words.some((word) => /^[><]/.test(word))) {
+    throw new InvalidArgumentError(
+      'Others can read a command line: set passwords by `quorate user password`.',
+    );
+  }
+  return words;
+}
+
+/** Patterns replace all earlier rules; `--rules` alone adds to them. */
+async function rulesOf({ read = [], write = [], channel = [], rules = [] }: RightOptions): Promise<string[]> {
+  const patterns = [
+    ...read.map((keys) => `%R~${keys}`),
+    ...write.map((keys) => `~${keys}`),
+    ...channel.map((name) => `&${name}`),
+  ];
+  if (patterns.length === 0) return [...rules];
+  const { DATA_COMMANDS } = await import('../../access/index.js');
+  return ['resetkeys', 'resetchannels', '-@all', ...patterns, ...DATA_COMMANDS, ...rules];
+}
+
+/** A line for each user or role: without the words that allow nothing, and with one name for the usual commands. */
+async function linesOf(all: readonly { name: string; rules: readonly string[] }[]): Promise<string[]> {
+  const { DATA_COMMANDS } = await import('../../access/index.js');
+  const describe = (rules: readonly string[]): string =>
+    rules
+      .filter((rule) => rule !== 'resetchannels' && rule !== '-@all')
+      .map((rule) => (rule.startsWith('#') ? 'password' : rule))
+      .join(' ')
+      .replace(DATA_COMMANDS.join(' '), '(commands on data)');
+  return alignColumns(all.map(({ name, rules }) => [name, describe(rules)]));
+}

@@ -1,0 +1,202 @@
+/**
+ * Asks the coordinator for a plan, confirms dangerous ones, and follows the plan to its end. The plan does not depend
+ * on the command: if the wait ends early, the error says how to find the plan again.
+ */
+import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
+import { Interrupt } from '../../operations/cluster.js';
+import { dangerOf } from '../../operations/plans.js';
+import type { AdminRequest, ManageResponse, PlanInfo } from '../../ports/index.js';
+import {
+  describePlan,
+  isMoveOver,
+  isOver,
+  planData,
+  planName,
+  progressLine,
+  sentShare,
+} from '../output/cluster-text.js';
+import type { CommandRun } from './command-run.js';
+import { EXIT } from './exit-codes.js';
+
+export interface PlanRequestOptions {
+  /** Whether the plan is followed to its end, without `--wait` and `--no-wait`. */
+  readonly follows: boolean;
+  readonly dryRun?: boolean | undefined;
+  /** What is printed when nothing has to be moved. */
+  readonly nothingToMove?: string;
+}
+
+/** Resolves to the exit code. */
+export async function requestPlan(
+  run: CommandRun,
+  request: AdminRequest,
+  options: PlanRequestOptions,
+): Promise<number> {
+  const danger = dangerOf(request);
+  const { follows, dryRun = false, nothingToMove = 'nothing has to be moved' } = options;
+  const ask = (isDry: boolean): Promise<ManageResponse> =>
+    run.call('manage', { ...request, dryRun: isDry, forwarded: false });
+  if (danger !== undefined && !dryRun) {
+    await run.confirm(danger, async () => describeAnswer(await ask(true), nothingToMove));
+  }
+  const answer = await ask(dryRun);
+  const { plan, problems, losses } = answer;
+  if (plan === null || dryRun || !(run.options.wait ?? follows)) {
+    const data = { plan: plan === null ? null : planData(plan), problems, losses };
+    run.print(data, describeAnswer(answer, nothingToMove));
+    return EXIT.done;
+  }
+  problems.forEach((problem) => run.printNote(notPossible(problem)));
+  return followToEnd(run, plan, problems);
+}
+
+/** Waits until the plan has ended, and prints how. Resolves to the exit code. */
+export async function followToEnd(
+  run: CommandRun,
+  plan: PlanInfo,
+  problems: readonly string[] = [],
+): Promise<number> {
+  const ended = await followPlan(run, plan);
+  run.print({ plan: planData(ended), problems }, [`${planName(ended)}: ${ended.state}`]);
+  return ended.state === 'done' ? EXIT.done : EXIT.failed;
+}
+
+function describeAnswer(
+  { plan, problems, losses = [] }: ManageResponse,
+  nothingToMove: string,
+): readonly string[] {
+  const moves = plan === null ? [nothingToMove] : describePlan(plan);
+  return [...moves, ...problems.map(notPossible), ...losses];
+}
+
+function notPossible(problem: string): string {
+  return `not possible: ${problem}`;
+}
+
+/** Between two polls: short at first, since some plans are done at once. */
+const FIRST_POLL_MS = 100;
+const POLL_MS_MAX = 1_000;
+/** A cluster without a coordinator soon elects another one. */
+const SILENCE_MS_MAX = 60_000;
+
+const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
+  'UNAVAILABLE',
+  'DEADLINE_EXCEEDED',
+  'OUTCOME_UNKNOWN',
+  'SHARD_LEADER_UNKNOWN',
+  'NODE_REMOVED',
+]);
+
+/** Returns the plan as it ended. */
+async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanInfo> {
+  const { tty } = run.deps;
+  const beganMs = tty.monoMs();
+  const timeoutMs = run.options.timeout ?? Infinity;
+  const progress = new PlanProgress(run);
+  let answeredMs = beganMs;
+  let pollMs = FIRST_POLL_MS;
+  let latest = plan;
+  const interrupt = new Interrupt(tty);
+  try {
+    while (!isOver(latest)) {
+      progress.show(latest);
+      await Promise.race([tty.sleep(pollMs), interrupt.came]);
+      if (interrupt.hasCome) throw stoppedWaiting(plan, 'interrupted');
+      if (tty.monoMs() - beganMs > timeoutMs)
+        throw stoppedWaiting(plan, `not done within ${timeoutMs / 1000} s`);
+      pollMs = Math.min(POLL_MS_MAX, pollMs * 2);
+      const found = await findPlan(run, plan.id);
+      if (found !== null) {
+        answeredMs = tty.monoMs();
+        latest = found;
+      } else if (tty.monoMs() - answeredMs > SILENCE_MS_MAX)
+        throw stoppedWaiting(plan, 'no coordinator answers');
+    }
+    return latest;
+  } finally {
+    interrupt.forget();
+    progress.end();
+  }
+}
+
+/** Null while no coordinator answers. */
+async function findPlan(run: CommandRun, id: number): Promise<PlanInfo | null> {
+  try {
+    const { nodes, plans } = await run.call('cluster', { forwarded: false });
+    // The node that was asked may be the one that the plan removes.
+    run.addAddresses(nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
+    const plan = plans.find((other) => other.id === id);
+    if (plan !== undefined) return plan;
+  } catch (error) {
+    if (QuorateError.is(error) && TRANSIENT.has(error.code)) return null;
+    throw error;
+  }
+  throw new QuorateError('OUTCOME_UNKNOWN', `plan ${id} ended, and so many after it that it was forgotten`, {
+    next: '`quorate status` shows the state of the cluster',
+  });
+}
+
+function stoppedWaiting(plan: PlanInfo, why: string): QuorateError {
+  return new QuorateError('OUTCOME_UNKNOWN', `${why}: the cluster goes on with ${planName(plan)} by itself`, {
+    next: `\`quorate plan show ${plan.id}\` shows how far it is, \`quorate plan abort ${plan.id}\` ends it`,
+  });
+}
+
+/** Without a terminal: how often a line is printed although no phase changed. */
+const LINE_MS = 10_000;
+/** Before this share of the plan is done, its pace says little about the rest. */
+const TELLING_SHARE = 0.05;
+/** A plan whose moves are over ends within a second, unless a replica is left that has nowhere to go. */
+const ENDING_MS = 3_000;
+
+/**
+ * Progress of a plan, on standard error: on a terminal one line that is drawn again and again; elsewhere a new
+ * line whenever a move enters another phase, and from time to time.
+ */
+class PlanProgress {
+  private phases = '';
+  private shownMs = -Infinity;
+  private first: { readonly atMs: number; readonly share: number } | null = null;
+  /** When the last of its moves was over; null: some are not. */
+  private overSinceMs: number | null = null;
+
+  constructor(private readonly run: CommandRun) {}
+
+  show(plan: PlanInfo): void {
+    const { tty } = this.run.deps;
+    const nowMs = tty.monoMs();
+    const progress = progressLine(plan, { columns: tty.columns, leftMs: this.leftMsOf(plan, nowMs) });
+    const line = this.isStuck(plan, nowMs)
+      ? `${progress}, what is left on node ${plan.node} has nowhere to go yet`
+      : progress;
+    if (tty.columns > 0) {
+      tty.showProgress(line.slice(0, tty.columns - 1));
+      return;
+    }
+    const phases = plan.moves.map(({ phase }) => phase).join();
+    if (phases === this.phases && nowMs - this.shownMs < LINE_MS) return;
+    this.phases = phases;
+    this.shownMs = nowMs;
+    this.run.printNote(line);
+  }
+
+  end(): void {
+    const { tty } = this.run.deps;
+    if (tty.columns > 0) tty.showProgress('');
+  }
+
+  /** Estimated from the progress since the first call; 0 until there is enough of it. */
+  private leftMsOf(plan: PlanInfo, nowMs: number): number {
+    const share = sentShare(plan);
+    this.first ??= { atMs: nowMs, share };
+    const gained = share - this.first.share;
+    return gained < TELLING_SHARE ? 0 : ((nowMs - this.first.atMs) * (1 - share)) / gained;
+  }
+
+  private isStuck(plan: PlanInfo, nowMs: number): boolean {
+    const isOver =
+      plan.state === 'running' && plan.node !== 0 && plan.moves.every(({ phase }) => isMoveOver(phase));
+    this.overSinceMs = isOver ? (this.overSinceMs ?? nowMs) : null;
+    return this.overSinceMs !== null && nowMs - this.overSinceMs > ENDING_MS;
+  }
+}

@@ -1,0 +1,131 @@
+/** A tar archive in the place of a folder of backups: one that is being downloaded, and one that was uploaded. */
+import { QuorateError } from '../../base/errors/index.js';
+import { assert } from '../../base/index.js';
+import { asChunks, joinChunks } from './chunk-reader.js';
+import { backupIdOf } from './manifest.js';
+import { DOWNLOADED } from '../health.js';
+import type { BackupStore } from '../../cli/runtime/cli-deps.js';
+import { BLOCK_BYTES, decodeTarHeader, encodeTarHeader, inWholeBlocks } from './tar.js';
+import type { Upload } from '../../api/http/jobs.js';
+
+const ZEROS = new Uint8Array(64 * 1024);
+/** A restore reads these files whole: each of `meta`, all manifests together, and the changes of each shard together. */
+const HELD_BYTES_MAX = 32 * 1024 * 1024;
+const ENTRIES_MAX = 200_000;
+
+/** Sends each file as it is written. Nothing can be read, and nothing taken back. */
+export class DownloadedArchive implements BackupStore {
+  readonly name = DOWNLOADED;
+  readonly isWriteOnly = true;
+  private readonly sizes = new Map<string, number>();
+  /** What is missing of the last entry: the rest of its last block, and more if its file broke off. */
+  private missingBytes = 0;
+
+  constructor(
+    private readonly send: (bytes: Uint8Array) => Promise<void>,
+    private readonly wallMs: () => number,
+  ) {}
+
+  list(): Promise<ReadonlyMap<string, number>> {
+    return Promise.resolve(this.sizes);
+  }
+
+  read(name: string): never {
+    throw new QuorateError('INTERNAL', `${name} was sent, and can't be read`);
+  }
+
+  async write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void> {
+    if (bytes === undefined) {
+      const whole = await joinChunks(chunks);
+      return this.write(name, asChunks(whole), whole.length);
+    }
+    await this.fillUp();
+    await this.send(encodeTarHeader(name, bytes, this.wallMs()));
+    this.missingBytes = inWholeBlocks(bytes);
+    for await (const chunk of chunks) {
+      this.missingBytes -= chunk.length;
+      await this.send(chunk);
+    }
+    assert(this.missingBytes === inWholeBlocks(bytes) - bytes, 'a file has the size that was announced');
+    this.sizes.set(name, bytes);
+  }
+
+  remove(): Promise<void> {
+    return Promise.resolve();
+  }
+
+  async finish(): Promise<void> {
+    this.missingBytes += 2 * BLOCK_BYTES;
+    await this.fillUp();
+  }
+
+  private async fillUp(): Promise<void> {
+    while (this.missingBytes > 0) {
+      const zeros = ZEROS.subarray(0, this.missingBytes);
+      this.missingBytes -= zeros.length;
+      await this.send(zeros);
+    }
+  }
+}
+
+type Content = Pick<Upload, 'bytes' | 'read'>;
+
+/** Of two entries with one name the later counts. Folders above that of a backup, and files of other names, are passed over. */
+export class UploadedArchive implements BackupStore {
+  readonly name = 'the archive';
+
+  private constructor(
+    private readonly content: Content,
+    private readonly files: ReadonlyMap<string, { readonly offset: number; readonly bytes: number }>,
+  ) {}
+
+  /** Rejects with BAD_BACKUP. */
+  static async open(content: Content): Promise<UploadedArchive> {
+    const files = new Map<string, { offset: number; bytes: number }>();
+    for (let offset = 0, count = 0; offset < content.bytes; count++) {
+      if (count === ENTRIES_MAX) throw unusable(`has more than ${ENTRIES_MAX} entries`);
+      const entry = decodeTarHeader(await joinChunks(content.read(offset, offset + BLOCK_BYTES)));
+      if (entry === 'end') break;
+      if (entry === null)
+        throw unusable(
+          offset === 0 ? 'is no tar archive, or a compressed one' : `is damaged or cut off at byte ${offset}`,
+        );
+      offset += BLOCK_BYTES;
+      if (offset + entry.bytes > content.bytes) throw unusable('is cut off');
+      const name = entry.name.split('/').slice(-2).join('/');
+      if (entry.isFile && backupIdOf(name) !== null) files.set(name, { offset, bytes: entry.bytes });
+      offset += inWholeBlocks(entry.bytes);
+    }
+    const held = new Map<string, number>();
+    for (const [name, { bytes }] of files) {
+      const kind = name.endsWith('/meta') ? name : name.slice(name.indexOf('/') + 1);
+      held.set(kind, (held.get(kind) ?? 0) + bytes);
+      if (!kind.includes('.ckpt') && (held.get(kind) ?? 0) > HELD_BYTES_MAX)
+        throw unusable(`has more in files such as ${name} than a node reads into its memory`);
+    }
+    return new UploadedArchive(content, files);
+  }
+
+  list(): Promise<ReadonlyMap<string, number>> {
+    return Promise.resolve(new Map([...this.files].map(([name, { bytes }]) => [name, bytes])));
+  }
+
+  read(name: string): AsyncIterable<Uint8Array> {
+    const { offset = 0, bytes = 0 } = this.files.get(name) ?? {};
+    return this.content.read(offset, offset + bytes);
+  }
+
+  write(name: string): Promise<never> {
+    return this.remove(name);
+  }
+
+  remove(name: string): Promise<never> {
+    return Promise.reject(new QuorateError('INTERNAL', `${name} of an upload can't be changed`));
+  }
+}
+
+function unusable(what: string): QuorateError {
+  return new QuorateError('BAD_BACKUP', `the body ${what}: nothing was restored`, {
+    next: 'send what POST /v1/admin/backup has returned, or what `tar c` makes of the folder of a backup',
+  });
+}

@@ -1,0 +1,218 @@
+/** Selects the keys that a restore writes, with their names and times to live, and sends them to the leaders in batches. */
+import { randomUUID } from 'node:crypto';
+import { QuorateError } from '../../base/errors/index.js';
+import { ByteWriter, encodeUtf8, equalBytes, SLOT_COUNT, slotOfKey, type GroupId } from '../../base/index.js';
+import {
+  KEY_RECORD_HEAD_BYTES,
+  KeyRecordKind,
+  KeyRecordReader,
+  putKeyRecord,
+  type KeyView,
+  type ValueView,
+} from '../../codec/index.js';
+import { KEY_BYTES_MAX } from '../../kv/index.js';
+import type { ClusterCalls } from './cluster-calls.js';
+
+export interface SelectionOptions {
+  readonly prefix?: string;
+  readonly into?: string;
+  readonly ttl: 'keep' | 'rebase';
+}
+
+/** Gets each key that is to be written. The views are valid during the call. */
+export type RecordSink = (
+  kind: KeyRecordKind,
+  database: number,
+  ms: number,
+  key: KeyView,
+  value: ValueView,
+) => void;
+
+export class KeySelection {
+  /** Keys that were passed on, those of them without an expiry, and the bytes of their keys and values. */
+  keys = 0;
+  lastingKeys = 0;
+  bytes = 0;
+  expiredKeys = 0;
+  /** Element N counts the keys that were passed on with at least 2^N ms to live, and less than twice that. */
+  private readonly lifetimes = new Float64Array(64);
+  private readonly prefix: Uint8Array;
+  /** Null: keys keep their names. */
+  private readonly into: Uint8Array | null;
+  private readonly isRebased: boolean;
+  private readonly name = new ByteWriter();
+  private readonly renamed = { keyBytes: this.name.buffer, keyStart: 0, keyEnd: 0 };
+
+  /** `nowMs` is the cluster's time. */
+  constructor(
+    { prefix = '', into = prefix, ttl }: SelectionOptions,
+    private readonly nowMs: number,
+    private readonly sink: RecordSink,
+  ) {
+    this.prefix = encodeUtf8(prefix);
+    this.into = into === prefix ? null : encodeUtf8(into);
+    this.isRebased = ttl === 'rebase';
+  }
+
+  /** `cutMs` is the time at which the key's shard was copied. */
+  offer(cutMs: number, database: number, expiryMs: number, item: KeyView & ValueView): void {
+    const { prefix, isRebased } = this;
+    const prefixEnd = item.keyStart + prefix.length;
+    if (prefixEnd > item.keyEnd || !equalBytes(item.keyBytes, prefix, item.keyStart, prefixEnd)) return;
+    if (expiryMs !== 0 && expiryMs <= (isRebased ? cutMs : Math.max(cutMs, this.nowMs))) {
+      this.expiredKeys++;
+      return;
+    }
+    const key = this.nameOf(item, prefixEnd);
+    this.keys++;
+    this.bytes += key.keyEnd - key.keyStart + item.valueEnd - item.valueStart;
+    if (expiryMs === 0) this.lastingKeys++;
+    else (this.lifetimes[Math.floor(Math.log2(expiryMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
+    if (expiryMs !== 0 && isRebased)
+      this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item);
+    else this.sink(KeyRecordKind.put, database, expiryMs, key, item);
+  }
+
+  /** At least this many of the keys with an expiry are still alive so long after `nowMs`. */
+  keysOutliving(elapsedMs: number): number {
+    return this.lifetimes.reduce((sum, keys, power) => (2 ** power > elapsedMs ? sum + keys : sum), 0);
+  }
+
+  private nameOf(key: KeyView, prefixEnd: number): KeyView {
+    const { into, name, renamed } = this;
+    if (into === null) return key;
+    name.reset();
+    name.bytes(into);
+    name.bytes(key.keyBytes, prefixEnd, key.keyEnd);
+    if (name.length > KEY_BYTES_MAX) {
+      const what = `with the prefix of --into a key would have ${name.length} bytes, and ${KEY_BYTES_MAX} are the most`;
+      throw new QuorateError('INVALID_ARGUMENT', what, { next: 'choose a shorter prefix' });
+    }
+    renamed.keyBytes = name.buffer;
+    renamed.keyEnd = name.length;
+    return renamed;
+  }
+}
+
+/** A batch is applied in one go, which takes a millisecond or two. */
+const BATCH_BYTES = 128 * 1024;
+const BATCH_KEYS_MAX = 1000;
+const IN_FLIGHT_MAX = 8;
+/** Keys that wait for their batch to fill up, in all shards together. */
+const HELD_BYTES_MAX = 32 * 1024 * 1024;
+/** A larger value is sent in pieces, since a node may take no message above 1 MiB. */
+const PIECE_BYTES = 960 * 1024;
+
+interface Batch {
+  readonly shard: GroupId;
+  readonly records: ByteWriter;
+  keys: number;
+}
+
+/** Sorts the keys of a restore by the shards of the cluster, and sends them to the leaders in batches, several at a time. */
+export class BatchWriter {
+  /** Keys that the cluster has confirmed as written. */
+  writtenKeys = 0;
+  private readonly shardOfSlot = new Uint32Array(SLOT_COUNT);
+  private readonly open = new Map<GroupId, Batch>();
+  private readonly full: Batch[] = [];
+  private readonly inFlight = new Set<Promise<void>>();
+  private failure: { readonly error: unknown } | null = null;
+  private heldBytes = 0;
+
+  constructor(
+    private readonly calls: ClusterCalls,
+    private readonly restore: string,
+    private readonly action: 'add' | 'put',
+  ) {
+    for (const { id, firstSlot, lastSlot } of calls.shards)
+      this.shardOfSlot.fill(id, firstSlot, lastSlot + 1);
+  }
+
+  readonly add: RecordSink = (kind, database, ms, key, value) => {
+    const shard = this.shardOfSlot[slotOfKey(key.keyBytes, key.keyStart, key.keyEnd)] as GroupId;
+    const bytes = KEY_RECORD_HEAD_BYTES + key.keyEnd - key.keyStart + value.valueEnd - value.valueStart;
+    let batch = this.open.get(shard);
+    if (batch === undefined || batch.keys === BATCH_KEYS_MAX || batch.records.length + bytes > BATCH_BYTES) {
+      if (batch !== undefined) this.close(batch);
+      batch = { shard, records: new ByteWriter(batch === undefined ? 4096 : BATCH_BYTES), keys: 0 };
+      this.open.set(shard, batch);
+    }
+    putKeyRecord(batch.records, kind, database, ms, key, value);
+    batch.keys++;
+    this.heldBytes += bytes;
+  };
+
+  /** Sends the batches that are full. Resolves when there is room for more; rejects if a batch has failed. */
+  async send(): Promise<void> {
+    if (this.heldBytes > HELD_BYTES_MAX) this.closeAll();
+    for (const batch of this.full.splice(0)) {
+      // A node takes the pieces of one value at a time.
+      const isAlone = batch.records.length > PIECE_BYTES;
+      await this.untilInFlight(isAlone ? 0 : IN_FLIGHT_MAX - 1);
+      const sent: Promise<void> = this.write(batch.shard, batch.records.view(), batch.keys)
+        .catch((error: unknown) => void (this.failure ??= { error }))
+        .finally(() => this.inFlight.delete(sent));
+      this.inFlight.add(sent);
+      if (isAlone) await this.untilInFlight(0);
+    }
+  }
+
+  /** Resolves when the cluster has all keys that were added. */
+  async flush(): Promise<void> {
+    this.closeAll();
+    await this.send();
+    await this.untilInFlight(0);
+  }
+
+  private closeAll(): void {
+    for (const batch of this.open.values()) this.close(batch);
+  }
+
+  private close(batch: Batch): void {
+    this.open.delete(batch.shard);
+    this.heldBytes -= batch.records.length;
+    this.full.push(batch);
+  }
+
+  private async untilInFlight(count: number): Promise<void> {
+    while (this.inFlight.size > count && this.failure === null) await Promise.race(this.inFlight);
+    if (this.failure !== null) throw this.failure.error;
+  }
+
+  /** A shard refuses a batch that is larger than all its memory. With a cold tier its keys fit all the same. */
+  private async write(shard: GroupId, records: Uint8Array, keys: number): Promise<void> {
+    try {
+      await this.writeWhole(shard, records);
+    } catch (error) {
+      if (!QuorateError.is(error) || error.code !== 'TOO_LARGE' || keys === 1) throw error;
+      const half = keys >> 1;
+      const record = new KeyRecordReader(records);
+      for (let left = half; left > 0; left--) record.next();
+      await this.write(shard, records.subarray(0, record.valueEnd), half);
+      await this.write(shard, records.subarray(record.valueEnd), keys - half);
+    }
+  }
+
+  private async writeWhole(shard: GroupId, records: Uint8Array): Promise<void> {
+    const { calls, restore, action } = this;
+    const totalBytes = records.length;
+    const keys = await calls.atLeader(shard, async (address) => {
+      const id = totalBytes > PIECE_BYTES ? randomUUID() : '';
+      let written = 0;
+      for (let offset = 0; offset < totalBytes && this.failure === null; offset += PIECE_BYTES) {
+        const piece = id === '' ? null : { id, offset, totalBytes };
+        const request = {
+          action,
+          shard,
+          restore,
+          records: records.subarray(offset, offset + PIECE_BYTES),
+          piece,
+        };
+        written += (await calls.ask(address, 'restoreShard', request)).keys;
+      }
+      return written;
+    });
+    this.writtenKeys += keys;
+  }
+}

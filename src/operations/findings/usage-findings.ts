@@ -1,0 +1,145 @@
+/** Findings about how the cluster is used: access, backups, prefix rules and transactions. */
+import { continueRestore, describeRestore, DOWNLOADED } from '../health.js';
+import { parseStatus, ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
+import { bytesText, count, durationText, shellWord } from '../text.js';
+import { nodesText, type Facts, type NodeFacts } from './facts.js';
+import { FINDING_KINDS, notice, wrong, type Finding } from './finding.js';
+
+/** `AccessStatus` of node/access/node-access.ts. Older builds don't report it. */
+interface Reported {
+  readonly hasUsers: boolean;
+  readonly isOpen: boolean;
+  readonly isRecovery: boolean;
+  readonly openListeners: readonly string[];
+  readonly plainListeners: readonly string[];
+}
+
+const CLOSE = 'quorate user disable default';
+
+export function findInAccess({ nodes }: Facts): Finding[] {
+  const reports = nodes.flatMap((node) => {
+    const { access } = (node.status === null ? {} : parseStatus(node.status)) as { access?: Reported };
+    return access === undefined ? [] : [{ id: node.id, ...access }];
+  });
+  const listeners = (kind: 'openListeners' | 'plainListeners'): string => {
+    const having = reports.filter((report) => report[kind].length > 0);
+    const names = new Set(having.flatMap((report) => report[kind]));
+    return having.length === 0 ? '' : `${[...names].join(', ')} of ${nodesText(having.map(({ id }) => id))}`;
+  };
+  const [open, plain] = [listeners('openListeners'), listeners('plainListeners')];
+  const found: Finding[] = [];
+  const what =
+    open === ''
+      ? 'there are users, but clients on the machines of nodes need no login'
+      : `other machines need no login at ${open}`;
+  if (reports.some(({ hasUsers, isOpen }) => hasUsers && isOpen)) {
+    found.push(notice('login_optional', what, 'once all clients log in, refuse the others', CLOSE));
+  } else if (open !== '') {
+    const next = 'add an administrator, and a user for each program (docs/security.md)';
+    found.push(notice('users_none', what, next, 'quorate user add admin --role admin'));
+  }
+  if (plain !== '') {
+    const next =
+      'give the nodes certificates, and restart them one by one (docs/security.md, "From plain to TLS")';
+    found.push(notice('tls_off', `other machines can connect without TLS to ${plain}`, next));
+  }
+  for (const { id } of reports.filter(({ isRecovery }) => isRecovery)) {
+    const next = 'start it again without auth.recovery';
+    found.push(wrong('recovery_on', `node ${id} lets every client on its machine do everything`, next));
+  }
+  return [...found, ...nodes.flatMap(judgeAuditTrail)];
+}
+
+function judgeAuditTrail({ id, metrics }: NodeFacts): Finding[] {
+  const lost = metrics?.sum('audit_lost_total') ?? 0;
+  if (lost === 0) return [];
+  const next = 'its log says why: make audit.folder writable, or record less (audit.data)';
+  return [
+    notice('audit_lost', `node ${id} has lost lines of its audit trail since it was started: ${lost}`, next),
+  ];
+}
+
+const UNFINISHED = '`quorate restore --abort` gives it up. Unless it is still running, go on with it';
+const NOT_EXPECTED = 'if none is expected: quorate config set backup.ageMsMax off';
+
+/** Backups that are old, and restores that are unfinished. */
+export function findInBackups({ cluster }: Facts): Finding[] {
+  const { restore, backup } = cluster ?? {};
+  if (restore)
+    return [wrong('restore_unfinished', describeRestore(restore), UNFINISHED, continueRestore(restore))];
+  if (backup === undefined || backup.ageMsMax === 0) return [];
+  const { last, ageMs, ageMsMax } = backup;
+  if (last === null) {
+    const next = `make one with \`quorate backup create TARGET\`; ${NOT_EXPECTED}`;
+    return [wrong('backup_old', 'the cluster has no backup, although backup.ageMsMax asks for one', next)];
+  }
+  if (ageMs <= ageMsMax) return [];
+  const isOld = `is ${durationText(ageMs)} old, and should be at most ${durationText(ageMsMax)}`;
+  const findOut = `find out why no backups are made (${NOT_EXPECTED})`;
+  if (last.target === DOWNLOADED)
+    return [
+      wrong(
+        'backup_old',
+        `the last backup, ${last.id}, ${isOld}`,
+        `${findOut}. Make one now, as before by ${DOWNLOADED}`,
+      ),
+    ];
+  return [
+    wrong(
+      'backup_old',
+      `the last backup, ${last.id} in ${last.target}, ${isOld}`,
+      `${findOut}. Make one now, with --key-file if the others have a key`,
+      `quorate backup create ${shellWord(last.target)}`,
+    ),
+  ];
+}
+
+/** Prefixes that have reached the memory limit of their rule, and refuse writes. */
+export function findFullPrefixes({ nodes }: Facts): Finding[] {
+  const reports = ruleReportsOf(nodes.map(({ status }) => status));
+  const full = new Map(
+    reports.filter(({ fullShards }) => fullShards > 0).map((rule) => [rule.pattern, rule]),
+  );
+  return [...full.values()].flatMap((rule) => {
+    const { pattern, maxMemoryBytes, maxDiskBytes } = rule;
+    const { usedBytes, diskBytes, fullShards, fullestShardRatio } = usageOf(rule, reports);
+    if (maxMemoryBytes === null) return [];
+    const limitBytes = maxMemoryBytes + (maxDiskBytes ?? 0);
+    const raisedBytes = limitBytes * Math.max(2, Math.floor(fullestShardRatio) + 1);
+    const raised =
+      maxDiskBytes === null
+        ? { ...rule, maxMemoryBytes: raisedBytes }
+        : { ...rule, maxDiskBytes: raisedBytes - maxMemoryBytes };
+    return wrong(
+      'prefix_full',
+      `writes to ${pattern} are refused: the prefix is full in ${count(fullShards, 'shard')}, ` +
+        `and uses ${bytesText(usedBytes + diskBytes)} of ${bytesText(limitBytes)} in all`,
+      'each shard has its part of the limit. Delete keys with this prefix, or raise the limit',
+      `quorate rules set ${ruleArguments(raised)}`,
+    );
+  });
+}
+
+/** Reports `MULTI` transactions that spanned several shards, since their clients probably expect them to be atomic. */
+export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
+  const total = nodes.reduce(
+    (sum, { metrics }) => sum + (metrics?.sum('cross_shard_transactions_total') ?? 0),
+    0,
+  );
+  if (total === 0) return [];
+  const what =
+    `${count(total, 'MULTI transaction')} spanned several shards since the nodes started. These are not atomic: ` +
+    'other clients and backups can see a part of one';
+  const next =
+    'give the keys of a transaction a common hash tag, as in {user1}:name, or reject such transactions with ' +
+    'the listener option transactions=strict (docs/redis.md)';
+  return [notice('transactions_cross_shard', what, next)];
+}
+
+/** Advice of a kind that only a newer build knows is left out. */
+export function findAdvice({ advice }: Facts): Finding[] {
+  return advice.flatMap(({ kind, subject, what, next, commands }) => {
+    const known = FINDING_KINDS.find((each) => each === kind);
+    return known === undefined ? [] : notice(known, `${subject}: ${what}`, next, ...commands);
+  });
+}

@@ -1,0 +1,148 @@
+/**
+ * What is wrong with a cluster, judged from the answer of one node. The command line, the doctor and the web console
+ * share this. Pure.
+ */
+import type { ClusterResponse, NodeInfo, RestoreState, ShardInfo } from '../ports/index.js';
+import { count, rangesText } from './text.js';
+
+/** Groups that do not work as they should, each in the worst list that applies. The meta group is shard 0. */
+export interface WeakShards {
+  /** Too few replicas are alive for a leader. */
+  readonly lost: readonly ShardInfo[];
+  readonly leaderless: readonly ShardInfo[];
+  /** Fewer replicas are alive than there should be. */
+  readonly short: readonly ShardInfo[];
+}
+
+export function findWeakShards({ nodes, shards, replicas }: ClusterResponse): WeakShards {
+  const members = nodes.filter(({ state }) => state !== 'removed');
+  const living = new Set(members.filter(({ isAlive }) => isAlive).map(({ id }) => id));
+  const weak = { lost: [] as ShardInfo[], leaderless: [] as ShardInfo[], short: [] as ShardInfo[] };
+  for (const shard of shards) {
+    const voters = shard.replicas.filter(({ isLearner }) => !isLearner);
+    const alive = voters.filter(({ node }) => living.has(node)).length;
+    if (alive * 2 <= voters.length) weak.lost.push(shard);
+    else if (shard.leader === 0) weak.leaderless.push(shard);
+    else if (shard.id !== 0 && alive < Math.min(replicas, members.length)) weak.short.push(shard);
+  }
+  return weak;
+}
+
+/** `silent`: nodes that the caller can't reach. The coordinator takes some seconds to notice that. */
+export function outageOfCluster(
+  { nodes, shards }: ClusterResponse,
+  silent: readonly number[] = [],
+): Outage | null {
+  const down = nodes.filter(
+    ({ id, state, isAlive }) => state !== 'removed' && (!isAlive || silent.includes(id)),
+  );
+  const unserved = shards.filter(({ leader }) => leader === 0).map(({ id }) => id);
+  return outageOf(
+    { nodes, shards, unserved },
+    down.map(({ id }) => id),
+  );
+}
+
+/** `the meta group and shards 1-2`; null: there are none. */
+export function namesOf(shards: readonly ShardInfo[]): string | null {
+  const real = shards.map(({ id }) => id).filter((id) => id !== 0);
+  const names = real.length === 0 ? [] : [`shard${real.length === 1 ? '' : 's'} ${rangesText(real)}`];
+  if (real.length < shards.length) names.unshift('the meta group');
+  return names.length === 0 ? null : names.join(' and ');
+}
+
+export function problemsOf(cluster: ClusterResponse): string[] {
+  const { nodes, plans, replicas, restore } = cluster;
+  const members = nodes.filter(({ state }) => state !== 'removed');
+  const weak = findWeakShards(cluster);
+  const [lost, leaderless, few] = [namesOf(weak.lost), namesOf(weak.leaderless), namesOf(weak.short)];
+  return [
+    ...(restore ? [`${describeRestore(restore)}; unless it is running: ${continueRestore(restore)}`] : []),
+    ...members.filter(({ isAlive }) => !isAlive).map(deadNode),
+    ...(lost === null
+      ? []
+      : [
+          `${lost}: too few replicas are alive to serve: bring their nodes back, or see quorate shard recover --help`,
+        ]),
+    ...(leaderless === null ? [] : [`${leaderless}: no leader at the moment`]),
+    ...(few === null ? [] : [`${few}: fewer than ${count(replicas, 'replica')} alive`]),
+    ...members
+      .filter(({ state }) => state === 'joining')
+      .map(({ id }) => `node ${id} waits to be admitted: quorate node add ${id}`),
+    ...plans
+      .filter(({ state }) => state === 'paused')
+      .map(({ id }) => `plan ${id} is paused: quorate plan resume ${id}`),
+  ];
+}
+
+function deadNode({ id, addresses, replicas }: NodeInfo): string {
+  return `node ${id} (${addresses.grpc}) does not answer; it has ${count(replicas, 'replica')}`;
+}
+
+export function describeRestore({
+  backup,
+  closesCluster,
+  shardsDone,
+  shardsTotal,
+  options,
+}: RestoreState): string {
+  const effect = closesCluster ? 'the cluster refuses all clients' : `only some keys of ${options} are there`;
+  return `the restore of backup ${backup} is unfinished, with ${shardsDone} of its ${count(shardsTotal, 'shard')} done: ${effect}`;
+}
+
+/** The target that the cluster records for a backup that was downloaded. */
+export const DOWNLOADED = 'POST /v1/admin/backup';
+
+/** The command that goes on with a restore. */
+export function continueRestore({ source, backup, options }: RestoreState): string {
+  return `quorate restore ${source} --backup ${backup} ${options}`.trimEnd();
+}
+
+/** What one node knows of the cluster. Its status has these fields, also while there is no coordinator. */
+export interface KnownCluster {
+  readonly nodes?: readonly { readonly id: number; readonly state: string }[];
+  /** The meta group is ignored, since clients don't need it. */
+  readonly shards?: readonly {
+    readonly id: number;
+    readonly replicas: readonly { readonly node: number; readonly isLearner: boolean }[];
+  }[];
+  /** Shards that have had no working leader for some seconds. */
+  readonly unserved?: readonly number[];
+}
+
+export interface Outage {
+  readonly headline: string;
+  /** Which keys are affected. */
+  readonly effect: string;
+  readonly next: string;
+}
+
+/** Null while every shard serves. `down`: the nodes that don't answer. */
+export function outageOf(known: KnownCluster, down: readonly number[]): Outage | null {
+  const { nodes = [], unserved = [] } = known;
+  const shards = (known.shards ?? []).filter(({ id }) => id !== 0);
+  const lost = shards.filter(({ replicas }) => {
+    const voters = replicas.filter(({ isLearner }) => !isLearner);
+    return 2 * voters.filter(({ node }) => down.includes(node)).length >= voters.length;
+  });
+  const affected = shards.filter((shard) => lost.includes(shard) || unserved.includes(shard.id));
+  if (affected.length === 0) return null;
+  const isTotal = affected.length === shards.length;
+  const state = isTotal ? 'Unavailable' : 'Partly unavailable';
+  const named = `shard${affected.length === 1 ? '' : 's'} ${rangesText(affected.map(({ id }) => id))}`;
+  const effect = `clients can't read or write ${isTotal ? 'any keys' : `the keys of ${named}`}`;
+  if (lost.length === 0) {
+    const headline = `${state}: no working leader for ${affected.length} of ${count(shards.length, 'shard')}`;
+    return { headline, effect, next: 'an election takes a few seconds; if this lasts, run `quorate doctor`' };
+  }
+  const members = nodes.filter((node) => node.state !== 'removed').length;
+  return {
+    headline: `${state}: ${down.length} of ${count(members, 'node')} ${down.length === 1 ? 'is' : 'are'} down`,
+    effect,
+    next: `start node ${down.join(', ')} again, or restore the network to them. If they are gone for good, \`quorate doctor\` shows how to recover`,
+  };
+}
+
+export function describeOutage({ headline, effect, next }: Outage): string[] {
+  return [headline, `  ${effect}`, `  next: ${next}`];
+}
