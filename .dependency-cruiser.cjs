@@ -19,11 +19,12 @@ const LEVELS = {
   host: 5,
   coordinator: 6,
   gateway: 6,
-  api: 7,
   client: 7,
-  node: 8,
-  cli: 8,
-  roots: 9,
+  operations: 8,
+  api: 9,
+  node: 10,
+  cli: 10,
+  roots: 11,
 };
 
 /** The replicated state machines are told of the world by its types alone. */
@@ -36,6 +37,7 @@ const ONLY = {
   kv: ['base', 'ports'],
   meta: ['base', 'ports'],
   client: ['base', 'ports', 'codec', 'topology'],
+  operations: ['base', 'ports', 'settings', 'kv', 'meta', 'topology', 'codec', 'client'],
 };
 
 /** npm packages outside adapters/: who may use which. */
@@ -44,6 +46,9 @@ const PACKAGES = { settings: ['zod', 'yaml'], cli: ['commander'] };
 /** Entries besides a folder's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =
   '^src/(base/(addresses|errors|protobuf|rdb)|kv/acl|codec/cache|adapters/(disk/backup|certificates|sdk|start)|settings/(flags|rules))/index\\.ts$';
+
+/** Each operation is loaded only when it is needed, so `operations` has no index: its top-level files are its entries. */
+const OPERATIONS = '^src/operations/[^/]+\\.ts$';
 
 const folders = Object.keys(LEVELS);
 const anyOf = (names) => `^src/(${names.join('|')})/`;
@@ -117,7 +122,7 @@ module.exports = {
       name: 'through-the-index',
       severity: 'error',
       from: { path: '^src/([^/]+)/' },
-      to: { path: '^src/[^/]+/.', pathNot: ['^src/$1/', '^src/[^/]+/index\\.ts$', SECOND_ENTRIES] },
+      to: { path: '^src/[^/]+/.', pathNot: ['^src/$1/', '^src/[^/]+/index\\.ts$', SECOND_ENTRIES, OPERATIONS] },
     },
     {
       name: 'through-the-index-from-roots',
@@ -153,8 +158,8 @@ module.exports = {
     {
       name: 'node-at-the-edge',
       severity: 'error',
-      comment: 'Only adapters, the command line and the roots touch Node',
-      from: { path: '^src/[^/]+/', pathNot: anyOf(['adapters', 'cli', 'roots']) },
+      comment: 'Only adapters, operations, the command line and the roots touch Node',
+      from: { path: '^src/[^/]+/', pathNot: anyOf(['adapters', 'operations', 'cli', 'roots']) },
       to: { dependencyTypes: ['core'] },
     },
     {

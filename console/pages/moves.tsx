@@ -1,7 +1,7 @@
 /** The plans that move replicas: those under way with their progress, and the last that ended. */
 import type { VNode } from 'preact';
 
-import { isOver, planName, sentShare } from '../../src/cli/output/cluster-text.js';
+import { isOver, planName, sentShare } from '../../src/operations/plans.js';
 import type { PlanInfo } from '../../src/ports/index.js';
 import { count, duration, percent, sentence, time, whole } from '../data/format.js';
 import { useCluster } from '../data/live.js';

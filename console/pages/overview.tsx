@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
 import type { Finding } from '../../src/operations/findings/finding.js';
-import { isOver } from '../../src/cli/output/cluster-text.js';
+import { isOver } from '../../src/operations/plans.js';
 import { problemsOf } from '../../src/operations/health.js';
 import type { ResponseOf } from '../data/api.js';
 import { useCell } from '../data/cell.js';

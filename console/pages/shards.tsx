@@ -1,7 +1,7 @@
 /** The shards as a map of the slots, with their leaders and sizes, and what can be done with a single one. */
 import type { VNode } from 'preact';
 
-import { isMoveOver } from '../../src/cli/output/cluster-text.js';
+import { isMoveOver } from '../../src/operations/plans.js';
 import { findWeakShards } from '../../src/operations/health.js';
 import type { ClusterResponse, ShardInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';

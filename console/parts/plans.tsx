@@ -1,8 +1,7 @@
 /** The moves of a plan, and the buttons that ask for plans. Their questions are those of the command line. */
 import type { VNode } from 'preact';
 
-import { dangerOf } from '../../src/operations/plans.js';
-import { planName, sentShare } from '../../src/cli/output/cluster-text.js';
+import { dangerOf, planName, sentShare } from '../../src/operations/plans.js';
 import type { AdminRequest, PlanInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, duration, NONE, sentence, size, sum, whole } from '../data/format.js';

@@ -3,4 +3,3 @@ export { OUTPUT_SOFT_MS } from './stream-flow-control.js';
 export * from './grpc/index.js';
 export * from './http/index.js';
 export * from './resp/index.js';
-export { Upload, type ScratchFile } from './http/jobs.js';

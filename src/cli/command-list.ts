@@ -4,17 +4,8 @@
  */
 import type { Command } from 'commander';
 
-import type { DataJobs } from '../api/index.js';
-import type { FactSources } from '../operations/findings/facts.js';
-import type { Finding } from '../operations/findings/finding.js';
-import type { DataJobsDeps } from './jobs/data-jobs.js';
 import type { CliDeps } from './runtime/cli-deps.js';
-import {
-  addExamplesToHelp,
-  ClusterCommands,
-  type CommandSetup,
-  type DefineCommand,
-} from './runtime/command-setup.js';
+import { addExamplesToHelp, ClusterCommands, type CommandSetup, type DefineCommand } from './runtime/command-setup.js';
 
 type Row = readonly [summary: string, load: () => Promise<DefineCommand>];
 
@@ -82,16 +73,3 @@ export async function addCommands(
   addExamplesToHelp(program);
 }
 
-/** The findings of `quorate doctor` without a command line, for a node's HTTP API. Their code is loaded at the first call. */
-export async function examineCluster(sources: FactSources): Promise<Finding[]> {
-  const [{ collectFactsFrom }, { diagnose }] = await Promise.all([
-    import('../operations/findings/facts.js'),
-    import('./commands/doctor.js'),
-  ]);
-  return diagnose(await collectFactsFrom(sources));
-}
-
-/** The commands that move data, without a command line, for a node's HTTP API. */
-export async function loadDataJobs(deps: DataJobsDeps): Promise<DataJobs> {
-  return (await import('./jobs/data-jobs.js')).createDataJobs(deps);
-}

@@ -57,9 +57,10 @@ export async function runCommandLine(given: readonly string[], deps: CliDeps): P
   }
 }
 
+/** The default ports of a local cluster. There are several, since any node may be down. */
 const LOCAL_ENDPOINTS = ['127.0.0.1:7600', '127.0.0.1:7601', '127.0.0.1:7602'];
 
-/** Reads the folder only when a command asks a cluster, and not for `--help`. */
+/** Where to look if the user names no node: the local cluster that runs in this folder, or else the default ports. */
 export async function defaultEndpoints(): Promise<readonly string[]> {
   const { DEV_DATA, runningEndpoints } = await import('./commands/dev/data-folder.js');
   const running = runningEndpoints(DEV_DATA);

@@ -1,6 +1,6 @@
 /**
  * Finds out all that a client can know of one key: its place, what is stored under it, and why it is gone. This is for the
- * command line, and no part of the SDK's public API.
+ * operations (operations/explain.ts), and no part of the SDK's public API.
  */
 import { slotOfKey, type GroupId, type Slot } from '../base/index.js';
 import { MalformedMessage } from '../base/protobuf/index.js';
@@ -68,13 +68,13 @@ export interface Removal {
 export async function inspectKey(
   cache: CacheClient,
   key: Uint8Array,
-  { withHistory }: { readonly withHistory: boolean },
+  { withHistory, withEntry = true }: { readonly withHistory: boolean; readonly withEntry?: boolean },
 ): Promise<InspectedKey> {
   const deps = ConnectedClient.depsOf(cache);
   const { stored, removal } = withHistory
     ? await readWithHistory(cache, key)
     : { stored: await cache.getWithMeta(key), removal: null };
-  const entry = stored && (await inspectEntry(cache, deps, key, stored, withHistory));
+  const entry = stored && withEntry ? await inspectEntry(cache, deps, key, stored, withHistory) : null;
   const { routes } = deps.dispatcher;
   const slot = slotOfKey(key);
   const shard = routes.shardOf(slot);

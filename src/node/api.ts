@@ -26,7 +26,7 @@ import type {
   Timers,
   Tracer,
 } from '../ports/index.js';
-import type { ExamineCluster, HttpApiDeps } from '../api/index.js';
+import type { JobAdapters } from '../api/index.js';
 import type { ChangeSubscriptions, StreamStatus } from '../group/index.js';
 import type { ReceiveStatus } from '../host/index.js';
 import type { HaltReport } from '../coordinator/index.js';
@@ -66,10 +66,9 @@ export interface NodePorts {
   readonly passwords: PasswordHasher;
   readonly auditFiles: AuditFiles;
   readonly readProcess: ReadProcess;
-  /** The judgement of `quorate doctor`, for the HTTP API. Only a server has it. */
-  readonly examineCluster?: ExamineCluster;
+  
   /** Backups, restores, exports and imports for the HTTP API. Only a server has them. */
-  readonly loadDataJobs?: NonNullable<HttpApiDeps['loadDataJobs']>;
+  readonly loadJobAdapters?: () => Promise<JobAdapters>;
   /** With `--processes`: whether another process of the server has not been ready yet. */
   readonly isServerStarting?: () => boolean;
   /** Only a server has it. */

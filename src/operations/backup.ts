@@ -1,94 +1,65 @@
 /** Creates, lists and verifies backups (docs/decisions/0055-backups.md). */
 import { QuorateError } from '../base/errors/index.js';
-import { META_GROUP } from '../base/index.js';
-import type { CliDeps } from '../cli/runtime/cli-deps.js';
-import type { ClusterRun, CommandRun } from '../cli/runtime/command-run.js';
-import { EXIT } from '../cli/runtime/exit-codes.js';
-import { isAccessError, nextStepOf } from '../cli/runtime/failures.js';
+import { META_GROUP, VERSION } from '../base/index.js';
 import { META_BACKUP, type ShardInfo } from '../ports/index.js';
 import { asChunks } from './backups/chunk-reader.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import { copyShard, type CopyDeps } from './backups/copy-shard.js';
 import { BackupKey } from './backups/encryption.js';
-import {
-  backupIdAt,
-  backupIdOf,
-  bytesOf,
-  filesOf,
-  isSignedBy,
-  keysOf,
-  MANIFEST_FORMAT,
-  manifestName,
-  namesIn,
-  signed,
-  TargetError,
-  type Manifest,
-  type ShardBackup,
-} from './backups/manifest.js';
-import { Pace } from './backups/pace.js';
+import { backupIdAt, backupIdOf, bytesOf, filesOf, isSignedBy, keysOf, MANIFEST_FORMAT, manifestName, namesIn, signed, TargetError, type Manifest, type ShardBackup } from './backups/manifest.js';
 import { readShard } from './backups/shard-content.js';
-import {
-  checkFile,
-  chooseManifest,
-  keyFor,
-  missingFiles,
-  readKeyFile,
-  readMeta,
-  Target,
-  unfinishedIds,
-  type Catalogue,
-} from './backups/target.js';
-import { Interrupt, unlessInterrupted } from './cluster.js';
-import { alignColumns, bytesText, count, durationText } from './text.js';
+import { checkFile, chooseManifest, keyFor, missingFiles, readMeta, unfinishedIds, type Catalogue, type Target } from './backups/target.js';
+import type { AdminClient, AdminPorts } from './cluster.js';
+import { notesTo, Pace, type OnProgress } from './progress.js';
 
-/** After a failure a schedule tries again this soon. It also looks at the time this often, since timers have a limit. */
-const RETRY_MS = 60_000;
 /** The cluster's record of the target is for people, and has little room. */
 const TARGET_LENGTH_MAX = 400;
 
-export interface CreateOptions {
+export { DownloadedArchive, UploadedArchive, type Tar } from './backups/archive.js';
+export { Target, type BackupAdapters, type BackupStore } from './backups/target.js';
+
+export interface BackupOptions {
+  readonly target: Target;
+  /** Null: the backup is not encrypted. */
+  readonly secret: string | null;
   readonly incremental?: boolean;
-  readonly keyFile?: string;
   /** Bytes a second. */
   readonly rate: number;
-  /** In milliseconds. */
+  /** The interval of the caller's schedule in milliseconds. The cluster uses it to tell when a backup is overdue. */
   readonly every?: number;
+  /** Afterwards, remove all but this many backups. */
   readonly keep?: number;
 }
 
-export async function runCreate(run: CommandRun, name: string, options: CreateOptions): Promise<number> {
-  const secret = readKeyFile(options.keyFile);
-  const target = await Target.open(run.deps, name);
-  if (options.every !== undefined) {
-    // In JSON each backup is one line.
-    const each = run.options.json === true ? run.asFrame((line) => run.deps.print(line)) : run;
-    return onSchedule(run, options.every, () => backUp(each, target, secret, options));
-  }
-  return unlessInterrupted(run.deps.tty, backUp(run, target, secret, options), () => {
-    const next = 'repeat the command; --keep removes unfinished backups together with the old ones';
-    return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the backup is unfinished', { next });
-  });
+export interface BackupSummary {
+  readonly id: string;
+  readonly clusterId: string;
+  readonly beganMs: number;
+  readonly endedMs: number;
+  readonly base: string | null;
+  readonly encrypted: boolean;
+  readonly shards: number;
+  readonly keys: number;
+  /** `bytes` counts all files that a restore reads, and `writtenBytes` only those that this backup has added. */
+  readonly bytes: number;
+  readonly writtenBytes: number;
 }
 
-/** Makes one backup, records it in the cluster, and prints what it has. Resolves to the exit code. */
-export async function backUp(
-  run: ClusterRun,
-  target: Target,
-  secret: string | null,
-  options: CreateOptions,
-): Promise<number> {
-  const calls = await ClusterCalls.connect(run);
-  const pace = new Pace(run.deps, options.rate);
-  const request = { isIncremental: options.incremental === true, secret };
-  const manifest = await pace.during(() => createBackup(calls, target, pace, request));
-  const summary = summaryOf(manifest);
+export interface BackupResult {
+  /** `troubles` are failures after the backup was complete. */
+  readonly summary: BackupSummary & { readonly target: string; readonly removed: readonly string[]; readonly troubles: readonly string[] };
+  readonly readBytes: number;
+  readonly elapsedMs: number;
+}
+
+/** Makes one backup, and records it in the cluster. */
+export async function createBackup(admin: AdminClient, options: BackupOptions, onProgress: OnProgress): Promise<BackupResult> {
+  const { target } = options;
+  const calls = await ClusterCalls.connect(admin);
+  const pace = new Pace(admin.ports, onProgress, options.rate);
+  const manifest = await pace.during(() => writeBackup(calls, pace, options));
   const { id, beganMs } = manifest;
-  const kind = manifest.base === null ? '' : `incremental after ${manifest.base}, `;
-  run.printLines([
-    `backup ${id} in ${target.name}: ${count(summary.keys, 'key')} of ${count(summary.shards, 'shard')}, ${kind}` +
-      `${bytesText(summary.writtenBytes)} ${secret === null ? '' : 'encrypted and '}written ` +
-      `in ${durationText(pace.elapsedMs)}, read at ${pace.rateText}`,
-  ]);
+  const { bytes: readBytes, elapsedMs } = pace;
 
   // From here on the backup is whole, whatever fails.
   const problems: string[] = [];
@@ -108,74 +79,24 @@ export async function backUp(
   if (removal !== null && removal.problem !== null)
     problems.push(`old backups are still there: ${removal.problem}`);
   const removed = removal?.removed ?? [];
-  run.print({ ...summary, target: target.name, removed, troubles: problems }, [
-    ...(removed.length === 0 ? [] : [`removed ${count(removed.length, 'old backup')}`]),
-    ...problems.map((problem) => `! ${problem}`),
-  ]);
-  return problems.length === 0 ? EXIT.done : EXIT.failed;
+  const summary = { ...summaryOf(manifest), target: target.name, removed, troubles: problems };
+return { summary, readBytes, elapsedMs };
 }
 
-/** Runs until Ctrl-C. It also ends if the user is refused at the first backup, since the command is most likely wrong. */
-async function onSchedule(
-  run: CommandRun,
-  everyMs: number,
-  backUpOnce: () => Promise<number>,
-): Promise<number> {
-  const { tty } = run.deps;
-  const interrupt = new Interrupt(tty);
-  try {
-    for (let isFirst = true; !interrupt.hasCome; isFirst = false) {
-      let nextMs = tty.monoMs() + everyMs;
-      try {
-        await unlessEnded(run, backUpOnce());
-      } catch (error) {
-        if (!QuorateError.is(error) || (isFirst && isAccessError(error))) throw error;
-        const waitMs = Math.min(everyMs, RETRY_MS);
-        nextMs = tty.monoMs() + waitMs;
-        run.printNote(`quorate: the backup failed: ${error.message} (${error.code})`);
-        run.printNote(`  next: ${nextStepOf(error)}; it is tried again in ${durationText(waitMs)}`);
-      }
-      await sleepUntil(run, nextMs, interrupt);
-    }
-    return EXIT.done;
-  } finally {
-    interrupt.forget();
-  }
-}
-
-async function sleepUntil(run: CommandRun, endMs: number, interrupt: Interrupt): Promise<void> {
-  const { tty } = run.deps;
-  while (!interrupt.hasCome && tty.monoMs() < endMs)
-    await unlessEnded(run, tty.sleep(Math.min(RETRY_MS, endMs - tty.monoMs())));
-}
-
-/** Waits for the work or for Ctrl-C. A race with one promise that lasts for months would keep every result in memory. */
-async function unlessEnded(run: CommandRun, work: Promise<unknown>): Promise<void> {
-  const interrupt = new Interrupt(run.deps.tty);
-  await Promise.race([work, interrupt.came]).finally(interrupt.forget);
-}
-
-export interface BackupRequest {
-  readonly isIncremental: boolean;
-  /** Null: the backup is not encrypted. */
-  readonly secret: string | null;
-}
-
-/** After a failure nothing of the backup is left, if the target still lets files be removed. */
-async function createBackup(
-  calls: ClusterCalls,
-  target: Target,
-  pace: Pace,
-  { isIncremental, secret }: BackupRequest,
+/**
+ * Writes the meta group, the shards one after the other, and last the manifest. After a failure nothing of the backup is left, if
+ * the target still lets files be removed.
+ */
+async function writeBackup(calls: ClusterCalls, pace: Pace, { target, incremental, secret }: BackupOptions,
 ): Promise<Manifest> {
-  const { tty } = calls.run.deps;
+  const { ports } = calls.admin;
   const catalogue = await target.catalogue();
   const meta = await calls.askLeader(META_GROUP, 'backupMeta', {});
-  const beganAtMs = tty.monoMs();
+  const beganAtMs = ports.monoMs();
   const id = backupIdAt(meta.nowMs);
   if ([...catalogue.sizes.keys()].some((name) => backupIdOf(name) === id))
     throw new TargetError('REFUSED', `there is a backup ${id} already`, 'repeat the command');
-  const base = isIncremental ? baseIn(catalogue, meta.clusterId, secret) : null;
+  const base = incremental === true ? baseIn(catalogue, meta.clusterId, secret) : null;
   const key = base?.key ?? (secret === null ? null : new BackupKey(secret));
   try {
     const file = await target.write(`${id}/meta`, asChunks(META_BACKUP.encode(meta.content)), key);
@@ -197,9 +118,9 @@ async function createBackup(
       id,
       clusterId: meta.clusterId,
       clusterVersion: meta.clusterVersion,
-      programVersion: await calls.run.deps.readVersion(),
+      programVersion: VERSION,
       beganMs: meta.nowMs,
-      endedMs: Math.round(meta.nowMs + tty.monoMs() - beganAtMs),
+      endedMs: Math.round(meta.nowMs + ports.monoMs() - beganAtMs),
       base: sharesFiles ? (base?.manifest.id ?? null) : null,
       meta: { index: meta.index, file },
       shards,
@@ -225,14 +146,14 @@ async function copyVerified(
   shard: ShardInfo,
   base: ShardBackup | null,
 ): Promise<ShardBackup> {
-  const { calls, target, key, pace } = deps;
+  const { target, key, pace } = deps;
   const copy = await copyShard(deps, shard, base);
   const damage = await damageOf(
     readShard(target, copy, key, { onKey: () => undefined, onPause: () => pace.add(0) }),
   );
   if (damage === null) return copy;
   if (base === null || copy.files[0] !== base.files[0]) throw lostFile(target, damage);
-  calls.run.printNote(`copying all of shard ${shard.id}, because ${damage.message}`);
+  pace.onProgress({ kind: 'note', text: `copying all of shard ${shard.id}, because ${damage.message}` });
   return copyVerified(deps, shard, null);
 }
 
@@ -285,7 +206,8 @@ export interface Removal {
 
 /**
  * Keeps the newest `keep` backups of this cluster that have all their files, everything after them, and all backups of other clusters.
- * `newest` was just made, and stays even if a wrong clock has given it an early id.
+ * `newest` was just made, and stays even if a wrong clock has given it an early id. Manifests are removed first, so
+ * no backup is ever listed with only some of its files.
  */
 async function removeOldBackups(target: Target, newest: Manifest, keep: number): Promise<Removal> {
   const { manifests, unreadable, sizes } = await target.catalogue();
@@ -311,21 +233,7 @@ async function removeOldBackups(target: Target, newest: Manifest, keep: number):
   return { removed: old.map(({ id }) => id), problem: null };
 }
 
-export interface BackupSummary {
-  readonly id: string;
-  readonly clusterId: string;
-  readonly beganMs: number;
-  readonly endedMs: number;
-  readonly base: string | null;
-  readonly encrypted: boolean;
-  readonly shards: number;
-  readonly keys: number;
-  /** `bytes` counts all files that a restore reads, and `writtenBytes` only those that this backup has added. */
-  readonly bytes: number;
-  readonly writtenBytes: number;
-}
-
-interface Row extends Partial<BackupSummary> {
+export interface BackupListing extends Partial<BackupSummary> {
   readonly id: string;
   /** `complete`: all files are there, with their sizes. */
   readonly state: 'complete' | 'damaged' | 'unreadable' | 'unfinished';
@@ -345,54 +253,42 @@ function summaryOf(manifest: Manifest): BackupSummary {
   };
 }
 
-export async function listBackups(deps: CliDeps, name: string, isJson: boolean): Promise<number> {
-  const target = await Target.open(deps, name);
+/** Reads only manifests and the list of files, and needs no cluster and no key. */
+export async function listBackups(target: Target): Promise<BackupListing[]> {
   const catalogue = await target.catalogue();
-  const rows: Row[] = [
-    ...catalogue.manifests.map((manifest): Row => {
+  return [
+    ...catalogue.manifests.map((manifest): BackupListing => {
       const problem = missingFiles(filesOf(manifest), catalogue.sizes)[0]?.message ?? null;
       return { ...summaryOf(manifest), state: problem === null ? 'complete' : 'damaged', problem };
     }),
-    ...[...catalogue.unreadable].map(([id, { message }]): Row => ({
+    ...[...catalogue.unreadable].map(([id, { message }]): BackupListing => ({
       id,
       state: 'unreadable',
       problem: message,
     })),
-    ...unfinishedIds(catalogue).map((id): Row => ({ id, state: 'unfinished', problem: null })),
+    ...unfinishedIds(catalogue).map((id): BackupListing => ({ id, state: 'unfinished', problem: null })),
   ].sort((a, b) => (a.id < b.id ? -1 : 1));
-  if (isJson) deps.print(JSON.stringify({ target: target.name, backups: rows }, null, 2));
-  else if (rows.length === 0) deps.print(`there is no backup in ${target.name}`);
-  else for (const line of describeBackups(rows)) deps.print(line);
-  return rows.some(({ problem }) => problem !== null) ? EXIT.failed : EXIT.done;
+  
 }
 
-function describeBackups(rows: readonly Row[]): string[] {
-  const cells = rows.map(({ id, state, clusterId, base, encrypted, keys, bytes = 0, writtenBytes = 0 }) => {
-    if (clusterId === undefined) return [id, state];
-    const kind = `${base === null ? 'full' : 'incremental'}${encrypted === true ? ', encrypted' : ''}`;
-    return [id, state, kind, String(keys), bytesText(bytes), bytesText(writtenBytes), clusterId];
-  });
-  return [
-    ...alignColumns([['backup', 'state', 'kind', 'keys', 'size', 'written', 'cluster'], ...cells]),
-    ...rows.flatMap(({ id, problem }) => (problem === null ? [] : `! backup ${id}: ${problem}`)),
-  ];
+export interface Verification extends BackupSummary {
+  readonly good: boolean;
+  /** False for an encrypted backup without its key: then only sizes and CRCs were checked. */
+  readonly keysRead: boolean;
+  readonly troubles: readonly string[];
 }
 
-export interface VerifyOptions {
-  readonly backup?: string;
-  readonly keyFile?: string;
-  readonly json?: boolean;
-}
-
-/** `quorate backup verify`: reads everything that a restore would read, without a cluster, and names every file that is not right. */
-export async function verifyBackup(deps: CliDeps, name: string, options: VerifyOptions): Promise<number> {
-  const secret = readKeyFile(options.keyFile);
-  const target = await Target.open(deps, name);
+/** Reads everything that a restore would read, without a cluster, and names every damaged file. */
+export async function verifyBackup(
+  clock: Pick<AdminPorts, 'monoMs' | 'sleep'>,
+  { target, secret, backup }: Pick<BackupOptions, 'target' | 'secret'> & { readonly backup?: string },
+  onProgress: OnProgress,
+): Promise<Verification> {
   const catalogue = await target.catalogue();
-  const manifest = chooseManifest(target, catalogue, options.backup, (line) => deps.printError(line));
+  const manifest = chooseManifest(target, catalogue, backup, notesTo(onProgress));
   const isReadable = manifest.encryption === undefined || secret !== null;
   const key = isReadable ? keyFor(manifest, secret) : null;
-  const pace = new Pace(deps);
+  const pace = new Pace(clock, onProgress);
   const problems = new Set(missingFiles(filesOf(manifest), catalogue.sizes).map(({ message }) => message));
   const check = (work: Promise<unknown>): Promise<unknown> =>
     work.catch((error: unknown) => {
@@ -420,19 +316,5 @@ export async function verifyBackup(deps: CliDeps, name: string, options: VerifyO
     }
   });
 
-  const summary = summaryOf(manifest);
-  const isGood = problems.size === 0;
-  const found = `${count(summary.keys, 'key')} of ${count(summary.shards, 'shard')} in ${bytesText(summary.bytes)}`;
-  const verdict = isReadable
-    ? `is good: ${found}`
-    : 'has all its files, with the right CRCs; with --key-file its keys are read too';
-  if (options.json === true)
-    deps.print(
-      JSON.stringify({ ...summary, good: isGood, keysRead: isReadable, troubles: [...problems] }, null, 2),
-    );
-  else {
-    for (const problem of problems) deps.print(`! ${problem}`);
-    deps.print(`backup ${manifest.id} ${isGood ? verdict : "is damaged, and can't be restored"}`);
-  }
-  return isGood ? EXIT.done : EXIT.failed;
+  return { ...summaryOf(manifest), good: problems.size === 0, keysRead: isReadable, troubles: [...problems] };
 }

@@ -1,13 +1,14 @@
 /**
- * Collects what `quorate explain` says, in the form of its JSON. The SDK tells of the key itself. Control calls add nodes,
- * rules and senders of deletions; where a right or a node is missing for them, `notes` says so.
+ * Explains where a key lives and what it holds, or why it is gone. The SDK reads the key itself. Control calls add the
+ * nodes, the rules and the senders of deletions; if a right or a node is missing for them, `notes` says so.
  */
 import { QuorateError } from '../base/errors/index.js';
 import type { NodeId } from '../base/index.js';
-import { inspectKey, type CacheClient, type InspectedEntry, type Removal } from '../client/index.js';
-import type { DeletionRequest, NodeInfo } from '../ports/index.js';
+import { inspectKey, type InspectedEntry, type Removal } from '../client/index.js';
+import type { DeletionRequest } from '../ports/index.js';
 import { RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
-import type { CommandRun } from '../cli/runtime/command-run.js';
+import { askInTurns, withCache, type AdminClient } from './cluster.js';
+import { membersOf, type Member } from './node-status.js';
 
 const REQUESTS_SHOWN_MAX = 5;
 
@@ -51,43 +52,59 @@ export interface Gone {
   /** The changes that the shard's leader keeps; null if that is not known. */
   readonly keptChanges: number | null;
   /** For `deleted` and `cleared`, newest first; null if no node was asked. */
-  readonly requests: readonly Request[] | null;
+  readonly requests: readonly Deletion[] | null;
 }
 
-export interface Request extends Omit<DeletionRequest, 'isOfAllKeys'> {
+export interface Deletion extends Omit<DeletionRequest, 'isOfAllKeys'> {
   readonly node: NodeId;
 }
 
-export async function explainKey(run: CommandRun, cache: CacheClient, key: string): Promise<Explanation> {
-  const { slot, shard, leader, replicas, stored, entry, removal } = await inspectKey(
-    cache,
-    Buffer.from(key),
-    {
-      withHistory: true,
-    },
+type Node = Pick<Member, 'id' | 'grpc'>;
+
+interface Place {
+  readonly key: Uint8Array;
+  readonly shard: number;
+  readonly leader: string;
+}
+
+export interface ExplainOptions {
+  readonly key: Uint8Array;
+  /** False: a namespace's entry counts as plain bytes, so its tags are not read. */
+  readonly withEntry?: boolean;
+  /** The cluster's nodes, if the caller knows them. */
+  readonly nodes?: readonly Node[];
+  /** Names of rights that the user is known to lack. Those calls are not made, so they leave no refusal in the audit trail. */
+  readonly lacks?: { readonly rules: string | null; readonly trace: string | null };
+}
+
+export async function explainKey(admin: AdminClient, options: ExplainOptions): Promise<Explanation> {
+  const { key, withEntry = true } = options;
+  const { slot, shard, leader, replicas, stored, entry, removal } = await withCache(admin, (cache) =>
+    inspectKey(cache, key, { withHistory: true, withEntry }),
   );
-  const calls = new OptionalCalls(run);
-  const [nodes, rules] = await Promise.all([calls.nodes(), calls.rules()]);
+  const calls = new OptionalCalls(admin, options.lacks);
+  const [nodes, rules] = await Promise.all([options.nodes ?? calls.nodes(), calls.rules()]);
   const placementOf = (address: string): Placement => ({
-    node: nodes.find(({ addresses }) => addresses.grpc === address)?.id ?? null,
+    node: nodes.find(({ grpc }) => grpc === address)?.id ?? null,
     address,
   });
-  const goneOf = (name: string, found: Removal | null): Promise<Gone | null> =>
+  const goneOf = (name: Uint8Array, found: Removal | null): Promise<Gone | null> =>
     found === null ? Promise.resolve(null) : calls.trace(nodes, { key: name, shard, leader }, found);
   const tags = await Promise.all(
     (entry?.tags ?? []).map(async ({ name, state, marker, removal }) => ({
       name,
       state,
-      gone: await goneOf(marker, removal),
+      gone: await goneOf(Buffer.from(marker), removal),
     })),
   );
   const gone = await goneOf(key, removal);
-  const matching = rules?.filter(({ pattern }) => key.startsWith(pattern.slice(0, -1))) ?? null;
+  const hasPrefix = (prefix: Buffer): boolean => prefix.equals(key.subarray(0, prefix.length));
+const matching = rules?.filter(({ pattern }) => hasPrefix(Buffer.from(pattern.slice(0, -1)))) ?? null;
   const hasTier = stored !== null && matching?.some(({ maxDiskBytes }) => maxDiskBytes !== null) === true;
   const tier = hasTier ? await calls.tier(nodes, { key, shard, leader }) : null;
   return {
-    key,
-    state:
+key: Buffer.from(key).toString(),
+state:
       stored === null ? 'absent' : tags.some(({ state }) => state === 'hard') ? 'invalidated' : 'present',
     slot,
     shard,
@@ -114,40 +131,42 @@ export async function explainKey(run: CommandRun, cache: CacheClient, key: strin
 class OptionalCalls {
   readonly notes = new Set<string>();
 
-  constructor(private readonly run: CommandRun) {}
+  constructor(private readonly admin: AdminClient, private readonly lacks: NonNullable<ExplainOptions['lacks']> = { rules: null, trace: null }) {}
 
-  async nodes(): Promise<NodeInfo[]> {
-    const call = this.run.call('cluster', { forwarded: false });
+  async nodes(): Promise<Node[]> {
+    const call = this.admin.call('cluster', { forwarded: false });
     const cluster = await this.orNote(call, 'the nodes are not known, so none was asked about deletions');
-    return cluster?.nodes.filter(({ state }) => state !== 'removed') ?? [];
+    return cluster === null ? [] : membersOf(cluster);
   }
 
   async rules(): Promise<PrefixRule[] | null> {
-    const call = this.run.call('config', { action: 'list', name: RULE_SETTING, value: '' });
+if (this.isDenied('rules', 'which rules hold')) return null;
+    const call = this.admin.call('config', { action: 'list', name: RULE_SETTING, value: '' });
     const config = await this.orNote(call, 'the rules are not known');
     return config && rulesOf(config.settings);
   }
 
   async tier(
-    nodes: readonly NodeInfo[],
-    { key, shard, leader }: { key: string; shard: number; leader: string },
+    nodes: readonly Node[],
+    { key, shard, leader }: Place,
   ): Promise<Explanation['tier']> {
-    const node = nodes.find(({ addresses }) => addresses.grpc === leader);
+    const node = nodes.find(({ grpc }) => grpc === leader);
     const [answer] = node === undefined ? [] : await this.traceAt(node, key, shard);
     return answer === undefined ? null : answer.isCold ? 'disk' : 'memory';
   }
 
   /** Adds to a removal what the nodes remember. */
   async trace(
-    nodes: readonly NodeInfo[],
-    { key, shard, leader }: { key: string; shard: number; leader: string },
+    nodes: readonly Node[],
+    { key, shard, leader }: Place,
     { cause, version, hasExisted }: Removal,
   ): Promise<Gone> {
     const gone = { cause, version, existed: hasExisted, keptChanges: null, requests: null };
     const hasSender = cause === 'deleted' || cause === 'cleared';
     if (!hasSender && cause !== 'no_trace') return gone;
-    const asked = nodes.filter(({ addresses }) => hasSender || addresses.grpc === leader);
-    const answers = (await Promise.all(asked.map((node) => this.traceAt(node, key, shard)))).flat();
+    if (hasSender && this.isDenied('trace', 'who deleted it')) return gone;
+const asked = nodes.filter(({ grpc }) => hasSender || grpc === leader);
+    const answers = (await askInTurns(asked, (node) => this.traceAt(node, key, shard))).flat();
     const ofLeader = answers.find(({ address }) => address === leader);
     const keptChanges = ofLeader?.keptChanges ?? null;
     if (!hasExisted && ofLeader?.hasAllChanges === true)
@@ -163,10 +182,17 @@ class OptionalCalls {
   }
 
   /** One answer, or none. */
-  private async traceAt({ id: node, addresses: { grpc: address } }: NodeInfo, key: string, shard: number) {
-    const call = this.run.at(address).call('traceKey', { key: Buffer.from(key), shard });
+  private async traceAt({ id: node, grpc: address }: Node, key: Uint8Array, shard: number) {
+if (this.lacks.trace !== null) return [];
+    const call = this.admin.at(address).call('traceKey', { key, shard });
     const answer = await this.orNote(call, `what node ${node} remembers is not known`);
     return answer === null ? [] : [{ ...answer, node, address }];
+  }
+
+  private isDenied(call: 'rules' | 'trace', what: string): boolean {
+    const right = this.lacks[call];
+    if (right !== null) this.notes.add(`${what} is not shown without the right +${right}`);
+    return right !== null;
   }
 
   private async orNote<T>(call: Promise<T>, what: string): Promise<T | null> {

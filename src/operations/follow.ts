@@ -5,85 +5,25 @@
  */
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+
 import { QuorateError, type ErrorReason } from '../base/errors/index.js';
-import type { CommandRun } from '../cli/runtime/command-run.js';
-import { EXIT } from '../cli/runtime/exit-codes.js';
-import type { BulkClient } from '../client/index.js';
-import { Claim, FOLLOWING, Promoted, type ClaimOptions } from './copies/claim.js';
-import { Mirror, type Source } from './copies/mirror.js';
-import type { ProgressLine } from './copies/progress-line.js';
-import { copyNoteOf, setCopiedUpTo, setCopyNote } from './copies/read-only.js';
-import type { Tally } from './copies/tally.js';
-import type { DatabaseChoice, Target } from './copies/target.js';
-import { count, durationText } from './text.js';
-
-export interface FollowOptions extends Omit<ClaimOptions, 'reason'> {
-  readonly stateFile: string | undefined;
-}
-
-export interface FollowDeps {
-  readonly bulk: BulkClient;
-  readonly source: Source;
-  readonly tally: Tally;
-  readonly line: ProgressLine;
-}
-
-/** Resolves to the exit code. */
-export async function followSource(
-  run: CommandRun,
-  deps: FollowDeps,
-  options: FollowOptions,
-): Promise<number> {
-  const { bulk, source, tally, line } = deps;
-  const { contextsFile } = run.deps;
-  const byDefault =
-    contextsFile && path.join(path.dirname(contextsFile), 'followers', `${bulk.clusterId}.json`);
-  const stateFile = new StateFile(
-    options.mode === 'merge' ? null : (options.stateFile ?? byDefault),
-    line.note,
-    options.choice,
-  );
-  const claim = new Claim(run, bulk, {
-    ...options,
-    reason: `${FOLLOWING}${source.name} until it is promoted`,
-    follows: source.name,
-  });
-  await claim.check();
-
-  const following = new Following({ ...deps, run, claim, stateFile, wallMs: () => bulk.wallMs });
-  let isPromoted: boolean;
-  try {
-    isPromoted = await line.during(
-      () => following.progressText(),
-      (signal) => following.run(signal),
-    );
-  } catch (error) {
-    const explained = await claim.explain(error);
-    if (claim.isUnused && claim.former === null) stateFile.remove();
-    throw explained;
-  }
-
-  const upTo = following.completeAtMs === 0 ? null : new Date(following.completeAtMs).toISOString();
-  const copied = tally.isComplete
-    ? `it has all writes of ${source.name}`
-    : `the copy of ${source.name} is incomplete, and has changes`;
-  const copy = upTo === null ? 'the copy is not complete' : `${copied} up to ${upTo}`;
-  const stays =
-    claim.token === 0
-      ? []
-      : ['the cluster stays read-only: repeat the command to go on, or use `quorate promote`'];
-  run.print({ source: source.name, isPromoted, copiedUpTo: upTo, ...tally.data() }, [
-    `${isPromoted ? 'the cluster was promoted' : 'stopped'}; ${copy}`,
-    ...(isPromoted ? [] : stays),
-    ...tally.skippedLines(),
-  ]);
-  return upTo !== null && tally.isComplete ? EXIT.done : EXIT.failed;
-}
+import { BulkClient, type CacheClient } from '../client/index.js';
+import { usageError, type AdminClient } from './cluster.js';
+import { Claim, claimOptionsOf, FOLLOWING, Promoted, withBulk, type ClaimOptions, type CopyOptions } from './copies/claim.js';
+import { ClusterSource } from './copies/cluster-source.js';
+import { Mirror, runMirror, type Source } from './copies/mirror.js';
+import { copiedUpToOf, copyNoteOf, drawWriter, makeWritable, readOnlyOf, setCopiedUpTo, setCopyNote } from './copies/read-only.js';
+import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
+import { Tally, type CopySummary } from './copies/tally.js';
+import type { DatabaseChoice } from './copies/target.js';
+import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 
 /** The setting `readOnly.check` is this word and a number, first from `promote` and then from the follower. */
-export const CHECK = { requested: 'requested', done: 'done' } as const;
+const CHECK = { requested: 'requested', done: 'done' } as const;
 
 const LOOK_MS = 50;
+const PROMOTION_POLL_MS = 100;
+
 const REPORT_MS = 2000;
 const RETRY_MS = 2000;
 /** Another attempt would fail in the same way. */
@@ -96,53 +36,98 @@ const FINAL: ReadonlySet<ErrorReason> = new Set([
   'UNSUPPORTED_VERSION',
 ]);
 
-export interface FollowingDeps {
-  readonly run: CommandRun;
-  readonly source: Source;
-  readonly claim: Claim;
-  readonly tally: Tally;
-  readonly line: ProgressLine;
-  readonly stateFile: StateFile;
-  /** By the clock that the source's times are of. */
-  wallMs(): number;
+export interface FollowResult {
+  readonly summary: CopySummary & {
+    readonly source: string;
+    readonly promoted: boolean;
+    /** In ISO 8601; null if the first copy has not finished. */
+    readonly copiedUpTo: string | null;
+  };
+  /** It was interrupted, and has left the cluster read-only. */
+  readonly staysReadOnly: boolean;
 }
 
-/** Resolves when the target has a complete copy. */
-export function copyOnce(
-  run: CommandRun,
-  source: Source,
-  target: Target,
-  signal: AbortSignal,
-): Promise<void> {
-  const { sleep } = run.deps.tty;
-  const mirror = new Mirror(source, target, sleep);
-  return runMirror(source, mirror, null, signal, async (ended) => {
-    while (mirror.applied === null && !ended.aborted) await sleep(LOOK_MS);
+interface FollowOptions {
+  /** Where to keep the position; null: nowhere. */
+  stateFileOf(clusterId: string): string | null;
+}
+
+/** Follows a Redis server until the cluster is promoted, or the caller interrupts. */
+export async function followRedis(
+  admin: AdminClient,
+  options: FollowOptions & CopyOptions & { readonly source: RedisServer; readonly onSkipped?: (line: string) => void },
+  onProgress: OnProgress,
+): Promise<FollowResult> {
+  const claimOptions = claimOptionsOf(options);
+  const note = notesTo(onProgress);
+  const source = new RedisSource({ ...options.source, follows: true, timeoutMs: admin.timeoutMs }, { sleep: admin.ports.sleep, note });
+  const tally = new Tally(options.onSkipped, note);
+  await source.verify();
+  return withBulk(admin, (bulk) => follow({ admin, bulk, source, tally, onProgress }, { ...options, ...claimOptions }));
+}
+
+/** Follows another Quorate cluster until this one is promoted, or the caller interrupts. */
+export function followCluster(
+  admin: AdminClient,
+  options: FollowOptions & { readonly replace?: boolean; connectToSource(): Promise<CacheClient> },
+  onProgress: OnProgress,
+): Promise<FollowResult> {
+  return withBulk(admin, async (bulk) => {
+    const client = await options.connectToSource();
+    try {
+      const from = new BulkClient(client);
+      if (from.clusterId === bulk.clusterId)
+        throw usageError('a cluster cannot follow itself', 'name the copy by --context or --endpoint');
+      const note = notesTo(onProgress);
+      const source = new ClusterSource({ bulk: from, sleep: admin.ports.sleep, note });
+      const advice = 'check that it is the copy, and not the source; --replace deletes its keys';
+      const deps = { admin, bulk, source, tally: new Tally(undefined, note), onProgress };
+      return await follow(deps, { ...options, ...claimOptionsOf(options), advice });
+    } finally {
+      await client.close();
+    }
   });
 }
 
-/** Runs the source, the mirror and `watch` together, until one of them ends. */
-async function runMirror(
-  source: Source,
-  mirror: Mirror,
-  position: unknown,
-  signal: AbortSignal,
-  watch: (ended: AbortSignal) => Promise<void>,
-): Promise<void> {
-  const attempt = new AbortController();
-  const abort = (): void => attempt.abort(signal.reason);
-  signal.throwIfAborted();
-  signal.addEventListener('abort', abort);
+async function follow(
+  deps: Pick<FollowingDeps, 'admin' | 'source' | 'tally'> & { readonly bulk: BulkClient; readonly onProgress: OnProgress },
+  { choice, mode, advice, stateFileOf }: FollowOptions & Omit<ClaimOptions, 'reason'>,
+): Promise<FollowResult> {
+  const { admin, bulk, source, tally, onProgress } = deps;
+  const note = notesTo(onProgress);
+  const stateFile = new StateFile(mode === 'merge' ? null : stateFileOf(bulk.clusterId), note, choice);
+  const reason = `${FOLLOWING}${source.name} until it is promoted`;
+  const claim = new Claim(admin, bulk, { choice, mode, advice, reason, follows: source.name });
+  await claim.check();
+
+  const following = new Following({ ...deps, claim, stateFile, note, wallMs: () => bulk.wallMs });
+  let promoted: boolean;
   try {
-    await Promise.race([
-      source.feed(mirror, position, attempt.signal),
-      mirror.run(attempt.signal),
-      watch(attempt.signal),
-    ]);
-  } finally {
-    signal.removeEventListener('abort', abort);
-    attempt.abort();
+    promoted = await reporting(admin.ports, onProgress, () => following.status(), (signal) => following.run(signal));
+  } catch (error) {
+    const explained = await claim.explain(error);
+    if (claim.isUnused && claim.former === null) stateFile.remove();
+    throw explained;
   }
+  return {
+    summary: { source: source.name, promoted, copiedUpTo: isoTimeOf(following.completeAtMs), ...tally.summary() },
+    staysReadOnly: !promoted && claim.token !== 0,
+  };
+}
+
+function isoTimeOf(wallMs: number): string | null {
+  return wallMs === 0 ? null : new Date(wallMs).toISOString();
+}
+
+export interface FollowingDeps {
+  readonly admin: AdminClient;
+  readonly source: Source;
+  readonly claim: Claim;
+  readonly tally: Tally;
+  note(line: string): void;
+  readonly stateFile: StateFile;
+  /** By the clock that the source's times are of. */
+  wallMs(): number;
 }
 
 /**
@@ -161,7 +146,7 @@ class Following {
 
   /** Resolves when the cluster was promoted. */
   async run(signal: AbortSignal): Promise<void> {
-    const { run, claim, stateFile, line } = this.deps;
+    const { admin, claim, stateFile, note } = this.deps;
     if (claim.isResumed) this.position = stateFile.positionOf(claim.former?.writer ?? 0);
     let lastFailure = '';
     for (;;) {
@@ -174,27 +159,25 @@ class Following {
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;
         // The next attempt finds out why the token is no longer in force.
         const isNews = error.message !== lastFailure || this.mirror.applied !== null;
-        if (error.code !== 'READ_ONLY' && isNews) line.note(`${error.message}; trying again`);
+        if (error.code !== 'READ_ONLY' && isNews) note(`${error.message}; trying again`);
         lastFailure = error.message;
         this.position = this.mirror.applied?.position ?? this.position;
         this.mirror.applied = null;
-        if (error.code !== 'READ_ONLY') await run.deps.tty.sleep(RETRY_MS);
+        if (error.code !== 'READ_ONLY') await admin.ports.sleep(RETRY_MS);
         signal.throwIfAborted();
       }
     }
   }
 
-  progressText(): string {
-    const { tally } = this.deps;
-    const written = `${tally.sizeText()} written, ${count(tally.deleted, 'deletion')}`;
-    if (this.completeAtMs === 0) return `copying: ${written}`;
-    const lag = durationText(Math.max(0, this.deps.wallMs() - this.completeAtMs));
-    return `${this.mirror?.isScanning === true ? 'copying anew' : 'following'}: lag under ${lag}, ${written}`;
+  status(): Status {
+    const { keys, bytes, deleted } = this.deps.tally;
+    const kind = this.completeAtMs === 0 ? 'copying' : this.mirror?.isScanning === true ? 'copying anew' : 'following';
+    return { kind, keys, bytes, deleted, lagMs: Math.max(0, this.deps.wallMs() - this.completeAtMs) };
   }
 
   private async attempt(signal: AbortSignal): Promise<void> {
-    const { run, source, claim, tally } = this.deps;
-    const mirror = new Mirror(source, await claim.renew(tally), run.deps.tty.sleep);
+    const { admin, source, claim, tally } = this.deps;
+    const mirror = new Mirror(source, await claim.renew(tally), admin.ports.sleep);
     this.mirror = mirror;
     if (claim.token !== 0) this.storePosition(claim.token, this.position);
     await runMirror(source, mirror, this.position, signal, (ended) => this.report(mirror, ended));
@@ -210,26 +193,26 @@ class Following {
    * the start of `promote`, whatever the clocks of the two machines say.
    */
   private async report(mirror: Mirror, ended: AbortSignal): Promise<void> {
-    const { run, claim, line, source, tally } = this.deps;
-    const { tty } = run.deps;
+    const { admin, claim, note, source, tally } = this.deps;
+    const { ports } = admin;
     const { token } = claim;
     let dueMs = 0;
     let request = null as { readonly text: string; readonly seenAtMs: number } | null;
-    for (; !ended.aborted; await tty.sleep(LOOK_MS)) {
+    for (; !ended.aborted; await ports.sleep(LOOK_MS)) {
       const { applied } = mirror;
       const isFirst = applied !== null && this.completeAtMs === 0;
       const isCaughtUp: boolean =
         request !== null && applied !== null && applied.completeAtMs > request.seenAtMs;
       if (isFirst || isCaughtUp) await claim.checkWritten(tally);
       this.completeAtMs = applied?.completeAtMs ?? this.completeAtMs;
-      if (token !== 0 && (isFirst || isCaughtUp || tty.monoMs() >= dueMs)) {
-        dueMs = tty.monoMs() + REPORT_MS;
+      if (token !== 0 && (isFirst || isCaughtUp || ports.monoMs() >= dueMs)) {
+        dueMs = ports.monoMs() + REPORT_MS;
         if (applied !== null) this.storePosition(token, applied.position);
         try {
           await this.tellCluster(applied?.completeAtMs ?? null);
           if (isCaughtUp && request !== null)
-            await setCopyNote(run, 'check', request.text.replace(CHECK.requested, CHECK.done), request.text);
-          const text = (await copyNoteOf(run, 'check')) ?? '';
+            await setCopyNote(admin, 'check', request.text.replace(CHECK.requested, CHECK.done), request.text);
+          const text = (await copyNoteOf(admin, 'check')) ?? '';
           if (!text.startsWith(CHECK.requested)) request = null;
           else if (text !== request?.text) {
             request = { text, seenAtMs: this.deps.wallMs() };
@@ -244,23 +227,23 @@ class Following {
         const state = tally.isComplete
           ? 'the copy is complete'
           : `the copy is incomplete: ${tally.problemsText()}`;
-        line.note(`${state}; following ${source.name} until ${token === 0 ? 'Ctrl-C' : '`quorate promote`'}`);
+        note(`${state}; following ${source.name} until ${token === 0 ? 'Ctrl-C' : '`quorate promote`'}`);
       }
     }
   }
 
   /** The problems are stored first, so the cluster never has a time without them. */
   private async tellCluster(completeAtMs: number | null): Promise<void> {
-    const { run, claim, tally } = this.deps;
+    const { admin, claim, tally } = this.deps;
     await claim.verify();
     if (completeAtMs === null) return;
     const problems = tally.problemsText();
     if (problems !== this.reportedProblems) {
       this.reportedProblems = undefined;
-      await setCopyNote(run, 'problems', problems);
+      await setCopyNote(admin, 'problems', problems);
       this.reportedProblems = problems;
     }
-    await setCopiedUpTo(run, completeAtMs);
+    await setCopiedUpTo(admin, completeAtMs);
   }
 }
 
@@ -315,4 +298,80 @@ export class StateFile {
   remove(): void {
     if (this.file !== null && existsSync(this.file)) rmSync(this.file);
   }
+}
+
+export interface PromotionResult {
+  /** `promoted` is false if the cluster was writable already. `problems` says what the copy lacks. */
+  readonly summary: { readonly promoted: boolean; readonly copiedUpTo: string | null; readonly problems: string | null };
+  readonly clusterId: string;
+  /** How complete the copy is, as a sentence; null if nothing was copying to the cluster. */
+  readonly copy: string | null;
+}
+
+/** Waits until the follower has caught up, for at most the client's timeout, and then lets clients write. */
+export function promote(admin: AdminClient, { force }: { readonly force?: boolean | undefined }, onProgress: OnProgress): Promise<PromotionResult> {
+  return withBulk(admin, async (bulk) => {
+    const { clusterId } = bulk;
+    const found = await readOnlyOf(admin);
+    if (found === null) return { summary: { promoted: false, copiedUpTo: null, problems: null }, clusterId, copy: null };
+    const hasWriter = found.writer !== 0;
+    if (hasWriter && force !== true) await untilCaughtUp(admin, onProgress).finally(() => onProgress({ kind: 'idle' }));
+    const copy = hasWriter ? await copyStateOf(admin) : { upToMs: 0, problems: null };
+    if (hasWriter && (force === true || copy.problems !== null)) await admin.ports.confirm?.(`Promoting now: ${copyText(copy)}`);
+
+    // The follower draws a new token after each failure.
+    const present = await readOnlyOf(admin);
+    await makeWritable(admin, bulk, present?.reason === found.reason ? present : found);
+    await setCopiedUpTo(admin, 0);
+    await tellAllNodes(admin);
+    const summary = { promoted: true, copiedUpTo: isoTimeOf(copy.upToMs), problems: copy.problems };
+    return { summary, clusterId, copy: hasWriter ? copyText(copy) : null };
+  });
+}
+
+interface CopyState {
+  /** 0: the first copy has not finished. */
+  readonly upToMs: number;
+  readonly problems: string | null;
+}
+
+async function copyStateOf(admin: AdminClient): Promise<CopyState> {
+  const upToMs = await copiedUpToOf(admin);
+  return { upToMs, problems: upToMs === 0 ? 'any key may be missing' : await copyNoteOf(admin, 'problems') };
+}
+
+async function untilCaughtUp(admin: AdminClient, onProgress: OnProgress): Promise<void> {
+  const { ports } = admin;
+  const endMs = ports.monoMs() + admin.timeoutMs;
+  const id = drawWriter();
+  await setCopyNote(admin, 'check', `${CHECK.requested} ${id}`);
+  while ((await copyNoteOf(admin, 'check')) !== `${CHECK.done} ${id}`) {
+    if (ports.monoMs() > endMs) {
+      throw new QuorateError(
+        'REFUSED',
+        `the follower has not caught up: ${copyText(await copyStateOf(admin))}`,
+        {
+          next: 'nothing was changed; check that it runs and reaches its source, or wait longer with --timeout (with --method scan it copies all keys again); `quorate promote --force` does without it',
+        },
+      );
+    }
+    onProgress({ kind: 'waiting' });
+    await ports.sleep(PROMOTION_POLL_MS);
+  }
+}
+
+/** A node that reads a setting gets the newest map with it. One that can't be reached learns of it from the others. */
+async function tellAllNodes(admin: AdminClient): Promise<void> {
+  const { nodes } = await admin.call('cluster', { forwarded: false });
+  const request = { action: 'get', name: 'readOnly', value: '' } as const;
+  const alive = nodes.filter(({ isAlive }) => isAlive);
+  await Promise.allSettled(
+    alive.map(({ addresses }) => admin.at(addresses.grpc).call('config', request, 2000)),
+  );
+}
+
+function copyText({ upToMs, problems }: CopyState): string {
+  const upTo = new Date(upToMs).toISOString();
+  if (problems === null) return `it has all writes of its source up to ${upTo}`;
+  return `the copy is not complete: ${problems}${upToMs === 0 ? '' : `; other changes are copied up to ${upTo}`}`;
 }

@@ -110,6 +110,7 @@ export interface KnownCluster {
   readonly unserved?: readonly number[];
 }
 
+/** The headline that `quorate status`, `quorate doctor` and the console show first while clients are not served. */
 export interface Outage {
   readonly headline: string;
   /** Which keys are affected. */
@@ -143,6 +144,3 @@ export function outageOf(known: KnownCluster, down: readonly number[]): Outage |
   };
 }
 
-export function describeOutage({ headline, effect, next }: Outage): string[] {
-  return [headline, `  ${effect}`, `  next: ${next}`];
-}

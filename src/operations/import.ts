@@ -1,70 +1,82 @@
 /** A one-time import from any source: the checks, the claim on the cluster, and the copy. */
 import { QuorateError } from '../base/errors/index.js';
-import { usageError, type ClusterRun } from '../cli/runtime/command-run.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
 import { ITEM_CHARGE_BYTES } from '../kv/index.js';
-import { Claim, Promoted, withBulk, type ClaimOptions } from './copies/claim.js';
-import type { ProgressLine } from './copies/progress-line.js';
-import type { SourceEntry, Tally } from './copies/tally.js';
-import { DATABASES, Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
-import { bytesText, durationText } from './text.js';
+import type { AdminClient } from './cluster.js';
+import { Claim, claimOptionsOf, Promoted, withBulk, type CopyOptions } from './copies/claim.js';
+import { entriesOf, reportTo, type Report } from './copies/file-entries.js';
+import { Mirror, runMirror } from './copies/mirror.js';
+import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
+import { Tally, type CopySummary, type SourceEntry } from './copies/tally.js';
+import { Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
+import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 
-export interface TargetFlags {
-  readonly merge?: boolean;
-  readonly replace?: boolean;
-  readonly toDatabase?: number;
+export type { CopyOptions } from './copies/claim.js';
+export type { Method, RedisServer } from './copies/redis/redis-source.js';
+export type { CopySummary } from './copies/tally.js';
+export { DATABASES } from './copies/target.js';
+
+/** What a small cluster is assumed to take each second. A dry run writes nothing, so it can't measure that. */
+export const ASSUMED_RATE = { keys: 50_000, bytes: 20 * 1024 * 1024 } as const;
+const POLL_MS = 50;
+
+/** An RDB file, or an export. */
+export interface ImportFile {
+  readonly name: string;
+  read(): AsyncIterable<Uint8Array>;
+  /** Such a file is read twice, so that nothing of a damaged one is written. */
+  readonly isRereadable: boolean;
+  /** Fetches the file, once the cluster is known to accept the import. */
+  fetch?(): Promise<void>;
+  readonly valueBytesMax?: number;
 }
 
-/** What is imported once. */
-export interface Input {
+export interface ImportOptions extends CopyOptions {
+  readonly source: ImportFile | RedisServer;
+  /** Gets a line of JSON for each key that is left out. */
+  readonly onSkipped?: (line: string) => void;
+}
+
+export interface ImportResult extends CopySummary {
+  readonly source: string;
+  readonly durationMs: number;
+}
+
+export interface ImportEstimate extends CopySummary {
+  readonly source: string;
+  readonly dryRun: true;
+  /** For each replica of the data. */
+  readonly memoryBytes: number;
+  readonly readMs: number;
+  readonly estimatedMs: number;
+}
+
+interface Input {
   readonly name: string;
-  /** Finds out whether it can be read, before the cluster is touched. */
+  /** Checks that it can be read, before the cluster is touched. */
   verify(): Promise<void>;
   copyTo(target: Target, signal: AbortSignal): Promise<void>;
 }
 
-type Options = Omit<ClaimOptions, 'reason'>;
-
-export async function dryRun(
-  run: ClusterRun,
-  input: Input,
-  { choice }: Options,
-  tally: Tally,
-  line: ProgressLine,
-): Promise<void> {
-  const beganMs = run.deps.tty.monoMs();
-  const copy = (signal: AbortSignal): Promise<void> => input.copyTo(dryRunTarget(tally, choice), signal);
-  if (!(await line.during(() => `read ${tally.sizeText()}`, copy))) throw interrupted('nothing was changed');
-  printDryRun(run, input.name, tally, run.deps.tty.monoMs() - beganMs);
-}
-
-export function importOnce(
-  run: ClusterRun,
-  input: Input,
-  options: Options,
-  tally: Tally,
-  line: ProgressLine,
-): Promise<void> {
-  return withBulk(run, async (bulk) => {
-    const { tty } = run.deps;
-    const claim = new Claim(run, bulk, { ...options, reason: `the import of ${input.name} is not complete` });
+export function importKeys(admin: AdminClient, options: ImportOptions, onProgress: OnProgress): Promise<ImportResult> {
+  const { ports } = admin;
+  const claimOptions = claimOptionsOf(options);
+  const input = inputOf(admin, options.source, onProgress);
+  const tally = new Tally(options.onSkipped);
+  return withBulk(admin, async (bulk) => {
+    const claim = new Claim(admin, bulk, { ...claimOptions, reason: `the import of ${input.name} is not complete` });
     await claim.check();
-    if (
-      !(await line.during(
-        () => `checking ${input.name}`,
-        () => input.verify(),
-      ))
-    )
-      throw interrupted('nothing was changed');
-    const beganMs = tty.monoMs();
-    const text = (): string =>
-      `imported ${tally.sizeText()}, ${Math.round((1000 * tally.keys) / (tty.monoMs() - beganMs))} keys/s`;
+    const checking = (): Status => ({ kind: 'checking', source: input.name });
+    if (!(await reporting(ports, onProgress, checking, () => input.verify()))) throw interrupted();
+
+    const beganMs = ports.monoMs();
+    const status = (): Status => ({ kind: 'imported', keys: tally.keys, bytes: tally.bytes, elapsedMs: ports.monoMs() - beganMs });
     try {
       const copy = async (signal: AbortSignal): Promise<void> => {
         await input.copyTo(await claim.renew(tally), signal);
         await claim.checkWritten(tally);
       };
-      if (!(await line.during(text, copy)))
+      if (!(await reporting(ports, onProgress, status, copy)))
         throw new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the import is not complete');
     } catch (error) {
       if (QuorateError.is(error) && error.code === 'READ_ONLY' && claim.token !== 0) await claim.verify();
@@ -73,12 +85,57 @@ export function importOnce(
     await claim.release().catch((error: unknown) => {
       if (!(error instanceof Promoted)) throw error;
     });
-    const durationMs = Math.round(tty.monoMs() - beganMs);
-    run.print({ source: input.name, durationMs, ...tally.data() }, [
-      `imported ${tally.sizeText()} from ${input.name} in ${durationText(durationMs)}${tally.isComplete ? '' : ', but the copy is incomplete'}`,
-      ...tally.skippedLines(),
-    ]);
+    return { source: input.name, durationMs: Math.round(ports.monoMs() - beganMs), ...tally.summary() };
   });
+}
+
+/** A dry run: reads the source once, and makes no call to the cluster. */
+export async function estimateImport(admin: AdminClient, options: ImportOptions, onProgress: OnProgress): Promise<ImportEstimate> {
+  const { ports } = admin;
+  const { source } = options;
+  const tally = new Tally(options.onSkipped);
+  const target = dryRunTarget(tally, claimOptionsOf(options).choice);
+  // SCAN spares the server a snapshot.
+  const input = inputOf(admin, 'address' in source ? { ...source, method: 'scan' } : source, onProgress);
+  const beganMs = ports.monoMs();
+  const status = (): Status => ({ kind: 'read', keys: tally.keys, bytes: tally.bytes });
+  if (!(await reporting(ports, onProgress, status, (signal) => input.copyTo(target, signal)))) throw interrupted();
+  const readMs = ports.monoMs() - beganMs;
+  const writeMs = 1000 * (tally.keys / ASSUMED_RATE.keys + tally.bytes / ASSUMED_RATE.bytes);
+  return {
+    source: input.name,
+    dryRun: true,
+    memoryBytes: tally.bytes + tally.keys * ITEM_CHARGE_BYTES,
+    readMs: Math.round(readMs),
+    estimatedMs: Math.ceil(readMs + writeMs),
+    ...tally.summary(),
+  };
+}
+
+function inputOf({ ports, timeoutMs }: AdminClient, from: ImportOptions['source'], onProgress: OnProgress): Input {
+  const note = notesTo(onProgress);
+  if ('address' in from) {
+    const source = new RedisSource({ ...from, follows: false, timeoutMs }, { sleep: ports.sleep, note });
+    return {
+      name: source.name,
+      verify: () => source.verify(),
+      copyTo(target, signal) {
+        const mirror = new Mirror(source, target, ports.sleep);
+        return runMirror(source, mirror, null, signal, async (ended) => {
+          while (mirror.applied === null && !ended.aborted) await ports.sleep(POLL_MS);
+        });
+      },
+    };
+  }
+  const read = (report: Report): ReturnType<typeof entriesOf> => entriesOf(from.name, from.read(), report, from.valueBytesMax);
+  return {
+    name: from.name,
+    async verify() {
+      await from.fetch?.();
+      if (from.isRereadable) await checkEntries(read(() => undefined));
+    },
+    copyTo: (target, signal) => copyEntries(read(reportTo(note, target.tally)), target, signal),
+  };
 }
 
 /** Reads the entries of a file to their end, which checks it. */
@@ -90,7 +147,7 @@ export async function checkEntries(file: AsyncIterable<readonly SourceEntry[]>):
  * The next entries are read while the last ones are written. Existing keys are deleted only once the input has produced a key or
  * ended properly, so a pipe from a failed command deletes nothing.
  */
-export async function copyEntries(
+async function copyEntries(
   file: AsyncIterable<readonly SourceEntry[]>,
   target: Target,
   signal: AbortSignal,
@@ -113,30 +170,9 @@ export async function copyEntries(
   if (isClearDue) await target.clear();
 }
 
-/** `from` is the only database of the source that is imported. */
-export function claimOptionsOf(
-  { merge, replace, toDatabase }: TargetFlags,
-  from: number | undefined,
-): Options {
-  if (merge === true && replace === true) throw usageError('--merge and --replace exclude each other');
-  if (from === undefined && toDatabase !== undefined) throw usageError('--to-database needs --database');
-  const choice: DatabaseChoice | null = from === undefined ? null : { from, to: toDatabase ?? from };
-  if (choice !== null && choice.to >= DATABASES.length)
-    throw usageError(
-      `Quorate has the databases 0 to ${DATABASES.length - 1}`,
-      'name one of them with --to-database',
-    );
-  const mode = merge === true ? 'merge' : replace === true ? 'replace' : 'refuse';
-  return { choice, mode, advice: '--merge adds to its keys, and --replace deletes them' };
+function interrupted(): QuorateError {
+  return new QuorateError('REFUSED', 'interrupted', { next: 'nothing was changed' });
 }
-
-function interrupted(next: string): QuorateError {
-  return new QuorateError('REFUSED', 'interrupted', { next });
-}
-
-/** What a small cluster is assumed to take. A dry run writes nothing, so it can't measure that. */
-const KEYS_PER_SECOND = 50_000;
-const BYTES_PER_SECOND = 20 * 1024 * 1024;
 
 const TOO_LARGE = new QuorateError('TOO_LARGE', 'the value is too large');
 
@@ -154,17 +190,3 @@ function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Target {
   return new Target(store, tally, { writer: 0, choice, isEmpty: true, sample: null });
 }
 
-function printDryRun(run: ClusterRun, source: string, tally: Tally, readMs: number): void {
-  const memoryBytes = tally.bytes + tally.keys * ITEM_CHARGE_BYTES;
-  const writeMs = 1000 * (tally.keys / KEYS_PER_SECOND + tally.bytes / BYTES_PER_SECOND);
-  const estimatedMs = Math.ceil(readMs + writeMs);
-  run.print(
-    { source, isDryRun: true, memoryBytes, readMs: Math.round(readMs), estimatedMs, ...tally.data() },
-    [
-      `${source} has ${tally.sizeText()} to import; nothing was written`,
-      `memory: ${bytesText(memoryBytes)} for each replica of the data`,
-      `time: about ${durationText(estimatedMs)}; reading took ${durationText(readMs)}, and the cluster is assumed to take ${KEYS_PER_SECOND} keys or ${bytesText(BYTES_PER_SECOND)} a second`,
-      ...tally.skippedLines(),
-    ],
-  );
-}

@@ -1,30 +1,8 @@
 /** Reads the JSON in a node's status, and asks several nodes at once. None of this needs a coordinator. */
 import { QuorateError, type NodeId } from '../base/index.js';
-import type { ClusterRun } from '../cli/runtime/command-run.js';
-import { isAccessError } from '../cli/runtime/failures.js';
-import type { StatusResponse } from '../ports/index.js';
+import type { ClusterResponse, StatusResponse } from '../ports/index.js';
 import { describeRule, sumOfReports, type PrefixRule, type RuleReport } from '../settings/rules/index.js';
-import { membersKnownTo, type Member } from './findings/facts.js';
-import { alignColumns, count, shardName } from './text.js';
-
-/** Columns of the table of replicas; the JSON has more fields. */
-const COLUMNS = [
-  'group',
-  'replica',
-  'role',
-  'term',
-  'leaderNode',
-  'commit',
-  'applied',
-  'quiesced',
-  'suspect',
-] as const;
-
-/** The fields of the answer, and those of the JSON in it. */
-export function wholeStatus(status: StatusResponse): Record<string, unknown> {
-  const { clusterId, nodeId, ready, missing } = status;
-  return { clusterId, nodeId, ready, missing, ...parseStatus(status) };
-}
+import { isAccessError, type AdminClient } from './cluster.js';
 
 export function parseStatus({ json }: StatusResponse): Record<string, unknown> {
   if (json === '') return {};
@@ -56,49 +34,8 @@ export function secretProblemsOf(status: StatusResponse): readonly string[] {
   return Array.isArray(secretProblems) ? secretProblems.filter(isText) : [];
 }
 
-export function describeStatus(status: StatusResponse): string[] {
-  const lines = [
-    `cluster  ${status.clusterId === '' ? 'none: waits to be part of one (quorate init)' : status.clusterId}`,
-    `node     ${status.nodeId === 0 ? '-' : status.nodeId}`,
-    `ready    ${status.ready ? 'yes' : 'no'}`,
-    ...status.missing.map((missing) => `missing  ${missing}`),
-    ...(status.ready ? addressProblemsOf(status).map((problem) => `address  ${problem}`) : []),
-    ...(status.ready ? secretProblemsOf(status).map((problem) => `secret   ${problem}`) : []),
-  ];
-  const { unserved } = parseStatus(status);
-  if (Array.isArray(unserved) && unserved.length > 0)
-    lines.push(`unserved ${(unserved as number[]).map(shardName).join(', ')}`);
-  const failures = diskFailuresOf(status);
-  if (failures > 0) {
-    lines.push(
-      `disk     failed its checks ${count(failures, 'time')} within a week; what to do: quorate doctor`,
-    );
-  }
-  const { replicas, nodes } = parseStatus(status);
-  lines.push(...describeListeners(nodes, status.nodeId));
-  if (!Array.isArray(replicas) || replicas.length === 0) return lines;
-  const rows = (replicas as Record<string, unknown>[]).map((replica) =>
-    COLUMNS.map((column) => cell(replica[column])),
-  );
-  return [...lines, '', ...alignColumns([[...COLUMNS], ...rows])];
-}
-
-/** The advertised addresses of the node's RESP listeners. */
-function describeListeners(nodes: unknown, nodeId: number): string[] {
-  if (!Array.isArray(nodes)) return [];
-  const self = (nodes as Record<string, unknown>[]).find((node) => node['id'] === nodeId);
-  const lines: string[] = [];
-  if (isText(self?.['resp'])) lines.push(`resp     ${self['resp']}`);
-  if (isText(self?.['respMoved'])) lines.push(`resp     ${self['respMoved']} (routing=moved)`);
-  return lines;
-}
-
-function isText(value: unknown): value is string {
+export function isText(value: unknown): value is string {
   return typeof value === 'string' && value !== '';
-}
-
-function cell(value: unknown): string {
-  return value === undefined || value === null ? '-' : String(value as string | number | boolean);
 }
 
 /** The reports of all nodes that answered. Older builds send none. */
@@ -120,12 +57,30 @@ export function ruleArguments(rule: PrefixRule): string {
   return `'${rule.pattern}' ${describeRule(rule).replace(/(\S+)=/g, '--$1 ')}`;
 }
 
+export interface Member {
+  readonly id: NodeId;
+  readonly grpc: string;
+  readonly http: string;
+}
+
+export function membersOf({ nodes }: ClusterResponse): Member[] {
+  return nodes
+    .filter(({ state }) => state !== 'removed')
+    .map(({ id, addresses }) => ({ id, grpc: addresses.grpc, http: addresses.http }));
+}
+
+/** The members that one node knows of; this needs no coordinator. */
+export function membersKnownTo(status: StatusResponse): Member[] {
+  const { nodes = [] } = parseStatus(status) as { nodes?: (Member & { state: string })[] };
+  return nodes.filter(({ state }) => state !== 'removed');
+}
+
 export type NodeAnswer<T> =
   { readonly node: NodeId; readonly answer: T } | { readonly node: NodeId; readonly problem: string };
 
 /** All members, or the one that the user named. */
-export async function membersFor(run: ClusterRun, node?: NodeId): Promise<Member[]> {
-  const members = membersKnownTo(await run.call('status', {}));
+export async function membersFor(admin: AdminClient, node?: NodeId): Promise<Member[]> {
+  const members = membersKnownTo(await admin.call('status', {}));
   if (members.length === 0) throw new QuorateError('NOT_INITIALISED', 'the node belongs to no cluster yet');
   const named = members.filter(({ id }) => node === undefined || id === node);
   if (named.length > 0) return named;

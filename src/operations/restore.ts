@@ -2,31 +2,21 @@
  * Restores a backup: first the checks, then the record in the cluster, the keys, and last the settings and users
  * (docs/decisions/0056-restores.md).
  */
-import path from 'node:path';
 import { QuorateError, type ErrorReason } from '../base/errors/index.js';
 import { EMPTY_BYTES } from '../base/index.js';
-import type { ClusterRun, CommandRun } from '../cli/runtime/command-run.js';
 import type { ControlMethods, MetaBackup, RestoreState } from '../ports/index.js';
 import { RULE_SETTING } from '../settings/rules/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import type { BackupKey } from './backups/encryption.js';
 import { filesOf, keysOf, type Manifest, type ShardBackup } from './backups/manifest.js';
-import { Pace } from './backups/pace.js';
 import { BatchWriter, KeySelection, type SelectionOptions } from './backups/restore-keys.js';
 import { clearShards, clusterTimeMs, countKeys, RestoreRecord } from './backups/restore-record.js';
 import { readShard } from './backups/shard-content.js';
-import {
-  checkFile,
-  chooseManifest,
-  keyFor,
-  missingFiles,
-  readKeyFile,
-  readMeta,
-  Target,
-} from './backups/target.js';
-import { unlessInterrupted } from './cluster.js';
+import { checkFile, chooseManifest, keyFor, missingFiles, readMeta, type Target } from './backups/target.js';
+import { unlessInterrupted, usageError, type AdminClient } from './cluster.js';
 import { continueRestore, describeRestore } from './health.js';
-import { bytesText, count, durationText, shellWord } from './text.js';
+import { notesTo, Pace, type OnProgress } from './progress.js';
+import { count, shellWord } from './text.js';
 
 /** Progress is recorded at most this often, since all nodes are told of it. */
 const RECORD_MS = 1000;
@@ -48,9 +38,9 @@ export interface RestoreOptions extends SelectionOptions {
   readonly users: boolean;
   /** Bytes a second. */
   readonly rate: number;
-  readonly keyFile?: string;
+  
   readonly dryRun?: boolean;
-  readonly abort?: boolean;
+  
 }
 
 /** Where the backup is. */
@@ -62,7 +52,27 @@ export interface RestoreSource {
   readonly words: string;
 }
 
+export interface RestoreResult {
+  readonly summary: {
+    readonly backup: string;
+    readonly clusterId: string;
+    readonly dryRun: boolean;
+    /** Keys that this run has written. */
+    readonly keys: number;
+    readonly bytes: number;
+    readonly existingKeys: number;
+    readonly expiredKeys: number;
+    readonly settings: Settings;
+    readonly settingsLeftOut: Settings;
+    readonly users: boolean;
+  };
+  /** It continued an unfinished restore. */
+  readonly isResumed: boolean;
+  readonly elapsedMs: number;
+}
+
 interface Job {
+  readonly onProgress: OnProgress;
   readonly sourceWords: string;
   readonly calls: ClusterCalls;
   readonly target: Target;
@@ -76,39 +86,20 @@ interface Job {
   readonly users: Uint8Array;
 }
 
-export async function runRestore(
-  run: CommandRun,
-  name: string | undefined,
-  options: RestoreOptions,
-): Promise<void> {
-  if (options.abort === true) return abortRestore(run, options);
-  if (name === undefined) throw usage('name the folder or the s3://BUCKET/PATH that has the backup');
-  checkOptions(options);
-  const secret = readKeyFile(options.keyFile);
-  const target = await Target.open(run.deps, name);
-  const keyFile =
-    options.keyFile === undefined ? '' : ` --key-file ${shellWord(path.resolve(options.keyFile))}`;
-  await restoreFrom(run, { target, secret, words: shellWord(target.name) + keyFile }, options);
-}
-
 /** Refuses what can be refused without the backup, so that a large one is not uploaded in vain. */
-export async function refuseEarly(run: ClusterRun, options: RestoreOptions): Promise<void> {
-  checkOptions(options);
-  const calls = await ClusterCalls.connect(run);
+export async function refuseEarly(admin: AdminClient, options: RestoreOptions): Promise<void> {
+  checkRestoreOptions(options);
+  const calls = await ClusterCalls.connect(admin);
   await requireReady(calls, unfinishedRestore(calls, options), options);
 }
 
-export async function restoreFrom(
-  run: ClusterRun,
-  source: RestoreSource,
-  options: RestoreOptions,
-): Promise<void> {
-  const job = await prepare(run, source, options);
+export async function restoreBackup(admin: AdminClient, options: RestoreOptions & RestoreSource, onProgress: OnProgress): Promise<RestoreResult> {
+const job = await prepare(admin, options, onProgress);
   if (options.dryRun === true) return dryRun(job);
   if (options.replace === true)
-    await run.confirm(`keys that begin with "${options.into}" will be overwritten`);
+    await admin.ports.confirm?.(`keys that begin with "${options.into}" will be overwritten`);
   await checkFiles(job);
-  await unlessInterrupted(run.deps.tty, restore(job), () => {
+  return unlessInterrupted(admin.ports, restore(job), () => {
     const next = 'the same command goes on, and `quorate restore --abort` gives up';
     return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the restore is unfinished', { next });
   });
@@ -116,16 +107,16 @@ export async function restoreFrom(
 
 /** Everything that can refuse the restore without reading all files. */
 async function prepare(
-  run: ClusterRun,
-  { target, secret, words }: RestoreSource,
-  options: RestoreOptions,
-): Promise<Job> {
+  admin: AdminClient,
+  options: RestoreOptions & RestoreSource, onProgress: OnProgress): Promise<Job> {
+const { target, secret, words } = options;
+const note = notesTo(onProgress);
   const catalogue = await target.catalogue();
-  const calls = await ClusterCalls.connect(run);
+  const calls = await ClusterCalls.connect(admin);
   const former = unfinishedRestore(calls, options);
   const id = options.backup ?? former?.backup;
-  const manifest = chooseManifest(target, catalogue, id, (line) => run.printNote(line));
-  if (id === undefined) requireObviousChoice(calls, catalogue.manifests, manifest, options);
+  const manifest = chooseManifest(target, catalogue, id, note);
+  if (id === undefined) requireObviousChoice(calls, catalogue.manifests, manifest, options, note);
   const key = keyFor(manifest, secret);
   const [missing] = missingFiles(filesOf(manifest), catalogue.sizes);
   if (missing !== undefined) throw missing;
@@ -135,7 +126,7 @@ async function prepare(
   const settings = await planSettings(calls, isWhole && options.settings ? meta.settings : []);
   const users = isWhole && options.users ? meta.users : EMPTY_BYTES;
   return {
-    sourceWords: words,
+    onProgress, sourceWords: words,
     calls,
     target,
     manifest,
@@ -148,8 +139,8 @@ async function prepare(
   };
 }
 
-function checkOptions({ replace, into }: RestoreOptions): void {
-  if (replace === true && into === undefined) throw usage('--replace needs --into');
+export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
+  if (replace === true && into === undefined) throw usageError('--replace needs --into', '`quorate restore --help` shows what it accepts');
 }
 
 /** The restore that this one continues; null if there is none. Throws if another one is unfinished. */
@@ -172,10 +163,7 @@ async function requireReady(
 
 /** Without --backup the newest backup is used, but only if the user can't have meant another one. */
 function requireObviousChoice(
-  { cluster, run }: ClusterCalls,
-  manifests: readonly Manifest[],
-  newest: Manifest,
-  { into }: RestoreOptions,
+  { cluster }: ClusterCalls, manifests: readonly Manifest[], newest: Manifest, { into }: RestoreOptions, note: (line: string) => void,
 ): void {
   const refuse = (why: string, others: readonly Manifest[]): never => {
     const choices = [...others, newest].map(
@@ -192,7 +180,7 @@ function requireObviousChoice(
   if (others.length === 0) return;
   const why = `is of cluster ${newest.clusterId}, and there are also backups of other clusters`;
   if (into === undefined || newest.clusterId !== cluster.clusterId) refuse(why, others);
-  run.printNote(`the newest backup, ${newest.id}, ${why}, which --backup ID chooses`);
+  note(`the newest backup, ${newest.id}, ${why}, which --backup ID chooses`);
 }
 
 function requireWritable({ cluster }: ClusterCalls): void {
@@ -213,8 +201,7 @@ function requireEmpty({ cluster }: ClusterCalls, keys: number): void {
   );
 }
 
-async function checkFiles({ calls, target, manifest, key, former }: Job): Promise<void> {
-  const pace = new Pace(calls.run.deps);
+async function checkFiles({ calls, target, manifest, key, former, onProgress }: Job): Promise<void> { const pace = new Pace(calls.admin.ports, onProgress);
   const files = manifest.shards.slice(former?.shardsDone ?? 0).flatMap((shard) => shard.files);
   await pace.during(async () => {
     for (const [done, file] of files.entries()) {
@@ -224,9 +211,9 @@ async function checkFiles({ calls, target, manifest, key, former }: Job): Promis
   });
 }
 
-async function dryRun(job: Job): Promise<void> {
+async function dryRun(job: Job): Promise<RestoreResult> {
   const { calls, manifest, options, nowMs } = job;
-  const pace = new Pace(calls.run.deps);
+  const pace = new Pace(calls.admin.ports, job.onProgress);
   const selection = new KeySelection(options, nowMs, () => undefined);
   await pace.during(async () => {
     for (const [done, shard] of manifest.shards.entries()) {
@@ -234,13 +221,13 @@ async function dryRun(job: Job): Promise<void> {
       await select(job, shard, selection, pace, () => Promise.resolve());
     }
   });
-  report(job, selection, selection.keys, 'would restore', '; nothing was changed');
+  return resultOf(job, selection, selection.keys, pace);
 }
 
-async function restore(job: Job): Promise<void> {
+async function restore(job: Job): Promise<RestoreResult> {
   const { calls, manifest, options, nowMs } = job;
   const record = await begin(job);
-  const pace = new Pace(calls.run.deps, options.rate);
+  const pace = new Pace(calls.admin.ports, job.onProgress, options.rate);
   const keepsExisting = options.into !== undefined && options.replace !== true;
   const writer = new BatchWriter(calls, record.state.id, keepsExisting ? 'add' : 'put');
   const selection = new KeySelection(options, nowMs, writer.add);
@@ -261,16 +248,10 @@ async function restore(job: Job): Promise<void> {
     });
   }
   if (options.into !== undefined && job.former === null) requireMatch(job, selection);
-  report(
-    job,
-    selection,
-    writer.writtenKeys,
-    'restored',
-    ` in ${durationText(pace.elapsedMs)}, at ${pace.rateText}`,
-  );
+  return resultOf(job, selection, writer.writtenKeys, pace);
 }
 
-async function begin({ calls, sourceWords, manifest, options, former }: Job): Promise<RestoreRecord> {
+async function begin({ calls, sourceWords, manifest, options, former, onProgress }: Job): Promise<RestoreRecord> {
   const record = await RestoreRecord.take(calls, former, {
     backup: manifest.id,
     options: optionWords(options),
@@ -283,7 +264,7 @@ async function begin({ calls, sourceWords, manifest, options, former }: Job): Pr
     source: sourceWords,
   });
   if (former !== null)
-    calls.run.printNote(`going on after ${former.shardsDone} of ${former.shardsTotal} shards`);
+    onProgress({ kind: 'note', text: `going on after ${former.shardsDone} of ${former.shardsTotal} shards` });
   else if (record.state.closesCluster) {
     // A client may have written since the first look.
     const keys = await countKeys(calls, record.state.id);
@@ -364,50 +345,27 @@ function requireMatch({ manifest, options: { prefix } }: Job, { keys, expiredKey
   );
 }
 
-function report(job: Job, selection: KeySelection, writtenKeys: number, verb: string, end: string): void {
-  const { calls, manifest, options, settings, users, former } = job;
-  const { clusterId } = calls.cluster;
-  const { keys, bytes, expiredKeys } = selection;
-  const existingKeys = keys - writtenKeys;
-  const isDry = options.dryRun === true;
-  const written = count(writtenKeys, former === null || isDry ? 'key' : 'more key');
-  const lines = [
-    `${verb} ${written} (${bytesText(bytes)}) of backup ${manifest.id} into cluster ${clusterId}${end}`,
-    existingKeys > 0 && `${count(existingKeys, 'key')} existed, and stayed; --replace overwrites such keys`,
-    expiredKeys > 0 &&
-      `left out: ${count(expiredKeys, 'expired key')}${options.ttl === 'keep' ? '; see --ttl rebase' : ''}`,
-    settings.restored.length > 0 &&
-      `with the settings and rules: ${settings.restored.map(({ name }) => name).join(', ')}`,
-    ...settings.leftOut.map(
-      ({ name, value }) => `left out: ${name}, which was ${value}; this cluster keeps its own`,
-    ),
-    users.length > 0 && 'with the users and roles, except those that this cluster has already',
-  ];
-  const data = {
-    backup: manifest.id,
-    clusterId,
-    dryRun: isDry,
+function resultOf(job: Job, { keys, bytes, expiredKeys }: KeySelection, writtenKeys: number, pace: Pace): RestoreResult {
+  const summary = {
+    backup: job.manifest.id,
+    clusterId: job.calls.cluster.clusterId,
+    dryRun: job.options.dryRun === true,
     keys: writtenKeys,
     bytes,
-    existingKeys,
+    existingKeys: keys - writtenKeys,
     expiredKeys,
-    settings: settings.restored,
-    settingsLeftOut: settings.leftOut,
-    users: users.length > 0,
+    settings: job.settings.restored,
+    settingsLeftOut: job.settings.leftOut,
+    users: job.users.length > 0,
   };
-  calls.run.print(
-    data,
-    lines.filter((line) => line !== false),
-  );
+  return { summary, isResumed: job.former !== null, elapsedMs: pace.elapsedMs };
 }
 
-export async function abortRestore(
-  run: ClusterRun,
-  { dryRun: isDry = false }: Pick<RestoreOptions, 'dryRun'>,
-): Promise<void> {
-  const calls = await ClusterCalls.connect(run);
+/** `aborted` is the backup whose restore was given up. `effect` says what that does; null if no restore is unfinished. */
+export async function abortRestore(admin: AdminClient, { dryRun: isDry = false }: Pick<RestoreOptions, 'dryRun'>): Promise<{ aborted: string | null; effect: string | null }> {
+  const calls = await ClusterCalls.connect(admin);
   const former = calls.cluster.restore ?? null;
-  if (former === null) return run.print({ aborted: null }, ['no restore is unfinished: nothing was done']);
+  if (former === null) return { aborted: null, effect: null };
   if (former.isFinishing)
     throw new QuorateError('REFUSED', 'the restore has written all keys, and can only be finished', {
       next: waysOn(former),
@@ -417,12 +375,12 @@ export async function abortRestore(
     ? 'all keys of the cluster are removed'
     : 'the keys that it has written stay';
   const what = `the restore of backup ${former.backup} is given up, and ${outcome}`;
-  if (isDry) return run.print({ aborted: null }, [`without --dry-run ${what}`]);
-  await run.confirm(what);
+  if (isDry) return { aborted: null, effect: what };
+  await admin.ports.confirm?.(what);
   const record = await RestoreRecord.take(calls, former, { ...former, shardsDone: 0, lastingKeys: 0 });
   if (former.closesCluster) await clearShards(calls, record.state.id);
   await record.remove();
-  run.print({ aborted: former.backup }, [what]);
+  return { aborted: former.backup, effect: what };
 }
 
 /** The options that decide what is written, as words of a command line. A restore goes on only with the same ones. */
@@ -440,12 +398,6 @@ function optionWords({ prefix, into, replace, ttl, settings, users }: RestoreOpt
 function waysOn(state: RestoreState): string {
   const goOn = `\`${continueRestore(state)}\` goes on`;
   return state.isFinishing ? goOn : `${goOn}, and \`quorate restore --abort\` gives up`;
-}
-
-function usage(message: string): QuorateError {
-  return new QuorateError('INVALID_ARGUMENT', message, {
-    next: '`quorate restore --help` shows what it accepts',
-  });
 }
 
 /** These fit the machines and the networks of the old cluster, or its role. An `allow` list could lock everybody out of the new one. */
@@ -485,10 +437,10 @@ async function listSettings(
   calls: ClusterCalls,
   name: string,
 ): Promise<ControlMethods['config']['response']['settings']> {
-  return (await calls.persist(() => calls.run.call('config', { action: 'list', name, value: '' }))).settings;
+  return (await calls.persist(() => calls.admin.call('config', { action: 'list', name, value: '' }))).settings;
 }
 
 async function writeSettings(calls: ClusterCalls, settings: Settings): Promise<void> {
   for (const { name, value } of settings)
-    await calls.persist(() => calls.run.call('config', { action: 'set', name, value }));
+    await calls.persist(() => calls.admin.call('config', { action: 'set', name, value }));
 }

@@ -36,12 +36,11 @@ import {
   systemClock,
   systemTimers,
 } from '../adapters/index.js';
-import type { DataJobs } from '../api/index.js';
+import type { JobAdapters } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
 import type { ServerRequest } from '../cli/index.js';
 import { OTHER_PROCESSES_START, createNode, recoverMeta } from '../node/index.js';
 import type { MetaRecovery } from '../node/index.js';
-import { examineCluster, loadDataJobs } from '../cli/index.js';
 import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
 import { checkMemory, describeRespListener, JOIN_TOKEN_VARIABLE, memoryPlan } from '../settings/index.js';
 import type { LoadedSettings, NodeSettings } from '../settings/index.js';
@@ -218,7 +217,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     renderMetrics: createPromRenderer(metrics),
     tls,
   });
-  const ofServer = { examineCluster, diagnostics, loadDataJobs: () => dataJobsOf(settings) };
+  const ofServer = { diagnostics, loadJobAdapters: () => jobAdaptersOf(settings) };
   const isServerStarting = (): boolean => supervised?.channel.isServerStarting ?? false;
   const node = createNode({ ...ports, ...ofServer, isServerStarting }, settings, {
     onClusterLost,
@@ -263,21 +262,10 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   };
 }
 
-async function dataJobsOf({ storage, data }: NodeSettings): Promise<DataJobs> {
-  const [{ ScratchFile, packArchive }, { valueFormats }] = await Promise.all([
-    import('../adapters/disk/backup/index.js'),
-    import('../adapters/sdk/index.js'),
-  ]);
-  return loadDataJobs({
-    clock: systemClock,
-    timers: systemTimers,
-    entropy: createSystemEntropy(),
-    formats: valueFormats,
-    crc32,
-    compressor: lz4Compressor,
-    packArchive,
-    openScratchFile: storage === 'disk' ? () => ScratchFile.open(`${data}/upload.tmp`) : null,
-  });
+async function jobAdaptersOf({ storage, data }: NodeSettings): Promise<JobAdapters> {
+  const adapters = await import('../adapters/disk/backup/index.js');
+  const openScratchFile = storage === 'disk' ? () => adapters.ScratchFile.open(`${data}/upload.tmp`) : null;
+  return { ...adapters, openScratchFile };
 }
 
 /** `quorate recover-meta`, on the data directory of a node that does not run. */

@@ -1,6 +1,6 @@
 /** A target for backups in memory, which a test can break at any step. */
 import { concatBytes } from '../../src/base/index.js';
-import type { BackupStore } from '../../src/cli/index.js';
+import type { BackupStore } from '../../src/operations/backups/target.js';
 
 export class MemoryStore implements BackupStore {
   readonly name = 'backups';

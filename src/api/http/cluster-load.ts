@@ -2,16 +2,11 @@
  * The load of the whole cluster, put together from the samples that each node keeps of itself. Nodes are asked only while a client
  * wants to know, and clients that ask at about the same time share one answer.
  */
-import {
-  LATENCY_BUCKETS_SECONDS,
-  latencyQuantileMs,
-  QuorateError,
-  type MonoMs,
-  type NodeId,
-} from '../../base/index.js';
+import { LATENCY_BUCKETS_SECONDS, latencyQuantileMs, QuorateError, type MonoMs, type NodeId } from '../../base/index.js';
+import { askInTurns } from '../../operations/cluster.js';
 import type { LoadSample, NodeLoadResponse } from '../../ports/index.js';
 import type { HttpApiDeps } from './deps.js';
-import { askEach, callControl } from './node-calls.js';
+import { callControl } from './node-calls.js';
 import { orFailure } from './responses.js';
 import { figure, integer, list, nullable, object, text } from './route.js';
 
@@ -92,10 +87,10 @@ export class ClusterLoad {
 
   private async ask(withHistory: boolean): Promise<Load> {
     const { deps } = this;
-    const members = deps.members();
+    const members = deps.members().map(({ id }) => id);
     const samples = withHistory ? Math.ceil(CLUSTER_SAMPLES_MAX / Math.max(1, members.length)) : 1;
     const request = { samples: Math.min(samples, LOAD_SAMPLES_MAX), withMetricsPage: false };
-    const answers = await askEach(members, (node) =>
+    const answers = await askInTurns(members, (node) =>
       orFailure(callControl(deps.timers, deps.controlAt(node), 'nodeLoad', request)),
     );
     return loadOf(members, answers, Math.round(deps.clock.wallMs()));

@@ -1,21 +1,9 @@
 /** What the HTTP API gets from its node. */
 import type { Act, Login } from '../../access/index.js';
 import type { NodeId } from '../../base/index.js';
-import type {
-  CacheHandler,
-  Caller,
-  Clock,
-  ControlFailure,
-  ControlHandler,
-  ControlMethod,
-  ControlMethods,
-  HttpListeners,
-  Logger,
-  Timers,
-  Tracer,
-} from '../../ports/index.js';
+import type { BackupAdapters, Tar } from '../../operations/backup.js';
+import type { CacheHandler, Caller, Clock, ControlFailure, ControlHandler, ControlMethod, ControlMethods, Entropy, HttpListeners, Logger, Timers, Tracer } from '../../ports/index.js';
 import type { GrpcLimits } from '../grpc/index.js';
-import type { DataJobs } from './jobs/data-jobs.js';
 
 /** A client that is logged in. Its handlers are those of gRPC: they check rights and quotas, and write the audit trail. */
 export interface ApiSession {
@@ -40,19 +28,26 @@ export interface ApiExposure {
   readonly origins: readonly string[];
 }
 
-/** Finds what is wrong with a cluster. It rejects as the calls do that it makes. */
-export type ExamineCluster = (sources: {
-  call<M extends ControlMethod>(
-    method: M,
-    request: ControlMethods[M]['request'],
-  ): Promise<ControlMethods[M]['response']>;
-  statusOf(node: { readonly id: NodeId }): Promise<ControlMethods['status']['response']>;
-  metricsPageOf(node: { readonly id: NodeId }): Promise<string | null>;
-}) => Promise<readonly object[]>;
+/** A file that is gone once it is closed, or its process has ended. */
+export interface ScratchFile {
+  append(bytes: Uint8Array): Promise<void>;
+  /** Returns fewer bytes only at the end. */
+  read(offset: number, length: number): Promise<Uint8Array>;
+  close(): Promise<void>;
+}
+
+/** What jobs need beyond the node's own ports. */
+export interface JobAdapters extends Tar, Pick<BackupAdapters, 'crc32' | 'compressor'> {
+  /** Resolves to a .tar.gz with these texts, by their paths. */
+  packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array>;
+  /** Null at a node without a disk. */
+  readonly openScratchFile: (() => Promise<ScratchFile>) | null;
+}
 
 export interface HttpApiDeps {
-  readonly examineCluster?: ExamineCluster;
-  readonly loadDataJobs?: () => Promise<DataJobs>;
+  /** Absent in an embedded node, which runs no jobs. */
+readonly loadJobAdapters?: () => Promise<JobAdapters>;
+readonly entropy: Entropy;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -76,8 +71,8 @@ export interface HttpApiDeps {
   /** Makes calls at any node in the name of this one. No right is checked. */
   controlAt(node: NodeId): ControlHandler;
   /** 0, and no members, while the node belongs to no cluster. */
-  nodeId(): NodeId;
-  members(): readonly NodeId[];
+nodeId(): NodeId;
+members(): readonly { readonly id: NodeId; readonly grpc: string }[];
   /** The address that this node advertises for gRPC. */
   grpcAddress(): string;
   /** The member that advertises this address for gRPC; 0 if there is none. */

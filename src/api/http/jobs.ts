@@ -1,26 +1,17 @@
-/** x */
+/**
+ * Jobs: requests of the HTTP API that run an operation, such as a backup (docs/decisions/0069-data-over-http.md). A
+ * job reaches only the cluster, with the caller's rights, and the two bodies of its request. data-jobs.ts has the jobs
+ * themselves.
+ */
 import type { Act } from '../../access/index.js';
-import { QuorateError } from '../../base/errors/index.js';
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
-import { bytesText } from '../../operations/text.js';
-import type {
-  ClientStream,
-  ClientStreamHandler,
-  ClientTransport,
-  ControlClient,
-  ControlFailure,
-  ControlHandler,
-  HttpResponse,
-  HttpStream,
-  Logger,
-} from '../../ports/index.js';
-import type { JobContext } from '../index.js';
-import type { DataJobs, JobContext } from './jobs/data-jobs.js';
+import type { ClientStream, ClientStreamHandler, ClientTransport, ControlClient, ControlFailure, ControlHandler, HttpResponse, HttpStream, Logger } from '../../ports/index.js';
+import type { HttpApiDeps } from './deps.js';
 import { CacheStream, demand, type Caller, type StreamMethod } from './node-calls.js';
 import { jsonResponse } from './responses.js';
 
 export interface JobKind {
-  readonly name: keyof DataJobs;
+  readonly name: string;
   /** These are checked first, so that only such users can occupy the node. Each call of the job is checked, too. */
   readonly rights: readonly Act[];
   readonly movesData: boolean;
@@ -32,18 +23,17 @@ export class JobRunner {
   /** By user, so that no user can block the job of another. */
   private readonly running = new Map<string, { readonly name: string; readonly sinceMs: number }>();
 
-  /** `query` was checked against the schema of the job's route. Resolves to null if it has answered with a download. */
-  async run(caller: Caller, kind: JobKind, query: object): Promise<HttpResponse | null> {
+  /** Resolves to null if the work has answered with a download. */
+async run(caller: Caller, kind: JobKind, work: (job: HttpJob) => Promise<object | void>): Promise<HttpResponse | null> {
     const { deps, session } = caller;
     const { name, movesData } = kind;
     for (const act of kind.rights) demand(session, act);
-    if (deps.loadDataJobs === undefined)
+    if (deps.loadJobAdapters === undefined)
       throw new QuorateError(
         'REFUSED',
         'a node inside an application runs no such job: use the command line',
       );
-    if (deps.nodeId() === 0)
-      throw new QuorateError('NOT_INITIALISED', 'this node is no member of a cluster yet');
+    requireMember(deps);
     const sinceMs = deps.clock.monoMs();
     const { principal, client } = session.login;
     if (movesData) this.occupy(principal.name, name, sinceMs);
@@ -56,7 +46,7 @@ export class JobRunner {
     const job = new HttpJob(caller, logger, kind.file);
     const tookMs = (): number => Math.round(deps.clock.monoMs() - sinceMs);
     try {
-      const result = await (await deps.loadDataJobs())[name](job, query as never);
+      const result = await work(job);
       logger.info('a job is done', { tookMs: tookMs() });
       job.stream?.end();
       return job.stream === null ? jsonResponse(result) : null;
@@ -66,7 +56,7 @@ export class JobRunner {
       logger.warn('a job has failed', { reason: error.code, why: error.message, tookMs: tookMs() });
       throw error;
     } finally {
-      job.transport.close();
+      job.close();
       if (movesData) this.running.delete(principal.name);
     }
   }
@@ -87,6 +77,7 @@ export class JobRunner {
 
 /** A client gets this long to read one piece. */
 export const STALL_MS_MAX = 60_000;
+const ABANDONED_SLEEP_MS = 10;
 const PIECE_BYTES = 64 * 1024;
 const ABANDONED: ControlFailure = { code: 'REFUSED', message: 'the client has left, or is too slow' };
 
@@ -102,26 +93,27 @@ export interface DownloadedFile {
  * Invariants: at most one piece of each body is in memory. Once the client has left, nothing new begins, so the job ends with the calls
  * that are under way.
  */
-class HttpJob implements JobContext {
-  readonly endpoint: string;
-  readonly transport: ClientTransport;
-  readonly valueBytesMax: number;
-  readonly uploadBytes: number;
+export class HttpJob  {
+  /** The gRPC address of this node. Like every address in a job, it only names a member, and is never connected to. */
+readonly endpoint: string;
+readonly transport: ClientTransport;
+/** The size that the request has announced for its body; 0 if it has not. */
+readonly uploadBytes: number;
   /** Null until the first byte of a download: up to then a failure is an ordinary response. */
   stream: HttpStream | null = null;
   private isAbandoned = false;
   private readonly listeners: (() => void)[] = [];
-  private onDrain = (): void => undefined;
+  private readonly sleepers = new Set<() => void>();
+private onDrain = (): void => undefined;
 
   constructor(
-    private readonly caller: Caller,
-    private readonly logger: Logger,
+    readonly caller: Caller, private readonly logger: Logger,
     private readonly file: DownloadedFile | null,
   ) {
     const { deps, request } = caller;
     this.endpoint = deps.grpcAddress();
     this.transport = localTransport(caller);
-    this.valueBytesMax = deps.limits.valueBytesMax;
+    
     this.uploadBytes = Number(request.header('content-length'));
     request.onAbandoned(() => this.abandon());
   }
@@ -157,10 +149,7 @@ class HttpJob implements JobContext {
     return this.isAbandoned ? refusing(ABANDONED) : session.control(node === deps.nodeId() ? 0 : node);
   }
 
-  hasRoomFor(bytes: number): boolean {
-    return this.caller.deps.hasRoomFor(bytes);
-  }
-
+  /** The body of the request. It can be read once. */
   async *upload(): AsyncIterable<Uint8Array> {
     const { request } = this.caller;
     for (;;) {
@@ -174,7 +163,8 @@ class HttpJob implements JobContext {
     }
   }
 
-  async download(bytes: Uint8Array): Promise<void> {
+  /** Adds to the response, as slowly as the client reads. The bytes must not change afterwards. */
+async download(bytes: Uint8Array): Promise<void> {
     for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
       this.throwIfAbandoned();
       this.stream ??= this.openStream();
@@ -200,6 +190,25 @@ class HttpJob implements JobContext {
     this.logger.info('a job goes on', { note: line });
   }
 
+  /** Once the client has left, a pause only keeps a loop from spinning. */
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        this.sleepers.delete(wake);
+        cancel();
+        resolve();
+      };
+      const cancel = this.caller.deps.timers.after(this.isAbandoned ? Math.min(ms, ABANDONED_SLEEP_MS) : ms, wake);
+      this.sleepers.add(wake);
+    });
+  }
+
+  /** Frees the job's streams and timers. */
+  close(): void {
+    this.transport.close();
+    for (const wake of this.sleepers) wake();
+  }
+
   throwIfAbandoned(): void {
     if (this.isAbandoned) throw new QuorateError(ABANDONED.code, ABANDONED.message);
   }
@@ -212,15 +221,22 @@ class HttpJob implements JobContext {
   private abandon(): void {
     this.isAbandoned = true;
     this.onDrain();
-    for (const listener of this.listeners.splice(0)) listener();
+    for (const listener of [...this.listeners.splice(0), ...this.sleepers]) listener();
   }
+}
+
+export function requireMember(deps: HttpApiDeps): void {
+  if (deps.nodeId() === 0) throw new QuorateError('NOT_INITIALISED', 'this node is no member of a cluster yet');
 }
 
 function refusing(failure: ControlFailure): ControlHandler {
   return (_method, _request, reply) => reply(failure, null);
 }
 
-/** It needs no flow control: a job waits for the answer to each batch. */
+/**
+ * The SDK's connections for a job. Every address leads to this node, which serves every key, with the caller's login.
+ * No flow control is needed, because a job waits for the answer to each batch.
+ */
 function localTransport(caller: Caller): ClientTransport {
   const streams = new Set<CacheStream>();
   const open = (method: StreamMethod, handler: ClientStreamHandler): ClientStream => {
@@ -256,76 +272,4 @@ function localTransport(caller: Caller): ClientTransport {
       streams.clear();
     },
   };
-}
-
-const READ_BYTES = 256 * 1024;
-/** The free space is measured only now and then, and the keys of an upload need room, too. */
-const ROOM_RATIO = 2;
-
-/** A file that is gone once it is closed, or its process has ended. */
-export interface ScratchFile {
-  append(bytes: Uint8Array): Promise<void>;
-  /** Returns fewer bytes only at the end. */
-  read(offset: number, length: number): Promise<Uint8Array>;
-  close(): Promise<void>;
-}
-
-/** The body of a request, stored on the node's disk so that it can be checked before it is used. */
-export class Upload {
-  /** What has been received. */
-  bytes = 0;
-
-  private constructor(
-    private readonly job: JobContext,
-    private readonly file: ScratchFile,
-  ) {}
-
-  /** The file is freed when the work has ended. `openFile` is null at a node without a disk. */
-  static async during<T>(
-    job: JobContext,
-    openFile: (() => Promise<ScratchFile>) | null,
-    work: (upload: Upload) => Promise<T>,
-  ): Promise<T> {
-    if (openFile === null) {
-      throw new QuorateError('REFUSED', 'this node has no disk to store the upload on (--storage memory)', {
-        next: 'use `quorate restore` or `quorate import`',
-      });
-    }
-    const file = await openFile();
-    try {
-      return await work(new Upload(job, file));
-    } finally {
-      await file.close();
-    }
-  }
-
-  /** Reads the whole body. Rejects with DISK_FULL. */
-  async receive(): Promise<void> {
-    const { job, file } = this;
-    if (!job.hasRoomFor(ROOM_RATIO * job.uploadBytes)) throw noRoomFor(job.uploadBytes);
-    for await (const piece of job.upload()) {
-      this.bytes += piece.length;
-      if (!job.hasRoomFor(this.bytes)) throw noRoomFor(this.bytes);
-      await file.append(piece).catch((error: unknown) => {
-        const { code } = error as NodeJS.ErrnoException;
-        throw code === 'ENOSPC' || code === 'EDQUOT' ? noRoomFor(this.bytes) : error;
-      });
-    }
-  }
-
-  /** The pieces are small, so that the node's other work gets its turns. */
-  async *read(start = 0, end = this.bytes): AsyncIterable<Uint8Array> {
-    for (let at = start; at < Math.min(end, this.bytes); at += READ_BYTES) {
-      this.job.throwIfAbandoned();
-      yield await this.file.read(at, Math.min(READ_BYTES, end - at));
-    }
-  }
-}
-
-function noRoomFor(bytes: number): QuorateError {
-  return new QuorateError(
-    'DISK_FULL',
-    `the disk of this node lacks room for twice the ${bytesText(bytes)} of the upload: nothing was changed`,
-    { next: 'ask another node, or use the command line, which stores nothing at a node' },
-  );
 }

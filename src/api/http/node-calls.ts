@@ -2,28 +2,12 @@
  * The node's handlers as promises. Each call begins in a turn of its own, so that a broken invariant in a handler ends the node as
  * it does for other protocols, and is not taken for a failed request. All reject with a `QuorateError`.
  */
-import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber, type NodeId } from '../../base/index.js';
-import {
-  decodeMapMessage,
-  PipelineResponseReader,
-  type MapMessage,
-  type PipelineRequestWriter,
-} from '../../codec/cache/index.js';
-import type {
-  CacheFailure,
-  ControlHandler,
-  ControlMethod,
-  ControlMethods,
-  MessageStream,
-  MessageStreamHandler,
-  Timers,
-} from '../../ports/index.js';
 import type { Act } from '../../access/index.js';
+import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';
+import { decodeMapMessage, PipelineResponseReader, type MapMessage, type PipelineRequestWriter } from '../../codec/cache/index.js';
+import type { CacheFailure, ControlHandler, ControlMethod, ControlMethods, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
 import type { ApiSession } from './deps.js';
 import type { RouteCall } from './route.js';
-
-/** Other nodes that are asked at the same time. */
-const ASKED_AT_ONCE = 64;
 
 export type Caller = Pick<RouteCall, 'deps' | 'session' | 'request'> & Partial<Pick<RouteCall, 'span'>>;
 
@@ -48,17 +32,6 @@ export function callControl<M extends ControlMethod>(
       }),
     ),
   );
-}
-
-/** Asks many nodes, a few at a time. The results are in the order of the nodes. */
-export async function askEach<T>(nodes: readonly NodeId[], ask: (node: NodeId) => Promise<T>): Promise<T[]> {
-  const results: T[] = [];
-  const left = nodes.entries();
-  const work = async (): Promise<void> => {
-    for (const [i, node] of left) results[i] = await ask(node);
-  };
-  await Promise.all(Array.from({ length: Math.min(ASKED_AT_ONCE, nodes.length) }, work));
-  return results;
 }
 
 export function shardMap({ deps, session }: Caller): Promise<MapMessage> {

@@ -1,26 +1,21 @@
 /** Troubleshooting commands: `quorate debug`, `quorate log` and `quorate support-bundle`. */
-import { Option, type Command } from 'commander';
 import { open, rm } from 'node:fs/promises';
 import { gunzipSync } from 'node:zlib';
+import { Option, type Command } from 'commander';
+
 import { QuorateError } from '../../base/errors/index.js';
 import { jsonLineOf, lineOf } from '../../operations/bytes-text.js';
 import { Interrupt } from '../../operations/cluster.js';
-import { collectFacts, type Facts, type Member } from '../../operations/findings/facts.js';
-import { askEach, membersFor, parseStatus } from '../../operations/node-status.js';
+import { askEach, membersFor, type Member } from '../../operations/node-status.js';
+import { collectSupportBundle, timeStamp, type SupportBundle } from '../../operations/support-bundle.js';
 import { bytesText, count, durationText } from '../../operations/text.js';
-import {
-  LOG_COMPONENTS,
-  LOG_LEVELS,
-  PROFILE_MS_MAX,
-  type ComponentLevel,
-  type TracedCommand,
-} from '../../ports/index.js';
+import { LOG_COMPONENTS, LOG_LEVELS, PROFILE_MS_MAX, type ComponentLevel, type TracedCommand } from '../../ports/index.js';
+import { timeText } from '../output/tables.js';
 import { countBetween, durationMs, idNumber } from '../runtime/arguments.js';
-import type { ClusterRun, CommandRun } from '../runtime/command-run.js';
+import type { CommandRun } from '../runtime/command-run.js';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
-import { diagnose } from './doctor.js';
-import { timeText } from '../output/tables.js';
+import { progressPrinter } from '../runtime/progress.js';
 
 const PROFILE_MS_DEFAULT = 10_000;
 /** For passing the call on, and for packing the profile. */
@@ -189,27 +184,10 @@ function describeLevels(levels: readonly ComponentLevel[]): string {
   return [...special, `${others.length === 0 ? 'all' : 'the others'}: ${usual}`].join('; ');
 }
 
-const EVENTS_MAX = 2000;
 const SUPPORT_BUNDLE_HELP = `
 It has the versions, the settings, the state of the cluster, its events, what doctor finds, and of each node its status,
 metrics and last lines of log. It has no values, passwords, tokens or certificates, and keys only as far as --log-keys lets
 nodes log them. It has addresses, names of users, and prefixes of keys. What could not be collected is named in missing.json.`;
-
-/** The files of the archive by their names, and why others are missing. */
-class Bundle {
-  readonly folder = `quorate-support-${timeStamp()}`;
-  readonly files = new Map<string, string>();
-  readonly missing: { readonly name: string; readonly problem: string }[] = [];
-
-  async addJson(name: string, collect: () => Promise<unknown>): Promise<void> {
-    try {
-      this.files.set(name, `${JSON.stringify(await collect(), null, 2)}\n`);
-    } catch (error) {
-      if (!QuorateError.is(error)) throw error;
-      this.missing.push({ name, problem: error.message });
-    }
-  }
-}
 
 /** `quorate support-bundle`: one archive with what is needed to understand a cluster's trouble from afar. */
 export function defineSupportBundle(bundle: Command, { cluster }: CommandSetup): void {
@@ -222,12 +200,12 @@ export function defineSupportBundle(bundle: Command, { cluster }: CommandSetup):
 }
 
 async function writeBundle(run: CommandRun, { out }: { readonly out?: string }): Promise<void> {
-  const members = await membersFor(run);
-  const bundle = new Bundle();
-  const file = out ?? `${bundle.folder}.tar.gz`;
+  const file = out ?? `quorate-support-${timeStamp()}.tar.gz`;
+  const metricsPageOf = ({ http }: Member): Promise<string | null> => run.deps.readPage(http, '/metrics');
+  let bundle: SupportBundle = { files: new Map(), missing: [] };
   const bytes = await writeNewFile(file, async () => {
-    run.printNote(`collecting from ${count(members.length, 'node')}`);
-    return run.deps.packArchive(await collectBundle(run, members, () => collectFacts(run), bundle));
+    bundle = await collectSupportBundle(run, { metricsPageOf }, progressPrinter(run.deps));
+    return run.deps.packArchive(bundle.files);
   });
   run.print({ file, bytes, missing: bundle.missing }, [
     ...bundle.missing.map(({ name, problem }) => `! ${name} is missing: ${problem}`),
@@ -235,63 +213,10 @@ async function writeBundle(run: CommandRun, { out }: { readonly out?: string }):
   ]);
 }
 
-/** Resolves to the texts by their paths in the archive. `readFacts` collects what the doctor judges. */
-export async function collectBundle(
-  run: ClusterRun,
-  members: readonly Member[],
-  readFacts: () => Promise<Facts>,
-  bundle = new Bundle(),
-): Promise<Map<string, string>> {
-  await Promise.all([collectOfNodes(run, members, bundle), collectOfCluster(run, readFacts, bundle)]);
-  await bundle.addJson('missing.json', () => Promise.resolve(bundle.missing));
-  const files = [...bundle.files].sort(([a], [b]) => a.localeCompare(b));
-  return new Map(files.map(([name, text]) => [`${bundle.folder}/${name}`, text]));
-}
-
-async function collectOfCluster(
-  run: ClusterRun,
-  readFacts: () => Promise<Facts>,
-  bundle: Bundle,
-): Promise<void> {
-  const events = { afterId: 0, sinceMs: 0, limit: EVENTS_MAX, kinds: [], forwarded: false };
-  await Promise.all([
-    bundle.addJson('command-line.json', async () => ({
-      version: await run.deps.readVersion(),
-      node: process.version,
-    })),
-    bundle.addJson('cluster.json', () => run.call('cluster', { forwarded: false })),
-    bundle.addJson('settings.json', () => run.call('config', { action: 'list', name: '', value: '' })),
-    bundle.addJson('events.json', () => run.call('events', events)),
-    bundle.addJson('doctor.json', async () => diagnose(await readFacts())),
-  ]);
-}
-
-async function collectOfNodes(run: ClusterRun, members: readonly Member[], bundle: Bundle): Promise<void> {
-  const statuses = members.map(({ id, grpc }) =>
-    bundle.addJson(`node-${id}/status.json`, async () => parseStatus(await run.statusOfNode(id, grpc))),
-  );
-  // A node that the others can't reach may still answer this machine, and the other way round.
-  const asked = askEach(members, ({ id, grpc }) =>
-    run
-      .at(grpc)
-      .call('nodeReport', { node: id })
-      .catch(() => run.call('nodeReport', { node: id })),
-  );
-  const [reports] = await Promise.all([asked, ...statuses]);
-  for (const report of reports) {
-    const folder = `node-${report.node}/`;
-    if ('problem' in report) {
-      bundle.missing.push({ name: folder, problem: report.problem });
-      continue;
-    }
-    const { facts, metricsPage, logLines } = report.answer;
-    bundle.files.set(`${folder}node.json`, `${facts}\n`);
-    bundle.files.set(`${folder}metrics.txt`, metricsPage);
-    bundle.files.set(`${folder}log.jsonl`, logLines.map((line) => `${line}\n`).join(''));
-  }
-}
-
-/** Only its owner may read the file. No file is overwritten, and none is left if `contentOf` fails. */
+/**
+ * Creates a file that only its owner may read, before the work begins. No file is overwritten, and none is left if
+ * `contentOf` fails.
+ */
 async function writeNewFile(file: string, contentOf: () => Promise<Uint8Array>): Promise<number> {
   const refuse = (error: NodeJS.ErrnoException): never => {
     const why = error.code === 'EEXIST' ? 'it exists' : error.message;
@@ -312,7 +237,3 @@ async function writeNewFile(file: string, contentOf: () => Promise<Uint8Array>):
   }
 }
 
-/** The present time in UTC, for the name of a file. */
-function timeStamp(): string {
-  return new Date().toISOString().replace(/[-:]|\.\d+/g, '');
-}

@@ -1,27 +1,11 @@
 /** `quorate doctor`: prints everything that is wrong, the worst first, with the commands that fix it. */
 import type { Command } from 'commander';
 
-import { parseStatus } from '../../operations/node-status.js';
-import { outageOf, outageOfCluster, type Outage } from '../../operations/health.js';
+import { examineCluster, factSourcesOf, type Finding } from '../../operations/doctor.js';
 import { count } from '../../operations/text.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
-import {
-  findAdvice,
-  findCrossShardTransactions,
-  findFullPrefixes,
-  findInAccess,
-  findInBackups,
-} from '../../operations/findings/usage-findings.js';
-import {
-  findCoordinators,
-  findInCluster,
-  findUnequalSettings,
-} from '../../operations/findings/cluster-findings.js';
-import { collectFacts, isItself, type Facts } from '../../operations/findings/facts.js';
-import type { Finding } from '../../operations/findings/finding.js';
-import { findInNodes } from '../../operations/findings/node-findings.js';
 
 const HELP = `
 It asks the coordinator, and every node for its status and its metrics, and changes nothing.
@@ -41,48 +25,22 @@ export function define(doctor: Command, { cluster }: CommandSetup): void {
     .addHelpText('after', HELP);
 }
 
-/** Pure: the same facts give the same findings. */
-export function diagnose(facts: Facts): Finding[] {
-  const found = [
-    ...findInCluster(facts),
-    ...findCoordinators(facts),
-    ...findInBackups(facts),
-    ...findInAccess(facts),
-    ...findUnequalSettings(facts),
-    ...findInNodes(facts),
-    ...findFullPrefixes(facts),
-    ...findCrossShardTransactions(facts),
-    ...findAdvice(facts),
-  ];
-  return [
-    ...found.filter(({ severity }) => severity === 'wrong'),
-    ...found.filter(({ severity }) => severity === 'notice'),
-  ];
-}
-
 /** Resolves to the exit code. */
 async function examine(run: CommandRun): Promise<number> {
-  const facts = await collectFacts(run);
-  const findings = diagnose(facts).map((finding) => ({
+  const { clusterId, nodeCount, outage, findings: found } = await examineCluster(factSourcesOf(run, ({ http }) => run.deps.readPage(http, '/metrics')));
+const findings = found.map((finding) => ({
     ...finding,
     commands: finding.commands.map((command) => run.asTyped(command)),
   }));
   const isWell = findings.every(({ severity }) => severity !== 'wrong');
-  const looked = `looked at ${count(facts.nodes.length, 'node')} of cluster ${facts.clusterId}`;
-  const outage = findOutage(facts);
-  run.print({ clusterId: facts.clusterId, well: isWell, findings }, [
+  const looked = `looked at ${count(nodeCount, 'node')} of cluster ${clusterId}`;
+  
+  run.print({ clusterId, well: isWell, findings }, [
     ...(outage === null ? [] : [`${outage.headline}: ${outage.effect}`, '']),
     ...findings.flatMap(describe),
     `${looked}: ${verdictOf(isWell, findings.length)}`,
   ]);
   return isWell ? EXIT.done : EXIT.failed;
-}
-
-function findOutage({ cluster, clusterId, nodes }: Facts): Outage | null {
-  if (cluster !== null) return outageOfCluster(cluster);
-  const status = nodes.find((node) => isItself(node, clusterId))?.status ?? null;
-  const down = nodes.filter((node) => !isItself(node, clusterId)).map(({ id }) => id);
-  return status === null ? null : outageOf(parseStatus(status), down);
 }
 
 function verdictOf(isWell: boolean, findings: number): string {

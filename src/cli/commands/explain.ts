@@ -1,10 +1,12 @@
 /** `quorate explain`: where a key lives and what it holds, or why it is gone. */
 import type { Command } from 'commander';
+
 import { jsonLineOf, lineOf } from '../../operations/bytes-text.js';
-import type { ExplainedEntry, Explanation, Gone, Placement, Request } from '../../operations/explain.js';
+import type { Deletion, ExplainedEntry, Explanation, Gone, Placement } from '../../operations/explain.js';
 import { ruleArguments } from '../../operations/node-status.js';
-import { alignColumns, bytesText, count, durationText } from '../../operations/text.js';
-import { withCache, writeOut, type CommandRun } from '../runtime/command-run.js';
+import { bytesText, count, durationText } from '../../operations/text.js';
+import { alignColumns } from '../output/tables.js';
+import { writeOut, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 
 const HELP = `
@@ -21,7 +23,7 @@ export function define(command: Command, { cluster }: CommandSetup): void {
 
 async function explain(run: CommandRun, key: string): Promise<void> {
   const { explainKey } = await import('../../operations/explain.js');
-  const explanation = await withCache(run, (cache) => explainKey(run, cache, key));
+  const explanation = await explainKey(run, { key: Buffer.from(key) });
   const isJson = run.options.json === true;
   await writeOut(run, isJson ? jsonLineOf(explanation) : `${explanationLines(explanation).join('\n')}\n`);
 }
@@ -101,7 +103,7 @@ function requestLines({ requests }: Gone): string[] {
   return (requests ?? []).map(requestText);
 }
 
-function requestText({ user, address, protocol, command, ageMs, node }: Request): string {
+function requestText({ user, address, protocol, command, ageMs, node }: Deletion): string {
   return `user ${user} from ${address}, ${durationText(ageMs)} ago (${command} by ${protocol} at node ${node})`;
 }
 

@@ -1,19 +1,15 @@
 /** `quorate get`, `set`, `del`, `scan` and `watch`. */
-import { Option, type Command } from 'commander';
 import { inspect, isDeepStrictEqual } from 'node:util';
+import { Option, type Command } from 'commander';
+
 import { QuorateError } from '../../base/errors/index.js';
-import type {
-  Applied,
-  CacheClient,
-  InspectedEntry,
-  InspectedKey,
-  Watch,
-  WatchEvent,
-} from '../../client/index.js';
+import type { Applied, CacheClient, InspectedEntry, InspectedKey, Watch, WatchEvent } from '../../client/index.js';
 import { fieldOf, jsonLineOf, lineOf, terminalTextOf } from '../../operations/bytes-text.js';
-import { bytesText, count, indent } from '../../operations/text.js';
+import { unlessInterrupted, usageError, withCache } from '../../operations/cluster.js';
+import { bytesText, count } from '../../operations/text.js';
+import { indent } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
-import { awaitWrite, usageError, withCache, writeOut, type CommandRun } from '../runtime/command-run.js';
+import { writeOut, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
 
@@ -229,6 +225,11 @@ async function del(run: CommandRun, keys: string[], { prefix, ifVersion }: DelOp
       );
     return EXIT.failed;
   });
+}
+
+/** The result of a write. After Ctrl-C it rejects with OUTCOME_UNKNOWN. */
+function awaitWrite<T>(run: CommandRun, write: Promise<T>): Promise<T> {
+  return unlessInterrupted(run.deps.tty, write, () => new QuorateError('OUTCOME_UNKNOWN', 'interrupted'));
 }
 
 async function printDeleted(run: CommandRun, deleted: number): Promise<number> {

@@ -1,61 +1,33 @@
 /** `quorate import`, `export`, `follow` and `promote`: their flags, files and output. */
-import { Option, type Command } from 'commander';
-import {
-  closeSync,
-  createReadStream,
-  existsSync,
-  openSync,
-  readFileSync,
-  statSync,
-  writeSync,
-} from 'node:fs';
+import { closeSync, createReadStream, existsSync, openSync, readFileSync, statSync, writeSync } from 'node:fs';
 import { open, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
-import type { ConnectionOptions } from 'node:tls';
+import { Option, type Command } from 'commander';
+
 import { isAddress } from '../../base/addresses/index.js';
 import { isError, QuorateError } from '../../base/errors/index.js';
-import { BulkClient, type CacheClient, type ClientTlsOptions } from '../../client/index.js';
-import { CALL_TIMEOUT, withBulk } from '../../operations/copies/claim.js';
-import { ClusterSource, pagesOf } from '../../operations/copies/cluster-source.js';
-import { entriesOf, reportTo, type Report } from '../../operations/copies/file-entries.js';
-import { ExportWriter } from '../../operations/copies/json-lines.js';
-import { ProgressLine } from '../../operations/copies/progress-line.js';
-import {
-  copiedUpToOf,
-  copyNoteOf,
-  drawWriter,
-  makeWritable,
-  readOnlyOf,
-  setCopiedUpTo,
-  setCopyNote,
-} from '../../operations/copies/read-only.js';
-import { RedisSource, type Method } from '../../operations/copies/redis/redis-source.js';
-import { Tally } from '../../operations/copies/tally.js';
-import { DATABASES } from '../../operations/copies/target.js';
-import { CHECK, copyOnce, followSource } from '../../operations/follow.js';
-import {
-  checkEntries,
-  claimOptionsOf,
-  copyEntries,
-  dryRun,
-  importOnce,
-  type Input,
-  type TargetFlags,
-} from '../../operations/import.js';
+import type { CacheClient, ClientTlsOptions } from '../../client/index.js';
+import { TIMEOUTS_MS, usageError } from '../../operations/cluster.js';
+import { exportKeys, type ExportOptions } from '../../operations/export.js';
+import { followCluster, followRedis, promote, type FollowResult } from '../../operations/follow.js';
+import { ASSUMED_RATE, DATABASES, estimateImport, importKeys, type CopyOptions, type CopySummary, type ImportEstimate, type ImportFile, type Method, type RedisServer } from '../../operations/import.js';
+import { bytesText, count, durationText, keysText } from '../../operations/text.js';
 import type { LoginOptions } from '../../ports/index.js';
+import { alignColumns, indent } from '../output/tables.js';
 import { countBetween, tlsFilesOf, type LoginFlags } from '../runtime/arguments.js';
 import type { TlsFiles } from '../runtime/cli-deps.js';
-import { usageError, withCache, writeOut, type ClusterRun, type CommandRun } from '../runtime/command-run.js';
+import { writeOut, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { addressesOf, contextNamed, readContexts } from '../runtime/contexts.js';
 import { EXIT } from '../runtime/exit-codes.js';
-import { showProgress } from '../runtime/progress.js';
+import { progressPrinter } from '../runtime/progress.js';
 import { readSecret } from '../runtime/secrets.js';
 
-interface ImportFlags extends SourceOptions, TargetFlags {
+const CALL_TIMEOUT = { timeoutMs: TIMEOUTS_MS.copy, timeoutHelp: 'how long to wait for each answer' };
+
+interface ImportFlags extends SourceOptions, CopyOptions {
   readonly follow?: true;
   readonly dryRun?: true;
-  readonly database?: number;
   readonly method: Method;
   readonly skippedFile?: string;
 }
@@ -75,7 +47,7 @@ export function defineImport(command: Command, { cluster }: CommandSetup): void 
   ];
   const methodHelp =
     'psync: as a replica; scan: by SCAN and keyspace notifications; auto: psync where it is allowed';
-  withSourceOptions(cluster.define(command, importKeys, { examples, asks: true, ...CALL_TIMEOUT }))
+  withSourceOptions(cluster.define(command, runImport, { examples, asks: true, ...CALL_TIMEOUT }))
     .argument(
       '<SOURCE>',
       'redis://[USER@]HOST[:PORT][/DATABASE], rediss://… for TLS, a file, or - for standard input',
@@ -96,64 +68,61 @@ export function defineImport(command: Command, { cluster }: CommandSetup): void 
     .addHelpText('after', IMPORT_HELP);
 }
 
-async function importKeys(run: CommandRun, given: string, flags: ImportFlags): Promise<number> {
-  const line = new ProgressLine(run);
+async function runImport(run: CommandRun, given: string, flags: ImportFlags): Promise<number> {
   const url = isRedisUrl(given) ? readRedisUrl(given, flags) : null;
-  const options = claimOptionsOf(flags, flags.database ?? url?.database);
-  const follows = flags.follow === true && flags.dryRun !== true;
   if (flags.follow === true && url === null) throw usageError('--follow needs a server, and no file');
-  // A dry run spares the server the snapshot.
-  const method = flags.dryRun === true ? 'scan' : flags.method;
-  const deps = { sleep: run.deps.tty.sleep, note: line.note };
-  const source = url && new RedisSource({ ...url, method, follows, timeoutMs: run.timeoutMs }, deps);
+  const source = url === null ? fileOf(run, given) : { ...url, method: flags.method };
   const skippedFile = openSkippedFile(flags.skippedFile);
-  const tally = new Tally((text) => writeSkipped(skippedFile, text), follows ? line.note : undefined);
+  const onSkipped = (line: string): void => writeSkipped(skippedFile, line);
+  const options = { ...flags, source, database: flags.database ?? url?.database, onSkipped };
+  const onProgress = progressPrinter(run.deps);
   try {
-    if (source !== null && follows) {
-      await source.verify();
-      return await withBulk(run, (bulk) =>
-        followSource(run, { bulk, source, tally, line }, { ...options, stateFile: flags.stateFile }),
-      );
-    } else {
-      const input = source === null ? fileInput(run, given, line) : serverInput(run, source);
-      await (flags.dryRun === true ? dryRun : importOnce)(run, input, options, tally, line);
-    }
+    if (flags.dryRun === true) return printEstimate(run, await estimateImport(run, options, onProgress));
+    if (flags.follow === true && 'address' in source)
+      return printFollowed(run, await followRedis(run, { ...options, source, stateFileOf: stateFileOf(run, flags) }, onProgress));
+    const result = await importKeys(run, options, onProgress);
+    const line = `imported ${keysText(result)} from ${result.source} in ${durationText(result.durationMs)}`;
+    return printCopy(run, result, [isComplete(result) ? line : `${line}, but the copy is incomplete`]);
   } finally {
     if (skippedFile !== null) closeSync(skippedFile);
   }
-  return tally.isComplete ? EXIT.done : EXIT.failed;
 }
 
-function serverInput(run: CommandRun, source: RedisSource): Input {
-  return {
-    name: source.name,
-    verify: () => source.verify(),
-    copyTo: (target, signal) => copyOnce(run, source, target, signal),
-  };
+function printEstimate(run: CommandRun, estimate: ImportEstimate): number {
+  const { source, memoryBytes, estimatedMs, readMs } = estimate;
+  const assumed = `${ASSUMED_RATE.keys} keys or ${bytesText(ASSUMED_RATE.bytes)} a second`;
+  return printCopy(run, estimate, [
+    `${source} has ${keysText(estimate)} to import; nothing was written`,
+    `memory: ${bytesText(memoryBytes)} for each replica of the data`,
+    `time: about ${durationText(estimatedMs)}; reading took ${durationText(readMs)}, and the cluster is assumed to take ${assumed}`,
+  ]);
 }
 
-/** A regular file is read twice, so that nothing of a damaged one is written. */
-function fileInput(run: CommandRun, file: string, line: ProgressLine): Input {
-  const piped = file === '-' ? run.deps.input() : null;
-  if (file === '-' && piped === null)
-    throw usageError('standard input is a terminal', 'pipe a file into the command');
-  const name =
-    piped === null
-      ? path
-          .basename(file)
-          .replace(/\p{Cc}/gu, '?')
-          .slice(0, 120)
-      : 'standard input';
-  const read = (report: Report): ReturnType<typeof entriesOf> =>
-    entriesOf(name, piped ?? createReadStream(file, { highWaterMark: 256 * 1024 }), report);
-  return {
-    name,
-    verify: async () => {
-      if (piped !== null || isStream(file)) return;
-      await checkEntries(read(() => undefined));
-    },
-    copyTo: (target, signal) => copyEntries(read(reportTo(line.note, target.tally)), target, signal),
-  };
+/** Prints the lines, and then what was left out. Returns the exit code. */
+function printCopy(run: CommandRun, summary: CopySummary, lines: readonly string[]): number {
+  const { expired, skipped, doubts } = summary;
+  const rows = skipped.map(({ reason, keys, examples }) => [count(keys, 'key'), reason, `${examples.join(', ')}${keys > examples.length ? ', …' : ''}`]);
+  run.print(summary, [
+    ...lines,
+    ...(expired === 0 ? [] : [`${count(expired, 'key')} had expired`]),
+    ...(rows.length === 0 ? [] : ['! skipped:', ...indent(alignColumns(rows))]),
+    ...doubts.map((doubt) => `! ${doubt}`),
+  ]);
+  return isComplete(summary) ? EXIT.done : EXIT.failed;
+}
+
+function isComplete({ skipped, doubts }: CopySummary): boolean {
+  return skipped.length + doubts.length === 0;
+}
+
+function fileOf(run: CommandRun, file: string): ImportFile {
+  if (file !== '-') {
+    const name = path.basename(file).replace(/\p{Cc}/gu, '?').slice(0, 120);
+    return { name, read: () => createReadStream(file, { highWaterMark: 256 * 1024 }), isRereadable: !isStream(file) };
+  }
+  const piped = run.deps.input();
+  if (piped === null) throw usageError('standard input is a terminal', 'pipe a file into the command');
+  return { name: 'standard input', read: () => piped, isRereadable: false };
 }
 
 /** Whether the file can be read only once, like a named pipe or /dev/stdin. */
@@ -182,11 +151,6 @@ function openSkippedFile(file: string | undefined): number | null {
   }
 }
 
-interface ExportFlags {
-  readonly prefix?: string;
-  readonly database?: number;
-}
-
 const EXPORT_HELP = `
 Each line has database, key, value and expiresAtMs; bytes that are no UTF-8 stand in keyBase64 and valueBase64.
 A first and a last line let \`quorate import\` notice a file that is cut off or damaged.
@@ -200,75 +164,35 @@ export function defineExport(command: Command, { cluster }: CommandSetup): void 
     "quorate export | jq -r 'select(.key) | .key'",
   ];
   cluster
-    .define(command, exportKeys, { examples, asks: true, ...CALL_TIMEOUT })
+    .define(command, runExport, { examples, asks: true, ...CALL_TIMEOUT })
     .argument('[FILE]', 'the file to write (default: standard output)')
     .option('--prefix <PREFIX>', 'only keys that begin with this')
     .option('--database <N>', 'only this database (default: all)', countBetween(0, DATABASES.length - 1))
     .addHelpText('after', EXPORT_HELP);
 }
 
-async function exportKeys(run: CommandRun, file: string | undefined, flags: ExportFlags): Promise<void> {
+async function runExport(run: CommandRun, file: string | undefined, flags: Omit<ExportOptions, 'write'>): Promise<void> {
   const isToFile = file !== undefined && file !== '-';
   if (isToFile && existsSync(file)) {
     if (!statSync(file).isFile())
       throw usageError(`${file} is no regular file`, 'name a file, or redirect standard output');
     await run.confirm(`${file} will be replaced`);
   }
-  const tally = new Tally();
-  await withCache(run, async (cache) => {
-    await refuseIfUnfinished(run);
-    const chunks = exportChunks(new BulkClient(cache), flags, tally);
-    // Progress would be drawn between the lines.
-    const text = (): string => (isToFile || run.deps.tty.width === 0 ? `exported ${tally.sizeText()}` : '');
-    let writing = Promise.resolve();
-    const write = (signal: AbortSignal): Promise<void> =>
-      (writing = isToFile ? toFile(chunks, file, signal) : toOutput(run, chunks));
-    if (await new ProgressLine(run).during(text, write)) return;
-    if (isToFile) await writing.catch(() => undefined);
-    throw new QuorateError('REFUSED', 'interrupted: the export is not complete', {
-      next: 'repeat the command',
-    });
-  });
-  if (isToFile)
-    run.print({ file, keys: tally.keys, bytes: tally.bytes }, [`exported ${tally.sizeText()} to ${file}`]);
-}
-
-/** A cluster that is still being filled has only some of its keys. Users who may not read settings can't be warned. */
-export async function refuseIfUnfinished(run: ClusterRun): Promise<void> {
-  const setting = await readOnlyOf(run).catch((error: unknown) => {
-    if (QuorateError.is(error) && error.code === 'PERMISSION_DENIED') return null;
-    throw error;
-  });
-  if (setting === null || setting.writer === 0 || (await copiedUpToOf(run)) !== 0) return;
-  throw new QuorateError('REFUSED', `the cluster has only some of its keys: ${setting.reason}`, {
-    next: 'let the copy finish, or accept it as it is with `quorate promote --force`',
-  });
-}
-
-/** Each chunk has the keys of one answer. The first line waits for the first answer, so a user without the right gets nothing. */
-export async function* exportChunks(
-  bulk: BulkClient,
-  { prefix = '', database }: ExportFlags,
-  tally: Tally,
-): AsyncGenerator<Buffer> {
-  const writer = new ExportWriter();
-  const head = [writer.head(bulk.clusterId, bulk.wallMs)];
-  for (const shard of bulk.shards) {
-    for await (const page of pagesOf(
-      bulk,
-      shard,
-      database === undefined ? DATABASES : [database],
-      Buffer.from(prefix),
-    )) {
-      for await (const states of bulk.readInShard(page.database, page.keys)) {
-        for (const state of states) tally.add(state);
-        yield* head.splice(0);
-        yield writer.lines(states);
-      }
-    }
+  if (!isToFile) {
+    // On a terminal, progress would be drawn between the lines.
+    const onProgress = run.deps.tty.width === 0 ? progressPrinter(run.deps) : () => undefined;
+    await exportKeys(run, { ...flags, write: (chunks) => toOutput(run, chunks) }, onProgress);
+    return;
   }
-  yield* head;
-  yield writer.end();
+  let writing = Promise.resolve();
+  const write: ExportOptions['write'] = (chunks, signal) => (writing = toFile(chunks, file, signal));
+  try {
+    const result = await exportKeys(run, { ...flags, write }, progressPrinter(run.deps));
+    run.print({ file, ...result }, [`exported ${keysText(result)} to ${file}`]);
+  } finally {
+    // After Ctrl-C the partial file still has to be removed.
+    await writing.catch(() => undefined);
+  }
 }
 
 async function toOutput(run: CommandRun, chunks: AsyncIterable<Buffer>): Promise<void> {
@@ -311,36 +235,31 @@ export function defineFollow(command: Command, { cluster }: CommandSetup): void 
     'quorate follow 10.0.1.1:7600,10.0.1.2:7600 --endpoint 10.8.1.1:7600',
     'quorate follow production --context standby   # both by their names (quorate context)',
   ];
-  withSourceOptions(cluster.define(command, follow, { examples, asks: true, ...CALL_TIMEOUT }))
+  withSourceOptions(cluster.define(command, runFollow, { examples, asks: true, ...CALL_TIMEOUT }))
     .argument('<CLUSTER>', 'the source: the name of its context, or gRPC addresses of its nodes')
     .option('--source-token-file <FILE>', 'log in to the source with the token in this file')
     .option('--replace', 'delete the keys that this cluster has, and the source has not')
     .addHelpText('after', FOLLOW_HELP);
 }
 
-function follow(run: CommandRun, name: string, flags: FollowFlags): Promise<number> {
-  return withBulk(run, async (bulk) => {
-    const client = await connectToSource(run, name, flags);
-    try {
-      const from = new BulkClient(client);
-      if (from.clusterId === bulk.clusterId)
-        throw usageError('a cluster cannot follow itself', 'name the copy by --context or --endpoint');
-      const line = new ProgressLine(run);
-      const source = new ClusterSource({ bulk: from, sleep: run.deps.tty.sleep, note: line.note });
-      return await followSource(
-        run,
-        { bulk, source, line, tally: new Tally(undefined, line.note) },
-        {
-          choice: null,
-          mode: flags.replace === true ? 'replace' : 'refuse',
-          advice: 'check that it is the copy, and not the source; --replace deletes its keys',
-          stateFile: flags.stateFile,
-        },
-      );
-    } finally {
-      await client.close();
-    }
-  });
+async function runFollow(run: CommandRun, name: string, flags: FollowFlags): Promise<number> {
+  const options = { ...flags, stateFileOf: stateFileOf(run, flags), connectToSource: () => connectToSource(run, name, flags) };
+  return printFollowed(run, await followCluster(run, options, progressPrinter(run.deps)));
+}
+
+function stateFileOf({ deps: { contextsFile } }: CommandRun, { stateFile }: SourceOptions): (clusterId: string) => string | null {
+  return (clusterId) => stateFile ?? (contextsFile && path.join(path.dirname(contextsFile), 'followers', `${clusterId}.json`));
+}
+
+function printFollowed(run: CommandRun, { summary, staysReadOnly }: FollowResult): number {
+  const { source, promoted, copiedUpTo } = summary;
+  const copied = isComplete(summary) ? `it has all writes of ${source}` : `the copy of ${source} is incomplete, and has changes`;
+  const copy = copiedUpTo === null ? 'the copy is not complete' : `${copied} up to ${copiedUpTo}`;
+  const code = printCopy(run, summary, [
+    `${promoted ? 'the cluster was promoted' : 'stopped'}; ${copy}`,
+    ...(staysReadOnly ? ['the cluster stays read-only: repeat the command to go on, or use `quorate promote`'] : []),
+  ]);
+  return copiedUpTo === null ? EXIT.failed : code;
 }
 
 async function connectToSource(run: CommandRun, name: string, flags: FollowFlags): Promise<CacheClient> {
@@ -364,10 +283,6 @@ async function connectToSource(run: CommandRun, name: string, flags: FollowFlags
   }
 }
 
-/** How long the follower is waited for, by default. */
-export const PROMOTION_MS = 30_000;
-const PROMOTION_POLL_MS = 100;
-
 const PROMOTE_HELP = `
 Stop the writes to the source first. Then the cluster has all of them when this command ends.
 If keys were skipped or the copy is in doubt, it says so, asks for confirmation, and exits with 1.
@@ -376,95 +291,24 @@ A follower that still runs can write no more, and ends. The source is not change
 /** `quorate promote`: waits until a following cluster has caught up, and then lets its clients write. */
 export function definePromote(command: Command, { cluster }: CommandSetup): void {
   cluster
-    .define(command, promote, {
+    .define(command, runPromote, {
       examples: ['quorate promote --context standby', 'quorate promote --force   # the source is lost'],
       asks: true,
-      timeoutMs: PROMOTION_MS,
+      timeoutMs: TIMEOUTS_MS.promotion,
       timeoutHelp: 'how long to wait for the follower to catch up',
     })
     .option('--force', 'do not wait for the follower; writes that it has not copied are missing')
     .addHelpText('after', PROMOTE_HELP);
 }
 
-/** Resolves to the exit code. */
-export function promote(run: ClusterRun, { force }: { readonly force?: boolean }): Promise<number> {
-  return withBulk(run, async (bulk) => {
-    const found = await readOnlyOf(run);
-    if (found === null) {
-      run.print({ isPromoted: false, copiedUpTo: null, problems: null }, ['the cluster is writable already']);
-      return EXIT.done;
-    }
-    const hasWriter = found.writer !== 0;
-    if (hasWriter && force !== true)
-      await showProgress(
-        run,
-        untilCaughtUp(run),
-        run.deps.tty.monoMs(),
-        () => 'waiting for the follower to catch up',
-      );
-    const copy = hasWriter ? await copyStateOf(run) : { upToMs: 0, problems: null };
-    if (hasWriter && (force === true || copy.problems !== null))
-      await run.confirm(`Promoting now: ${copyText(copy)}`);
-
-    // The follower draws a new token after each failure.
-    const present = await readOnlyOf(run);
-    await makeWritable(run, bulk, present?.reason === found.reason ? present : found);
-    await setCopiedUpTo(run, 0);
-    await tellAllNodes(run);
-    const copiedUpTo = copy.upToMs === 0 ? null : new Date(copy.upToMs).toISOString();
-    run.print({ isPromoted: true, copiedUpTo, problems: copy.problems }, [
-      `cluster ${bulk.clusterId} takes writes now${hasWriter ? `; ${copyText(copy)}` : ''}`,
-    ]);
-    return copy.problems === null ? EXIT.done : EXIT.failed;
-  });
+async function runPromote(run: CommandRun, flags: { readonly force?: boolean }): Promise<number> {
+  const { summary, clusterId, copy } = await promote(run, flags, progressPrinter(run.deps, run.options.json));
+  const line = `cluster ${clusterId} takes writes now${copy === null ? '' : `; ${copy}`}`;
+  run.print(summary, [summary.promoted ? line : 'the cluster is writable already']);
+  return summary.problems === null ? EXIT.done : EXIT.failed;
 }
 
-interface CopyState {
-  /** 0: the first copy has not finished. */
-  readonly upToMs: number;
-  readonly problems: string | null;
-}
-
-async function copyStateOf(run: ClusterRun): Promise<CopyState> {
-  const upToMs = await copiedUpToOf(run);
-  return { upToMs, problems: upToMs === 0 ? 'any key may be missing' : await copyNoteOf(run, 'problems') };
-}
-
-async function untilCaughtUp(run: ClusterRun): Promise<void> {
-  const { tty } = run.deps;
-  const endMs = tty.monoMs() + run.timeoutMs;
-  const id = drawWriter();
-  await setCopyNote(run, 'check', `${CHECK.requested} ${id}`);
-  while ((await copyNoteOf(run, 'check')) !== `${CHECK.done} ${id}`) {
-    if (tty.monoMs() > endMs) {
-      throw new QuorateError(
-        'REFUSED',
-        `the follower has not caught up: ${copyText(await copyStateOf(run))}`,
-        {
-          next: 'nothing was changed; check that it runs and reaches its source, or wait longer with --timeout (with --method scan it copies all keys again); `quorate promote --force` does without it',
-        },
-      );
-    }
-    await tty.sleep(PROMOTION_POLL_MS);
-  }
-}
-
-/** A node that reads a setting gets the newest map with it. One that can't be reached learns of it from the others. */
-async function tellAllNodes(run: ClusterRun): Promise<void> {
-  const { nodes } = await run.call('cluster', { forwarded: false });
-  const request = { action: 'get', name: 'readOnly', value: '' } as const;
-  const alive = nodes.filter(({ isAlive }) => isAlive);
-  await Promise.allSettled(
-    alive.map(({ addresses }) => run.at(addresses.grpc).call('config', request, 2000)),
-  );
-}
-
-function copyText({ upToMs, problems }: CopyState): string {
-  const upTo = new Date(upToMs).toISOString();
-  if (problems === null) return `it has all writes of its source up to ${upTo}`;
-  return `the copy is not complete: ${problems}${upToMs === 0 ? '' : `; other changes are copied up to ${upTo}`}`;
-}
-
+/** How `import` and `follow` reach their source. The login for the target is never sent to the source. */
 export interface SourceOptions {
   readonly sourceUser?: string;
   readonly sourcePasswordFile?: string;
@@ -522,13 +366,8 @@ function sourceTlsOf({
 
 const FORM = 'write it as redis://[USER@]HOST[:PORT][/DATABASE]';
 
-export interface RedisUrl {
-  /** HOST:PORT. */
-  readonly address: string;
+interface RedisUrl extends Omit<RedisServer, 'method'> {
   readonly database: number | undefined;
-  readonly login: LoginOptions;
-  /** Null: nothing is encrypted. */
-  readonly tls: ConnectionOptions | null;
 }
 
 function isRedisUrl(text: string): boolean {

@@ -1,20 +1,15 @@
 /** `quorate events`, `clients` and `slowlog`: what all nodes have recorded. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
+
 import { QuorateError } from '../../base/errors/index.js';
 import { jsonLineOf, lineOf } from '../../operations/bytes-text.js';
 import { Interrupt } from '../../operations/cluster.js';
-import { alignColumns, count, durationText } from '../../operations/text.js';
-import {
-  EVENT_SEVERITIES,
-  type ClientInfo,
-  type ClusterEvent,
-  type EventsResponse,
-  type SlowCommandInfo,
-} from '../../ports/index.js';
+import { count, durationText } from '../../operations/text.js';
+import { EVENT_SEVERITIES, type ClientInfo, type ClusterEvent, type EventsResponse, type SlowCommandInfo } from '../../ports/index.js';
+import { alignColumns, cellOf, silenceLines, timeText } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
-import { cellOf, silenceLines, timeText } from '../output/tables.js';
 
 const KINDS = Object.keys(EVENT_SEVERITIES);
 const KIND_WIDTH = Math.max(...KINDS.map((kind) => kind.length));

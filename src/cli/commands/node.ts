@@ -2,8 +2,8 @@
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
-import { describeNodes } from '../output/cluster-text.js';
-import { describeStatus, parseStatus, wholeStatus } from '../../operations/node-status.js';
+import { parseStatus } from '../../operations/node-status.js';
+import { describeNodes, describeStatus, wholeStatus } from '../output/cluster-text.js';
 import { idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -1,9 +1,11 @@
 /** `quorate plan` shows and steers what the coordinator is doing, and `quorate rebalance` asks for a plan. */
 import type { Command } from 'commander';
+
 import { QuorateError } from '../../base/errors/index.js';
-import { alignColumns, count } from '../../operations/text.js';
+import { count } from '../../operations/text.js';
 import type { PlanInfo } from '../../ports/index.js';
 import { describePlan, planData } from '../output/cluster-text.js';
+import { alignColumns } from '../output/tables.js';
 import { idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -1,17 +1,12 @@
 /** `quorate shard`: where the shards are, which nodes lead them, and actions on single shards. */
 import { InvalidArgumentError, type Command } from 'commander';
+
 import { QuorateError } from '../../base/errors/index.js';
 import { unlessInterrupted } from '../../operations/cluster.js';
 import { parseStatus } from '../../operations/node-status.js';
-import { alignColumns, indent } from '../../operations/text.js';
-import type {
-  CheckpointResponse,
-  CheckpointRow,
-  ReplicaVerdict,
-  ShardInfo,
-  VerifyResponse,
-} from '../../ports/index.js';
+import type { CheckpointResponse, CheckpointRow, ReplicaVerdict, ShardInfo, VerifyResponse } from '../../ports/index.js';
 import { describeShards } from '../output/cluster-text.js';
+import { alignColumns, indent } from '../output/tables.js';
 import { countBetween, idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { ClusterCommands, CommandSetup } from '../runtime/command-setup.js';

@@ -3,16 +3,17 @@ import type { Command } from 'commander';
 
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { isInMemory } from '../../base/index.js';
+import { isAccessError } from '../../operations/cluster.js';
+import { outageOf, outageOfCluster, problemsOf } from '../../operations/health.js';
+import { membersKnownTo, parseStatus } from '../../operations/node-status.js';
+import { isOver } from '../../operations/plans.js';
+import { count, durationText } from '../../operations/text.js';
 import type { ClusterResponse } from '../../ports/index.js';
-import { describeNodes, describeShards, isOver, planData, progressLine } from '../output/cluster-text.js';
-import { describeStatus, parseStatus } from '../../operations/node-status.js';
-import { describeOutage, outageOf, outageOfCluster, problemsOf } from '../../operations/health.js';
-import { alignColumns, count, durationText, indent } from '../../operations/text.js';
+import { describeNodes, describeOutage, describeShards, describeStatus, planData, progressLine } from '../output/cluster-text.js';
+import { alignColumns, indent } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
-import { isAccessError } from '../runtime/failures.js';
-import { membersKnownTo } from '../../operations/findings/facts.js';
 
 export function define(status: Command, { cluster }: CommandSetup): void {
   cluster

@@ -3,17 +3,19 @@
  * big keys.
  */
 import type { Command } from 'commander';
+
 import type { NodeId } from '../../base/index.js';
 import { fieldOf, lineOf } from '../../operations/bytes-text.js';
 import { problemsOf } from '../../operations/health.js';
 import { MetricsPage } from '../../operations/metrics-page.js';
-import { alignColumns, bytesText, count, durationText } from '../../operations/text.js';
+import { isOver } from '../../operations/plans.js';
+import { bytesText, count, durationText } from '../../operations/text.js';
 import type { BigKey, ClusterResponse, HotKey, TopKeysResponse } from '../../ports/index.js';
-import { isOver, planData, progressLine } from '../output/cluster-text.js';
+import { planData, progressLine } from '../output/cluster-text.js';
+import { alignColumns, silenceLines } from '../output/tables.js';
 import { countBetween } from '../runtime/arguments.js';
 import { repeat, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
-import { silenceLines } from '../output/tables.js';
 
 const HELP = `
 ops/s: commands of clients that the node answered. p50, p99: their latency, as the upper bound of its bucket.

@@ -1,9 +1,10 @@
 /** `quorate upgrade`: shows how far an upgrade of the cluster is, and ends it. */
 import type { Command } from 'commander';
+
 import { describeVersions, QuorateError, type GroupId, type NodeId } from '../../base/index.js';
 import { parseStatus } from '../../operations/node-status.js';
-import { alignColumns } from '../../operations/text.js';
 import type { StatusResponse, UpgradeResponse } from '../../ports/index.js';
+import { alignColumns } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 

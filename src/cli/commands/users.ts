@@ -1,8 +1,9 @@
 /** `quorate user`, `role` and `token`, which share one control call. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
+
 import { QuorateError } from '../../base/errors/index.js';
-import { alignColumns } from '../../operations/text.js';
 import type { UsersRequest, UsersResponse } from '../../ports/index.js';
+import { alignColumns } from '../output/tables.js';
 import { durationMs } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -1,7 +1,11 @@
 /** Nodes, shards and plans as text. */
 import { describeVersions } from '../../base/index.js';
-import { alignColumns, bytesText, count, durationText, indent, shardName } from '../../operations/text.js';
-import type { MoveInfo, NodeInfo, PlanInfo, ShardInfo } from '../../ports/index.js';
+import type { Outage } from '../../operations/health.js';
+import { addressProblemsOf, diskFailuresOf, isText, parseStatus, secretProblemsOf } from '../../operations/node-status.js';
+import { isMoveOver, planName, SENT_PHASES, sentShare } from '../../operations/plans.js';
+import { bytesText, count, durationText, shardName } from '../../operations/text.js';
+import type { MoveInfo, NodeInfo, PlanInfo, ShardInfo, StatusResponse } from '../../ports/index.js';
+import { alignColumns, indent } from './tables.js';
 
 export function describeNodes(nodes: readonly NodeInfo[]): string[] {
   const rows = nodes.map((node) => [
@@ -33,22 +37,9 @@ export function describeShards(shards: readonly ShardInfo[]): string[] {
 
 const BAR_COLUMNS = 20;
 const BAR_FITS_COLUMNS = 60;
-/** Phases in which everything has been sent. */
-const SENT_PHASES: ReadonlySet<string> = new Set(['switching', 'cleaning', 'done', 'aborted']);
-
-export function isOver({ state }: PlanInfo): boolean {
-  return state === 'done' || state === 'aborted';
-}
-
 /** As JSON, where a group is called shard. */
 export function planData({ moves, ...plan }: PlanInfo): unknown {
   return { ...plan, moves: moves.map(({ group, ...move }) => ({ shard: group, ...move })) };
-}
-
-/** `plan 7 (drain node 3)` */
-export function planName({ id, kind, node }: PlanInfo): string {
-  const what = node === 0 ? kind : `${kind} node ${node}`;
-  return id === 0 ? what : `plan ${id} (${what})`;
 }
 
 export function describePlan(plan: PlanInfo): string[] {
@@ -121,13 +112,6 @@ export function progressLine(
   ].join(', ');
 }
 
-/** The share of the data that has arrived, from 0 to 1. A plan without moves waits for some, or is over. */
-export function sentShare(plan: PlanInfo): number {
-  const { moves } = plan;
-  if (moves.length === 0) return isOver(plan) ? 1 : 0;
-  return moves.reduce((total, move) => total + sentPart(move), 0) / moves.length;
-}
-
 /** How many moves are in each phase: ` (2 adding, 1 planned)`. */
 function phasesOf(moves: readonly MoveInfo[]): string {
   const counts = new Map<string, number>();
@@ -137,11 +121,66 @@ function phasesOf(moves: readonly MoveInfo[]): string {
     : ` (${[...counts].map(([phase, amount]) => `${amount} ${phase}`).join(', ')})`;
 }
 
-export function isMoveOver(phase: string): boolean {
-  return phase === 'done' || phase === 'aborted';
+/** Columns of the table of replicas; the JSON has more fields. */
+const COLUMNS = [
+  'group',
+  'replica',
+  'role',
+  'term',
+  'leaderNode',
+  'commit',
+  'applied',
+  'quiesced',
+  'suspect',
+] as const;
+
+/** The fields of the answer, and those of the JSON in it. */
+export function wholeStatus(status: StatusResponse): Record<string, unknown> {
+  const { clusterId, nodeId, ready, missing } = status;
+  return { clusterId, nodeId, ready, missing, ...parseStatus(status) };
 }
 
-function sentPart({ phase, sentBytes, totalBytes }: MoveInfo): number {
-  if (SENT_PHASES.has(phase)) return 1;
-  return totalBytes === 0 ? 0 : Math.min(1, sentBytes / totalBytes);
+export function describeStatus(status: StatusResponse): string[] {
+  const lines = [
+    `cluster  ${status.clusterId === '' ? 'none: waits to be part of one (quorate init)' : status.clusterId}`,
+    `node     ${status.nodeId === 0 ? '-' : status.nodeId}`,
+    `ready    ${status.ready ? 'yes' : 'no'}`,
+    ...status.missing.map((missing) => `missing  ${missing}`),
+    ...(status.ready ? addressProblemsOf(status).map((problem) => `address  ${problem}`) : []),
+    ...(status.ready ? secretProblemsOf(status).map((problem) => `secret   ${problem}`) : []),
+  ];
+  const { unserved } = parseStatus(status);
+  if (Array.isArray(unserved) && unserved.length > 0)
+    lines.push(`unserved ${(unserved as number[]).map(shardName).join(', ')}`);
+  const failures = diskFailuresOf(status);
+  if (failures > 0) {
+    lines.push(
+      `disk     failed its checks ${count(failures, 'time')} within a week; what to do: quorate doctor`,
+    );
+  }
+  const { replicas, nodes } = parseStatus(status);
+  lines.push(...describeListeners(nodes, status.nodeId));
+  if (!Array.isArray(replicas) || replicas.length === 0) return lines;
+  const rows = (replicas as Record<string, unknown>[]).map((replica) =>
+    COLUMNS.map((column) => cell(replica[column])),
+  );
+  return [...lines, '', ...alignColumns([[...COLUMNS], ...rows])];
+}
+
+/** The advertised addresses of the node's RESP listeners. */
+function describeListeners(nodes: unknown, nodeId: number): string[] {
+  if (!Array.isArray(nodes)) return [];
+  const self = (nodes as Record<string, unknown>[]).find((node) => node['id'] === nodeId);
+  const lines: string[] = [];
+  if (isText(self?.['resp'])) lines.push(`resp     ${self['resp']}`);
+  if (isText(self?.['respMoved'])) lines.push(`resp     ${self['respMoved']} (routing=moved)`);
+  return lines;
+}
+
+function cell(value: unknown): string {
+  return value === undefined || value === null ? '-' : String(value as string | number | boolean);
+}
+
+export function describeOutage({ headline, effect, next }: Outage): string[] {
+  return [headline, `  ${effect}`, `  next: ${next}`];
 }

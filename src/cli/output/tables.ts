@@ -1,6 +1,69 @@
-/** What the commands that look at the whole cluster print alike. */
+/** Tables and their cells, fitted to the width of the terminal. */
 import type { NodeId, WallMs } from '../../base/index.js';
 import { lineOf } from '../../operations/bytes-text.js';
+
+export function alignColumns(rows: readonly (readonly string[])[]): string[] {
+  const widths = (rows[0] ?? []).map((_, i) => Math.max(...rows.map((row) => row[i]?.length ?? 0)));
+  return rows.map((row) =>
+    row
+      .map((text, i) => text.padEnd(widths[i] ?? 0))
+      .join('  ')
+      .trimEnd(),
+  );
+}
+
+export function indent(lines: readonly string[]): string[] {
+  return lines.map((line) => `  ${line}`);
+}
+
+/**
+ * Fits lines to a terminal of `width` columns (0: no limit); returns what each line becomes. Tables lose their
+ * last columns, which matter least. Sentences are left for the terminal to wrap. With `isScreen` they are
+ * broken here, since a screen that is drawn over has to know its height.
+ */
+export function fitLines(lines: readonly string[], width: number, isScreen = false): string[][] {
+  if (width === 0) return lines.map((line) => [line]);
+  return lines.map((line, i) => {
+    if (isRow(line)) return [fitRow(line, tableAround(lines, i), width)];
+    return isScreen ? breakLine(line, width) : [line];
+  });
+}
+
+/** Columns of a table are separated by at least two blanks, words by one. */
+function isRow(line: string): boolean {
+  return /\S {2,}\S/.test(line);
+}
+
+function tableAround(lines: readonly string[], at: number): readonly string[] {
+  let [from, to] = [at, at + 1];
+  while (from > 0 && isRow(lines[from - 1] ?? '')) from--;
+  while (to < lines.length && isRow(lines[to] ?? '')) to++;
+  return lines.slice(from, to);
+}
+
+/** Cuts the row at the last gap that all rows of the table share; if there is none, at the width. */
+function fitRow(row: string, table: readonly string[], width: number): string {
+  if (table.every((line) => line.length <= width)) return row;
+  const isGap = (at: number): boolean => table.every((line) => line.slice(at, at + 2).trim() === '');
+  let end = width - 2;
+  while (end > 0 && !isGap(end)) end--;
+  return `${row.slice(0, end > 0 ? end : width - 2).trimEnd()} …`;
+}
+
+/** Breaks a line between words; the next lines get the indentation of the first. */
+function breakLine(line: string, width: number): string[] {
+  const [indentation = ''] = /^( *[!-] )?( *)/.exec(line) ?? [];
+  const below = ' '.repeat(indentation.length);
+  const broken: string[] = [];
+  let rest = line;
+  while (rest.length > width) {
+    const blank = rest.lastIndexOf(' ', width);
+    const end = blank > indentation.length ? blank : width;
+    broken.push(rest.slice(0, end));
+    rest = below + rest.slice(end).trimStart();
+  }
+  return [...broken, rest];
+}
 
 /** `2026-03-01T12:00:05Z` */
 export function timeText(atMs: WallMs): string {

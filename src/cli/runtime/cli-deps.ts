@@ -4,7 +4,8 @@
  */
 import type { NodeId } from '../../base/index.js';
 import type { CacheClient, ConnectOptions } from '../../client/index.js';
-import type { Compressor, ControlClient, Crc32, LoginOptions } from '../../ports/index.js';
+import type { BackupAdapters } from '../../operations/backup.js';
+import type { ControlClient, LoginOptions } from '../../ports/index.js';
 import type { LoadResult, SettingName } from '../../settings/index.js';
 
 /** What `quorate server` was given on the command line. */
@@ -108,29 +109,6 @@ export interface CertificateMaker {
     authority: KeyAndCertificate,
     request: { readonly name: string; readonly hosts: readonly string[]; readonly days: number },
   ): Promise<KeyAndCertificate>;
-}
-
-export interface BackupAdapters {
-  /** `target` is `s3://BUCKET/PATH`, or the path of a folder. */
-  openStore(target: string): Promise<BackupStore>;
-  readonly crc32: Crc32;
-  readonly compressor: Compressor;
-}
-
-/** The files of backups, with names such as `ID/meta`. Errors are those of the system, or of the store's library. */
-export interface BackupStore {
-  /** The target, as it can be named from any folder. */
-  readonly name: string;
-  /** Files can't be read back, as in a download. */
-  readonly isWriteOnly?: boolean;
-  /** The size of each file, by its name. */
-  list(): Promise<ReadonlyMap<string, number>>;
-  /** `bytes` is the size that the file should have. */
-  read(name: string, bytes: number): AsyncIterable<Uint8Array>;
-  /** The file appears whole and durable, or not at all. The chunks must not change afterwards. `bytes`: its size, if that is known. */
-  write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void>;
-  /** A file that is not there is no error. */
-  remove(name: string): Promise<void>;
 }
 
 export interface RecoveredMeta {

@@ -2,21 +2,15 @@
  * One run of a command against a cluster, once or repeatedly with `--watch`. Results go to standard output, and
  * everything else to standard error.
  */
-import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
-import type { NodeId } from '../../base/index.js';
-import type { CacheClient } from '../../client/index.js';
-import { callControl, Interrupt, unlessInterrupted } from '../../operations/cluster.js';
-import { fitLines } from '../../operations/text.js';
-import type { ControlMethod, ControlMethods, StatusResponse } from '../../ports/index.js';
+import { QuorateError } from '../../base/errors/index.js';
+import { AdminClient, Interrupt } from '../../operations/cluster.js';
+import { fitLines } from '../output/tables.js';
 import { tlsFilesOf, type LoginFlags, type TlsOptions } from './arguments.js';
 import type { CliDeps } from './cli-deps.js';
 import { addressesOf, chooseContext, contextNamed, learningNodes, readContexts } from './contexts.js';
 import { EXIT } from './exit-codes.js';
-import { isAccessError, nextStepOf } from './failures.js';
+import { nextStepOf } from './failures.js';
 import { readLogin } from './secrets.js';
-
-/** How long one of several nodes may take to show that it is there. */
-const PROBE_MS = 2_000;
 
 /** The options that every such command takes. */
 export interface CommonOptions extends TlsOptions, LoginFlags {
@@ -31,153 +25,28 @@ export interface CommonOptions extends TlsOptions, LoginFlags {
   readonly watch?: boolean;
 }
 
-/** What a command needs that only works on a cluster. Such a command can also be a job inside a node (jobs/job-run.ts). */
-type ClusterDeps = Pick<
-  CliDeps,
-  'control' | 'connect' | 'defaultEndpoints' | 'readVersion' | 'print' | 'printError' | 'tty'
->;
-export type ClusterRun = CommandRun<ClusterDeps>;
-
-export class CommandRun<Deps extends ClusterDeps = CliDeps> {
-  /** The node that answered last. */
-  private address: string | null = null;
-  private addresses: readonly string[];
-  /** The cluster to which the first answer belonged; empty before that. */
-  private clusterId = '';
+export class CommandRun extends AdminClient {
   /** One refresh under `--watch`: JSON is printed on one line, and text replaces the previous output. */
   private isFrame = false;
 
-  constructor(
-    readonly deps: Deps,
-    readonly options: CommonOptions,
-    /** For one call. */
-    readonly timeoutMs: number,
-  ) {
-    this.addresses = options.endpoint ?? [];
-  }
-
-  /** The same run against one node of the same cluster. */
-  at(address: string): CommandRun<Deps> {
-    const run = new CommandRun(this.deps, { ...this.options, endpoint: [address] }, this.timeoutMs);
-    run.clusterId = this.clusterId;
-    return run;
-  }
-
-  /** The node's own status. Fails if another node has its address now. */
-  async statusOfNode(id: NodeId, address: string): Promise<StatusResponse> {
-    const status = await this.at(address).call('status', {});
-    if (status.nodeId === id) return status;
-    const found = status.nodeId === 0 ? 'a node that belongs to no cluster' : `node ${status.nodeId}`;
-    throw new QuorateError(
-      'UNAVAILABLE',
-      `node ${id} is not at ${address} any more: ${found} answers there`,
-      {
-        next: 'check where it runs, and whether it runs: quorate node list',
-      },
-    );
+  constructor(readonly deps: CliDeps, readonly options: CommonOptions, timeoutMs: number) {
+    super({
+control: deps.control,
+connect: (settings) => deps.connect(settings),
+defaultEndpoints: () => deps.defaultEndpoints(),
+monoMs: () => deps.tty.monoMs(),
+sleep: (ms) => deps.tty.sleep(ms),
+onInterrupt: (listener) => deps.tty.onInterrupt(listener),
+confirm: (what) => this.confirm(what),
+}, timeoutMs, options.endpoint);
   }
 
   /** The same run, for one refresh under `--watch`. */
-  asFrame(print: (line: string) => void): CommandRun<Deps> {
-    const frame = new CommandRun<Deps>({ ...this.deps, print }, this.options, this.timeoutMs);
+  asFrame(print: (line: string) => void): CommandRun {
+    const frame = new CommandRun({ ...this.deps, print }, this.options, this.timeoutMs);
     frame.isFrame = true;
     frame.clusterId = this.clusterId;
     return frame;
-  }
-
-  /** Nodes to ask when none of the endpoints answers any more. */
-  addAddresses(addresses: readonly string[]): void {
-    this.addresses = [...new Set([...this.addresses, ...addresses])];
-  }
-
-  /** The address of the node that this run asks. */
-  async chosenAddress(): Promise<string> {
-    return (this.address ??= await this.findNode());
-  }
-
-  /**
-   * Asks the first address that answers; after a failure that one is the last choice. Ctrl-C during a call that
-   * changes something ends the command with the error `interrupted()`.
-   */
-  async call<M extends ControlMethod>(
-    method: M,
-    request: ControlMethods[M]['request'],
-    deadlineMs = this.timeoutMs,
-    interrupted = interruptedCall,
-  ): Promise<ControlMethods[M]['response']> {
-    const ask = async (): Promise<ControlMethods[M]['response']> => {
-      const address = await this.chosenAddress();
-      try {
-        const answer = await callControl(this.deps.control, address, method, request, deadlineMs);
-        this.checkCluster(address, answer);
-        return answer;
-      } catch (error) {
-        this.address = null;
-        this.addresses = [...this.addresses.filter((other) => other !== address), address];
-        throw error;
-      }
-    };
-    if (!isReadOnly(method, request)) return unlessInterrupted(this.deps.tty, ask(), interrupted);
-    try {
-      return await ask();
-    } catch (error) {
-      if (!QuorateError.is(error) || !LOST_ANSWERS.has(error.code)) throw error;
-      throw new QuorateError(error.code, error.message, { next: NOTHING_CHANGED });
-    }
-  }
-
-  /** The address may belong to a node of another cluster by now. */
-  private checkCluster(address: string, answer: object): void {
-    const { clusterId = '' } = answer as { clusterId?: string };
-    if (clusterId === '') return;
-    if (this.clusterId === '') this.clusterId = clusterId;
-    if (this.clusterId === clusterId) return;
-    const what = `${address} belongs to cluster ${clusterId} now; earlier answers were from cluster ${this.clusterId}`;
-    throw new QuorateError('WRONG_CLUSTER', what, {
-      next: 'check which node runs there; name others of your cluster: --endpoint A,B',
-    });
-  }
-
-  /**
-   * The first address that answers and belongs to a cluster. It is looked for before the call, so that no call
-   * is made twice. All are asked at once, which shows whether one of them belongs to another cluster.
-   */
-  private async findNode(): Promise<string> {
-    if (this.addresses.length === 0) this.addresses = await this.deps.defaultEndpoints();
-    const [first = '', ...others] = this.addresses;
-    if (others.length === 0) return first;
-    const answers = await Promise.all(
-      this.addresses.map(async (address) => ({ address, ...(await this.probe(address)) })),
-    );
-    const answering = answers.filter(({ status }) => status !== null);
-    // Default endpoints may belong to different clusters; the first that answers is used.
-    const isNamed = this.options.endpoint !== undefined;
-    const members = (isNamed ? answering : answering.slice(0, 1)).filter(
-      ({ status }) => status?.clusterId !== '',
-    );
-    const other = members.find(({ status }) => status?.clusterId !== members[0]?.status?.clusterId);
-    if (other !== undefined) {
-      const named = members.map(({ address, status }) => `${address} of ${status?.clusterId}`).join(', ');
-      throw new QuorateError('WRONG_CLUSTER', `the endpoints are of different clusters: ${named}`, {
-        next: 'nothing was done; name nodes of one cluster',
-      });
-    }
-    // A node that refuses the user runs, and the call itself will say what is missing.
-    const found = members[0] ?? answering[0] ?? answers.find(({ isRefused }) => isRefused);
-    if (found !== undefined) return found.address;
-    throw new QuorateError('UNAVAILABLE', `none of ${this.addresses.join(', ')} answers`);
-  }
-
-  private async probe(address: string): Promise<{ status: StatusResponse | null; isRefused: boolean }> {
-    try {
-      return {
-        status: await callControl(this.deps.control, address, 'status', {}, PROBE_MS),
-        isRefused: false,
-      };
-    } catch (error) {
-      if (QuorateError.is(error)) return { status: null, isRefused: isAccessError(error) };
-      throw error;
-    }
   }
 
   /** Adds what the user gave to another command, so that it reaches the same cluster. */
@@ -258,30 +127,6 @@ export class CommandRun<Deps extends ClusterDeps = CliDeps> {
     if (/^\s*y(es)?\s*$/i.test(answer)) return;
     throw new QuorateError('REFUSED', 'not confirmed: nothing was done', { next: 'answer y, or give --yes' });
   }
-}
-
-const LOST_ANSWERS: ReadonlySet<ErrorReason> = new Set(['DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN']);
-const NOTHING_CHANGED = 'nothing was changed; check that node, or name others: --endpoint A,B';
-
-function isReadOnly(method: ControlMethod, request: object): boolean {
-  const { action = '' } = request as { action?: string };
-  return (
-    ['status', 'cluster', 'canStop', 'verify', 'traceKey'].includes(method) ||
-    ['events', 'topKeys', 'slowCommands', 'clients', 'advice', 'traceClient', 'nodeReport'].includes(
-      method,
-    ) ||
-    ['get', 'list', 'status'].includes(action)
-  );
-}
-
-function interruptedCall(): QuorateError {
-  return new QuorateError(
-    'OUTCOME_UNKNOWN',
-    'interrupted: the cluster may still do what it was asked to do',
-    {
-      next: '`quorate status` shows the state of the cluster',
-    },
-  );
 }
 
 /** In JSON `isAlive` is called `alive`. */
@@ -382,43 +227,6 @@ export async function repeat(
   } finally {
     interrupt.forget();
   }
-}
-
-const MAY_BE_DONE = 'a write may have been applied all the same: read the key before you repeat it';
-const SEE_HELP = '--help shows what the command accepts';
-
-/** Where the advice for commands on the cluster doesn't fit. */
-const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
-  INVALID_ARGUMENT: SEE_HELP,
-  OUTCOME_UNKNOWN: MAY_BE_DONE,
-  DEADLINE_EXCEEDED: '`quorate status` shows whether all shards have a leader; --timeout waits longer',
-  OUT_OF_MEMORY: 'nothing was written; `quorate doctor` says how to get more memory',
-  PREFIX_FULL: 'nothing was written; `quorate rules list` shows the limit',
-  READ_ONLY: 'nothing was written; `quorate status` shows why the cluster is read-only',
-  TOO_LARGE: 'nothing was written; docs/settings.md has the limits',
-};
-
-export async function withCache<T>(run: ClusterRun, work: (cache: CacheClient) => Promise<T>): Promise<T> {
-  let cache: CacheClient | null = null;
-  try {
-    cache = await run.deps.connect({ endpoints: [await run.chosenAddress()], deadline: run.timeoutMs });
-    return await work(cache);
-  } catch (error) {
-    if (!QuorateError.is(error)) throw error;
-    const next = error.details['next'] ?? NEXT_BY_CODE[error.code];
-    throw next === undefined ? error : new QuorateError(error.code, error.message, { next });
-  } finally {
-    await cache?.close();
-  }
-}
-
-/** The result of a write. After Ctrl-C it rejects with OUTCOME_UNKNOWN. */
-export function awaitWrite<T>(run: CommandRun, write: Promise<T>): Promise<T> {
-  return unlessInterrupted(run.deps.tty, write, () => new QuorateError('OUTCOME_UNKNOWN', 'interrupted'));
-}
-
-export function usageError(message: string, next = SEE_HELP): QuorateError {
-  return new QuorateError('INVALID_ARGUMENT', message, { next });
 }
 
 /** Writes to standard output, as slowly as its reader reads. Returns false if the reader is gone, which is no failure. */

@@ -40,11 +40,6 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
     'repeat it in a moment; if it fails again, `quorate node show` tells what the node waits for',
 };
 
-/** Whether a node has refused the user, and not the request. */
-export function isAccessError({ code }: QuorateError): boolean {
-  return code === 'UNAUTHENTICATED' || code === 'PERMISSION_DENIED' || code === 'QUOTA_EXCEEDED';
-}
-
 /** What the user can do about it: the error's own advice, or else that for its code. */
 export function nextStepOf({ code, details }: QuorateError): string {
   const { next } = details;

@@ -4,17 +4,9 @@
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';
-import { dangerOf } from '../../operations/plans.js';
+import { dangerOf, isMoveOver, isOver, planName, sentShare } from '../../operations/plans.js';
 import type { AdminRequest, ManageResponse, PlanInfo } from '../../ports/index.js';
-import {
-  describePlan,
-  isMoveOver,
-  isOver,
-  planData,
-  planName,
-  progressLine,
-  sentShare,
-} from '../output/cluster-text.js';
+import { describePlan, planData, progressLine } from '../output/cluster-text.js';
 import type { CommandRun } from './command-run.js';
 import { EXIT } from './exit-codes.js';
 

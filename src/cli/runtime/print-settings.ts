@@ -4,7 +4,7 @@
  */
 import { QuorateError } from '../../base/errors/index.js';
 import { describeSettings } from '../../settings/index.js';
-import { alignColumns } from '../../operations/text.js';
+import { alignColumns } from '../output/tables.js';
 import type { CliDeps, ServerRequest } from './cli-deps.js';
 
 /** Throws all problems of the settings as one error. */

@@ -1,17 +1,49 @@
 /** Progress of a command that waits long for answers, on standard error. */
+import { describeProgress, type OnProgress } from '../../operations/progress.js';
 import { durationText } from '../../operations/text.js';
-import type { ClusterRun } from './command-run.js';
+import type { CliDeps } from './cli-deps.js';
+import type { CommandRun } from './command-run.js';
 
 /** A command that is done sooner prints no progress. */
 const QUIET_MS = 1_000;
 const REDRAW_MS = 1_000;
+
+/** How often an operation's status is drawn on a terminal, and printed elsewhere. */
+const DRAW_MS = 250;
+const PRINT_MS = { transfer: 10_000, other: 30_000 };
+
+/** Shows the progress of an operation: on a terminal as one line that is redrawn, and elsewhere as an occasional line. */
+export function progressPrinter({ tty, printError }: CliDeps, isJson = false): OnProgress {
+  /** Null between steps. */
+  let dueMs: number | null = null;
+  let isDrawn = false;
+  return (progress) => {
+    if (progress.kind === 'note' || progress.kind === 'idle') {
+      if (isDrawn) tty.showProgress('');
+      isDrawn = false;
+      if (progress.kind === 'note') printError(progress.text);
+      else dueMs = null;
+      return;
+    }
+    const isWaiting = progress.kind === 'waiting';
+    const everyMs = tty.columns > 0 ? DRAW_MS : progress.kind === 'transfer' ? PRINT_MS.transfer : PRINT_MS.other;
+    const nowMs = tty.monoMs();
+    dueMs ??= nowMs + (isWaiting ? QUIET_MS : everyMs);
+    if (nowMs < dueMs) return;
+    isDrawn = tty.columns > 0;
+    // The line of a wait never changes, so a log gets it once.
+    dueMs = isWaiting && !isDrawn ? Infinity : nowMs + everyMs;
+    if (isDrawn) tty.showProgress(describeProgress(progress).slice(0, tty.columns - 1));
+    else if (!isWaiting || !isJson) printError(describeProgress(progress));
+  };
+}
 
 /**
  * Returns the answer. On a terminal, `line` is drawn again and again until the answer comes, and then removed.
  * Elsewhere it is printed once, but not with `--json`.
  */
 export async function showProgress<T>(
-  run: ClusterRun,
+  run: CommandRun,
   answer: Promise<T>,
   beganMs: number,
   line: () => string,
@@ -39,7 +71,7 @@ export class ShardProgress {
   private readonly beganMs: number;
 
   constructor(
-    private readonly run: ClusterRun,
+    private readonly run: CommandRun,
     private readonly total: number,
   ) {
     this.beganMs = run.deps.tty.monoMs();

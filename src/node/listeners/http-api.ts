@@ -44,7 +44,7 @@ export function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps):
     // A node that was wiped comes back under a new id, at its old address.
     memberAt: (address) => members().findLast(({ addresses }) => addresses.grpc === address)?.id ?? 0,
     nodeId: () => member()?.host.nodeId ?? 0,
-    members: () => members().map(({ id }) => id),
+    members: () => members().map(({ id, addresses }) => ({ id, grpc: addresses.grpc })),
   });
 }
 

@@ -1,28 +1,35 @@
 /** A tar archive in the place of a folder of backups: one that is being downloaded, and one that was uploaded. */
 import { QuorateError } from '../../base/errors/index.js';
-import { assert } from '../../base/index.js';
+import { DOWNLOADED } from '../health.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
 import { backupIdOf } from './manifest.js';
-import { DOWNLOADED } from '../health.js';
-import type { BackupStore } from '../../cli/runtime/cli-deps.js';
-import { BLOCK_BYTES, decodeTarHeader, encodeTarHeader, inWholeBlocks } from './tar.js';
-import type { Upload } from '../../api/http/jobs.js';
+import type { BackupStore } from './target.js';
 
-const ZEROS = new Uint8Array(64 * 1024);
+const BLOCK_BYTES = 512;
+/** Room for the header of an entry, with the extended headers that some programs put before it. */
+const HEADERS_BYTES_MAX = 16 * 1024;
+
 /** A restore reads these files whole: each of `meta`, all manifests together, and the changes of each shard together. */
 const HELD_BYTES_MAX = 32 * 1024 * 1024;
 const ENTRIES_MAX = 200_000;
+
+/** What archives need of a tar library (adapters/disk/backup/archive.ts). */
+export interface Tar {
+  createTarWriter(send: (bytes: Uint8Array) => Promise<void>): {
+    add(name: string, bytes: number, wallMs: number, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+    finish(): Promise<void>;
+  };
+  readTarEntry(head: Uint8Array): Promise<{ name: string; offset: number; bytes: number; isFile: boolean } | null>;
+}
 
 /** Sends each file as it is written. Nothing can be read, and nothing taken back. */
 export class DownloadedArchive implements BackupStore {
   readonly name = DOWNLOADED;
   readonly isWriteOnly = true;
   private readonly sizes = new Map<string, number>();
-  /** What is missing of the last entry: the rest of its last block, and more if its file broke off. */
-  private missingBytes = 0;
 
   constructor(
-    private readonly send: (bytes: Uint8Array) => Promise<void>,
+    private readonly writer: ReturnType<Tar['createTarWriter']>,
     private readonly wallMs: () => number,
   ) {}
 
@@ -39,36 +46,19 @@ export class DownloadedArchive implements BackupStore {
       const whole = await joinChunks(chunks);
       return this.write(name, asChunks(whole), whole.length);
     }
-    await this.fillUp();
-    await this.send(encodeTarHeader(name, bytes, this.wallMs()));
-    this.missingBytes = inWholeBlocks(bytes);
-    for await (const chunk of chunks) {
-      this.missingBytes -= chunk.length;
-      await this.send(chunk);
-    }
-    assert(this.missingBytes === inWholeBlocks(bytes) - bytes, 'a file has the size that was announced');
+    await this.writer.add(name, bytes, this.wallMs(), chunks);
     this.sizes.set(name, bytes);
   }
 
   remove(): Promise<void> {
     return Promise.resolve();
   }
-
-  async finish(): Promise<void> {
-    this.missingBytes += 2 * BLOCK_BYTES;
-    await this.fillUp();
-  }
-
-  private async fillUp(): Promise<void> {
-    while (this.missingBytes > 0) {
-      const zeros = ZEROS.subarray(0, this.missingBytes);
-      this.missingBytes -= zeros.length;
-      await this.send(zeros);
-    }
-  }
 }
 
-type Content = Pick<Upload, 'bytes' | 'read'>;
+interface Content {
+readonly bytes: number;
+read(start: number, end: number): AsyncIterable<Uint8Array>;
+}
 
 /** Of two entries with one name the later counts. Folders above that of a backup, and files of other names, are passed over. */
 export class UploadedArchive implements BackupStore {
@@ -80,21 +70,23 @@ export class UploadedArchive implements BackupStore {
   ) {}
 
   /** Rejects with BAD_BACKUP. */
-  static async open(content: Content): Promise<UploadedArchive> {
+  static async open(tar: Tar, content: Content): Promise<UploadedArchive> {
     const files = new Map<string, { offset: number; bytes: number }>();
     for (let offset = 0, count = 0; offset < content.bytes; count++) {
       if (count === ENTRIES_MAX) throw unusable(`has more than ${ENTRIES_MAX} entries`);
-      const entry = decodeTarHeader(await joinChunks(content.read(offset, offset + BLOCK_BYTES)));
-      if (entry === 'end') break;
+      const head = await joinChunks(content.read(offset, offset + HEADERS_BYTES_MAX));
+      // An empty block ends the archive.
+      if (head.length >= BLOCK_BYTES && head.subarray(0, BLOCK_BYTES).every((byte) => byte === 0)) break;
+      const entry = await tar.readTarEntry(head);
       if (entry === null)
         throw unusable(
           offset === 0 ? 'is no tar archive, or a compressed one' : `is damaged or cut off at byte ${offset}`,
         );
-      offset += BLOCK_BYTES;
+      offset += entry.offset;
       if (offset + entry.bytes > content.bytes) throw unusable('is cut off');
       const name = entry.name.split('/').slice(-2).join('/');
       if (entry.isFile && backupIdOf(name) !== null) files.set(name, { offset, bytes: entry.bytes });
-      offset += inWholeBlocks(entry.bytes);
+      offset += Math.ceil(entry.bytes / BLOCK_BYTES) * BLOCK_BYTES;
     }
     const held = new Map<string, number>();
     for (const [name, { bytes }] of files) {

@@ -1,12 +1,11 @@
 /**
  * Calls of backups and restores to the nodes that hold a group. While nodes fail and replicas move, work is tried again with a new
- * map, until it has made no progress for the time of `--timeout`.
+ * map, until it has made no progress for the client's timeout.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { META_GROUP, type GroupId } from '../../base/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
-import type { ClusterRun } from '../../cli/runtime/command-run.js';
-import { callControl } from '../cluster.js';
+import { callControl, type AdminClient } from '../cluster.js';
 import { TargetError } from './manifest.js';
 
 /** For one call: a node that has stopped must not use up all the time. */
@@ -37,16 +36,16 @@ export class ClusterCalls {
   private refreshing: Promise<void> | null = null;
 
   private constructor(
-    readonly run: ClusterRun,
+    readonly admin: AdminClient,
     /** As the coordinator described it last. */
     public cluster: ClusterResponse,
   ) {}
 
   /** Fails at once if no node answers, and waits if the cluster is only electing its coordinator. */
-  static async connect(run: ClusterRun): Promise<ClusterCalls> {
-    const { clusterId } = await run.call('status', {}, Math.min(run.timeoutMs, CALL_MS_MAX));
-    const cluster = await (clusterId === '' ? describe(run) : persist(run, () => describe(run)));
-    return new ClusterCalls(run, cluster);
+  static async connect(admin: AdminClient): Promise<ClusterCalls> {
+    const { clusterId } = await admin.call('status', {}, Math.min(admin.timeoutMs, CALL_MS_MAX));
+    const cluster = await (clusterId === '' ? describe(admin) : persist(admin, () => describe(admin)));
+    return new ClusterCalls(admin, cluster);
   }
 
   /** Without the meta group. */
@@ -55,8 +54,8 @@ export class ClusterCalls {
   }
 
   ask<M extends ControlMethod>(address: string, method: M, request: Request<M>): Response<M> {
-    const { deps, timeoutMs } = this.run;
-    return callControl(deps.control, address, method, request, Math.min(timeoutMs, CALL_MS_MAX));
+    const { ports, timeoutMs } = this.admin;
+    return callControl(ports.control, address, method, request, Math.min(timeoutMs, CALL_MS_MAX));
   }
 
   askLeader<M extends ControlMethod>(group: GroupId, method: M, request: Request<M>): Response<M> {
@@ -84,7 +83,7 @@ export class ClusterCalls {
   }
 
   persist<T>(work: (attempt: number) => Promise<T>): Promise<T> {
-    return persist(this.run, async (attempt) => {
+    return persist(this.admin, async (attempt) => {
       if (attempt > 0) await this.refresh();
       return work(attempt);
     });
@@ -92,7 +91,7 @@ export class ClusterCalls {
 
   /** Without a coordinator the known map may still be right. */
   private refresh(): Promise<void> {
-    this.refreshing ??= describe(this.run)
+    this.refreshing ??= describe(this.admin)
       .then(
         (cluster) => void (this.cluster = cluster),
         (error: unknown) => {
@@ -114,15 +113,15 @@ export class ClusterCalls {
   }
 }
 
-async function describe(run: ClusterRun): Promise<ClusterResponse> {
-  const cluster = await run.call('cluster', { forwarded: false }, Math.min(run.timeoutMs, CALL_MS_MAX));
-  run.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
+async function describe(admin: AdminClient): Promise<ClusterResponse> {
+  const cluster = await admin.call('cluster', { forwarded: false }, Math.min(admin.timeoutMs, CALL_MS_MAX));
+  admin.addAddresses(cluster.nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
   return cluster;
 }
 
 /** The time counts from the first failure, since one attempt may rightly take long. */
 async function persist<T>(
-  { deps: { tty }, timeoutMs }: ClusterRun,
+  { ports, timeoutMs }: AdminClient,
   work: (attempt: number) => Promise<T>,
 ): Promise<T> {
   let endMs = Infinity;
@@ -130,10 +129,10 @@ async function persist<T>(
     try {
       return await work(attempt);
     } catch (error) {
-      endMs = Math.min(endMs, tty.monoMs() + timeoutMs);
-      if (!isPassing(error) || tty.monoMs() >= endMs) throw error;
+      endMs = Math.min(endMs, ports.monoMs() + timeoutMs);
+      if (!isPassing(error) || ports.monoMs() >= endMs) throw error;
     }
-    await tty.sleep(Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** attempt));
+    await ports.sleep(Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** attempt));
   }
 }
 

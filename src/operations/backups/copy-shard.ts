@@ -4,13 +4,13 @@ import { concatBytes } from '../../base/index.js';
 import { KeyRecordKind } from '../../codec/index.js';
 import { SnapshotReader, type SnapshotHeader } from '../../kv/index.js';
 import type { ControlMethods, ShardInfo } from '../../ports/index.js';
-import type { ClusterCalls } from './cluster-calls.js';
+import type { Pace } from '../progress.js';
 import { asChunks } from './chunk-reader.js';
+import type { ClusterCalls } from './cluster-calls.js';
 import type { BackupKey } from './encryption.js';
 import { bytesOf, type ShardBackup } from './manifest.js';
 import { ChangedKeys, decoding, snapshotChunks } from './shard-content.js';
 import type { Target } from './target.js';
-import type { Pace } from './pace.js';
 
 /** A restore holds all changes of a shard in memory, and reads a file for each backup since the checkpoint. */
 const CHANGES_BYTES_MAX = 32 * 1024 * 1024;
@@ -125,13 +125,13 @@ async function copyCut(deps: CopyDeps, address: string, shard: ShardInfo, cut: n
 
 /** Waits until the checkpoint is written. */
 async function firstPage({ calls, pace }: CopyDeps, address: string, cut: number): Promise<Page> {
-  const { tty } = calls.run.deps;
-  const beganMs = tty.monoMs();
+  const { ports } = calls.admin;
+  const beganMs = ports.monoMs();
   for (;;) {
-    const waitedMs = tty.monoMs() - beganMs;
+    const waitedMs = ports.monoMs() - beganMs;
     if (waitedMs > CHECKPOINT_MS_MAX)
       throw new QuorateError('DEADLINE_EXCEEDED', `${address} writes no checkpoint`);
-    await tty.sleep(Math.min(POLL_MS_MAX, POLL_MS_MIN + waitedMs / 4));
+    await ports.sleep(Math.min(POLL_MS_MAX, POLL_MS_MIN + waitedMs / 4));
     const page = await calls.ask(address, 'backupRead', { cut, offset: 0, release: false });
     if (page.isReady) return page;
     pace.add(0);

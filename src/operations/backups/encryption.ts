@@ -14,9 +14,6 @@ import { ChunkReader } from './chunk-reader.js';
 import { damaged } from './manifest.js';
 
 export const CIPHER = 'aes-256-gcm';
-/** A shorter secret could be guessed. */
-export const SECRET_LENGTH_MIN = 16;
-
 const KEY_BYTES = 32;
 const SALT_BYTES = 16;
 const TAG_BYTES = 16;

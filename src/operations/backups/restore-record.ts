@@ -52,15 +52,15 @@ export class RestoreRecord {
   /** A node that doesn't answer, or refuses this user, is not waited for. */
   private async untilNodesSee(isRight: (id: string) => boolean): Promise<void> {
     const { calls } = this;
-    const { tty } = calls.run.deps;
-    const endMs = tty.monoMs() + SPREAD_MS_MAX;
+    const { ports } = calls.admin;
+    const endMs = ports.monoMs() + SPREAD_MS_MAX;
     const untilItSees = async (address: string): Promise<void> => {
       try {
         while (
           !isRight((await calls.ask(address, 'restoreState', GET)).restore?.id ?? '') &&
-          tty.monoMs() < endMs
+          ports.monoMs() < endMs
         )
-          await tty.sleep(LOOK_MS);
+          await ports.sleep(LOOK_MS);
       } catch (error) {
         if (!QuorateError.is(error)) throw error;
       }

@@ -1,26 +1,12 @@
 /** Reads the keys of one shard from its files: those of the checkpoint, as far as no later change replaces them, and then the changes. */
 import { QuorateError } from '../../base/errors/index.js';
 import { UnknownSnapshotFormat, UnknownVersionError } from '../../base/index.js';
-import {
-  decodeCheckpointHeader,
-  decodeFrameOrFooter,
-  HEADER_SECTION_BYTES_MAX,
-  isFooter,
-  isFrameWhole,
-  readSectionHead,
-  KeyRecordKind,
-  KeyRecordReader,
-  SECTION_HEAD_BYTES,
-  UnknownCheckpointVersion,
-  type KeyView,
-  type ValueView,
-} from '../../codec/index.js';
+import { decodeCheckpointHeader, decodeFrameOrFooter, HEADER_SECTION_BYTES_MAX, isFooter, isFrameWhole, KeyRecordKind, KeyRecordReader, readSectionHead, SECTION_HEAD_BYTES, UnknownCheckpointVersion, type KeyView, type ValueView } from '../../codec/index.js';
 import { SnapshotReader } from '../../kv/index.js';
-import type { BackupAdapters } from '../../cli/runtime/cli-deps.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';
 import { damaged, ofNewerProgram, type BackupFile, type ShardBackup } from './manifest.js';
-import type { Target } from './target.js';
+import type { BackupAdapters, Target } from './target.js';
 
 export interface KeyVisitor {
   /** `expiryMs` is 0 for a key that never expires. The views are valid during the call. */

@@ -1,29 +1,37 @@
 /** The place where backups are kept: finds them, chooses one, and writes and reads their files with CRCs and encryption. */
 import { QuorateError } from '../../base/errors/index.js';
 import { KNOWN_VERSIONS } from '../../base/index.js';
-import type { BackupAdapters, BackupStore, CliDeps } from '../../cli/runtime/cli-deps.js';
-import { readSecret } from '../../cli/runtime/secrets.js';
-import { META_BACKUP, type MetaBackup } from '../../ports/index.js';
+import { META_BACKUP, type Compressor, type Crc32, type MetaBackup } from '../../ports/index.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
-import { BackupKey, SECRET_LENGTH_MIN } from './encryption.js';
-import {
-  asTargetError,
-  backupIdOf,
-  damaged,
-  decodeManifest,
-  encodeManifest,
-  isSignedBy,
-  manifestName,
-  namesIn,
-  ofNewerProgram,
-  TargetError,
-  type BackupFile,
-  type Manifest,
-} from './manifest.js';
+import { BackupKey } from './encryption.js';
+import { asTargetError, backupIdOf, damaged, decodeManifest, encodeManifest, isSignedBy, manifestName, namesIn, ofNewerProgram, TargetError, type BackupFile, type Manifest } from './manifest.js';
 import { decoding } from './shard-content.js';
 
 /** That of 16,384 shards with all their files is smaller. */
 const MANIFEST_BYTES_MAX = 64 * 1024 * 1024;
+
+export interface BackupAdapters {
+  /** `target` is `s3://BUCKET/PATH`, or the path of a folder. */
+  openStore(target: string): Promise<BackupStore>;
+  readonly crc32: Crc32;
+  readonly compressor: Compressor;
+}
+
+/** The files of backups, with names such as `ID/meta`. Errors are those of the system, or of the store's library. */
+export interface BackupStore {
+  /** The target, as it can be named from any folder. */
+  readonly name: string;
+  /** Files can't be read back, as in a download. */
+  readonly isWriteOnly?: boolean;
+  /** The size of each file, by its name. */
+  list(): Promise<ReadonlyMap<string, number>>;
+  /** `bytes` is the size that the file should have. */
+  read(name: string, bytes: number): AsyncIterable<Uint8Array>;
+  /** The file appears whole and durable, or not at all. The chunks must not change afterwards. `bytes`: its size, if that is known. */
+  write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void>;
+  /** A file that is not there is no error. */
+  remove(name: string): Promise<void>;
+}
 
 /** What a target holds at one moment. */
 export interface Catalogue {
@@ -41,7 +49,7 @@ export class Target {
     readonly adapters: Pick<BackupAdapters, 'crc32' | 'compressor'>,
   ) {}
 
-  static async open(deps: Pick<CliDeps, 'loadBackupAdapters'>, name: string): Promise<Target> {
+  static async open(deps: { loadBackupAdapters(): Promise<BackupAdapters> }, name: string): Promise<Target> {
     if (name === '' || /^(?!s3:\/\/[^/])[a-zA-Z\d]+:\/\//.test(name)) {
       const next = 'name a folder, or s3://BUCKET/PATH';
       throw new TargetError('INVALID_ARGUMENT', `backups can't be kept at "${name}"`, next);
@@ -179,23 +187,6 @@ export function unfinishedIds({ sizes, manifests }: Catalogue): string[] {
   return [...ids].filter((id) => !sizes.has(manifestName(id))).sort();
 }
 
-const MAKE_KEY = 'name a file with a random key in one line; `openssl rand -hex 32 > backup.key` makes one';
-
-/** The secret in the file of `--key-file`; null without one. */
-export function readKeyFile(file: string | undefined): string | null {
-  if (file === undefined) return null;
-  let secret: string;
-  try {
-    secret = readSecret(file);
-  } catch (error) {
-    throw QuorateError.is(error) ? new TargetError(error.code, error.message, MAKE_KEY) : error;
-  }
-  // Bytes that are no text would all be read as the same character.
-  if (secret.length >= SECRET_LENGTH_MIN && !secret.includes('\ufffd')) return secret;
-  const what = `the key in ${file} is no text of at least ${SECRET_LENGTH_MIN} characters`;
-  throw new TargetError('INVALID_ARGUMENT', what, MAKE_KEY);
-}
-
 /**
  * The manifest with this id; without one, the newest. A newest manifest that is damaged is an error, since an older backup must not
  * take its place unnoticed.
@@ -204,7 +195,7 @@ export function chooseManifest(
   target: Target,
   catalogue: Catalogue,
   id: string | undefined,
-  printNote: (line: string) => void,
+  note: (line: string) => void,
 ): Manifest {
   const { manifests, unreadable } = catalogue;
   const wanted = id ?? [...manifests.map((each) => each.id), ...unreadable.keys()].sort().at(-1) ?? '';
@@ -221,7 +212,7 @@ export function chooseManifest(
     throw new TargetError('INVALID_ARGUMENT', `there is ${what} in ${target.name}`, next);
   }
   for (const newer of unfinished.filter((each) => id === undefined && each > wanted))
-    printNote(`the newer backup ${newer} is unfinished: it has no manifest`);
+    note(`the newer backup ${newer} is unfinished: it has no manifest`);
   if (manifest.clusterVersion <= KNOWN_VERSIONS.max) return manifest;
   const what = `is of cluster version ${manifest.clusterVersion}, and this program knows up to ${KNOWN_VERSIONS.max}`;
   throw ofNewerProgram(manifestName(wanted), what);

@@ -4,18 +4,10 @@
  */
 import { QuorateError } from '../../base/errors/index.js';
 import { READ_ONLY_SINCE } from '../../base/index.js';
-import { withCache, type ClusterRun } from '../../cli/runtime/command-run.js';
 import { BulkClient } from '../../client/index.js';
 import type { ReadOnlySetting } from '../../settings/index.js';
-import {
-  becomeWriter,
-  copyNoteOf,
-  drawWriter,
-  makeWritable,
-  readOnlyOf,
-  setCopiedUpTo,
-  setCopyNote,
-} from './read-only.js';
+import { usageError, withCache, type AdminClient } from '../cluster.js';
+import { becomeWriter, copyNoteOf, drawWriter, makeWritable, readOnlyOf, setCopiedUpTo, setCopyNote } from './read-only.js';
 import type { Tally } from './tally.js';
 import { DATABASES, KeySample, Target, type DatabaseChoice } from './target.js';
 
@@ -34,6 +26,29 @@ export interface ClaimOptions {
   readonly follows?: string;
 }
 
+export interface CopyOptions {
+  readonly merge?: boolean;
+  readonly replace?: boolean;
+  /** The only database of the source that is copied. */
+  readonly database?: number | undefined;
+  readonly toDatabase?: number;
+}
+
+export function claimOptionsOf(
+  { merge, replace, toDatabase, database: from }: CopyOptions
+): Omit<ClaimOptions, 'reason'> {
+  if (merge === true && replace === true) throw usageError('--merge and --replace exclude each other');
+  if (from === undefined && toDatabase !== undefined) throw usageError('--to-database needs --database');
+  const choice: DatabaseChoice | null = from === undefined ? null : { from, to: toDatabase ?? from };
+  if (choice !== null && choice.to >= DATABASES.length)
+    throw usageError(
+      `Quorate has the databases 0 to ${DATABASES.length - 1}`,
+      'name one of them with --to-database',
+    );
+  const mode = merge === true ? 'merge' : replace === true ? 'replace' : 'refuse';
+  return { choice, mode, advice: '--merge adds to its keys, and --replace deletes them' };
+}
+
 export class Claim {
   /** The setting as it was before this command; null: the cluster was writable. */
   former: ReadOnlySetting | null = null;
@@ -46,7 +61,7 @@ export class Claim {
   private readonly sample = new KeySample();
 
   constructor(
-    private readonly run: ClusterRun,
+    private readonly admin: AdminClient,
     private readonly bulk: BulkClient,
     private readonly options: ClaimOptions,
   ) {}
@@ -74,8 +89,8 @@ export class Claim {
 
   /** Changes nothing. Rejects with REFUSED if the cluster has something to lose, and the user has not agreed to that. */
   async check(): Promise<void> {
-    const { run, options } = this;
-    this.former = await readOnlyOf(run);
+    const { admin, options } = this;
+    this.former = await readOnlyOf(admin);
     await this.refuseIfPromoted();
     this.wasEmpty = !(await hasKeys(this.bulk));
     if (options.mode !== 'merge' && this.isResumed) return;
@@ -89,7 +104,7 @@ export class Claim {
       throw new QuorateError('REFUSED', 'the cluster has keys', {
         next: `nothing was changed; ${options.advice}`,
       });
-    await run.confirm(`Cluster ${this.bulk.clusterId} will lose all keys that the source does not have`);
+    await admin.ports.confirm?.(`Cluster ${this.bulk.clusterId} will lose all keys that the source does not have`);
   }
 
   /** A supervisor may restart a follower after the promotion, with --replace and on any machine. */
@@ -97,7 +112,7 @@ export class Claim {
     const { former } = this;
     const isFollowing = former !== null && former.writer !== 0 && former.reason.startsWith(FOLLOWING);
     if (this.options.follows === undefined || isFollowing) return;
-    const followed = await copyNoteOf(this.run, 'followed');
+    const followed = await copyNoteOf(this.admin, 'followed');
     if (followed === null) return;
     throw new QuorateError(
       'REFUSED',
@@ -115,15 +130,15 @@ export class Claim {
 
   /** Stores a new token, so that no write under an earlier one is applied any more. Rejects as `verify` does. */
   async renew(tally: Tally): Promise<Target> {
-    const { run, bulk, options } = this;
+    const { admin, bulk, options } = this;
     await bulk.syncClock();
     if (options.mode !== 'merge') {
       const isFirst = this.tokens.size === 0;
       const seen = isFirst ? this.former : await this.verify();
-      if (isFirst && !this.isResumed) await setCopiedUpTo(run, 0);
+      if (isFirst && !this.isResumed) await setCopiedUpTo(admin, 0);
       this.writer = drawWriter();
       this.tokens.add(this.writer);
-      await becomeWriter(run, bulk, seen, { reason: this.reason, writer: this.writer });
+      await becomeWriter(admin, bulk, seen, { reason: this.reason, writer: this.writer });
       // A client may have written since the check.
       if (isFirst && this.wasEmpty) {
         this.wasEmpty = !(await hasKeys(bulk));
@@ -134,7 +149,7 @@ export class Claim {
       }
       // Stored before the first write, so that the cluster remembers it however it becomes writable.
       if (options.follows !== undefined && !this.hasMarked)
-        await setCopyNote(run, 'followed', options.follows);
+        await setCopyNote(admin, 'followed', options.follows);
       this.hasMarked = options.follows !== undefined;
     }
     return (this.target = new Target(bulk, tally, {
@@ -148,7 +163,7 @@ export class Claim {
 
   /** Returns the setting. Rejects with `Promoted` if the cluster is writable, and with REFUSED if it has another writer. */
   async verify(): Promise<ReadOnlySetting> {
-    const setting = await readOnlyOf(this.run);
+    const setting = await readOnlyOf(this.admin);
     if (setting === null) throw new Promoted();
     if (this.tokens.has(setting.writer)) return setting;
     throw new QuorateError('REFUSED', `another command has taken over the cluster: ${setting.reason}`, {
@@ -160,8 +175,8 @@ export class Claim {
   async release(): Promise<void> {
     if (this.tokens.size === 0) return;
     const setting = await this.verify();
-    if (this.hasMarked) await setCopyNote(this.run, 'followed', null);
-    await makeWritable(this.run, this.bulk, setting);
+    if (this.hasMarked) await setCopyNote(this.admin, 'followed', null);
+    await makeWritable(this.admin, this.bulk, setting);
   }
 
   /** After a failure: releases a cluster that is as it was found, or else adds to the error what state it is in. */
@@ -205,18 +220,15 @@ export class Promoted extends QuorateError {
   }
 }
 
-/** For one call of these commands. It outlasts the election of a leader, and the restart of a node. */
-export const CALL_TIMEOUT = { timeoutMs: 30_000, timeoutHelp: 'how long to wait for each answer' };
-
 /** Gives a command that copies data a client for batches, and the addresses of all nodes, since it may outlive any of them. */
-export async function withBulk<T>(run: ClusterRun, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
-  const { clusterVersion, nodes } = await run.call('cluster', { forwarded: false });
+export async function withBulk<T>(admin: AdminClient, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
+  const { clusterVersion, nodes } = await admin.call('cluster', { forwarded: false });
   if (clusterVersion < READ_ONLY_SINCE) {
     throw new QuorateError(
       'UNSUPPORTED_VERSION',
       `this needs cluster version ${READ_ONLY_SINCE}, and the cluster has ${clusterVersion}`,
     );
   }
-  run.addAddresses(nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc));
-  return withCache(run, (cache) => work(new BulkClient(cache)));
+  admin.addAddresses(nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc));
+  return withCache(admin, (cache) => work(new BulkClient(cache)));
 }

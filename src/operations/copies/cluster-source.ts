@@ -3,7 +3,7 @@ import { clockOffsetOf, type BulkClient, type ShardSlots } from '../../client/in
 import { lineOf } from '../bytes-text.js';
 import type { SourceEntry } from './tally.js';
 import { DATABASES, onTargetClock, type KeyPage } from './target.js';
-import type { Mirror, Progress, Source } from './mirror.js';
+import type { Mirror, SourceProgress, Source } from './mirror.js';
 
 const PROBE_MS = 250;
 /** `EVENT_TYPE_CLEARED` of proto/quorate/v1/cache.proto. */
@@ -90,7 +90,7 @@ export class ClusterSource implements Source {
     return onTargetClock(states, this.aheadMs);
   }
 
-  progress(): Progress | null {
+  progress(): SourceProgress | null {
     if (this.completeAtMs.size < this.deps.bulk.shards.length) return null;
     return { position: [...this.positions], completeAtMs: Math.min(...this.completeAtMs.values()) };
   }

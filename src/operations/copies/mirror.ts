@@ -15,7 +15,7 @@ const BATCH_BYTES = 8 * 1024 * 1024;
 const IDLE_MS = 20;
 
 /** A point in the source's changes. */
-export interface Progress {
+export interface SourceProgress {
   /** What the source needs to go on from here, as data for JSON. */
   readonly position: unknown;
   /** All writes that the source had answered by this time lie before the position. In milliseconds since the epoch. */
@@ -33,7 +33,7 @@ export interface Source {
   /** What the keys hold now, in any order. */
   read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]>;
   /** Up to where it has told the mirror of all changes; null while it can't say. */
-  progress(): Progress | null;
+  progress(): SourceProgress | null;
   /** From now on, progress must not rest on changes that may have been missed. Sources with a reliable feed omit this. */
   recheck?(): void;
 }
@@ -43,7 +43,7 @@ type Scan = AsyncGenerator<number>;
 
 export class Mirror {
   /** The target has everything before this point; null until its copy is complete. */
-  applied: Progress | null = null;
+  applied: SourceProgress | null = null;
   /** By database. Keys are strings with one character for each byte. */
   private changed = new Map<number, Set<string>>();
   private changedCount = 0;
@@ -167,5 +167,29 @@ export class Mirror {
   /** After a failure nothing more is written. */
   private inTurn(work: () => Promise<void>): Promise<void> {
     return (this.lastWrite = this.lastWrite.then(work));
+  }
+}
+
+/** Runs the source, the mirror and `watch` together, until one of them ends. */
+export async function runMirror(
+  source: Source,
+  mirror: Mirror,
+  position: unknown,
+  signal: AbortSignal,
+  watch: (ended: AbortSignal) => Promise<void>,
+): Promise<void> {
+  const attempt = new AbortController();
+  const abort = (): void => attempt.abort(signal.reason);
+  signal.throwIfAborted();
+  signal.addEventListener('abort', abort);
+  try {
+    await Promise.race([
+      source.feed(mirror, position, attempt.signal),
+      mirror.run(attempt.signal),
+      watch(attempt.signal),
+    ]);
+  } finally {
+    signal.removeEventListener('abort', abort);
+    attempt.abort();
   }
 }

@@ -7,7 +7,7 @@ import { randomInt } from 'node:crypto';
 import { QuorateError } from '../../base/errors/index.js';
 import type { BulkClient } from '../../client/index.js';
 import { parseReadOnly, readOnlyText, type ReadOnlySetting } from '../../settings/index.js';
-import type { ClusterRun } from '../../cli/runtime/command-run.js';
+import type { AdminClient } from '../cluster.js';
 
 const NAME = 'readOnly';
 const PROGRESS = 'readOnly.copiedUpTo';
@@ -16,8 +16,8 @@ const POLL_MS = 50;
 const WRITER_MAX = 2 ** 48 - 1;
 
 /** Null: the cluster is writable. */
-export async function readOnlyOf(run: ClusterRun): Promise<ReadOnlySetting | null> {
-  const { settings } = await run.call('config', { action: 'get', name: NAME, value: '' });
+export async function readOnlyOf(admin: AdminClient): Promise<ReadOnlySetting | null> {
+  const { settings } = await admin.call('config', { action: 'get', name: NAME, value: '' });
   return parseReadOnly(settings[0]?.value ?? OFF);
 }
 
@@ -31,65 +31,65 @@ export function drawWriter(): number {
  * earlier writer. `seen` is what `readOnlyOf` returned. Rejects with REFUSED if the setting has changed since.
  */
 export async function becomeWriter(
-  run: ClusterRun,
+  admin: AdminClient,
   bulk: BulkClient,
   seen: ReadOnlySetting | null,
   setting: ReadOnlySetting,
 ): Promise<void> {
-  await replace(run, seen, setting);
+  await replace(admin, seen, setting);
   while ((await bulk.shardsOfWriter(setting.writer)).length < bulk.shards.length) {
-    if ((await readOnlyOf(run))?.writer !== setting.writer) throw changedMeanwhile();
-    await run.deps.tty.sleep(POLL_MS);
+    if ((await readOnlyOf(admin))?.writer !== setting.writer) throw changedMeanwhile();
+    await admin.ports.sleep(POLL_MS);
   }
 }
 
 /** Resolves when no shard applies a write of the former writer any more. Rejects as `becomeWriter` does. */
-export async function makeWritable(run: ClusterRun, bulk: BulkClient, seen: ReadOnlySetting): Promise<void> {
-  await replace(run, seen, null);
+export async function makeWritable(admin: AdminClient, bulk: BulkClient, seen: ReadOnlySetting): Promise<void> {
+  await replace(admin, seen, null);
   while (seen.writer !== 0 && (await bulk.shardsOfWriter(seen.writer)).length > 0)
-    await run.deps.tty.sleep(POLL_MS);
+    await admin.ports.sleep(POLL_MS);
 }
 
 /** The time up to which the writer has copied its source, in milliseconds since the epoch; 0: it has no complete copy. */
-export async function copiedUpToOf(run: ClusterRun): Promise<number> {
-  const { settings } = await run.call('config', { action: 'get', name: PROGRESS, value: '' });
+export async function copiedUpToOf(admin: AdminClient): Promise<number> {
+  const { settings } = await admin.call('config', { action: 'get', name: PROGRESS, value: '' });
   return Number(settings[0]?.value) || 0;
 }
 
-export async function setCopiedUpTo(run: ClusterRun, timeMs: number): Promise<void> {
+export async function setCopiedUpTo(admin: AdminClient, timeMs: number): Promise<void> {
   const value = timeMs === 0 ? OFF : String(timeMs);
-  await run.call('config', { action: 'set', name: PROGRESS, value });
+  await admin.call('config', { action: 'set', name: PROGRESS, value });
 }
 
 /** The texts that a follower and `promote` keep in the cluster (docs/decisions/0076-verified-copies.md). */
 type CopyNote = 'problems' | 'check' | 'followed';
 
 /** Null: it isn't set. */
-export async function copyNoteOf(run: ClusterRun, note: CopyNote): Promise<string | null> {
-  const { settings } = await run.call('config', { action: 'get', name: `${NAME}.${note}`, value: '' });
+export async function copyNoteOf(admin: AdminClient, note: CopyNote): Promise<string | null> {
+  const { settings } = await admin.call('config', { action: 'get', name: `${NAME}.${note}`, value: '' });
   const value = settings[0]?.value ?? OFF;
   return value === OFF ? null : value;
 }
 
 /** With `expected`, nothing changes unless the note still has that text. */
 export async function setCopyNote(
-  run: ClusterRun,
+  admin: AdminClient,
   note: CopyNote,
   text: string | null,
   expected?: string,
 ): Promise<void> {
   const value = text?.replace(/[^ -~]/g, '?').replace(/(?<=^.{1000}).+/, '...') ?? OFF;
   const condition = expected === undefined ? {} : { expected };
-  await run.call('config', { action: 'set', name: `${NAME}.${note}`, value, ...condition });
+  await admin.call('config', { action: 'set', name: `${NAME}.${note}`, value, ...condition });
 }
 
 async function replace(
-  run: ClusterRun,
+  admin: AdminClient,
   seen: ReadOnlySetting | null,
   wanted: ReadOnlySetting | null,
 ): Promise<void> {
   const [expected, value] = [textOf(seen), textOf(wanted)];
-  const { settings } = await run.call('config', { action: 'set', name: NAME, value, expected });
+  const { settings } = await admin.call('config', { action: 'set', name: NAME, value, expected });
   if (settings[0]?.value !== value) throw changedMeanwhile();
 }
 

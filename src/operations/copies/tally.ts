@@ -1,7 +1,7 @@
 /** Counts the keys that a command copies, and names those that it skips and whatever else may be missing. */
 import type { KeyState } from '../../client/index.js';
 import { fieldOf, jsonLineOf, lineOf } from '../bytes-text.js';
-import { alignColumns, bytesText, count, indent } from '../text.js';
+import { count } from '../text.js';
 
 /** A key as a source has it. One that is no string has no value here. */
 export interface SourceEntry extends KeyState {
@@ -32,9 +32,19 @@ interface Skipped {
   /** The type of the keys, or what is wrong with them. */
   readonly reason: string;
   /** They are strings, which the cluster would normally hold. */
-  readonly isRejected: boolean;
+  readonly rejected: boolean;
   keys: number;
   readonly examples: string[];
+}
+
+/** A copy is complete if `skipped` and `doubts` are empty. */
+export interface CopySummary {
+  readonly keys: number;
+  readonly bytes: number;
+  readonly deleted: number;
+  readonly expired: number;
+  readonly skipped: readonly Skipped[];
+  readonly doubts: readonly string[];
 }
 
 export class Tally {
@@ -94,7 +104,7 @@ export class Tally {
     const id = keyIdOf({ database, key });
     if (this.remembered.get(id ?? '')?.reason === reason) return;
     this.unskip({ database, key });
-    const skipped = this.skipped.get(reason) ?? { reason, isRejected, keys: 0, examples: [] };
+    const skipped = this.skipped.get(reason) ?? { reason, rejected: isRejected, keys: 0, examples: [] };
     this.skipped.set(reason, skipped);
     if (id !== null && this.remembered.size < REMEMBERED_MAX) this.remembered.set(id, skipped);
     const name = shownNameOf(key);
@@ -105,8 +115,7 @@ export class Tally {
     this.onSkipped(jsonLineOf({ database, ...fieldOf('key', key), reason }));
   }
 
-  /** For `--json`. */
-  data(): object {
+  summary(): CopySummary {
     const { keys, bytes, deleted, expired } = this;
     return {
       keys,
@@ -127,24 +136,7 @@ export class Tally {
     return this.isComplete ? null : [...this.doubts.values(), ...skipped].join('; ');
   }
 
-  /** `12 keys (3.0 KiB)`. */
-  sizeText(): string {
-    return `${count(this.keys, 'key')} (${bytesText(this.bytes)})`;
-  }
-
-  /** What was left out; no lines if nothing was. */
-  skippedLines(): string[] {
-    const rows = [...this.skipped.values()].map(({ reason, keys, examples }) => [
-      count(keys, 'key'),
-      reason,
-      `${examples.join(', ')}${keys > examples.length ? ', …' : ''}`,
-    ]);
-    return [
-      ...(this.expired === 0 ? [] : [`${count(this.expired, 'key')} had expired`]),
-      ...(rows.length === 0 ? [] : ['! skipped:', ...indent(alignColumns(rows))]),
-      ...[...this.doubts.values()].map((doubt) => `! ${doubt}`),
-    ];
-  }
+  
 }
 
 function shownNameOf(key: Uint8Array): string {

@@ -125,7 +125,11 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
   ];
 }
 
-/** Compares which node each node takes for the coordinator. */
+/**
+ * Checks that the nodes agree on one coordinator. If two nodes both lead the meta group, each acknowledges settings
+ * and plans that the other never sees. That happens when the meta group was recovered on both
+ * (docs/decisions/0027-one-cluster-state.md).
+ */
 export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   const reportedBy = new Map<NodeId, NodeId[]>();
   for (const { id, status } of nodes) {

@@ -1,9 +1,9 @@
 /** Collects the facts that the doctor judges: the coordinator's answer, and every node's status and metrics. */
 import { QuorateError, type NodeId } from '../../base/index.js';
-import type { CommandRun } from '../../cli/runtime/command-run.js';
 import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
+import type { AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
-import { addressProblemsOf, parseStatus, secretProblemsOf } from '../node-status.js';
+import { addressProblemsOf, membersKnownTo, membersOf, parseStatus, secretProblemsOf, type Member } from '../node-status.js';
 
 export interface NodeFacts {
   readonly id: NodeId;
@@ -27,34 +27,26 @@ export interface Facts {
 }
 
 /** Where the facts come from: the command line asks over the network, and a node asks for a client of its HTTP API. */
-export interface FactSources extends Pick<CommandRun, 'call'> {
+export interface FactSources extends Pick<AdminClient, 'call'> {
   statusOf(member: Member): Promise<StatusResponse>;
   /** Resolves to null if the node does not answer. */
   metricsPageOf(member: Member): Promise<string | null>;
 }
 
-export function collectFacts(run: CommandRun): Promise<Facts> {
-  return collectFactsFrom({
-    call: run.call.bind(run),
-    statusOf: ({ grpc }) => run.at(grpc).call('status', {}),
-    metricsPageOf: ({ http }) => run.deps.readPage(http, '/metrics'),
-  });
-}
-
-export async function collectFactsFrom(run: FactSources): Promise<Facts> {
-  const asked = await run.call('status', {});
+export async function collectFacts(sources: FactSources): Promise<Facts> {
+  const asked = await sources.call('status', {});
   if (asked.clusterId === '') {
     const problems = [...addressProblemsOf(asked), ...secretProblemsOf(asked)].map(
       (problem) => `; ${problem}`,
     );
     throw new QuorateError('NOT_INITIALISED', `the node belongs to no cluster yet${problems.join('')}`);
   }
-  const cluster = await orNull(run.call('cluster', { forwarded: false }));
-  const config = cluster && (await orNull(run.call('config', { action: 'list', name: '', value: '' })));
+  const cluster = await orNull(sources.call('cluster', { forwarded: false }));
+  const config = cluster && (await orNull(sources.call('config', { action: 'list', name: '', value: '' })));
   const members = cluster === null ? membersKnownTo(asked) : membersOf(cluster);
   const [nodes, advised] = await Promise.all([
-    Promise.all(members.map((member) => askNode(run, member))),
-    orNull(run.call('advice', {})),
+    Promise.all(members.map((member) => askNode(sources, member))),
+    orNull(sources.call('advice', {})),
   ]);
   return {
     clusterId: asked.clusterId,
@@ -63,24 +55,6 @@ export async function collectFactsFrom(run: FactSources): Promise<Facts> {
     advice: advised?.advice ?? [],
     settings: new Map(config?.settings.map(({ name, value }) => [name, value])),
   };
-}
-
-export interface Member {
-  readonly id: NodeId;
-  readonly grpc: string;
-  readonly http: string;
-}
-
-function membersOf({ nodes }: ClusterResponse): Member[] {
-  return nodes
-    .filter(({ state }) => state !== 'removed')
-    .map(({ id, addresses }) => ({ id, grpc: addresses.grpc, http: addresses.http }));
-}
-
-/** The members that one node knows of; this needs no coordinator. */
-export function membersKnownTo(status: StatusResponse): Member[] {
-  const { nodes = [] } = parseStatus(status) as { nodes?: (Member & { state: string })[] };
-  return nodes.filter(({ state }) => state !== 'removed');
 }
 
 async function askNode(sources: FactSources, member: Member): Promise<NodeFacts> {

@@ -136,7 +136,7 @@ export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
   return [notice('transactions_cross_shard', what, next)];
 }
 
-/** Advice of a kind that only a newer build knows is left out. */
+/** The cluster's advice (node/monitor/advice/) as notices. Kinds that only a newer build knows are left out. */
 export function findAdvice({ advice }: Facts): Finding[] {
   return advice.flatMap(({ kind, subject, what, next, commands }) => {
     const known = FINDING_KINDS.find((each) => each === kind);

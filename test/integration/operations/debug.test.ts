@@ -1,7 +1,8 @@
 /** `quorate log`, `debug` and `support-bundle` on three processes. The last test kills two of them. */
 import { existsSync, readFileSync, statSync } from 'node:fs';
+import { text } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
-import { parseTar } from 'nanotar';
+import { extract } from 'tar-stream';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { RespClient } from '../../../chaos/clients/resp-client.js';
@@ -134,8 +135,10 @@ it('a support bundle has all nodes, and without a majority what is left', async 
   const bundle = async (file: string, timeout: string): Promise<Map<string, string>> => {
     expect((await quorate(`support-bundle --timeout ${timeout} --out ${file}`)).code).toBe(0);
     expect(statSync(sandbox.path(file)).mode & 0o777).toBe(0o600);
-    const files = parseTar(gunzipSync(readFileSync(sandbox.path(file))));
-    return new Map(files.map(({ name, text }) => [name.slice(name.indexOf('/') + 1), text]));
+    const files = new Map<string, string>();
+for await (const entry of extract().end(gunzipSync(readFileSync(sandbox.path(file)))))
+  files.set(entry.header.name.replace(/^[^/]*\//, ''), await text(entry));
+return files;
   };
   const whole = await bundle('whole.tgz', '90s');
   expect([...whole.keys()]).toEqual(

@@ -1,14 +1,9 @@
 /** Backups, restores, exports and imports as jobs of the HTTP API: with failing nodes, damaged bodies, and clients that stall or leave. */
 import { readdirSync, readFileSync } from 'node:fs';
+import { pack } from 'tar-stream';
 import { expect, test } from 'vitest';
 
 import { STALL_MS_MAX } from '../../../src/api/http/jobs.js';
-import {
-  BLOCK_BYTES,
-  decodeTarHeader,
-  encodeTarHeader,
-  inWholeBlocks,
-} from '../../../src/operations/backups/tar.js';
 import type { ControlMethods } from '../../../src/ports/index.js';
 import { HttpWorld, type HttpCall } from '../worlds/http-world.js';
 
@@ -20,14 +15,22 @@ async function filled(seed: number, nodes = 1) {
   return { source, keys, contents, archive: (await source.request('POST backup')).received.view() };
 }
 
+const BLOCK_BYTES = 512;
+
+/** Reads the headers without the library that wrote them. */
 function namesIn(archive: Uint8Array): string[] {
+  const text = (start: number, length: number): string => Buffer.from(archive.subarray(start, start + length)).toString().split('\0')[0] ?? '';
   const names: string[] = [];
-  for (let at = 0; ;) {
-    const entry = decodeTarHeader(archive.subarray(at, at + BLOCK_BYTES));
-    if (entry === null || entry === 'end') return names;
-    names.push(entry.name.replace(/.*\//, ''));
-    at += BLOCK_BYTES + inWholeBlocks(entry.bytes);
-  }
+  for (let at = 0; text(at, 100) !== ''; at += BLOCK_BYTES * (1 + Math.ceil(parseInt(text(at + 124, 12), 8) / BLOCK_BYTES)))
+    names.push(text(at, 100).replace(/.*\//, ''));
+  return names;
+}
+
+/** The first block of an archive with such an entry. */
+function headerOf(header: Parameters<ReturnType<typeof pack>['entry']>[0]): Promise<Buffer> {
+  const archive = pack();
+  archive.entry(header);
+  return new Promise((resolve) => archive.once('data', resolve));
 }
 
 const failureOf = ({ status, json }: HttpCall): string => `${status} ${JSON.stringify(json)}`;
@@ -106,12 +109,13 @@ test('G10 H6 nothing is restored from a body that is cut off, damaged, no archiv
   const copy = new HttpWorld(1, 5, 1);
   const manifestAt = Buffer.from(archive).lastIndexOf('{\n  "format"') - BLOCK_BYTES;
   const flipped = (at: number): Uint8Array => archive.map((byte, i) => (i === at ? byte ^ 1 : byte));
-  const huge = encodeTarHeader('2026-01-01T00-00-00.000Z/meta', 2 ** 40, 0);
-  expect(decodeTarHeader(huge)).toMatchObject({ bytes: 2 ** 40 });
+  const huge = await headerOf({ name: '2026-01-01T00-00-00.000Z/meta', size: 2 ** 40 });
+const extended = await headerOf({ name: 'PaxHeader', type: 'pax-header', size: 2 ** 30 });
   const bodies: [Uint8Array, RegExp][] = [
     [new Uint8Array(0), /there is no backup in the archive/],
     [Buffer.from('/etc/passwd'), /no tar archive/],
     [huge, /is cut off/],
+[Buffer.concat([extended, archive]), /no tar archive/],
     [archive.subarray(0, 500_000), /is cut off/],
     [archive.subarray(0, manifestAt), /has no manifest/],
     [flipped(manifestAt + 5), /damaged or cut off at byte/],

@@ -1,16 +1,15 @@
 /** A simulated cluster whose nodes run the jobs of the HTTP API, and a client that uploads, downloads, stalls and leaves. */
-import { packArchive } from '../../../src/adapters/disk/backup/index.js';
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
-import { valueFormats } from '../../../src/adapters/sdk/index.js';
-import { ByteWriter, Prng } from '../../../src/base/index.js';
-import { createDataJobs } from '../../../src/cli/jobs/data-jobs.js';
-import type { ScratchFile } from '../../../src/api/http/jobs.js';
+import { vi } from 'vitest';
+
+import * as backupAdapters from '../../../src/adapters/disk/backup/index.js';
+import { ByteWriter } from '../../../src/base/index.js';
+import type { ScratchFile } from '../../../src/api/http/deps.js';
 import { createNode } from '../../../src/node/index.js';
 import type { HttpListeners, HttpResponse } from '../../../src/ports/index.js';
 import { FakeCaller } from '../../support/access.js';
 import { fakeHttpRequest } from '../../support/clients/fake-http-request.js';
 import type { CreateSimNode, Machine } from '../world/cluster.js';
-import { plainCompressor, SeededEntropy } from '../world/ports.js';
+import { plainCompressor } from '../world/ports.js';
 import { BackupWorld } from './backup-world.js';
 
 const REQUEST_MS_MAX = 300_000;
@@ -50,9 +49,11 @@ class Outside {
   /** Calls between nodes. */
   readonly calls: { readonly address: string; readonly method: string; readonly request: object }[] = [];
   openFiles = 0;
+/** Simulated time must not pass while a node loads the code of a job. */
+loading = Promise.resolve();
 
   readonly createNode: CreateSimNode = (ports, settings) => {
-    const { clock, timers } = ports;
+    
     const http: HttpListeners = {
       listen: (address, handle, done) => {
         this.handlers.set(address, handle);
@@ -60,14 +61,7 @@ class Outside {
       },
       readConsoleFile: (name, done) => ports.http.readConsoleFile(name, done),
     };
-    const deps = {
-      clock,
-      timers,
-      crc32,
-      compressor: plainCompressor,
-      formats: valueFormats,
-      entropy: new SeededEntropy(new Prng(1)),
-    };
+    
     return createNode(
       {
         ...ports,
@@ -78,10 +72,11 @@ class Outside {
             ports.controlClient.call(address, method, request, deadlineMs, done);
           },
         },
-        loadDataJobs: () =>
-          Promise.resolve(
-            createDataJobs({ ...deps, packArchive, openScratchFile: () => Promise.resolve(this.openFile()) }),
-          ),
+        loadJobAdapters: () => {
+this.loading = vi.dynamicImportSettled();
+const openScratchFile = () => Promise.resolve(this.openFile());
+return Promise.resolve({ ...backupAdapters, compressor: plainCompressor, openScratchFile });
+},
       },
       settings,
     );
@@ -166,6 +161,7 @@ export class HttpWorld extends BackupWorld {
     while (!isDone()) {
       if (!this.loop.step(endMs)) throw new Error(`not done within ${REQUEST_MS_MAX} ms`);
       await new Promise((resolve) => void setImmediate(resolve));
+await this.nodesOutside.loading;
     }
   }
 

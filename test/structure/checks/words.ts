@@ -11,7 +11,7 @@ import type { CheckResult } from './tree.js';
 import { folderOf, sourceFiles } from './tree.js';
 
 /** They touch the outside; the roots of the program and of the SDK have no folder. */
-const EDGES = ['adapters', 'cli', 'roots', ''];
+const EDGES = ['adapters', 'operations', 'cli', 'roots', ''];
 /** They may speak in promises as well. */
 const MAY_PROMISE = [...EDGES, 'access', 'api', 'client'];
 /** Replicated state and the rules it follows. */

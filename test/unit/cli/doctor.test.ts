@@ -1,7 +1,7 @@
 /** `quorate doctor`: each problem is reported once, with the command that fixes it. */
 import { describe, expect, it } from 'vitest';
 
-import { diagnose } from '../../../src/cli/commands/doctor.js';
+import { diagnose } from '../../../src/operations/doctor.js';
 import type { Facts, NodeFacts } from '../../../src/operations/findings/facts.js';
 import { MetricsPage } from '../../../src/operations/metrics-page.js';
 import { leaseSettings } from '../../../src/node/status.js';

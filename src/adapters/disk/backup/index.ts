@@ -2,7 +2,7 @@
 import { FolderStore } from './folder-store.js';
 import type { S3Store } from './s3-store.js';
 
-export { packArchive } from './archive.js';
+export { createTarWriter, packArchive, readTarEntry } from './archive.js';
 export { ScratchFile } from './scratch-file.js';
 export { crc32 } from '../crc32.js';
 export { lz4Compressor as compressor } from '../lz4.js';

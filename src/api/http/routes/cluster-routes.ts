@@ -4,6 +4,7 @@
  */
 import { ACTS, type Permissions } from '../../../access/index.js';
 import { QuorateError, type MonoMs } from '../../../base/index.js';
+import type { FactSources } from '../../../operations/doctor.js';
 import { ClusterLoad, LOAD_SCHEMA } from '../cluster-load.js';
 import type { HttpApiDeps } from '../deps.js';
 import { callControl, demand, type Caller } from '../node-calls.js';
@@ -189,6 +190,8 @@ interface Examination {
 export class RecentFindings {
   private readonly byRights = new WeakMap<Permissions, Examination>();
 
+constructor(private readonly findingsOf = examineLazily) {}
+
   async read(caller: Caller): Promise<object> {
     const {
       deps: { clock },
@@ -201,7 +204,7 @@ export class RecentFindings {
     const shared = recent !== undefined && clock.monoMs() < recent.untilMs ? await recent.shared : null;
     if (shared !== null) return shared;
     let isRefused = false;
-    const own = examine(caller, () => (isRefused = true));
+    const own = this.findingsOf(sourcesFor(caller, () => (isRefused = true))).then((findings) => ({ findings }));
     const examination = {
       untilMs: Infinity,
       shared: own
@@ -217,11 +220,9 @@ export class RecentFindings {
 }
 
 /** `onRefused`: a call has failed because the caller has left or used up its quota, so the findings may be wrong. */
-async function examine({ deps, session }: Caller, onRefused: () => void): Promise<object> {
-  const { timers, examineCluster } = deps;
-  if (examineCluster === undefined)
-    throw new QuorateError('REFUSED', 'a node inside an application has no doctor: run `quorate doctor`');
-  const findings = await examineCluster({
+function sourcesFor({ deps, session }: Caller, onRefused: () => void): FactSources {
+const { timers } = deps;
+return {
     call: (method, request) =>
       callControl(timers, session.control(0), method, request).catch((error: unknown) => {
         if (QuorateError.is(error) && ['UNAUTHENTICATED', 'QUOTA_EXCEEDED'].includes(error.code)) onRefused();
@@ -234,6 +235,10 @@ async function examine({ deps, session }: Caller, onRefused: () => void): Promis
       );
       return QuorateError.is(load) ? null : load.metricsPage;
     },
-  });
-  return { findings };
+  };
+}
+
+async function examineLazily(sources: FactSources): Promise<readonly object[]> {
+  const { examineCluster } = await import('../../../operations/doctor.js');
+  return (await examineCluster(sources)).findings;
 }

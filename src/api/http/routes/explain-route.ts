@@ -1,15 +1,11 @@
-/** Where a key lives, and why it is gone: the facts of `quorate explain` that need no SDK. */
-import { encodeUtf8, equalBytes, must, QuorateError, slotOfKey } from '../../../base/index.js';
-import { EventType, WATCH_REQUEST, WATCH_RESPONSE, type EventMessage } from '../../../codec/cache/index.js';
-import { RULE_SETTING } from '../../../settings/rules/index.js';
+/** Where a key lives, or why it is gone (operations/explain.ts). */
 import { ACTS, type Act } from '../../../access/index.js';
-import { askEach, CacheStream, callControl, shardMap } from '../node-calls.js';
-import { jsonResponse, orFailure } from '../responses.js';
-import { integer, list, nullable, object, oneOf, text, type Route, type RouteCall } from '../route.js';
-import { KEY_ENCODING, runOne } from './key-routes.js';
-import { EVENT_NAMES, hasKey } from './watch-route.js';
-
-const REQUESTS_SHOWN_MAX = 5;
+import type { Explanation } from '../../../operations/explain.js';
+import { describeRule } from '../../../settings/rules/index.js';
+import { HttpJob, requireMember } from '../jobs.js';
+import { jsonResponse } from '../responses.js';
+import { integer, list, nullable, object, oneOf, text, type Route } from '../route.js';
+import { KEY_ENCODING } from './key-routes.js';
 
 const GONE = object({
   cause: oneOf(
@@ -62,105 +58,30 @@ export const EXPLAIN_ROUTE: Route = {
     },
   },
   async serve(call) {
-    const { key } = call;
-    const { found, version, value, ttlMs } = await runOne(call, (w) => w.get(0, key, true));
-    const {
-      id: shard,
-      leader,
-      nodes,
-    } = must(
-      (await shardMap(call)).shards.find((other) => hasKey(other, key)),
-      'the shard of a key',
-    );
-    const notes: string[] = [];
-    return jsonResponse({
-      slot: slotOfKey(key),
-      shard,
-      leader,
-      replicas: nodes,
-      stored: found ? { version, bytes: value.length, ttlMs: ttlMs || null } : null,
-      gone: found ? null : await whyGone(call, shard, notes),
-      rules: await rulesFor(call, notes),
-      notes,
-    });
+    const { deps, session, key } = call;
+    requireMember(deps);
+    const { explain } = await import('../data-jobs.js');
+    const lacking = (act: Act): string | null => (session.login.principal.permissions.allows(act) ? null : act.name);
+    const lacks = { rules: lacking(ACTS.readSettings), trace: lacking(ACTS.traceKey) };
+    const job = new HttpJob(call, deps.logger, null);
+    const explaining = explain(job, { key, withEntry: false, nodes: deps.members(), lacks });
+    return jsonResponse(responseOf(await explaining.finally(() => job.close())));
   },
 };
 
-/** A call that would be refused is not made, so that the audit trail has no refusal that the user didn't cause. */
-function lacks({ session }: RouteCall, act: Act, what: string, notes: string[]): boolean {
-  const isAllowed = session.login.principal.permissions.allows(act);
-  if (!isAllowed) notes.push(`${what} is not shown without the right +${act.name}`);
-  return !isAllowed;
-}
-
-async function rulesFor(call: RouteCall, notes: string[]): Promise<object[]> {
-  if (lacks(call, ACTS.readSettings, 'which rules hold', notes)) return [];
-  const request = { action: 'list', name: RULE_SETTING, value: '' } as const;
-  const config = await orFailure(callControl(call.deps.timers, call.session.control(0), 'config', request));
-  if (QuorateError.is(config)) notes.push(`the rules are not known: ${config.message}`);
-  return (QuorateError.is(config) ? [] : config.settings).flatMap(({ name, value }) => {
-    const pattern = name.slice(RULE_SETTING.length);
-    const prefix = encodeUtf8(pattern.slice(0, -1));
-    return equalBytes(call.key.subarray(0, prefix.length), prefix) ? [{ pattern, rule: value }] : [];
-  });
-}
-
-async function whyGone(call: RouteCall, shard: number, notes: string[]): Promise<object> {
-  const { deps, session, key } = call;
-  const last = await lastChange(call);
-  const isWrite = last === 'gap' || last?.type === EventType.set || last?.type === EventType.touched;
-  if (last === null || isWrite)
-    return { cause: isWrite ? 'unknown' : 'no_trace', version: null, requests: [] };
-  const cause = EVENT_NAMES.get(last.type);
-  const hasSender =
-    (cause === 'deleted' || cause === 'cleared') && !lacks(call, ACTS.traceKey, 'who deleted it', notes);
-  const ofNodes = await askEach(hasSender ? deps.members() : [], async (node) => {
-    const trace = await orFailure(
-      callControl(deps.timers, session.control(node), 'traceKey', { key, shard }),
-    );
-    if (QuorateError.is(trace)) notes.push(`what node ${node} remembers is not known: ${trace.message}`);
-    return (QuorateError.is(trace) ? [] : trace.deletions).flatMap(({ isOfAllKeys, ...request }) =>
-      isOfAllKeys === (cause === 'cleared') ? [{ node, ...request, ageMs: Math.round(request.ageMs) }] : [],
-    );
-  });
-  const requests = ofNodes.flat().sort((a, b) => a.ageMs - b.ageMs);
-  return { cause, version: last.position.version, requests: requests.slice(0, REQUESTS_SHOWN_MAX) };
-}
-
-/** Reads the change feed of the key's shard from its oldest change. Null: it has nothing of the key. */
-function lastChange(call: RouteCall): Promise<EventMessage | 'gap' | null> {
-  const { timers, limits } = call.deps;
-  return new Promise((resolve, reject) => {
-    let last: EventMessage | 'gap' | null = null;
-    const end = (error: QuorateError | null): void => {
-      cancel();
-      stream.close();
-      if (error === null) resolve(last);
-      else reject(error);
-    };
-    const cancel = timers.after(limits.requestTimeoutMs, () =>
-      end(new QuorateError('DEADLINE_EXCEEDED', "the shard's changes could not be read in time")),
-    );
-    const stream = new CacheStream(
-      call,
-      'watch',
-      WATCH_REQUEST.encode({ keys: [call.key], fromOldest: true, probe: 1 }),
-      {
-        onMessage(bytes) {
-          for (const { events, resync, probe } of WATCH_RESPONSE.decode(bytes).shards) {
-            for (const event of events) {
-              // Clearing a shard explains nothing of a key that was gone before.
-              const wasGone = last !== null && (last === 'gap' || last.type > EventType.touched);
-              if (event.type !== EventType.cleared || !wasGone) last = event;
-            }
-            if (resync) last = 'gap';
-            if (probe !== 0) end(null);
-          }
-          return true;
-        },
-        onEnd: (failure) =>
-          end(new QuorateError(failure?.code ?? 'UNAVAILABLE', failure?.message ?? 'the node is stopping')),
-      },
-    );
-  });
+function responseOf({ slot, shard, leader, replicas, version, bytes, ttlMs, gone, rules, notes }: Explanation): object {
+  return {
+    slot,
+    shard,
+    leader: leader?.node ?? 0,
+    replicas: replicas.flatMap(({ node }) => node ?? []),
+    stored: version === null ? null : { version, bytes, ttlMs },
+    gone: gone && {
+      cause: gone.cause === 'never_seen' ? 'no_trace' : gone.cause,
+      version: gone.version,
+      requests: (gone.requests ?? []).map((request) => ({ ...request, ageMs: Math.round(request.ageMs) })),
+    },
+    rules: (rules ?? []).map((rule) => ({ pattern: rule.pattern, rule: describeRule(rule) })),
+    notes,
+  };
 }

@@ -45,6 +45,11 @@ export const KEY_ENCODING = {
   ]),
 };
 
+const KEY_FIELDS = {
+  key: text('The key, if it is UTF-8.'),
+  keyBase64: base64('In the place of `key`, for any bytes.'),
+};
+
 const PATH = '/v1/keys/{key}';
 const ABSENT = failureResponse({ code: 'NOT_FOUND', message: 'there is no such key' });
 const DONE: HttpResponse = { status: 204, contentType: '', body: EMPTY_BYTES };
@@ -333,10 +338,6 @@ interface Operation {
   readonly delta?: number;
 }
 
-const KEY_FIELDS = {
-  key: text('The key, if it is UTF-8.'),
-  keyBase64: base64('In the place of `key`, for any bytes.'),
-};
 const VALUE_FIELDS = {
   value: text('The value, if it is UTF-8.'),
   valueBase64: base64('In the place of `value`, for any bytes.'),

@@ -139,7 +139,10 @@ function environmentWithoutTls(): NodeJS.ProcessEnv {
 
 const POLL_MS = 50;
 
-/** The pids of this user's servers with one of these data directories, without their child processes. */
+/**
+ * The pids of this user's servers with one of these data directories, without their child processes. This finds nodes
+ * that the user restarted by hand, which are not children of `quorate dev`.
+ */
 export function findServers(folders: readonly string[]): number[] {
   if (folders.length === 0) return [];
   const wanted = new Set(folders.map(realPath));

@@ -9,43 +9,18 @@
  */
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+
 import { EXIT_CODES, QuorateError } from '../../../base/index.js';
-import { callControl } from '../../../operations/cluster.js';
+import { callControl, isAccessError } from '../../../operations/cluster.js';
 import { parseStatus } from '../../../operations/node-status.js';
 import { count } from '../../../operations/text.js';
 import type { StatusResponse } from '../../../ports/index.js';
 import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../../settings/index.js';
 import type { CliDeps } from '../../runtime/cli-deps.js';
 import { EXIT } from '../../runtime/exit-codes.js';
-import { isAccessError } from '../../runtime/failures.js';
-import {
-  commandLine,
-  findServers,
-  NodeProcess,
-  restartCommand,
-  signalServers,
-  stopServers,
-} from './children.js';
-import {
-  findRunning,
-  forgetRunning,
-  hasNodeData,
-  inspectFolder,
-  prepareFolder,
-  wipeFolder,
-  writeRunning,
-} from './data-folder.js';
-import {
-  checkPorts,
-  decideShape,
-  DEV_HOST,
-  DEV_LISTENERS,
-  planNodes,
-  type ClusterShape,
-  type DevOptions,
-  type PlannedNode,
-  type Refusal,
-} from './plan.js';
+import { commandLine, findServers, NodeProcess, restartCommand, signalServers, stopServers } from './children.js';
+import { findRunning, forgetRunning, hasNodeData, inspectFolder, prepareFolder, wipeFolder, writeRunning } from './data-folder.js';
+import { checkPorts, decideShape, DEV_HOST, DEV_LISTENERS, planNodes, type ClusterShape, type DevOptions, type PlannedNode, type Refusal } from './plan.js';
 
 const POLL_MS = 100;
 const STATUS_DEADLINE_MS = 2_000;
@@ -358,6 +333,10 @@ const PARENT_POLL_MS = 500;
 /** One Ctrl-C may arrive twice: from the terminal, and forwarded by npm. */
 const SAME_SIGNAL_MS = 500;
 
+/**
+ * Is notified of Ctrl-C, SIGTERM and a closed terminal, and under `npm start` of the exit of npm's shell, which does
+ * not forward signals.
+ */
 export interface EndWatcher {
   /** The first request to end. */
   readonly onEnd: (why: string) => void;

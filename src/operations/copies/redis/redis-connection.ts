@@ -6,8 +6,8 @@ import net from 'node:net';
 import tls from 'node:tls';
 
 import { QuorateError } from '../../../base/errors/index.js';
+import type { LoginOptions } from '../../../ports/index.js';
 import { lineOf } from '../../bytes-text.js';
-import type { RedisUrl } from '../../../cli/commands/migrate.js';
 
 /** An error that the server has sent. */
 export class ErrorReply {
@@ -18,7 +18,10 @@ export class ErrorReply {
 export type Reply = Buffer | string | number | null | ErrorReply | readonly Reply[];
 export type RedisCommand = readonly (string | Uint8Array)[];
 
-export interface ConnectionSettings extends Pick<RedisUrl, 'login' | 'tls'> {
+export interface ConnectionSettings {
+readonly login: LoginOptions;
+/** Null: nothing is encrypted. */
+readonly tls: tls.ConnectionOptions | null;
   /** How long the server may be silent while a reply is due. */
   readonly timeoutMs: number;
 }

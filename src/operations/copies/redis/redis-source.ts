@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events';
 
 import { QuorateError } from '../../../base/errors/index.js';
 import { lineOf } from '../../bytes-text.js';
-import type { Mirror, Progress, Source } from '../mirror.js';
+import type { Mirror, SourceProgress, Source } from '../mirror.js';
 import type { SourceEntry } from '../tally.js';
 import { ALL_SLOTS, type KeyPage } from '../target.js';
 import { RedisServers, scanKeys } from './redis-servers.js';
@@ -18,9 +18,13 @@ const ADDRESS_LENGTH_MAX = 120;
 
 export type Method = 'auto' | 'psync' | 'scan';
 
-export interface RedisSourceOptions extends ConnectionSettings {
-  readonly address: string;
-  readonly method: Method;
+export interface RedisServer extends Omit<ConnectionSettings, 'timeoutMs'> {
+/** HOST:PORT. */
+readonly address: string;
+readonly method: Method;
+}
+
+export interface RedisSourceOptions extends RedisServer, ConnectionSettings {
   /** False: one copy is enough, so no notifications are needed. */
   readonly follows: boolean;
 }
@@ -91,7 +95,7 @@ export class RedisSource implements Source {
     for (const feed of this.feeds.values()) feed.recheck?.();
   }
 
-  progress(): Progress | null {
+  progress(): SourceProgress | null {
     const primaries = this.servers?.primaries ?? [];
     const completeAtMs = Math.min(...primaries.map((address) => this.feeds.get(address)?.completeAtMs ?? 0));
     if (completeAtMs === 0 || primaries.length === 0) return null;

@@ -164,6 +164,11 @@ export class ReplicationFeed implements ServerFeed {
   }
 }
 
+/**
+ * The keys that a command of Redis' replication stream may have changed. Naming too many is harmless, since they are
+ * only read again. So a command that `changeOf` doesn't list, such as one of a module or a later version, counts as
+ * changing its first argument.
+ */
 export type Change =
   | { readonly kind: 'keys'; readonly keys: readonly Buffer[]; readonly otherDatabase?: number }
   | { readonly kind: 'select'; readonly database: number }

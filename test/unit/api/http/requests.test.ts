@@ -5,13 +5,14 @@ import { describe, expect, it } from 'vitest';
 import type { Login } from '../../../../src/access/index.js';
 import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../src/api/http/bytes-text.js';
 import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
-import type { ApiExposure, ExamineCluster, HttpApiDeps } from '../../../../src/api/http/index.js';
+import type { ApiExposure, HttpApiDeps } from '../../../../src/api/http/index.js';
 import { refusalOfClient, refusalOfHost, refusalOfOrigin } from '../../../../src/api/http/request-guard.js';
 import { readJson } from '../../../../src/api/http/request-values.js';
 import { adminRoutes } from '../../../../src/api/http/routes/admin-routes.js';
 import { FINDINGS_KEPT_MS, RecentFindings } from '../../../../src/api/http/routes/cluster-routes.js';
 import type { Caller } from '../../../../src/api/http/node-calls.js';
 import { rightFor } from '../../../../src/node/access/call-rights.js';
+import type { FactSources } from '../../../../src/operations/doctor.js';
 import type { HttpRequest, NodeLoadRequest } from '../../../../src/ports/index.js';
 import { FakeCaller } from '../../../support/access.js';
 import { fakeHttpRequest } from '../../../support/clients/fake-http-request.js';
@@ -124,7 +125,7 @@ it('asks a thousand nodes once for all clients, a few at a time, and names the o
   const deps = {
     clock: { monoMs: () => 0, wallMs: () => 1e6 },
     timers: { soon: (run: () => void) => run() },
-    members: () => Array.from({ length: 1000 }, (_, i) => i + 1),
+    members: () => Array.from({ length: 1000 }, (_, i) => ({ id: i + 1 })),
     controlAt:
       (node: number) =>
       (_method: string, { samples }: NodeLoadRequest, reply: (...answer: unknown[]) => void) => {
@@ -153,12 +154,12 @@ it('asks a thousand nodes once for all clients, a few at a time, and names the o
 
 it('examines the cluster once for callers with the same rights, unless that is old, or its caller has left', async () => {
   let [nowMs, count] = [0, 0];
-  const examineCluster: ExamineCluster = async (sources) => {
+  const findingsOf = async (sources: FactSources): Promise<object[]> => {
     const number = ++count;
     await sources.call('status', {}).catch(() => undefined);
     return [{ number }];
   };
-  const deps = { examineCluster, clock: { monoMs: () => nowMs }, timers: { soon: setImmediate } };
+  const deps = { clock: { monoMs: () => nowMs }, timers: { soon: setImmediate } };
   const callerWith = (permissions: object, failure: object | null = null): Caller => {
     const control = (_method: string, _request: object, reply: (...answer: unknown[]) => void): void =>
       reply(failure, {});
@@ -167,7 +168,7 @@ it('examines the cluster once for callers with the same rights, unless that is o
       session: { check: () => null, control: () => control, login: { principal: { permissions } } },
     } as unknown as Caller;
   };
-  const recent = new RecentFindings();
+  const recent = new RecentFindings(findingsOf);
   const numbersFor = async (...callers: Caller[]): Promise<string> =>
     JSON.stringify(await Promise.all(callers.map((caller) => recent.read(caller)))).replace(/[^\d,]/g, '');
   const rights = {};

@@ -1,0 +1,197 @@
+/** Runs operations for requests of the HTTP API. This file, the operations and the SDK are loaded at the first such request. */
+import { QuorateError } from '../../base/index.js';
+import { connectWith } from '../../client/index.js';
+import { createBackup, DownloadedArchive, Target, UploadedArchive } from '../../operations/backup.js';
+import { AdminClient, TIMEOUTS_MS, withCache, type AdminPorts } from '../../operations/cluster.js';
+import { explainKey, type ExplainOptions, type Explanation } from '../../operations/explain.js';
+import { exportKeys, type ExportOptions } from '../../operations/export.js';
+import { promote } from '../../operations/follow.js';
+import { estimateImport, importKeys, type CopyOptions } from '../../operations/import.js';
+import { BACKUP_RATE, describeProgress, RATE_MIN, type OnProgress } from '../../operations/progress.js';
+import { abortRestore, refuseEarly, restoreBackup, type RestoreOptions } from '../../operations/restore.js';
+import { collectSupportBundle } from '../../operations/support-bundle.js';
+import { bytesText } from '../../operations/text.js';
+import type { JobAdapters, ScratchFile } from './deps.js';
+import type { HttpJob } from './jobs.js';
+
+/** For one call of the support bundle, which must not wait long for a node that is down. */
+const BUNDLE_CALL_MS = 5_000;
+const LOG_PROGRESS_MS = 10_000;
+/** Stands for the backup in the command that `quorate status` suggests for an unfinished restore. */
+const RESTORED = 'UNPACKED_ARCHIVE';
+
+/** Jobs copy bytes, and never encode or decode the values of a namespace. */
+const unused = (): never => {
+  throw new QuorateError('INTERNAL', 'a job has no value formats');
+};
+const NO_FORMAT = { encode: unused, decode: unused };
+const NO_FORMATS = { structured: NO_FORMAT, msgpack: NO_FORMAT, deflate: unused, inflate: unused };
+
+/** 0: no limit. */
+interface Rate {
+  readonly bytesPerSecond?: number;
+}
+
+/** By the id of the route, whose schema has checked the fields. Each resolves to the response, unless that is a download. */
+export const DATA_JOBS = {
+  async backup(job: HttpJob, { bytesPerSecond = BACKUP_RATE }: Rate, adapters: JobAdapters) {
+    const writer = adapters.createTarWriter((bytes) => job.download(bytes));
+    const target = new Target(new DownloadedArchive(writer, () => job.caller.deps.clock.wallMs()), adapters);
+    await createBackup(adminOf(job, TIMEOUTS_MS.backup), { target, secret: null, rate: rateOf(bytesPerSecond) }, logOf(job));
+    await writer.finish();
+  },
+
+  async restore(job: HttpJob, { bytesPerSecond = 0, ...query }: Rate & Partial<RestoreOptions>, adapters: JobAdapters) {
+    const admin = adminOf(job, TIMEOUTS_MS.backup);
+    const options: RestoreOptions = { ttl: 'keep', settings: true, users: true, ...query, rate: rateOf(bytesPerSecond) };
+    await refuseEarly(admin, options);
+    return Upload.during(job, adapters.openScratchFile, async (upload) => {
+      await upload.receive();
+      const target = new Target(await UploadedArchive.open(adapters, upload), adapters);
+      return (await restoreBackup(admin, { ...options, target, secret: null, words: RESTORED }, logOf(job))).summary;
+    });
+  },
+
+  async abortRestore(job: HttpJob, query: Pick<RestoreOptions, 'dryRun'>) {
+    return { aborted: (await abortRestore(adminOf(job, TIMEOUTS_MS.backup), query)).aborted };
+  },
+
+  async export(job: HttpJob, query: Omit<ExportOptions, 'write'>) {
+    const write = async (chunks: AsyncIterable<Uint8Array>): Promise<void> => {
+      for await (const chunk of chunks) await job.download(chunk);
+    };
+    await exportKeys(adminOf(job, TIMEOUTS_MS.copy), { ...query, write }, logOf(job));
+  },
+
+  import(job: HttpJob, query: CopyOptions & { readonly dryRun?: boolean }, adapters: JobAdapters) {
+    const admin = adminOf(job, TIMEOUTS_MS.copy);
+    const file = { name: 'an upload', valueBytesMax: job.caller.deps.limits.valueBytesMax };
+    // A dry run reads the body once, and needs no disk.
+    if (query.dryRun === true)
+      return estimateImport(admin, { ...query, source: { ...file, read: () => job.upload(), isRereadable: false } }, logOf(job));
+    return Upload.during(job, adapters.openScratchFile, (upload) => {
+      const source = { ...file, fetch: () => upload.receive(), read: () => upload.read(), isRereadable: true };
+      return importKeys(admin, { ...query, source }, logOf(job));
+    });
+  },
+
+  async promote(job: HttpJob, { force, timeoutMs }: { readonly force?: boolean; readonly timeoutMs?: number }) {
+    return (await promote(adminOf(job, timeoutMs ?? TIMEOUTS_MS.promotion), { force }, logOf(job))).summary;
+  },
+
+  deletePrefix: (job: HttpJob, { prefix }: { readonly prefix: Uint8Array }) =>
+    withCache(adminOf(job, TIMEOUTS_MS.copy), async (cache) => ({ deleted: await cache.deletePrefix(prefix) })),
+
+  async supportBundle(job: HttpJob, _query: object, adapters: JobAdapters) {
+    const { files } = await collectSupportBundle(adminOf(job, BUNDLE_CALL_MS), {}, logOf(job));
+    await job.download(await adapters.packArchive(files));
+  },
+};
+
+export function explain(job: HttpJob, options: ExplainOptions): Promise<Explanation> {
+  return explainKey(adminOf(job, job.caller.deps.limits.requestTimeoutMs), options);
+}
+
+/** A job is never interrupted. When its client leaves, its calls fail, so nothing of it keeps running. */
+function adminOf(job: HttpJob, timeoutMs: number): AdminClient {
+  const { clock, timers, entropy } = job.caller.deps;
+  const ports: AdminPorts = {
+    control: job.control,
+    async connect(options) {
+      job.throwIfAbandoned();
+      const { transport } = job;
+      const client = await connectWith({ clock, timers, entropy, transport, formats: NO_FORMATS, tracer: null }, options);
+      job.onAbandoned(() => void client.close());
+      return client;
+    },
+    defaultEndpoints: () => Promise.resolve([job.endpoint]),
+    monoMs: () => clock.monoMs(),
+    sleep: (ms) => job.sleep(ms),
+  };
+  return new AdminClient(ports, timeoutMs);
+}
+
+/** Writes every note to the node's log, and the status from time to time. */
+function logOf(job: HttpJob): OnProgress {
+  const { clock } = job.caller.deps;
+  let loggedMs = clock.monoMs();
+  return (progress) => {
+    if (progress.kind === 'note') job.note(progress.text);
+    else if (progress.kind !== 'idle' && clock.monoMs() - loggedMs >= LOG_PROGRESS_MS) {
+      loggedMs = clock.monoMs();
+      job.note(describeProgress(progress));
+    }
+  };
+}
+
+function rateOf(given: number): number {
+  if (given === 0) return Infinity;
+  if (given >= RATE_MIN) return given;
+  throw new QuorateError('INVALID_ARGUMENT', `bytesPerSecond: expected 0, or at least ${RATE_MIN}`);
+}
+
+const READ_BYTES = 256 * 1024;
+
+/** The free space is measured only now and then, and the keys of an upload need room, too. */
+const ROOM_RATIO = 2;
+
+/** The body of a request, stored on the node's disk so that it can be checked before it is used. */
+class Upload {
+  /** What has been received. */
+  bytes = 0;
+
+  private constructor(
+    private readonly job: HttpJob,
+    private readonly file: ScratchFile,
+  ) {}
+
+  /** The file is freed when the work has ended. `openFile` is null at a node without a disk. */
+  static async during<T>(
+    job: HttpJob,
+    openFile: (() => Promise<ScratchFile>) | null,
+    work: (upload: Upload) => Promise<T>,
+  ): Promise<T> {
+    if (openFile === null) {
+      throw new QuorateError('REFUSED', 'this node has no disk to store the upload on (--storage memory)', {
+        next: 'use `quorate restore` or `quorate import`',
+      });
+    }
+    const file = await openFile();
+    try {
+      return await work(new Upload(job, file));
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** Reads the whole body. Rejects with DISK_FULL. */
+  async receive(): Promise<void> {
+    const { job, file } = this;
+    if (!job.caller.deps.hasRoomFor(ROOM_RATIO * job.uploadBytes)) throw noRoomFor(job.uploadBytes);
+    for await (const piece of job.upload()) {
+      this.bytes += piece.length;
+      if (!job.caller.deps.hasRoomFor(this.bytes)) throw noRoomFor(this.bytes);
+      await file.append(piece).catch((error: unknown) => {
+        const { code } = error as NodeJS.ErrnoException;
+        throw code === 'ENOSPC' || code === 'EDQUOT' ? noRoomFor(this.bytes) : error;
+      });
+    }
+  }
+
+  /** The pieces are small, so that the node's other work gets its turns. */
+  async *read(start = 0, end = this.bytes): AsyncIterable<Uint8Array> {
+    for (let at = start; at < Math.min(end, this.bytes); at += READ_BYTES) {
+      this.job.throwIfAbandoned();
+      yield await this.file.read(at, Math.min(READ_BYTES, end - at));
+    }
+  }
+}
+
+function noRoomFor(bytes: number): QuorateError {
+  return new QuorateError(
+    'DISK_FULL',
+    `the disk of this node lacks room for twice the ${bytesText(bytes)} of the upload: nothing was changed`,
+    { next: 'ask another node, or use the command line, which stores nothing at a node' },
+  );
+}
+

@@ -1,0 +1,64 @@
+/** The doctor: collects facts from all nodes, and finds everything that is wrong, with the commands that fix it. It changes nothing. */
+import type { AdminClient } from './cluster.js';
+import { findCoordinators, findInCluster, findUnequalSettings } from './findings/cluster-findings.js';
+import { collectFacts, isItself, type Facts, type FactSources } from './findings/facts.js';
+import type { Finding } from './findings/finding.js';
+import { findInNodes } from './findings/node-findings.js';
+import { findAdvice, findCrossShardTransactions, findFullPrefixes, findInAccess, findInBackups } from './findings/usage-findings.js';
+import { outageOf, outageOfCluster, type Outage } from './health.js';
+import { parseStatus, type Member } from './node-status.js';
+
+export type { FactSources } from './findings/facts.js';
+export type { Finding } from './findings/finding.js';
+
+export interface Examination {
+  readonly clusterId: string;
+  readonly nodeCount: number;
+  /** Null while every shard serves. */
+  readonly outage: Outage | null;
+  /** The worst first. */
+  readonly findings: readonly Finding[];
+}
+
+export async function examineCluster(sources: FactSources): Promise<Examination> {
+  const facts = await collectFacts(sources);
+  return { clusterId: facts.clusterId, nodeCount: facts.nodes.length, outage: findOutage(facts), findings: diagnose(facts) };
+}
+
+/** Sources that ask each node at its own address. Without `metricsPageOf`, the metrics come from the node's report. */
+export function factSourcesOf(admin: AdminClient, metricsPageOf?: FactSources['metricsPageOf']): FactSources {
+  const fromReport = ({ id, grpc }: Member): Promise<string | null> =>
+    admin.at(grpc).call('nodeReport', { node: id }).then(({ metricsPage }) => metricsPage, () => null);
+  return {
+    call: admin.call.bind(admin),
+    statusOf: ({ grpc }) => admin.at(grpc).call('status', {}),
+    metricsPageOf: metricsPageOf ?? fromReport,
+  };
+}
+
+/** Pure: the same facts give the same findings. */
+export function diagnose(facts: Facts): Finding[] {
+  const found = [
+    ...findInCluster(facts),
+    ...findCoordinators(facts),
+    ...findInBackups(facts),
+    ...findInAccess(facts),
+    ...findUnequalSettings(facts),
+    ...findInNodes(facts),
+    ...findFullPrefixes(facts),
+    ...findCrossShardTransactions(facts),
+    ...findAdvice(facts),
+  ];
+  return [
+    ...found.filter(({ severity }) => severity === 'wrong'),
+    ...found.filter(({ severity }) => severity === 'notice'),
+  ];
+}
+
+function findOutage({ cluster, clusterId, nodes }: Facts): Outage | null {
+  if (cluster !== null) return outageOfCluster(cluster);
+  const status = nodes.find((node) => isItself(node, clusterId))?.status ?? null;
+  const down = nodes.filter((node) => !isItself(node, clusterId)).map(({ id }) => id);
+  return status === null ? null : outageOf(parseStatus(status), down);
+}
+

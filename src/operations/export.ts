@@ -1,0 +1,68 @@
+/** Exports keys with their values and expiries as lines of JSON (copies/json-lines.ts), which an import reads back. */
+import { QuorateError } from '../base/index.js';
+import { BulkClient } from '../client/index.js';
+import { withCache, type AdminClient } from './cluster.js';
+import { pagesOf } from './copies/cluster-source.js';
+import { ExportWriter } from './copies/json-lines.js';
+import { copiedUpToOf, readOnlyOf } from './copies/read-only.js';
+import { Tally } from './copies/tally.js';
+import { DATABASES } from './copies/target.js';
+import { reporting, type OnProgress, type Status } from './progress.js';
+
+export interface ExportOptions {
+  readonly prefix?: string;
+  readonly database?: number;
+  /** Consumes the export. The signal fires after an interrupt. */
+  write(chunks: AsyncIterable<Buffer>, signal: AbortSignal): Promise<void>;
+}
+
+export function exportKeys(admin: AdminClient, options: ExportOptions, onProgress: OnProgress): Promise<{ keys: number; bytes: number }> {
+  return withCache(admin, async (cache) => {
+    await refuseIfUnfinished(admin);
+    const tally = new Tally();
+    const chunks = exportChunks(new BulkClient(cache), options, tally);
+    const status = (): Status => ({ kind: 'exported', keys: tally.keys, bytes: tally.bytes });
+    if (await reporting(admin.ports, onProgress, status, (signal) => options.write(chunks, signal)))
+      return { keys: tally.keys, bytes: tally.bytes };
+    throw new QuorateError('REFUSED', 'interrupted: the export is not complete', { next: 'repeat the command' });
+  });
+}
+
+/** A cluster that is still being filled has only some of its keys. Users who may not read settings can't be warned. */
+async function refuseIfUnfinished(admin: AdminClient): Promise<void> {
+  const setting = await readOnlyOf(admin).catch((error: unknown) => {
+    if (QuorateError.is(error) && error.code === 'PERMISSION_DENIED') return null;
+    throw error;
+  });
+  if (setting === null || setting.writer === 0 || (await copiedUpToOf(admin)) !== 0) return;
+  throw new QuorateError('REFUSED', `the cluster has only some of its keys: ${setting.reason}`, {
+    next: 'let the copy finish, or accept it as it is with `quorate promote --force`',
+  });
+}
+
+/** Each chunk has the keys of one answer. The first line waits for the first answer, so a user without the right gets nothing. */
+async function* exportChunks(
+  bulk: BulkClient,
+  { prefix = '', database }: ExportOptions,
+  tally: Tally,
+): AsyncGenerator<Buffer> {
+  const writer = new ExportWriter();
+  const head = [writer.head(bulk.clusterId, bulk.wallMs)];
+  for (const shard of bulk.shards) {
+    for await (const page of pagesOf(
+      bulk,
+      shard,
+      database === undefined ? DATABASES : [database],
+      Buffer.from(prefix),
+    )) {
+      for await (const states of bulk.readInShard(page.database, page.keys)) {
+        for (const state of states) tally.add(state);
+        yield* head.splice(0);
+        yield writer.lines(states);
+      }
+    }
+  }
+  yield* head;
+  yield writer.end();
+}
+

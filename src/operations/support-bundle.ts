@@ -1,0 +1,93 @@
+/** Collects a support bundle: everything that is needed to troubleshoot a cluster remotely, and no values or secrets. */
+import { QuorateError, VERSION } from '../base/index.js';
+import type { AdminClient } from './cluster.js';
+import { examineCluster, factSourcesOf } from './doctor.js';
+import type { FactSources } from './findings/facts.js';
+import { askEach, membersFor, parseStatus, type Member } from './node-status.js';
+import type { OnProgress } from './progress.js';
+import { count } from './text.js';
+
+const EVENTS_MAX = 2000;
+
+/** The files of the archive by their names, and why others are missing. */
+class Bundle {
+  
+  readonly files = new Map<string, string>();
+  readonly missing: { readonly name: string; readonly problem: string }[] = [];
+
+  async addJson(name: string, collect: () => Promise<unknown>): Promise<void> {
+    try {
+      this.files.set(name, `${JSON.stringify(await collect(), null, 2)}\n`);
+    } catch (error) {
+      if (!QuorateError.is(error)) throw error;
+      this.missing.push({ name, problem: error.message });
+    }
+  }
+}
+
+export interface SupportBundle {
+  /** The texts by their paths in the archive. */
+  readonly files: ReadonlyMap<string, string>;
+  readonly missing: Bundle['missing'];
+}
+
+export async function collectSupportBundle(
+  admin: AdminClient,
+  { metricsPageOf }: Partial<Pick<FactSources, 'metricsPageOf'>>,
+  onProgress: OnProgress,
+): Promise<SupportBundle> {
+  const members = await membersFor(admin);
+  onProgress({ kind: 'note', text: `collecting from ${count(members.length, 'node')}` });
+  const folder = `quorate-support-${timeStamp()}`;
+  const bundle = new Bundle();
+  await Promise.all([collectOfNodes(admin, members, bundle), collectOfCluster(admin, factSourcesOf(admin, metricsPageOf), bundle)]);
+  await bundle.addJson('missing.json', () => Promise.resolve(bundle.missing));
+  const files = [...bundle.files].sort(([a], [b]) => a.localeCompare(b));
+  return { files: new Map(files.map(([name, text]) => [`${folder}/${name}`, text])), missing: bundle.missing };
+}
+
+async function collectOfCluster(
+  admin: AdminClient,
+  sources: FactSources,
+  bundle: Bundle,
+): Promise<void> {
+  const events = { afterId: 0, sinceMs: 0, limit: EVENTS_MAX, kinds: [], forwarded: false };
+  await Promise.all([
+    bundle.addJson('command-line.json', () => Promise.resolve({ version: VERSION, node: process.version })),
+    bundle.addJson('cluster.json', () => admin.call('cluster', { forwarded: false })),
+    bundle.addJson('settings.json', () => admin.call('config', { action: 'list', name: '', value: '' })),
+    bundle.addJson('events.json', () => admin.call('events', events)),
+    bundle.addJson('doctor.json', async () => (await examineCluster(sources)).findings),
+  ]);
+}
+
+async function collectOfNodes(admin: AdminClient, members: readonly Member[], bundle: Bundle): Promise<void> {
+  const statuses = members.map(({ id, grpc }) =>
+    bundle.addJson(`node-${id}/status.json`, async () => parseStatus(await admin.statusOfNode(id, grpc))),
+  );
+  // A node that the others can't reach may still answer this machine, and the other way round.
+  const asked = askEach(members, ({ id, grpc }) =>
+    admin
+      .at(grpc)
+      .call('nodeReport', { node: id })
+      .catch(() => admin.call('nodeReport', { node: id })),
+  );
+  const [reports] = await Promise.all([asked, ...statuses]);
+  for (const report of reports) {
+    const folder = `node-${report.node}/`;
+    if ('problem' in report) {
+      bundle.missing.push({ name: folder, problem: report.problem });
+      continue;
+    }
+    const { facts, metricsPage, logLines } = report.answer;
+    bundle.files.set(`${folder}node.json`, `${facts}\n`);
+    bundle.files.set(`${folder}metrics.txt`, metricsPage);
+    bundle.files.set(`${folder}log.jsonl`, logLines.map((line) => `${line}\n`).join(''));
+  }
+}
+
+/** The present time in UTC, for the name of a file. */
+export function timeStamp(): string {
+  return new Date().toISOString().replace(/[-:]|\.\d+/g, '');
+}
+
