@@ -7,7 +7,7 @@ import { SLOT_COUNT } from '../../base/index.js';
 import type { Crc32 } from '../../ports/index.js';
 import { CIPHER, type BackupKey } from './encryption.js';
 
-export const MANIFEST_FORMAT = 1;
+export const MANIFEST_FORMAT = 2;
 
 const ID = String.raw`\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}Z`;
 /** Files with other names are not ours, and are never read or removed. */
@@ -113,6 +113,8 @@ export function decodeManifest(id: string, bytes: Uint8Array, crc32: Crc32): Man
   const fields = bytes.subarray(0, end?.index ?? 0);
   if (end?.[1] !== String(crc32(fields))) throw damaged(name, 'is damaged: its CRC is wrong');
   const manifest = parse(`${Buffer.from(fields).toString()}}`);
+  if (manifest !== null && manifest.format < MANIFEST_FORMAT)
+    throw ofOlderFormat(name, manifest.format, MANIFEST_FORMAT);
   if (manifest !== null && manifest.format !== MANIFEST_FORMAT)
     throw ofNewerProgram(
       name,
@@ -172,6 +174,13 @@ export function damaged(file: string, what: string): TargetError {
 export function ofNewerProgram(file: string, what: string): TargetError {
   const next = 'use the version of quorate that made the backup, or a newer one';
   return new TargetError('UNSUPPORTED_VERSION', `${file} ${what}`, next);
+}
+
+function ofOlderFormat(file: string, found: number, known: number): TargetError {
+  const what = `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed`;
+  const next =
+    'restore the backup with the old build and run `quorate export` there, then run `quorate import` with this build';
+  return new TargetError('UNSUPPORTED_VERSION', what, next);
 }
 
 /** `doing`: such as `writing FILE`. An error that comes from the cluster or from a check stays as it is. */

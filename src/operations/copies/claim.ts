@@ -3,7 +3,6 @@
  * notices when that has ended (docs/decisions/0058-import-and-follow.md).
  */
 import { QuorateError } from '../../base/errors/index.js';
-import { READ_ONLY_SINCE } from '../../base/index.js';
 import { BulkClient } from '../../client/index.js';
 import type { ReadOnlySetting } from '../../settings/index.js';
 import { usageError, withCache, type AdminClient } from '../cluster.js';
@@ -222,13 +221,8 @@ export class Promoted extends QuorateError {
 
 /** Gives a command that copies data a client for batches, and the addresses of all nodes, since it may outlive any of them. */
 export async function withBulk<T>(admin: AdminClient, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
-  const { clusterVersion, nodes } = await admin.call('cluster', { forwarded: false });
-  if (clusterVersion < READ_ONLY_SINCE) {
-    throw new QuorateError(
-      'UNSUPPORTED_VERSION',
-      `this needs cluster version ${READ_ONLY_SINCE}, and the cluster has ${clusterVersion}`,
-    );
-  }
+  const { nodes } = await admin.call('cluster', { forwarded: false });
+  
   admin.addAddresses(nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc));
   return withCache(admin, (cache) => work(new BulkClient(cache)));
 }
