@@ -5,7 +5,12 @@
 import type { Command } from 'commander';
 
 import type { CliDeps } from './runtime/cli-deps.js';
-import { addExamplesToHelp, ClusterCommands, type CommandSetup, type DefineCommand } from './runtime/command-setup.js';
+import {
+  addExamplesToHelp,
+  ClusterCommands,
+  type CommandSetup,
+  type DefineCommand,
+} from './runtime/command-setup.js';
 
 type Row = readonly [summary: string, load: () => Promise<DefineCommand>];
 
@@ -72,4 +77,3 @@ export async function addCommands(
   }
   addExamplesToHelp(program);
 }
-

@@ -66,7 +66,7 @@ export interface NodePorts {
   readonly passwords: PasswordHasher;
   readonly auditFiles: AuditFiles;
   readonly readProcess: ReadProcess;
-  
+
   /** Backups, restores, exports and imports for the HTTP API. Only a server has them. */
   readonly loadJobAdapters?: () => Promise<JobAdapters>;
   /** With `--processes`: whether another process of the server has not been ready yet. */

@@ -6,9 +6,32 @@ import { asChunks } from './backups/chunk-reader.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import { copyShard, type CopyDeps } from './backups/copy-shard.js';
 import { BackupKey } from './backups/encryption.js';
-import { backupIdAt, backupIdOf, bytesOf, filesOf, isSignedBy, keysOf, MANIFEST_FORMAT, manifestName, namesIn, signed, TargetError, type Manifest, type ShardBackup } from './backups/manifest.js';
+import { TargetError } from './backups/errors.js';
+import {
+  backupIdAt,
+  backupIdOf,
+  bytesOf,
+  filesOf,
+  isSignedBy,
+  keysOf,
+  MANIFEST_FORMAT,
+  manifestName,
+  namesIn,
+  signed,
+  type Manifest,
+  type ShardBackup,
+} from './backups/manifest.js';
 import { readShard } from './backups/shard-content.js';
-import { checkFile, chooseManifest, keyFor, missingFiles, readMeta, unfinishedIds, type Catalogue, type Target } from './backups/target.js';
+import {
+  checkFile,
+  chooseManifest,
+  keyFor,
+  missingFiles,
+  readMeta,
+  unfinishedIds,
+  type Catalogue,
+  type Target,
+} from './backups/target.js';
 import type { AdminClient, AdminPorts } from './cluster.js';
 import { notesTo, Pace, type OnProgress } from './progress.js';
 
@@ -47,13 +70,21 @@ export interface BackupSummary {
 
 export interface BackupResult {
   /** `troubles` are failures after the backup was complete. */
-  readonly summary: BackupSummary & { readonly target: string; readonly removed: readonly string[]; readonly troubles: readonly string[] };
+  readonly summary: BackupSummary & {
+    readonly target: string;
+    readonly removed: readonly string[];
+    readonly troubles: readonly string[];
+  };
   readonly readBytes: number;
   readonly elapsedMs: number;
 }
 
 /** Makes one backup, and records it in the cluster. */
-export async function createBackup(admin: AdminClient, options: BackupOptions, onProgress: OnProgress): Promise<BackupResult> {
+export async function createBackup(
+  admin: AdminClient,
+  options: BackupOptions,
+  onProgress: OnProgress,
+): Promise<BackupResult> {
   const { target } = options;
   const calls = await ClusterCalls.connect(admin);
   const pace = new Pace(admin.ports, onProgress, options.rate);
@@ -80,14 +111,17 @@ export async function createBackup(admin: AdminClient, options: BackupOptions, o
     problems.push(`old backups are still there: ${removal.problem}`);
   const removed = removal?.removed ?? [];
   const summary = { ...summaryOf(manifest), target: target.name, removed, troubles: problems };
-return { summary, readBytes, elapsedMs };
+  return { summary, readBytes, elapsedMs };
 }
 
 /**
  * Writes the meta group, the shards one after the other, and last the manifest. After a failure nothing of the backup is left, if
  * the target still lets files be removed.
  */
-async function writeBackup(calls: ClusterCalls, pace: Pace, { target, incremental, secret }: BackupOptions,
+async function writeBackup(
+  calls: ClusterCalls,
+  pace: Pace,
+  { target, incremental, secret }: BackupOptions,
 ): Promise<Manifest> {
   const { ports } = calls.admin;
   const catalogue = await target.catalogue();
@@ -268,7 +302,6 @@ export async function listBackups(target: Target): Promise<BackupListing[]> {
     })),
     ...unfinishedIds(catalogue).map((id): BackupListing => ({ id, state: 'unfinished', problem: null })),
   ].sort((a, b) => (a.id < b.id ? -1 : 1));
-  
 }
 
 export interface Verification extends BackupSummary {

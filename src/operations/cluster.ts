@@ -32,7 +32,6 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   TOO_LARGE: 'nothing was written; docs/settings.md has the limits',
 };
 
-
 export interface AdminPorts {
   readonly control: ControlClient;
   /** Rejects as `connect` of the SDK does. */
@@ -207,7 +206,10 @@ function interruptedCall(): QuorateError {
 export async function withCache<T>(admin: AdminClient, work: (cache: CacheClient) => Promise<T>): Promise<T> {
   let cache: CacheClient | null = null;
   try {
-    cache = await admin.ports.connect({ endpoints: [await admin.chosenAddress()], deadline: admin.timeoutMs });
+    cache = await admin.ports.connect({
+      endpoints: [await admin.chosenAddress()],
+      deadline: admin.timeoutMs,
+    });
     return await work(cache);
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
@@ -265,10 +267,10 @@ export class Interrupt {
     let resolveCame = (): void => undefined;
     this.came = new Promise((resolve) => (resolveCame = resolve));
     const listener = (): void => {
-this.hasCome = true;
-resolveCame();
-};
-this.forget = ports.onInterrupt?.(listener) ?? (() => undefined);
+      this.hasCome = true;
+      resolveCame();
+    };
+    this.forget = ports.onInterrupt?.(listener) ?? (() => undefined);
   }
 }
 
@@ -288,4 +290,3 @@ export async function unlessInterrupted<T>(
     interrupt.forget();
   }
 }
-

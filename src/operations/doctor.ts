@@ -4,7 +4,13 @@ import { findCoordinators, findInCluster, findUnequalSettings } from './findings
 import { collectFacts, isItself, type Facts, type FactSources } from './findings/facts.js';
 import type { Finding } from './findings/finding.js';
 import { findInNodes } from './findings/node-findings.js';
-import { findAdvice, findCrossShardTransactions, findFullPrefixes, findInAccess, findInBackups } from './findings/usage-findings.js';
+import {
+  findAdvice,
+  findCrossShardTransactions,
+  findFullPrefixes,
+  findInAccess,
+  findInBackups,
+} from './findings/usage-findings.js';
 import { outageOf, outageOfCluster, type Outage } from './health.js';
 import { parseStatus, type Member } from './node-status.js';
 
@@ -22,13 +28,24 @@ export interface Examination {
 
 export async function examineCluster(sources: FactSources): Promise<Examination> {
   const facts = await collectFacts(sources);
-  return { clusterId: facts.clusterId, nodeCount: facts.nodes.length, outage: findOutage(facts), findings: diagnose(facts) };
+  return {
+    clusterId: facts.clusterId,
+    nodeCount: facts.nodes.length,
+    outage: findOutage(facts),
+    findings: diagnose(facts),
+  };
 }
 
 /** Sources that ask each node at its own address. Without `metricsPageOf`, the metrics come from the node's report. */
 export function factSourcesOf(admin: AdminClient, metricsPageOf?: FactSources['metricsPageOf']): FactSources {
   const fromReport = ({ id, grpc }: Member): Promise<string | null> =>
-    admin.at(grpc).call('nodeReport', { node: id }).then(({ metricsPage }) => metricsPage, () => null);
+    admin
+      .at(grpc)
+      .call('nodeReport', { node: id })
+      .then(
+        ({ metricsPage }) => metricsPage,
+        () => null,
+      );
   return {
     call: admin.call.bind(admin),
     statusOf: ({ grpc }) => admin.at(grpc).call('status', {}),
@@ -61,4 +78,3 @@ function findOutage({ cluster, clusterId, nodes }: Facts): Outage | null {
   const down = nodes.filter((node) => !isItself(node, clusterId)).map(({ id }) => id);
   return status === null ? null : outageOf(parseStatus(status), down);
 }
-

@@ -99,12 +99,12 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
   );
   const gone = await goneOf(key, removal);
   const hasPrefix = (prefix: Buffer): boolean => prefix.equals(key.subarray(0, prefix.length));
-const matching = rules?.filter(({ pattern }) => hasPrefix(Buffer.from(pattern.slice(0, -1)))) ?? null;
+  const matching = rules?.filter(({ pattern }) => hasPrefix(Buffer.from(pattern.slice(0, -1)))) ?? null;
   const hasTier = stored !== null && matching?.some(({ maxDiskBytes }) => maxDiskBytes !== null) === true;
   const tier = hasTier ? await calls.tier(nodes, { key, shard, leader }) : null;
   return {
-key: Buffer.from(key).toString(),
-state:
+    key: Buffer.from(key).toString(),
+    state:
       stored === null ? 'absent' : tags.some(({ state }) => state === 'hard') ? 'invalidated' : 'present',
     slot,
     shard,
@@ -131,7 +131,10 @@ state:
 class OptionalCalls {
   readonly notes = new Set<string>();
 
-  constructor(private readonly admin: AdminClient, private readonly lacks: NonNullable<ExplainOptions['lacks']> = { rules: null, trace: null }) {}
+  constructor(
+    private readonly admin: AdminClient,
+    private readonly lacks: NonNullable<ExplainOptions['lacks']> = { rules: null, trace: null },
+  ) {}
 
   async nodes(): Promise<Node[]> {
     const call = this.admin.call('cluster', { forwarded: false });
@@ -140,16 +143,13 @@ class OptionalCalls {
   }
 
   async rules(): Promise<PrefixRule[] | null> {
-if (this.isDenied('rules', 'which rules hold')) return null;
+    if (this.isDenied('rules', 'which rules hold')) return null;
     const call = this.admin.call('config', { action: 'list', name: RULE_SETTING, value: '' });
     const config = await this.orNote(call, 'the rules are not known');
     return config && rulesOf(config.settings);
   }
 
-  async tier(
-    nodes: readonly Node[],
-    { key, shard, leader }: Place,
-  ): Promise<Explanation['tier']> {
+  async tier(nodes: readonly Node[], { key, shard, leader }: Place): Promise<Explanation['tier']> {
     const node = nodes.find(({ grpc }) => grpc === leader);
     const [answer] = node === undefined ? [] : await this.traceAt(node, key, shard);
     return answer === undefined ? null : answer.isCold ? 'disk' : 'memory';
@@ -165,7 +165,7 @@ if (this.isDenied('rules', 'which rules hold')) return null;
     const hasSender = cause === 'deleted' || cause === 'cleared';
     if (!hasSender && cause !== 'no_trace') return gone;
     if (hasSender && this.isDenied('trace', 'who deleted it')) return gone;
-const asked = nodes.filter(({ grpc }) => hasSender || grpc === leader);
+    const asked = nodes.filter(({ grpc }) => hasSender || grpc === leader);
     const answers = (await askInTurns(asked, (node) => this.traceAt(node, key, shard))).flat();
     const ofLeader = answers.find(({ address }) => address === leader);
     const keptChanges = ofLeader?.keptChanges ?? null;
@@ -183,7 +183,7 @@ const asked = nodes.filter(({ grpc }) => hasSender || grpc === leader);
 
   /** One answer, or none. */
   private async traceAt({ id: node, grpc: address }: Node, key: Uint8Array, shard: number) {
-if (this.lacks.trace !== null) return [];
+    if (this.lacks.trace !== null) return [];
     const call = this.admin.at(address).call('traceKey', { key, shard });
     const answer = await this.orNote(call, `what node ${node} remembers is not known`);
     return answer === null ? [] : [{ ...answer, node, address }];

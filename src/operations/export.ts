@@ -16,7 +16,11 @@ export interface ExportOptions {
   write(chunks: AsyncIterable<Buffer>, signal: AbortSignal): Promise<void>;
 }
 
-export function exportKeys(admin: AdminClient, options: ExportOptions, onProgress: OnProgress): Promise<{ keys: number; bytes: number }> {
+export function exportKeys(
+  admin: AdminClient,
+  options: ExportOptions,
+  onProgress: OnProgress,
+): Promise<{ keys: number; bytes: number }> {
   return withCache(admin, async (cache) => {
     await refuseIfUnfinished(admin);
     const tally = new Tally();
@@ -24,7 +28,9 @@ export function exportKeys(admin: AdminClient, options: ExportOptions, onProgres
     const status = (): Status => ({ kind: 'exported', keys: tally.keys, bytes: tally.bytes });
     if (await reporting(admin.ports, onProgress, status, (signal) => options.write(chunks, signal)))
       return { keys: tally.keys, bytes: tally.bytes };
-    throw new QuorateError('REFUSED', 'interrupted: the export is not complete', { next: 'repeat the command' });
+    throw new QuorateError('REFUSED', 'interrupted: the export is not complete', {
+      next: 'repeat the command',
+    });
   });
 }
 
@@ -65,4 +71,3 @@ async function* exportChunks(
   yield* head;
   yield writer.end();
 }
-

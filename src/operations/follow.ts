@@ -9,10 +9,26 @@ import path from 'node:path';
 import { QuorateError, type ErrorReason } from '../base/errors/index.js';
 import { BulkClient, type CacheClient } from '../client/index.js';
 import { usageError, type AdminClient } from './cluster.js';
-import { Claim, claimOptionsOf, FOLLOWING, Promoted, withBulk, type ClaimOptions, type CopyOptions } from './copies/claim.js';
+import {
+  Claim,
+  claimOptionsOf,
+  FOLLOWING,
+  Promoted,
+  withBulk,
+  type ClaimOptions,
+  type CopyOptions,
+} from './copies/claim.js';
 import { ClusterSource } from './copies/cluster-source.js';
 import { Mirror, runMirror, type Source } from './copies/mirror.js';
-import { copiedUpToOf, copyNoteOf, drawWriter, makeWritable, readOnlyOf, setCopiedUpTo, setCopyNote } from './copies/read-only.js';
+import {
+  copiedUpToOf,
+  copyNoteOf,
+  drawWriter,
+  makeWritable,
+  readOnlyOf,
+  setCopiedUpTo,
+  setCopyNote,
+} from './copies/read-only.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
 import { Tally, type CopySummary } from './copies/tally.js';
 import type { DatabaseChoice } from './copies/target.js';
@@ -55,15 +71,21 @@ interface FollowOptions {
 /** Follows a Redis server until the cluster is promoted, or the caller interrupts. */
 export async function followRedis(
   admin: AdminClient,
-  options: FollowOptions & CopyOptions & { readonly source: RedisServer; readonly onSkipped?: (line: string) => void },
+  options: FollowOptions &
+    CopyOptions & { readonly source: RedisServer; readonly onSkipped?: (line: string) => void },
   onProgress: OnProgress,
 ): Promise<FollowResult> {
   const claimOptions = claimOptionsOf(options);
   const note = notesTo(onProgress);
-  const source = new RedisSource({ ...options.source, follows: true, timeoutMs: admin.timeoutMs }, { sleep: admin.ports.sleep, note });
+  const source = new RedisSource(
+    { ...options.source, follows: true, timeoutMs: admin.timeoutMs },
+    { sleep: admin.ports.sleep, note },
+  );
   const tally = new Tally(options.onSkipped, note);
   await source.verify();
-  return withBulk(admin, (bulk) => follow({ admin, bulk, source, tally, onProgress }, { ...options, ...claimOptions }));
+  return withBulk(admin, (bulk) =>
+    follow({ admin, bulk, source, tally, onProgress }, { ...options, ...claimOptions }),
+  );
 }
 
 /** Follows another Quorate cluster until this one is promoted, or the caller interrupts. */
@@ -90,7 +112,10 @@ export function followCluster(
 }
 
 async function follow(
-  deps: Pick<FollowingDeps, 'admin' | 'source' | 'tally'> & { readonly bulk: BulkClient; readonly onProgress: OnProgress },
+  deps: Pick<FollowingDeps, 'admin' | 'source' | 'tally'> & {
+    readonly bulk: BulkClient;
+    readonly onProgress: OnProgress;
+  },
   { choice, mode, advice, stateFileOf }: FollowOptions & Omit<ClaimOptions, 'reason'>,
 ): Promise<FollowResult> {
   const { admin, bulk, source, tally, onProgress } = deps;
@@ -103,14 +128,24 @@ async function follow(
   const following = new Following({ ...deps, claim, stateFile, note, wallMs: () => bulk.wallMs });
   let promoted: boolean;
   try {
-    promoted = await reporting(admin.ports, onProgress, () => following.status(), (signal) => following.run(signal));
+    promoted = await reporting(
+      admin.ports,
+      onProgress,
+      () => following.status(),
+      (signal) => following.run(signal),
+    );
   } catch (error) {
     const explained = await claim.explain(error);
     if (claim.isUnused && claim.former === null) stateFile.remove();
     throw explained;
   }
   return {
-    summary: { source: source.name, promoted, copiedUpTo: isoTimeOf(following.completeAtMs), ...tally.summary() },
+    summary: {
+      source: source.name,
+      promoted,
+      copiedUpTo: isoTimeOf(following.completeAtMs),
+      ...tally.summary(),
+    },
     staysReadOnly: !promoted && claim.token !== 0,
   };
 }
@@ -171,7 +206,8 @@ class Following {
 
   status(): Status {
     const { keys, bytes, deleted } = this.deps.tally;
-    const kind = this.completeAtMs === 0 ? 'copying' : this.mirror?.isScanning === true ? 'copying anew' : 'following';
+    const kind =
+      this.completeAtMs === 0 ? 'copying' : this.mirror?.isScanning === true ? 'copying anew' : 'following';
     return { kind, keys, bytes, deleted, lagMs: Math.max(0, this.deps.wallMs() - this.completeAtMs) };
   }
 
@@ -211,7 +247,12 @@ class Following {
         try {
           await this.tellCluster(applied?.completeAtMs ?? null);
           if (isCaughtUp && request !== null)
-            await setCopyNote(admin, 'check', request.text.replace(CHECK.requested, CHECK.done), request.text);
+            await setCopyNote(
+              admin,
+              'check',
+              request.text.replace(CHECK.requested, CHECK.done),
+              request.text,
+            );
           const text = (await copyNoteOf(admin, 'check')) ?? '';
           if (!text.startsWith(CHECK.requested)) request = null;
           else if (text !== request?.text) {
@@ -302,22 +343,33 @@ export class StateFile {
 
 export interface PromotionResult {
   /** `promoted` is false if the cluster was writable already. `problems` says what the copy lacks. */
-  readonly summary: { readonly promoted: boolean; readonly copiedUpTo: string | null; readonly problems: string | null };
+  readonly summary: {
+    readonly promoted: boolean;
+    readonly copiedUpTo: string | null;
+    readonly problems: string | null;
+  };
   readonly clusterId: string;
   /** How complete the copy is, as a sentence; null if nothing was copying to the cluster. */
   readonly copy: string | null;
 }
 
 /** Waits until the follower has caught up, for at most the client's timeout, and then lets clients write. */
-export function promote(admin: AdminClient, { force }: { readonly force?: boolean | undefined }, onProgress: OnProgress): Promise<PromotionResult> {
+export function promote(
+  admin: AdminClient,
+  { force }: { readonly force?: boolean | undefined },
+  onProgress: OnProgress,
+): Promise<PromotionResult> {
   return withBulk(admin, async (bulk) => {
     const { clusterId } = bulk;
     const found = await readOnlyOf(admin);
-    if (found === null) return { summary: { promoted: false, copiedUpTo: null, problems: null }, clusterId, copy: null };
+    if (found === null)
+      return { summary: { promoted: false, copiedUpTo: null, problems: null }, clusterId, copy: null };
     const hasWriter = found.writer !== 0;
-    if (hasWriter && force !== true) await untilCaughtUp(admin, onProgress).finally(() => onProgress({ kind: 'idle' }));
+    if (hasWriter && force !== true)
+      await untilCaughtUp(admin, onProgress).finally(() => onProgress({ kind: 'idle' }));
     const copy = hasWriter ? await copyStateOf(admin) : { upToMs: 0, problems: null };
-    if (hasWriter && (force === true || copy.problems !== null)) await admin.ports.confirm?.(`Promoting now: ${copyText(copy)}`);
+    if (hasWriter && (force === true || copy.problems !== null))
+      await admin.ports.confirm?.(`Promoting now: ${copyText(copy)}`);
 
     // The follower draws a new token after each failure.
     const present = await readOnlyOf(admin);

@@ -143,4 +143,3 @@ export function outageOf(known: KnownCluster, down: readonly number[]): Outage |
     next: `start node ${down.join(', ')} again, or restore the network to them. If they are gone for good, \`quorate doctor\` shows how to recover`,
   };
 }
-

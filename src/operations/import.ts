@@ -58,19 +58,31 @@ interface Input {
   copyTo(target: Target, signal: AbortSignal): Promise<void>;
 }
 
-export function importKeys(admin: AdminClient, options: ImportOptions, onProgress: OnProgress): Promise<ImportResult> {
+export function importKeys(
+  admin: AdminClient,
+  options: ImportOptions,
+  onProgress: OnProgress,
+): Promise<ImportResult> {
   const { ports } = admin;
   const claimOptions = claimOptionsOf(options);
   const input = inputOf(admin, options.source, onProgress);
   const tally = new Tally(options.onSkipped);
   return withBulk(admin, async (bulk) => {
-    const claim = new Claim(admin, bulk, { ...claimOptions, reason: `the import of ${input.name} is not complete` });
+    const claim = new Claim(admin, bulk, {
+      ...claimOptions,
+      reason: `the import of ${input.name} is not complete`,
+    });
     await claim.check();
     const checking = (): Status => ({ kind: 'checking', source: input.name });
     if (!(await reporting(ports, onProgress, checking, () => input.verify()))) throw interrupted();
 
     const beganMs = ports.monoMs();
-    const status = (): Status => ({ kind: 'imported', keys: tally.keys, bytes: tally.bytes, elapsedMs: ports.monoMs() - beganMs });
+    const status = (): Status => ({
+      kind: 'imported',
+      keys: tally.keys,
+      bytes: tally.bytes,
+      elapsedMs: ports.monoMs() - beganMs,
+    });
     try {
       const copy = async (signal: AbortSignal): Promise<void> => {
         await input.copyTo(await claim.renew(tally), signal);
@@ -90,7 +102,11 @@ export function importKeys(admin: AdminClient, options: ImportOptions, onProgres
 }
 
 /** A dry run: reads the source once, and makes no call to the cluster. */
-export async function estimateImport(admin: AdminClient, options: ImportOptions, onProgress: OnProgress): Promise<ImportEstimate> {
+export async function estimateImport(
+  admin: AdminClient,
+  options: ImportOptions,
+  onProgress: OnProgress,
+): Promise<ImportEstimate> {
   const { ports } = admin;
   const { source } = options;
   const tally = new Tally(options.onSkipped);
@@ -99,7 +115,8 @@ export async function estimateImport(admin: AdminClient, options: ImportOptions,
   const input = inputOf(admin, 'address' in source ? { ...source, method: 'scan' } : source, onProgress);
   const beganMs = ports.monoMs();
   const status = (): Status => ({ kind: 'read', keys: tally.keys, bytes: tally.bytes });
-  if (!(await reporting(ports, onProgress, status, (signal) => input.copyTo(target, signal)))) throw interrupted();
+  if (!(await reporting(ports, onProgress, status, (signal) => input.copyTo(target, signal))))
+    throw interrupted();
   const readMs = ports.monoMs() - beganMs;
   const writeMs = 1000 * (tally.keys / ASSUMED_RATE.keys + tally.bytes / ASSUMED_RATE.bytes);
   return {
@@ -112,7 +129,11 @@ export async function estimateImport(admin: AdminClient, options: ImportOptions,
   };
 }
 
-function inputOf({ ports, timeoutMs }: AdminClient, from: ImportOptions['source'], onProgress: OnProgress): Input {
+function inputOf(
+  { ports, timeoutMs }: AdminClient,
+  from: ImportOptions['source'],
+  onProgress: OnProgress,
+): Input {
   const note = notesTo(onProgress);
   if ('address' in from) {
     const source = new RedisSource({ ...from, follows: false, timeoutMs }, { sleep: ports.sleep, note });
@@ -127,7 +148,8 @@ function inputOf({ ports, timeoutMs }: AdminClient, from: ImportOptions['source'
       },
     };
   }
-  const read = (report: Report): ReturnType<typeof entriesOf> => entriesOf(from.name, from.read(), report, from.valueBytesMax);
+  const read = (report: Report): ReturnType<typeof entriesOf> =>
+    entriesOf(from.name, from.read(), report, from.valueBytesMax);
   return {
     name: from.name,
     async verify() {
@@ -189,4 +211,3 @@ function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Target {
   };
   return new Target(store, tally, { writer: 0, choice, isEmpty: true, sample: null });
 }
-

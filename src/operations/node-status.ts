@@ -76,7 +76,8 @@ export function membersKnownTo(status: StatusResponse): Member[] {
 }
 
 export type NodeAnswer<T> =
-  { readonly node: NodeId; readonly answer: T } | { readonly node: NodeId; readonly problem: string };
+  | { readonly node: NodeId; readonly answer: T }
+  | { readonly node: NodeId; readonly problem: string };
 
 /** All members, or the one that the user named. */
 export async function membersFor(admin: AdminClient, node?: NodeId): Promise<Member[]> {

@@ -20,7 +20,11 @@ export type Status =
   | { readonly kind: 'checking'; readonly source: string }
   | ({ readonly kind: 'read' | 'exported' } & Copied)
   | ({ readonly kind: 'imported'; readonly elapsedMs: number } & Copied)
-  | ({ readonly kind: 'copying' | 'copying anew' | 'following'; readonly deleted: number; readonly lagMs: number } & Copied)
+  | ({
+      readonly kind: 'copying' | 'copying anew' | 'following';
+      readonly deleted: number;
+      readonly lagMs: number;
+    } & Copied)
   | { readonly kind: 'waiting' };
 
 interface Step {
@@ -37,7 +41,11 @@ export type OnProgress = (progress: Progress) => void;
 export function describeProgress(status: Status): string {
   switch (status.kind) {
     case 'transfer': {
-      const { step: { verb, unit, done, total }, bytes, elapsedMs } = status;
+      const {
+        step: { verb, unit, done, total },
+        bytes,
+        elapsedMs,
+      } = status;
       const left = done === 0 ? '' : `, ${durationText(elapsedMs * (total / done - 1))} left`;
       return `${verb} ${unit} ${done + 1} of ${total}: ${bytesText(Math.round(bytes))} at ${rateText(bytes, elapsedMs)}${left}`;
     }
@@ -111,7 +119,8 @@ export class Pace {
 
   add(bytes: number): void {
     this.bytes += bytes;
-    this.allowedAtMs = Math.max(this.allowedAtMs, this.clock.monoMs() - BURST_MS) + (bytes * 1000) / this.bytesPerSecondMax;
+    this.allowedAtMs =
+      Math.max(this.allowedAtMs, this.clock.monoMs() - BURST_MS) + (bytes * 1000) / this.bytesPerSecondMax;
     if (this.current !== null)
       this.onProgress({ kind: 'transfer', step: this.current, bytes: this.bytes, elapsedMs: this.elapsedMs });
   }

@@ -38,9 +38,8 @@ export interface RestoreOptions extends SelectionOptions {
   readonly users: boolean;
   /** Bytes a second. */
   readonly rate: number;
-  
+
   readonly dryRun?: boolean;
-  
 }
 
 /** Where the backup is. */
@@ -93,8 +92,12 @@ export async function refuseEarly(admin: AdminClient, options: RestoreOptions): 
   await requireReady(calls, unfinishedRestore(calls, options), options);
 }
 
-export async function restoreBackup(admin: AdminClient, options: RestoreOptions & RestoreSource, onProgress: OnProgress): Promise<RestoreResult> {
-const job = await prepare(admin, options, onProgress);
+export async function restoreBackup(
+  admin: AdminClient,
+  options: RestoreOptions & RestoreSource,
+  onProgress: OnProgress,
+): Promise<RestoreResult> {
+  const job = await prepare(admin, options, onProgress);
   if (options.dryRun === true) return dryRun(job);
   if (options.replace === true)
     await admin.ports.confirm?.(`keys that begin with "${options.into}" will be overwritten`);
@@ -108,9 +111,11 @@ const job = await prepare(admin, options, onProgress);
 /** Everything that can refuse the restore without reading all files. */
 async function prepare(
   admin: AdminClient,
-  options: RestoreOptions & RestoreSource, onProgress: OnProgress): Promise<Job> {
-const { target, secret, words } = options;
-const note = notesTo(onProgress);
+  options: RestoreOptions & RestoreSource,
+  onProgress: OnProgress,
+): Promise<Job> {
+  const { target, secret, words } = options;
+  const note = notesTo(onProgress);
   const catalogue = await target.catalogue();
   const calls = await ClusterCalls.connect(admin);
   const former = unfinishedRestore(calls, options);
@@ -126,7 +131,8 @@ const note = notesTo(onProgress);
   const settings = await planSettings(calls, isWhole && options.settings ? meta.settings : []);
   const users = isWhole && options.users ? meta.users : EMPTY_BYTES;
   return {
-    onProgress, sourceWords: words,
+    onProgress,
+    sourceWords: words,
     calls,
     target,
     manifest,
@@ -140,7 +146,8 @@ const note = notesTo(onProgress);
 }
 
 export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
-  if (replace === true && into === undefined) throw usageError('--replace needs --into', '`quorate restore --help` shows what it accepts');
+  if (replace === true && into === undefined)
+    throw usageError('--replace needs --into', '`quorate restore --help` shows what it accepts');
 }
 
 /** The restore that this one continues; null if there is none. Throws if another one is unfinished. */
@@ -163,7 +170,11 @@ async function requireReady(
 
 /** Without --backup the newest backup is used, but only if the user can't have meant another one. */
 function requireObviousChoice(
-  { cluster }: ClusterCalls, manifests: readonly Manifest[], newest: Manifest, { into }: RestoreOptions, note: (line: string) => void,
+  { cluster }: ClusterCalls,
+  manifests: readonly Manifest[],
+  newest: Manifest,
+  { into }: RestoreOptions,
+  note: (line: string) => void,
 ): void {
   const refuse = (why: string, others: readonly Manifest[]): never => {
     const choices = [...others, newest].map(
@@ -201,7 +212,8 @@ function requireEmpty({ cluster }: ClusterCalls, keys: number): void {
   );
 }
 
-async function checkFiles({ calls, target, manifest, key, former, onProgress }: Job): Promise<void> { const pace = new Pace(calls.admin.ports, onProgress);
+async function checkFiles({ calls, target, manifest, key, former, onProgress }: Job): Promise<void> {
+  const pace = new Pace(calls.admin.ports, onProgress);
   const files = manifest.shards.slice(former?.shardsDone ?? 0).flatMap((shard) => shard.files);
   await pace.during(async () => {
     for (const [done, file] of files.entries()) {
@@ -251,7 +263,14 @@ async function restore(job: Job): Promise<RestoreResult> {
   return resultOf(job, selection, writer.writtenKeys, pace);
 }
 
-async function begin({ calls, sourceWords, manifest, options, former, onProgress }: Job): Promise<RestoreRecord> {
+async function begin({
+  calls,
+  sourceWords,
+  manifest,
+  options,
+  former,
+  onProgress,
+}: Job): Promise<RestoreRecord> {
   const record = await RestoreRecord.take(calls, former, {
     backup: manifest.id,
     options: optionWords(options),
@@ -345,7 +364,12 @@ function requireMatch({ manifest, options: { prefix } }: Job, { keys, expiredKey
   );
 }
 
-function resultOf(job: Job, { keys, bytes, expiredKeys }: KeySelection, writtenKeys: number, pace: Pace): RestoreResult {
+function resultOf(
+  job: Job,
+  { keys, bytes, expiredKeys }: KeySelection,
+  writtenKeys: number,
+  pace: Pace,
+): RestoreResult {
   const summary = {
     backup: job.manifest.id,
     clusterId: job.calls.cluster.clusterId,
@@ -362,7 +386,10 @@ function resultOf(job: Job, { keys, bytes, expiredKeys }: KeySelection, writtenK
 }
 
 /** `aborted` is the backup whose restore was given up. `effect` says what that does; null if no restore is unfinished. */
-export async function abortRestore(admin: AdminClient, { dryRun: isDry = false }: Pick<RestoreOptions, 'dryRun'>): Promise<{ aborted: string | null; effect: string | null }> {
+export async function abortRestore(
+  admin: AdminClient,
+  { dryRun: isDry = false }: Pick<RestoreOptions, 'dryRun'>,
+): Promise<{ aborted: string | null; effect: string | null }> {
   const calls = await ClusterCalls.connect(admin);
   const former = calls.cluster.restore ?? null;
   if (former === null) return { aborted: null, effect: null };
@@ -437,7 +464,8 @@ async function listSettings(
   calls: ClusterCalls,
   name: string,
 ): Promise<ControlMethods['config']['response']['settings']> {
-  return (await calls.persist(() => calls.admin.call('config', { action: 'list', name, value: '' }))).settings;
+  return (await calls.persist(() => calls.admin.call('config', { action: 'list', name, value: '' })))
+    .settings;
 }
 
 async function writeSettings(calls: ClusterCalls, settings: Settings): Promise<void> {

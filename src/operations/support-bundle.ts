@@ -11,7 +11,6 @@ const EVENTS_MAX = 2000;
 
 /** The files of the archive by their names, and why others are missing. */
 class Bundle {
-  
   readonly files = new Map<string, string>();
   readonly missing: { readonly name: string; readonly problem: string }[] = [];
 
@@ -40,17 +39,19 @@ export async function collectSupportBundle(
   onProgress({ kind: 'note', text: `collecting from ${count(members.length, 'node')}` });
   const folder = `quorate-support-${timeStamp()}`;
   const bundle = new Bundle();
-  await Promise.all([collectOfNodes(admin, members, bundle), collectOfCluster(admin, factSourcesOf(admin, metricsPageOf), bundle)]);
+  await Promise.all([
+    collectOfNodes(admin, members, bundle),
+    collectOfCluster(admin, factSourcesOf(admin, metricsPageOf), bundle),
+  ]);
   await bundle.addJson('missing.json', () => Promise.resolve(bundle.missing));
   const files = [...bundle.files].sort(([a], [b]) => a.localeCompare(b));
-  return { files: new Map(files.map(([name, text]) => [`${folder}/${name}`, text])), missing: bundle.missing };
+  return {
+    files: new Map(files.map(([name, text]) => [`${folder}/${name}`, text])),
+    missing: bundle.missing,
+  };
 }
 
-async function collectOfCluster(
-  admin: AdminClient,
-  sources: FactSources,
-  bundle: Bundle,
-): Promise<void> {
+async function collectOfCluster(admin: AdminClient, sources: FactSources, bundle: Bundle): Promise<void> {
   const events = { afterId: 0, sinceMs: 0, limit: EVENTS_MAX, kinds: [], forwarded: false };
   await Promise.all([
     bundle.addJson('command-line.json', () => Promise.resolve({ version: VERSION, node: process.version })),
@@ -90,4 +91,3 @@ async function collectOfNodes(admin: AdminClient, members: readonly Member[], bu
 export function timeStamp(): string {
   return new Date().toISOString().replace(/[-:]|\.\d+/g, '');
 }
-

@@ -2,7 +2,13 @@
  * The load of the whole cluster, put together from the samples that each node keeps of itself. Nodes are asked only while a client
  * wants to know, and clients that ask at about the same time share one answer.
  */
-import { LATENCY_BUCKETS_SECONDS, latencyQuantileMs, QuorateError, type MonoMs, type NodeId } from '../../base/index.js';
+import {
+  LATENCY_BUCKETS_SECONDS,
+  latencyQuantileMs,
+  QuorateError,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
 import { askInTurns } from '../../operations/cluster.js';
 import type { LoadSample, NodeLoadResponse } from '../../ports/index.js';
 import type { HttpApiDeps } from './deps.js';

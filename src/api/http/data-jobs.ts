@@ -37,18 +37,33 @@ export const DATA_JOBS = {
   async backup(job: HttpJob, { bytesPerSecond = BACKUP_RATE }: Rate, adapters: JobAdapters) {
     const writer = adapters.createTarWriter((bytes) => job.download(bytes));
     const target = new Target(new DownloadedArchive(writer, () => job.caller.deps.clock.wallMs()), adapters);
-    await createBackup(adminOf(job, TIMEOUTS_MS.backup), { target, secret: null, rate: rateOf(bytesPerSecond) }, logOf(job));
+    await createBackup(
+      adminOf(job, TIMEOUTS_MS.backup),
+      { target, secret: null, rate: rateOf(bytesPerSecond) },
+      logOf(job),
+    );
     await writer.finish();
   },
 
-  async restore(job: HttpJob, { bytesPerSecond = 0, ...query }: Rate & Partial<RestoreOptions>, adapters: JobAdapters) {
+  async restore(
+    job: HttpJob,
+    { bytesPerSecond = 0, ...query }: Rate & Partial<RestoreOptions>,
+    adapters: JobAdapters,
+  ) {
     const admin = adminOf(job, TIMEOUTS_MS.backup);
-    const options: RestoreOptions = { ttl: 'keep', settings: true, users: true, ...query, rate: rateOf(bytesPerSecond) };
+    const options: RestoreOptions = {
+      ttl: 'keep',
+      settings: true,
+      users: true,
+      ...query,
+      rate: rateOf(bytesPerSecond),
+    };
     await refuseEarly(admin, options);
     return Upload.during(job, adapters.openScratchFile, async (upload) => {
       await upload.receive();
       const target = new Target(await UploadedArchive.open(adapters, upload), adapters);
-      return (await restoreBackup(admin, { ...options, target, secret: null, words: RESTORED }, logOf(job))).summary;
+      return (await restoreBackup(admin, { ...options, target, secret: null, words: RESTORED }, logOf(job)))
+        .summary;
     });
   },
 
@@ -68,19 +83,33 @@ export const DATA_JOBS = {
     const file = { name: 'an upload', valueBytesMax: job.caller.deps.limits.valueBytesMax };
     // A dry run reads the body once, and needs no disk.
     if (query.dryRun === true)
-      return estimateImport(admin, { ...query, source: { ...file, read: () => job.upload(), isRereadable: false } }, logOf(job));
+      return estimateImport(
+        admin,
+        { ...query, source: { ...file, read: () => job.upload(), isRereadable: false } },
+        logOf(job),
+      );
     return Upload.during(job, adapters.openScratchFile, (upload) => {
-      const source = { ...file, fetch: () => upload.receive(), read: () => upload.read(), isRereadable: true };
+      const source = {
+        ...file,
+        fetch: () => upload.receive(),
+        read: () => upload.read(),
+        isRereadable: true,
+      };
       return importKeys(admin, { ...query, source }, logOf(job));
     });
   },
 
-  async promote(job: HttpJob, { force, timeoutMs }: { readonly force?: boolean; readonly timeoutMs?: number }) {
+  async promote(
+    job: HttpJob,
+    { force, timeoutMs }: { readonly force?: boolean; readonly timeoutMs?: number },
+  ) {
     return (await promote(adminOf(job, timeoutMs ?? TIMEOUTS_MS.promotion), { force }, logOf(job))).summary;
   },
 
   deletePrefix: (job: HttpJob, { prefix }: { readonly prefix: Uint8Array }) =>
-    withCache(adminOf(job, TIMEOUTS_MS.copy), async (cache) => ({ deleted: await cache.deletePrefix(prefix) })),
+    withCache(adminOf(job, TIMEOUTS_MS.copy), async (cache) => ({
+      deleted: await cache.deletePrefix(prefix),
+    })),
 
   async supportBundle(job: HttpJob, _query: object, adapters: JobAdapters) {
     const { files } = await collectSupportBundle(adminOf(job, BUNDLE_CALL_MS), {}, logOf(job));
@@ -100,7 +129,10 @@ function adminOf(job: HttpJob, timeoutMs: number): AdminClient {
     async connect(options) {
       job.throwIfAbandoned();
       const { transport } = job;
-      const client = await connectWith({ clock, timers, entropy, transport, formats: NO_FORMATS, tracer: null }, options);
+      const client = await connectWith(
+        { clock, timers, entropy, transport, formats: NO_FORMATS, tracer: null },
+        options,
+      );
       job.onAbandoned(() => void client.close());
       return client;
     },
@@ -194,4 +226,3 @@ function noRoomFor(bytes: number): QuorateError {
     { next: 'ask another node, or use the command line, which stores nothing at a node' },
   );
 }
-

@@ -2,7 +2,20 @@
 import type { Act, Login } from '../../access/index.js';
 import type { NodeId } from '../../base/index.js';
 import type { BackupAdapters, Tar } from '../../operations/backup.js';
-import type { CacheHandler, Caller, Clock, ControlFailure, ControlHandler, ControlMethod, ControlMethods, Entropy, HttpListeners, Logger, Timers, Tracer } from '../../ports/index.js';
+import type {
+  CacheHandler,
+  Caller,
+  Clock,
+  ControlFailure,
+  ControlHandler,
+  ControlMethod,
+  ControlMethods,
+  Entropy,
+  HttpListeners,
+  Logger,
+  Timers,
+  Tracer,
+} from '../../ports/index.js';
 import type { GrpcLimits } from '../grpc/index.js';
 
 /** A client that is logged in. Its handlers are those of gRPC: they check rights and quotas, and write the audit trail. */
@@ -46,8 +59,8 @@ export interface JobAdapters extends Tar, Pick<BackupAdapters, 'crc32' | 'compre
 
 export interface HttpApiDeps {
   /** Absent in an embedded node, which runs no jobs. */
-readonly loadJobAdapters?: () => Promise<JobAdapters>;
-readonly entropy: Entropy;
+  readonly loadJobAdapters?: () => Promise<JobAdapters>;
+  readonly entropy: Entropy;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -71,8 +84,8 @@ readonly entropy: Entropy;
   /** Makes calls at any node in the name of this one. No right is checked. */
   controlAt(node: NodeId): ControlHandler;
   /** 0, and no members, while the node belongs to no cluster. */
-nodeId(): NodeId;
-members(): readonly { readonly id: NodeId; readonly grpc: string }[];
+  nodeId(): NodeId;
+  members(): readonly { readonly id: NodeId; readonly grpc: string }[];
   /** The address that this node advertises for gRPC. */
   grpcAddress(): string;
   /** The member that advertises this address for gRPC; 0 if there is none. */

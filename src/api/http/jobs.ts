@@ -5,7 +5,17 @@
  */
 import type { Act } from '../../access/index.js';
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
-import type { ClientStream, ClientStreamHandler, ClientTransport, ControlClient, ControlFailure, ControlHandler, HttpResponse, HttpStream, Logger } from '../../ports/index.js';
+import type {
+  ClientStream,
+  ClientStreamHandler,
+  ClientTransport,
+  ControlClient,
+  ControlFailure,
+  ControlHandler,
+  HttpResponse,
+  HttpStream,
+  Logger,
+} from '../../ports/index.js';
 import type { HttpApiDeps } from './deps.js';
 import { CacheStream, demand, type Caller, type StreamMethod } from './node-calls.js';
 import { jsonResponse } from './responses.js';
@@ -24,7 +34,11 @@ export class JobRunner {
   private readonly running = new Map<string, { readonly name: string; readonly sinceMs: number }>();
 
   /** Resolves to null if the work has answered with a download. */
-async run(caller: Caller, kind: JobKind, work: (job: HttpJob) => Promise<object | void>): Promise<HttpResponse | null> {
+  async run(
+    caller: Caller,
+    kind: JobKind,
+    work: (job: HttpJob) => Promise<object | void>,
+  ): Promise<HttpResponse | null> {
     const { deps, session } = caller;
     const { name, movesData } = kind;
     for (const act of kind.rights) demand(session, act);
@@ -93,27 +107,28 @@ export interface DownloadedFile {
  * Invariants: at most one piece of each body is in memory. Once the client has left, nothing new begins, so the job ends with the calls
  * that are under way.
  */
-export class HttpJob  {
+export class HttpJob {
   /** The gRPC address of this node. Like every address in a job, it only names a member, and is never connected to. */
-readonly endpoint: string;
-readonly transport: ClientTransport;
-/** The size that the request has announced for its body; 0 if it has not. */
-readonly uploadBytes: number;
+  readonly endpoint: string;
+  readonly transport: ClientTransport;
+  /** The size that the request has announced for its body; 0 if it has not. */
+  readonly uploadBytes: number;
   /** Null until the first byte of a download: up to then a failure is an ordinary response. */
   stream: HttpStream | null = null;
   private isAbandoned = false;
   private readonly listeners: (() => void)[] = [];
   private readonly sleepers = new Set<() => void>();
-private onDrain = (): void => undefined;
+  private onDrain = (): void => undefined;
 
   constructor(
-    readonly caller: Caller, private readonly logger: Logger,
+    readonly caller: Caller,
+    private readonly logger: Logger,
     private readonly file: DownloadedFile | null,
   ) {
     const { deps, request } = caller;
     this.endpoint = deps.grpcAddress();
     this.transport = localTransport(caller);
-    
+
     this.uploadBytes = Number(request.header('content-length'));
     request.onAbandoned(() => this.abandon());
   }
@@ -164,7 +179,7 @@ private onDrain = (): void => undefined;
   }
 
   /** Adds to the response, as slowly as the client reads. The bytes must not change afterwards. */
-async download(bytes: Uint8Array): Promise<void> {
+  async download(bytes: Uint8Array): Promise<void> {
     for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
       this.throwIfAbandoned();
       this.stream ??= this.openStream();
@@ -198,7 +213,10 @@ async download(bytes: Uint8Array): Promise<void> {
         cancel();
         resolve();
       };
-      const cancel = this.caller.deps.timers.after(this.isAbandoned ? Math.min(ms, ABANDONED_SLEEP_MS) : ms, wake);
+      const cancel = this.caller.deps.timers.after(
+        this.isAbandoned ? Math.min(ms, ABANDONED_SLEEP_MS) : ms,
+        wake,
+      );
       this.sleepers.add(wake);
     });
   }
@@ -226,7 +244,8 @@ async download(bytes: Uint8Array): Promise<void> {
 }
 
 export function requireMember(deps: HttpApiDeps): void {
-  if (deps.nodeId() === 0) throw new QuorateError('NOT_INITIALISED', 'this node is no member of a cluster yet');
+  if (deps.nodeId() === 0)
+    throw new QuorateError('NOT_INITIALISED', 'this node is no member of a cluster yet');
 }
 
 function refusing(failure: ControlFailure): ControlHandler {

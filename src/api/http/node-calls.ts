@@ -4,8 +4,21 @@
  */
 import type { Act } from '../../access/index.js';
 import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';
-import { decodeMapMessage, PipelineResponseReader, type MapMessage, type PipelineRequestWriter } from '../../codec/cache/index.js';
-import type { CacheFailure, ControlHandler, ControlMethod, ControlMethods, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
+import {
+  decodeMapMessage,
+  PipelineResponseReader,
+  type MapMessage,
+  type PipelineRequestWriter,
+} from '../../codec/cache/index.js';
+import type {
+  CacheFailure,
+  ControlHandler,
+  ControlMethod,
+  ControlMethods,
+  MessageStream,
+  MessageStreamHandler,
+  Timers,
+} from '../../ports/index.js';
 import type { ApiSession } from './deps.js';
 import type { RouteCall } from './route.js';
 

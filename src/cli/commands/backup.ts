@@ -4,7 +4,13 @@ import { InvalidArgumentError, Option, type Command } from 'commander';
 
 import { QuorateError } from '../../base/index.js';
 import type { BackupListing, BackupOptions } from '../../operations/backup.js';
-import { Interrupt, isAccessError, TIMEOUTS_MS, unlessInterrupted, usageError } from '../../operations/cluster.js';
+import {
+  Interrupt,
+  isAccessError,
+  TIMEOUTS_MS,
+  unlessInterrupted,
+  usageError,
+} from '../../operations/cluster.js';
 import { BACKUP_RATE, RATE_MIN } from '../../operations/progress.js';
 import type { RestoreOptions, RestoreResult } from '../../operations/restore.js';
 import { bytesText, count, durationText, rateText, shellWord } from '../../operations/text.js';
@@ -69,7 +75,6 @@ Exit codes: 0 the backup is good; 1 it is damaged; 2 usage; 3 wrong key or anoth
 /** After a failure a schedule tries again this soon. It also looks at the time this often, since timers have a limit. */
 const RETRY_MS = 60_000;
 
-
 type CreateFlags = Omit<BackupOptions, 'target' | 'secret'> & { readonly keyFile?: string };
 type RestoreFlags = RestoreOptions & { readonly keyFile?: string; readonly abort?: boolean };
 
@@ -124,8 +129,7 @@ export function defineBackup(backup: Command, { cluster, deps, setExitCode }: Co
     .addOption(keyFileOption('the key of an encrypted backup'))
     .option('--json', 'print as JSON')
     .addHelpText('after', VERIFY_HELP)
-    .action(async (target: string, flags: VerifyFlags) => setExitCode(await verify(deps, target, flags)),
-    );
+    .action(async (target: string, flags: VerifyFlags) => setExitCode(await verify(deps, target, flags)));
 }
 
 function interval(text: string): number {
@@ -134,7 +138,11 @@ function interval(text: string): number {
   return ms;
 }
 
-async function open(deps: CliDeps, name: string, keyFile?: string): Promise<Pick<BackupOptions, 'target' | 'secret'>> {
+async function open(
+  deps: CliDeps,
+  name: string,
+  keyFile?: string,
+): Promise<Pick<BackupOptions, 'target' | 'secret'>> {
   const secret = readKeyFile(keyFile);
   const { Target } = await import('../../operations/backup.js');
   return { target: await Target.open(deps, name), secret };
@@ -159,7 +167,6 @@ export function readKeyFile(file: string | undefined): string | null {
   const what = `the key in ${file} is no text of at least ${SECRET_LENGTH_MIN} characters`;
   throw new QuorateError('INVALID_ARGUMENT', what, { next: MAKE_KEY });
 }
-
 
 async function create(run: CommandRun, name: string, flags: CreateFlags): Promise<number> {
   const options = { ...flags, ...(await open(run.deps, name, flags.keyFile)) };
@@ -229,7 +236,6 @@ async function unlessEnded(run: CommandRun, work: Promise<unknown>): Promise<voi
   await Promise.race([work, interrupt.came]).finally(interrupt.forget);
 }
 
-
 async function list(deps: CliDeps, name: string, isJson: boolean): Promise<number> {
   const { target } = await open(deps, name);
   const backups = await (await import('../../operations/backup.js')).listBackups(target);
@@ -251,10 +257,13 @@ function describeBackups(rows: readonly BackupListing[]): string[] {
   ];
 }
 
-
 async function verify(deps: CliDeps, name: string, flags: VerifyFlags): Promise<number> {
   const { verifyBackup } = await import('../../operations/backup.js');
-  const result = await verifyBackup(deps.tty, { ...flags, ...(await open(deps, name, flags.keyFile)) }, progressPrinter(deps));
+  const result = await verifyBackup(
+    deps.tty,
+    { ...flags, ...(await open(deps, name, flags.keyFile)) },
+    progressPrinter(deps),
+  );
   const { id, keys, shards, bytes, good, keysRead, troubles } = result;
   const verdict = keysRead
     ? `is good: ${count(keys, 'key')} of ${count(shards, 'shard')} in ${bytesText(bytes)}`
@@ -277,20 +286,16 @@ This machine has to reach every node. With users it needs the role admin. docs/b
 /** `quorate restore`: writes a backup into a new cluster, or one prefix of it into a running one. */
 export function defineRestore(restore: Command, { cluster }: CommandSetup): void {
   cluster
-    .define(
-      restore,
-      restoreOrAbort,
-      {
-        ...PERSISTENT,
-        asks: true,
-        examples: [
-          'quorate restore ./backups --dry-run                        # what would be written',
-          'quorate restore ./backups                                  # the newest backup, into a new cluster',
-          'quorate restore ./backups --prefix cart: --into cart:      # bring back the keys that are gone',
-          'quorate restore ./backups --prefix cart: --into old-cart:  # beside the present ones',
-        ],
-      },
-    )
+    .define(restore, restoreOrAbort, {
+      ...PERSISTENT,
+      asks: true,
+      examples: [
+        'quorate restore ./backups --dry-run                        # what would be written',
+        'quorate restore ./backups                                  # the newest backup, into a new cluster',
+        'quorate restore ./backups --prefix cart: --into cart:      # bring back the keys that are gone',
+        'quorate restore ./backups --prefix cart: --into old-cart:  # beside the present ones',
+      ],
+    })
     .argument('[TARGET]', TARGET_HELP)
     .addOption(backupOption())
     .option('--prefix <PREFIX>', 'only the keys that begin with this')
@@ -320,11 +325,19 @@ async function restoreOrAbort(run: CommandRun, name: string | undefined, flags: 
   const { abortRestore, checkRestoreOptions, restoreBackup } = await import('../../operations/restore.js');
   if (flags.abort === true) {
     const { aborted, effect } = await abortRestore(run, flags);
-    const line = effect === null ? 'no restore is unfinished: nothing was done' : aborted === null ? `without --dry-run ${effect}` : effect;
+    const line =
+      effect === null
+        ? 'no restore is unfinished: nothing was done'
+        : aborted === null
+          ? `without --dry-run ${effect}`
+          : effect;
     return run.print({ aborted }, [line]);
   }
   if (name === undefined)
-    throw usageError('name the folder or the s3://BUCKET/PATH that has the backup', '`quorate restore --help` shows what it accepts');
+    throw usageError(
+      'name the folder or the s3://BUCKET/PATH that has the backup',
+      '`quorate restore --help` shows what it accepts',
+    );
   checkRestoreOptions(flags);
   const source = await open(run.deps, name, flags.keyFile);
   const keyFile = flags.keyFile === undefined ? '' : ` --key-file ${shellWord(path.resolve(flags.keyFile))}`;
@@ -334,14 +347,30 @@ async function restoreOrAbort(run: CommandRun, name: string | undefined, flags: 
 }
 
 function describeRestored({ summary, isResumed, elapsedMs }: RestoreResult, { ttl }: RestoreFlags): string[] {
-  const { backup, clusterId, dryRun, keys, bytes, existingKeys, expiredKeys, settings, settingsLeftOut, users } = summary;
+  const {
+    backup,
+    clusterId,
+    dryRun,
+    keys,
+    bytes,
+    existingKeys,
+    expiredKeys,
+    settings,
+    settingsLeftOut,
+    users,
+  } = summary;
   const what = `${count(keys, isResumed && !dryRun ? 'more key' : 'key')} (${bytesText(bytes)}) of backup ${backup} into cluster ${clusterId}`;
   return [
-    dryRun ? `would restore ${what}; nothing was changed` : `restored ${what} in ${durationText(elapsedMs)}, at ${rateText(bytes, elapsedMs)}`,
+    dryRun
+      ? `would restore ${what}; nothing was changed`
+      : `restored ${what} in ${durationText(elapsedMs)}, at ${rateText(bytes, elapsedMs)}`,
     existingKeys > 0 && `${count(existingKeys, 'key')} existed, and stayed; --replace overwrites such keys`,
-    expiredKeys > 0 && `left out: ${count(expiredKeys, 'expired key')}${ttl === 'keep' ? '; see --ttl rebase' : ''}`,
+    expiredKeys > 0 &&
+      `left out: ${count(expiredKeys, 'expired key')}${ttl === 'keep' ? '; see --ttl rebase' : ''}`,
     settings.length > 0 && `with the settings and rules: ${settings.map(({ name }) => name).join(', ')}`,
-    ...settingsLeftOut.map(({ name, value }) => `left out: ${name}, which was ${value}; this cluster keeps its own`),
+    ...settingsLeftOut.map(
+      ({ name, value }) => `left out: ${name}, which was ${value}; this cluster keeps its own`,
+    ),
     users && 'with the users and roles, except those that this cluster has already',
   ].filter((line) => line !== false);
 }

@@ -4,7 +4,14 @@ import { InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
 import { alignColumns } from '../output/tables.js';
-import { endpoints, tlsFilesOf, withLoginOptions, withTlsOptions, type LoginFlags, type TlsOptions } from '../runtime/arguments.js';
+import {
+  endpoints,
+  tlsFilesOf,
+  withLoginOptions,
+  withTlsOptions,
+  type LoginFlags,
+  type TlsOptions,
+} from '../runtime/arguments.js';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 import { contextNamed, readContexts, writeContexts, type Contexts } from '../runtime/contexts.js';
 import { EXIT_HELP } from '../runtime/exit-codes.js';

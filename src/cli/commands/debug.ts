@@ -9,7 +9,13 @@ import { Interrupt } from '../../operations/cluster.js';
 import { askEach, membersFor, type Member } from '../../operations/node-status.js';
 import { collectSupportBundle, timeStamp, type SupportBundle } from '../../operations/support-bundle.js';
 import { bytesText, count, durationText } from '../../operations/text.js';
-import { LOG_COMPONENTS, LOG_LEVELS, PROFILE_MS_MAX, type ComponentLevel, type TracedCommand } from '../../ports/index.js';
+import {
+  LOG_COMPONENTS,
+  LOG_LEVELS,
+  PROFILE_MS_MAX,
+  type ComponentLevel,
+  type TracedCommand,
+} from '../../ports/index.js';
 import { timeText } from '../output/tables.js';
 import { countBetween, durationMs, idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
@@ -236,4 +242,3 @@ async function writeNewFile(file: string, contentOf: () => Promise<Uint8Array>):
     await handle.close();
   }
 }
-

@@ -27,14 +27,19 @@ export function define(doctor: Command, { cluster }: CommandSetup): void {
 
 /** Resolves to the exit code. */
 async function examine(run: CommandRun): Promise<number> {
-  const { clusterId, nodeCount, outage, findings: found } = await examineCluster(factSourcesOf(run, ({ http }) => run.deps.readPage(http, '/metrics')));
-const findings = found.map((finding) => ({
+  const {
+    clusterId,
+    nodeCount,
+    outage,
+    findings: found,
+  } = await examineCluster(factSourcesOf(run, ({ http }) => run.deps.readPage(http, '/metrics')));
+  const findings = found.map((finding) => ({
     ...finding,
     commands: finding.commands.map((command) => run.asTyped(command)),
   }));
   const isWell = findings.every(({ severity }) => severity !== 'wrong');
   const looked = `looked at ${count(nodeCount, 'node')} of cluster ${clusterId}`;
-  
+
   run.print({ clusterId, well: isWell, findings }, [
     ...(outage === null ? [] : [`${outage.headline}: ${outage.effect}`, '']),
     ...findings.flatMap(describe),

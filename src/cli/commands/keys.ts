@@ -3,7 +3,14 @@ import { inspect, isDeepStrictEqual } from 'node:util';
 import { Option, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
-import type { Applied, CacheClient, InspectedEntry, InspectedKey, Watch, WatchEvent } from '../../client/index.js';
+import type {
+  Applied,
+  CacheClient,
+  InspectedEntry,
+  InspectedKey,
+  Watch,
+  WatchEvent,
+} from '../../client/index.js';
 import { fieldOf, jsonLineOf, lineOf, terminalTextOf } from '../../operations/bytes-text.js';
 import { unlessInterrupted, usageError, withCache } from '../../operations/cluster.js';
 import { bytesText, count } from '../../operations/text.js';

@@ -1,5 +1,13 @@
 /** `quorate import`, `export`, `follow` and `promote`: their flags, files and output. */
-import { closeSync, createReadStream, existsSync, openSync, readFileSync, statSync, writeSync } from 'node:fs';
+import {
+  closeSync,
+  createReadStream,
+  existsSync,
+  openSync,
+  readFileSync,
+  statSync,
+  writeSync,
+} from 'node:fs';
 import { open, rename, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { Option, type Command } from 'commander';
@@ -10,7 +18,18 @@ import type { CacheClient, ClientTlsOptions } from '../../client/index.js';
 import { TIMEOUTS_MS, usageError } from '../../operations/cluster.js';
 import { exportKeys, type ExportOptions } from '../../operations/export.js';
 import { followCluster, followRedis, promote, type FollowResult } from '../../operations/follow.js';
-import { ASSUMED_RATE, DATABASES, estimateImport, importKeys, type CopyOptions, type CopySummary, type ImportEstimate, type ImportFile, type Method, type RedisServer } from '../../operations/import.js';
+import {
+  ASSUMED_RATE,
+  DATABASES,
+  estimateImport,
+  importKeys,
+  type CopyOptions,
+  type CopySummary,
+  type ImportEstimate,
+  type ImportFile,
+  type Method,
+  type RedisServer,
+} from '../../operations/import.js';
 import { bytesText, count, durationText, keysText } from '../../operations/text.js';
 import type { LoginOptions } from '../../ports/index.js';
 import { alignColumns, indent } from '../output/tables.js';
@@ -79,7 +98,10 @@ async function runImport(run: CommandRun, given: string, flags: ImportFlags): Pr
   try {
     if (flags.dryRun === true) return printEstimate(run, await estimateImport(run, options, onProgress));
     if (flags.follow === true && 'address' in source)
-      return printFollowed(run, await followRedis(run, { ...options, source, stateFileOf: stateFileOf(run, flags) }, onProgress));
+      return printFollowed(
+        run,
+        await followRedis(run, { ...options, source, stateFileOf: stateFileOf(run, flags) }, onProgress),
+      );
     const result = await importKeys(run, options, onProgress);
     const line = `imported ${keysText(result)} from ${result.source} in ${durationText(result.durationMs)}`;
     return printCopy(run, result, [isComplete(result) ? line : `${line}, but the copy is incomplete`]);
@@ -101,7 +123,11 @@ function printEstimate(run: CommandRun, estimate: ImportEstimate): number {
 /** Prints the lines, and then what was left out. Returns the exit code. */
 function printCopy(run: CommandRun, summary: CopySummary, lines: readonly string[]): number {
   const { expired, skipped, doubts } = summary;
-  const rows = skipped.map(({ reason, keys, examples }) => [count(keys, 'key'), reason, `${examples.join(', ')}${keys > examples.length ? ', …' : ''}`]);
+  const rows = skipped.map(({ reason, keys, examples }) => [
+    count(keys, 'key'),
+    reason,
+    `${examples.join(', ')}${keys > examples.length ? ', …' : ''}`,
+  ]);
   run.print(summary, [
     ...lines,
     ...(expired === 0 ? [] : [`${count(expired, 'key')} had expired`]),
@@ -117,8 +143,15 @@ function isComplete({ skipped, doubts }: CopySummary): boolean {
 
 function fileOf(run: CommandRun, file: string): ImportFile {
   if (file !== '-') {
-    const name = path.basename(file).replace(/\p{Cc}/gu, '?').slice(0, 120);
-    return { name, read: () => createReadStream(file, { highWaterMark: 256 * 1024 }), isRereadable: !isStream(file) };
+    const name = path
+      .basename(file)
+      .replace(/\p{Cc}/gu, '?')
+      .slice(0, 120);
+    return {
+      name,
+      read: () => createReadStream(file, { highWaterMark: 256 * 1024 }),
+      isRereadable: !isStream(file),
+    };
   }
   const piped = run.deps.input();
   if (piped === null) throw usageError('standard input is a terminal', 'pipe a file into the command');
@@ -171,7 +204,11 @@ export function defineExport(command: Command, { cluster }: CommandSetup): void 
     .addHelpText('after', EXPORT_HELP);
 }
 
-async function runExport(run: CommandRun, file: string | undefined, flags: Omit<ExportOptions, 'write'>): Promise<void> {
+async function runExport(
+  run: CommandRun,
+  file: string | undefined,
+  flags: Omit<ExportOptions, 'write'>,
+): Promise<void> {
   const isToFile = file !== undefined && file !== '-';
   if (isToFile && existsSync(file)) {
     if (!statSync(file).isFile())
@@ -243,21 +280,33 @@ export function defineFollow(command: Command, { cluster }: CommandSetup): void 
 }
 
 async function runFollow(run: CommandRun, name: string, flags: FollowFlags): Promise<number> {
-  const options = { ...flags, stateFileOf: stateFileOf(run, flags), connectToSource: () => connectToSource(run, name, flags) };
+  const options = {
+    ...flags,
+    stateFileOf: stateFileOf(run, flags),
+    connectToSource: () => connectToSource(run, name, flags),
+  };
   return printFollowed(run, await followCluster(run, options, progressPrinter(run.deps)));
 }
 
-function stateFileOf({ deps: { contextsFile } }: CommandRun, { stateFile }: SourceOptions): (clusterId: string) => string | null {
-  return (clusterId) => stateFile ?? (contextsFile && path.join(path.dirname(contextsFile), 'followers', `${clusterId}.json`));
+function stateFileOf(
+  { deps: { contextsFile } }: CommandRun,
+  { stateFile }: SourceOptions,
+): (clusterId: string) => string | null {
+  return (clusterId) =>
+    stateFile ?? (contextsFile && path.join(path.dirname(contextsFile), 'followers', `${clusterId}.json`));
 }
 
 function printFollowed(run: CommandRun, { summary, staysReadOnly }: FollowResult): number {
   const { source, promoted, copiedUpTo } = summary;
-  const copied = isComplete(summary) ? `it has all writes of ${source}` : `the copy of ${source} is incomplete, and has changes`;
+  const copied = isComplete(summary)
+    ? `it has all writes of ${source}`
+    : `the copy of ${source} is incomplete, and has changes`;
   const copy = copiedUpTo === null ? 'the copy is not complete' : `${copied} up to ${copiedUpTo}`;
   const code = printCopy(run, summary, [
     `${promoted ? 'the cluster was promoted' : 'stopped'}; ${copy}`,
-    ...(staysReadOnly ? ['the cluster stays read-only: repeat the command to go on, or use `quorate promote`'] : []),
+    ...(staysReadOnly
+      ? ['the cluster stays read-only: repeat the command to go on, or use `quorate promote`']
+      : []),
   ]);
   return copiedUpTo === null ? EXIT.failed : code;
 }

@@ -5,7 +5,13 @@ import { QuorateError } from '../../base/errors/index.js';
 import { jsonLineOf, lineOf } from '../../operations/bytes-text.js';
 import { Interrupt } from '../../operations/cluster.js';
 import { count, durationText } from '../../operations/text.js';
-import { EVENT_SEVERITIES, type ClientInfo, type ClusterEvent, type EventsResponse, type SlowCommandInfo } from '../../ports/index.js';
+import {
+  EVENT_SEVERITIES,
+  type ClientInfo,
+  type ClusterEvent,
+  type EventsResponse,
+  type SlowCommandInfo,
+} from '../../ports/index.js';
 import { alignColumns, cellOf, silenceLines, timeText } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';

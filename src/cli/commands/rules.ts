@@ -5,7 +5,15 @@ import { QuorateError } from '../../base/errors/index.js';
 import { ruleArguments, ruleReportsOf, usageOf } from '../../operations/node-status.js';
 import { bytesText, count } from '../../operations/text.js';
 import type { StatusResponse } from '../../ports/index.js';
-import { describeDurationMs, describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule, type RuleReport } from '../../settings/rules/index.js';
+import {
+  describeDurationMs,
+  describeRule,
+  readRule,
+  RULE_SETTING,
+  rulesOf,
+  type PrefixRule,
+  type RuleReport,
+} from '../../settings/rules/index.js';
 import { alignColumns } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -4,7 +4,13 @@ import { InvalidArgumentError, type Command } from 'commander';
 import { QuorateError } from '../../base/errors/index.js';
 import { unlessInterrupted } from '../../operations/cluster.js';
 import { parseStatus } from '../../operations/node-status.js';
-import type { CheckpointResponse, CheckpointRow, ReplicaVerdict, ShardInfo, VerifyResponse } from '../../ports/index.js';
+import type {
+  CheckpointResponse,
+  CheckpointRow,
+  ReplicaVerdict,
+  ShardInfo,
+  VerifyResponse,
+} from '../../ports/index.js';
 import { describeShards } from '../output/cluster-text.js';
 import { alignColumns, indent } from '../output/tables.js';
 import { countBetween, idNumber } from '../runtime/arguments.js';

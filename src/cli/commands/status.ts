@@ -9,7 +9,14 @@ import { membersKnownTo, parseStatus } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
 import { count, durationText } from '../../operations/text.js';
 import type { ClusterResponse } from '../../ports/index.js';
-import { describeNodes, describeOutage, describeShards, describeStatus, planData, progressLine } from '../output/cluster-text.js';
+import {
+  describeNodes,
+  describeOutage,
+  describeShards,
+  describeStatus,
+  planData,
+  progressLine,
+} from '../output/cluster-text.js';
 import { alignColumns, indent } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';

@@ -1,7 +1,13 @@
 /** Nodes, shards and plans as text. */
 import { describeVersions } from '../../base/index.js';
 import type { Outage } from '../../operations/health.js';
-import { addressProblemsOf, diskFailuresOf, isText, parseStatus, secretProblemsOf } from '../../operations/node-status.js';
+import {
+  addressProblemsOf,
+  diskFailuresOf,
+  isText,
+  parseStatus,
+  secretProblemsOf,
+} from '../../operations/node-status.js';
 import { isMoveOver, planName, SENT_PHASES, sentShare } from '../../operations/plans.js';
 import { bytesText, count, durationText, shardName } from '../../operations/text.js';
 import type { MoveInfo, NodeInfo, PlanInfo, ShardInfo, StatusResponse } from '../../ports/index.js';

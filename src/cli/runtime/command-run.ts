@@ -29,16 +29,24 @@ export class CommandRun extends AdminClient {
   /** One refresh under `--watch`: JSON is printed on one line, and text replaces the previous output. */
   private isFrame = false;
 
-  constructor(readonly deps: CliDeps, readonly options: CommonOptions, timeoutMs: number) {
-    super({
-control: deps.control,
-connect: (settings) => deps.connect(settings),
-defaultEndpoints: () => deps.defaultEndpoints(),
-monoMs: () => deps.tty.monoMs(),
-sleep: (ms) => deps.tty.sleep(ms),
-onInterrupt: (listener) => deps.tty.onInterrupt(listener),
-confirm: (what) => this.confirm(what),
-}, timeoutMs, options.endpoint);
+  constructor(
+    readonly deps: CliDeps,
+    readonly options: CommonOptions,
+    timeoutMs: number,
+  ) {
+    super(
+      {
+        control: deps.control,
+        connect: (settings) => deps.connect(settings),
+        defaultEndpoints: () => deps.defaultEndpoints(),
+        monoMs: () => deps.tty.monoMs(),
+        sleep: (ms) => deps.tty.sleep(ms),
+        onInterrupt: (listener) => deps.tty.onInterrupt(listener),
+        confirm: (what) => this.confirm(what),
+      },
+      timeoutMs,
+      options.endpoint,
+    );
   }
 
   /** The same run, for one refresh under `--watch`. */

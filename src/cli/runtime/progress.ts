@@ -26,7 +26,8 @@ export function progressPrinter({ tty, printError }: CliDeps, isJson = false): O
       return;
     }
     const isWaiting = progress.kind === 'waiting';
-    const everyMs = tty.columns > 0 ? DRAW_MS : progress.kind === 'transfer' ? PRINT_MS.transfer : PRINT_MS.other;
+    const everyMs =
+      tty.columns > 0 ? DRAW_MS : progress.kind === 'transfer' ? PRINT_MS.transfer : PRINT_MS.other;
     const nowMs = tty.monoMs();
     dueMs ??= nowMs + (isWaiting ? QUIET_MS : everyMs);
     if (nowMs < dueMs) return;

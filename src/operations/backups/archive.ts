@@ -19,7 +19,9 @@ export interface Tar {
     add(name: string, bytes: number, wallMs: number, chunks: AsyncIterable<Uint8Array>): Promise<void>;
     finish(): Promise<void>;
   };
-  readTarEntry(head: Uint8Array): Promise<{ name: string; offset: number; bytes: number; isFile: boolean } | null>;
+  readTarEntry(
+    head: Uint8Array,
+  ): Promise<{ name: string; offset: number; bytes: number; isFile: boolean } | null>;
 }
 
 /** Sends each file as it is written. Nothing can be read, and nothing taken back. */
@@ -56,8 +58,8 @@ export class DownloadedArchive implements BackupStore {
 }
 
 interface Content {
-readonly bytes: number;
-read(start: number, end: number): AsyncIterable<Uint8Array>;
+  readonly bytes: number;
+  read(start: number, end: number): AsyncIterable<Uint8Array>;
 }
 
 /** Of two entries with one name the later counts. Folders above that of a backup, and files of other names, are passed over. */

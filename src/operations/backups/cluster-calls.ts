@@ -6,7 +6,7 @@ import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { META_GROUP, type GroupId } from '../../base/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
 import { callControl, type AdminClient } from '../cluster.js';
-import { TargetError } from './manifest.js';
+import { TargetError } from './errors.js';
 
 /** For one call: a node that has stopped must not use up all the time. */
 const CALL_MS_MAX = 10_000;

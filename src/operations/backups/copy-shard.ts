@@ -8,8 +8,9 @@ import type { Pace } from '../progress.js';
 import { asChunks } from './chunk-reader.js';
 import type { ClusterCalls } from './cluster-calls.js';
 import type { BackupKey } from './encryption.js';
+import { decoding } from './errors.js';
 import { bytesOf, type ShardBackup } from './manifest.js';
-import { ChangedKeys, decoding, snapshotChunks } from './shard-content.js';
+import { ChangedKeys, snapshotChunks } from './shard-content.js';
 import type { Target } from './target.js';
 
 /** A restore holds all changes of a shard in memory, and reads a file for each backup since the checkpoint. */

@@ -11,7 +11,7 @@
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, scryptSync } from 'node:crypto';
 
 import { ChunkReader } from './chunk-reader.js';
-import { damaged } from './manifest.js';
+import { damaged } from './errors.js';
 
 export const CIPHER = 'aes-256-gcm';
 const KEY_BYTES = 32;

@@ -2,10 +2,10 @@
  * The manifest of a backup: JSON that names every file that a restore needs. A backup exists once its manifest does. In every format
  * the last field is the CRC of the bytes before it, so damage is not taken for another format.
  */
-import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { SLOT_COUNT } from '../../base/index.js';
 import type { Crc32 } from '../../ports/index.js';
 import { CIPHER, type BackupKey } from './encryption.js';
+import { damaged, ofNewerProgram, ofOlderFormat } from './errors.js';
 
 export const MANIFEST_FORMAT = 2;
 
@@ -155,47 +155,4 @@ function isWellFormed(manifest: Manifest): boolean {
     if (error instanceof TypeError) return false; // a list or an object is missing
     throw error;
   }
-}
-
-/** Failures of a backup's files and of its target. Unlike failures of the cluster, these are not worth another attempt. */
-export class TargetError extends QuorateError {
-  constructor(code: ErrorReason, message: string, next: string) {
-    super(code, message, { next });
-  }
-}
-
-const USE_ANOTHER = 'use another backup: quorate backup list shows them, and --backup ID chooses one';
-
-/** `what` continues the name of the file, as in "is missing". */
-export function damaged(file: string, what: string): TargetError {
-  return new TargetError('BAD_BACKUP', `${file} ${what}`, USE_ANOTHER);
-}
-
-export function ofNewerProgram(file: string, what: string): TargetError {
-  const next = 'use the version of quorate that made the backup, or a newer one';
-  return new TargetError('UNSUPPORTED_VERSION', `${file} ${what}`, next);
-}
-
-function ofOlderFormat(file: string, found: number, known: number): TargetError {
-  const what = `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed`;
-  const next =
-    'restore the backup with the old build and run `quorate export` there, then run `quorate import` with this build';
-  return new TargetError('UNSUPPORTED_VERSION', what, next);
-}
-
-/** `doing`: such as `writing FILE`. An error that comes from the cluster or from a check stays as it is. */
-export function asTargetError(error: unknown, doing: string, target: string): QuorateError {
-  if (QuorateError.is(error)) return error;
-  const { code = '', name, message } = error as NodeJS.ErrnoException;
-  const what = `${doing} in ${target} failed: ${message || code || name}`;
-  if (/ENOSPC|EDQUOT|QuotaExceeded|StorageFull/.test(`${code} ${name}`))
-    return new TargetError(
-      'DISK_FULL',
-      what,
-      'the target is full: make room, or keep fewer backups (--keep)',
-    );
-  const next = target.startsWith('s3://')
-    ? 'check the bucket, and AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL (docs/backups.md)'
-    : 'check the folder, and that this user may read and write there';
-  return new TargetError('UNAVAILABLE', what, next);
 }

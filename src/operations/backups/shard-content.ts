@@ -1,11 +1,22 @@
 /** Reads the keys of one shard from its files: those of the checkpoint, as far as no later change replaces them, and then the changes. */
-import { QuorateError } from '../../base/errors/index.js';
-import { UnknownSnapshotFormat, UnknownVersionError } from '../../base/index.js';
-import { decodeCheckpointHeader, decodeFrameOrFooter, HEADER_SECTION_BYTES_MAX, isFooter, isFrameWhole, KeyRecordKind, KeyRecordReader, readSectionHead, SECTION_HEAD_BYTES, UnknownCheckpointVersion, type KeyView, type ValueView } from '../../codec/index.js';
+import {
+  decodeCheckpointHeader,
+  decodeFrameOrFooter,
+  HEADER_SECTION_BYTES_MAX,
+  isFooter,
+  isFrameWhole,
+  KeyRecordKind,
+  KeyRecordReader,
+  readSectionHead,
+  SECTION_HEAD_BYTES,
+  type KeyView,
+  type ValueView,
+} from '../../codec/index.js';
 import { SnapshotReader } from '../../kv/index.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';
-import { damaged, ofNewerProgram, type BackupFile, type ShardBackup } from './manifest.js';
+import { asDamage, damaged, decoding } from './errors.js';
+import type { BackupFile, ShardBackup } from './manifest.js';
 import type { BackupAdapters, Target } from './target.js';
 
 export interface KeyVisitor {
@@ -102,23 +113,4 @@ export async function* snapshotChunks(
   } finally {
     await input.close();
   }
-}
-
-export function decoding<T>(name: string, decode: () => T): T {
-  try {
-    return decode();
-  } catch (error) {
-    throw asDamage(name, error);
-  }
-}
-
-function asDamage(name: string, error: unknown): QuorateError {
-  if (QuorateError.is(error)) return error;
-  const { message } = error as Error;
-  const isNewer = [UnknownCheckpointVersion, UnknownSnapshotFormat, UnknownVersionError].some(
-    (kind) => error instanceof kind,
-  );
-  return isNewer
-    ? ofNewerProgram(name, `can't be read: ${message}`)
-    : damaged(name, `is damaged: ${message}`);
 }

@@ -4,8 +4,17 @@ import { KNOWN_VERSIONS } from '../../base/index.js';
 import { META_BACKUP, type Compressor, type Crc32, type MetaBackup } from '../../ports/index.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
 import { BackupKey } from './encryption.js';
-import { asTargetError, backupIdOf, damaged, decodeManifest, encodeManifest, isSignedBy, manifestName, namesIn, ofNewerProgram, TargetError, type BackupFile, type Manifest } from './manifest.js';
-import { decoding } from './shard-content.js';
+import { asTargetError, damaged, decoding, ofNewerProgram, TargetError } from './errors.js';
+import {
+  backupIdOf,
+  decodeManifest,
+  encodeManifest,
+  isSignedBy,
+  manifestName,
+  namesIn,
+  type BackupFile,
+  type Manifest,
+} from './manifest.js';
 
 /** That of 16,384 shards with all their files is smaller. */
 const MANIFEST_BYTES_MAX = 64 * 1024 * 1024;

@@ -6,7 +6,15 @@ import { QuorateError } from '../../base/errors/index.js';
 import { BulkClient } from '../../client/index.js';
 import type { ReadOnlySetting } from '../../settings/index.js';
 import { usageError, withCache, type AdminClient } from '../cluster.js';
-import { becomeWriter, copyNoteOf, drawWriter, makeWritable, readOnlyOf, setCopiedUpTo, setCopyNote } from './read-only.js';
+import {
+  becomeWriter,
+  copyNoteOf,
+  drawWriter,
+  makeWritable,
+  readOnlyOf,
+  setCopiedUpTo,
+  setCopyNote,
+} from './read-only.js';
 import type { Tally } from './tally.js';
 import { DATABASES, KeySample, Target, type DatabaseChoice } from './target.js';
 
@@ -33,9 +41,12 @@ export interface CopyOptions {
   readonly toDatabase?: number;
 }
 
-export function claimOptionsOf(
-  { merge, replace, toDatabase, database: from }: CopyOptions
-): Omit<ClaimOptions, 'reason'> {
+export function claimOptionsOf({
+  merge,
+  replace,
+  toDatabase,
+  database: from,
+}: CopyOptions): Omit<ClaimOptions, 'reason'> {
   if (merge === true && replace === true) throw usageError('--merge and --replace exclude each other');
   if (from === undefined && toDatabase !== undefined) throw usageError('--to-database needs --database');
   const choice: DatabaseChoice | null = from === undefined ? null : { from, to: toDatabase ?? from };
@@ -103,7 +114,9 @@ export class Claim {
       throw new QuorateError('REFUSED', 'the cluster has keys', {
         next: `nothing was changed; ${options.advice}`,
       });
-    await admin.ports.confirm?.(`Cluster ${this.bulk.clusterId} will lose all keys that the source does not have`);
+    await admin.ports.confirm?.(
+      `Cluster ${this.bulk.clusterId} will lose all keys that the source does not have`,
+    );
   }
 
   /** A supervisor may restart a follower after the promotion, with --replace and on any machine. */
@@ -222,7 +235,7 @@ export class Promoted extends QuorateError {
 /** Gives a command that copies data a client for batches, and the addresses of all nodes, since it may outlive any of them. */
 export async function withBulk<T>(admin: AdminClient, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
   const { nodes } = await admin.call('cluster', { forwarded: false });
-  
+
   admin.addAddresses(nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc));
   return withCache(admin, (cache) => work(new BulkClient(cache)));
 }

@@ -44,7 +44,11 @@ export async function becomeWriter(
 }
 
 /** Resolves when no shard applies a write of the former writer any more. Rejects as `becomeWriter` does. */
-export async function makeWritable(admin: AdminClient, bulk: BulkClient, seen: ReadOnlySetting): Promise<void> {
+export async function makeWritable(
+  admin: AdminClient,
+  bulk: BulkClient,
+  seen: ReadOnlySetting,
+): Promise<void> {
   await replace(admin, seen, null);
   while (seen.writer !== 0 && (await bulk.shardsOfWriter(seen.writer)).length > 0)
     await admin.ports.sleep(POLL_MS);

@@ -135,8 +135,6 @@ export class Tally {
     );
     return this.isComplete ? null : [...this.doubts.values(), ...skipped].join('; ');
   }
-
-  
 }
 
 function shownNameOf(key: Uint8Array): string {

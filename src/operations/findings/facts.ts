@@ -3,7 +3,14 @@ import { QuorateError, type NodeId } from '../../base/index.js';
 import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
 import type { AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
-import { addressProblemsOf, membersKnownTo, membersOf, parseStatus, secretProblemsOf, type Member } from '../node-status.js';
+import {
+  addressProblemsOf,
+  membersKnownTo,
+  membersOf,
+  parseStatus,
+  secretProblemsOf,
+  type Member,
+} from '../node-status.js';
 
 export interface NodeFacts {
   readonly id: NodeId;

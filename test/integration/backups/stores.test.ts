@@ -10,7 +10,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { openStore } from '../../../src/adapters/disk/backup/index.js';
 import { asChunks, joinChunks } from '../../../src/operations/backups/chunk-reader.js';
-import { asTargetError } from '../../../src/operations/backups/manifest.js';
+import { asTargetError } from '../../../src/operations/backups/errors.js';
 import type { BackupStore } from '../../../src/operations/backups/target.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {

@@ -136,9 +136,9 @@ it('a support bundle has all nodes, and without a majority what is left', async 
     expect((await quorate(`support-bundle --timeout ${timeout} --out ${file}`)).code).toBe(0);
     expect(statSync(sandbox.path(file)).mode & 0o777).toBe(0o600);
     const files = new Map<string, string>();
-for await (const entry of extract().end(gunzipSync(readFileSync(sandbox.path(file)))))
-  files.set(entry.header.name.replace(/^[^/]*\//, ''), await text(entry));
-return files;
+    for await (const entry of extract().end(gunzipSync(readFileSync(sandbox.path(file)))))
+      files.set(entry.header.name.replace(/^[^/]*\//, ''), await text(entry));
+    return files;
   };
   const whole = await bundle('whole.tgz', '90s');
   expect([...whole.keys()]).toEqual(

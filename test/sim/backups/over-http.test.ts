@@ -19,9 +19,16 @@ const BLOCK_BYTES = 512;
 
 /** Reads the headers without the library that wrote them. */
 function namesIn(archive: Uint8Array): string[] {
-  const text = (start: number, length: number): string => Buffer.from(archive.subarray(start, start + length)).toString().split('\0')[0] ?? '';
+  const text = (start: number, length: number): string =>
+    Buffer.from(archive.subarray(start, start + length))
+      .toString()
+      .split('\0')[0] ?? '';
   const names: string[] = [];
-  for (let at = 0; text(at, 100) !== ''; at += BLOCK_BYTES * (1 + Math.ceil(parseInt(text(at + 124, 12), 8) / BLOCK_BYTES)))
+  for (
+    let at = 0;
+    text(at, 100) !== '';
+    at += BLOCK_BYTES * (1 + Math.ceil(parseInt(text(at + 124, 12), 8) / BLOCK_BYTES))
+  )
     names.push(text(at, 100).replace(/.*\//, ''));
   return names;
 }
@@ -110,12 +117,12 @@ test('G10 H6 nothing is restored from a body that is cut off, damaged, no archiv
   const manifestAt = Buffer.from(archive).lastIndexOf('{\n  "format"') - BLOCK_BYTES;
   const flipped = (at: number): Uint8Array => archive.map((byte, i) => (i === at ? byte ^ 1 : byte));
   const huge = await headerOf({ name: '2026-01-01T00-00-00.000Z/meta', size: 2 ** 40 });
-const extended = await headerOf({ name: 'PaxHeader', type: 'pax-header', size: 2 ** 30 });
+  const extended = await headerOf({ name: 'PaxHeader', type: 'pax-header', size: 2 ** 30 });
   const bodies: [Uint8Array, RegExp][] = [
     [new Uint8Array(0), /there is no backup in the archive/],
     [Buffer.from('/etc/passwd'), /no tar archive/],
     [huge, /is cut off/],
-[Buffer.concat([extended, archive]), /no tar archive/],
+    [Buffer.concat([extended, archive]), /no tar archive/],
     [archive.subarray(0, 500_000), /is cut off/],
     [archive.subarray(0, manifestAt), /has no manifest/],
     [flipped(manifestAt + 5), /damaged or cut off at byte/],

@@ -49,11 +49,10 @@ class Outside {
   /** Calls between nodes. */
   readonly calls: { readonly address: string; readonly method: string; readonly request: object }[] = [];
   openFiles = 0;
-/** Simulated time must not pass while a node loads the code of a job. */
-loading = Promise.resolve();
+  /** Simulated time must not pass while a node loads the code of a job. */
+  loading = Promise.resolve();
 
   readonly createNode: CreateSimNode = (ports, settings) => {
-    
     const http: HttpListeners = {
       listen: (address, handle, done) => {
         this.handlers.set(address, handle);
@@ -61,7 +60,7 @@ loading = Promise.resolve();
       },
       readConsoleFile: (name, done) => ports.http.readConsoleFile(name, done),
     };
-    
+
     return createNode(
       {
         ...ports,
@@ -73,10 +72,10 @@ loading = Promise.resolve();
           },
         },
         loadJobAdapters: () => {
-this.loading = vi.dynamicImportSettled();
-const openScratchFile = () => Promise.resolve(this.openFile());
-return Promise.resolve({ ...backupAdapters, compressor: plainCompressor, openScratchFile });
-},
+          this.loading = vi.dynamicImportSettled();
+          const openScratchFile = () => Promise.resolve(this.openFile());
+          return Promise.resolve({ ...backupAdapters, compressor: plainCompressor, openScratchFile });
+        },
       },
       settings,
     );
@@ -163,7 +162,7 @@ export class HttpWorld extends DoctorWorld {
     while (!isDone()) {
       if (!this.loop.step(endMs)) throw new Error(`not done within ${REQUEST_MS_MAX} ms`);
       await new Promise((resolve) => void setImmediate(resolve));
-await this.nodesOutside.loading;
+      await this.nodesOutside.loading;
     }
   }
 

@@ -72,13 +72,17 @@ export function createTarWriter(send: (bytes: Uint8Array) => Promise<void>): Tar
  * Parses the entry at the start of `head`; null if there is no valid header. `offset` is where its content begins. Since the
  * library sees only these bytes, a forged extended header can't make it buffer a whole upload.
  */
-export function readTarEntry(head: Uint8Array): Promise<{ name: string; offset: number; bytes: number; isFile: boolean } | null> {
+export function readTarEntry(
+  head: Uint8Array,
+): Promise<{ name: string; offset: number; bytes: number; isFile: boolean } | null> {
   return new Promise((resolve) => {
     const reader = extract({ allowUnknownFormat: true });
     reader.on('error', () => undefined).on('close', () => resolve(null));
     reader.on('entry', ({ name, size: bytes = 0, type }, content) => {
       const offset = (content as unknown as { offset: number }).offset + BLOCK_BYTES;
-      resolve(Number.isSafeInteger(bytes) && bytes >= 0 ? { name, offset, bytes, isFile: type === 'file' } : null);
+      resolve(
+        Number.isSafeInteger(bytes) && bytes >= 0 ? { name, offset, bytes, isFile: type === 'file' } : null,
+      );
       content.on('error', () => undefined);
       reader.destroy();
     });

@@ -190,7 +190,7 @@ interface Examination {
 export class RecentFindings {
   private readonly byRights = new WeakMap<Permissions, Examination>();
 
-constructor(private readonly findingsOf = examineLazily) {}
+  constructor(private readonly findingsOf = examineLazily) {}
 
   async read(caller: Caller): Promise<object> {
     const {
@@ -204,7 +204,9 @@ constructor(private readonly findingsOf = examineLazily) {}
     const shared = recent !== undefined && clock.monoMs() < recent.untilMs ? await recent.shared : null;
     if (shared !== null) return shared;
     let isRefused = false;
-    const own = this.findingsOf(sourcesFor(caller, () => (isRefused = true))).then((findings) => ({ findings }));
+    const own = this.findingsOf(sourcesFor(caller, () => (isRefused = true))).then((findings) => ({
+      findings,
+    }));
     const examination = {
       untilMs: Infinity,
       shared: own
@@ -221,8 +223,8 @@ constructor(private readonly findingsOf = examineLazily) {}
 
 /** `onRefused`: a call has failed because the caller has left or used up its quota, so the findings may be wrong. */
 function sourcesFor({ deps, session }: Caller, onRefused: () => void): FactSources {
-const { timers } = deps;
-return {
+  const { timers } = deps;
+  return {
     call: (method, request) =>
       callControl(timers, session.control(0), method, request).catch((error: unknown) => {
         if (QuorateError.is(error) && ['UNAUTHENTICATED', 'QUOTA_EXCEEDED'].includes(error.code)) onRefused();

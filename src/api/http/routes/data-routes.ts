@@ -10,7 +10,18 @@ import type { DATA_JOBS } from '../data-jobs.js';
 import { JobRunner, type JobKind } from '../jobs.js';
 import { callControl } from '../node-calls.js';
 import { jsonResponse } from '../responses.js';
-import { binary, FILE_TYPES, flag, integer, list, nullable, object, oneOf, text, type Route } from '../route.js';
+import {
+  binary,
+  FILE_TYPES,
+  flag,
+  integer,
+  list,
+  nullable,
+  object,
+  oneOf,
+  text,
+  type Route,
+} from '../route.js';
 import { ADMIN_PATH } from './admin-routes.js';
 
 const ONE_AT_A_TIME =
@@ -84,7 +95,12 @@ const LAST_BACKUP_ROUTE: Route = {
 export function dataRoutes(): Route[] {
   const runner = new JobRunner();
   const routeOf = (
-    { name, rights, movesData = true, file = null }: Pick<JobKind, 'rights'> & Partial<JobKind> & { readonly name: keyof typeof DATA_JOBS },
+    {
+      name,
+      rights,
+      movesData = true,
+      file = null,
+    }: Pick<JobKind, 'rights'> & Partial<JobKind> & { readonly name: keyof typeof DATA_JOBS },
     route: Omit<Route, 'id' | 'tag' | 'serve'> & Partial<Pick<Route, 'tag'>>,
   ): Route => {
     const needs = `It needs the rights ${rights.map((act) => `+${act.name}`).join(', ')}, and those of all that it does.`;
@@ -93,10 +109,14 @@ export function dataRoutes(): Route[] {
       ...route,
       id: name,
       description: [route.description, needs, ...(movesData ? [ONE_AT_A_TIME] : [])].join(' '),
-      serve: (call) => runner.run(call, { name, rights, movesData, file }, async (job) => {
- const [jobs, adapters] = await Promise.all([import('../data-jobs.js'), must(call.deps.loadJobAdapters, 'the runner checks it')()]);
- return jobs.DATA_JOBS[name](job, { ...call.query, ...call.body } as never, adapters);
-}),
+      serve: (call) =>
+        runner.run(call, { name, rights, movesData, file }, async (job) => {
+          const [jobs, adapters] = await Promise.all([
+            import('../data-jobs.js'),
+            must(call.deps.loadJobAdapters, 'the runner checks it')(),
+          ]);
+          return jobs.DATA_JOBS[name](job, { ...call.query, ...call.body } as never, adapters);
+        }),
     };
   };
   return [

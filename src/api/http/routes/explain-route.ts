@@ -61,7 +61,8 @@ export const EXPLAIN_ROUTE: Route = {
     const { deps, session, key } = call;
     requireMember(deps);
     const { explain } = await import('../data-jobs.js');
-    const lacking = (act: Act): string | null => (session.login.principal.permissions.allows(act) ? null : act.name);
+    const lacking = (act: Act): string | null =>
+      session.login.principal.permissions.allows(act) ? null : act.name;
     const lacks = { rules: lacking(ACTS.readSettings), trace: lacking(ACTS.traceKey) };
     const job = new HttpJob(call, deps.logger, null);
     const explaining = explain(job, { key, withEntry: false, nodes: deps.members(), lacks });
@@ -69,7 +70,18 @@ export const EXPLAIN_ROUTE: Route = {
   },
 };
 
-function responseOf({ slot, shard, leader, replicas, version, bytes, ttlMs, gone, rules, notes }: Explanation): object {
+function responseOf({
+  slot,
+  shard,
+  leader,
+  replicas,
+  version,
+  bytes,
+  ttlMs,
+  gone,
+  rules,
+  notes,
+}: Explanation): object {
   return {
     slot,
     shard,

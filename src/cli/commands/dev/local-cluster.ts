@@ -18,9 +18,34 @@ import type { StatusResponse } from '../../../ports/index.js';
 import { PORTS_PER_PROCESS, PROCESS_PORTS_OFFSET, PROCESSES_MAX } from '../../../settings/index.js';
 import type { CliDeps } from '../../runtime/cli-deps.js';
 import { EXIT } from '../../runtime/exit-codes.js';
-import { commandLine, findServers, NodeProcess, restartCommand, signalServers, stopServers } from './children.js';
-import { findRunning, forgetRunning, hasNodeData, inspectFolder, prepareFolder, wipeFolder, writeRunning } from './data-folder.js';
-import { checkPorts, decideShape, DEV_HOST, DEV_LISTENERS, planNodes, type ClusterShape, type DevOptions, type PlannedNode, type Refusal } from './plan.js';
+import {
+  commandLine,
+  findServers,
+  NodeProcess,
+  restartCommand,
+  signalServers,
+  stopServers,
+} from './children.js';
+import {
+  findRunning,
+  forgetRunning,
+  hasNodeData,
+  inspectFolder,
+  prepareFolder,
+  wipeFolder,
+  writeRunning,
+} from './data-folder.js';
+import {
+  checkPorts,
+  decideShape,
+  DEV_HOST,
+  DEV_LISTENERS,
+  planNodes,
+  type ClusterShape,
+  type DevOptions,
+  type PlannedNode,
+  type Refusal,
+} from './plan.js';
 
 const POLL_MS = 100;
 const STATUS_DEADLINE_MS = 2_000;

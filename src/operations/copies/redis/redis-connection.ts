@@ -19,9 +19,9 @@ export type Reply = Buffer | string | number | null | ErrorReply | readonly Repl
 export type RedisCommand = readonly (string | Uint8Array)[];
 
 export interface ConnectionSettings {
-readonly login: LoginOptions;
-/** Null: nothing is encrypted. */
-readonly tls: tls.ConnectionOptions | null;
+  readonly login: LoginOptions;
+  /** Null: nothing is encrypted. */
+  readonly tls: tls.ConnectionOptions | null;
   /** How long the server may be silent while a reply is due. */
   readonly timeoutMs: number;
 }

@@ -19,9 +19,9 @@ const ADDRESS_LENGTH_MAX = 120;
 export type Method = 'auto' | 'psync' | 'scan';
 
 export interface RedisServer extends Omit<ConnectionSettings, 'timeoutMs'> {
-/** HOST:PORT. */
-readonly address: string;
-readonly method: Method;
+  /** HOST:PORT. */
+  readonly address: string;
+  readonly method: Method;
 }
 
 export interface RedisSourceOptions extends RedisServer, ConnectionSettings {
