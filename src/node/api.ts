@@ -1,5 +1,5 @@
 /** The interface of a node: what it is created from, and what its owner can ask of it. */
-import type { ExamineCluster, HttpApiDeps } from '../api/index.js';
+import type { JobAdapters } from '../api/index.js';
 import type {
   Fatal,
   GroupId,
@@ -75,10 +75,9 @@ export interface NodePorts {
   readonly passwords: PasswordHasher;
   readonly auditFiles: AuditFiles;
   readonly readProcess: ReadProcess;
-  /** The judgement of `quorate doctor`, for the HTTP API. Only a server has it. */
-  readonly examineCluster?: ExamineCluster;
+
   /** Backups, restores, exports and imports for the HTTP API. Only a server has them. */
-  readonly loadDataJobs?: NonNullable<HttpApiDeps['loadDataJobs']>;
+  readonly loadJobAdapters?: () => Promise<JobAdapters>;
   /** With `--processes`: whether another process of the server has not been ready yet. */
   readonly isServerStarting?: () => boolean;
   /** Only a server has it. */

@@ -36,9 +36,9 @@ import {
   systemClock,
   systemTimers,
 } from '../adapters/index.js';
-import type { DataJobs } from '../api/index.js';
+import type { JobAdapters } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
-import { examineCluster, loadDataJobs, type ServerRequest } from '../cli/index.js';
+import type { ServerRequest } from '../cli/index.js';
 import { createNode, OTHER_PROCESSES_START, recoverMeta, type MetaRecovery } from '../node/index.js';
 import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
 import {
@@ -222,7 +222,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     renderMetrics: createPromRenderer(metrics),
     tls,
   });
-  const ofServer = { examineCluster, diagnostics, loadDataJobs: () => dataJobsOf(settings) };
+  const ofServer = { diagnostics, loadJobAdapters: () => jobAdaptersOf(settings) };
   const isServerStarting = (): boolean => supervised?.channel.isServerStarting ?? false;
   const node = createNode({ ...ports, ...ofServer, isServerStarting }, settings, {
     onClusterLost,
@@ -267,21 +267,10 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   };
 }
 
-async function dataJobsOf({ storage, data }: NodeSettings): Promise<DataJobs> {
-  const [{ ScratchFile, packArchive }, { valueFormats }] = await Promise.all([
-    import('../adapters/disk/backup/index.js'),
-    import('../adapters/sdk/index.js'),
-  ]);
-  return loadDataJobs({
-    clock: systemClock,
-    timers: systemTimers,
-    entropy: createSystemEntropy(),
-    formats: valueFormats,
-    crc32,
-    compressor: lz4Compressor,
-    packArchive,
-    openScratchFile: storage === 'disk' ? () => ScratchFile.open(`${data}/upload.tmp`) : null,
-  });
+async function jobAdaptersOf({ storage, data }: NodeSettings): Promise<JobAdapters> {
+  const adapters = await import('../adapters/disk/backup/index.js');
+  const openScratchFile = storage === 'disk' ? () => adapters.ScratchFile.open(`${data}/upload.tmp`) : null;
+  return { ...adapters, openScratchFile };
 }
 
 /** `quorate recover-meta`, on the data directory of a node that does not run. */

@@ -1,0 +1,114 @@
+/** Collects the facts that the doctor judges: the coordinator's answer, and every node's status and metrics. */
+import { QuorateError, type NodeId } from '../../base/index.js';
+import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
+import type { AdminClient } from '../cluster.js';
+import { MetricsPage } from '../metrics-page.js';
+import {
+  addressProblemsOf,
+  membersKnownTo,
+  membersOf,
+  parseStatus,
+  secretProblemsOf,
+  type Member,
+} from '../node-status.js';
+
+export interface NodeFacts {
+  readonly id: NodeId;
+  /** Address of its gRPC listener. */
+  readonly address: string;
+  /** Null when the node does not answer the machine on which the command runs. */
+  readonly status: StatusResponse | null;
+  readonly metrics: MetricsPage | null;
+}
+
+export interface Facts {
+  readonly clusterId: string;
+  /** Null when there is no coordinator. */
+  readonly cluster: ClusterResponse | null;
+  /** Members of the cluster. */
+  readonly nodes: readonly NodeFacts[];
+  /** Settings of the cluster by name; none without a coordinator. */
+  readonly settings: ReadonlyMap<string, string>;
+  /** None from a node of an older build. */
+  readonly advice: readonly Advice[];
+}
+
+/** Where the facts come from: the command line asks over the network, and a node asks for a client of its HTTP API. */
+export interface FactSources extends Pick<AdminClient, 'call'> {
+  statusOf(member: Member): Promise<StatusResponse>;
+  /** Resolves to null if the node does not answer. */
+  metricsPageOf(member: Member): Promise<string | null>;
+}
+
+export async function collectFacts(sources: FactSources): Promise<Facts> {
+  const asked = await sources.call('status', {});
+  if (asked.clusterId === '') {
+    const problems = [...addressProblemsOf(asked), ...secretProblemsOf(asked)].map(
+      (problem) => `; ${problem}`,
+    );
+    throw new QuorateError('NOT_INITIALISED', `the node belongs to no cluster yet${problems.join('')}`);
+  }
+  const cluster = await orNull(sources.call('cluster', { forwarded: false }));
+  const config = cluster && (await orNull(sources.call('config', { action: 'list', name: '', value: '' })));
+  const members = cluster === null ? membersKnownTo(asked) : membersOf(cluster);
+  const [nodes, advised] = await Promise.all([
+    Promise.all(members.map((member) => askNode(sources, member))),
+    orNull(sources.call('advice', {})),
+  ]);
+  return {
+    clusterId: asked.clusterId,
+    cluster,
+    nodes,
+    advice: advised?.advice ?? [],
+    settings: new Map(config?.settings.map(({ name, value }) => [name, value])),
+  };
+}
+
+async function askNode(sources: FactSources, member: Member): Promise<NodeFacts> {
+  const { id, grpc } = member;
+  const [status, page] = await Promise.all([orNull(sources.statusOf(member)), sources.metricsPageOf(member)]);
+  return { id, address: grpc, status, metrics: page === null ? null : new MetricsPage(page) };
+}
+
+async function orNull<T>(answer: Promise<T>): Promise<T | null> {
+  try {
+    return await answer;
+  } catch (error) {
+    if (QuorateError.is(error)) return null;
+    throw error;
+  }
+}
+
+export interface ReportedReplica {
+  readonly group: number;
+  readonly replica: number;
+  readonly lastIndex: number;
+  readonly applied: number;
+  readonly suspect: string | null;
+  readonly halt?: { readonly index: number; readonly position: number };
+  readonly configuration: {
+    readonly voters: readonly number[];
+    readonly homes: readonly { readonly replica: number; readonly node: number }[];
+  };
+}
+
+export function replicasOn({ status }: NodeFacts): readonly ReportedReplica[] {
+  if (status === null) return [];
+  return (parseStatus(status) as { replicas?: ReportedReplica[] }).replicas ?? [];
+}
+
+/** Groups that the node can't serve; null: unknown. */
+export function unservedBy({ status }: NodeFacts): readonly number[] | null {
+  if (status === null) return null;
+  return (parseStatus(status) as { unserved?: number[] }).unserved ?? null;
+}
+
+/** Whether the answer came from the node itself, and not from another node at its address. */
+export function isItself({ id, status }: NodeFacts, clusterId: string): boolean {
+  return status !== null && status.clusterId === clusterId && status.nodeId === id;
+}
+
+/** `node 2, 3` */
+export function nodesText(ids: readonly NodeId[]): string {
+  return `node ${[...ids].sort((a, b) => a - b).join(', ')}`;
+}
