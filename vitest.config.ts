@@ -1,21 +1,30 @@
 /**
- * Groups, one after the other, since they want the machine in different ways: quick tests on both cores, the simulator
- * on both, then real processes, two files at a time, and last the libraries that use Redis. A path on the command line
- * picks files from all of them.
+ * Four projects that run one after the other, two files at a time: quick tests, the simulator, real processes, and the libraries
+ * that use Redis. A path on the command line picks files from all of them. scripts/test.mjs overlaps the simulator with the others.
  */
+import v8 from 'node:v8';
 import { defineConfig } from 'vitest/config';
 
 import { bundledTests } from './test/support/runner/bundled-tests.js';
 import { LIBRARY_TESTS } from './test/support/runner/library-tests.js';
 import { SummaryReporter } from './test/support/runner/reporter.js';
-import { LEFT_OUT } from './test/support/runner/short-run.js';
+import { INTEGRATION_TESTS, IS_SHORT, SIM_TESTS } from './test/support/runner/run-length.js';
+import { SlowFirstSequencer } from './test/support/runner/sequencer.js';
 
 /** For tests that only compute: how long that takes says more of the machine's other work than of ours. */
-const COMPUTING_MS_MAX = 600_000;
+const COMPUTING_MS_MAX = 1_200_000;
+
+// For the worker threads, not for the processes that tests start. Tests run a lot of code a few times, so cheap compilation pays
+// more than the fastest code, and they produce a lot of short-lived garbage.
+v8.setFlagsFromString(
+  '--always-sparkplug --max-inlined-bytecode-size-cumulative=200 --interrupt-budget=500000',
+);
+v8.setFlagsFromString('--max-semi-space-size=64');
 
 export default defineConfig({
   test: {
     reporters: [new SummaryReporter()],
+    sequence: { sequencer: SlowFirstSequencer },
     projects: [
       {
         plugins: [bundledTests()],
@@ -37,12 +46,13 @@ export default defineConfig({
         plugins: [bundledTests()],
         test: {
           name: 'sim',
-          include: ['test/sim/**/*.test.ts'],
-          exclude: [...LEFT_OUT],
+          include: SIM_TESTS,
           pool: 'threads',
           isolate: false,
-          maxWorkers: 2,
+          // Each worker spends many seconds on optimizing the same code.
+          maxWorkers: IS_SHORT ? 1 : 2,
           testTimeout: COMPUTING_MS_MAX,
+          hookTimeout: COMPUTING_MS_MAX,
           sequence: { groupOrder: 1 },
         },
       },
@@ -50,8 +60,7 @@ export default defineConfig({
         plugins: [bundledTests()],
         test: {
           name: 'integration',
-          include: ['test/integration/**/*.test.ts'],
-          exclude: [...LEFT_OUT],
+          include: INTEGRATION_TESTS,
           globalSetup: ['test/support/runner/build-first.ts'],
           pool: 'forks',
           maxWorkers: 2,
@@ -65,7 +74,6 @@ export default defineConfig({
         test: {
           name: 'libraries',
           include: [...LIBRARY_TESTS],
-          exclude: [...LEFT_OUT],
           globalSetup: ['test/support/runner/build-first.ts', 'test/libraries/cluster.ts'],
           pool: 'forks',
           maxWorkers: 2,

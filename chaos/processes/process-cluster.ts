@@ -10,7 +10,8 @@ import path from 'node:path';
 import { freePorts } from './own-ports.js';
 
 export const PROGRAM = path.resolve('dist/bin/quorate.js');
-const STATUS_POLL_MS = 50;
+const POLL_MS_MIN = 50;
+const POLL_MS_MAX = 1_000;
 /** Until something counts as hanging. Long: the machine may be busy with other things. */
 const PATIENCE_MS = 90_000;
 const WAIT = `${PATIENCE_MS / 1000}s`;
@@ -286,10 +287,15 @@ export async function until(
   what: string,
   timeoutMs = PATIENCE_MS,
 ): Promise<void> {
-  const endMs = performance.now() + timeoutMs;
-  while (!(await condition())) {
-    if (performance.now() > endMs) throw new Error(`within ${timeoutMs} ms not: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, STATUS_POLL_MS));
+  const beganMs = performance.now();
+  for (;;) {
+    const askedMs = performance.now();
+    if (await condition()) return;
+    const waitedMs = performance.now() - beganMs;
+    if (waitedMs > timeoutMs) throw new Error(`within ${timeoutMs} ms not: ${what}`);
+    // A condition that starts a process would keep a core busy. The longer the wait, the less often such a one is checked.
+    const backoffMs = Math.min(3 * (performance.now() - askedMs), waitedMs / 4, POLL_MS_MAX);
+    await new Promise((resolve) => setTimeout(resolve, Math.max(POLL_MS_MIN, backoffMs)));
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 import { GroupChaos, type GroupProfile } from '../support/loop/group-chaos.js';
-import { seedsToPlay } from '../support/runner/short-run.js';
+import { seedsToPlay } from '../support/runner/run-length.js';
 
 const SEEDS = Number(process.env['GROUP_SEEDS'] ?? seedsToPlay(12));
 

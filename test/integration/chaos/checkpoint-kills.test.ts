@@ -3,8 +3,9 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import { killDuringCheckpoints } from '../../../chaos/processes/checkpoint-kills.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
-const ROUNDS = 5;
+const ROUNDS = seedsToPlay(3, 20);
 
 let sandbox: Sandbox;
 beforeEach(() => {
@@ -16,5 +17,5 @@ it('E50 E51 a node that is killed while it writes checkpoints has everything ack
   const tally = await killDuringCheckpoints(sandbox, ROUNDS);
   expect(tally.rounds).toBe(ROUNDS);
   expect(tally.files, 'checkpoints were there').toBeGreaterThan(0);
-  expect(tally.acknowledged).toBeGreaterThan(1000);
+  expect(tally.acknowledged).toBeGreaterThan(200 * ROUNDS);
 });

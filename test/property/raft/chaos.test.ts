@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { RaftChaos } from '../../support/raft/chaos.js';
 import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
-import { seedsToPlay } from '../../support/runner/short-run.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 const ONLY = process.env['RAFT_SEED'];
 const SEEDS = Number(process.env['RAFT_SEEDS'] ?? seedsToPlay(240));

@@ -10,14 +10,14 @@ import { PlainWorld } from '../worlds/plain-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation } from '../random-runs/run.js';
 import { keysOf, ShardKeys } from '../clients/shard-keys.js';
-import { seedsToPlay } from '../../support/runner/short-run.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import type { Machine } from '../world/cluster.js';
 
 const SHARDS = 2;
 const GROUP = 1;
 const RECOVERY_MS = 60_000;
 /** Seeds of the random runs. */
-const SEEDS = 12;
+const SEEDS = seedsToPlay(4, 12);
 
 function replicaOn(world: PlainWorld, machine: Machine): ReplicaStatus | undefined {
   return world.cluster.status(machine)?.replicas.find(({ group }) => group === GROUP);
@@ -67,7 +67,7 @@ test('E173 a process that is killed, or stopped in order before its machine, los
 });
 
 test('E174 one power loss without fsync loses no acknowledged write, although the leader is away', () => {
-  for (let seed = 1; seed <= 10; seed++) {
+  for (let seed = 1; seed <= seedsToPlay(4, 10); seed++) {
     const world = new PlainWorld(SHARDS, seed, { sync: false });
     const { cluster } = world;
     const leader = world.leaderOf(GROUP);
@@ -90,7 +90,7 @@ test('E174 one power loss without fsync loses no acknowledged write, although th
 
 describe('E175 where all lose power without fsync the cluster comes back with what is left', () => {
   test.for([1, 2, 3, 5])('%i nodes', (nodes) => {
-    for (let seed = 1; seed <= seedsToPlay(SEEDS); seed++) {
+    for (let seed = 1; seed <= SEEDS; seed++) {
       const world = new PlainWorld(SHARDS, seed, { sync: false, nodes });
       const { cluster, loop } = world;
       writeTo(world);
@@ -111,7 +111,7 @@ test(
   'E174 random faults, of which one machine may lose power, lose no acknowledged write',
   { timeout: 600_000 },
   () => {
-    for (let seed = 1; seed <= seedsToPlay(SEEDS); seed++) {
+    for (let seed = 1; seed <= SEEDS; seed++) {
       const { failure } = runSimulation({
         seed,
         steps: 300,

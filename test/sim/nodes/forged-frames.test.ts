@@ -11,7 +11,7 @@ import { makeMessage } from '../../support/raft/builders.js';
 import { FrameForger } from '../worlds/frame-forger.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { PlainWorld } from '../worlds/plain-world.js';
-import { seedsToPlay } from '../../support/runner/short-run.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import type { Machine } from '../world/cluster.js';
 import type { SimPeers } from '../world/network-peers.js';
 

@@ -4,12 +4,13 @@
  * spare, where administrators never rest and every fault kind that hits coordinator, source or target is on.
  */
 import { expect, test } from 'vitest';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation } from './run.js';
 
 const RUN_MS_MAX = 240_000;
-const SEEDS = [4101, 4102, 4103];
+const SEEDS = [4101, 4102, 4103].slice(0, seedsToPlay(1, 3));
 
 const FAULTS: readonly FaultKind[] = [
   'administer',

@@ -1,7 +1,7 @@
 /** The seeds of seeds.txt pass on the real node, and a run is a function of its seed. */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { seedsToPlay } from '../../support/runner/short-run.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation, STEPS_MIN, type RunReport } from './run.js';
 

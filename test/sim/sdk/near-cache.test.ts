@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/base/index.js';
 import type { ClientPorts } from '../../../src/client/index.js';
 import { WATCH_RESPONSE } from '../../../src/codec/cache/index.js';
-import { seedsToPlay } from '../../support/runner/short-run.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 
 describe('a near cache', () => {

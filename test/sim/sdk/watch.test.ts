@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import type { ErrorReason, QuorateError } from '../../../src/base/index.js';
 import type { CacheClient, Watch, WatchEvent } from '../../../src/client/index.js';
-import { seedsToPlay } from '../../support/runner/short-run.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 import { endsOf, GROUP, KEY, move } from '../worlds/witnessed-moves.js';
 

@@ -19,7 +19,7 @@ const FOLDER_PREFIX = path.resolve('dist', '.building-tests-');
 const ownImportMeta: EsbuildPlugin = {
   name: 'own-import-meta',
   setup(bundler) {
-    bundler.onLoad({ filter: /\.ts$/ }, ({ path: filename }) => {
+    bundler.onLoad({ filter: /\.(ts|mjs)$/ }, ({ path: filename }) => {
       const source = readFileSync(filename, 'utf8');
       if (!source.includes('import.meta')) return undefined;
       const meta = { url: pathToFileURL(filename).href, dirname: path.dirname(filename), filename };
