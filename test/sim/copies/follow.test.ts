@@ -8,7 +8,6 @@ import { BulkClient, type CacheClient, type KeyState } from '../../../src/client
 import { stateOf } from '../../support/clients/cluster-keys.js';
 import { FollowingWorld, type SimulatedCommand } from '../worlds/following-world.js';
 
-const RUN = { timeout: 300_000 };
 const YEAR_2100_MS = 4_102_444_800_000;
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-follow-'));
 afterAll(() => rmSync(folder, { recursive: true }));
@@ -49,7 +48,6 @@ function keepWriting(world: FollowingWorld, source: CacheClient): () => Promise<
 
 test.each([1, 2])(
   'I3 I4 the promoted cluster equals its source, although followers and leaders were killed (seed %i)',
-  RUN,
   (seed) => {
     const world = new FollowingWorld(seed);
     return world.play(async (source, target) => {
@@ -95,40 +93,36 @@ test.each([1, 2])(
   },
 );
 
-test(
-  'I3 a follower goes on at its position; behind the window, without its file, or after a flush it also deletes',
-  RUN,
-  () => {
-    const world = new FollowingWorld(3);
-    return world.play(async (source, target) => {
-      await world.write(source, many(1500, 'a', '1'));
-      const versionOfA0 = async (): Promise<unknown> => (await target.getWithMeta('a0'))?.version;
-      const restart = async (changes: readonly KeyState[]): Promise<SimulatedCommand> => {
-        await world.write(source, changes);
-        const follower = follow(world, 'resumed');
-        await untilComplete(world, follower);
-        expect(await world.keysOf(target)).toEqual(await world.keysOf(source));
-        return follower;
-      };
-      (await restart([])).kill();
-      const version = await versionOfA0();
-      (await restart([stateOf('a1', null), stateOf('b', '2', 7)])).kill();
-      expect(await versionOfA0()).toBe(version);
+test('I3 a follower goes on at its position; behind the window, without its file, or after a flush it also deletes', () => {
+  const world = new FollowingWorld(3);
+  return world.play(async (source, target) => {
+    await world.write(source, many(1500, 'a', '1'));
+    const versionOfA0 = async (): Promise<unknown> => (await target.getWithMeta('a0'))?.version;
+    const restart = async (changes: readonly KeyState[]): Promise<SimulatedCommand> => {
+      await world.write(source, changes);
+      const follower = follow(world, 'resumed');
+      await untilComplete(world, follower);
+      expect(await world.keysOf(target)).toEqual(await world.keysOf(source));
+      return follower;
+    };
+    (await restart([])).kill();
+    const version = await versionOfA0();
+    (await restart([stateOf('a1', null), stateOf('b', '2', 7)])).kill();
+    expect(await versionOfA0()).toBe(version);
 
-      const behind = await restart([stateOf('b', null, 7), ...many(1000, 'a', null)]);
-      expect(behind.notes.join()).toContain('copying it anew');
-      behind.kill();
+    const behind = await restart([stateOf('b', null, 7), ...many(1000, 'a', null)]);
+    expect(behind.notes.join()).toContain('copying it anew');
+    behind.kill();
 
-      writeFileSync(path.join(folder, 'resumed'), '{"version":1,"wri');
-      await restart([stateOf('a1400', null)]);
-      await source.clear();
-      await source.set('after', 'flush');
-      await world.until(async () => JSON.stringify(await world.keysOf(target)) === '{"0 after":"flush"}');
-    });
-  },
-);
+    writeFileSync(path.join(folder, 'resumed'), '{"version":1,"wri');
+    await restart([stateOf('a1400', null)]);
+    await source.clear();
+    await source.set('after', 'flush');
+    await world.until(async () => JSON.stringify(await world.keysOf(target)) === '{"0 after":"flush"}');
+  });
+});
 
-test('a cluster with keys is not overwritten unasked, and a second follower ends the first', RUN, () => {
+test('a cluster with keys is not overwritten unasked, and a second follower ends the first', () => {
   const world = new FollowingWorld(4);
   return world.play(async (source, target) => {
     await Promise.all([source.set('theirs', '1'), world.write(target, [stateOf('ours', '1', 9)])]);
@@ -149,7 +143,7 @@ test('a cluster with keys is not overwritten unasked, and a second follower ends
   });
 });
 
-test('I4 without its source a cluster is promoted only by force, and says what it has', RUN, () => {
+test('I4 without its source a cluster is promoted only by force, and says what it has', () => {
   const world = new FollowingWorld(5);
   return world.play(async (source, target) => {
     await source.set('a', '1');
@@ -169,7 +163,7 @@ test('I4 without its source a cluster is promoted only by force, and says what i
   });
 });
 
-test('the cluster remembers that it followed, however it became writable, until that is reset', RUN, () => {
+test('the cluster remembers that it followed, however it became writable, until that is reset', () => {
   const world = new FollowingWorld(7);
   return world.play(async (source, target) => {
     await source.set('a', 'old');
@@ -189,7 +183,7 @@ test('the cluster remembers that it followed, however it became writable, until 
   });
 });
 
-test("a key keeps its time to live when the source's clock is behind", RUN, () => {
+test("a key keeps its time to live when the source's clock is behind", () => {
   const world = new FollowingWorld(8);
   const aheadMs = 1_200_000;
   for (const { clock } of world.target.cluster.machines) clock.wallOffsetMs += aheadMs;
@@ -202,7 +196,7 @@ test("a key keeps its time to live when the source's clock is behind", RUN, () =
   });
 });
 
-test('a value that grows beyond one write, and then beyond one message, is copied whole', RUN, () => {
+test('a value that grows beyond one write, and then beyond one message, is copied whole', () => {
   const world = new FollowingWorld(9);
   const digestOf = async (client: CacheClient): Promise<object> => {
     const [state] = await new BulkClient(client).read(0, [Buffer.from('large')]);
@@ -231,7 +225,7 @@ test('a value that grows beyond one write, and then beyond one message, is copie
   });
 });
 
-test('a node of another cluster at the address of the source is not believed', RUN, () => {
+test('a node of another cluster at the address of the source is not believed', () => {
   const world = new FollowingWorld(6);
   return world.play(async (source) => {
     const bulk = new BulkClient(source);

@@ -8,8 +8,6 @@ import { stateOf } from '../../support/clients/cluster-keys.js';
 import type { RanCommand } from '../../support/clients/command-line.js';
 import { FollowingWorld } from '../worlds/following-world.js';
 
-const RUN = { timeout: 300_000 };
-
 function exportOf(states: readonly KeyState[]): Buffer[] {
   const writer = new ExportWriter();
   return [writer.head('source', 0), writer.lines(states), writer.end()];
@@ -19,26 +17,22 @@ function pipe(world: FollowingWorld, chunks: readonly Buffer[], flags = ''): Pro
   return world.start(`import -${flags}`, { input: () => Readable.from(chunks) }).ended;
 }
 
-test(
-  '--replace deletes nothing if the pipe is empty or unreadable, but does for an empty export',
-  RUN,
-  () => {
-    const world = new FollowingWorld(1);
-    return world.play(async (_source, target) => {
-      await target.set('old', '1');
-      for (const chunks of [[], [Buffer.from('Could not connect\n')]]) {
-        expect((await pipe(world, chunks, ' --replace --yes')).err).toContain('cannot be imported');
-        expect(await world.keysOf(target)).toEqual({ '0 old': '1' });
-      }
-      expect((await pipe(world, exportOf([stateOf('new', '2')]), ' --replace --yes')).code).toBe(0);
-      expect(await world.keysOf(target)).toEqual({ '0 new': '2' });
-      expect((await pipe(world, exportOf([]), ' --replace --yes')).code).toBe(0);
-      expect(await world.keysOf(target)).toEqual({});
-    });
-  },
-);
+test('--replace deletes nothing if the pipe is empty or unreadable, but does for an empty export', () => {
+  const world = new FollowingWorld(1);
+  return world.play(async (_source, target) => {
+    await target.set('old', '1');
+    for (const chunks of [[], [Buffer.from('Could not connect\n')]]) {
+      expect((await pipe(world, chunks, ' --replace --yes')).err).toContain('cannot be imported');
+      expect(await world.keysOf(target)).toEqual({ '0 old': '1' });
+    }
+    expect((await pipe(world, exportOf([stateOf('new', '2')]), ' --replace --yes')).code).toBe(0);
+    expect(await world.keysOf(target)).toEqual({ '0 new': '2' });
+    expect((await pipe(world, exportOf([]), ' --replace --yes')).code).toBe(0);
+    expect(await world.keysOf(target)).toEqual({});
+  });
+});
 
-test('an interrupted import of one database does not let the next one empty the others', RUN, () => {
+test('an interrupted import of one database does not let the next one empty the others', () => {
   const world = new FollowingWorld(2);
   return world.play(async (_source, target) => {
     await target.set('kept', '1');

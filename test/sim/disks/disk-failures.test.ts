@@ -15,7 +15,6 @@ import { SimNetwork } from '../world/network.js';
 
 const SHARDS = 2;
 const STORE = '/data/log';
-const RUN_MS_MAX = 600_000;
 
 class DiskScene {
   readonly loop = new SimLoop();
@@ -178,146 +177,120 @@ class DiskScene {
   }
 }
 
-test(
-  'E58 a damaged newest checkpoint: the older one and the log serve, and the replica is not suspect',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const scene = new DiskScene(58);
-    const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
-    scene.write(150, healthy);
-    scene.converge();
-    const files = scene.checkpoints(hurt, 1);
-    expect(files).toHaveLength(2);
-    scene.cluster.crash(hurt, 'kill');
-    hurt.disk.corruptFile(files[0] as string);
-    scene.recover(hurt);
-    expect(scene.said(hurt, 'checkpoint is broken, falling back')).toHaveLength(1);
-    expect(scene.replica(hurt, 1).suspect).toBeNull();
-    scene.write(60, healthy);
-    scene.converge();
-    scene.readAll(hurt);
-  },
-);
+test('E58 a damaged newest checkpoint: the older one and the log serve, and the replica is not suspect', () => {
+  const scene = new DiskScene(58);
+  const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
+  scene.write(150, healthy);
+  scene.converge();
+  const files = scene.checkpoints(hurt, 1);
+  expect(files).toHaveLength(2);
+  scene.cluster.crash(hurt, 'kill');
+  hurt.disk.corruptFile(files[0] as string);
+  scene.recover(hurt);
+  expect(scene.said(hurt, 'checkpoint is broken, falling back')).toHaveLength(1);
+  expect(scene.replica(hurt, 1).suspect).toBeNull();
+  scene.write(60, healthy);
+  scene.converge();
+  scene.readAll(hurt);
+});
 
-test(
-  'E58 E103 with both checkpoints damaged the replica is suspect, says so, and is replaced by a fresh one',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const scene = new DiskScene(59);
-    const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
-    scene.write(150, healthy);
-    scene.converge();
-    const before = scene.replica(hurt, 1).replica;
-    scene.cluster.crash(hurt, 'kill');
-    for (const file of scene.checkpoints(hurt, 1)) hurt.disk.corruptFile(file);
-    scene.cluster.start(hurt);
-    const suspected = (): boolean =>
-      scene.cluster.status(hurt)?.replicas.some((r) => r.group === 1 && r.suspect !== null) === true;
-    scene.until(suspected, 'its status names the suspect');
-    expect(scene.replica(hurt, 1).suspect).toBe(
-      'no checkpoint could be loaded and the log before it is gone',
-    );
-    expect(scene.replica(hurt, 2).suspect).toBeNull();
-    scene.write(60, healthy);
-    scene.converge();
-    expect(scene.replica(hurt, 1).replica).toBeGreaterThan(before);
-    scene.readAll(hurt);
-  },
-);
+test('E58 E103 with both checkpoints damaged the replica is suspect, says so, and is replaced by a fresh one', () => {
+  const scene = new DiskScene(59);
+  const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
+  scene.write(150, healthy);
+  scene.converge();
+  const before = scene.replica(hurt, 1).replica;
+  scene.cluster.crash(hurt, 'kill');
+  for (const file of scene.checkpoints(hurt, 1)) hurt.disk.corruptFile(file);
+  scene.cluster.start(hurt);
+  const suspected = (): boolean =>
+    scene.cluster.status(hurt)?.replicas.some((r) => r.group === 1 && r.suspect !== null) === true;
+  scene.until(suspected, 'its status names the suspect');
+  expect(scene.replica(hurt, 1).suspect).toBe('no checkpoint could be loaded and the log before it is gone');
+  expect(scene.replica(hurt, 2).suspect).toBeNull();
+  scene.write(60, healthy);
+  scene.converge();
+  expect(scene.replica(hurt, 1).replica).toBeGreaterThan(before);
+  scene.readAll(hurt);
+});
 
-test(
-  'E62 E103 batches gone from the middle of a log: all replicas of the node are suspect and replaced, nothing is missing',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const seed of [62, 162, 262]) {
-      const scene = new DiskScene(seed);
-      const [healthy, hurt] = [scene.machine(0), scene.machine(1 + (seed % 2))];
-      scene.write(120, healthy);
-      scene.converge();
-      const groups = [META_GROUP, 1, 2];
-      const before = groups.map((group) => scene.replica(hurt, group).replica);
-      scene.cluster.crash(hurt, 'kill');
-      expect(hurt.disk.flipStoreBit(STORE)).toBe(true);
-      scene.cluster.start(hurt);
-      scene.until(
-        () => scene.said(hurt, 'replica is suspect').length >= groups.length,
-        'every replica of the node is suspect',
-      );
-      scene.write(60, healthy);
-      scene.converge();
-      for (const [i, group] of groups.entries()) {
-        expect(scene.replica(hurt, group).replica).toBeGreaterThan(before[i] as number);
-      }
-      scene.readAll(hurt);
-    }
-  },
-);
-
-test(
-  'E63 E64 a full disk or a failing fsync ends the node, which acknowledged nothing of it, and it comes back',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const code of ['ENOSPC', 'EIO'] as const) {
-      const scene = new DiskScene(63);
-      const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
-      scene.write(50, healthy);
-      hurt.faultsDue = 1;
-      hurt.disk.failNext('store', code);
-      scene.write(50, healthy);
-      scene.until(() => hurt.faultsDue === 0, 'the fault has struck');
-      expect(scene.said(hurt, 'fatal').join()).toContain('"reason":"disk"');
-      scene.until(() => scene.cluster.status(hurt)?.ready === true, 'it is back');
-      scene.converge();
-      expect(scene.replica(hurt, 1).suspect).toBeNull();
-      scene.readAll(hurt);
-    }
-  },
-);
-
-test(
-  'E65 a leader whose disk stands still loses its leaderships, and clients go on',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const scene = new DiskScene(65);
-    scene.write(50, scene.machine(0));
+test('E62 E103 batches gone from the middle of a log: all replicas of the node are suspect and replaced, nothing is missing', () => {
+  for (const seed of [62, 162, 262]) {
+    const scene = new DiskScene(seed);
+    const [healthy, hurt] = [scene.machine(0), scene.machine(1 + (seed % 2))];
+    scene.write(120, healthy);
     scene.converge();
-    const slow = scene.cluster.leaders(1)[0] as Machine;
-    const other = scene.cluster.machines.find((m) => m !== slow) as Machine;
-    slow.disk.slowFactor = 20_000; // one fsync takes 2 s to 20 s
-    const beginMs = scene.loop.now();
-    scene.write(30, other);
-    expect(scene.loop.now() - beginMs).toBeLessThan(6_000);
-    expect(scene.said(slow, 'a log write does not end')).toHaveLength(1);
-    expect(scene.cluster.leaders(1)).not.toContain(slow);
-    slow.disk.slowFactor = 1;
-    scene.converge();
-    scene.readAll(other);
-  },
-);
-
-test(
-  'E60 E104 power lost on all nodes at once, over and over, under load: nobody is suspect, nothing acknowledged is missing',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const scene = new DiskScene(104);
-    const { machines } = scene.cluster;
     const groups = [META_GROUP, 1, 2];
-    const born = machines.map((m) => groups.map((group) => scene.replica(m, group).replica));
-    const prng = new Prng(104);
-    let acknowledged = 0;
-    for (let round = 0; round < 12; round++) {
-      const writers = machines.flatMap((m, i) => [0, 1, 2].map((k) => scene.keepWriting(m, 3 * i + k)));
-      scene.loop.runUntil(scene.loop.now() + 300 + prng.below(400));
-      for (const machine of machines) scene.cluster.crash(machine, 'power');
-      acknowledged += writers.reduce((sum, count) => sum + count(), 0);
-      for (const machine of machines) scene.cluster.start(machine);
-      scene.until(() => scene.cluster.ready, 'the cluster is back');
-      const replicas = machines.map((m) => groups.map((group) => scene.replica(m, group)));
-      expect(replicas.flat().filter((replica) => replica.suspect !== null)).toEqual([]);
-      expect(replicas.map((of) => of.map(({ replica }) => replica))).toEqual(born);
-      scene.readAll(machines[round % 3] as Machine);
-    }
-    expect(acknowledged).toBeGreaterThan(1000);
+    const before = groups.map((group) => scene.replica(hurt, group).replica);
+    scene.cluster.crash(hurt, 'kill');
+    expect(hurt.disk.flipStoreBit(STORE)).toBe(true);
+    scene.cluster.start(hurt);
+    scene.until(
+      () => scene.said(hurt, 'replica is suspect').length >= groups.length,
+      'every replica of the node is suspect',
+    );
+    scene.write(60, healthy);
     scene.converge();
-  },
-);
+    for (const [i, group] of groups.entries()) {
+      expect(scene.replica(hurt, group).replica).toBeGreaterThan(before[i] as number);
+    }
+    scene.readAll(hurt);
+  }
+});
+
+test('E63 E64 a full disk or a failing fsync ends the node, which acknowledged nothing of it, and it comes back', () => {
+  for (const code of ['ENOSPC', 'EIO'] as const) {
+    const scene = new DiskScene(63);
+    const [healthy, hurt] = [scene.machine(0), scene.machine(1)];
+    scene.write(50, healthy);
+    hurt.faultsDue = 1;
+    hurt.disk.failNext('store', code);
+    scene.write(50, healthy);
+    scene.until(() => hurt.faultsDue === 0, 'the fault has struck');
+    expect(scene.said(hurt, 'fatal').join()).toContain('"reason":"disk"');
+    scene.until(() => scene.cluster.status(hurt)?.ready === true, 'it is back');
+    scene.converge();
+    expect(scene.replica(hurt, 1).suspect).toBeNull();
+    scene.readAll(hurt);
+  }
+});
+
+test('E65 a leader whose disk stands still loses its leaderships, and clients go on', () => {
+  const scene = new DiskScene(65);
+  scene.write(50, scene.machine(0));
+  scene.converge();
+  const slow = scene.cluster.leaders(1)[0] as Machine;
+  const other = scene.cluster.machines.find((m) => m !== slow) as Machine;
+  slow.disk.slowFactor = 20_000; // one fsync takes 2 s to 20 s
+  const beginMs = scene.loop.now();
+  scene.write(30, other);
+  expect(scene.loop.now() - beginMs).toBeLessThan(6_000);
+  expect(scene.said(slow, 'a log write does not end')).toHaveLength(1);
+  expect(scene.cluster.leaders(1)).not.toContain(slow);
+  slow.disk.slowFactor = 1;
+  scene.converge();
+  scene.readAll(other);
+});
+
+test('E60 E104 power lost on all nodes at once, over and over, under load: nobody is suspect, nothing acknowledged is missing', () => {
+  const scene = new DiskScene(104);
+  const { machines } = scene.cluster;
+  const groups = [META_GROUP, 1, 2];
+  const born = machines.map((m) => groups.map((group) => scene.replica(m, group).replica));
+  const prng = new Prng(104);
+  let acknowledged = 0;
+  for (let round = 0; round < 12; round++) {
+    const writers = machines.flatMap((m, i) => [0, 1, 2].map((k) => scene.keepWriting(m, 3 * i + k)));
+    scene.loop.runUntil(scene.loop.now() + 300 + prng.below(400));
+    for (const machine of machines) scene.cluster.crash(machine, 'power');
+    acknowledged += writers.reduce((sum, count) => sum + count(), 0);
+    for (const machine of machines) scene.cluster.start(machine);
+    scene.until(() => scene.cluster.ready, 'the cluster is back');
+    const replicas = machines.map((m) => groups.map((group) => scene.replica(m, group)));
+    expect(replicas.flat().filter((replica) => replica.suspect !== null)).toEqual([]);
+    expect(replicas.map((of) => of.map(({ replica }) => replica))).toEqual(born);
+    scene.readAll(machines[round % 3] as Machine);
+  }
+  expect(acknowledged).toBeGreaterThan(1000);
+  scene.converge();
+});

@@ -6,7 +6,6 @@ import type { Machine } from '../world/cluster.js';
 
 const STORE = '/data/log';
 const SHARDS = 4;
-const RUN_MS_MAX = 300_000;
 /** What comes sooner is taken for the same failure. */
 const APART_MS = 11 * 60_000;
 
@@ -45,39 +44,31 @@ function work(world: PlainWorld): void {
 const stateOf = (cluster: ClusterResponse | null, node: number): string =>
   cluster?.nodes.find(({ id }) => id === node)?.state ?? '';
 
-test(
-  'E62 the first failure of a disk is mended in place, the second one empties the node; who takes it back has it back',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 21, { nodes: 4 });
-    work(world);
-    const machine = world.cluster.ofNode(2) as Machine;
-    hurt(world, machine);
-    hurt(world, machine);
-    world.run(APART_MS);
-    expect(world.look()?.plans).toEqual([]);
-    hurt(world, machine);
-    const cluster = world.settle((now) => stateOf(now, 2) === 'drained');
-    expect(cluster.plans.map(({ kind, node, state }) => [kind, node, state])).toEqual([['drain', 2, 'done']]);
-    expect(world.manage({ action: 'undrain', node: 2 })).toMatchObject({ problems: [] });
-    world.run(40_000);
-    expect(stateOf(world.look(), 2)).toBe('up');
-  },
-);
+test('E62 the first failure of a disk is mended in place, the second one empties the node; who takes it back has it back', () => {
+  const world = new PlainWorld(SHARDS, 21, { nodes: 4 });
+  work(world);
+  const machine = world.cluster.ofNode(2) as Machine;
+  hurt(world, machine);
+  hurt(world, machine);
+  world.run(APART_MS);
+  expect(world.look()?.plans).toEqual([]);
+  hurt(world, machine);
+  const cluster = world.settle((now) => stateOf(now, 2) === 'drained');
+  expect(cluster.plans.map(({ kind, node, state }) => [kind, node, state])).toEqual([['drain', 2, 'done']]);
+  expect(world.manage({ action: 'undrain', node: 2 })).toMatchObject({ problems: [] });
+  world.run(40_000);
+  expect(stateOf(world.look(), 2)).toBe('up');
+});
 
-test(
-  'E62 where no node can take them, replicas go on being replaced in place, until one comes',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 22);
-    work(world);
-    const machine = world.cluster.ofNode(2) as Machine;
-    hurt(world, machine);
-    world.run(APART_MS);
-    hurt(world, machine);
-    world.run(40_000);
-    expect(world.look()?.plans).toEqual([]);
-    world.cluster.add();
-    world.settle((now) => stateOf(now, 2) === 'drained');
-  },
-);
+test('E62 where no node can take them, replicas go on being replaced in place, until one comes', () => {
+  const world = new PlainWorld(SHARDS, 22);
+  work(world);
+  const machine = world.cluster.ofNode(2) as Machine;
+  hurt(world, machine);
+  world.run(APART_MS);
+  hurt(world, machine);
+  world.run(40_000);
+  expect(world.look()?.plans).toEqual([]);
+  world.cluster.add();
+  world.settle((now) => stateOf(now, 2) === 'drained');
+});

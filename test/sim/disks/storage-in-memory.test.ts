@@ -6,8 +6,6 @@ import type { Machine } from '../world/cluster.js';
 import { MemoryWorld } from '../worlds/memory-world.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
-const RUN = { timeout: 200_000 };
-
 function withKey(seed: number, nodes = 3, replicas = 3): [MemoryWorld, clusterId: string] {
   const world = MemoryWorld.start(4, seed, nodes, replicas);
   expect(askRedis(world, world.three[0], ['SET', 'key', 'value'])).toBe('OK');
@@ -20,47 +18,39 @@ function expectEmptyAndUsable(world: MemoryWorld, formerId: string): void {
   expect(askRedis(world, world.three[2], ['SET', 'key', 'again'])).toBe('OK');
 }
 
-test(
-  'one node after the other restarts: each is a new node with new replicas, and nothing is lost',
-  RUN,
-  () => {
-    const [world, clusterId] = withKey(1);
-    expect(clusterId).toMatch(/^memory-/);
-    for (const [i, machine] of world.three.entries()) {
-      world.renew(machine);
-      expect(world.untilWhole()).toBe(clusterId);
-      const status = world.cluster.status(machine);
-      expect(status?.nodeId).toBe(4 + i);
-      expect(status?.replicas.map(({ replica }) => replica > 3)).toEqual([true, true, true, true, true]);
-      expect(askRedis(world, machine, ['GET', 'key'])).toBe('value');
-    }
-    expect(world.look()?.nodes.map(({ id }) => id)).toEqual([1, 4, 5, 6]);
-    expect(world.losses).toBe(0);
-  },
-);
+test('one node after the other restarts: each is a new node with new replicas, and nothing is lost', () => {
+  const [world, clusterId] = withKey(1);
+  expect(clusterId).toMatch(/^memory-/);
+  for (const [i, machine] of world.three.entries()) {
+    world.renew(machine);
+    expect(world.untilWhole()).toBe(clusterId);
+    const status = world.cluster.status(machine);
+    expect(status?.nodeId).toBe(4 + i);
+    expect(status?.replicas.map(({ replica }) => replica > 3)).toEqual([true, true, true, true, true]);
+    expect(askRedis(world, machine, ['GET', 'key'])).toBe('value');
+  }
+  expect(world.look()?.nodes.map(({ id }) => id)).toEqual([1, 4, 5, 6]);
+  expect(world.losses).toBe(0);
+});
 
 test.each([
   ['all nodes restart', 3, 0],
   ['two of three nodes restart', 2, 1],
-])('%s: they found an empty cluster', RUN, (_, count, losses) => {
+])('%s: they found an empty cluster', (_, count, losses) => {
   const [world, clusterId] = withKey(2);
   for (const machine of world.three.slice(0, count)) world.renew(machine);
   expectEmptyAndUsable(world, clusterId);
   expect(world.losses).toBe(losses);
 });
 
-test(
-  'the only replica of a shard restarts while the meta group goes on: the cluster begins anew',
-  RUN,
-  () => {
-    const [world, clusterId] = withKey(3, 3, 1);
-    world.renew(world.three[1]);
-    world.run(1000);
-    expectEmptyAndUsable(world, clusterId);
-  },
-);
+test('the only replica of a shard restarts while the meta group goes on: the cluster begins anew', () => {
+  const [world, clusterId] = withKey(3, 3, 1);
+  world.renew(world.three[1]);
+  world.run(1000);
+  expectEmptyAndUsable(world, clusterId);
+});
 
-test('nodes that are only silent cost no data, however long', RUN, () => {
+test('nodes that are only silent cost no data, however long', () => {
   const [world, clusterId] = withKey(4);
   const [first, second] = world.three;
   world.renew(first);
@@ -71,7 +61,7 @@ test('nodes that are only silent cost no data, however long', RUN, () => {
   expect(askRedis(world, first, ['GET', 'key'])).toBe('value');
 });
 
-test.each([5, 7])('after restarts at random moments there is one cluster again (seed %i)', RUN, (seed) => {
+test.each([5, 7])('after restarts at random moments there is one cluster again (seed %i)', (seed) => {
   const [world] = withKey(seed, seed === 7 ? 5 : 3);
   const prng = new Prng(seed);
   for (let i = 0; i < 6; i++) {
@@ -82,7 +72,7 @@ test.each([5, 7])('after restarts at random moments there is one cluster again (
   expect(askRedis(world, world.three[0], ['SET', 'key', 'again'])).toBe('OK');
 });
 
-test('a server in memory does not join a cluster on disk, and says why', RUN, () => {
+test('a server in memory does not join a cluster on disk, and says why', () => {
   const world = new PlainWorld(1, 8);
   const machine: Machine = world.cluster.add();
   world.cluster.crash(machine, 'power');

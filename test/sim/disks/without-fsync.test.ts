@@ -107,27 +107,23 @@ describe('E175 where all lose power without fsync the cluster comes back with wh
   });
 });
 
-test(
-  'E174 random faults, of which one machine may lose power, lose no acknowledged write',
-  { timeout: 600_000 },
-  () => {
-    for (let seed = 1; seed <= SEEDS; seed++) {
-      const { failure } = runSimulation({
-        seed,
-        steps: 300,
-        createNode: nodeUnderTest(null),
-        faults: [
-          'crash',
-          'crash_all',
-          'long_crash',
-          'pause',
-          'partition',
-          'strike_acknowledgement',
-          'strike_election',
-        ],
-        swarm: { sync: false, nodes: 4, replicas: 3, isWeakLeftOut: false },
-      });
-      expect([seed, failure]).toEqual([seed, null]);
-    }
-  },
-);
+test('E174 random faults, of which one machine may lose power, lose no acknowledged write', () => {
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const { failure } = runSimulation({
+      seed,
+      steps: 300,
+      createNode: nodeUnderTest(null),
+      faults: [
+        'crash',
+        'crash_all',
+        'long_crash',
+        'pause',
+        'partition',
+        'strike_acknowledgement',
+        'strike_election',
+      ],
+      swarm: { sync: false, nodes: 4, replicas: 3, isWeakLeftOut: false },
+    });
+    expect([seed, failure]).toEqual([seed, null]);
+  }
+});

@@ -2,11 +2,9 @@
 import { afterEach, expect, test, vi } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-const RUN = { timeout: 200_000 };
-
 afterEach(() => void vi.unstubAllEnvs());
 
-test('finding users_none, login_optional, tls_off: the cluster is closed step by step', RUN, async () => {
+test('finding users_none, login_optional, tls_off: the cluster is closed step by step', async () => {
   const world = await DoctorWorld.settled(2, 35);
   world.accepted.clear();
   vi.stubEnv('QUORATE_NEW_PASSWORD', 'secret');
@@ -25,7 +23,7 @@ test('finding users_none, login_optional, tls_off: the cluster is closed step by
   await world.untilGone();
 });
 
-test('finding recovery_on: the node is started without it', RUN, async () => {
+test('finding recovery_on: the node is started without it', async () => {
   const world = await DoctorWorld.settled(2, 36);
   world.restart(world.three[1], { auth: { adminPasswordFile: '', recovery: true } });
   expect((await world.find('recovery_on')).severity).toBe('wrong');
@@ -33,7 +31,7 @@ test('finding recovery_on: the node is started without it', RUN, async () => {
   await world.untilGone();
 });
 
-test('finding audit_lost: once the folder is writable, the trail tells of the gap', RUN, async () => {
+test('finding audit_lost: once the folder is writable, the trail tells of the gap', async () => {
   const world = await DoctorWorld.settled(2, 37);
   const { auditFiles } = world.cluster;
   const change = `quorate config reset rebalance --endpoint ${world.three[0].settings.grpc}`;

@@ -3,7 +3,6 @@ import { afterEach, expect, test, vi } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-const RUN = { timeout: 200_000 };
 const ROUND_KEYS = 200;
 
 afterEach(() => void vi.unstubAllEnvs());
@@ -29,7 +28,7 @@ function useCache(
   return 100 * (1 - misses / (rounds * ROUND_KEYS));
 }
 
-test('finding more_memory, prefix_evicted: the hit rate rises as it was foretold', RUN, async () => {
+test('finding more_memory, prefix_evicted: the hit rate rises as it was foretold', async () => {
   const world = await DoctorWorld.settled(2, 1);
   world.set('memory.maxItems', '2000');
   world.set('eviction.policy', 'lfu');
@@ -60,7 +59,7 @@ test('finding more_memory, prefix_evicted: the hit rate rises as it was foretold
   expect(world.ask(['DBSIZE']).join()).toMatch(/3\d\d\d/);
 });
 
-test('finding ttl_short, prefix_misses: a longer time to live halves the misses', RUN, async () => {
+test('finding ttl_short, prefix_misses: a longer time to live halves the misses', async () => {
   const world = await DoctorWorld.settled(2, 2);
   await world.type(`quorate rules set 'page:*' --ttl 2s --yes --endpoint ${world.three[0].settings.grpc}`);
   world.run(2_000);
@@ -83,7 +82,7 @@ test('finding ttl_short, prefix_misses: a longer time to live halves the misses'
   expect(100 - useCache(world, 'page:', 500, 60, 250)).toBeLessThan((100 - before) / 2);
 });
 
-test('finding disk_filling: the time that is left is foretold, and the node is drained', RUN, async () => {
+test('finding disk_filling: the time that is left is foretold, and the node is drained', async () => {
   const world = await DoctorWorld.settled(1, 3, { nodes: 4 });
   const { disk, nodeId, settings } = world.three[0];
   const reserve = Number(/quorate_disk_reserve_bytes (\d+)/.exec(world.pageAt(settings.http) ?? '')?.[1]);

@@ -2,11 +2,10 @@
 import { expect, test } from 'vitest';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-const RUN = { timeout: 200_000 };
 const DAY_SECONDS = 86_400;
 const FILE = { file: 'n.crt' };
 
-test('finding certificate_expires: its files are replaced', RUN, async () => {
+test('finding certificate_expires: its files are replaced', async () => {
   const world = await DoctorWorld.settled(2, 33);
   let days = 29;
   const left = (): number => days * DAY_SECONDS;
@@ -29,7 +28,7 @@ test('finding certificate_expires: its files are replaced', RUN, async () => {
   await world.untilGone();
 });
 
-test('finding certificates_unusable: the files are corrected', RUN, async () => {
+test('finding certificates_unusable: the files are corrected', async () => {
   const world = await DoctorWorld.settled(2, 34);
   let isUnusable = 1;
   world.three[1].life?.metrics.gaugeRow(

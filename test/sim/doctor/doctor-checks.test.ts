@@ -5,8 +5,6 @@ import { flipValueBit } from '../../support/memory-rot.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-const RUN = { timeout: 200_000 };
-
 function damage(world: DoctorWorld, machine: Machine): void {
   world.set('verify.rehashMs', '2s');
   world.ask(['SET', 'key', 'value']);
@@ -14,7 +12,7 @@ function damage(world: DoctorWorld, machine: Machine): void {
   flipValueBit(must(machine.life?.kvs.at(-1), 'a table'), 'key');
 }
 
-test('finding replicas_fenced: the replica is rebuilt by itself, and its node is named', RUN, async () => {
+test('finding replicas_fenced: the replica is rebuilt by itself, and its node is named', async () => {
   const world = await DoctorWorld.settled(1, 31);
   const [, machine] = world.three;
   damage(world, machine);
@@ -23,7 +21,7 @@ test('finding replicas_fenced: the replica is rebuilt by itself, and its node is
   expect((await world.type(`quorate shard verify all --endpoint ${machine.settings.grpc}`)).code).toBe(0);
 });
 
-test('finding shards_inconsistent: a shard of one replica is mended by a restart', RUN, async () => {
+test('finding shards_inconsistent: a shard of one replica is mended by a restart', async () => {
   const world = new DoctorWorld(1, 32, { nodes: 1 });
   world.run(2_000);
   const [machine] = world.three;

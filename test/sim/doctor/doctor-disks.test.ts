@@ -4,7 +4,6 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';
 import { MemoryWorld } from '../worlds/memory-world.js';
 
-const RUN = { timeout: 200_000 };
 const STORE = '/data/log';
 /** Failures of a disk that come sooner are taken for one. */
 const APART_MS = 11 * 60_000;
@@ -24,7 +23,7 @@ function hurt(world: DoctorWorld, machine: Machine, from: number): void {
   world.cluster.start(machine);
 }
 
-test('finding replicas_suspect: they are replaced by themselves', RUN, async () => {
+test('finding replicas_suspect: they are replaced by themselves', async () => {
   const world = await DoctorWorld.settled(4, 21, { nodes: 4 });
   work(world);
   hurt(world, world.three[1], 100);
@@ -32,52 +31,42 @@ test('finding replicas_suspect: they are replaced by themselves', RUN, async () 
   await world.untilGone();
 });
 
-test(
-  'finding log_damaged: the replicas are replaced by themselves, and the disk gets another chance',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 31);
-    work(world);
-    const [, second] = world.three;
-    world.cluster.crash(second, 'kill');
-    const keys = second.disk.storeKeys(STORE);
-    const spoilt = keys[keys.length - 1] as Uint8Array;
-    expect(second.disk.flipStoredValue(STORE, (key) => Buffer.compare(key, spoilt) === 0)).toBe(true);
-    world.cluster.start(second);
-    const finding = await world.find('log_damaged');
-    expect(finding.next).toMatch(/^its replicas are replaced by themselves\. If it happens again/);
-    await world.untilGone('replicas_suspect');
-    // It is told until the node is started again, and by then all is sound.
-    world.restart(second);
-    await world.untilGone();
-  },
-);
+test('finding log_damaged: the replicas are replaced by themselves, and the disk gets another chance', async () => {
+  const world = await DoctorWorld.settled(2, 31);
+  work(world);
+  const [, second] = world.three;
+  world.cluster.crash(second, 'kill');
+  const keys = second.disk.storeKeys(STORE);
+  const spoilt = keys[keys.length - 1] as Uint8Array;
+  expect(second.disk.flipStoredValue(STORE, (key) => Buffer.compare(key, spoilt) === 0)).toBe(true);
+  world.cluster.start(second);
+  const finding = await world.find('log_damaged');
+  expect(finding.next).toMatch(/^its replicas are replaced by themselves\. If it happens again/);
+  await world.untilGone('replicas_suspect');
+  // It is told until the node is started again, and by then all is sound.
+  world.restart(second);
+  await world.untilGone();
+});
 
-test(
-  'finding disk_failing: another node comes, the one with the disk is emptied, and removed',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 22);
-    work(world);
-    const [, second] = world.three;
-    hurt(world, second, 100);
-    world.run(APART_MS);
-    hurt(world, second, 2);
-    const finding = await world.find('disk_failing');
-    expect(finding.next).toMatch(
-      /^start another node with --join, then empty the node, and replace the disk/,
-    );
-    world.cluster.add();
-    world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
-    await world.follow(finding);
-    const empty = await world.find('disk_failing');
-    expect(empty.next).toMatch(/^it is empty/);
-    await world.follow(empty);
-    await world.untilGone('disk_failing', 'node_away');
-  },
-);
+test('finding disk_failing: another node comes, the one with the disk is emptied, and removed', async () => {
+  const world = await DoctorWorld.settled(2, 22);
+  work(world);
+  const [, second] = world.three;
+  hurt(world, second, 100);
+  world.run(APART_MS);
+  hurt(world, second, 2);
+  const finding = await world.find('disk_failing');
+  expect(finding.next).toMatch(/^start another node with --join, then empty the node, and replace the disk/);
+  world.cluster.add();
+  world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
+  await world.follow(finding);
+  const empty = await world.find('disk_failing');
+  expect(empty.next).toMatch(/^it is empty/);
+  await world.follow(empty);
+  await world.untilGone('disk_failing', 'node_away');
+});
 
-test('finding disk_full, disk_nearly_full: space is made', RUN, async () => {
+test('finding disk_full, disk_nearly_full: space is made', async () => {
   const world = await DoctorWorld.settled(2, 23);
   const { disk } = world.three[1];
   const { freeBytes } = disk;
@@ -90,7 +79,7 @@ test('finding disk_full, disk_nearly_full: space is made', RUN, async () => {
   await world.untilGone();
 });
 
-test('finding log_stalled: the disk of a node stands still, and goes on', RUN, async () => {
+test('finding log_stalled: the disk of a node stands still, and goes on', async () => {
   const world = await DoctorWorld.settled(2, 24);
   const { disk } = world.three[1];
   disk.slowSyncFactor = 3000;
@@ -101,22 +90,18 @@ test('finding log_stalled: the disk of a node stands still, and goes on', RUN, a
   await world.untilGone('log_stalled');
 });
 
-test(
-  'finding log_slow: some writes took long since the start, and a new start forgets them',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 25);
-    const [, second] = world.three;
-    second.disk.slowSyncFactor = 1000;
-    work(world, 5000);
-    expect((await world.find('log_slow')).severity).toBe('notice');
-    second.disk.slowSyncFactor = 1;
-    world.restart(second);
-    await world.untilGone();
-  },
-);
+test('finding log_slow: some writes took long since the start, and a new start forgets them', async () => {
+  const world = await DoctorWorld.settled(2, 25);
+  const [, second] = world.three;
+  second.disk.slowSyncFactor = 1000;
+  work(world, 5000);
+  expect((await world.find('log_slow')).severity).toBe('notice');
+  second.disk.slowSyncFactor = 1;
+  world.restart(second);
+  await world.untilGone();
+});
 
-test('finding log_not_synced: the node is started with --log-sync true', RUN, async () => {
+test('finding log_not_synced: the node is started with --log-sync true', async () => {
   const world = await DoctorWorld.settled(2, 26);
   const [, second] = world.three;
   const { log } = second.settings;
@@ -126,22 +111,18 @@ test('finding log_not_synced: the node is started with --log-sync true', RUN, as
   await world.untilGone();
 });
 
-test(
-  'finding checkpoints_failed: one can not be read at a start, and another one is written by the command',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 27);
-    work(world);
-    const [, second] = world.three;
-    await world.type('quorate shard checkpoint all --yes --endpoint n1:7600');
-    world.cluster.crash(second, 'kill');
-    for (const file of second.disk.filesBelow('/data/checkpoints')) second.disk.corruptFile(file);
-    world.cluster.start(second);
-    await world.follow(await world.find('checkpoints_failed'));
-  },
-);
+test('finding checkpoints_failed: one can not be read at a start, and another one is written by the command', async () => {
+  const world = await DoctorWorld.settled(2, 27);
+  work(world);
+  const [, second] = world.three;
+  await world.type('quorate shard checkpoint all --yes --endpoint n1:7600');
+  world.cluster.crash(second, 'kill');
+  for (const file of second.disk.filesBelow('/data/checkpoints')) second.disk.corruptFile(file);
+  world.cluster.start(second);
+  await world.follow(await world.find('checkpoints_failed'));
+});
 
-test('finding clock_off: the clock is set right', RUN, async () => {
+test('finding clock_off: the clock is set right', async () => {
   const world = await DoctorWorld.settled(2, 28);
   const { clock } = world.three[1];
   clock.wallOffsetMs -= 450;
@@ -150,25 +131,21 @@ test('finding clock_off: the clock is set right', RUN, async () => {
   await world.untilGone();
 });
 
-test(
-  'finding replicas_behind: the disk of a follower is slow, and it catches up once that is mended',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 29);
-    const leader = world.leaderOf(1);
-    const follower = world.three.find((machine) => machine !== leader) as Machine;
-    follower.disk.slowSyncFactor = 40_000;
-    world.write();
-    const finding = await world.find('replicas_behind');
-    expect(finding.next).toContain('look at the disk');
-    await world.follow(finding);
-    follower.disk.slowSyncFactor = 1;
-    world.restart(follower);
-    await world.untilGone('replicas_behind');
-  },
-);
+test('finding replicas_behind: the disk of a follower is slow, and it catches up once that is mended', async () => {
+  const world = await DoctorWorld.settled(2, 29);
+  const leader = world.leaderOf(1);
+  const follower = world.three.find((machine) => machine !== leader) as Machine;
+  follower.disk.slowSyncFactor = 40_000;
+  world.write();
+  const finding = await world.find('replicas_behind');
+  expect(finding.next).toContain('look at the disk');
+  await world.follow(finding);
+  follower.disk.slowSyncFactor = 1;
+  world.restart(follower);
+  await world.untilGone('replicas_behind');
+});
 
-test('finding loop_slow: the process gets more processor', RUN, async () => {
+test('finding loop_slow: the process gets more processor', async () => {
   const world = await DoctorWorld.settled(2, 30);
   let delay = 0.5;
   world.three[1].life?.metrics.gauge('event_loop_delay_seconds', 'As the process measures it', () => [
@@ -179,7 +156,7 @@ test('finding loop_slow: the process gets more processor', RUN, async () => {
   await world.untilGone();
 });
 
-test('finding open_files_few: the node is started with a higher limit', RUN, async () => {
+test('finding open_files_few: the node is started with a higher limit', async () => {
   const world = await DoctorWorld.settled(2, 32);
   const [, second] = world.three;
   const labels = { reason: 'open_files' };
@@ -189,15 +166,11 @@ test('finding open_files_few: the node is started with a higher limit', RUN, asy
   await world.untilGone();
 });
 
-test(
-  'finding storage_in_memory: status, doctor and INFO name it, and nothing else is wrong',
-  RUN,
-  async () => {
-    const world = MemoryWorld.start(2, 41);
-    world.run(5000);
-    const findings = (await world.examine()) ?? [];
-    expect(findings.map(({ kind }) => kind)).toEqual(Array(3).fill('storage_in_memory'));
-    expect((await world.type('quorate status --endpoint n1:7600')).out).toContain('storage: memory only');
-    expect(world.ask(['INFO']).join()).toMatch(/aof_enabled:0.*storage:memory/);
-  },
-);
+test('finding storage_in_memory: status, doctor and INFO name it, and nothing else is wrong', async () => {
+  const world = MemoryWorld.start(2, 41);
+  world.run(5000);
+  const findings = (await world.examine()) ?? [];
+  expect(findings.map(({ kind }) => kind)).toEqual(Array(3).fill('storage_in_memory'));
+  expect((await world.type('quorate status --endpoint n1:7600')).out).toContain('storage: memory only');
+  expect(world.ask(['INFO']).join()).toMatch(/aof_enabled:0.*storage:memory/);
+});

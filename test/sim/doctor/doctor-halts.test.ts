@@ -16,13 +16,11 @@ import {
   untilHealthy,
 } from '../worlds/halting-world.js';
 
-const RUN = { timeout: 200_000 };
-
 let bug: PoisonedKey;
 beforeEach(() => void (bug = new PoisonedKey()));
 afterEach(() => bug.remove());
 
-test('finding replicas_halted: no replica can apply a request, and it is skipped', RUN, async () => {
+test('finding replicas_halted: no replica can apply a request, and it is skipped', async () => {
   const world = start(bug, 1, 3, 3); // a node that can't serve half of the shards is not ready
   bug.plantOn(...world.three);
   const [, failed] = sendPoisonedEntry(world);
@@ -55,7 +53,7 @@ test('finding replicas_halted: no replica can apply a request, and it is skipped
   await world.untilGone('replicas_halted');
 });
 
-test('finding replicas_halted: one of two replicas needs a restart with a fixed build', RUN, async () => {
+test('finding replicas_halted: one of two replicas needs a restart with a fixed build', async () => {
   const world = start(bug, 2, 2);
   const failing = must(followersOf(world)[0], 'a follower');
   bug.plantOn(failing);
@@ -69,7 +67,7 @@ test('finding replicas_halted: one of two replicas needs a restart with a fixed 
   untilHealthy(world);
 });
 
-test('finding fencing_stopped: a replica that keeps failing is rebuilt only three times', RUN, async () => {
+test('finding fencing_stopped: a replica that keeps failing is rebuilt only three times', async () => {
   const world = start(bug, 9);
   const failing = must(followersOf(world).at(-1), 'a follower');
   bug.plantOn(failing);

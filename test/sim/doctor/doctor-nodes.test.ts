@@ -5,8 +5,6 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';
 import { SimDisk } from '../world/disk.js';
 
-const RUN = { timeout: 120_000 };
-
 /** Its disk is another one, without anything on it. */
 function wipe(world: DoctorWorld, machine: Machine): void {
   world.cluster.crash(machine, 'kill');
@@ -14,68 +12,56 @@ function wipe(world: DoctorWorld, machine: Machine): void {
   machine.nodeId = 0;
 }
 
-test(
-  'finding node_away: it is started again; or another one takes its place, and it is removed',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 1);
-    const [, , third] = world.three;
-    world.cluster.crash(third, 'kill');
-    const { next } = await world.find('node_away');
-    expect(next).toMatch(/^start it again .*; if it is gone for good, start another one with --join/);
-    world.cluster.start(third);
-    await world.untilGone();
+test('finding node_away: it is started again; or another one takes its place, and it is removed', async () => {
+  const world = await DoctorWorld.settled(2, 1);
+  const [, , third] = world.three;
+  world.cluster.crash(third, 'kill');
+  const { next } = await world.find('node_away');
+  expect(next).toMatch(/^start it again .*; if it is gone for good, start another one with --join/);
+  world.cluster.start(third);
+  await world.untilGone();
 
-    world.cluster.leaveOut(third);
-    await world.find('node_away');
-    world.cluster.add();
-    world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
-    await world.follow(await world.find('node_away'));
-    await world.untilGone();
-  },
-);
+  world.cluster.leaveOut(third);
+  await world.find('node_away');
+  world.cluster.add();
+  world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
+  await world.follow(await world.find('node_away'));
+  await world.untilGone();
+});
 
-test(
-  'finding address_taken: a wiped node, started with the same flags, is a new one in the place of the old',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 2);
-    const [, , third] = world.three;
-    wipe(world, third);
-    world.cluster.start(third);
-    world.until('joined', 20_000, () => (world.cluster.status(third)?.nodeId === 4 ? null : 'not yet'));
-    const finding = await world.find('address_taken');
-    expect(finding).toMatchObject({ severity: 'wrong', what: 'node 4 runs where node 3 was' });
-    expect(finding.commands).toEqual([expect.stringMatching(/^quorate node remove 3 /)]);
-    expect((await world.examine())?.map(({ kind }) => kind)).not.toContain('connection_broken');
-    await world.follow(finding);
-    await world.untilGone();
-  },
-);
+test('finding address_taken: a wiped node, started with the same flags, is a new one in the place of the old', async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  const [, , third] = world.three;
+  wipe(world, third);
+  world.cluster.start(third);
+  world.until('joined', 20_000, () => (world.cluster.status(third)?.nodeId === 4 ? null : 'not yet'));
+  const finding = await world.find('address_taken');
+  expect(finding).toMatchObject({ severity: 'wrong', what: 'node 4 runs where node 3 was' });
+  expect(finding.commands).toEqual([expect.stringMatching(/^quorate node remove 3 /)]);
+  expect((await world.examine())?.map(({ kind }) => kind)).not.toContain('connection_broken');
+  await world.follow(finding);
+  await world.untilGone();
+});
 
-test(
-  'finding address_taken: a wiped node that joins nobody; its old directory is found again',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 3);
-    const [, , third] = world.three;
-    const { disk, nodeId } = third;
-    const { join } = third.settings;
-    wipe(world, third);
-    Object.assign(third.settings, { join: [] });
-    world.cluster.start(third);
-    const finding = await world.find('address_taken');
-    expect(finding.what).toMatch(/where node 3 should be, is a node of no cluster/);
-    expect(finding.next).toMatch(/^if node 3 still has its data directory, start it on that/);
-    world.cluster.crash(third, 'kill');
-    Object.assign(third, { disk, nodeId });
-    Object.assign(third.settings, { join });
-    world.cluster.start(third);
-    await world.untilGone();
-  },
-);
+test('finding address_taken: a wiped node that joins nobody; its old directory is found again', async () => {
+  const world = await DoctorWorld.settled(2, 3);
+  const [, , third] = world.three;
+  const { disk, nodeId } = third;
+  const { join } = third.settings;
+  wipe(world, third);
+  Object.assign(third.settings, { join: [] });
+  world.cluster.start(third);
+  const finding = await world.find('address_taken');
+  expect(finding.what).toMatch(/where node 3 should be, is a node of no cluster/);
+  expect(finding.next).toMatch(/^if node 3 still has its data directory, start it on that/);
+  world.cluster.crash(third, 'kill');
+  Object.assign(third, { disk, nodeId });
+  Object.assign(third.settings, { join });
+  world.cluster.start(third);
+  await world.untilGone();
+});
 
-test('finding connection_broken: both nodes stay, and the connection is mended', RUN, async () => {
+test('finding connection_broken: both nodes stay, and the connection is mended', async () => {
   const world = await DoctorWorld.settled(2, 4);
   world.network.cut(1, 2);
   const finding = await world.find('connection_broken');
@@ -84,7 +70,7 @@ test('finding connection_broken: both nodes stay, and the connection is mended',
   await world.untilGone();
 });
 
-test('finding node_joining: it is let in', RUN, async () => {
+test('finding node_joining: it is let in', async () => {
   const world = await DoctorWorld.settled(2, 5);
   world.set('admission', 'manual');
   world.cluster.add();
@@ -92,7 +78,7 @@ test('finding node_joining: it is let in', RUN, async () => {
   await world.untilGone();
 });
 
-test('finding node_unsteady: once it is well it gets replicas by the command', RUN, async () => {
+test('finding node_unsteady: once it is well it gets replicas by the command', async () => {
   const world = await DoctorWorld.settled(4, 6, { nodes: 4 });
   world.set('repair.afterMs', '5000');
   const [, , machine] = world.three;
@@ -109,7 +95,7 @@ test('finding node_unsteady: once it is well it gets replicas by the command', R
   expect(held()).toBeGreaterThan(before);
 });
 
-test('finding node_drained: it is taken back, or removed', RUN, async () => {
+test('finding node_drained: it is taken back, or removed', async () => {
   const world = await DoctorWorld.settled(2, 7, { nodes: 4 });
   await world.follow({ ...(await drained(world)), commands: (await drained(world)).commands.slice(0, 1) });
   await world.untilGone();
@@ -124,7 +110,7 @@ async function drained(world: DoctorWorld): ReturnType<DoctorWorld['find']> {
   return world.find('node_drained');
 }
 
-test('finding node_unreachable: the others hear it, and the way from here is mended', RUN, async () => {
+test('finding node_unreachable: the others hear it, and the way from here is mended', async () => {
   const world = await DoctorWorld.settled(2, 8);
   world.hidden.add('n2:7600');
   const finding = await world.find('node_unreachable');
@@ -135,7 +121,7 @@ test('finding node_unreachable: the others hear it, and the way from here is men
   await world.untilGone();
 });
 
-test('finding node_not_ready: it gets ready by itself once it has loaded its replicas', RUN, async () => {
+test('finding node_not_ready: it gets ready by itself once it has loaded its replicas', async () => {
   const world = await DoctorWorld.settled(2, 9);
   const [, , third] = world.three;
   world.cluster.stop(third, () => world.cluster.start(third));
@@ -144,7 +130,7 @@ test('finding node_not_ready: it gets ready by itself once it has loaded its rep
   await world.untilGone();
 });
 
-test('finding metrics_missing: its HTTP listener is opened to this machine', RUN, async () => {
+test('finding metrics_missing: its HTTP listener is opened to this machine', async () => {
   const world = await DoctorWorld.settled(2, 10);
   world.hidden.add('n2:7700');
   expect((await world.find('metrics_missing')).next).toContain('HTTP listener');
@@ -152,7 +138,7 @@ test('finding metrics_missing: its HTTP listener is opened to this machine', RUN
   await world.untilGone();
 });
 
-test('finding address_wrong: the node is started with the right address to join', RUN, async () => {
+test('finding address_wrong: the node is started with the right address to join', async () => {
   const world = await DoctorWorld.settled(2, 11);
   const [, second, third] = world.three;
   const { join } = second.settings;

@@ -4,8 +4,6 @@ import { createNode } from '../../../src/node/index.js';
 import type { RuleReport } from '../../../src/settings/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-const RUN = { timeout: 120_000 };
-
 const rules = (world: DoctorWorld, words: string): ReturnType<DoctorWorld['type']> =>
   world.type(`quorate rules ${words} --endpoint ${world.three[1].settings.grpc}`);
 
@@ -20,7 +18,7 @@ function fill(world: DoctorWorld, prefix: string, count: number): string {
   return world.ask(['MSET', ...pairs.flat()]).join();
 }
 
-test('finding prefix_full: existing keys count, and the command raises the limit', RUN, async () => {
+test('finding prefix_full: existing keys count, and the command raises the limit', async () => {
   const world = await DoctorWorld.settled(2, 1);
   fill(world, 'big:', 5000);
   expect((await rules(world, "set 'big:*' --max-memory 50kb --evict never")).code).toBe(0);
@@ -38,25 +36,21 @@ test('finding prefix_full: existing keys count, and the command raises the limit
   expect(world.ask(['SET', 'big:new', '']).join()).toContain('OK');
 });
 
-test(
-  'idle shards evict and expire existing keys; a prefix with a hash tag has its whole limit',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 2);
-    for (const prefix of ['lru:', 'ttl:', '{t}:']) fill(world, prefix, 1000);
-    world.run(10_000);
-    expect((await rules(world, "set 'ttl:*' --ttl 1s")).err).toContain('existing ones too, expire within 1s');
-    await rules(world, "set 'ttl:*' --ttl 1s --yes");
-    for (const prefix of ['lru:', '{t}:'])
-      await rules(world, `set '${prefix}*' --max-memory 3200 --evict lru --yes`);
-    expect((await listed(world)).map(({ keys }) => keys)).toEqual([100, 0, 100]);
-    await rules(world, "remove 'lru:*'");
-    expect(await listed(world)).toHaveLength(2);
-    expect(fill(world, 'lru:', 1000)).toContain('OK');
-  },
-);
+test('idle shards evict and expire existing keys; a prefix with a hash tag has its whole limit', async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  for (const prefix of ['lru:', 'ttl:', '{t}:']) fill(world, prefix, 1000);
+  world.run(10_000);
+  expect((await rules(world, "set 'ttl:*' --ttl 1s")).err).toContain('existing ones too, expire within 1s');
+  await rules(world, "set 'ttl:*' --ttl 1s --yes");
+  for (const prefix of ['lru:', '{t}:'])
+    await rules(world, `set '${prefix}*' --max-memory 3200 --evict lru --yes`);
+  expect((await listed(world)).map(({ keys }) => keys)).toEqual([100, 0, 100]);
+  await rules(world, "remove 'lru:*'");
+  expect(await listed(world)).toHaveLength(2);
+  expect(fill(world, 'lru:', 1000)).toContain('OK');
+});
 
-test('mistakes are named', RUN, async () => {
+test('mistakes are named', async () => {
   const world = await DoctorWorld.settled(1, 3);
   for (const [words, problem] of Object.entries({
     'set a --ttl 1s': 'expected a prefix and one * at its end',

@@ -4,56 +4,46 @@ import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { createNode } from '../../../src/node/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-const RUN = { timeout: 120_000 };
-
 /** Writes that many keys, and says how many were refused. */
 function fill(world: DoctorWorld, keys: number): number {
   const answers = world.ask(...Array.from({ length: keys }, (_, i) => ['SET', `key:${i}`, 'value']));
   return answers.filter((answer) => answer.includes('OOM')).length;
 }
 
-test(
-  'finding memory_full: writes are refused, and taken again with the limit that the command lifts',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 1);
-    world.set('eviction.policy', 'none');
-    world.set('memory.maxItems', '40');
-    world.run(40_000);
-    expect(fill(world, 200)).toBeGreaterThan(50);
-    const finding = await world.find('memory_full');
-    expect(finding).toMatchObject({
-      severity: 'wrong',
-      what: expect.stringContaining('refuses writes') as string,
-    });
-    expect(finding.commands).toEqual([expect.stringMatching(/^quorate config reset memory\.maxItems /)]);
-    await world.follow(finding);
-    world.run(40_000);
-    expect(fill(world, 200)).toBe(0);
-    await world.untilGone('memory_full');
-  },
-);
+test('finding memory_full: writes are refused, and taken again with the limit that the command lifts', async () => {
+  const world = await DoctorWorld.settled(2, 1);
+  world.set('eviction.policy', 'none');
+  world.set('memory.maxItems', '40');
+  world.run(40_000);
+  expect(fill(world, 200)).toBeGreaterThan(50);
+  const finding = await world.find('memory_full');
+  expect(finding).toMatchObject({
+    severity: 'wrong',
+    what: expect.stringContaining('refuses writes') as string,
+  });
+  expect(finding.commands).toEqual([expect.stringMatching(/^quorate config reset memory\.maxItems /)]);
+  await world.follow(finding);
+  world.run(40_000);
+  expect(fill(world, 200)).toBe(0);
+  await world.untilGone('memory_full');
+});
 
-test(
-  'finding memory_full: where the nodes’ own limits are reached, keys go only if somebody wants it so',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 2);
-    for (const machine of world.three) world.restart(machine, { memory: { max: 0, maxItems: 40 } });
-    world.set('eviction.policy', 'none');
-    world.run(40_000);
-    expect(fill(world, 200)).toBeGreaterThan(50);
-    const finding = await world.find('memory_full');
-    expect(finding.next).toMatch(
-      /^start the nodes with a higher --memory-max.*\. Only if keys may be evicted$/,
-    );
-    await world.follow(finding);
-    world.run(5_000);
-    expect(fill(world, 200)).toBe(0);
-  },
-);
+test('finding memory_full: where the nodes’ own limits are reached, keys go only if somebody wants it so', async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  for (const machine of world.three) world.restart(machine, { memory: { max: 0, maxItems: 40 } });
+  world.set('eviction.policy', 'none');
+  world.run(40_000);
+  expect(fill(world, 200)).toBeGreaterThan(50);
+  const finding = await world.find('memory_full');
+  expect(finding.next).toMatch(
+    /^start the nodes with a higher --memory-max.*\. Only if keys may be evicted$/,
+  );
+  await world.follow(finding);
+  world.run(5_000);
+  expect(fill(world, 200)).toBe(0);
+});
 
-test('finding keys_evicted: whoever needs every key has writes refused instead', RUN, async () => {
+test('finding keys_evicted: whoever needs every key has writes refused instead', async () => {
   const world = await DoctorWorld.settled(2, 3);
   world.set('eviction.policy', 'lru');
   world.set('memory.maxItems', '40');
@@ -68,7 +58,7 @@ test('finding keys_evicted: whoever needs every key has writes refused instead',
   expect(fill(world, 200)).toBeGreaterThan(50);
 });
 
-test('finding settings_unequal: the nodes are started with the same values', RUN, async () => {
+test('finding settings_unequal: the nodes are started with the same values', async () => {
   const world = await DoctorWorld.settled(2, 4, { reads: 'quorum' });
   const [, second] = world.three;
   world.restart(second, { reads: 'lease' });
@@ -78,14 +68,14 @@ test('finding settings_unequal: the nodes are started with the same values', RUN
   await world.untilGone();
 });
 
-test('finding repair_off: repairs are switched on again', RUN, async () => {
+test('finding repair_off: repairs are switched on again', async () => {
   const world = await DoctorWorld.settled(2, 5);
   world.set('repair.afterMs', 'off');
   await world.follow(await world.find('repair_off'));
   await world.untilGone();
 });
 
-test('finding rebalance_manual: the command makes nodes even', RUN, async () => {
+test('finding rebalance_manual: the command makes nodes even', async () => {
   const world = await DoctorWorld.settled(6, 6);
   world.set('rebalance', 'manual');
   world.cluster.add();
@@ -96,7 +86,7 @@ test('finding rebalance_manual: the command makes nodes even', RUN, async () => 
   expect(held()).toBeGreaterThan(2);
 });
 
-test('finding replicas_few: more nodes, then more replicas', RUN, async () => {
+test('finding replicas_few: more nodes, then more replicas', async () => {
   const world = new DoctorWorld(2, 7, { nodes: 1 });
   const finding = await world.find('replicas_few');
   expect(finding.next).toMatch(/^start more nodes with --join/);
@@ -107,7 +97,7 @@ test('finding replicas_few: more nodes, then more replicas', RUN, async () => {
   await world.untilGone();
 });
 
-test('finding nodes_few: another node joins', RUN, async () => {
+test('finding nodes_few: another node joins', async () => {
   const world = new DoctorWorld(2, 8, { nodes: 2, isUnfounded: true });
   const founding = { shards: 2, replicas: 3, waitMs: 2_000, allowFewer: true };
   let why: string | null = 'no answer';
@@ -123,26 +113,22 @@ test('finding nodes_few: another node joins', RUN, async () => {
   await world.untilGone();
 });
 
-test(
-  'finding upgrade_unfinished: the last node gets the newer build, and the upgrade is ended',
-  RUN,
-  async () => {
-    let isUpgraded = false;
-    const newer = { ...KNOWN_VERSIONS, max: KNOWN_VERSIONS.max + 1 };
-    const world = await DoctorWorld.settled(2, 9, {
-      createNode: (ports, settings) => createNode(ports, settings, isUpgraded ? { versions: newer } : {}),
-    });
-    isUpgraded = true;
-    const [first, ...others] = world.three;
-    for (const machine of others) world.restart(machine);
-    const half = await world.find('upgrade_unfinished');
-    expect(half.next).toBe('go on with the upgrade: start node 1 with the newer build');
-    await world.follow(half);
-    world.restart(first);
-    world.run(10_000);
-    const finding = await world.find('upgrade_unfinished');
-    expect(finding.commands).toEqual([expect.stringMatching(/^quorate upgrade finish /)]);
-    await world.follow(finding);
-    await world.untilGone();
-  },
-);
+test('finding upgrade_unfinished: the last node gets the newer build, and the upgrade is ended', async () => {
+  let isUpgraded = false;
+  const newer = { ...KNOWN_VERSIONS, max: KNOWN_VERSIONS.max + 1 };
+  const world = await DoctorWorld.settled(2, 9, {
+    createNode: (ports, settings) => createNode(ports, settings, isUpgraded ? { versions: newer } : {}),
+  });
+  isUpgraded = true;
+  const [first, ...others] = world.three;
+  for (const machine of others) world.restart(machine);
+  const half = await world.find('upgrade_unfinished');
+  expect(half.next).toBe('go on with the upgrade: start node 1 with the newer build');
+  await world.follow(half);
+  world.restart(first);
+  world.run(10_000);
+  const finding = await world.find('upgrade_unfinished');
+  expect(finding.commands).toEqual([expect.stringMatching(/^quorate upgrade finish /)]);
+  await world.follow(finding);
+  await world.untilGone();
+});

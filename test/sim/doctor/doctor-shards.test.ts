@@ -4,8 +4,6 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 import { makeSuspect, recoverMetaOf } from '../worlds/offline-edits.js';
 import type { Machine } from '../world/cluster.js';
 
-const RUN = { timeout: 120_000 };
-
 /** Crashes nodes with replicas of the shard until one is left; gives those that are gone. */
 function loseMajority(world: DoctorWorld, shard: number): Machine[] {
   const replicas = world.look()?.shards.find(({ id }) => id === shard)?.replicas ?? [];
@@ -14,7 +12,7 @@ function loseMajority(world: DoctorWorld, shard: number): Machine[] {
   return gone;
 }
 
-test('finding no_coordinator: a moment later another node coordinates', RUN, async () => {
+test('finding no_coordinator: a moment later another node coordinates', async () => {
   const world = await DoctorWorld.settled(2, 1);
   world.cluster.crash(world.leaderOf(0), 'power');
   const finding = await world.find('no_coordinator', 100);
@@ -22,7 +20,7 @@ test('finding no_coordinator: a moment later another node coordinates', RUN, asy
   await world.untilGone('no_coordinator', 'meta_group_lost', 'shards_leaderless');
 });
 
-test('finding meta_group_lost: the nodes are started again, and nothing is lost', RUN, async () => {
+test('finding meta_group_lost: the nodes are started again, and nothing is lost', async () => {
   const world = await DoctorWorld.settled(2, 2);
   world.ask(['SET', 'kept', 'value']);
   const [, ...others] = world.three;
@@ -38,127 +36,107 @@ test('finding meta_group_lost: the nodes are started again, and nothing is lost'
   expect(world.ask(['GET', 'kept']).join()).toContain('value');
 });
 
-test(
-  'finding meta_group_lost: the others are gone for good, and the last node goes on by the commands alone',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 3);
-    world.ask(['SET', 'kept', 'value']);
-    world.run(1000);
-    const [last, ...others] = world.three;
-    for (const machine of others) world.cluster.leaveOut(machine);
-    const lost = await world.find('meta_group_lost');
-    expect([lost.next, lost.commands]).toEqual([
-      expect.stringContaining('stop node 1'),
-      ['quorate recover-meta --data DIR'],
-    ]);
-    world.cluster.crash(last, 'power');
-    world.recoverMeta = (_folder, isDry) => {
-      const outcome = recoverMetaOf(world, last, isDry);
-      return typeof outcome === 'string' ? Promise.reject(new Error(outcome)) : Promise.resolve(outcome);
-    };
-    await world.follow(lost);
-    world.cluster.start(last);
+test('finding meta_group_lost: the others are gone for good, and the last node goes on by the commands alone', async () => {
+  const world = await DoctorWorld.settled(2, 3);
+  world.ask(['SET', 'kept', 'value']);
+  world.run(1000);
+  const [last, ...others] = world.three;
+  for (const machine of others) world.cluster.leaveOut(machine);
+  const lost = await world.find('meta_group_lost');
+  expect([lost.next, lost.commands]).toEqual([
+    expect.stringContaining('stop node 1'),
+    ['quorate recover-meta --data DIR'],
+  ]);
+  world.cluster.crash(last, 'power');
+  world.recoverMeta = (_folder, isDry) => {
+    const outcome = recoverMetaOf(world, last, isDry);
+    return typeof outcome === 'string' ? Promise.reject(new Error(outcome)) : Promise.resolve(outcome);
+  };
+  await world.follow(lost);
+  world.cluster.start(last);
 
-    // No node is to be removed while shards need what it had.
-    const { commands: recoveries } = await world.find('shards_lost');
-    expect(await world.commands()).not.toContain('node remove');
-    for (const command of recoveries) {
-      expect((await world.type(command)).code).toBe(0);
-      expect((await world.type(`${command.replace(' --dry-run', '')} --yes`)).code).toBe(0);
-    }
-    world.cluster.add();
-    world.cluster.add();
-    world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
-    for (let i = 0; i < 2; i++) await world.follow(await world.find('node_away'));
-    await world.untilGone();
-    expect(world.ask(['GET', 'kept']).join()).toContain('value');
-  },
-);
+  // No node is to be removed while shards need what it had.
+  const { commands: recoveries } = await world.find('shards_lost');
+  expect(await world.commands()).not.toContain('node remove');
+  for (const command of recoveries) {
+    expect((await world.type(command)).code).toBe(0);
+    expect((await world.type(`${command.replace(' --dry-run', '')} --yes`)).code).toBe(0);
+  }
+  world.cluster.add();
+  world.cluster.add();
+  world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
+  for (let i = 0; i < 2; i++) await world.follow(await world.find('node_away'));
+  await world.untilGone();
+  expect(world.ask(['GET', 'kept']).join()).toContain('value');
+});
 
-test(
-  'finding shards_lost: the nodes are started again; no command is given that would give up what they have',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(1, 4, { nodes: 7 });
-    const gone = loseMajority(world, 1);
-    const { next } = await world.find('shards_lost');
-    expect(next).toMatch(
-      /^start node [\d, ]+ again, which loses nothing\. Only if they are gone for good, look first$/,
-    );
-    const away = (await world.examine())?.filter(({ kind }) => kind === 'node_away');
-    expect(away?.map(({ commands }) => commands)).toEqual([[], []]);
-    for (const machine of gone) world.cluster.start(machine);
-    await world.untilGone();
-  },
-);
+test('finding shards_lost: the nodes are started again; no command is given that would give up what they have', async () => {
+  const world = await DoctorWorld.settled(1, 4, { nodes: 7 });
+  const gone = loseMajority(world, 1);
+  const { next } = await world.find('shards_lost');
+  expect(next).toMatch(
+    /^start node [\d, ]+ again, which loses nothing\. Only if they are gone for good, look first$/,
+  );
+  const away = (await world.examine())?.filter(({ kind }) => kind === 'node_away');
+  expect(away?.map(({ commands }) => commands)).toEqual([[], []]);
+  for (const machine of gone) world.cluster.start(machine);
+  await world.untilGone();
+});
 
-test(
-  'finding shards_damaged: most replicas lost writes with their disks, and the shard goes on from the best one',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(1, 5);
-    world.ask(['SET', 'kept', 'value']);
-    world.run(1000);
-    for (const machine of world.three) makeSuspect(world, machine, 1);
-    for (const machine of world.three) world.cluster.start(machine);
-    const { commands } = await world.find('shards_damaged');
-    for (const command of commands) {
-      expect((await world.type(command)).code).toBe(0);
-      expect((await world.type(`${command.replace(' --dry-run', '')} --yes`)).code).toBe(0);
-    }
-    await world.untilGone();
-    expect(world.ask(['GET', 'kept']).join()).toContain('value');
-  },
-);
+test('finding shards_damaged: most replicas lost writes with their disks, and the shard goes on from the best one', async () => {
+  const world = await DoctorWorld.settled(1, 5);
+  world.ask(['SET', 'kept', 'value']);
+  world.run(1000);
+  for (const machine of world.three) makeSuspect(world, machine, 1);
+  for (const machine of world.three) world.cluster.start(machine);
+  const { commands } = await world.find('shards_damaged');
+  for (const command of commands) {
+    expect((await world.type(command)).code).toBe(0);
+    expect((await world.type(`${command.replace(' --dry-run', '')} --yes`)).code).toBe(0);
+  }
+  await world.untilGone();
+  expect(world.ask(['GET', 'kept']).join()).toContain('value');
+});
 
-test(
-  'finding shards_leaderless: a node of it has a disk that stands still, and it is led once that is mended',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(1, 6, { nodes: 5 });
-    const replicas = world.look()?.shards.find(({ id }) => id === 1)?.replicas ?? [];
-    const [dead, stalled] = replicas.map(({ node }) => world.cluster.ofNode(node) as Machine) as [
-      Machine,
-      Machine,
-    ];
-    stalled.disk.slowSyncFactor = 1e6;
-    world.cluster.crash(dead, 'power');
-    const finding = await world.find('shards_leaderless');
-    expect(finding.next).toContain('look at the nodes that have replicas');
-    stalled.disk.slowSyncFactor = 1;
-    world.restart(stalled);
-    await world.untilGone('shards_leaderless');
-  },
-);
+test('finding shards_leaderless: a node of it has a disk that stands still, and it is led once that is mended', async () => {
+  const world = await DoctorWorld.settled(1, 6, { nodes: 5 });
+  const replicas = world.look()?.shards.find(({ id }) => id === 1)?.replicas ?? [];
+  const [dead, stalled] = replicas.map(({ node }) => world.cluster.ofNode(node) as Machine) as [
+    Machine,
+    Machine,
+  ];
+  stalled.disk.slowSyncFactor = 1e6;
+  world.cluster.crash(dead, 'power');
+  const finding = await world.find('shards_leaderless');
+  expect(finding.next).toContain('look at the nodes that have replicas');
+  stalled.disk.slowSyncFactor = 1;
+  world.restart(stalled);
+  await world.untilGone('shards_leaderless');
+});
 
-test(
-  'finding shards_short: they get new replicas, or the node is started again where no other can take them',
-  RUN,
-  async () => {
-    const three = await DoctorWorld.settled(2, 7);
-    const [, , third] = three.three;
-    three.cluster.crash(third, 'kill');
-    expect((await three.find('shards_short')).next).toMatch(/^start the node that is away again/);
-    three.cluster.start(third);
-    await three.untilGone();
+test('finding shards_short: they get new replicas, or the node is started again where no other can take them', async () => {
+  const three = await DoctorWorld.settled(2, 7);
+  const [, , third] = three.three;
+  three.cluster.crash(third, 'kill');
+  expect((await three.find('shards_short')).next).toMatch(/^start the node that is away again/);
+  three.cluster.start(third);
+  await three.untilGone();
 
-    const four = await DoctorWorld.settled(2, 8, { nodes: 4 });
-    four.set('repair.afterMs', '5000');
-    loseOne(four, 1);
-    const finding = await four.find('shards_short');
-    expect(finding.next).toContain('`repair.afterMs`');
-    await four.follow(finding);
-    await four.untilGone('shards_short');
-  },
-);
+  const four = await DoctorWorld.settled(2, 8, { nodes: 4 });
+  four.set('repair.afterMs', '5000');
+  loseOne(four, 1);
+  const finding = await four.find('shards_short');
+  expect(finding.next).toContain('`repair.afterMs`');
+  await four.follow(finding);
+  await four.untilGone('shards_short');
+});
 
 function loseOne(world: DoctorWorld, shard: number): void {
   const home = world.look()?.shards.find(({ id }) => id === shard)?.replicas[0]?.node ?? 0;
   world.cluster.leaveOut(world.cluster.ofNode(home) as Machine);
 }
 
-test('finding plan_paused: it goes on, and ends', RUN, async () => {
+test('finding plan_paused: it goes on, and ends', async () => {
   const world = await DoctorWorld.settled(4, 9, { nodes: 4 });
   const begun = world.manage({ action: 'drain', node: 4 });
   const plan = typeof begun === 'string' ? 0 : (begun.plan?.id ?? 0);
@@ -168,40 +146,32 @@ test('finding plan_paused: it goes on, and ends', RUN, async () => {
   await world.untilGone('plan_paused');
 });
 
-test(
-  'finding coordinators_two: the meta group was recovered on two nodes, and one gives way once they reach each other',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 10);
-    const [one, two, three] = world.three;
-    for (const machine of world.three) world.cluster.crash(machine, 'power');
-    for (const machine of [one, two]) expect(recoverMetaOf(world, machine)).toMatchObject({ isAlone: false });
-    world.network.cut(one.nodeId, two.nodeId);
-    for (const machine of [one, two]) world.cluster.start(machine);
-    const finding = await world.find('coordinators_two');
-    expect(finding).toMatchObject({
-      severity: 'wrong',
-      next: expect.stringMatching(/^let them reach each other/) as string,
-    });
-    world.network.heal();
-    world.cluster.start(three);
-    await world.untilGone('coordinators_two', 'coordinators_differ', 'meta_group_lost');
-  },
-);
+test('finding coordinators_two: the meta group was recovered on two nodes, and one gives way once they reach each other', async () => {
+  const world = await DoctorWorld.settled(2, 10);
+  const [one, two, three] = world.three;
+  for (const machine of world.three) world.cluster.crash(machine, 'power');
+  for (const machine of [one, two]) expect(recoverMetaOf(world, machine)).toMatchObject({ isAlone: false });
+  world.network.cut(one.nodeId, two.nodeId);
+  for (const machine of [one, two]) world.cluster.start(machine);
+  const finding = await world.find('coordinators_two');
+  expect(finding).toMatchObject({
+    severity: 'wrong',
+    next: expect.stringMatching(/^let them reach each other/) as string,
+  });
+  world.network.heal();
+  world.cluster.start(three);
+  await world.untilGone('coordinators_two', 'coordinators_differ', 'meta_group_lost');
+});
 
-test(
-  'finding coordinators_differ: a node that is cut off hears of the new coordinator once it is back',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 11, { nodes: 7 });
-    const coordinator = world.leaderOf(0);
-    const bystander = world.cluster.machines.find(
-      (machine) => !world.cluster.status(machine)?.replicas.some(({ group }) => group === 0),
-    ) as Machine;
-    world.network.isolate(bystander.nodeId);
-    world.cluster.crash(coordinator, 'power');
-    expect((await world.find('coordinators_differ')).severity).toBe('notice');
-    world.network.heal();
-    await world.untilGone('coordinators_differ');
-  },
-);
+test('finding coordinators_differ: a node that is cut off hears of the new coordinator once it is back', async () => {
+  const world = await DoctorWorld.settled(2, 11, { nodes: 7 });
+  const coordinator = world.leaderOf(0);
+  const bystander = world.cluster.machines.find(
+    (machine) => !world.cluster.status(machine)?.replicas.some(({ group }) => group === 0),
+  ) as Machine;
+  world.network.isolate(bystander.nodeId);
+  world.cluster.crash(coordinator, 'power');
+  expect((await world.find('coordinators_differ')).severity).toBe('notice');
+  world.network.heal();
+  await world.untilGone('coordinators_differ');
+});

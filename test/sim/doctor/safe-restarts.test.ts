@@ -6,7 +6,6 @@ import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import { MemoryWorld } from '../worlds/memory-world.js';
 
-const RUN = { timeout: 200_000 };
 const WAIT_MS = 60_000;
 
 /** Returns at the very event that makes the node ready. */
@@ -29,23 +28,19 @@ function withOneDown(seed: number): DoctorWorld {
 const typeAt = (world: DoctorWorld, at: Machine, command: string) =>
   world.type(`quorate ${command} --endpoint ${at.settings.grpc}`);
 
-test.each([3, 5])(
-  'a rolling restart of %i nodes in memory, gated on readiness, loses no key',
-  RUN,
-  (nodes) => {
-    const world = MemoryWorld.start(4, 1, nodes);
-    const keys = Array.from({ length: 20 }, (_, i) => `key${i}`);
-    for (const key of keys) askRedis(world, world.three[0], ['SET', key, 'kept']);
-    for (const machine of world.cluster.machines) {
-      world.renew(machine);
-      untilReady(world, machine);
-    }
-    expect(askRedis(world, world.three[0], ['EXISTS', ...keys])).toBe('20');
-    expect(world.losses).toBe(0);
-  },
-);
+test.each([3, 5])('a rolling restart of %i nodes in memory, gated on readiness, loses no key', (nodes) => {
+  const world = MemoryWorld.start(4, 1, nodes);
+  const keys = Array.from({ length: 20 }, (_, i) => `key${i}`);
+  for (const key of keys) askRedis(world, world.three[0], ['SET', key, 'kept']);
+  for (const machine of world.cluster.machines) {
+    world.renew(machine);
+    untilReady(world, machine);
+  }
+  expect(askRedis(world, world.three[0], ['EXISTS', ...keys])).toBe('20');
+  expect(world.losses).toBe(0);
+});
 
-test('a restarted node is not ready until it has the writes that it missed', RUN, () => {
+test('a restarted node is not ready until it has the writes that it missed', () => {
   const world = withOneDown(2);
   const [first, , third] = world.three;
   for (let i = 0; i < 50; i++) askRedis(world, first, ['SET', `key${i}`, 'x'.repeat(1000)]);
@@ -58,23 +53,19 @@ test('a restarted node is not ready until it has the writes that it missed', RUN
     expect(own.find((replica) => replica.group === group)?.applied).toBeGreaterThanOrEqual(commit);
 });
 
-test(
-  'a node that comes back with an empty disk is not ready until the replicas are rebuilt',
-  RUN,
-  async () => {
-    const world = withOneDown(3);
-    const [first, , gone] = world.three;
-    world.cluster.leaveOut(gone);
-    const added = world.cluster.add(gone);
-    world.run(20_000);
-    expect(world.cluster.status(added)?.missing.join()).toContain(`quorate node remove ${gone.nodeId}`);
-    expect(await typeAt(world, first, `node remove ${gone.nodeId} --yes`)).toMatchObject({ code: 0 });
-    untilReady(world, added);
-    expect(await typeAt(world, first, `node can-stop ${first.nodeId}`)).toMatchObject({ code: 0 });
-  },
-);
+test('a node that comes back with an empty disk is not ready until the replicas are rebuilt', async () => {
+  const world = withOneDown(3);
+  const [first, , gone] = world.three;
+  world.cluster.leaveOut(gone);
+  const added = world.cluster.add(gone);
+  world.run(20_000);
+  expect(world.cluster.status(added)?.missing.join()).toContain(`quorate node remove ${gone.nodeId}`);
+  expect(await typeAt(world, first, `node remove ${gone.nodeId} --yes`)).toMatchObject({ code: 0 });
+  untilReady(world, added);
+  expect(await typeAt(world, first, `node can-stop ${first.nodeId}`)).toMatchObject({ code: 0 });
+});
 
-test('a new cluster takes settings and describes itself as soon as a node is ready', RUN, () => {
+test('a new cluster takes settings and describes itself as soon as a node is ready', () => {
   const world = new DoctorWorld(1, 4, { nodes: 1, isUnfounded: true });
   const [only] = world.three;
   world.cluster.init(() => undefined);
@@ -83,7 +74,7 @@ test('a new cluster takes settings and describes itself as soon as a node is rea
   expect(askRedis(world, only, ['CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru'])).toBe('OK');
 });
 
-test('CONFIG SET waits for a new cluster to commit its first state', RUN, () => {
+test('CONFIG SET waits for a new cluster to commit its first state', () => {
   const world = new DoctorWorld(1, 4, { nodes: 1, isUnfounded: true });
   const [only] = world.three;
   world.cluster.init(() => undefined);
@@ -93,29 +84,25 @@ test('CONFIG SET waits for a new cluster to commit its first state', RUN, () => 
   expect(askRedis(world, only, ['CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru'])).toBe('OK');
 });
 
-test(
-  'a node that holds the last quorum says so, and serves until the missing node is back',
-  RUN,
-  async () => {
-    const world = withOneDown(5);
-    const [first, second, third] = world.three;
-    const refused = await typeAt(world, first, `node can-stop ${second.nodeId}`);
-    expect(refused.code).toBe(1);
-    expect(refused.out).toContain(`it holds the last quorum while replicas on node ${third.nodeId}`);
-    expect(await typeAt(world, first, `node can-stop ${third.nodeId}`)).toMatchObject({ code: 0 });
-    expect(await typeAt(world, first, 'node can-stop 9')).toMatchObject({ code: 2 });
+test('a node that holds the last quorum says so, and serves until the missing node is back', async () => {
+  const world = withOneDown(5);
+  const [first, second, third] = world.three;
+  const refused = await typeAt(world, first, `node can-stop ${second.nodeId}`);
+  expect(refused.code).toBe(1);
+  expect(refused.out).toContain(`it holds the last quorum while replicas on node ${third.nodeId}`);
+  expect(await typeAt(world, first, `node can-stop ${third.nodeId}`)).toMatchObject({ code: 0 });
+  expect(await typeAt(world, first, 'node can-stop 9')).toMatchObject({ code: 2 });
 
-    world.cluster.stop(second, () => undefined);
-    world.run(15_000);
-    expect(second.log.tail().join('\n')).toContain('this node holds the last quorum');
-    expect(askRedis(world, first, ['SET', 'key', 'before'])).toBe('OK');
-    world.cluster.start(third);
-    world.until('stopped', 8_000, () => (second.life === null ? null : 'it runs'));
-    expect(askRedis(world, first, ['SET', 'key', 'after'])).toBe('OK');
-  },
-);
+  world.cluster.stop(second, () => undefined);
+  world.run(15_000);
+  expect(second.log.tail().join('\n')).toContain('this node holds the last quorum');
+  expect(askRedis(world, first, ['SET', 'key', 'before'])).toBe('OK');
+  world.cluster.start(third);
+  world.until('stopped', 8_000, () => (second.life === null ? null : 'it runs'));
+  expect(askRedis(world, first, ['SET', 'key', 'after'])).toBe('OK');
+});
 
-test('a node that holds the last quorum stops within its timeout, and warns of the outage', RUN, () => {
+test('a node that holds the last quorum stops within its timeout, and warns of the outage', () => {
   const world = withOneDown(6);
   const [, second] = world.three;
   stop(world, second);
@@ -123,7 +110,7 @@ test('a node that holds the last quorum stops within its timeout, and warns of t
   expect(second.log.tail().join('\n')).toContain('some groups have no quorum');
 });
 
-test('the last two nodes stop together without waiting for each other', RUN, () => {
+test('the last two nodes stop together without waiting for each other', () => {
   const world = withOneDown(7);
   const two = world.three.slice(0, 2);
   for (const machine of two) world.cluster.stop(machine, () => undefined);
@@ -131,7 +118,7 @@ test('the last two nodes stop together without waiting for each other', RUN, () 
   expect(two.map(({ life }) => life)).toEqual([null, null]);
 });
 
-test('with two of three nodes down, status and doctor lead with the outage', RUN, async () => {
+test('with two of three nodes down, status and doctor lead with the outage', async () => {
   const world = withOneDown(8);
   const [first, second] = world.three;
   expect((await typeAt(world, first, 'status')).out).not.toContain('navailable');

@@ -6,35 +6,30 @@ import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const RESTARTS = 12;
-const RUN_MS_MAX = 120_000;
 
-test(
-  'E144 members that are gone and hold nothing are forgotten; one that comes back joins as a new node',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(1, 91);
-    const { cluster } = world;
-    const first = cluster.add();
-    let last = first;
-    for (let i = 0; i < RESTARTS; i++) {
-      world.until('a member', 20_000, () => ((cluster.status(last)?.nodeId ?? 0) > 0 ? null : 'not yet'));
-      cluster.leaveOut(last);
-      last = cluster.add(last);
-    }
-    const ids = (): number[] => world.look()?.nodes.map(({ id }) => id) ?? [];
-    world.until('all known', 20_000, () => (ids().length === 4 + RESTARTS ? null : ids().join()));
-    world.until('forgotten', 400_000, () => (ids().length === 4 ? null : ids().join()));
-    expect(ids()).toEqual([1, 2, 3, 4 + RESTARTS]);
-    expect(cluster.failure).toBeNull();
+test('E144 members that are gone and hold nothing are forgotten; one that comes back joins as a new node', () => {
+  const world = new PlainWorld(1, 91);
+  const { cluster } = world;
+  const first = cluster.add();
+  let last = first;
+  for (let i = 0; i < RESTARTS; i++) {
+    world.until('a member', 20_000, () => ((cluster.status(last)?.nodeId ?? 0) > 0 ? null : 'not yet'));
+    cluster.leaveOut(last);
+    last = cluster.add(last);
+  }
+  const ids = (): number[] => world.look()?.nodes.map(({ id }) => id) ?? [];
+  world.until('all known', 20_000, () => (ids().length === 4 + RESTARTS ? null : ids().join()));
+  world.until('forgotten', 400_000, () => (ids().length === 4 ? null : ids().join()));
+  expect(ids()).toEqual([1, 2, 3, 4 + RESTARTS]);
+  expect(cluster.failure).toBeNull();
 
-    // The first one had a volume after all, and was only put elsewhere.
-    const returned = cluster.moveDisk(first);
-    cluster.start(returned);
-    world.until('told', 30_000, () => (returned.life === null ? null : 'it runs'));
-    expect(cluster.failure).toMatch(/the cluster has forgotten node 4, which held nothing: start it again/);
-    returned.nodeId = 0;
-    cluster.start(returned);
-    world.until('a member', 20_000, () => (ids().length === 5 ? null : ids().join()));
-    expect(cluster.status(returned)?.nodeId).toBeGreaterThan(4 + RESTARTS);
-  },
-);
+  // The first one had a volume after all, and was only put elsewhere.
+  const returned = cluster.moveDisk(first);
+  cluster.start(returned);
+  world.until('told', 30_000, () => (returned.life === null ? null : 'it runs'));
+  expect(cluster.failure).toMatch(/the cluster has forgotten node 4, which held nothing: start it again/);
+  returned.nodeId = 0;
+  cluster.start(returned);
+  world.until('a member', 20_000, () => (ids().length === 5 ? null : ids().join()));
+  expect(cluster.status(returned)?.nodeId).toBeGreaterThan(4 + RESTARTS);
+});

@@ -8,7 +8,6 @@ import { EMPTY_META, membersOf, type GroupMembers } from '../../../src/meta/inde
 import type { ControlFailure } from '../../../src/ports/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
-const RUN_MS_MAX = 120_000;
 const GROUP = 1;
 
 class InventedReports extends PlainWorld {
@@ -62,65 +61,53 @@ class InventedReports extends PlainWorld {
   }
 }
 
-test(
-  'E130 what only nodes say to each other is refused at the port of clients',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new InventedReports(151);
-    const { configurationVersion, highestId } = world.members;
-    const none = { configurationVersion: configurationVersion + 1, highestId, replicas: [] };
-    expect(world.report('grpc', none)).toMatchObject({ code: 'REFUSED' });
-    world.run(10_000);
-    expect(world.held).toBe(3);
-    expect(world.cluster.failure).toBeNull();
-  },
-);
+test('E130 what only nodes say to each other is refused at the port of clients', () => {
+  const world = new InventedReports(151);
+  const { configurationVersion, highestId } = world.members;
+  const none = { configurationVersion: configurationVersion + 1, highestId, replicas: [] };
+  expect(world.report('grpc', none)).toMatchObject({ code: 'REFUSED' });
+  world.run(10_000);
+  expect(world.held).toBe(3);
+  expect(world.cluster.failure).toBeNull();
+});
 
-test(
-  'E131 a report that no leader can have made is refused by the meta group',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new InventedReports(152);
-    const { configurationVersion, highestId, replicas } = world.members;
-    const next = { configurationVersion: configurationVersion + 1, highestId, replicas };
-    const [first, ...others] = replicas;
-    if (first === undefined) throw new Error('no replicas');
-    const invented: readonly GroupMembers[] = [
-      { ...next, replicas: [] },
-      { ...next, configurationVersion: 2 ** 52 },
-      { ...next, highestId: 2 ** 32 - 1 },
-      { ...next, replicas: [{ ...first, node: 77 }, ...others] },
-      { ...next, replicas: [first, first] },
-      { ...next, replicas: [{ ...first, node: (first.node % 3) + 1 }] },
-      { ...next, replicas: [{ ...first, replica: highestId + 1 }] },
-      { ...next, replicas: replicas.map((replica) => ({ ...replica, isLearner: true })) },
-    ];
-    for (const members of invented) {
-      expect([members, world.report('peer', members)]).toMatchObject([members, { code: 'REFUSED' }]);
-    }
-    world.run(10_000);
-    expect(world.held).toBe(3);
-    expect(world.cluster.failure).toBeNull();
-  },
-);
+test('E131 a report that no leader can have made is refused by the meta group', () => {
+  const world = new InventedReports(152);
+  const { configurationVersion, highestId, replicas } = world.members;
+  const next = { configurationVersion: configurationVersion + 1, highestId, replicas };
+  const [first, ...others] = replicas;
+  if (first === undefined) throw new Error('no replicas');
+  const invented: readonly GroupMembers[] = [
+    { ...next, replicas: [] },
+    { ...next, configurationVersion: 2 ** 52 },
+    { ...next, highestId: 2 ** 32 - 1 },
+    { ...next, replicas: [{ ...first, node: 77 }, ...others] },
+    { ...next, replicas: [first, first] },
+    { ...next, replicas: [{ ...first, node: (first.node % 3) + 1 }] },
+    { ...next, replicas: [{ ...first, replica: highestId + 1 }] },
+    { ...next, replicas: replicas.map((replica) => ({ ...replica, isLearner: true })) },
+  ];
+  for (const members of invented) {
+    expect([members, world.report('peer', members)]).toMatchObject([members, { code: 'REFUSED' }]);
+  }
+  world.run(10_000);
+  expect(world.held).toBe(3);
+  expect(world.cluster.failure).toBeNull();
+});
 
-test(
-  'E132 no replica is deleted on the word of the map alone while its own group counts it as a member',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new InventedReports(153);
-    const { configurationVersion, highestId, replicas } = world.members;
-    const one = { configurationVersion: configurationVersion + 1, highestId, replicas: replicas.slice(0, 1) };
-    expect(world.report('peer', one)).toBeNull();
-    world.run(10_000);
-    expect(world.held).toBe(3);
-    for (const index of [0, 1, 2]) {
-      world.restart(index);
-      world.run(5_000);
-      expect([index, world.held]).toEqual([index, 3]);
-    }
-    // And the map is right again: the shard's leader corrected it.
-    expect(world.mapped.map(({ replica }) => replica).sort()).toEqual([1, 2, 3]);
-    expect(world.cluster.failure).toBeNull();
-  },
-);
+test('E132 no replica is deleted on the word of the map alone while its own group counts it as a member', () => {
+  const world = new InventedReports(153);
+  const { configurationVersion, highestId, replicas } = world.members;
+  const one = { configurationVersion: configurationVersion + 1, highestId, replicas: replicas.slice(0, 1) };
+  expect(world.report('peer', one)).toBeNull();
+  world.run(10_000);
+  expect(world.held).toBe(3);
+  for (const index of [0, 1, 2]) {
+    world.restart(index);
+    world.run(5_000);
+    expect([index, world.held]).toEqual([index, 3]);
+  }
+  // And the map is right again: the shard's leader corrected it.
+  expect(world.mapped.map(({ replica }) => replica).sort()).toEqual([1, 2, 3]);
+  expect(world.cluster.failure).toBeNull();
+});

@@ -9,8 +9,6 @@ import { makeSuspect, recoverMetaOf } from '../worlds/offline-edits.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
-const RUN_MS_MAX = 120_000;
-
 /** Five nodes and one shard, of which one replica is left. */
 class LostWorld extends PlainWorld {
   readonly left: ShardInfo['replicas'][number];
@@ -39,151 +37,129 @@ class LostWorld extends PlainWorld {
   }
 }
 
-test(
-  'E124 a shard that lost its majority is recovered from the replica that is left, and gets others again',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(1, 21, { nodes: 5 });
-    const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
-    world.ask(...keys.map((key) => ['SET', key, `value of ${key}`]));
-    const { replicas } = world.shard(1);
-    const [left, ...others] = replicas;
-    if (left === undefined) throw new Error('no replica');
-    const recover = { action: 'recover', group: 1, replica: left.replica } as const;
-    expect(world.manage(recover)).toMatch(
-      /REFUSED: shard 1 has not lost its majority: replica \d on node \d/,
-    );
+test('E124 a shard that lost its majority is recovered from the replica that is left, and gets others again', () => {
+  const world = new PlainWorld(1, 21, { nodes: 5 });
+  const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
+  world.ask(...keys.map((key) => ['SET', key, `value of ${key}`]));
+  const { replicas } = world.shard(1);
+  const [left, ...others] = replicas;
+  if (left === undefined) throw new Error('no replica');
+  const recover = { action: 'recover', group: 1, replica: left.replica } as const;
+  expect(world.manage(recover)).toMatch(/REFUSED: shard 1 has not lost its majority: replica \d on node \d/);
 
-    for (const { node } of others) world.cluster.crash(world.machineOf(node), 'power');
-    world.run(3_000);
-    expect(world.manage({ ...recover, replica: 77 })).toMatch(/shard 1 has no replica 77; those that answer/);
-    expect(world.manage({ ...recover, replica: others[0]?.replica ?? 0 })).toMatch(/does not answer/);
-    const looked = world.manage(recover, true) as ManageResponse;
-    expect(looked.plan).toMatchObject({ id: 0, kind: 'recover' });
-    expect(looked.losses?.join('\n')).toMatch(/does not answer[^]*acknowledged behind entry \d+ of shard 1/);
+  for (const { node } of others) world.cluster.crash(world.machineOf(node), 'power');
+  world.run(3_000);
+  expect(world.manage({ ...recover, replica: 77 })).toMatch(/shard 1 has no replica 77; those that answer/);
+  expect(world.manage({ ...recover, replica: others[0]?.replica ?? 0 })).toMatch(/does not answer/);
+  const looked = world.manage(recover, true) as ManageResponse;
+  expect(looked.plan).toMatchObject({ id: 0, kind: 'recover' });
+  expect(looked.losses?.join('\n')).toMatch(/does not answer[^]*acknowledged behind entry \d+ of shard 1/);
 
-    const begun = world.manage(recover) as ManageResponse;
-    expect(begun.plan).toMatchObject({ kind: 'recover', state: 'running' });
-    world.until('led again', 20_000, () => (world.cluster.leaders(1).length === 1 ? null : 'nobody leads'));
-    expect(world.ask(...keys.map((key) => ['GET', key]))).toEqual(
-      keys.map((key) => expect.stringContaining(`value of ${key}`) as string),
-    );
-    const cluster = world.settle(() => true);
-    expect(cluster.plans.find(({ kind }) => kind === 'recover')).toMatchObject({ state: 'done' });
-    expect(world.manage(recover)).toMatchObject({ plan: { id: begun.plan?.id, state: 'done' } });
-    expect(world.shard(1).replicas.every(({ replica }) => replica > 1000)).toBe(true);
-  },
-);
+  const begun = world.manage(recover) as ManageResponse;
+  expect(begun.plan).toMatchObject({ kind: 'recover', state: 'running' });
+  world.until('led again', 20_000, () => (world.cluster.leaders(1).length === 1 ? null : 'nobody leads'));
+  expect(world.ask(...keys.map((key) => ['GET', key]))).toEqual(
+    keys.map((key) => expect.stringContaining(`value of ${key}`) as string),
+  );
+  const cluster = world.settle(() => true);
+  expect(cluster.plans.find(({ kind }) => kind === 'recover')).toMatchObject({ state: 'done' });
+  expect(world.manage(recover)).toMatchObject({ plan: { id: begun.plan?.id, state: 'done' } });
+  expect(world.shard(1).replicas.every(({ replica }) => replica > 1000)).toBe(true);
+});
 
-test(
-  'E124 whoever dies while a shard is recovered, its node or the coordinator, it is recovered once',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const [i, afterMs] of [2, 8, 20, 60].entries()) {
-      const world = new LostWorld(30 + i);
-      const request = { action: 'recover', group: 1, replica: world.left.replica } as const;
-      const machine = world.cluster.machines.find(({ life }) => life !== null) as Machine;
-      world.cluster.call(machine, 'manage', { ...request, dryRun: false, forwarded: false }, () => undefined);
-      world.run(afterMs);
-      const survivor = world.machineOf(world.left.node);
-      const victims = new Set([survivor, ...(i % 2 === 0 ? world.cluster.leaders(0) : [])]);
-      for (const victim of victims) world.cluster.crash(victim, 'power');
-      world.run(500);
-      for (const victim of victims) world.cluster.start(victim);
-      // The answer was lost: asking again is harmless, whatever became of it.
-      world.until('asked again', 20_000, () => {
-        const answer = world.recover();
-        return typeof answer === 'string' ? answer : null;
-      });
-      world.check();
-      expect(world.ask(['GET', 'kept'])[0]).toContain('before');
-    }
-  },
-);
-
-test(
-  'E124 old replicas that come back are told that they were removed, and take part as new ones',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new LostWorld(40);
-    expect(world.recover()).toMatchObject({ plan: { kind: 'recover' } });
-    world.until('led again', 20_000, () => (world.cluster.leaders(1).length === 1 ? null : 'nobody leads'));
-    world.ask(['SET', 'kept', 'after']);
-    for (const machine of world.lost) world.cluster.start(machine);
-    world.run(10_000);
-    for (const machine of world.lost) {
-      const old = world.cluster.status(machine)?.replicas.find(({ group }) => group === 1);
-      expect(old?.replica ?? 1001).toBeGreaterThan(1000);
-    }
+test('E124 whoever dies while a shard is recovered, its node or the coordinator, it is recovered once', () => {
+  for (const [i, afterMs] of [2, 8, 20, 60].entries()) {
+    const world = new LostWorld(30 + i);
+    const request = { action: 'recover', group: 1, replica: world.left.replica } as const;
+    const machine = world.cluster.machines.find(({ life }) => life !== null) as Machine;
+    world.cluster.call(machine, 'manage', { ...request, dryRun: false, forwarded: false }, () => undefined);
+    world.run(afterMs);
+    const survivor = world.machineOf(world.left.node);
+    const victims = new Set([survivor, ...(i % 2 === 0 ? world.cluster.leaders(0) : [])]);
+    for (const victim of victims) world.cluster.crash(victim, 'power');
+    world.run(500);
+    for (const victim of victims) world.cluster.start(victim);
+    // The answer was lost: asking again is harmless, whatever became of it.
+    world.until('asked again', 20_000, () => {
+      const answer = world.recover();
+      return typeof answer === 'string' ? answer : null;
+    });
     world.check();
-    expect(world.ask(['GET', 'kept'])[0]).toContain('after');
-  },
-);
+    expect(world.ask(['GET', 'kept'])[0]).toContain('before');
+  }
+});
 
-test(
-  'E124 a cluster of which one node is left is brought back, group 0 first, and takes new nodes',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(2, 50);
-    world.ask(['SET', 'kept', 'before'], ['SET', 'another', 'too']);
-    world.run(1_000);
-    const [last, ...others] = world.cluster.machines;
-    if (last === undefined) throw new Error('no machine');
-    for (const machine of [last, ...others]) world.cluster.crash(machine, 'power');
-    world.cluster.start(others[0] as Machine);
+test('E124 old replicas that come back are told that they were removed, and take part as new ones', () => {
+  const world = new LostWorld(40);
+  expect(world.recover()).toMatchObject({ plan: { kind: 'recover' } });
+  world.until('led again', 20_000, () => (world.cluster.leaders(1).length === 1 ? null : 'nobody leads'));
+  world.ask(['SET', 'kept', 'after']);
+  for (const machine of world.lost) world.cluster.start(machine);
+  world.run(10_000);
+  for (const machine of world.lost) {
+    const old = world.cluster.status(machine)?.replicas.find(({ group }) => group === 1);
+    expect(old?.replica ?? 1001).toBeGreaterThan(1000);
+  }
+  world.check();
+  expect(world.ask(['GET', 'kept'])[0]).toContain('after');
+});
+
+test('E124 a cluster of which one node is left is brought back, group 0 first, and takes new nodes', () => {
+  const world = new PlainWorld(2, 50);
+  world.ask(['SET', 'kept', 'before'], ['SET', 'another', 'too']);
+  world.run(1_000);
+  const [last, ...others] = world.cluster.machines;
+  if (last === undefined) throw new Error('no machine');
+  for (const machine of [last, ...others]) world.cluster.crash(machine, 'power');
+  world.cluster.start(others[0] as Machine);
+  world.run(2_000);
+  expect(recoverMetaOf(world, last)).toMatch(/has a majority once node \d is started/);
+  world.cluster.leaveOut(others[0] as Machine);
+  const looked = recoverMetaOf(world, last, true) as MetaRecovery;
+  expect(looked.losses.join('\n')).toMatch(/behind entry \d+ of the meta group is gone/);
+  expect(recoverMetaOf(world, last)).toMatchObject({ isAlone: false, nodeId: last.nodeId });
+  expect(recoverMetaOf(world, last)).toMatchObject({ isAlone: true });
+
+  for (const machine of others) machine.isLeftOut = true;
+  world.cluster.start(last);
+  world.until('coordinated', 20_000, () => (world.look() === null ? 'by nobody' : null));
+  for (const group of [1, 2]) {
+    const replica = world.shard(group).replicas.find(({ node }) => node === last.nodeId)?.replica ?? 0;
+    expect(world.manage({ action: 'recover', group, replica })).toMatchObject({
+      plan: { kind: 'recover' },
+    });
+  }
+  world.until('led', 20_000, () => (world.cluster.leaders(2).length === 1 ? null : 'shard 2 by nobody'));
+  world.cluster.add();
+  world.cluster.add();
+  const cluster = world.settle(({ shards }) => (shards[0]?.replicas.length ?? 0) >= 2);
+  expect(cluster.nodes.slice(-2).map(({ id }) => id)).toEqual([104, 105]);
+  expect(world.ask(['GET', 'kept'], ['GET', 'another']).join()).toMatch(/before.*too/);
+});
+
+test('E124 a shard whose replicas are all suspect goes on from one of them, from its checkpoint and log', () => {
+  const world = new PlainWorld(1, 60);
+  world.run(1_000);
+  const { replicas } = world.shard(1);
+  for (const round of ['one', 'two', 'three']) {
+    world.ask(['SET', round, `value ${round}`]);
+    const request = { group: 1, timeoutMs: 2_000 };
+    world.cluster.call(world.machineOf(1), 'checkpoint', request, (failure) => expect(failure).toBeNull());
     world.run(2_000);
-    expect(recoverMetaOf(world, last)).toMatch(/has a majority once node \d is started/);
-    world.cluster.leaveOut(others[0] as Machine);
-    const looked = recoverMetaOf(world, last, true) as MetaRecovery;
-    expect(looked.losses.join('\n')).toMatch(/behind entry \d+ of the meta group is gone/);
-    expect(recoverMetaOf(world, last)).toMatchObject({ isAlone: false, nodeId: last.nodeId });
-    expect(recoverMetaOf(world, last)).toMatchObject({ isAlone: true });
-
-    for (const machine of others) machine.isLeftOut = true;
-    world.cluster.start(last);
-    world.until('coordinated', 20_000, () => (world.look() === null ? 'by nobody' : null));
-    for (const group of [1, 2]) {
-      const replica = world.shard(group).replicas.find(({ node }) => node === last.nodeId)?.replica ?? 0;
-      expect(world.manage({ action: 'recover', group, replica })).toMatchObject({
-        plan: { kind: 'recover' },
-      });
-    }
-    world.until('led', 20_000, () => (world.cluster.leaders(2).length === 1 ? null : 'shard 2 by nobody'));
-    world.cluster.add();
-    world.cluster.add();
-    const cluster = world.settle(({ shards }) => (shards[0]?.replicas.length ?? 0) >= 2);
-    expect(cluster.nodes.slice(-2).map(({ id }) => id)).toEqual([104, 105]);
-    expect(world.ask(['GET', 'kept'], ['GET', 'another']).join()).toMatch(/before.*too/);
-  },
-);
-
-test(
-  'E124 a shard whose replicas are all suspect goes on from one of them, from its checkpoint and log',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(1, 60);
-    world.run(1_000);
-    const { replicas } = world.shard(1);
-    for (const round of ['one', 'two', 'three']) {
-      world.ask(['SET', round, `value ${round}`]);
-      const request = { group: 1, timeoutMs: 2_000 };
-      world.cluster.call(world.machineOf(1), 'checkpoint', request, (failure) => expect(failure).toBeNull());
-      world.run(2_000);
-    }
-    world.ask(['SET', 'last', 'value last']);
-    for (const machine of world.cluster.machines) makeSuspect(world, machine, 1);
-    for (const machine of world.cluster.machines) world.cluster.start(machine);
-    world.until('coordinated', 20_000, () => (world.look() === null ? 'by nobody' : null));
-    world.run(3_000);
-    expect(world.cluster.leaders(1)).toEqual([]);
-    const recover = { action: 'recover', group: 1, replica: replicas[1]?.replica ?? 0 } as const;
-    const { losses } = world.manage(recover, true) as ManageResponse;
-    expect(losses?.filter((line) => line.includes('a test says so'))).toHaveLength(3);
-    expect(world.manage(recover)).toMatchObject({ plan: { kind: 'recover' } });
-    world.settle(() => true);
-    const keys = ['one', 'two', 'three', 'last'];
-    expect(world.ask(...keys.map((key) => ['GET', key]))).toEqual(
-      keys.map((key) => expect.stringContaining(`value ${key}`) as string),
-    );
-  },
-);
+  }
+  world.ask(['SET', 'last', 'value last']);
+  for (const machine of world.cluster.machines) makeSuspect(world, machine, 1);
+  for (const machine of world.cluster.machines) world.cluster.start(machine);
+  world.until('coordinated', 20_000, () => (world.look() === null ? 'by nobody' : null));
+  world.run(3_000);
+  expect(world.cluster.leaders(1)).toEqual([]);
+  const recover = { action: 'recover', group: 1, replica: replicas[1]?.replica ?? 0 } as const;
+  const { losses } = world.manage(recover, true) as ManageResponse;
+  expect(losses?.filter((line) => line.includes('a test says so'))).toHaveLength(3);
+  expect(world.manage(recover)).toMatchObject({ plan: { kind: 'recover' } });
+  world.settle(() => true);
+  const keys = ['one', 'two', 'three', 'last'];
+  expect(world.ask(...keys.map((key) => ['GET', key]))).toEqual(
+    keys.map((key) => expect.stringContaining(`value ${key}`) as string),
+  );
+});

@@ -7,7 +7,6 @@ import type { Configuration } from '../../../src/raft/index.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { WORLD } from '../world/loop.js';
 
-const RUN_MS_MAX = 120_000;
 const STEP_MS_MAX = 120_000;
 const LOOK_MS = 5;
 /** Voters by the number of nodes, from one on. */
@@ -60,27 +59,23 @@ class GrowingWorld extends PlainWorld {
   }
 }
 
-test(
-  'group 0 has 1, 3 and 5 voters as nodes come, and 5, 3 and 1 as they leave',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new GrowingWorld(2, 32, { nodes: 1 });
-    world.watch();
-    world.rest(1);
-    for (let nodes = 2; nodes <= VOTERS.length; nodes++) {
-      world.cluster.add();
-      world.rest(nodes);
-    }
-    expect(world.sizes).toEqual([1, 3, 5]);
-    for (let nodes = VOTERS.length - 1; nodes >= 1; nodes--) {
-      // The oldest go: they have a vote, and one of them leads.
-      const leaver = VOTERS.length - nodes;
-      expect(world.manage({ action: 'remove', node: leaver })).toMatchObject({ plan: { kind: 'remove' } });
-      world.until('it ends', STEP_MS_MAX, () =>
-        world.cluster.ofNode(leaver)?.life === null ? null : 'it runs',
-      );
-      world.rest(nodes);
-    }
-    expect(world.sizes).toEqual([1, 3, 5, 3, 1]);
-  },
-);
+test('group 0 has 1, 3 and 5 voters as nodes come, and 5, 3 and 1 as they leave', () => {
+  const world = new GrowingWorld(2, 32, { nodes: 1 });
+  world.watch();
+  world.rest(1);
+  for (let nodes = 2; nodes <= VOTERS.length; nodes++) {
+    world.cluster.add();
+    world.rest(nodes);
+  }
+  expect(world.sizes).toEqual([1, 3, 5]);
+  for (let nodes = VOTERS.length - 1; nodes >= 1; nodes--) {
+    // The oldest go: they have a vote, and one of them leads.
+    const leaver = VOTERS.length - nodes;
+    expect(world.manage({ action: 'remove', node: leaver })).toMatchObject({ plan: { kind: 'remove' } });
+    world.until('it ends', STEP_MS_MAX, () =>
+      world.cluster.ofNode(leaver)?.life === null ? null : 'it runs',
+    );
+    world.rest(nodes);
+  }
+  expect(world.sizes).toEqual([1, 3, 5, 3, 1]);
+});

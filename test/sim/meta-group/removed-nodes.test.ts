@@ -6,7 +6,6 @@ import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
-const RUN_MS_MAX = 120_000;
 const TEN_YEARS_MS = 10 * 365 * 24 * 3_600_000;
 
 class LongLivedWorld extends PlainWorld {
@@ -24,7 +23,7 @@ class LongLivedWorld extends PlainWorld {
   }
 }
 
-test('a node that was removed in its absence is refused ten years later', { timeout: RUN_MS_MAX }, () => {
+test('a node that was removed in its absence is refused ten years later', () => {
   const world = new LongLivedWorld(2, 31, { nodes: 4 });
   const absent = world.machineOf(4);
   const known = world.machineOf(1);

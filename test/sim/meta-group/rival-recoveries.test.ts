@@ -8,8 +8,6 @@ import { recoverMetaOf } from '../worlds/offline-edits.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
-const RUN_MS_MAX = 120_000;
-
 /** Where the meta group is led, as each machine that runs tells it. */
 function coordinators(world: PlainWorld): Set<number> {
   const told = new Set<number>();
@@ -29,48 +27,40 @@ function startAlone(world: PlainWorld, machine: Machine, value: string): void {
   world.set('repair.afterMs', value);
 }
 
-test(
-  'E140 of two recoveries that could not know of each other one gives way, and tells what is lost',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const seed of [71, 72]) {
-      const world = new PlainWorld(2, seed);
-      const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
-      for (const machine of [one, two, three]) world.cluster.crash(machine, 'power');
-      expect(recoverMetaOf(world, one)).toMatchObject({ isAlone: false });
-      expect(recoverMetaOf(world, two)).toMatchObject({ isAlone: false });
-      startAlone(world, one, '700s');
-      world.cluster.crash(one, 'power');
-      startAlone(world, two, '800s');
-      world.cluster.start(one);
-      world.cluster.start(three);
-      world.until('one coordinator', 30_000, () => {
-        const told = coordinators(world);
-        return told.size === 1 && !told.has(0) ? null : [...told].join();
-      });
-      const lost = (): string[] =>
-        [one, two]
-          .map(({ log }) => log.tail().join('\n'))
-          .filter((lines) => lines.includes('gives way to the other one'));
-      world.until('told', 20_000, () => (lost().length > 0 ? null : 'nobody gave way'));
-      expect(lost()).toHaveLength(1);
-      expect(lost()[0]).toMatch(/repair.afterMs was [78]00000 and is [78]00000/);
-      // And the three of them make up one meta group again.
-      world.settle(({ shards }) => shards.find(({ id }) => id === 0)?.replicas.length === 3);
-      expect(world.cluster.failure).toBeNull();
-    }
-  },
-);
-
-test(
-  'E140 a second recovery is refused while the first one answers, from any node',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(1, 73);
+test('E140 of two recoveries that could not know of each other one gives way, and tells what is lost', () => {
+  for (const seed of [71, 72]) {
+    const world = new PlainWorld(2, seed);
     const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
     for (const machine of [one, two, three]) world.cluster.crash(machine, 'power');
     expect(recoverMetaOf(world, one)).toMatchObject({ isAlone: false });
+    expect(recoverMetaOf(world, two)).toMatchObject({ isAlone: false });
     startAlone(world, one, '700s');
-    expect(recoverMetaOf(world, two)).toMatch(/the meta group has a majority.*replica \d+ on node/);
-  },
-);
+    world.cluster.crash(one, 'power');
+    startAlone(world, two, '800s');
+    world.cluster.start(one);
+    world.cluster.start(three);
+    world.until('one coordinator', 30_000, () => {
+      const told = coordinators(world);
+      return told.size === 1 && !told.has(0) ? null : [...told].join();
+    });
+    const lost = (): string[] =>
+      [one, two]
+        .map(({ log }) => log.tail().join('\n'))
+        .filter((lines) => lines.includes('gives way to the other one'));
+    world.until('told', 20_000, () => (lost().length > 0 ? null : 'nobody gave way'));
+    expect(lost()).toHaveLength(1);
+    expect(lost()[0]).toMatch(/repair.afterMs was [78]00000 and is [78]00000/);
+    // And the three of them make up one meta group again.
+    world.settle(({ shards }) => shards.find(({ id }) => id === 0)?.replicas.length === 3);
+    expect(world.cluster.failure).toBeNull();
+  }
+});
+
+test('E140 a second recovery is refused while the first one answers, from any node', () => {
+  const world = new PlainWorld(1, 73);
+  const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
+  for (const machine of [one, two, three]) world.cluster.crash(machine, 'power');
+  expect(recoverMetaOf(world, one)).toMatchObject({ isAlone: false });
+  startAlone(world, one, '700s');
+  expect(recoverMetaOf(world, two)).toMatch(/the meta group has a majority.*replica \d+ on node/);
+});

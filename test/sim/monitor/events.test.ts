@@ -6,8 +6,6 @@ import type { ClusterEvent, EventsResponse } from '../../../src/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-const RUN = { timeout: 120_000 };
-
 afterEach(() => void vi.unstubAllEnvs());
 
 function firstUp(world: DoctorWorld): Machine {
@@ -33,7 +31,7 @@ function metaIndex(world: DoctorWorld): number {
   return replicas.find(({ group }) => group === META_GROUP)?.lastIndex ?? NaN;
 }
 
-test('starts, ends, settings, moves, checkpoints, full disks and alerts are listed once', RUN, async () => {
+test('starts, ends, settings, moves, checkpoints, full disks and alerts are listed once', async () => {
   const world = await DoctorWorld.settled(2, 1);
   const type = (words: string): Promise<unknown> =>
     world.type(`quorate ${words} --yes --endpoint ${firstUp(world).settings.grpc}`);
@@ -91,7 +89,7 @@ test('starts, ends, settings, moves, checkpoints, full disks and alerts are list
   expect(events[0]?.kind).toBe('cluster_founded');
 });
 
-test('events outlast a power loss, and can be read while the meta group has no majority', RUN, async () => {
+test('events outlast a power loss, and can be read while the meta group has no majority', async () => {
   const world = await DoctorWorld.settled(2, 2);
   await world.type(`quorate shard checkpoint meta --endpoint ${firstUp(world).settings.grpc}`);
   world.run(3_000);
@@ -107,7 +105,7 @@ test('events outlast a power loss, and can be read while the meta group has no m
   expect(after.events.filter(({ kind }) => kind === 'node_started')).toHaveLength(3);
 });
 
-test('many elections make few entries, and an idle cluster makes none', RUN, async () => {
+test('many elections make few entries, and an idle cluster makes none', async () => {
   const world = await DoctorWorld.settled(96, 3);
   const [index, { lastId }] = [metaIndex(world), await eventsAt(world)];
   world.cluster.crash(world.three[2], 'kill');
@@ -127,7 +125,7 @@ test('many elections make few entries, and an idle cluster makes none', RUN, asy
   expect(replicas.filter(({ quiesced }) => !quiesced)).toEqual([]);
 });
 
-test('a storm of refused logins is folded, and names no password', RUN, async () => {
+test('a storm of refused logins is folded, and names no password', async () => {
   const world = await DoctorWorld.settled(1, 4);
   world.ask(['ACL', 'SETUSER', 'ann', 'on', '>right']);
   const index = metaIndex(world);

@@ -4,8 +4,6 @@ import { encodeUtf8, slotOfKey } from '../../../src/base/index.js';
 import type { ControlMethod, ControlMethods } from '../../../src/ports/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
-const RUN = { timeout: 120_000 };
-
 afterEach(() => void vi.unstubAllEnvs());
 
 interface TopKeys {
@@ -36,7 +34,7 @@ function call<M extends ControlMethod>(
   return answers[0] as ControlMethods[M]['response'];
 }
 
-test('each use of a key counts once, at whichever node and inside whatever command', RUN, async () => {
+test('each use of a key counts once, at whichever node and inside whatever command', async () => {
   const world = await DoctorWorld.settled(6, 1);
   world.ask(...times(9, 'INCR', 'counter'), ...times(7, 'GET', 'counter'), ...times(5, 'GET', 'absent'));
   world.ask(
@@ -64,7 +62,7 @@ test('each use of a key counts once, at whichever node and inside whatever comma
   expect(await topKeys(world)).toMatchObject({ sampling: false, hot: [] });
 });
 
-test('big keys are found after a restart, and with a node that is down', RUN, async () => {
+test('big keys are found after a restart, and with a node that is down', async () => {
   const world = await DoctorWorld.settled(4, 2);
   const small = Array.from({ length: 30_000 }, (_, i) => [`small:${i}`, 'x']);
   world.ask(['MSET', ...small.flat()], ...[1, 2, 3, 4].map((n) => ['SET', `big:${n}`, 'x'.repeat(1000 * n)]));
@@ -78,39 +76,25 @@ test('big keys are found after a restart, and with a node that is down', RUN, as
   expect((await topKeys(world)).big[0]?.key).toBe('big:3');
 });
 
-test(
-  'slow commands and clients of all nodes are listed; names only for those who may read them',
-  RUN,
-  async () => {
-    const world = await DoctorWorld.settled(2, 3);
-    world.ask(['CONFIG', 'SET', 'slowlog-log-slower-than', '0'], ['CLIENT', 'SETNAME', 'shop']);
-    world.ask(['SET', 'open:1', 'a']);
-    world.ask(['SET', 'secret:\x1b[2J', 'bb']);
-    world.ask([
-      'ACL',
-      'SETUSER',
-      'eve',
-      'on',
-      '>pw',
-      '+get',
-      '%R~open:*',
-      '+quorate|metrics',
-      '+client|list',
-    ]);
-    world.run(1_000);
-    expect((await type(world, 'slowlog')).out).toMatch(/ 1 +resp +default +\S+ +set "secret:\\x1b\[2J" bb/);
-    expect(world.ask(['SLOWLOG', 'GET', '-1', 'CLUSTER']).join()).toMatch(/open:1.*shop@node1/);
-    expect((await type(world, 'clients')).out).toMatch(/^1 +resp +\S+ +default .* shop/m);
-    expect((await type(world, 'clients')).out).toMatch(/^2 +grpc +\S+ +default/m);
-    expect((await type(world, 'top --keys --once')).out).toContain('"secret:\\x1b[2J"');
+test('slow commands and clients of all nodes are listed; names only for those who may read them', async () => {
+  const world = await DoctorWorld.settled(2, 3);
+  world.ask(['CONFIG', 'SET', 'slowlog-log-slower-than', '0'], ['CLIENT', 'SETNAME', 'shop']);
+  world.ask(['SET', 'open:1', 'a']);
+  world.ask(['SET', 'secret:\x1b[2J', 'bb']);
+  world.ask(['ACL', 'SETUSER', 'eve', 'on', '>pw', '+get', '%R~open:*', '+quorate|metrics', '+client|list']);
+  world.run(1_000);
+  expect((await type(world, 'slowlog')).out).toMatch(/ 1 +resp +default +\S+ +set "secret:\\x1b\[2J" bb/);
+  expect(world.ask(['SLOWLOG', 'GET', '-1', 'CLUSTER']).join()).toMatch(/open:1.*shop@node1/);
+  expect((await type(world, 'clients')).out).toMatch(/^1 +resp +\S+ +default .* shop/m);
+  expect((await type(world, 'clients')).out).toMatch(/^2 +grpc +\S+ +default/m);
+  expect((await type(world, 'top --keys --once')).out).toContain('"secret:\\x1b[2J"');
 
-    vi.stubEnv('QUORATE_USER', 'eve');
-    vi.stubEnv('QUORATE_PASSWORD', 'pw');
-    const seen = await topKeys(world);
-    expect(seen.big).toMatchObject([{ key: '', hidden: true, valueBytes: 2 }, { key: 'open:1' }]);
-    const slow = (await type(world, 'slowlog --json')).out;
-    expect(slow).toContain('"set"');
-    expect(JSON.stringify(seen) + slow).not.toContain('secret');
-    expect((await type(world, 'events')).err).toContain('lacks the right +quorate|events');
-  },
-);
+  vi.stubEnv('QUORATE_USER', 'eve');
+  vi.stubEnv('QUORATE_PASSWORD', 'pw');
+  const seen = await topKeys(world);
+  expect(seen.big).toMatchObject([{ key: '', hidden: true, valueBytes: 2 }, { key: 'open:1' }]);
+  const slow = (await type(world, 'slowlog --json')).out;
+  expect(slow).toContain('"set"');
+  expect(JSON.stringify(seen) + slow).not.toContain('secret');
+  expect((await type(world, 'events')).err).toContain('lacks the right +quorate|events');
+});

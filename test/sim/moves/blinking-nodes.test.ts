@@ -3,7 +3,6 @@ import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const SHARDS = 4;
-const RUN_MS_MAX = 120_000;
 
 const REPAIR_AFTER_MS = 5_000;
 
@@ -32,35 +31,23 @@ function repeated(times: number, ...items: number[]): number[] {
   return Array.from({ length: times }, () => items).flat();
 }
 
-test(
-  'E86 a node that blinks for less than `repair.afterMs` makes nothing move, however often',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const { world, moves } = blink(repeated(5, 500, 2_500, REPAIR_AFTER_MS - 100), 2_000);
-    expect(moves).toBe(0);
-    world.run(15_000);
-    expect(world.checkers.truth.state?.plans).toEqual([]);
-  },
-);
+test('E86 a node that blinks for less than `repair.afterMs` makes nothing move, however often', () => {
+  const { world, moves } = blink(repeated(5, 500, 2_500, REPAIR_AFTER_MS - 100), 2_000);
+  expect(moves).toBe(0);
+  world.run(15_000);
+  expect(world.checkers.truth.state?.plans).toEqual([]);
+});
 
-test(
-  'E86 a node that flaps around `repair.afterMs` loses each replica once, and gets none before it has been there for a while',
-  { timeout: RUN_MS_MAX },
-  () => {
-    // It is missed some seconds after it went, and its time counts from then on.
-    const { held, moves } = blink(repeated(3, 6_000, 9_000, 12_000, 15_000), 4_000);
-    expect(moves).toBeGreaterThan(0);
-    expect(moves).toBeLessThanOrEqual(held);
-  },
-);
+test('E86 a node that flaps around `repair.afterMs` loses each replica once, and gets none before it has been there for a while', () => {
+  // It is missed some seconds after it went, and its time counts from then on.
+  const { held, moves } = blink(repeated(3, 6_000, 9_000, 12_000, 15_000), 4_000);
+  expect(moves).toBeGreaterThan(0);
+  expect(moves).toBeLessThanOrEqual(held);
+});
 
-test(
-  'E86 a node that stays long enough each time to be given replicas is given none after the second repair within an hour',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const { world, held, moves } = blink(repeated(5, 16_000), 20_000);
-    const kinds = world.checkers.truth.state?.plans.map(({ kind }) => kind);
-    expect(kinds).toEqual(['repair', 'rebalance', 'repair']);
-    expect(moves).toBeLessThanOrEqual(3 * held);
-  },
-);
+test('E86 a node that stays long enough each time to be given replicas is given none after the second repair within an hour', () => {
+  const { world, held, moves } = blink(repeated(5, 16_000), 20_000);
+  const kinds = world.checkers.truth.state?.plans.map(({ kind }) => kind);
+  expect(kinds).toEqual(['repair', 'rebalance', 'repair']);
+  expect(moves).toBeLessThanOrEqual(3 * held);
+});

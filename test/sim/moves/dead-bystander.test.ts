@@ -27,10 +27,6 @@ function move(isBystanderDead: boolean): number {
   });
 }
 
-test(
-  'E141 a node that is dead for good is waited for once, and holds up no move after that',
-  { timeout: 120_000 },
-  () => {
-    expect(move(true)).toBeLessThan(move(false) + 2_000);
-  },
-);
+test('E141 a node that is dead for good is waited for once, and holds up no move after that', () => {
+  expect(move(true)).toBeLessThan(move(false) + 2_000);
+});

@@ -18,8 +18,6 @@ import {
   fill,
 } from '../worlds/witnessed-moves.js';
 
-const RUN_MS_MAX = 120_000;
-
 /** Of a move, in their order; and `ending`: all moves are over, and the plan is not. */
 const STAGES = ['planned', 'adding', 'catching_up', 'switching', 'cleaning', 'ending'] as const;
 
@@ -46,52 +44,42 @@ function expectMoved(world: PlainWorld, id: number, { from, to }: Ends, step: st
   expect([step, ...found]).toEqual([step, 'done', true, false]);
 }
 
-test(
-  'E120 whoever coordinates is killed in each phase of a move: the next one ends it, and nothing is lost',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const stage of STAGES) {
-      const world = new PlainWorld(SHARDS, 38, { nodes: 4 });
-      const keys = fill(world);
-      const ends = endsOf(world);
-      const witnesses = new Witnesses(world, 20);
-      const id = move(world, ends);
-      loseCoordinator(world, id, stage);
-      expectMoved(world, id, ends, stage);
-      witnesses.check(50);
-      keys.check();
-      expect(world.cluster.failure).toBeNull();
-    }
-  },
-);
+test('E120 whoever coordinates is killed in each phase of a move: the next one ends it, and nothing is lost', () => {
+  for (const stage of STAGES) {
+    const world = new PlainWorld(SHARDS, 38, { nodes: 4 });
+    const keys = fill(world);
+    const ends = endsOf(world);
+    const witnesses = new Witnesses(world, 20);
+    const id = move(world, ends);
+    loseCoordinator(world, id, stage);
+    expectMoved(world, id, ends, stage);
+    witnesses.check(50);
+    keys.check();
+    expect(world.cluster.failure).toBeNull();
+  }
+});
 
-test(
-  'E120 whoever coordinates is killed in each phase of the removal of a node: the node goes, and nothing is lost',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const stage of STAGES) {
-      const world = new PlainWorld(SHARDS, 39, { nodes: 4 });
-      const keys = fill(world);
-      const [node = 0] = holdersOf(world.look() as ClusterResponse).filter(
-        (holder) => holder !== world.leaderOf(0).nodeId,
-      );
-      const witnesses = new Witnesses(world, 20);
-      const id = begin(world, { action: 'remove', node });
-      loseCoordinator(world, id, stage);
-      const after = world.settle(
-        ({ nodes }) => nodes.find((known) => known.id === node)?.state === 'removed',
-      );
-      expect([stage, world.plan(id)?.state]).toEqual([stage, 'done']);
-      expect(after.shards.flatMap(({ replicas }) => replicas).some((replica) => replica.node === node)).toBe(
-        false,
-      );
-      witnesses.check(50);
-      keys.check();
-      // It ends itself when it hears that it was removed.
-      expect(world.cluster.failure ?? '').toMatch(/^$|^n\d ended itself: removed: /);
-    }
-  },
-);
+test('E120 whoever coordinates is killed in each phase of the removal of a node: the node goes, and nothing is lost', () => {
+  for (const stage of STAGES) {
+    const world = new PlainWorld(SHARDS, 39, { nodes: 4 });
+    const keys = fill(world);
+    const [node = 0] = holdersOf(world.look() as ClusterResponse).filter(
+      (holder) => holder !== world.leaderOf(0).nodeId,
+    );
+    const witnesses = new Witnesses(world, 20);
+    const id = begin(world, { action: 'remove', node });
+    loseCoordinator(world, id, stage);
+    const after = world.settle(({ nodes }) => nodes.find((known) => known.id === node)?.state === 'removed');
+    expect([stage, world.plan(id)?.state]).toEqual([stage, 'done']);
+    expect(after.shards.flatMap(({ replicas }) => replicas).some((replica) => replica.node === node)).toBe(
+      false,
+    );
+    witnesses.check(50);
+    keys.check();
+    // It ends itself when it hears that it was removed.
+    expect(world.cluster.failure ?? '').toMatch(/^$|^n\d ended itself: removed: /);
+  }
+});
 
 /** Steps of the change of members as the group's leader goes through them; each is true of its own configuration. */
 const JOINT_STEPS: readonly (readonly [string, (now: Configuration, before: Configuration) => boolean])[] = [
@@ -100,33 +88,29 @@ const JOINT_STEPS: readonly (readonly [string, (now: Configuration, before: Conf
   ['joint is left', (now, before) => now.outgoing.length === 0 && now.version >= before.version + 3],
 ];
 
-test(
-  'E120 the leader of a shard is killed at each step of the joint change: the next one ends it, and nothing is lost',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const [step, isThere] of JOINT_STEPS) {
-      const world = new PlainWorld(SHARDS, 42, { nodes: 4 });
-      const keys = fill(world);
-      const ends = endsOf(world, false);
-      const witnesses = new Witnesses(world, 20);
-      const configuration = (): Configuration | undefined =>
-        world.cluster.status(world.leaderOf(GROUP))?.replicas.find(({ group }) => group === GROUP)
-          ?.configuration;
-      const before = configuration();
-      if (before === undefined) throw new Error('no configuration');
-      const id = move(world, ends);
-      world.stepUntil(step, 30_000, () => {
-        const now = configuration();
-        return now !== undefined && isThere(now, before);
-      });
-      const leader = world.leaderOf(GROUP);
-      world.cluster.crash(leader, 'power');
-      world.run(3_000);
-      world.cluster.start(leader);
-      expectMoved(world, id, ends, step);
-      witnesses.check(50);
-      keys.check();
-      expect(world.cluster.failure).toBeNull();
-    }
-  },
-);
+test('E120 the leader of a shard is killed at each step of the joint change: the next one ends it, and nothing is lost', () => {
+  for (const [step, isThere] of JOINT_STEPS) {
+    const world = new PlainWorld(SHARDS, 42, { nodes: 4 });
+    const keys = fill(world);
+    const ends = endsOf(world, false);
+    const witnesses = new Witnesses(world, 20);
+    const configuration = (): Configuration | undefined =>
+      world.cluster.status(world.leaderOf(GROUP))?.replicas.find(({ group }) => group === GROUP)
+        ?.configuration;
+    const before = configuration();
+    if (before === undefined) throw new Error('no configuration');
+    const id = move(world, ends);
+    world.stepUntil(step, 30_000, () => {
+      const now = configuration();
+      return now !== undefined && isThere(now, before);
+    });
+    const leader = world.leaderOf(GROUP);
+    world.cluster.crash(leader, 'power');
+    world.run(3_000);
+    world.cluster.start(leader);
+    expectMoved(world, id, ends, step);
+    witnesses.check(50);
+    keys.check();
+    expect(world.cluster.failure).toBeNull();
+  }
+});

@@ -6,7 +6,6 @@ import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 
-const RUN = { timeout: 200_000 };
 const SHARDS = 6;
 const MEMORY_BYTES = 96 * 1024 * 1024;
 
@@ -62,42 +61,38 @@ function until(world: PlainWorld, what: string, holds: (cluster: ClusterResponse
   });
 }
 
-test('three replicas need three machines, however many processes there are', RUN, () => {
+test('three replicas need three machines, however many processes there are', () => {
   expect(init(start('aabb', 1), 3)).toContain('3 replicas need 3 machines, 2 are here');
 });
 
-test(
-  'a dead process is replaced on its own machine, and a dead machine is not replaced on another one',
-  RUN,
-  () => {
-    const world = start('aabbcc', 2);
-    expect(init(world, 3)).toBe('');
-    world.set('repair.afterMs', '3000');
-    const isSpread = (cluster: ClusterResponse): boolean =>
-      serversOf(cluster).every((servers) => servers === 'abc');
-    until(world, 'founded', isSpread);
-    const [, , , , fifth, sixth] = world.cluster.machines as [
-      Machine,
-      Machine,
-      Machine,
-      Machine,
-      Machine,
-      Machine,
-    ];
-    world.cluster.leaveOut(fifth);
-    until(world, 'repaired', (cluster) => cluster.nodes[4]?.replicas === 0 && isSpread(cluster));
-    world.cluster.leaveOut(sixth);
-    world.run(30_000);
-    until(world, 'waiting', (cluster) =>
-      serversOf(cluster)
-        .slice(1)
-        .every((servers) => servers === 'abc'),
-    );
-    expect(world.ask(['SET', 'key', 'value']).join()).toContain('OK');
-  },
-);
+test('a dead process is replaced on its own machine, and a dead machine is not replaced on another one', () => {
+  const world = start('aabbcc', 2);
+  expect(init(world, 3)).toBe('');
+  world.set('repair.afterMs', '3000');
+  const isSpread = (cluster: ClusterResponse): boolean =>
+    serversOf(cluster).every((servers) => servers === 'abc');
+  until(world, 'founded', isSpread);
+  const [, , , , fifth, sixth] = world.cluster.machines as [
+    Machine,
+    Machine,
+    Machine,
+    Machine,
+    Machine,
+    Machine,
+  ];
+  world.cluster.leaveOut(fifth);
+  until(world, 'repaired', (cluster) => cluster.nodes[4]?.replicas === 0 && isSpread(cluster));
+  world.cluster.leaveOut(sixth);
+  world.run(30_000);
+  until(world, 'waiting', (cluster) =>
+    serversOf(cluster)
+      .slice(1)
+      .every((servers) => servers === 'abc'),
+  );
+  expect(world.ask(['SET', 'key', 'value']).join()).toContain('OK');
+});
 
-test('a machine alone gets a third process, and loses two: keys and memory shares stay', RUN, () => {
+test('a machine alone gets a third process, and loses two: keys and memory shares stay', () => {
   const leaving = new Set<string>();
   const world = start('aa', 3, leaving);
   expect(init(world, 1)).toBe('');

@@ -8,7 +8,6 @@ import { CountingWorld } from '../worlds/counting-world.js';
 import type { Machine } from '../world/cluster.js';
 
 const SHARD = 1;
-const RUN_MS_MAX = 120_000;
 /** Between two looks of a leader at its own hand-over; its clock may be off by a thousandth. */
 const LOOK_MS = 5.1;
 
@@ -63,43 +62,39 @@ function watchPause(world: CountingWorld, leader: Machine): () => number {
   return () => pausedMs;
 }
 
-test(
-  'a move that stands still is active, as far behind as the log is long, and taken back when its plan is',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new CountingWorld(1, 41, { nodes: 4 });
-    world.settle(() => true);
-    world.set('rebalance', 'manual');
-    const { leader, follower, other } = partsOf(world);
-    for (const { nodeId } of world.cluster.machines) world.network.cutOneWay(nodeId, other.nodeId);
-    const before = world.figures();
-    const plan = begin(world, follower, other);
-    const hasLearner = (): boolean => planOf(world.look(), plan).moves[0]?.phase === 'catching_up';
-    world.until('it has a learner', 5_000, () => (hasLearner() ? null : 'not yet'));
-    for (let i = 0; i < 100; i++) world.call('SET', `k${i}`, 'x');
-    world.run(1_000);
-    const length = world.gaugesOf(leader)[`raft_commit_index ${SHARD}`];
-    expect(length).toBeGreaterThan(100);
-    expect(told(world, `migration_lag_entries ${plan}`)).toBe(length);
-    expect(told(world, 'migration_active')).toBe(1);
+test('a move that stands still is active, as far behind as the log is long, and taken back when its plan is', () => {
+  const world = new CountingWorld(1, 41, { nodes: 4 });
+  world.settle(() => true);
+  world.set('rebalance', 'manual');
+  const { leader, follower, other } = partsOf(world);
+  for (const { nodeId } of world.cluster.machines) world.network.cutOneWay(nodeId, other.nodeId);
+  const before = world.figures();
+  const plan = begin(world, follower, other);
+  const hasLearner = (): boolean => planOf(world.look(), plan).moves[0]?.phase === 'catching_up';
+  world.until('it has a learner', 5_000, () => (hasLearner() ? null : 'not yet'));
+  for (let i = 0; i < 100; i++) world.call('SET', `k${i}`, 'x');
+  world.run(1_000);
+  const length = world.gaugesOf(leader)[`raft_commit_index ${SHARD}`];
+  expect(length).toBeGreaterThan(100);
+  expect(told(world, `migration_lag_entries ${plan}`)).toBe(length);
+  expect(told(world, 'migration_active')).toBe(1);
 
-    world.manage({ action: 'abort', plan });
-    for (const { nodeId } of world.cluster.machines) world.network.healOneWay(nodeId, other.nodeId);
-    expect(
-      planOf(
-        world.settle(() => true),
-        plan,
-      ).state,
-    ).toBe('aborted');
-    expect(told(world, 'migration_active')).toBe(0);
-    expect(told(world, `migration_lag_entries ${plan}`)).toBeUndefined();
-    const risen = world.risenSince(before);
-    expect(risen).toMatchObject({ migration_total: 1, 'migration_failures_total{aborted}': 1 });
-    expect(risen).not.toHaveProperty('migration_success_total');
-  },
-);
+  world.manage({ action: 'abort', plan });
+  for (const { nodeId } of world.cluster.machines) world.network.healOneWay(nodeId, other.nodeId);
+  expect(
+    planOf(
+      world.settle(() => true),
+      plan,
+    ).state,
+  ).toBe('aborted');
+  expect(told(world, 'migration_active')).toBe(0);
+  expect(told(world, `migration_lag_entries ${plan}`)).toBeUndefined();
+  const risen = world.risenSince(before);
+  expect(risen).toMatchObject({ migration_total: 1, 'migration_failures_total{aborted}': 1 });
+  expect(risen).not.toHaveProperty('migration_success_total');
+});
 
-test('a move whose target is gone for good fails for that', { timeout: RUN_MS_MAX }, () => {
+test('a move whose target is gone for good fails for that', () => {
   const world = new CountingWorld(1, 44, { nodes: 4 });
   world.settle(() => true);
   world.set('rebalance', 'manual');
@@ -121,69 +116,61 @@ test('a move whose target is gone for good fails for that', { timeout: RUN_MS_MA
   expect(risen).not.toHaveProperty('migration_success_total');
 });
 
-test(
-  'the bytes of a move are those that its newcomer got, and its pause is that of the leader that leaves',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new CountingWorld(1, 42, { nodes: 4 });
-    world.settle(() => true);
-    world.set('rebalance', 'manual');
-    // Past two checkpoints the log begins anew: a newcomer needs the whole state.
-    for (let i = 0; i < 100; i++) world.call('SET', `k${i}`, 'x'.repeat(50_000));
-    world.run(2_000);
-    const { leader, other } = partsOf(world);
-    const before = world.figures();
-    const pausedMs = watchPause(world, leader);
-    const plan = begin(world, leader, other);
-    expect(
-      planOf(
-        world.settle(() => true),
-        plan,
-      ).state,
-    ).toBe('done');
-    const risen = world.risenSince(before);
-    expect(risen['snapshot_stream_bytes_total{in}']).toBeGreaterThan(50 * 50_000);
-    expect(risen['migration_bytes_total']).toBe(risen['snapshot_stream_bytes_total{in}']);
-    expect(risen).toMatchObject({
-      write_blocked_during_migration_total: 1,
-      write_blocked_during_migration_seconds: 1,
-    });
-    const late = world.sumOf('write_blocked_during_migration_seconds') * 1000 - pausedMs();
-    expect(pausedMs()).toBeGreaterThan(0);
-    expect(late).toBeGreaterThanOrEqual(0);
-    expect(late).toBeLessThanOrEqual(LOOK_MS);
-  },
-);
+test('the bytes of a move are those that its newcomer got, and its pause is that of the leader that leaves', () => {
+  const world = new CountingWorld(1, 42, { nodes: 4 });
+  world.settle(() => true);
+  world.set('rebalance', 'manual');
+  // Past two checkpoints the log begins anew: a newcomer needs the whole state.
+  for (let i = 0; i < 100; i++) world.call('SET', `k${i}`, 'x'.repeat(50_000));
+  world.run(2_000);
+  const { leader, other } = partsOf(world);
+  const before = world.figures();
+  const pausedMs = watchPause(world, leader);
+  const plan = begin(world, leader, other);
+  expect(
+    planOf(
+      world.settle(() => true),
+      plan,
+    ).state,
+  ).toBe('done');
+  const risen = world.risenSince(before);
+  expect(risen['snapshot_stream_bytes_total{in}']).toBeGreaterThan(50 * 50_000);
+  expect(risen['migration_bytes_total']).toBe(risen['snapshot_stream_bytes_total{in}']);
+  expect(risen).toMatchObject({
+    write_blocked_during_migration_total: 1,
+    write_blocked_during_migration_seconds: 1,
+  });
+  const late = world.sumOf('write_blocked_during_migration_seconds') * 1000 - pausedMs();
+  expect(pausedMs()).toBeGreaterThan(0);
+  expect(late).toBeGreaterThanOrEqual(0);
+  expect(late).toBeLessThanOrEqual(LOOK_MS);
+});
 
-test(
-  'plans to make nodes even are counted by their end, with the time that they took',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new CountingWorld(4, 43);
-    world.settle(() => true);
-    world.cluster.add();
-    const { plans } = world.settle(({ nodes }) => nodes.length === 4 && nodes.every((n) => n.replicas >= 3));
-    const done = plans.filter(({ kind, state }) => kind === 'rebalance' && state === 'done');
-    expect(done).toHaveLength(1);
-    expect(world.figures()).toMatchObject({ rebalance_total: 1, rebalance_success_total: 1 });
-    const ended = (plan: PlanInfo): number => (plan.endedMs - plan.begunMs) / 1000;
-    expect(world.sumOf('rebalance_duration_seconds')).toBeCloseTo(ended(done[0] as PlanInfo), 1);
+test('plans to make nodes even are counted by their end, with the time that they took', () => {
+  const world = new CountingWorld(4, 43);
+  world.settle(() => true);
+  world.cluster.add();
+  const { plans } = world.settle(({ nodes }) => nodes.length === 4 && nodes.every((n) => n.replicas >= 3));
+  const done = plans.filter(({ kind, state }) => kind === 'rebalance' && state === 'done');
+  expect(done).toHaveLength(1);
+  expect(world.figures()).toMatchObject({ rebalance_total: 1, rebalance_success_total: 1 });
+  const ended = (plan: PlanInfo): number => (plan.endedMs - plan.begunMs) / 1000;
+  expect(world.sumOf('rebalance_duration_seconds')).toBeCloseTo(ended(done[0] as PlanInfo), 1);
 
-    world.cluster.add();
-    const isOpen = ({ kind, state }: PlanInfo): boolean => kind === 'rebalance' && state === 'running';
-    world.until('another plan', 30_000, () => (world.look()?.plans.some(isOpen) === true ? null : 'none'));
-    world.set('rebalance', 'manual');
-    const open = world.look()?.plans.find(isOpen);
-    world.manage({ action: 'abort', plan: open?.id ?? 0 });
-    const after = world.settle(() => true).plans.filter(({ kind }) => kind === 'rebalance');
-    expect(after.map(({ state }) => state)).toEqual(['done', 'aborted']);
-    expect(world.figures()).toMatchObject({
-      rebalance_total: 2,
-      rebalance_success_total: 1,
-      rebalance_failures_total: 1,
-      rebalance_duration_seconds: 2,
-    });
-    const took = after.reduce((sum, plan) => sum + ended(plan), 0);
-    expect(world.sumOf('rebalance_duration_seconds')).toBeCloseTo(took, 1);
-  },
-);
+  world.cluster.add();
+  const isOpen = ({ kind, state }: PlanInfo): boolean => kind === 'rebalance' && state === 'running';
+  world.until('another plan', 30_000, () => (world.look()?.plans.some(isOpen) === true ? null : 'none'));
+  world.set('rebalance', 'manual');
+  const open = world.look()?.plans.find(isOpen);
+  world.manage({ action: 'abort', plan: open?.id ?? 0 });
+  const after = world.settle(() => true).plans.filter(({ kind }) => kind === 'rebalance');
+  expect(after.map(({ state }) => state)).toEqual(['done', 'aborted']);
+  expect(world.figures()).toMatchObject({
+    rebalance_total: 2,
+    rebalance_success_total: 1,
+    rebalance_failures_total: 1,
+    rebalance_duration_seconds: 2,
+  });
+  const took = after.reduce((sum, plan) => sum + ended(plan), 0);
+  expect(world.sumOf('rebalance_duration_seconds')).toBeCloseTo(took, 1);
+});

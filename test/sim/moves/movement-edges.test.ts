@@ -23,29 +23,23 @@ import {
 } from '../worlds/witnessed-moves.js';
 import type { Machine } from '../world/cluster.js';
 
-const RUN_MS_MAX = 120_000;
-
-test(
-  'E10 E72 E73 E74 a source that sleeps through its own cut-over acknowledges nothing and tells nothing old when it wakes',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const phase of ['catching_up', 'switching', 'cleaning']) {
-      const world = new PlainWorld(SHARDS, 31, { nodes: 4 });
-      const ends = endsOf(world);
-      const witnesses = new Witnesses(world);
-      move(world, ends);
-      world.until(phase, 20_000, () => ([phase, 'done'].includes(phaseOf(world.look())) ? null : 'not yet'));
-      world.cluster.pause(ends.from);
-      world.run(3_000);
-      world.cluster.resume(ends.from);
-      const after = world.settle(() => true);
-      expect([phase, holdersOf(after).includes(ends.to.nodeId)]).toEqual([phase, true]);
-      expect([phase, holdersOf(after).includes(ends.from.nodeId)]).toEqual([phase, false]);
-      world.run(500);
-      witnesses.check(100);
-    }
-  },
-);
+test('E10 E72 E73 E74 a source that sleeps through its own cut-over acknowledges nothing and tells nothing old when it wakes', () => {
+  for (const phase of ['catching_up', 'switching', 'cleaning']) {
+    const world = new PlainWorld(SHARDS, 31, { nodes: 4 });
+    const ends = endsOf(world);
+    const witnesses = new Witnesses(world);
+    move(world, ends);
+    world.until(phase, 20_000, () => ([phase, 'done'].includes(phaseOf(world.look())) ? null : 'not yet'));
+    world.cluster.pause(ends.from);
+    world.run(3_000);
+    world.cluster.resume(ends.from);
+    const after = world.settle(() => true);
+    expect([phase, holdersOf(after).includes(ends.to.nodeId)]).toEqual([phase, true]);
+    expect([phase, holdersOf(after).includes(ends.from.nodeId)]).toEqual([phase, false]);
+    world.run(500);
+    witnesses.check(100);
+  }
+});
 
 interface Abort {
   /** In which group 0 has the move when the wish to abort it comes. */
@@ -99,63 +93,55 @@ function abortIn(world: PlainWorld, { phase, isReady }: Abort, id: number, ends:
   expect(met).toBe(phase);
 }
 
-test(
-  'E75 E76 a move that is aborted in any phase leaves the source whole and nothing at the target, or ends as planned',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const abort of ABORTS) {
-      const world = new PlainWorld(SHARDS, 32, { nodes: 4 });
-      const keys = fill(world);
-      // Slow enough for a look at half of it.
-      if (abort.phase === 'catching_up') world.set('moves.bytesPerSecondMax', '64kb');
-      const ends = endsOf(world, abort.isFromLeader ?? true);
-      const before = holdersOf(world.look() as ClusterResponse);
-      const witnesses = new Witnesses(world, 20);
-      const id = move(world, ends);
-      abortIn(world, abort, id, ends);
-      const after = world.settle(() => true);
-      expect([abort, world.plan(id)?.moves[0]?.phase]).toEqual([abort, abort.outcome]);
-      const [stays, goes] = abort.outcome === 'aborted' ? [ends.from, ends.to] : [ends.to, ends.from];
-      const others = before.filter((node) => node !== ends.from.nodeId);
-      expect(holdersOf(after)).toEqual([...others, stays.nodeId].sort((a, b) => a - b));
-      world.run(2_000);
-      expect([abort, hasReplica(world, goes), filesOf(goes)]).toEqual([abort, false, []]);
-      witnesses.check(50);
-      keys.check();
-      expect(world.cluster.failure).toBeNull();
-    }
-  },
-);
-
-test(
-  'E76 a target whose disk is full ends the move with its own words for the reason, and the source serves on',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 36, { nodes: 4 });
+test('E75 E76 a move that is aborted in any phase leaves the source whole and nothing at the target, or ends as planned', () => {
+  for (const abort of ABORTS) {
+    const world = new PlainWorld(SHARDS, 32, { nodes: 4 });
     const keys = fill(world);
-    world.set('rebalance', 'manual');
-    const ends = endsOf(world);
+    // Slow enough for a look at half of it.
+    if (abort.phase === 'catching_up') world.set('moves.bytesPerSecondMax', '64kb');
+    const ends = endsOf(world, abort.isFromLeader ?? true);
     const before = holdersOf(world.look() as ClusterResponse);
-    ends.to.disk.freeBytes = 0;
-    const witnesses = new Witnesses(world, 500);
+    const witnesses = new Witnesses(world, 20);
     const id = move(world, ends);
-    world.until('over', 600_000, () =>
-      world.plan(id)?.state === 'aborted' ? null : JSON.stringify(world.plan(id)),
-    );
-    expect(world.plan(id)?.moves[0]?.note).toMatch(/^node \d takes no data: /);
-    expect(holdersOf(world.settle(() => true))).toEqual(before);
+    abortIn(world, abort, id, ends);
+    const after = world.settle(() => true);
+    expect([abort, world.plan(id)?.moves[0]?.phase]).toEqual([abort, abort.outcome]);
+    const [stays, goes] = abort.outcome === 'aborted' ? [ends.from, ends.to] : [ends.to, ends.from];
+    const others = before.filter((node) => node !== ends.from.nodeId);
+    expect(holdersOf(after)).toEqual([...others, stays.nodeId].sort((a, b) => a - b));
     world.run(2_000);
-    expect([hasReplica(world, ends.to), filesOf(ends.to)]).toEqual([false, []]);
-    // Writes are refused at the door of the node that has no room, and nowhere else.
-    expect([...new Set(witnesses.errors)]).toEqual([
-      expect.stringMatching(/^MISCONF .*this node is short of disk/),
-    ]);
-    expect(witnesses.longestSilenceMs).toBeLessThan(1_500);
-    witnesses.check(100);
+    expect([abort, hasReplica(world, goes), filesOf(goes)]).toEqual([abort, false, []]);
+    witnesses.check(50);
     keys.check();
     expect(world.cluster.failure).toBeNull();
-  },
-);
+  }
+});
+
+test('E76 a target whose disk is full ends the move with its own words for the reason, and the source serves on', () => {
+  const world = new PlainWorld(SHARDS, 36, { nodes: 4 });
+  const keys = fill(world);
+  world.set('rebalance', 'manual');
+  const ends = endsOf(world);
+  const before = holdersOf(world.look() as ClusterResponse);
+  ends.to.disk.freeBytes = 0;
+  const witnesses = new Witnesses(world, 500);
+  const id = move(world, ends);
+  world.until('over', 600_000, () =>
+    world.plan(id)?.state === 'aborted' ? null : JSON.stringify(world.plan(id)),
+  );
+  expect(world.plan(id)?.moves[0]?.note).toMatch(/^node \d takes no data: /);
+  expect(holdersOf(world.settle(() => true))).toEqual(before);
+  world.run(2_000);
+  expect([hasReplica(world, ends.to), filesOf(ends.to)]).toEqual([false, []]);
+  // Writes are refused at the door of the node that has no room, and nowhere else.
+  expect([...new Set(witnesses.errors)]).toEqual([
+    expect.stringMatching(/^MISCONF .*this node is short of disk/),
+  ]);
+  expect(witnesses.longestSilenceMs).toBeLessThan(1_500);
+  witnesses.check(100);
+  keys.check();
+  expect(world.cluster.failure).toBeNull();
+});
 
 /** Writes may be paused for so long, as `moves.pauseMsMax` has it. */
 const PAUSE_MS_MAX = 200;
@@ -167,75 +153,63 @@ function heirOf({ rafts }: Machine): number {
   return raft?.configuration.homes.find(({ replica }) => replica === heir)?.node ?? 0;
 }
 
-test(
-  'E79 the heir dies while writes are paused for it: they go on within 2 s and without it, and so does the move',
-  { timeout: RUN_MS_MAX },
-  () => {
-    // The heir has yet to hear of it, or leads already.
-    for (const isLate of [false, true]) {
-      const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
-      const ends = endsOf(world);
-      const witnesses = new Witnesses(world, 2);
-      const id = move(world, ends);
-      world.stepUntil('switching', 20_000, () => world.plan(id)?.moves[0]?.phase === 'switching');
-      world.stepUntil('writes are paused', 20_000, () => heirOf(ends.from) > 0);
-      const heir = world.cluster.ofNode(heirOf(ends.from)) as Machine;
-      const pausedAtMs = world.loop.now();
-      if (isLate) world.stepUntil('taken over', 1_000, () => world.cluster.leaders(GROUP).includes(heir));
-      world.cluster.crash(heir, 'kill');
-      world.stepUntil('no pause any more', 2_000, () => heirOf(ends.from) === 0);
-      expect(world.loop.now() - pausedAtMs).toBeLessThan(PAUSE_MS_MAX + 50);
-      world.until('done', 60_000, () =>
-        world.plan(id)?.state === 'done' ? null : JSON.stringify(world.plan(id)),
-      );
-      expect(heir.life).toBeNull();
-      expect(witnesses.longestSilenceMs).toBeLessThan(2_000);
-      world.cluster.start(heir);
-      expect(holdersOf(world.settle(() => true))).toContain(ends.to.nodeId);
-      witnesses.check(50);
-      expect(world.cluster.failure).toBeNull();
-    }
-  },
-);
-
-test(
-  'E79 a shard that loses both heirs while it is handed over serves again once they are back, and the move ends',
-  { timeout: RUN_MS_MAX },
-  () => {
+test('E79 the heir dies while writes are paused for it: they go on within 2 s and without it, and so does the move', () => {
+  // The heir has yet to hear of it, or leads already.
+  for (const isLate of [false, true]) {
     const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
     const ends = endsOf(world);
-    const witnesses = new Witnesses(world);
-    move(world, ends);
-    world.until('switching', 20_000, () =>
-      ['switching', 'cleaning', 'done'].includes(phaseOf(world.look())) ? null : 'not yet',
+    const witnesses = new Witnesses(world, 2);
+    const id = move(world, ends);
+    world.stepUntil('switching', 20_000, () => world.plan(id)?.moves[0]?.phase === 'switching');
+    world.stepUntil('writes are paused', 20_000, () => heirOf(ends.from) > 0);
+    const heir = world.cluster.ofNode(heirOf(ends.from)) as Machine;
+    const pausedAtMs = world.loop.now();
+    if (isLate) world.stepUntil('taken over', 1_000, () => world.cluster.leaders(GROUP).includes(heir));
+    world.cluster.crash(heir, 'kill');
+    world.stepUntil('no pause any more', 2_000, () => heirOf(ends.from) === 0);
+    expect(world.loop.now() - pausedAtMs).toBeLessThan(PAUSE_MS_MAX + 50);
+    world.until('done', 60_000, () =>
+      world.plan(id)?.state === 'done' ? null : JSON.stringify(world.plan(id)),
     );
-    const others = world.cluster.machines.filter((machine) => machine !== ends.from && machine !== ends.to);
-    for (const machine of others) world.cluster.crash(machine, 'kill');
-    world.run(1_500);
-    for (const machine of others) world.cluster.start(machine);
-    const after = world.settle(() => true);
-    expect(holdersOf(after)).toContain(ends.to.nodeId);
-    witnesses.check(50);
-  },
-);
-
-test(
-  'E80 a shard goes there and back under load, over a network that repeats and delays',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const network = { duplicate: 0.2, reorder: 0.2, delayMs: [0.1, 8] as const };
-    const world = new PlainWorld(SHARDS, 34, { nodes: 4, network });
-    const ends = endsOf(world);
-    const witnesses = new Witnesses(world);
-    move(world, ends);
+    expect(heir.life).toBeNull();
+    expect(witnesses.longestSilenceMs).toBeLessThan(2_000);
+    world.cluster.start(heir);
     expect(holdersOf(world.settle(() => true))).toContain(ends.to.nodeId);
-    move(world, { from: ends.to, to: ends.from });
-    const back = world.settle(() => true);
-    expect(holdersOf(back)).toContain(ends.from.nodeId);
-    expect(holdersOf(back)).not.toContain(ends.to.nodeId);
-    witnesses.check(100);
-  },
-);
+    witnesses.check(50);
+    expect(world.cluster.failure).toBeNull();
+  }
+});
+
+test('E79 a shard that loses both heirs while it is handed over serves again once they are back, and the move ends', () => {
+  const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
+  const ends = endsOf(world);
+  const witnesses = new Witnesses(world);
+  move(world, ends);
+  world.until('switching', 20_000, () =>
+    ['switching', 'cleaning', 'done'].includes(phaseOf(world.look())) ? null : 'not yet',
+  );
+  const others = world.cluster.machines.filter((machine) => machine !== ends.from && machine !== ends.to);
+  for (const machine of others) world.cluster.crash(machine, 'kill');
+  world.run(1_500);
+  for (const machine of others) world.cluster.start(machine);
+  const after = world.settle(() => true);
+  expect(holdersOf(after)).toContain(ends.to.nodeId);
+  witnesses.check(50);
+});
+
+test('E80 a shard goes there and back under load, over a network that repeats and delays', () => {
+  const network = { duplicate: 0.2, reorder: 0.2, delayMs: [0.1, 8] as const };
+  const world = new PlainWorld(SHARDS, 34, { nodes: 4, network });
+  const ends = endsOf(world);
+  const witnesses = new Witnesses(world);
+  move(world, ends);
+  expect(holdersOf(world.settle(() => true))).toContain(ends.to.nodeId);
+  move(world, { from: ends.to, to: ends.from });
+  const back = world.settle(() => true);
+  expect(holdersOf(back)).toContain(ends.from.nodeId);
+  expect(holdersOf(back)).not.toContain(ends.to.nodeId);
+  witnesses.check(100);
+});
 
 /** Of each replica of the shard what a message could change. */
 function statesOf(world: PlainWorld): unknown[] {
@@ -247,76 +221,68 @@ function statesOf(world: PlainWorld): unknown[] {
   });
 }
 
-test(
-  'E81 all messages and orders of a move come once more while the shard moves back, and after it: they change nothing',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const isFromLeader of [true, false]) {
-      const world = new PlainWorld(SHARDS, 37, { nodes: 4 });
-      const ends = endsOf(world, isFromLeader);
-      const witnesses = new Witnesses(world, 20);
-      const repeats: (() => void)[] = [];
-      world.network.repeats = repeats;
-      move(world, ends);
-      expect(holdersOf(world.settle(() => true))).toContain(ends.to.nodeId);
-      world.network.repeats = null;
-      expect(repeats.length).toBeGreaterThan(500);
-      const back = move(world, { from: ends.to, to: ends.from });
-      for (const phase of ['adding', 'catching_up', 'switching', 'cleaning']) {
-        world.stepUntil(phase, 20_000, () => world.plan(back)?.moves[0]?.phase === phase);
-        for (const repeat of repeats) repeat();
-      }
-      const after = world.settle(() => true);
-      expect(world.plan(back)?.state).toBe('done');
-      expect(holdersOf(after)).toContain(ends.from.nodeId);
-      expect(holdersOf(after)).not.toContain(ends.to.nodeId);
-      witnesses.check(50);
-      witnesses.stop();
-      // Leaderships go back to where they belong.
-      world.run(8_000);
-      const before = statesOf(world);
-      expect(before.length).toBe(3);
+test('E81 all messages and orders of a move come once more while the shard moves back, and after it: they change nothing', () => {
+  for (const isFromLeader of [true, false]) {
+    const world = new PlainWorld(SHARDS, 37, { nodes: 4 });
+    const ends = endsOf(world, isFromLeader);
+    const witnesses = new Witnesses(world, 20);
+    const repeats: (() => void)[] = [];
+    world.network.repeats = repeats;
+    move(world, ends);
+    expect(holdersOf(world.settle(() => true))).toContain(ends.to.nodeId);
+    world.network.repeats = null;
+    expect(repeats.length).toBeGreaterThan(500);
+    const back = move(world, { from: ends.to, to: ends.from });
+    for (const phase of ['adding', 'catching_up', 'switching', 'cleaning']) {
+      world.stepUntil(phase, 20_000, () => world.plan(back)?.moves[0]?.phase === phase);
       for (const repeat of repeats) repeat();
-      world.run(3_000);
-      expect(statesOf(world)).toEqual(before);
-      expect(world.cluster.failure).toBeNull();
     }
-  },
-);
+    const after = world.settle(() => true);
+    expect(world.plan(back)?.state).toBe('done');
+    expect(holdersOf(after)).toContain(ends.from.nodeId);
+    expect(holdersOf(after)).not.toContain(ends.to.nodeId);
+    witnesses.check(50);
+    witnesses.stop();
+    // Leaderships go back to where they belong.
+    world.run(8_000);
+    const before = statesOf(world);
+    expect(before.length).toBe(3);
+    for (const repeat of repeats) repeat();
+    world.run(3_000);
+    expect(statesOf(world)).toEqual(before);
+    expect(world.cluster.failure).toBeNull();
+  }
+});
 
-test(
-  'E83 a node that missed the move of a shard sends its clients to the right place at once, and gets the newer map',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 41, { nodes: 5 });
-    world.run(15_000);
-    const { from, to } = endsOf(world);
-    const holders = holdersOf(world.look() as ClusterResponse);
-    const stale = world.cluster.machines.find(
-      ({ nodeId }) => nodeId !== to.nodeId && !holders.includes(nodeId),
-    );
-    if (stale === undefined) throw new Error('no node without the shard');
-    const versionAt = (machine: Machine): number => {
-      let version = 0;
-      world.cluster.call(machine, 'status', {}, (_, answer) => {
-        ({ mapVersion: version } = JSON.parse(answer?.json ?? '{}') as { mapVersion: number });
-      });
-      world.run(50);
-      return version;
-    };
-    for (const { nodeId } of world.cluster.machines)
-      if (nodeId !== stale.nodeId) world.network.cut(stale.nodeId, nodeId);
-    const id = move(world, { from, to });
-    world.stepUntil('moved', 30_000, () => world.plan(id)?.state === 'done');
-    expect(versionAt(stale)).toBeLessThan(versionAt(to));
+test('E83 a node that missed the move of a shard sends its clients to the right place at once, and gets the newer map', () => {
+  const world = new PlainWorld(SHARDS, 41, { nodes: 5 });
+  world.run(15_000);
+  const { from, to } = endsOf(world);
+  const holders = holdersOf(world.look() as ClusterResponse);
+  const stale = world.cluster.machines.find(
+    ({ nodeId }) => nodeId !== to.nodeId && !holders.includes(nodeId),
+  );
+  if (stale === undefined) throw new Error('no node without the shard');
+  const versionAt = (machine: Machine): number => {
+    let version = 0;
+    world.cluster.call(machine, 'status', {}, (_, answer) => {
+      ({ mapVersion: version } = JSON.parse(answer?.json ?? '{}') as { mapVersion: number });
+    });
+    world.run(50);
+    return version;
+  };
+  for (const { nodeId } of world.cluster.machines)
+    if (nodeId !== stale.nodeId) world.network.cut(stale.nodeId, nodeId);
+  const id = move(world, { from, to });
+  world.stepUntil('moved', 30_000, () => world.plan(id)?.state === 'done');
+  expect(versionAt(stale)).toBeLessThan(versionAt(to));
 
-    world.network.heal();
-    const writer = new IncrementingWriter(world, stale.settings.resp[0]?.address ?? '', KEY);
-    world.run(5_000);
-    writer.stop();
-    expect(writer.errors).toEqual([]);
-    expect(writer.answers).toEqual(writer.answers.map((_, i) => i + 1));
-    expect(writer.answers.length).toBeGreaterThan(100);
-    expect(versionAt(stale)).toBe(versionAt(to));
-  },
-);
+  world.network.heal();
+  const writer = new IncrementingWriter(world, stale.settings.resp[0]?.address ?? '', KEY);
+  world.run(5_000);
+  writer.stop();
+  expect(writer.errors).toEqual([]);
+  expect(writer.answers).toEqual(writer.answers.map((_, i) => i + 1));
+  expect(writer.answers.length).toBeGreaterThan(100);
+  expect(versionAt(stale)).toBe(versionAt(to));
+});

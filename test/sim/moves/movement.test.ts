@@ -7,96 +7,79 @@ import type { ClusterResponse, ManageResponse } from '../../../src/ports/index.j
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const SHARDS = 4;
-const RUN_MS_MAX = 120_000;
 
 function replicasOf(cluster: ClusterResponse): number[] {
   return cluster.nodes.map(({ replicas }) => replicas);
 }
 
-test(
-  'a node that joins gets its share by itself, and writers notice nothing',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 7);
-    world.write();
-    world.cluster.add();
-    const cluster = world.settle(
-      ({ nodes }) => nodes.length === 4 && nodes.every(({ replicas }) => replicas >= 3),
-    );
-    expect(cluster.plans.map(({ kind, state }) => [kind, state])).toEqual([['rebalance', 'done']]);
-    // It leads its share once it has run for a while.
-    world.until('leaderships are even', 15_000, () => {
-      const leaders = world.look()?.nodes.map((node) => node.leaders) ?? [0, Infinity];
-      return Math.max(...leaders) - Math.min(...leaders) <= 1 ? null : leaders.join();
-    });
-    world.checkWriters();
-  },
-);
+test('a node that joins gets its share by itself, and writers notice nothing', () => {
+  const world = new PlainWorld(SHARDS, 7);
+  world.write();
+  world.cluster.add();
+  const cluster = world.settle(
+    ({ nodes }) => nodes.length === 4 && nodes.every(({ replicas }) => replicas >= 3),
+  );
+  expect(cluster.plans.map(({ kind, state }) => [kind, state])).toEqual([['rebalance', 'done']]);
+  // It leads its share once it has run for a while.
+  world.until('leaderships are even', 15_000, () => {
+    const leaders = world.look()?.nodes.map((node) => node.leaders) ?? [0, Infinity];
+    return Math.max(...leaders) - Math.min(...leaders) <= 1 ? null : leaders.join();
+  });
+  world.checkWriters();
+});
 
-test(
-  'a node is drained and removed under load; the last ones that are needed stay',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 8, { nodes: 4 });
-    world.write();
-    const looked = world.manage({ action: 'drain', node: 2 }, true) as ManageResponse;
-    expect(looked.plan).toMatchObject({ id: 0, kind: 'drain', node: 2 });
-    expect(looked.plan?.moves.length).toBeGreaterThanOrEqual(3);
-    expect(world.manage({ action: 'drain', node: 2 })).toMatchObject({ plan: { id: 1, state: 'running' } });
-    const drained = world.settle(({ nodes }) => nodes[1]?.state === 'drained');
-    expect(replicasOf(drained)[1]).toBe(0);
-    expect(world.manage({ action: 'remove', node: 3 })).toMatch(
-      /without node 3 there would be 2 nodes for 3 replicas/,
-    );
-    expect(world.manage({ action: 'undrain', node: 2 })).toMatchObject({ problems: [] });
-    expect(world.look()?.nodes[1]?.state).toBe('up');
-    world.checkWriters();
-  },
-);
+test('a node is drained and removed under load; the last ones that are needed stay', () => {
+  const world = new PlainWorld(SHARDS, 8, { nodes: 4 });
+  world.write();
+  const looked = world.manage({ action: 'drain', node: 2 }, true) as ManageResponse;
+  expect(looked.plan).toMatchObject({ id: 0, kind: 'drain', node: 2 });
+  expect(looked.plan?.moves.length).toBeGreaterThanOrEqual(3);
+  expect(world.manage({ action: 'drain', node: 2 })).toMatchObject({ plan: { id: 1, state: 'running' } });
+  const drained = world.settle(({ nodes }) => nodes[1]?.state === 'drained');
+  expect(replicasOf(drained)[1]).toBe(0);
+  expect(world.manage({ action: 'remove', node: 3 })).toMatch(
+    /without node 3 there would be 2 nodes for 3 replicas/,
+  );
+  expect(world.manage({ action: 'undrain', node: 2 })).toMatchObject({ problems: [] });
+  expect(world.look()?.nodes[1]?.state).toBe('up');
+  world.checkWriters();
+});
 
-test(
-  'a node that is drained first gives up all that it leads, group 0 too, and only then its replicas move',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(12, 13, { nodes: 4 });
-    world.write();
-    const groups = Array.from({ length: 13 }, (_, group) => group);
-    const node = world.leaderOf(0).nodeId;
-    const led = (): number =>
-      groups.filter((group) => world.cluster.leaders(group).some(({ nodeId }) => nodeId === node)).length;
-    expect(led()).toBeGreaterThan(2);
-    expect(world.manage({ action: 'drain', node })).toMatchObject({ plan: { kind: 'drain' } });
-    const hasBegun = (): boolean =>
-      world.look()?.plans[0]?.moves.some(({ phase }) => phase !== 'planned') === true;
-    const tookMs = world.until('a move has begun', 10_000, () => (hasBegun() ? null : `it leads ${led()}`));
-    expect(led()).toBe(0);
-    expect(tookMs).toBeLessThan(3_000);
-    world.settle(({ nodes }) => nodes.find(({ id }) => id === node)?.state === 'drained');
-    world.checkWriters();
-  },
-);
+test('a node that is drained first gives up all that it leads, group 0 too, and only then its replicas move', () => {
+  const world = new PlainWorld(12, 13, { nodes: 4 });
+  world.write();
+  const groups = Array.from({ length: 13 }, (_, group) => group);
+  const node = world.leaderOf(0).nodeId;
+  const led = (): number =>
+    groups.filter((group) => world.cluster.leaders(group).some(({ nodeId }) => nodeId === node)).length;
+  expect(led()).toBeGreaterThan(2);
+  expect(world.manage({ action: 'drain', node })).toMatchObject({ plan: { kind: 'drain' } });
+  const hasBegun = (): boolean =>
+    world.look()?.plans[0]?.moves.some(({ phase }) => phase !== 'planned') === true;
+  const tookMs = world.until('a move has begun', 10_000, () => (hasBegun() ? null : `it leads ${led()}`));
+  expect(led()).toBe(0);
+  expect(tookMs).toBeLessThan(3_000);
+  world.settle(({ nodes }) => nodes.find(({ id }) => id === node)?.state === 'drained');
+  world.checkWriters();
+});
 
-test(
-  'a node is removed while it drains: what was under way is taken back, and the removal ends',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 12, { nodes: 4 });
-    world.write();
-    world.manage({ action: 'drain', node: 2 });
-    world.run(300);
-    expect(world.manage({ action: 'remove', node: 2 })).toMatchObject({ plan: { id: 2, kind: 'remove' } });
-    expect(world.manage({ action: 'drain', node: 2 })).toMatch(/node 2 is being removed by plan 2/);
-    const { plans, nodes } = world.settle((cluster) => cluster.nodes[1]?.state === 'removed');
-    expect(plans.slice(0, 2).map(({ kind, state }) => [kind, state])).toEqual([
-      ['drain', 'aborted'],
-      ['remove', 'done'],
-    ]);
-    expect(nodes[1]?.replicas).toBe(0);
-    world.checkWriters();
-  },
-);
+test('a node is removed while it drains: what was under way is taken back, and the removal ends', () => {
+  const world = new PlainWorld(SHARDS, 12, { nodes: 4 });
+  world.write();
+  world.manage({ action: 'drain', node: 2 });
+  world.run(300);
+  expect(world.manage({ action: 'remove', node: 2 })).toMatchObject({ plan: { id: 2, kind: 'remove' } });
+  expect(world.manage({ action: 'drain', node: 2 })).toMatch(/node 2 is being removed by plan 2/);
+  const { plans, nodes } = world.settle((cluster) => cluster.nodes[1]?.state === 'removed');
+  expect(plans.slice(0, 2).map(({ kind, state }) => [kind, state])).toEqual([
+    ['drain', 'aborted'],
+    ['remove', 'done'],
+  ]);
+  expect(nodes[1]?.replicas).toBe(0);
+  world.checkWriters();
+});
 
-test('a shard is moved by hand, and what can not be is refused by name', { timeout: RUN_MS_MAX }, () => {
+test('a shard is moved by hand, and what can not be is refused by name', () => {
   const world = new PlainWorld(SHARDS, 9, { nodes: 4 });
   world.write();
   const shard = world.look()?.shards.find(({ id }) => id === 1);
@@ -114,106 +97,88 @@ test('a shard is moved by hand, and what can not be is refused by name', { timeo
   world.checkWriters();
 });
 
-test(
-  'E120 whoever coordinates is killed again and again: the next one takes up all earlier plans, and they end',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 10, { nodes: 5 });
-    expect(world.manage({ action: 'remove', node: 5 })).toMatchObject({ plan: { state: 'running' } });
-    for (let i = 0; i < 8; i++) {
-      world.run(150 + 130 * i);
-      const coordinator = world.cluster.leaders(0)[0];
-      if (coordinator === undefined || coordinator.nodeId === 5) continue;
-      world.cluster.crash(coordinator, 'kill');
-      world.run(700);
-      world.cluster.start(coordinator);
-    }
-    const cluster = world.settle(({ nodes }) => nodes[4]?.state === 'removed');
-    expect(cluster.shards.flatMap(({ replicas }) => replicas).some(({ node }) => node === 5)).toBe(false);
-  },
-);
+test('E120 whoever coordinates is killed again and again: the next one takes up all earlier plans, and they end', () => {
+  const world = new PlainWorld(SHARDS, 10, { nodes: 5 });
+  expect(world.manage({ action: 'remove', node: 5 })).toMatchObject({ plan: { state: 'running' } });
+  for (let i = 0; i < 8; i++) {
+    world.run(150 + 130 * i);
+    const coordinator = world.cluster.leaders(0)[0];
+    if (coordinator === undefined || coordinator.nodeId === 5) continue;
+    world.cluster.crash(coordinator, 'kill');
+    world.run(700);
+    world.cluster.start(coordinator);
+  }
+  const cluster = world.settle(({ nodes }) => nodes[4]?.state === 'removed');
+  expect(cluster.shards.flatMap(({ replicas }) => replicas).some(({ node }) => node === 5)).toBe(false);
+});
 
-test(
-  'replicas of a node that stays down are rebuilt elsewhere, once the others miss it too',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 11, { nodes: 4 });
-    world.write();
-    const [lost] = world.cluster.machines.filter(({ nodeId }) => nodeId === 4);
-    if (lost === undefined) throw new Error('no machine 4');
-    world.set('repair.afterMs', '5000');
-    world.writers.pop();
-    world.cluster.leaveOut(lost);
-    world.run(4000);
-    expect(world.look()?.plans).toEqual([]);
-    const cluster = world.settle(({ nodes }) => nodes[3]?.replicas === 0);
-    expect(cluster.plans.map(({ kind, node, state }) => [kind, node, state])).toContainEqual([
-      'repair',
-      4,
-      'done',
-    ]);
-    for (const { errors } of world.writers)
-      expect(errors.filter((error) => !/OUTCOMEUNKNOWN/.test(error))).toEqual([]);
-  },
-);
+test('replicas of a node that stays down are rebuilt elsewhere, once the others miss it too', () => {
+  const world = new PlainWorld(SHARDS, 11, { nodes: 4 });
+  world.write();
+  const [lost] = world.cluster.machines.filter(({ nodeId }) => nodeId === 4);
+  if (lost === undefined) throw new Error('no machine 4');
+  world.set('repair.afterMs', '5000');
+  world.writers.pop();
+  world.cluster.leaveOut(lost);
+  world.run(4000);
+  expect(world.look()?.plans).toEqual([]);
+  const cluster = world.settle(({ nodes }) => nodes[3]?.replicas === 0);
+  expect(cluster.plans.map(({ kind, node, state }) => [kind, node, state])).toContainEqual([
+    'repair',
+    4,
+    'done',
+  ]);
+  for (const { errors } of world.writers)
+    expect(errors.filter((error) => !/OUTCOMEUNKNOWN/.test(error))).toEqual([]);
+});
 
-test(
-  'a node that runs is given up when most of the others miss it, and not when the coordinator alone does',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 12, { nodes: 5 });
-    world.set('repair.afterMs', '5000');
-    world.run(15_000);
-    const coordinator = world.leaderOf(0).nodeId;
-    const [missed = 0, , ...others] = [1, 2, 3, 4, 5].filter((node) => node !== coordinator);
-    const unheardBy = (): readonly number[] | undefined =>
-      world.look()?.nodes.find(({ id }) => id === missed)?.unheardBy;
+test('a node that runs is given up when most of the others miss it, and not when the coordinator alone does', () => {
+  const world = new PlainWorld(SHARDS, 12, { nodes: 5 });
+  world.set('repair.afterMs', '5000');
+  world.run(15_000);
+  const coordinator = world.leaderOf(0).nodeId;
+  const [missed = 0, , ...others] = [1, 2, 3, 4, 5].filter((node) => node !== coordinator);
+  const unheardBy = (): readonly number[] | undefined =>
+    world.look()?.nodes.find(({ id }) => id === missed)?.unheardBy;
 
-    const repaired = (): number[] =>
-      (world.look()?.plans ?? []).filter(({ kind }) => kind === 'repair').map(({ node }) => node);
+  const repaired = (): number[] =>
+    (world.look()?.plans ?? []).filter(({ kind }) => kind === 'repair').map(({ node }) => node);
 
-    world.network.cut(coordinator, missed);
-    world.run(30_000);
-    expect(world.leaderOf(0).nodeId).toBe(coordinator);
-    expect(unheardBy()).toEqual([coordinator]);
-    expect(repaired()).toEqual([]);
+  world.network.cut(coordinator, missed);
+  world.run(30_000);
+  expect(world.leaderOf(0).nodeId).toBe(coordinator);
+  expect(unheardBy()).toEqual([coordinator]);
+  expect(repaired()).toEqual([]);
 
-    // What the others say comes to the coordinator by gossip, and one node still hears the missed one.
-    for (const node of others) world.network.cut(node, missed);
-    world.settle(({ nodes }) => nodes.find(({ id }) => id === missed)?.replicas === 0);
-    expect(repaired()).toContain(missed);
-    expect(unheardBy()).toEqual([coordinator, ...others].sort());
+  // What the others say comes to the coordinator by gossip, and one node still hears the missed one.
+  for (const node of others) world.network.cut(node, missed);
+  world.settle(({ nodes }) => nodes.find(({ id }) => id === missed)?.replicas === 0);
+  expect(repaired()).toContain(missed);
+  expect(unheardBy()).toEqual([coordinator, ...others].sort());
 
-    world.network.heal();
-    world.run(15_000);
-    expect(unheardBy()).toEqual([]);
-  },
-);
+  world.network.heal();
+  world.run(15_000);
+  expect(unheardBy()).toEqual([]);
+});
 
-test(
-  'a leader that only one of the others reaches gives way, and the rest of the cluster writes again',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 13, { nodes: 5 });
-    world.run(15_000);
-    const shard = world
-      .look()
-      ?.shards.find(({ id, leader }) => id > 0 && leader !== world.leaderOf(0).nodeId);
-    const [lonely = 0, friend = 0] = [
-      shard?.leader,
-      shard?.replicas.map(({ node }) => node).find((node) => node !== shard.leader),
-    ];
-    for (const { nodeId } of world.cluster.machines)
-      if (nodeId !== lonely && nodeId !== friend) world.network.cut(lonely, nodeId);
-    world.run(15_000);
-    const leaders = world.look()?.shards.map(({ leader }) => leader) ?? [];
-    expect(leaders.length).toBe(SHARDS + 1);
-    expect(leaders).not.toContain(lonely);
-    expect(leaders).not.toContain(0);
-    world.write();
-    world.run(3_000);
-    const stuck = world.writers.filter(({ answers }) => answers.length === 0);
-    // The one whose node is on its own gets as far as its friend.
-    expect(stuck.length).toBeLessThanOrEqual(1);
-  },
-);
+test('a leader that only one of the others reaches gives way, and the rest of the cluster writes again', () => {
+  const world = new PlainWorld(SHARDS, 13, { nodes: 5 });
+  world.run(15_000);
+  const shard = world.look()?.shards.find(({ id, leader }) => id > 0 && leader !== world.leaderOf(0).nodeId);
+  const [lonely = 0, friend = 0] = [
+    shard?.leader,
+    shard?.replicas.map(({ node }) => node).find((node) => node !== shard.leader),
+  ];
+  for (const { nodeId } of world.cluster.machines)
+    if (nodeId !== lonely && nodeId !== friend) world.network.cut(lonely, nodeId);
+  world.run(15_000);
+  const leaders = world.look()?.shards.map(({ leader }) => leader) ?? [];
+  expect(leaders.length).toBe(SHARDS + 1);
+  expect(leaders).not.toContain(lonely);
+  expect(leaders).not.toContain(0);
+  world.write();
+  world.run(3_000);
+  const stuck = world.writers.filter(({ answers }) => answers.length === 0);
+  // The one whose node is on its own gets as far as its friend.
+  expect(stuck.length).toBeLessThanOrEqual(1);
+});

@@ -7,7 +7,6 @@ import { slotOfKey } from '../../../src/base/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
-const RUN_MS_MAX = 600_000;
 const SHARDS = 4;
 const GROUP = 1;
 const TRANSFERS = 8;
@@ -26,37 +25,33 @@ function keysOf(count: number): string[] {
   return keys;
 }
 
-test(
-  'E20 writers of a leader that goes round the nodes: none is refused or counted twice, and none waits long',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new PlainWorld(SHARDS, 20, { network: { delayMs: [0.1, 0.3] } });
-    const { cluster } = world;
-    world.run(BALANCED_MS);
-    const keys = keysOf(6);
-    const counters = keys.map(
-      (key, i) => new IncrementingWriter(world, cluster.addresses[i % cluster.addresses.length] ?? '', key),
-    );
+test('E20 writers of a leader that goes round the nodes: none is refused or counted twice, and none waits long', () => {
+  const world = new PlainWorld(SHARDS, 20, { network: { delayMs: [0.1, 0.3] } });
+  const { cluster } = world;
+  world.run(BALANCED_MS);
+  const keys = keysOf(6);
+  const counters = keys.map(
+    (key, i) => new IncrementingWriter(world, cluster.addresses[i % cluster.addresses.length] ?? '', key),
+  );
+  world.run(BETWEEN_MS);
+  const pauses: number[] = [];
+  const worst = (): number => Math.max(...counters.map((counter) => counter.worstMs));
+  for (let i = 0; i < TRANSFERS; i++) {
+    const from = world.leaderOf(GROUP);
+    const to = cluster.machines[(from.index + 1 + (i % 2)) % cluster.machines.length];
+    if (to === undefined) throw new Error('no machine');
+    for (const counter of counters) counter.worstMs = 0;
+    cluster.transfer(from, GROUP, to.nodeId);
     world.run(BETWEEN_MS);
-    const pauses: number[] = [];
-    const worst = (): number => Math.max(...counters.map((counter) => counter.worstMs));
-    for (let i = 0; i < TRANSFERS; i++) {
-      const from = world.leaderOf(GROUP);
-      const to = cluster.machines[(from.index + 1 + (i % 2)) % cluster.machines.length];
-      if (to === undefined) throw new Error('no machine');
-      for (const counter of counters) counter.worstMs = 0;
-      cluster.transfer(from, GROUP, to.nodeId);
-      world.run(BETWEEN_MS);
-      expect(cluster.leaders(GROUP)).toEqual([to]);
-      pauses.push(worst());
-    }
-    // Catching up, the order, votes and the first entry take six messages and three fsyncs, one after the other: at most
-    // 1.8 and 3.3 ms here; then the command itself. Without commands held back, and routes that wait for a timer, it is 30.
-    expect(Math.max(...pauses)).toBeLessThan(10);
-    for (const { answers, errors } of counters) {
-      expect(errors).toEqual([]);
-      expect(answers).toEqual(answers.map((_, i) => i + 1));
-    }
-    expect(counters.reduce((sum, counter) => sum + counter.answers.length, 0)).toBeGreaterThan(500);
-  },
-);
+    expect(cluster.leaders(GROUP)).toEqual([to]);
+    pauses.push(worst());
+  }
+  // Catching up, the order, votes and the first entry take six messages and three fsyncs, one after the other: at most
+  // 1.8 and 3.3 ms here; then the command itself. Without commands held back, and routes that wait for a timer, it is 30.
+  expect(Math.max(...pauses)).toBeLessThan(10);
+  for (const { answers, errors } of counters) {
+    expect(errors).toEqual([]);
+    expect(answers).toEqual(answers.map((_, i) => i + 1));
+  }
+  expect(counters.reduce((sum, counter) => sum + counter.answers.length, 0)).toBeGreaterThan(500);
+});

@@ -22,7 +22,6 @@ import {
   WAIT_MS,
 } from '../worlds/halting-world.js';
 
-const RUN = { timeout: 200_000 };
 const SEEDS = [1, 2, 3];
 
 let bug: PoisonedKey;
@@ -38,7 +37,6 @@ const SOME: [string, (world: DoctorWorld) => Machine[]][] = [
 
 test.each(SOME.flatMap(([name, pick]) => SEEDS.map((seed) => [name, seed, pick] as const)))(
   'apply throws on %s: they are rebuilt from a replica that applied the entry (seed %i)',
-  RUN,
   (_, seed, pick) => {
     const world = start(bug, seed);
     const failing = pick(world);
@@ -59,7 +57,7 @@ test.each(SOME.flatMap(([name, pick]) => SEEDS.map((seed) => [name, seed, pick] 
   },
 );
 
-test('every replay honors a skip, also with a fixed build and on a new node', RUN, () => {
+test('every replay honors a skip, also with a fixed build and on a new node', () => {
   const world = start(bug, 4);
   bug.plantOn(...world.three);
   sendPoisonedEntry(world);
@@ -90,7 +88,7 @@ test('every replay honors a skip, also with a fixed build and on a new node', RU
   expectSkipped(world, added);
 });
 
-test('a skip is rejected while a replica is unreachable, unless that replica is given up', RUN, () => {
+test('a skip is rejected while a replica is unreachable, unless that replica is given up', () => {
   const world = start(bug, 5);
   const down = must(followersOf(world).at(-1), 'a follower');
   const others = world.three.filter((machine) => machine !== down);
@@ -110,7 +108,7 @@ test('a skip is rejected while a replica is unreachable, unless that replica is 
   expect(replicaOn(world, down)?.replica).toBeGreaterThan(3);
 });
 
-test('a restart with a fixed build applies the entry, and the others are rebuilt', RUN, () => {
+test('a restart with a fixed build applies the entry, and the others are rebuilt', () => {
   const world = start(bug, 6);
   bug.plantOn(...world.three);
   sendPoisonedEntry(world);
@@ -122,7 +120,7 @@ test('a restart with a fixed build applies the entry, and the others are rebuilt
   expect(askRedis(world, fixed, ['MGET', '{b}before', '{b}half', '{b}after'])).toBe('[1 1 1]');
 });
 
-test('a move keeps the only replica until the new one has applied the log', RUN, () => {
+test('a move keeps the only replica until the new one has applied the log', () => {
   const world = start(bug, 19);
   world.set('rebalance', 'manual');
   world.set('replicas', '1');
@@ -147,7 +145,7 @@ test('a move keeps the only replica until the new one has applied the log', RUN,
   expect(askRedis(world, to, ['GET', POISON])).toBe('1');
 });
 
-test('a single node skips two requests of one entry, one after the other', RUN, () => {
+test('a single node skips two requests of one entry, one after the other', () => {
   const world = start(bug, 7, 1);
   const [machine] = world.three;
   bug.plantOn(machine);
@@ -165,7 +163,7 @@ test('a single node skips two requests of one entry, one after the other', RUN, 
 test.each([
   ['by itself', []],
   ['in the log, behind a write', [['SET', '{b}x', '1']]],
-])('a read that throws %s gets an error, and hits no other replica', RUN, (_, before) => {
+])('a read that throws %s gets an error, and hits no other replica', (_, before) => {
   const world = start(bug, 8);
   bug.plantOn(...world.three);
   for (const via of world.three) {
@@ -186,7 +184,7 @@ test.each([
 const longScript = (command: string): string =>
   `for i = 1, 2000000 do end return {pcall(redis.call, '${command}', KEYS[1])}`;
 
-test('a script that throws after a pause is skipped, and other shards still run scripts', RUN, () => {
+test('a script that throws after a pause is skipped, and other shards still run scripts', () => {
   const world = start(bug, 17);
   bug.plantOn(...world.three);
   const [via] = world.three;
@@ -200,7 +198,7 @@ test('a script that throws after a pause is skipped, and other shards still run 
   expect(askRedis(world, via, ['EVAL', longScript('INCR'), '1', '{b}n'])).toBe('[1 2]');
 });
 
-test('a read-only script that throws after a pause hits one replica', RUN, () => {
+test('a read-only script that throws after a pause hits one replica', () => {
   const world = start(bug, 18);
   bug.plantOn(...world.three);
   const [via] = world.three;
@@ -210,7 +208,7 @@ test('a read-only script that throws after a pause hits one replica', RUN, () =>
   expect(bug.hits).toBe(1);
 });
 
-test('the simulator reports an exception that no test has planted', RUN, () => {
+test('the simulator reports an exception that no test has planted', () => {
   const world = start(bug, 10);
   world.checkers.allowsMachineFailures = false;
   bug.plantOn(...world.three);
@@ -219,7 +217,6 @@ test('the simulator reports an exception that no test has planted', RUN, () => {
 
 test.each([11, 12, 13, 14, 15, 16])(
   'nodes crash while halted replicas are rebuilt or a request is skipped: no write is lost (seed %i)',
-  RUN,
   (seed) => {
     const prng = new Prng(seed);
     const world = start(bug, seed);

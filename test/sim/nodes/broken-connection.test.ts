@@ -15,25 +15,21 @@ const PAUSE_MS_MAX = 2_000;
  */
 const NOTICED_MS = 1_000;
 
-test(
-  'clients of two nodes without a link write to each shard, in order, while it is broken and after it is back',
-  { timeout: 60_000 },
-  () => {
-    const world = new PlainWorld(SHARDS, 91, { nodes: 3, network: { idleMs: NOTICED_MS } });
-    for (let shard = 1; shard <= SHARDS; shard++)
-      for (const [place, key] of keysOf(shard, SHARDS, 3).entries()) world.writeTo(place, key);
-    world.run(2_000);
-    const answered = (): number[] => world.writers.map(({ answers }) => answers.length);
+test('clients of two nodes without a link write to each shard, in order, while it is broken and after it is back', () => {
+  const world = new PlainWorld(SHARDS, 91, { nodes: 3, network: { idleMs: NOTICED_MS } });
+  for (let shard = 1; shard <= SHARDS; shard++)
+    for (const [place, key] of keysOf(shard, SHARDS, 3).entries()) world.writeTo(place, key);
+  world.run(2_000);
+  const answered = (): number[] => world.writers.map(({ answers }) => answers.length);
 
-    for (const change of [() => world.network.cut(1, 2), () => world.network.heal()]) {
-      change();
-      world.run(PAUSE_MS_MAX);
-      const before = answered();
-      world.run(5_000);
-      const made = answered().map((count, i) => count - (before[i] ?? 0));
-      expect(Math.min(...made)).toBeGreaterThan(100);
-    }
-    world.checkWriters();
-    expect(Math.max(...world.writers.map(({ worstMs }) => worstMs))).toBeLessThan(PAUSE_MS_MAX);
-  },
-);
+  for (const change of [() => world.network.cut(1, 2), () => world.network.heal()]) {
+    change();
+    world.run(PAUSE_MS_MAX);
+    const before = answered();
+    world.run(5_000);
+    const made = answered().map((count, i) => count - (before[i] ?? 0));
+    expect(Math.min(...made)).toBeGreaterThan(100);
+  }
+  world.checkWriters();
+  expect(Math.max(...world.writers.map(({ worstMs }) => worstMs))).toBeLessThan(PAUSE_MS_MAX);
+});

@@ -8,7 +8,6 @@ import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import { GuardedNetwork } from '../worlds/guarded-network.js';
 
-const RUN = { timeout: 120_000 };
 const FIRST_TOKEN = foundingToken('a', 2 ** 50);
 const STRANGER: Instance = {
   instanceId: 'stranger',
@@ -65,7 +64,7 @@ function beginReplacement(seed: number) {
   return begun;
 }
 
-test('the first servers share a token, and need none once they have the secret', RUN, () => {
+test('the first servers share a token, and need none once they have the secret', () => {
   const { world, network, settle, restartAll } = begin(1);
   settle();
   restartAll();
@@ -73,76 +72,64 @@ test('the first servers share a token, and need none once they have the secret',
   expect([...network.unprovenCalls]).toEqual(['hello']);
 });
 
-test(
-  'a server joins only with a token of the cluster that has not expired, and says what it lacks',
-  RUN,
-  () => {
-    const { world, cluster, network, call, settle, restartAll, problemsOf } = begin(2);
-    const tokenFor = (validMs: number) =>
-      parseJoinToken((call('joinToken', { validMs }) as { token: string }).token);
-    const expired = tokenFor(1);
-    network.tokens.set('n4:7650', null);
-    const added = cluster.add();
-    for (const [token, problem] of [
-      [null, 'neither the cluster secret nor a join token'],
-      [foundingToken('b', 2 ** 50), 'is not one of this cluster'],
-      [expired, 'expired at'],
-    ] as const) {
-      cluster.crash(added, 'kill');
-      network.tokens.set('n4:7650', token);
-      cluster.start(added);
-      world.run(1_500);
-      expect(problemsOf(added)).toContain(problem);
-      expect(world.look()?.nodes).toHaveLength(3);
-    }
-    network.tokens.set('n4:7650', tokenFor(3_600_000));
-    settle();
-    expect(problemsOf(added)).toBe('');
-    restartAll();
-  },
-);
-
-test(
-  'at the port for clients a stranger learns the way to the port for nodes, and changes nothing',
-  RUN,
-  () => {
-    const { world, cluster, call, settle } = begin(3, true);
-    world.run(1_000);
-    expect(call('hello', { from: STRANGER, clusterId: '' })).toMatchObject({
-      self: { instanceId: '', addresses: { peer: 'n1:7650', http: '' } },
-      waiting: [],
-    });
-    expect(call('found', { step: 'claim', founder: STRANGER, nodeId: 0, state: new Uint8Array(0) })).toBe(
-      'REFUSED',
-    );
-    cluster.init(() => undefined);
-    settle();
-    expect(call('join', { from: STRANGER, clusterId: '' })).toBe('REFUSED');
-    expect(call('hello', { from: { ...STRANGER, versions: { min: 1, max: 6 } }, clusterId: '' })).toBe(
-      'UNSUPPORTED_VERSION',
-    );
-    world.run(1_000);
+test('a server joins only with a token of the cluster that has not expired, and says what it lacks', () => {
+  const { world, cluster, network, call, settle, restartAll, problemsOf } = begin(2);
+  const tokenFor = (validMs: number) =>
+    parseJoinToken((call('joinToken', { validMs }) as { token: string }).token);
+  const expired = tokenFor(1);
+  network.tokens.set('n4:7650', null);
+  const added = cluster.add();
+  for (const [token, problem] of [
+    [null, 'neither the cluster secret nor a join token'],
+    [foundingToken('b', 2 ** 50), 'is not one of this cluster'],
+    [expired, 'expired at'],
+  ] as const) {
+    cluster.crash(added, 'kill');
+    network.tokens.set('n4:7650', token);
+    cluster.start(added);
+    world.run(1_500);
+    expect(problemsOf(added)).toContain(problem);
     expect(world.look()?.nodes).toHaveLength(3);
-  },
-);
+  }
+  network.tokens.set('n4:7650', tokenFor(3_600_000));
+  settle();
+  expect(problemsOf(added)).toBe('');
+  restartAll();
+});
 
-test(
-  'a founder that crashes before it has told the others gives them the first state after its restart',
-  RUN,
-  () => {
-    const { world, cluster, settle } = begin(1, true);
-    const [founder] = world.three;
-    cluster.init(() => undefined);
-    world.stepUntil('the founder is a member', 30_000, () => cluster.status(founder)?.nodeId === 1);
-    cluster.crash(founder, 'kill');
-    world.run(1_000);
-    expect(world.three.map((machine) => cluster.status(machine)?.nodeId)).toEqual([undefined, 0, 0]);
-    cluster.start(founder);
-    settle();
-  },
-);
+test('at the port for clients a stranger learns the way to the port for nodes, and changes nothing', () => {
+  const { world, cluster, call, settle } = begin(3, true);
+  world.run(1_000);
+  expect(call('hello', { from: STRANGER, clusterId: '' })).toMatchObject({
+    self: { instanceId: '', addresses: { peer: 'n1:7650', http: '' } },
+    waiting: [],
+  });
+  expect(call('found', { step: 'claim', founder: STRANGER, nodeId: 0, state: new Uint8Array(0) })).toBe(
+    'REFUSED',
+  );
+  cluster.init(() => undefined);
+  settle();
+  expect(call('join', { from: STRANGER, clusterId: '' })).toBe('REFUSED');
+  expect(call('hello', { from: { ...STRANGER, versions: { min: 1, max: 6 } }, clusterId: '' })).toBe(
+    'UNSUPPORTED_VERSION',
+  );
+  world.run(1_000);
+  expect(world.look()?.nodes).toHaveLength(3);
+});
 
-test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during the founding leaves one secret (%i)', RUN, (seed) => {
+test('a founder that crashes before it has told the others gives them the first state after its restart', () => {
+  const { world, cluster, settle } = begin(1, true);
+  const [founder] = world.three;
+  cluster.init(() => undefined);
+  world.stepUntil('the founder is a member', 30_000, () => cluster.status(founder)?.nodeId === 1);
+  cluster.crash(founder, 'kill');
+  world.run(1_000);
+  expect(world.three.map((machine) => cluster.status(machine)?.nodeId)).toEqual([undefined, 0, 0]);
+  cluster.start(founder);
+  settle();
+});
+
+test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during the founding leaves one secret (%i)', (seed) => {
   const { world, cluster, network, settle, restartAll } = begin(seed, true);
   const victim = world.three[seed % 2] as Machine;
   cluster.init(() => undefined);
@@ -156,7 +143,7 @@ test.for([0, 1, 2, 3, 4, 5, 6, 7])('a power loss during the founding leaves one 
   restartAll();
 });
 
-test.for([0, 1, 2, 3])('the nodes agree on a new secret despite a power loss (%i)', RUN, (seed) => {
+test.for([0, 1, 2, 3])('the nodes agree on a new secret despite a power loss (%i)', (seed) => {
   const { world, cluster, settle, restartAll } = beginReplacement(seed);
   const victim = world.three[seed % 3] as Machine;
   for (const machine of world.three) cluster.start(machine);
@@ -168,7 +155,7 @@ test.for([0, 1, 2, 3])('the nodes agree on a new secret despite a power loss (%i
   restartAll();
 });
 
-test('nodes that replace the secret report which node they are waiting for', RUN, () => {
+test('nodes that replace the secret report which node they are waiting for', () => {
   const { world, cluster, settle, problemsOf } = beginReplacement(1);
   const [first, second, third] = world.three;
   cluster.start(first);
@@ -179,7 +166,7 @@ test('nodes that replace the secret report which node they are waiting for', RUN
   settle();
 });
 
-test('the secret is replaced when all nodes start without its file, and with a common token', RUN, () => {
+test('the secret is replaced when all nodes start without its file, and with a common token', () => {
   const { network, settle, restartAll } = begin(4);
   settle();
   const before = [...network.agreed.values()];

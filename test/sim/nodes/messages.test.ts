@@ -59,39 +59,35 @@ function writeTo(world: PlainWorld, keys: readonly string[]): NumberSender {
 
 const KEYS = Array.from({ length: SHARDS }, (_, i) => keysOf(i + 1, SHARDS, 2)).flat();
 
-test(
-  'a near cache keeps no old value while a link is broken, nor after a leader was killed',
-  { timeout: 120_000 },
-  () => {
-    const world = new PlainWorld(SHARDS, 7, { network: { idleMs: NOTICED_MS } });
-    const writer = writeTo(world, KEYS);
-    const caches = [1, 2].map((i) => new NearCache(world, machineAt(world, i), KEYS));
-    const check = new CacheCheck(world, writer, caches, OLD_MS_MAX);
-    check.run(3_000);
-    for (const [a, b] of [
-      [1, 2],
-      [2, 3],
-      [1, 3],
-    ] as const) {
-      world.network.cut(a, b);
-      check.run(6_000);
-      world.network.heal();
-      check.run(2_000);
-    }
-    const victim = world.leaderOf(2);
-    if (victim !== machineAt(world, 0)) {
-      world.cluster.crash(victim, 'kill');
-      check.run(5_000);
-      world.cluster.start(victim);
-    }
+test('a near cache keeps no old value while a link is broken, nor after a leader was killed', () => {
+  const world = new PlainWorld(SHARDS, 7, { network: { idleMs: NOTICED_MS } });
+  const writer = writeTo(world, KEYS);
+  const caches = [1, 2].map((i) => new NearCache(world, machineAt(world, i), KEYS));
+  const check = new CacheCheck(world, writer, caches, OLD_MS_MAX);
+  check.run(3_000);
+  for (const [a, b] of [
+    [1, 2],
+    [2, 3],
+    [1, 3],
+  ] as const) {
+    world.network.cut(a, b);
+    check.run(6_000);
+    world.network.heal();
+    check.run(2_000);
+  }
+  const victim = world.leaderOf(2);
+  if (victim !== machineAt(world, 0)) {
+    world.cluster.crash(victim, 'kill');
     check.run(5_000);
-    writer.stop();
-    world.run(OLD_MS_MAX + 1_000);
-    check.check();
-    expect(writer.acknowledged.length).toBeGreaterThan(500);
-    expect(check.hits).toBeGreaterThan(500);
-  },
-);
+    world.cluster.start(victim);
+  }
+  check.run(5_000);
+  writer.stop();
+  world.run(OLD_MS_MAX + 1_000);
+  check.check();
+  expect(writer.acknowledged.length).toBeGreaterThan(500);
+  expect(check.hits).toBeGreaterThan(500);
+});
 
 test('a near cache is emptied within seconds when its node has lost most others', () => {
   const world = new PlainWorld(SHARDS, 1049, { network: { idleMs: NOTICED_MS } });

@@ -92,22 +92,18 @@ function textsIn(reply: RespReply): (string | null)[] {
   return [reply.kind === 'int' ? String(reply.value) : reply.text];
 }
 
-test(
-  'a pipeline shows its own writes in their order, whatever happens to leaders',
-  { timeout: 60_000 },
-  () => {
-    const world = new PlainWorld(SHARDS, 17);
-    const prng = new Prng(4);
-    const { machines } = world.cluster;
-    const clients = machines.map(
-      (machine, i) => new PipelineClient(world, machine, i + 1, prng.stream(`client ${i}`)),
-    );
-    for (let round = 0; round < ROUNDS; round++) {
-      const victim = round % 10 === 5 ? machines[Math.floor(round / 10) % machines.length] : undefined;
-      if (victim !== undefined) world.cluster.crash(victim, 'kill');
-      for (const client of clients) client.runRound();
-      if (victim !== undefined) world.cluster.start(victim);
-    }
-    for (const { compared } of clients) expect(compared).toBeGreaterThan(ROUNDS);
-  },
-);
+test('a pipeline shows its own writes in their order, whatever happens to leaders', () => {
+  const world = new PlainWorld(SHARDS, 17);
+  const prng = new Prng(4);
+  const { machines } = world.cluster;
+  const clients = machines.map(
+    (machine, i) => new PipelineClient(world, machine, i + 1, prng.stream(`client ${i}`)),
+  );
+  for (let round = 0; round < ROUNDS; round++) {
+    const victim = round % 10 === 5 ? machines[Math.floor(round / 10) % machines.length] : undefined;
+    if (victim !== undefined) world.cluster.crash(victim, 'kill');
+    for (const client of clients) client.runRound();
+    if (victim !== undefined) world.cluster.start(victim);
+  }
+  for (const { compared } of clients) expect(compared).toBeGreaterThan(ROUNDS);
+});

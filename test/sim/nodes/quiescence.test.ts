@@ -11,7 +11,6 @@ const LED_MS_MAX = 5_000;
 const QUIET_MS_MAX = 30_000;
 /** Longer than it takes until a new leadership may be handed over, and a round over all groups. */
 const BALANCED_MS = 12_000;
-const RUN_MS_MAX = 600_000;
 /** How leaders confirm reads: with leases their rounds of heartbeats go on until the group sleeps. */
 const READS = ['quorum', 'lease'] as const;
 
@@ -62,7 +61,6 @@ class QuietWorld extends PlainWorld {
 
 test.each(READS)(
   'E85 quiet groups cost no event, and after a power cut of all nodes every group is led within 5 s (reads: %s)',
-  { timeout: RUN_MS_MAX },
   (reads) => {
     const world = new QuietWorld(GROUPS, 85, reads);
     const events = world.quietEvents();
@@ -80,7 +78,6 @@ test.each(READS)(
 
 test.each(READS)(
   'E111 a leader’s node restarts within one heartbeat: all its groups are led within 5 s, and quiet again (reads: %s)',
-  { timeout: RUN_MS_MAX },
   (reads) => {
     const world = new QuietWorld(GROUPS, 111, reads);
     const { cluster, loop } = world;
@@ -100,7 +97,6 @@ test.each(READS)(
 
 test.each(READS)(
   'E111 a dead follower’s node: all groups are led within 5 s and sleep without it; when it is back it has everything (reads: %s)',
-  { timeout: RUN_MS_MAX },
   (reads) => {
     const world = new QuietWorld(GROUPS, 1111, reads);
     const { cluster } = world;

@@ -7,7 +7,6 @@ import type { NodeStatus } from '../../../src/node/api.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
-const RUN_MS_MAX = 120_000;
 /** Until groups without work are at rest. */
 const REST_MS = 20_000;
 /** Ten election time-outs, and until a node is held for dead. */
@@ -53,120 +52,103 @@ class WatchedWorld extends PlainWorld {
   }
 }
 
-test(
-  'E164 a node that is left alone by most others is not ready within seconds, also if its shards were at rest, and is ready when they are back',
-  { timeout: RUN_MS_MAX },
-  () => {
-    for (const [seed, kind] of [
-      [1, 'kill'],
-      [2, 'power'],
-    ] as const) {
-      const world = new WatchedWorld(4, seed);
-      const { cluster } = world;
-      world.run(REST_MS);
-      const last = world.leaderOf(1);
-      const others = cluster.machines.filter((machine) => machine !== last);
-      for (const machine of others) cluster.crash(machine, kind);
-      world.untilReady(false, last);
-      expect(world.status(last).unserved).toEqual([0, 1, 2, 3, 4]);
-      expect(cluster.leaders(1)).toEqual([]);
-      world.run(60_000);
-      // Neither does it get ready by being started again.
-      cluster.crash(last, kind);
-      cluster.start(last);
-      for (let i = 0; i < 300; i++) {
-        world.run(100);
-        expect(world.status(last).ready).toBe(false);
-      }
-      cluster.start(others[0] as Machine);
-      world.untilReady(true, last, others[0] as Machine);
-    }
-  },
-);
-
-test(
-  'E164 a node that is cut off from the others is not ready within seconds, and the others stay ready',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new WatchedWorld(4, 3);
-    world.run(REST_MS);
-    const alone = world.leaderOf(1);
-    world.network.isolate(alone.nodeId);
-    world.stayReady(NOTICED_MS_MAX, alone);
-    world.untilReady(false, alone);
-    world.stayReady(20_000, alone);
-    world.network.heal();
-    world.untilReady(true, alone);
-  },
-);
-
-test(
-  'E165 one lost shard of many takes no node out of service: all name it, those without a replica of it, too',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new WatchedWorld(8, 4, { nodes: 7 });
+test('E164 a node that is left alone by most others is not ready within seconds, also if its shards were at rest, and is ready when they are back', () => {
+  for (const [seed, kind] of [
+    [1, 'kill'],
+    [2, 'power'],
+  ] as const) {
+    const world = new WatchedWorld(4, seed);
     const { cluster } = world;
     world.run(REST_MS);
-    const lost = world.homesOf(3).slice(0, 2);
-    const isLost = (shard: number): boolean =>
-      world.homesOf(shard).filter((home) => lost.includes(home)).length >= 2;
-    const shards = [1, 2, 3, 4, 5, 6, 7, 8].filter(isLost);
-    expect(shards.length).toBeLessThan(4);
-    for (const machine of lost) cluster.crash(machine, 'power');
-    const up = cluster.machines.filter(({ life }) => life !== null);
-    const namesThem = (machine: Machine): boolean =>
-      world
-        .status(machine)
-        .unserved.filter((group) => group !== 0)
-        .join() === shards.join();
-    world.until(
-      'all name it',
-      2 * NOTICED_MS_MAX,
-      () => up.find((machine) => !namesThem(machine))?.name ?? null,
-    );
-    for (const machine of up)
-      expect([machine.name, world.status(machine).missing]).toEqual([machine.name, []]);
-    // A restart of another node need not wait for a shard that nobody can serve.
-    const other = up.find((machine) => !world.homesOf(3).includes(machine)) as Machine;
-    cluster.crash(other, 'kill');
-    cluster.start(other);
-    world.until('ready again', 20_000, () => world.status(other).missing.join() || null);
-    for (const machine of lost) cluster.start(machine);
-    world.until('all is served', 2 * NOTICED_MS_MAX, () =>
-      cluster.machines.every((machine) => world.status(machine).unserved.length === 0) ? null : 'not yet',
-    );
-  },
-);
-
-test(
-  'E166 nodes stay ready through elections, restarts, moves and a broken connection',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new WatchedWorld(6, 5, { nodes: 4 });
-    const { cluster } = world;
-    world.run(REST_MS);
-    for (const machine of cluster.machines.slice(0, 2)) {
-      cluster.crash(machine, machine.index === 0 ? 'kill' : 'power');
-      world.stayReady(5_000);
-      cluster.start(machine);
-      world.stayReady(5_000, machine);
-      world.untilReady(true, machine);
+    const last = world.leaderOf(1);
+    const others = cluster.machines.filter((machine) => machine !== last);
+    for (const machine of others) cluster.crash(machine, kind);
+    world.untilReady(false, last);
+    expect(world.status(last).unserved).toEqual([0, 1, 2, 3, 4]);
+    expect(cluster.leaders(1)).toEqual([]);
+    world.run(60_000);
+    // Neither does it get ready by being started again.
+    cluster.crash(last, kind);
+    cluster.start(last);
+    for (let i = 0; i < 300; i++) {
+      world.run(100);
+      expect(world.status(last).ready).toBe(false);
     }
-    const third = cluster.machines[2] as Machine;
-    cluster.stop(third, () => undefined);
-    world.stayReady(5_000, third);
-    cluster.start(third);
-    world.stayReady(5_000, third);
-    world.untilReady(true, third);
-    expect(world.manage({ action: 'drain', node: 4 })).toMatchObject({ plan: { kind: 'drain' } });
-    world.stayReady(20_000);
-    world.settle(() => true);
-    world.network.cut(1, 2);
-    world.stayReady(20_000);
-  },
-);
+    cluster.start(others[0] as Machine);
+    world.untilReady(true, last, others[0] as Machine);
+  }
+});
 
-test('a node whose disk stands still is dead after two minutes', { timeout: RUN_MS_MAX }, () => {
+test('E164 a node that is cut off from the others is not ready within seconds, and the others stay ready', () => {
+  const world = new WatchedWorld(4, 3);
+  world.run(REST_MS);
+  const alone = world.leaderOf(1);
+  world.network.isolate(alone.nodeId);
+  world.stayReady(NOTICED_MS_MAX, alone);
+  world.untilReady(false, alone);
+  world.stayReady(20_000, alone);
+  world.network.heal();
+  world.untilReady(true, alone);
+});
+
+test('E165 one lost shard of many takes no node out of service: all name it, those without a replica of it, too', () => {
+  const world = new WatchedWorld(8, 4, { nodes: 7 });
+  const { cluster } = world;
+  world.run(REST_MS);
+  const lost = world.homesOf(3).slice(0, 2);
+  const isLost = (shard: number): boolean =>
+    world.homesOf(shard).filter((home) => lost.includes(home)).length >= 2;
+  const shards = [1, 2, 3, 4, 5, 6, 7, 8].filter(isLost);
+  expect(shards.length).toBeLessThan(4);
+  for (const machine of lost) cluster.crash(machine, 'power');
+  const up = cluster.machines.filter(({ life }) => life !== null);
+  const namesThem = (machine: Machine): boolean =>
+    world
+      .status(machine)
+      .unserved.filter((group) => group !== 0)
+      .join() === shards.join();
+  world.until(
+    'all name it',
+    2 * NOTICED_MS_MAX,
+    () => up.find((machine) => !namesThem(machine))?.name ?? null,
+  );
+  for (const machine of up) expect([machine.name, world.status(machine).missing]).toEqual([machine.name, []]);
+  // A restart of another node need not wait for a shard that nobody can serve.
+  const other = up.find((machine) => !world.homesOf(3).includes(machine)) as Machine;
+  cluster.crash(other, 'kill');
+  cluster.start(other);
+  world.until('ready again', 20_000, () => world.status(other).missing.join() || null);
+  for (const machine of lost) cluster.start(machine);
+  world.until('all is served', 2 * NOTICED_MS_MAX, () =>
+    cluster.machines.every((machine) => world.status(machine).unserved.length === 0) ? null : 'not yet',
+  );
+});
+
+test('E166 nodes stay ready through elections, restarts, moves and a broken connection', () => {
+  const world = new WatchedWorld(6, 5, { nodes: 4 });
+  const { cluster } = world;
+  world.run(REST_MS);
+  for (const machine of cluster.machines.slice(0, 2)) {
+    cluster.crash(machine, machine.index === 0 ? 'kill' : 'power');
+    world.stayReady(5_000);
+    cluster.start(machine);
+    world.stayReady(5_000, machine);
+    world.untilReady(true, machine);
+  }
+  const third = cluster.machines[2] as Machine;
+  cluster.stop(third, () => undefined);
+  world.stayReady(5_000, third);
+  cluster.start(third);
+  world.stayReady(5_000, third);
+  world.untilReady(true, third);
+  expect(world.manage({ action: 'drain', node: 4 })).toMatchObject({ plan: { kind: 'drain' } });
+  world.stayReady(20_000);
+  world.settle(() => true);
+  world.network.cut(1, 2);
+  world.stayReady(20_000);
+});
+
+test('a node whose disk stands still is dead after two minutes', () => {
   const world = new WatchedWorld(1, 9);
   world.run(REST_MS);
   const stalled = world.cluster.machines.find((machine) => machine !== world.leaderOf(0)) as Machine;

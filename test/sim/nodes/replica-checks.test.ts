@@ -8,7 +8,6 @@ import { askRedis } from '../clients/resp-call.js';
 import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
-const RUN = { timeout: 200_000 };
 const SHARD = 1;
 const FOUND_MS_MAX = 30_000;
 
@@ -58,7 +57,7 @@ function expectRebuilt(world: PlainWorld, odd: readonly Machine[]): void {
   }
 }
 
-test('an idle shard is checked again and again, and stays asleep', RUN, () => {
+test('an idle shard is checked again and again, and stays asleep', () => {
   const world = filled(1);
   const leader = world.leaderOf(SHARD);
   const before = replicaOn(world, leader);
@@ -74,7 +73,7 @@ test('an idle shard is checked again and again, and stays asleep', RUN, () => {
   expect(fenced(world)).toEqual([0, 0, 0]);
 });
 
-test('a bit flips at a follower of a sleeping shard: it is fenced and rebuilt', RUN, () => {
+test('a bit flips at a follower of a sleeping shard: it is fenced and rebuilt', () => {
   const world = filled(2);
   const [follower] = followersOf(world);
   flipValueBit(tableOf(follower), 'item-17');
@@ -82,7 +81,7 @@ test('a bit flips at a follower of a sleeping shard: it is fenced and rebuilt', 
   expect(follower.log.tail().join('\n')).toContain('not what was written there');
 });
 
-test('a bit flips at the leader while clients write: it gives way, and no write is lost', RUN, () => {
+test('a bit flips at the leader while clients write: it gives way, and no write is lost', () => {
   const world = filled(3);
   world.write();
   world.run(500);
@@ -96,14 +95,14 @@ test('a bit flips at the leader while clients write: it gives way, and no write 
   expectRebuilt(world, [leader]);
 });
 
-test('bits flip at the leader and a follower: they are rebuilt one after the other', RUN, () => {
+test('bits flip at the leader and a follower: they are rebuilt one after the other', () => {
   const world = filled(4);
   const odd = [world.leaderOf(SHARD), followersOf(world)[0]];
   for (const machine of odd) flipValueBit(tableOf(machine), 'item-17');
   expectRebuilt(world, odd);
 });
 
-test('a replica that applies an entry otherwise is found by comparison alone', RUN, () => {
+test('a replica that applies an entry otherwise is found by comparison alone', () => {
   const world = filled(5);
   world.set('verify.rehashMs', 'off');
   // The simulator's own check of the hashes would end the run first.
@@ -123,7 +122,7 @@ test('a replica that applies an entry otherwise is found by comparison alone', R
   expect(follower.log.tail().join('\n')).toContain('differs from that of the other replicas');
 });
 
-test('while a node is down the odd replica is only reported, and the shard goes on', RUN, () => {
+test('while a node is down the odd replica is only reported, and the shard goes on', () => {
   const world = filled(6);
   const [odd, down] = followersOf(world);
   const leader = world.leaderOf(SHARD);
@@ -137,7 +136,7 @@ test('while a node is down the odd replica is only reported, and the shard goes 
   expectRebuilt(world, [odd]);
 });
 
-test('an order to fence is refused unless it is of the present term and configuration', RUN, () => {
+test('an order to fence is refused unless it is of the present term and configuration', () => {
   const world = filled(7);
   const [follower] = followersOf(world);
   const { replica, term, configuration } = must(replicaOn(world, follower), 'replica');

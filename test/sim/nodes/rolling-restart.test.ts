@@ -9,7 +9,6 @@ import { SdkIncrementingWriter } from '../clients/sdk-incrementing-writer.js';
 import type { Machine } from '../world/cluster.js';
 
 const SHARDS = 4;
-const RUN_MS_MAX = 240_000;
 const STOP_MS_MAX = 30_000;
 /** Above all that was seen by a factor of ten, below an election. */
 const PAUSE_MS_MAX = 200;
@@ -34,7 +33,7 @@ function counted(answers: readonly number[]): void {
   expect(answers.length).toBeGreaterThan(20);
 }
 
-test('a rolling restart costs clients no error, no doubt and no long pause', { timeout: RUN_MS_MAX }, () => {
+test('a rolling restart costs clients no error, no doubt and no long pause', () => {
   const world = new PlainWorld(SHARDS, 21);
   const { machines } = world.cluster;
   const endpoints = machines.map(({ settings }) => settings.grpc);
@@ -79,7 +78,7 @@ test('a rolling restart costs clients no error, no doubt and no long pause', { t
   }
 });
 
-test('nodes that stop together wait for nobody', { timeout: RUN_MS_MAX }, () => {
+test('nodes that stop together wait for nobody', () => {
   const world = new PlainWorld(SHARDS, 22);
   const { machines } = world.cluster;
   const writers = machines.map((machine, i) => new IncrementingWriter(world, addressOf(machine), `key-${i}`));

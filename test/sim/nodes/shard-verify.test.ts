@@ -24,7 +24,6 @@ import { SimNetwork } from '../world/network.js';
 
 type Verified = ControlMethods['verify']['response'];
 
-const RUN_MS_MAX = 600_000;
 const SHARD = 1;
 const KEYS = 300;
 
@@ -174,29 +173,25 @@ function verdicts(world: VerifyWorld, answer: Verified): (Verdict | undefined)[]
   return world.cluster.machines.map((machine) => verdictOn(machine, answer)?.verdict);
 }
 
-test(
-  'replicas that hold the same are equal, whichever node is asked, while clients write',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new VerifyWorld(1, true);
-    world.fill();
-    const before = world.kv(0).lastVersion;
-    for (let i = 0; i < 3; i++) {
-      for (let n = 0; n < 50; n++) world.send('INCRBYFLOAT', `f${n % 7}`, '0.1');
-      const answer = world.verify(world.machine(i));
-      expect(verdicts(world, answer)).toEqual(['equal', 'equal', 'equal']);
-      expect(answer.differsFrom).toBe(0);
-      for (const replica of answer.replicas) {
-        expect(replica.items).toBeGreaterThanOrEqual(KEYS);
-        expect(replica.rehashedIndex).toBeGreaterThanOrEqual(answer.index);
-      }
-      world.settle();
+test('replicas that hold the same are equal, whichever node is asked, while clients write', () => {
+  const world = new VerifyWorld(1, true);
+  world.fill();
+  const before = world.kv(0).lastVersion;
+  for (let i = 0; i < 3; i++) {
+    for (let n = 0; n < 50; n++) world.send('INCRBYFLOAT', `f${n % 7}`, '0.1');
+    const answer = world.verify(world.machine(i));
+    expect(verdicts(world, answer)).toEqual(['equal', 'equal', 'equal']);
+    expect(answer.differsFrom).toBe(0);
+    for (const replica of answer.replicas) {
+      expect(replica.items).toBeGreaterThanOrEqual(KEYS);
+      expect(replica.rehashedIndex).toBeGreaterThanOrEqual(answer.index);
     }
-    expect(world.kv(0).lastVersion).toBe(before + 150);
-  },
-);
+    world.settle();
+  }
+  expect(world.kv(0).lastVersion).toBe(before + 150);
+});
 
-test('a replica whose memory rots is told, and a restart heals it', { timeout: RUN_MS_MAX }, () => {
+test('a replica whose memory rots is told, and a restart heals it', () => {
   const world = new VerifyWorld(2, true);
   world.fill();
   flipValueBit(world.kv(1), 'key-17');
@@ -210,7 +205,7 @@ test('a replica whose memory rots is told, and a restart heals it', { timeout: R
   expect(verdicts(world, world.verify(world.machine(1)))).toEqual(['equal', 'equal', 'equal']);
 });
 
-test('a replica with another state is told, and from which index on', { timeout: RUN_MS_MAX }, () => {
+test('a replica with another state is told, and from which index on', () => {
   const world = new VerifyWorld(3, false);
   world.fill();
   const kv = world.kv(2);
@@ -235,33 +230,25 @@ test('a replica with another state is told, and from which index on', { timeout:
   expect(verdictOn(world.machine(2), answer)?.detail).toContain('not the one most have');
 });
 
-test(
-  'a node that is down is unreachable, the others are verified all the same',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new VerifyWorld(4, true);
-    world.fill();
-    world.cluster.crash(world.machine(2), 'kill');
-    world.until('led', () => world.cluster.leaders(SHARD).length === 1);
-    const answer = world.verify(world.machine(0));
-    expect(verdicts(world, answer)).toEqual(['equal', 'equal', 'unreachable']);
-    expect(verdictOn(world.machine(2), answer)?.detail).not.toBe('');
-  },
-);
+test('a node that is down is unreachable, the others are verified all the same', () => {
+  const world = new VerifyWorld(4, true);
+  world.fill();
+  world.cluster.crash(world.machine(2), 'kill');
+  world.until('led', () => world.cluster.leaders(SHARD).length === 1);
+  const answer = world.verify(world.machine(0));
+  expect(verdicts(world, answer)).toEqual(['equal', 'equal', 'unreachable']);
+  expect(verdictOn(world.machine(2), answer)?.detail).not.toBe('');
+});
 
-test(
-  'a node without a replica passes the question on; without a majority, or such a shard, it is refused',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const world = new VerifyWorld(5, true, 4);
-    world.fill();
-    const holders = new Set(world.verify(world.machine(0)).replicas.map(({ node }) => node));
-    const outside = world.cluster.machines.find(({ nodeId }) => !holders.has(nodeId)) as Machine;
-    expect(world.verify(outside).replicas.map(({ verdict }) => verdict)).toEqual(['equal', 'equal', 'equal']);
-    expect(world.ask(outside, 2)).toMatchObject({ code: 'INVALID_ARGUMENT' });
-    expect(world.ask(outside, 0)).toMatchObject({ code: 'INVALID_ARGUMENT' });
-    const downs = world.cluster.machines.filter(({ nodeId }) => holders.has(nodeId)).slice(0, 2);
-    for (const machine of downs) world.cluster.crash(machine, 'kill');
-    expect(world.ask(outside, SHARD, 3000)).toHaveProperty('code');
-  },
-);
+test('a node without a replica passes the question on; without a majority, or such a shard, it is refused', () => {
+  const world = new VerifyWorld(5, true, 4);
+  world.fill();
+  const holders = new Set(world.verify(world.machine(0)).replicas.map(({ node }) => node));
+  const outside = world.cluster.machines.find(({ nodeId }) => !holders.has(nodeId)) as Machine;
+  expect(world.verify(outside).replicas.map(({ verdict }) => verdict)).toEqual(['equal', 'equal', 'equal']);
+  expect(world.ask(outside, 2)).toMatchObject({ code: 'INVALID_ARGUMENT' });
+  expect(world.ask(outside, 0)).toMatchObject({ code: 'INVALID_ARGUMENT' });
+  const downs = world.cluster.machines.filter(({ nodeId }) => holders.has(nodeId)).slice(0, 2);
+  for (const machine of downs) world.cluster.crash(machine, 'kill');
+  expect(world.ask(outside, SHARD, 3000)).toHaveProperty('code');
+});

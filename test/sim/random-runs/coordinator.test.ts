@@ -9,7 +9,6 @@ import type { FaultKind } from '../faults/fault-plan.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation } from './run.js';
 
-const RUN_MS_MAX = 240_000;
 const SEEDS = [4101, 4102, 4103].slice(0, seedsToPlay(1, 3));
 
 const FAULTS: readonly FaultKind[] = [
@@ -25,34 +24,30 @@ const FAULTS: readonly FaultKind[] = [
   'membership',
 ];
 
-test(
-  'E77 E78 E82 coordinators are killed, cut off and contradicted while replicas move: plans end, and nothing is lost',
-  { timeout: RUN_MS_MAX },
-  () => {
-    let begun = 0;
-    let changed = 0;
-    for (const seed of SEEDS) {
-      const { failure, marks } = runSimulation({
-        seed,
-        steps: 8_000,
-        createNode: nodeUnderTest(null),
-        faults: FAULTS,
-        swarm: {
-          nodes: 5,
-          replicas: 3,
-          shards: 4,
-          faultsPerSecond: 2.5,
-          thinkMsMax: 120,
-          clients: { resp: 2, sdk: 3, scanners: 1 },
-          memory: null,
-        },
-      });
-      expect([seed, failure]).toEqual([seed, null]);
-      begun += marks.get('plan_over') ?? 0;
-      changed += marks.get('joint_left') ?? 0;
-    }
-    // The runs were of the kind that this is about.
-    expect(begun).toBeGreaterThan(SEEDS.length * 3);
-    expect(changed).toBeGreaterThan(SEEDS.length * 3);
-  },
-);
+test('E77 E78 E82 coordinators are killed, cut off and contradicted while replicas move: plans end, and nothing is lost', () => {
+  let begun = 0;
+  let changed = 0;
+  for (const seed of SEEDS) {
+    const { failure, marks } = runSimulation({
+      seed,
+      steps: 8_000,
+      createNode: nodeUnderTest(null),
+      faults: FAULTS,
+      swarm: {
+        nodes: 5,
+        replicas: 3,
+        shards: 4,
+        faultsPerSecond: 2.5,
+        thinkMsMax: 120,
+        clients: { resp: 2, sdk: 3, scanners: 1 },
+        memory: null,
+      },
+    });
+    expect([seed, failure]).toEqual([seed, null]);
+    begun += marks.get('plan_over') ?? 0;
+    changed += marks.get('joint_left') ?? 0;
+  }
+  // The runs were of the kind that this is about.
+  expect(begun).toBeGreaterThan(SEEDS.length * 3);
+  expect(changed).toBeGreaterThan(SEEDS.length * 3);
+});

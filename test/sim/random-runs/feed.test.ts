@@ -9,7 +9,6 @@ import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation } from './run.js';
 import type { Swarm } from './swarm.js';
 
-const RUN_MS_MAX = 600_000;
 const LEADERS: readonly FaultKind[] = ['isolate_leader', 'transfer', 'pause', 'strike_election'];
 const LIVES: readonly FaultKind[] = ['crash', 'crash_all', 'long_crash', 'rolling_restart', 'partition'];
 const MEMBERS: readonly FaultKind[] = ['membership', 'crash', 'transfer'];
@@ -24,25 +23,21 @@ const RUNS: readonly (readonly [string, number, readonly FaultKind[], Partial<Sw
   ['items are evicted', 1404, LIVES, { nodes: 3, memory: { bytesMax: 0, itemsMax: 4 } }],
 ];
 
-test(
-  'readers of a feed have the state, whether leaders, nodes or members change, or items are evicted',
-  { timeout: RUN_MS_MAX },
-  () => {
-    let resyncs = 0;
-    for (const [what, seed, faults, swarm] of RUNS) {
-      const report = runSimulation({
-        seed,
-        steps: 1000,
-        createNode: nodeUnderTest(null),
-        faults,
-        swarm: { ...swarm, faultsPerSecond: 1.5, shards: 2 },
-      });
-      expect([what, report.failure]).toEqual([what, null]);
-      expect(report.feedEvents).toBeGreaterThan(1000);
-      expect(report.feedMoves).toBeGreaterThan(20);
-      resyncs += report.marks.get('feed_resync') ?? 0;
-    }
-    // Too late in some, never in others: by the seed.
-    expect(resyncs).toBeGreaterThan(0);
-  },
-);
+test('readers of a feed have the state, whether leaders, nodes or members change, or items are evicted', () => {
+  let resyncs = 0;
+  for (const [what, seed, faults, swarm] of RUNS) {
+    const report = runSimulation({
+      seed,
+      steps: 1000,
+      createNode: nodeUnderTest(null),
+      faults,
+      swarm: { ...swarm, faultsPerSecond: 1.5, shards: 2 },
+    });
+    expect([what, report.failure]).toEqual([what, null]);
+    expect(report.feedEvents).toBeGreaterThan(1000);
+    expect(report.feedMoves).toBeGreaterThan(20);
+    resyncs += report.marks.get('feed_resync') ?? 0;
+  }
+  // Too late in some, never in others: by the seed.
+  expect(resyncs).toBeGreaterThan(0);
+});

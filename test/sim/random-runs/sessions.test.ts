@@ -15,7 +15,6 @@ const FAULTS: readonly FaultKind[] = [
   'cut_client',
   'strike_acknowledgement',
 ];
-const RUN_MS_MAX = 600_000;
 
 function play(seed: number, sessions: boolean, totals: CountTotals): RunReport {
   return runSimulation({
@@ -35,19 +34,15 @@ function play(seed: number, sessions: boolean, totals: CountTotals): RunReport {
   });
 }
 
-test(
-  'E69 E109 increments of clients with sessions count once across lost leaders, and fewer are of unknown outcome',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const withSessions = new CountTotals();
-    const without = new CountTotals();
-    for (const seed of [1069, 2069, 3069]) {
-      expect([seed, play(seed, true, withSessions).failure]).toEqual([seed, null]);
-      expect([seed, play(seed, false, without).failure]).toEqual([seed, null]);
-    }
-    expect(withSessions.acknowledged).toBeGreaterThan(500);
-    expect(without.unknown).toBeGreaterThan(5);
-    const share = ({ unknown, acknowledged }: CountTotals): number => unknown / acknowledged;
-    expect(share(withSessions)).toBeLessThan(share(without));
-  },
-);
+test('E69 E109 increments of clients with sessions count once across lost leaders, and fewer are of unknown outcome', () => {
+  const withSessions = new CountTotals();
+  const without = new CountTotals();
+  for (const seed of [1069, 2069, 3069]) {
+    expect([seed, play(seed, true, withSessions).failure]).toEqual([seed, null]);
+    expect([seed, play(seed, false, without).failure]).toEqual([seed, null]);
+  }
+  expect(withSessions.acknowledged).toBeGreaterThan(500);
+  expect(without.unknown).toBeGreaterThan(5);
+  const share = ({ unknown, acknowledged }: CountTotals): number => unknown / acknowledged;
+  expect(share(withSessions)).toBeLessThan(share(without));
+});

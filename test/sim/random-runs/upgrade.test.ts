@@ -7,32 +7,26 @@ import { expect, test } from 'vitest';
 import { CountingEngine, CountTotals } from '../clients/counting-engine.js';
 import { NEXT_VERSION, Upgrade } from '../worlds/upgrade-cluster.js';
 
-const RUN_MS_MAX = 600_000;
-
-test(
-  'E125 clusters go to the next version under faults, and nothing is lost',
-  { timeout: RUN_MS_MAX },
-  () => {
-    const totals = new CountTotals();
-    let raised = 0;
-    let refusals = 0;
-    for (const seed of [1125, 3125]) {
-      const upgrade = new Upgrade();
-      const failure = upgrade.run({
-        seed,
-        steps: 700,
-        createEngine: (ports, options) => new CountingEngine(ports, options, totals),
-      });
-      expect([seed, failure]).toEqual([seed, null]);
-      for (const { kv, isNewer } of upgrade.kvs) {
-        if (!isNewer) expect(kv.clusterVersion).toBe(NEXT_VERSION - 1);
-        else if (kv.clusterVersion === NEXT_VERSION) raised++;
-      }
-      if (upgrade.finishes > 0) refusals += upgrade.refusals;
+test('E125 clusters go to the next version under faults, and nothing is lost', () => {
+  const totals = new CountTotals();
+  let raised = 0;
+  let refusals = 0;
+  for (const seed of [1125, 3125]) {
+    const upgrade = new Upgrade();
+    const failure = upgrade.run({
+      seed,
+      steps: 700,
+      createEngine: (ports, options) => new CountingEngine(ports, options, totals),
+    });
+    expect([seed, failure]).toEqual([seed, null]);
+    for (const { kv, isNewer } of upgrade.kvs) {
+      if (!isNewer) expect(kv.clusterVersion).toBe(NEXT_VERSION - 1);
+      else if (kv.clusterVersion === NEXT_VERSION) raised++;
     }
-    // The runs were of the kind that this is about.
-    expect(raised).toBeGreaterThan(5);
-    expect(refusals).toBeGreaterThan(0);
-    expect(totals.acknowledged).toBeGreaterThan(300);
-  },
-);
+    if (upgrade.finishes > 0) refusals += upgrade.refusals;
+  }
+  // The runs were of the kind that this is about.
+  expect(raised).toBeGreaterThan(5);
+  expect(refusals).toBeGreaterThan(0);
+  expect(totals.acknowledged).toBeGreaterThan(300);
+});
