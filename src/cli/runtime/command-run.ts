@@ -1,19 +1,16 @@
 /**
- * One run of a command that asks a cluster. It finds a node that answers, prints data on standard output and
- * everything else on standard error, and asks for confirmation.
+ * One run of a command against a cluster, once or repeatedly with `--watch`. Results go to standard output, and
+ * everything else to standard error.
  */
-import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
-import type { NodeId } from '../../base/index.js';
-import type { ControlMethod, ControlMethods, StatusResponse } from '../../ports/index.js';
-import { fitLines } from '../output/text.js';
+import { QuorateError } from '../../base/errors/index.js';
+import { AdminClient, Interrupt } from '../../operations/cluster.js';
+import { fitLines } from '../output/tables.js';
+import { tlsFilesOf, type LoginFlags, type TlsOptions } from './arguments.js';
 import type { CliDeps } from './cli-deps.js';
-import { callControl } from './control-call.js';
-import { isAccessError, nextStepOf } from './failures.js';
-import { unlessInterrupted } from './interrupt.js';
-import type { LoginFlags, TlsOptions } from './security/options.js';
-
-/** How long one of several nodes may take to show that it is there. */
-const PROBE_MS = 2_000;
+import { addressesOf, chooseContext, contextNamed, learningNodes, readContexts } from './contexts.js';
+import { EXIT } from './exit-codes.js';
+import { nextStepOf } from './failures.js';
+import { readLogin } from './secrets.js';
 
 /** The options that every such command takes. */
 export interface CommonOptions extends TlsOptions, LoginFlags {
@@ -28,153 +25,36 @@ export interface CommonOptions extends TlsOptions, LoginFlags {
   readonly watch?: boolean;
 }
 
-/** What a command needs that only works on a cluster. Such a command can also be a job inside a node (jobs/job-run.ts). */
-type ClusterDeps = Pick<
-  CliDeps,
-  'control' | 'connect' | 'defaultEndpoints' | 'readVersion' | 'print' | 'printError' | 'tty'
->;
-export type ClusterRun = CommandRun<ClusterDeps>;
-
-export class CommandRun<Deps extends ClusterDeps = CliDeps> {
-  /** The node that answered last. */
-  private address: string | null = null;
-  private addresses: readonly string[];
-  /** The cluster to which the first answer belonged; empty before that. */
-  private clusterId = '';
+export class CommandRun extends AdminClient {
   /** One refresh under `--watch`: JSON is printed on one line, and text replaces the previous output. */
   private isFrame = false;
 
   constructor(
-    readonly deps: Deps,
+    readonly deps: CliDeps,
     readonly options: CommonOptions,
-    /** For one call. */
-    readonly timeoutMs: number,
+    timeoutMs: number,
   ) {
-    this.addresses = options.endpoint ?? [];
-  }
-
-  /** The same run against one node of the same cluster. */
-  at(address: string): CommandRun<Deps> {
-    const run = new CommandRun(this.deps, { ...this.options, endpoint: [address] }, this.timeoutMs);
-    run.clusterId = this.clusterId;
-    return run;
-  }
-
-  /** The node's own status. Fails if another node has its address now. */
-  async statusOfNode(id: NodeId, address: string): Promise<StatusResponse> {
-    const status = await this.at(address).call('status', {});
-    if (status.nodeId === id) return status;
-    const found = status.nodeId === 0 ? 'a node that belongs to no cluster' : `node ${status.nodeId}`;
-    throw new QuorateError(
-      'UNAVAILABLE',
-      `node ${id} is not at ${address} any more: ${found} answers there`,
+    super(
       {
-        next: 'check where it runs, and whether it runs: quorate node list',
+        control: deps.control,
+        connect: (settings) => deps.connect(settings),
+        defaultEndpoints: () => deps.defaultEndpoints(),
+        monoMs: () => deps.tty.monoMs(),
+        sleep: (ms) => deps.tty.sleep(ms),
+        onInterrupt: (listener) => deps.tty.onInterrupt(listener),
+        confirm: (what) => this.confirm(what),
       },
+      timeoutMs,
+      options.endpoint,
     );
   }
 
   /** The same run, for one refresh under `--watch`. */
-  asFrame(print: (line: string) => void): CommandRun<Deps> {
-    const frame = new CommandRun<Deps>({ ...this.deps, print }, this.options, this.timeoutMs);
+  asFrame(print: (line: string) => void): CommandRun {
+    const frame = new CommandRun({ ...this.deps, print }, this.options, this.timeoutMs);
     frame.isFrame = true;
     frame.clusterId = this.clusterId;
     return frame;
-  }
-
-  /** Nodes to ask when none of the endpoints answers any more. */
-  addAddresses(addresses: readonly string[]): void {
-    this.addresses = [...new Set([...this.addresses, ...addresses])];
-  }
-
-  /** The address of the node that this run asks. */
-  async chosenAddress(): Promise<string> {
-    return (this.address ??= await this.findNode());
-  }
-
-  /**
-   * Asks the first address that answers; after a failure that one is the last choice. Ctrl-C during a call that
-   * changes something ends the command with the error `interrupted()`.
-   */
-  async call<M extends ControlMethod>(
-    method: M,
-    request: ControlMethods[M]['request'],
-    deadlineMs = this.timeoutMs,
-    interrupted = interruptedCall,
-  ): Promise<ControlMethods[M]['response']> {
-    const ask = async (): Promise<ControlMethods[M]['response']> => {
-      const address = await this.chosenAddress();
-      try {
-        const answer = await callControl(this.deps.control, address, method, request, deadlineMs);
-        this.checkCluster(address, answer);
-        return answer;
-      } catch (error) {
-        this.address = null;
-        this.addresses = [...this.addresses.filter((other) => other !== address), address];
-        throw error;
-      }
-    };
-    if (!isReadOnly(method, request)) return unlessInterrupted(this.deps.tty, ask(), interrupted);
-    try {
-      return await ask();
-    } catch (error) {
-      if (!QuorateError.is(error) || !LOST_ANSWERS.has(error.code)) throw error;
-      throw new QuorateError(error.code, error.message, { next: NOTHING_CHANGED });
-    }
-  }
-
-  /** The address may belong to a node of another cluster by now. */
-  private checkCluster(address: string, answer: object): void {
-    const { clusterId = '' } = answer as { clusterId?: string };
-    if (clusterId === '') return;
-    if (this.clusterId === '') this.clusterId = clusterId;
-    if (this.clusterId === clusterId) return;
-    const what = `${address} belongs to cluster ${clusterId} now; earlier answers were from cluster ${this.clusterId}`;
-    throw new QuorateError('WRONG_CLUSTER', what, {
-      next: 'check which node runs there; name others of your cluster: --endpoint A,B',
-    });
-  }
-
-  /**
-   * The first address that answers and belongs to a cluster. It is looked for before the call, so that no call
-   * is made twice. All are asked at once, which shows whether one of them belongs to another cluster.
-   */
-  private async findNode(): Promise<string> {
-    if (this.addresses.length === 0) this.addresses = await this.deps.defaultEndpoints();
-    const [first = '', ...others] = this.addresses;
-    if (others.length === 0) return first;
-    const answers = await Promise.all(
-      this.addresses.map(async (address) => ({ address, ...(await this.probe(address)) })),
-    );
-    const answering = answers.filter(({ status }) => status !== null);
-    // Default endpoints may belong to different clusters; the first that answers is used.
-    const isNamed = this.options.endpoint !== undefined;
-    const members = (isNamed ? answering : answering.slice(0, 1)).filter(
-      ({ status }) => status?.clusterId !== '',
-    );
-    const other = members.find(({ status }) => status?.clusterId !== members[0]?.status?.clusterId);
-    if (other !== undefined) {
-      const named = members.map(({ address, status }) => `${address} of ${status?.clusterId}`).join(', ');
-      throw new QuorateError('WRONG_CLUSTER', `the endpoints are of different clusters: ${named}`, {
-        next: 'nothing was done; name nodes of one cluster',
-      });
-    }
-    // A node that refuses the user runs, and the call itself will say what is missing.
-    const found = members[0] ?? answering[0] ?? answers.find(({ isRefused }) => isRefused);
-    if (found !== undefined) return found.address;
-    throw new QuorateError('UNAVAILABLE', `none of ${this.addresses.join(', ')} answers`);
-  }
-
-  private async probe(address: string): Promise<{ status: StatusResponse | null; isRefused: boolean }> {
-    try {
-      return {
-        status: await callControl(this.deps.control, address, 'status', {}, PROBE_MS),
-        isRefused: false,
-      };
-    } catch (error) {
-      if (QuorateError.is(error)) return { status: null, isRefused: isAccessError(error) };
-      throw error;
-    }
   }
 
   /** Adds what the user gave to another command, so that it reaches the same cluster. */
@@ -257,30 +137,6 @@ export class CommandRun<Deps extends ClusterDeps = CliDeps> {
   }
 }
 
-const LOST_ANSWERS: ReadonlySet<ErrorReason> = new Set(['DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN']);
-const NOTHING_CHANGED = 'nothing was changed; check that node, or name others: --endpoint A,B';
-
-function isReadOnly(method: ControlMethod, request: object): boolean {
-  const { action = '' } = request as { action?: string };
-  return (
-    ['status', 'cluster', 'canStop', 'verify', 'traceKey'].includes(method) ||
-    ['events', 'topKeys', 'slowCommands', 'clients', 'advice', 'traceClient', 'nodeReport'].includes(
-      method,
-    ) ||
-    ['get', 'list', 'status'].includes(action)
-  );
-}
-
-function interruptedCall(): QuorateError {
-  return new QuorateError(
-    'OUTCOME_UNKNOWN',
-    'interrupted: the cluster may still do what it was asked to do',
-    {
-      next: '`quorate status` shows the state of the cluster',
-    },
-  );
-}
-
 /** In JSON `isAlive` is called `alive`. */
 function withPlainNames(_key: string, value: unknown): unknown {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
@@ -290,4 +146,103 @@ function withPlainNames(_key: string, value: unknown): unknown {
       inner as unknown,
     ]),
   );
+}
+
+const WATCH_MS = 2_000;
+
+/** By the group of commands: what lists the names that they accept. */
+const LISTS: Readonly<Record<string, string>> = {
+  node: 'quorate node list',
+  shard: 'quorate shard list',
+  user: 'quorate user list',
+  role: 'quorate role list',
+  token: 'quorate token list',
+  plan: 'quorate plan list',
+  config: 'quorate config list',
+};
+
+/** Resolves to the exit code. `group`: the word before the command's own, as in `quorate node list`. */
+export async function runOnCluster(
+  deps: CliDeps,
+  { group, options, timeoutMs }: { group: string; options: CommonOptions; timeoutMs: number },
+  body: (run: CommandRun) => Promise<number | void>,
+): Promise<number> {
+  const run = new CommandRun(await inContext(deps, options), options, options.timeout ?? timeoutMs);
+  try {
+    const code = await (options.watch === true ? repeat(run, WATCH_MS, body) : body(run));
+    return code ?? EXIT.done;
+  } catch (error) {
+    throw QuorateError.is(error) ? run.explained(error, LISTS[group] ?? 'quorate status') : error;
+  }
+}
+
+/** Applies the context that counts, if there is one. Options take precedence over it. */
+async function inContext(deps: CliDeps, options: CommonOptions): Promise<CliDeps> {
+  const { contextsFile: file, control } = deps;
+  const known = file === null ? null : readContexts(file);
+  const name = known === null ? '' : chooseContext(known, options.context, options.endpoint);
+  const context = known === null || name === '' ? null : contextNamed(known, name);
+  const tls = tlsFilesOf(options) ?? context?.tls ?? null;
+  if (tls !== null) await deps.useTls(tls);
+  const login = await readLogin(options, context?.login ?? {}, deps.tty);
+  if (login !== null) await deps.useLogin(login);
+  if (file === null || context === null) return deps;
+  return {
+    ...deps,
+    control: learningNodes(control, file, name),
+    defaultEndpoints: () => Promise.resolve(addressesOf(context)),
+  };
+}
+
+/**
+ * Runs the body again and again, until Ctrl-C or until the reader of the output is gone. On a terminal each
+ * output is drawn over the one before; elsewhere they follow each other, in JSON a line each.
+ */
+export async function repeat(
+  run: CommandRun,
+  everyMs: number,
+  body: (run: CommandRun) => Promise<unknown>,
+): Promise<number> {
+  const { deps, options } = run;
+  const screen = options.json === true ? null : deps.tty.screen;
+  const interrupt = new Interrupt(deps.tty);
+  let lines: string[] = [];
+  let hasSucceeded = false;
+  const frame = run.asFrame((line) => void lines.push(line));
+  try {
+    while (!interrupt.hasCome && deps.hasReader()) {
+      const before = lines;
+      lines = [];
+      try {
+        await Promise.race([body(frame), interrupt.came]);
+        hasSucceeded = true;
+      } catch (error) {
+        // A cluster that answered may answer again. One that never did is most likely the wrong address.
+        if (!hasSucceeded || !QuorateError.is(error)) throw error;
+        if (screen === null) run.printNote(`quorate: ${error.message} (${error.code})`);
+        else
+          lines = [
+            `no answer: ${error.message}`,
+            ...before.filter((line) => !line.startsWith('no answer: ')),
+          ];
+      }
+      if (interrupt.hasCome) break;
+      if (screen !== null) screen.draw(lines);
+      else lines.forEach((line) => deps.print(line));
+      await Promise.race([deps.tty.sleep(everyMs), interrupt.came]);
+    }
+    return EXIT.done;
+  } finally {
+    interrupt.forget();
+  }
+}
+
+/** Writes to standard output, as slowly as its reader reads. Returns false if the reader is gone, which is no failure. */
+export async function writeOut(run: CommandRun, data: Uint8Array | string): Promise<boolean> {
+  const error: NodeJS.ErrnoException | null = await run.deps.write(data);
+  if (error === null) return true;
+  if (error.code === 'EPIPE' || error.code === 'ECONNRESET') return false;
+  throw new QuorateError('INTERNAL', `standard output can't be written: ${error.message}`, {
+    next: 'the output is incomplete: check where it goes, and repeat the command',
+  });
 }

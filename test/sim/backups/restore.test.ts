@@ -5,7 +5,7 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/disk/crc32.js';
-import { decodeManifest, encodeManifest } from '../../../src/cli/commands/backup/format/manifest.js';
+import { decodeManifest, encodeManifest } from '../../../src/operations/backups/manifest.js';
 import { createNode } from '../../../src/node/index.js';
 import type { ControlMethods, RestoreState } from '../../../src/ports/index.js';
 import { BackupWorld } from '../worlds/backup-world.js';
@@ -131,8 +131,8 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
   expect(await refusal()).toMatch(
     /is of cluster version 99.*\n.*use the version of quorate that made the backup/,
   );
-  store.files.set(name, encodeManifest({ ...manifest, format: 2 }, crc32));
-  expect(await refusal()).toContain('has format 2, and this program knows format 1');
+  store.files.set(name, encodeManifest({ ...manifest, format: 3 }, crc32));
+  expect(await refusal()).toContain('has format 3, and this program knows format 2');
   expect([...changing]).toEqual([]);
 
   // Nothing is removed while a manifest can't be read.
