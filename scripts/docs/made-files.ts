@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { benchmarksPage } from '../bench/results/docs-table.js';
 import { alertRules } from './alerts.js';
+import { commandsPage } from './commands-page.js';
 import { dashboard } from './dashboard.js';
 import { flagDefaults } from './flag-defaults.js';
 import { metricsPage } from './metrics-page.js';
@@ -10,6 +11,7 @@ import { settingsPage } from './settings-page.js';
 
 export const MADE_FILES: Readonly<Record<string, () => string>> = {
   'src/settings/flags/defaults.ts': flagDefaults,
+  'docs/commands.md': commandsPage,
   'docs/settings.md': settingsPage,
   'docs/metrics.md': metricsPage,
   'docs/benchmarks.md': () => benchmarksPage(path.resolve(import.meta.dirname, '..', '..')),

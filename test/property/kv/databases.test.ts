@@ -6,7 +6,7 @@
 import { expect, test } from 'vitest';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
 import { DATABASE_COUNT, putKey } from '../../../src/kv/index.js';
-import { chunksOf, cmd, KvDriver, loadedFrom, Op, toBytes, type Shown } from '../../unit/kv/kv-driver.js';
+import { chunksOf, cmd, KvDriver, loadedFrom, toBytes, type Shown } from '../../unit/kv/kv-driver.js';
 
 const KEYS = ['a', 'b', 'c', 'd'];
 

@@ -2,7 +2,7 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
-import { chunksOf, cmd, loadedFrom, Op } from '../../unit/kv/kv-driver.js';
+import { chunksOf, cmd, loadedFrom } from '../../unit/kv/kv-driver.js';
 import { RuleDriver, SCAN_FOR_RULES, type Rules } from '../../unit/kv/rules/rule-driver.js';
 import { stringCmd } from '../../unit/kv/string-cmd.js';
 

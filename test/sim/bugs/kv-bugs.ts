@@ -15,6 +15,7 @@ import {
   type Kv,
   type KvOptions,
 } from '../../../src/kv/index.js';
+import type { LocalState } from '../../../src/kv/commands/command-context.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 
 export const KV_BUGS = ['ignore_sessions', 'ignore_databases', 'keep_half_scripts'] as const;
@@ -32,25 +33,20 @@ export function isKvBug(name: string): name is KvBug {
 
 /** A state machine with the bug; everything else is the real one's. */
 export function brokenKv(bug: KvBug, options: KvOptions): Kv {
-  if (bug === 'keep_half_scripts') return createKv({ ...options, ...keepingHalfScripts(options) });
   const kv = createKv(options);
   const { apply } = kv;
+  if (bug === 'keep_half_scripts') {
+    kv.apply = (...entry) => {
+      // A snapshot replaces the state.
+      (kv as Kv & LocalState).state.rollBack = function* () {};
+      apply.apply(kv, entry);
+    };
+    return kv;
+  }
   const change = bug === 'ignore_sessions' ? appendWithoutItsSession : appendForFirstDatabase;
   kv.apply = (index, term, data, results) =>
     apply.call(kv, index, term, changeCommands(data, change), results);
   return kv;
-}
-
-function keepingHalfScripts({ scripts }: KvOptions): Pick<KvOptions, 'scripts'> {
-  if (scripts === undefined) return {};
-  return {
-    scripts: {
-      *run(call, reply) {
-        yield* scripts.run(call, reply);
-        return true;
-      },
-    },
-  };
 }
 
 /** Appends the command `bytes[start, end)`, changed. */

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { ACTS, DATA_COMMANDS } from '../../../src/access/index.js';
 import { passwordHasher } from '../../../src/adapters/index.js';
-import { firstKeyAt, lastKeyAt } from '../../../src/kv/index.js';
+import { commandNamed } from '../../../src/kv/index.js';
 import { multibulk, RespHarness, type FakeStream } from '../api/resp/resp-harness.js';
 
 const OK = '+OK\r\n';
@@ -137,23 +137,9 @@ describe('rights', () => {
     for (const command of denied.split(',')) expect(server.say(client, command), command).toBe(NO_KEY);
   });
 
-  it('the rights of every command cover the keys by which it is routed', () => {
-    const table = new CommandTable();
-    const args = { bytes: new Uint8Array(0), count: 9, start: () => 0, end: () => 0 };
-    for (const [row, { name, keys, group }] of table.rows.entries()) {
-      const rights = table.rightsOf(row);
-      if (keys[0] === 0 || group === 'pubsub' || rights.subcommands.length > 0) continue;
-      const checked = [
-        Math.min(...rights.keys.map(firstKeyAt)),
-        Math.max(...rights.keys.map((key) => lastKeyAt(key, args))),
-      ];
-      expect(checked, name).toEqual([keys[0], keys[1] < 0 ? args.count + keys[1] : keys[1]]);
-    }
-  });
-
   it('acts of gRPC have the categories of their Redis commands', () => {
     for (const { name, categories } of Object.values(ACTS)) {
-      if (!name.startsWith('quorate|')) expect(categories, name).toEqual(redisFactsOf(name)?.categories);
+      if (!name.startsWith('quorate|')) expect(categories, name).toEqual(commandNamed(name).categories);
     }
   });
 

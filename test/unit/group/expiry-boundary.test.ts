@@ -1,8 +1,15 @@
 /** One replica around the moment at which a key is over, and commands of many keys while applying goes in slices. */
 import { expect, test } from 'vitest';
-import { ByteWriter, encodeUtf8 } from '../../../src/base/index.js';
-import { beginCommand, encodeScan, Op, putKey, putValue } from '../../../src/kv/index.js';
-import { getCommand, mgetCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
+import { ByteWriter } from '../../../src/base/index.js';
+import { encodeScan } from '../../../src/kv/index.js';
+import {
+  call,
+  callWith,
+  getCommand,
+  mgetCommand,
+  RecordingSink,
+  setCommand,
+} from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { cmd } from '../kv/kv-driver.js';
 
@@ -54,7 +61,7 @@ test('E91 asked at once, GET, EXISTS, TTL, MGET, TYPE and SCAN agree at every mo
     if (step > 120) t.replica.tick(true);
   }
   expect(seen.size).toBe(2);
-  const dbsize = built((w) => beginCommand(w, Op.dbsize));
+  const dbsize = call('dbsize');
   read(t, sink, 0, dbsize);
   t.settle();
   expect(sink.take()).toEqual(['0: 0']);
@@ -66,7 +73,7 @@ test('E91 one tick after its time is over an item is reaped by the log, and DBSI
   write(t, sink, 0, setCommand('k', 'v', 100));
   t.settle();
   t.world.run(101);
-  const dbsize = built((w) => beginCommand(w, Op.dbsize));
+  const dbsize = call('dbsize');
   read(t, sink, 1, dbsize);
   t.settle();
   t.replica.tick(true);
@@ -86,13 +93,10 @@ test('E123 no reader sees half of a command of 1,024 operations, however applyin
   const rounds = 8;
   let asked = 0;
   for (let round = 0; round < rounds; round++) {
-    const pairs = built((w) => {
-      beginMany(w, Op.mset, keys.length);
-      for (const key of keys) {
-        putKey(w, encodeUtf8(key));
-        putValue(w, encodeUtf8(`round ${round}`));
-      }
-    });
+    const pairs = callWith(
+      'mset',
+      keys.flatMap((key) => [key, `round ${round}`]),
+    );
     write(t, writer, round, pairs);
     // Each in an entry of its own, and a slice ends behind every entry.
     t.replica.propose();

@@ -103,8 +103,6 @@ describe('a transaction', () => {
       'TOO_LARGE',
       'TOO_LARGE',
     ]);
-    harness.clusterVersion = TRANSACTIONS_SINCE - 1;
-    expect(reasonOf(run(harness, transaction([set(A)])))).toBe('UNSUPPORTED_VERSION');
     expect(run(harness, { key: A, get: {} })).toEqual({});
   });
 

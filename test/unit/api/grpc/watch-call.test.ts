@@ -102,8 +102,6 @@ it('refuses what it can not serve, and ends when the node stops', () => {
     ].map(codeOf),
   ).toEqual(['INVALID_ARGUMENT', 'INVALID_ARGUMENT', 'TOO_LARGE', 'TOO_LARGE']);
   const { stream } = open(harness, { keys: [KEY] });
-  harness.clusterVersion = TRANSACTIONS_SINCE - 1;
-  expect(codeOf({ keys: [KEY] })).toBe('UNSUPPORTED_VERSION');
   harness.server.closeWhenIdle();
   expect([stream.ended?.failure?.code, codeOf({ keys: [KEY] })]).toEqual(['UNAVAILABLE', 'UNAVAILABLE']);
 });

@@ -4,18 +4,21 @@ import { appendCommand, ByteReader, ByteWriter } from '../../../../src/base/inde
 import {
   beginNestedCommands,
   beginTransaction,
+  COMMAND_HEADER_BYTES,
+  commandNamed,
   createKv,
   finishTransaction,
-  Op,
+  KvError,
+  versionErrorOf,
 } from '../../../../src/kv/index.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 import { cmd, DEFAULTS, showResult, type Shown } from '../../kv/kv-driver.js';
 
 const UNKNOWN_OP = 150;
 const SET = cmd.set('newer', 'value');
-/** The op is the first byte of a command, and the database the third. */
+/** The op is the first byte of a request, and a command's id follows the header. */
 const withOp = (op: number): Uint8Array => SET.map((byte, i) => (i === 0 ? op : byte));
-const inDatabase1 = SET.map((byte, i) => (i === 2 ? 1 : byte));
+const UNKNOWN_COMMAND = SET.map((byte, i) => (i === COMMAND_HEADER_BYTES ? 0xff : byte));
 
 function transaction(...commands: Uint8Array[]): Uint8Array {
   const w = new ByteWriter(64);
@@ -26,28 +29,31 @@ function transaction(...commands: Uint8Array[]): Uint8Array {
   return w.take();
 }
 
+it('a command is too new below the cluster version that introduced it, also in a transaction', () => {
+  const { clusterVersion } = commandNamed('set');
+  for (const request of [SET, transaction(SET)]) {
+    expect(versionErrorOf(request, 0, request.length, clusterVersion)).toBeNull();
+    expect(versionErrorOf(request, 0, request.length, clusterVersion - 1)).toBe(KvError.notServedYet);
+  }
+});
+
 it.each([
-  ['a newer command', 5, withOp(Op.setIf), '-notServedYet'],
-  ['a command in another database', 5, inDatabase1, '-notServedYet'],
-  ['a transaction', 5, transaction(SET), '-notServedYet'],
-  ['a write in a session', 1, cmd.inSession(SET, { sequence: 1 }), '-sessionsFull'],
-  ['a command of a newer build', 6, withOp(UNKNOWN_OP), '-notServedYet'],
-  ['a transaction with such a command', 6, transaction(SET, withOp(UNKNOWN_OP)), '-notServedYet'],
-])(
-  '%s is rejected before the append at cluster version %i, and its neighbors run',
-  (_, version, newer, error) => {
-    const kv = createKv({ ...DEFAULTS, initialClusterVersion: version });
-    const under = new ReplicaUnderTest([1], {}, kv).lead();
-    const results: Shown[] = [];
-    const sink = {
-      onResult: (token: number, bytes: Uint8Array, start: number, end: number) =>
-        void (results[token] = showResult(new ByteReader(bytes, start, end))),
-      onRefused: () => expect.unreachable(),
-    };
-    for (const [token, command] of [cmd.incrby('n', 1n), newer, cmd.incrby('n', 1n)].entries())
-      under.replica.submitWrite(command, 0, command.length, sink, token);
-    under.settle();
-    expect(results).toEqual([1n, error, 2n]);
-    expect(Buffer.concat(under.entries()).includes('newer')).toBe(false);
-  },
-);
+  ['a command of a newer build', UNKNOWN_COMMAND],
+  ['a transaction with such a command', transaction(SET, UNKNOWN_COMMAND)],
+  ['an op of a newer build', withOp(UNKNOWN_OP)],
+  ['a transaction with such an op', transaction(SET, withOp(UNKNOWN_OP))],
+])('%s is rejected before the append, and its neighbors run', (_, newer) => {
+  const kv = createKv(DEFAULTS);
+  const under = new ReplicaUnderTest([1], {}, kv).lead();
+  const results: Shown[] = [];
+  const sink = {
+    onResult: (token: number, bytes: Uint8Array, start: number, end: number) =>
+      void (results[token] = showResult(new ByteReader(bytes, start, end))),
+    onRefused: () => expect.unreachable(),
+  };
+  for (const [token, command] of [cmd.incrby('n', 1n), newer, cmd.incrby('n', 1n)].entries())
+    under.replica.submitWrite(command, 0, command.length, sink, token);
+  under.settle();
+  expect(results).toEqual([1n, '-notServedYet', 2n]);
+  expect(Buffer.concat(under.entries()).includes('newer')).toBe(false);
+});

@@ -1,8 +1,8 @@
 /** While an entry is paused, its writes count twice: as items, and as memory that is reserved for them. */
 import { expect, test } from 'vitest';
-import { ByteWriter, encodeUtf8 } from '../../../../src/base/index.js';
-import { createKv, encodeSetBudget, Op, putKey, putValue } from '../../../../src/kv/index.js';
-import { RecordingSink, setCommand } from '../../../support/loop/commands.js';
+import { ByteWriter } from '../../../../src/base/index.js';
+import { createKv, encodeSetBudget } from '../../../../src/kv/index.js';
+import { callWith, RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 
 test.each(['none', 'lfu'] as const)(
@@ -20,13 +20,7 @@ test.each(['none', 'lfu'] as const)(
     t.settle();
     sink.take();
 
-    const mset = new ByteWriter();
-    beginMany(mset, Op.mset, 90);
-    for (let i = 0; i < 90; i++) {
-      putKey(mset, encodeUtf8(`key${i}`));
-      putValue(mset, encodeUtf8('value'));
-    }
-    write(1, mset.take());
+    write(1, callWith('mset', Array.from({ length: 90 }, (_, i) => [`key${i}`, 'value']).flat()));
     while (kv.itemCount < 50) {
       t.turn();
       t.host.persist();

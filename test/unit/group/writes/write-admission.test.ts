@@ -4,15 +4,22 @@
  */
 import { CommandFlag } from '../../../../src/group/index.js';
 import { describe, expect, it, test } from 'vitest';
-import { ByteReader, ByteWriter, encodeUtf8, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
-import { encodeSetBudget, Op, putKey, type EvictionPolicy } from '../../../../src/kv/index.js';
+import { ByteReader, ByteWriter, ENTRY_HEADER_BYTES } from '../../../../src/base/index.js';
+import { encodeSetBudget, isCall, Op, type EvictionPolicy } from '../../../../src/kv/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../src/kv/table/segment-store.js';
 import {
   ADMISSION_WAIT_MS,
   EVICT_COUNT_MAX,
   SHARD_BYTES_MAX,
 } from '../../../../src/group/writes/write-admission.js';
-import { delCommand, getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';
+import {
+  call,
+  delCommand,
+  describeCommand,
+  getCommand,
+  RecordingSink,
+  setCommand,
+} from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 import { setRules } from '../../kv/rules/rule-driver.js';
 
@@ -72,18 +79,21 @@ class Shard {
     this.sink.take();
   }
 
-  /** The ops of each entry from the n-th on. */
-  ops(from = 0): number[][] {
+  /** For each entry from the n-th on: the names of its calls, and the ops of its other requests. */
+  ops(from = 0): (string | number)[][] {
     return this.t
       .entries()
       .slice(from)
       .map((data) => {
-        const ops: number[] = [];
+        const ops: (string | number)[] = [];
         if (data.length === 0) return ops;
         const r = new ByteReader(data, ENTRY_HEADER_BYTES, data.length);
         while (r.remaining > 0) {
           const length = r.u32();
-          ops.push(data[r.position] as number);
+          const op = data[r.position] as number;
+          ops.push(
+            isCall(op) ? (describeCommand(data, r.position, r.position + length).split(' ')[0] ?? '') : op,
+          );
           r.skip(length);
         }
         return ops;
@@ -105,7 +115,7 @@ describe('a shard with room', () => {
     const before = shard.ops().length;
     for (let i = 0; i < 10; i++) shard.set(i, key(i));
     shard.settle();
-    expect(shard.ops(before)).toEqual([Array.from({ length: 10 }, () => Op.set)]);
+    expect(shard.ops(before)).toEqual([Array.from({ length: 10 }, () => 'set')]);
     expect(shard.t.kv.charge).toBe(10 * ITEM_BYTES);
     expect(shard.sink.lines).toHaveLength(10);
   });
@@ -118,7 +128,7 @@ describe('a shard at its budget', () => {
     const before = shard.ops().length;
     shard.set(1, 'zz');
     shard.settle();
-    expect(shard.ops(before)).toEqual([[Op.evict, Op.set]]);
+    expect(shard.ops(before)).toEqual([[Op.evict, 'set']]);
     expect(shard.told()).toEqual(['1: ok']);
     expect(shard.t.kv.charge).toBe(10 * ITEM_BYTES);
     expect(shard.t.host.metrics.evicted('memory').value).toBe(1);
@@ -193,19 +203,6 @@ describe('a shard at its budget', () => {
 });
 
 describe('an overwrite in a full shard', () => {
-  function swapCommand(): Uint8Array {
-    const w = new ByteWriter();
-    encodeSwapDatabases(w, 0, 1);
-    return w.take();
-  }
-
-  function renameCommand(from: string, to: string): Uint8Array {
-    const w = new ByteWriter();
-    beginCopy(w, CopyFlag.move, 0);
-    for (const name of [from, to]) putKey(w, encodeUtf8(name), 0, name.length);
-    return w.take();
-  }
-
   it.each([
     ['a swap of databases', 32 * ITEM_BYTES, 0],
     ['a swap of databases', 0, 32],
@@ -213,8 +210,8 @@ describe('an overwrite in a full shard', () => {
   ])('exceeds the budget by at most a sixteenth behind %s (%i bytes, %i items)', (moves, bytes, items) => {
     const shard = new Shard(bytes, 'none', items);
     shard.fill(32);
-    if (moves !== 'renames') shard.write(0, swapCommand());
-    else for (let i = 0; i < 32; i++) shard.write(0, renameCommand(key(i), key(100 + i)));
+    if (moves !== 'renames') shard.write(0, call('swapdb', 0, 1));
+    else for (let i = 0; i < 32; i++) shard.write(0, call('rename', key(i), key(100 + i)));
     for (let i = 0; i < 32; i++) shard.set(1, key(i));
     shard.settle();
     expect(shard.t.kv.itemCount).toBeGreaterThan(32);
@@ -225,7 +222,7 @@ describe('an overwrite in a full shard', () => {
     const shard = new Shard(32 * ITEM_BYTES, 'none');
     shard.fill(32);
     shard.budget(4 * ITEM_BYTES);
-    for (let i = 0; i < 2; i++) shard.write(0, swapCommand());
+    for (let i = 0; i < 2; i++) shard.write(0, call('swapdb', 0, 1));
     shard.settle();
     shard.sink.take();
     shard.set(1, key(0));
@@ -243,7 +240,7 @@ describe('what finds no room', () => {
     shard.write(4, delCommand('aa'));
     shard.write(5, getCommand('dd'));
     shard.t.turn();
-    expect(shard.ops(2).flat()).toEqual([Op.set, Op.set]);
+    expect(shard.ops(2).flat()).toEqual(['set', 'set']);
     for (let i = 0; i < 4; i++) shard.settle();
     expect(shard.told()).toEqual(['0: ok', '1: ok', '2: ok', '3: ok', '4: 0', `5: "${VALUE}"`]);
     expect(shard.t.kv.charge).toBeLessThanOrEqual(2 * ITEM_BYTES);
@@ -396,11 +393,11 @@ describe('what needs no room, and is all that its connection waits for', () => {
 
   it('goes before what waits, in a batch of its own kind', () => {
     const shard = waitingShard();
-    expect(shard.ops(2).flat()).toEqual([Op.set, Op.set]);
+    expect(shard.ops(2).flat()).toEqual(['set', 'set']);
     writeAlone(shard, 4, delCommand('aa'));
     writeAlone(shard, 5, delCommand('bb'));
     shard.t.turn();
-    expect(shard.ops(2).flat()).toEqual([Op.set, Op.set, Op.del, Op.del]);
+    expect(shard.ops(2).flat()).toEqual(['set', 'set', 'del', 'del']);
     for (let i = 0; i < 4; i++) shard.settle();
     expect(shard.told()).toEqual(['0: ok', '1: ok', '4: 1', '5: 1', '2: ok', '3: ok']);
     expect(shard.t.replica.hasClientWork).toBe(false);
@@ -414,7 +411,7 @@ describe('what needs no room, and is all that its connection waits for', () => {
     shard.write(7, getCommand('cc'));
     writeAlone(shard, 8, delCommand('xx'));
     shard.t.turn();
-    expect(shard.ops(2).flat()).toEqual([Op.set, Op.set, Op.del, Op.del]);
+    expect(shard.ops(2).flat()).toEqual(['set', 'set', 'del', 'del']);
     for (let i = 0; i < 6; i++) shard.settle();
     const told = shard.told();
     expect(told.slice(0, 4)).toEqual(['0: ok', '1: ok', '5: 1', '8: 0']);
@@ -428,7 +425,7 @@ describe('what needs no room, and is all that its connection waits for', () => {
     shard.set(2, 'cc');
     writeAlone(shard, 3, delCommand('aa'));
     shard.t.turn();
-    expect(shard.ops(2).flat()).toEqual([Op.set, Op.set, Op.del]);
+    expect(shard.ops(2).flat()).toEqual(['set', 'set', 'del']);
     shard.t.world.run(ADMISSION_WAIT_MS);
     shard.t.replica.tick(false);
     shard.t.settle();

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeReap } from '../../../../src/kv/index.js';
-import { applyTo, chunksOf, cmd, KvDriver, loadedFrom, Op } from '../kv-driver.js';
+import { applyTo, chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver.js';
 
 const SAFE_MAX = Number.MAX_SAFE_INTEGER;
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { createSha1 } from '../../../../src/adapters/sha1.js';
 import { writeCrc64 } from '../../../../src/base/rdb/index.js';
 import { decompressLzf } from '../../../../src/base/rdb/lzf.js';
-import { CompiledScripts, Op, ScriptRunner, type Script } from '../../../../src/kv/index.js';
+import { CompiledScripts, ScriptRunner, type Script } from '../../../../src/kv/index.js';
 import { CompactTable } from '../../../../src/kv/table/compact-table.js';
 import { Item } from '../../../../src/kv/table/item.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { cmd, KvDriver, Op } from '../kv-driver.js';
+import { cmd, KvDriver } from '../kv-driver.js';
 
 describe('set and get', () => {
   test('GET returns the value that was set, also an empty one, and binary keys differ by every byte', () => {

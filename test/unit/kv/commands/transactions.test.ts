@@ -1,7 +1,7 @@
 /** Transactions in a shard: several commands in one place of the log, if the watched keys have not changed. */
 import { describe, expect, it } from 'vitest';
 import { growth, growthOf, ITEM_CHARGE_BYTES, KvError, Tag } from '../../../../src/kv/index.js';
-import { cmd, encodeEntry, KvDriver, Op } from '../kv-driver.js';
+import { cmd, encodeEntry, KvDriver } from '../kv-driver.js';
 
 /** The version of a key now; 0 when it is absent. */
 function versionOf(driver: KvDriver, key: string): number {

@@ -1,7 +1,7 @@
 /** One budget covers a whole request with the commands that it runs, and a debt bounds what requests do together. */
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { createKv, Op } from '../../../../src/kv/index.js';
+import { createKv } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';

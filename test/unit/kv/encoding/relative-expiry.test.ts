@@ -1,6 +1,5 @@
 /** Expiries given as a time of day, while the shard's time is ahead of the wall clock. */
 import { expect, test } from 'vitest';
-import { Op } from '../../../../src/kv/index.js';
 import { cmd, encodeEntry } from '../kv-driver.js';
 
 const WALL_MS = 1_700_000_000_000;

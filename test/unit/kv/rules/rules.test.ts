@@ -1,7 +1,7 @@
 /** Rules by key prefix in one shard's state machine: limits, times to live and eviction. */
 import { describe, expect, it } from 'vitest';
 import { encodeEvict, encodeSetBudget, type ItemRef } from '../../../../src/kv/index.js';
-import { cmd, Op } from '../kv-driver.js';
+import { cmd } from '../kv-driver.js';
 import { stringCmd } from '../string-cmd.js';
 import { encoded, RuleDriver, setRules, type Rules } from './rule-driver.js';
 

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeEvict } from '../../../../src/kv/index.js';
-import { chunksOf, cmd, KvDriver, loadedFrom, Op, type Shown } from '../kv-driver.js';
+import { chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
 
 /** Runs the command in database `n`. */
 function runIn(d: KvDriver, n: number, command: Uint8Array): Shown {

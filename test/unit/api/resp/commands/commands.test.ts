@@ -1,49 +1,49 @@
 /**
  * Goal: what recordings of Redis can't show of single commands: own limits, clocks, metrics. And the command table
- * agrees with itself, with Redis' names and with the documentation.
+ * agrees with itself and with Redis' names.
  */
-import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { isRedisCommand } from '../../../../../src/kv/index.js';
+import {
+  COMMANDS,
+  DATA_COMMAND_LIST,
+  findRow,
+  firstKeyAt,
+  isRedisCommand,
+} from '../../../../../src/kv/index.js';
+import { COMMAND_TABLE } from '../../../../../src/api/resp/commands/command-table.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 const MIB = 1024 * 1024;
 
 describe('the table', () => {
-  const { rows } = new CommandTable();
-
   it('finds every command by its name in any case, and no other', () => {
-    const table = new CommandTable();
-    const find = (name: string): number => table.find(new TextEncoder().encode(name), 0, name.length);
-    rows.forEach((row, index) => {
-      expect([find(row.name), find(row.name.toUpperCase())]).toEqual([index, index]);
-      expect(find(`${row.name}x`)).toBe(-1);
+    const find = (name: string): number =>
+      findRow({ bytes: new TextEncoder().encode(name), count: 1, start: () => 0, end: () => name.length });
+    COMMANDS.forEach(({ name }, row) => {
+      expect([find(name), find(name.toUpperCase())]).toEqual([row, row]);
+      expect(find(`${name}?`)).toBe(-1);
     });
-    expect(new Set(rows.map((row) => row.name)).size).toBe(rows.length);
+    expect(find('get-with-meta')).toBe(-1);
   });
 
   it('every command is one of Redis', () => {
-    expect(rows.filter((row) => !isRedisCommand(row.name))).toEqual([]);
+    expect(COMMANDS.filter(({ name }) => !isRedisCommand(name))).toEqual([]);
   });
 
-  it('a command is a read or a write if it touches keys, and says where they are', () => {
-    for (const { name, flags, keys, arity } of rows) {
-      const kinds = ['readonly', 'write'].filter((flag) => flags.includes(flag));
-      expect([name, kinds.length <= 1]).toEqual([name, true]);
-      // The names of shard channels stand where keys do, and take the same way.
-      if (keys[0] === 0 || flags.includes('pubsub')) continue;
-      // WATCH reads only versions, and may run where reads may not.
-      expect([name, kinds.length]).toEqual([name, name === 'watch' ? 0 : 1]);
-      expect(Math.abs(arity)).toBeGreaterThan(keys[0]);
+  it('every command can run, and has a summary', () => {
+    for (const { name, command, node, docs, subcommands } of COMMAND_TABLE) {
+      expect(command.id !== 0 || node?.run !== undefined || subcommands.length > 0, name).toBe(true);
+      expect(docs.summary, name).toBeDefined();
     }
   });
 
-  it('the documentation lists exactly what is served', () => {
-    const page = readFileSync(new URL('../../../../../docs/redis.md', import.meta.url), 'utf8');
-    const table = page.slice(page.indexOf('## Commands'), page.indexOf('## What differs'));
-    const named = [...table.matchAll(/`([A-Z][A-Z0-9_]*)[^`]*`/g)].map((match) => match[1]?.toLowerCase());
-    expect([...new Set(named)].sort()).toEqual(rows.map((row) => row.name).sort());
+  it('a data command with keys is either a read or a write, and its arity includes its first key', () => {
+    for (const { name, flags, keys, arity } of DATA_COMMAND_LIST) {
+      if (keys[0] === undefined) continue;
+      expect(flags.includes('readonly'), name).toBe(!flags.includes('write'));
+      expect(Math.abs(arity), name).toBeGreaterThan(firstKeyAt(keys[0]));
+    }
   });
 });
 

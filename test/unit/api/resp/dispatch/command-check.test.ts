@@ -3,7 +3,6 @@
  * Method: pipelines as clients send them.
  */
 import { describe, expect, it } from 'vitest';
-import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 const NOT_RUN =
@@ -31,23 +30,7 @@ describe('E134 of a transaction that is refused nothing is applied, and each com
   });
 });
 
-describe('E135 what was meant for another user, or a database that isn’t there yet, is not run', () => {
-  it('SELECT of another database, until the whole cluster knows databases', () => {
-    const gateway = new KvGateway(4, TRANSACTIONS_SINCE - 1);
-    const harness = new RespHarness({}, gateway);
-    harness.clusterVersion = TRANSACTIONS_SINCE - 1;
-    const client = harness.connect();
-    harness.ask(client, 'SET k v\r\n');
-    const sent = 'SELECT 1\r\nFLUSHDB\r\nGET k\r\nKEYS *\r\nMGET a b c d e\r\nSET k w\r\nPING\r\n';
-    const [selected, ...replies] = harness.ask(client, sent).split('\r\n');
-    expect(selected).toMatch(/^-ERR 'select' is served once the upgrade/);
-    for (const reply of replies.slice(0, 5)) expect(reply).toMatch(/^-TRYAGAIN .* nothing was applied$/);
-    expect(replies.slice(5)).toEqual(['+PONG', '']);
-    expect(harness.ask(client, 'SELECT 0\r\nGET k\r\nFLUSHALL\r\nGET k\r\n')).toBe(
-      '+OK\r\n$1\r\nv\r\n+OK\r\n$-1\r\n',
-    );
-  });
-
+describe('E135 what was meant for another user is not run', () => {
   it.each(['AUTH bob secret', 'HELLO 3 AUTH bob secret', 'AUTH Default secret'])('%s', (login) => {
     const { harness, client: admin } = connected();
     harness.askAndWait(admin, 'CONFIG SET requirepass any\r\n');

@@ -1,7 +1,7 @@
 /** No command, and no pipeline of commands, does unbounded work in one turn. */
 import { describe, expect, it } from 'vitest';
 import { TURN_WORK_MS } from '../../../../../src/api/stream-turns.js';
-import { DATA_ARGUMENTS_MAX, NAMES_MAX } from '../../../../../src/kv/index.js';
+import { COMMANDS, DATA_ARGUMENTS_MAX, NAMES_MAX } from '../../../../../src/kv/index.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 /** A command with these words, followed by `count` times `last`. */
@@ -20,7 +20,7 @@ describe('a command', () => {
   it('is refused with too many arguments, whichever command it is', () => {
     const harness = new RespHarness();
     const client = harness.connect();
-    for (const { name } of new CommandTable().rows.filter(({ arity }) => arity < 0)) {
+    for (const { name } of COMMANDS.filter(({ arity }) => arity < 0)) {
       expect(harness.ask(client, repeated(name, DATA_ARGUMENTS_MAX, ''))).toContain(
         `-ERR too many arguments for '${name}' command`,
       );

@@ -3,16 +3,26 @@
  * replies to damaged ones.
  */
 import { describe, expect, it } from 'vitest';
-import { ByteWriter, Prng } from '../../../../../src/base/index.js';
+import { Prng } from '../../../../../src/base/index.js';
 import { writeCrc64 } from '../../../../../src/base/rdb/crc64.js';
+import { call, KvDriver, type Shown } from '../../../kv/kv-driver.js';
 
 const VALUE_BYTES_MAX = 100_000;
 
+const driver = new KvDriver({ valueBytesMax: VALUE_BYTES_MAX });
+
+/** The bytes of a `$text` result. */
+const bytesOf = (result: Shown): Uint8Array => ascii((result as string).slice(1));
+
 function dump(value: Uint8Array): Uint8Array {
-  const w = new ByteWriter();
-  w.u8(99); // a payload need not be at the beginning
-  putDumpPayload(w, value, 0, value.length);
-  return w.take().slice(1);
+  driver.run(call('set', 'k', value));
+  return bytesOf(driver.read(call('dump', 'k')));
+}
+
+/** The value that RESTORE makes of a payload, or its error. */
+function read(bytes: Uint8Array): Uint8Array | string {
+  const result = driver.run(call('restore', 'k', 0, bytes, 'replace')) as string;
+  return result === 'OK' ? bytesOf(driver.read(call('get', 'k'))) : result.slice(1);
 }
 
 /** Type and string with a right footer. */
@@ -22,8 +32,6 @@ function payload(...bytes: number[]): Uint8Array {
   return all;
 }
 
-const read = (bytes: Uint8Array): Uint8Array | string =>
-  readDumpPayload(bytes, 0, bytes.length, VALUE_BYTES_MAX);
 const ascii = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'latin1'));
 const shown = (result: Uint8Array | string): string =>
   typeof result === 'string' ? result : `=${Buffer.from(result).toString('latin1')}`;

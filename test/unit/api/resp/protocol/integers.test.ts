@@ -3,7 +3,8 @@ import { parseInt64, parseInteger } from '../../../../../src/kv/index.js';
 
 function both(text: string): [number, bigint | null] {
   const bytes = new Uint8Array(Buffer.from(`xx${text}yy`));
-  return [parseInteger(bytes, 2, 2 + text.length), parseInt64(bytes, 2, 2 + text.length)];
+  const exact = parseInt64(bytes, 2, 2 + text.length);
+  return [parseInteger(bytes, 2, 2 + text.length), exact === null ? null : BigInt(exact)];
 }
 
 describe('integers', () => {
