@@ -46,6 +46,7 @@ export const TARGETS: readonly Target[] = [
 ];
 
 const VARINT = 0;
+const FIXED64 = 1;
 const BYTES = 2;
 /** The supported scalars. `io` names the methods of `WireReader` and `WireWriter`. */
 const SCALARS: Readonly<Record<string, { type: string; zero: string; wire: number; io: string }>> = {
@@ -176,7 +177,8 @@ function enumCode(type: Enum, { style }: Target): string[] {
 /** For code that handles a message by hand: each field's tag, and the field numbers of each oneof. */
 function tagsCode(type: Type): string[] {
   const tags = type.fieldsArray.map((field) => {
-    const wire = field.resolvedType instanceof protobuf.Enum ? VARINT : (SCALARS[field.type]?.wire ?? BYTES);
+    const plain = field.type === 'double' ? FIXED64 : (SCALARS[field.type]?.wire ?? BYTES);
+    const wire = field.resolvedType instanceof protobuf.Enum ? VARINT : plain;
     return [field.name, field.id * 8 + wire] as const;
   });
   const fieldMax = Math.max(0, ...type.fieldsArray.map(({ id }) => id));

@@ -15,6 +15,7 @@ import {
 } from '../base/index.js';
 import type { Clock, PasswordHasher, Timers } from '../ports/index.js';
 import { isLoopback, splitAddress } from '../settings/index.js';
+import { AclLog } from './acl-log.js';
 import type { AuditTrail } from './audit-trail.js';
 import { LoginQueue } from './login-queue.js';
 import { Principal, type Client, type Login, type Proof } from './principal.js';
@@ -87,6 +88,7 @@ export class AccessControl {
   table: UserTable = NO_USERS;
   readonly audit: AuditTrail;
   readonly correlationIds: CorrelationIds;
+  readonly aclLog: AclLog;
   readonly deletions = new RecentDeletions();
   readonly passwords: PasswordHasher;
   readonly refusals: Readonly<Record<'login' | 'permission' | 'quota', Counter>>;
@@ -110,6 +112,7 @@ export class AccessControl {
   ) {
     this.correlationIds = deps.correlationIds;
     this.audit = deps.audit;
+    this.aclLog = new AclLog(deps.clock);
     this.passwords = deps.passwords;
     this.queue = new LoginQueue(deps);
     const counter = (reason: string): Counter =>

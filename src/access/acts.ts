@@ -1,22 +1,12 @@
 /**
- * What clients do by gRPC and HTTP, in the terms of rules: as the Redis command that does the same, or else as a subcommand of
- * `quorate`.
+ * The rights for administration over gRPC and HTTP. Each is named like the Redis command that does the same, or else like a
+ * subcommand of `quorate`. Operations on keys take their rights from the command registry.
  */
 import type { Act } from '../kv/acl/index.js';
 
 const administrative = (name: string): Act => ({ name, categories: ['admin', 'slow', 'dangerous'] });
 
 export const ACTS = {
-  get: { name: 'get', categories: ['read', 'string', 'fast'] },
-  set: { name: 'set', categories: ['write', 'string', 'slow'] },
-  delete: { name: 'del', categories: ['keyspace', 'write', 'slow'] },
-  increment: { name: 'incrby', categories: ['write', 'string', 'fast'] },
-  touch: { name: 'pexpire', categories: ['keyspace', 'write', 'fast'] },
-  persist: { name: 'persist', categories: ['keyspace', 'write', 'fast'] },
-  scan: { name: 'scan', categories: ['keyspace', 'read', 'slow'] },
-  clear: { name: 'flushdb', categories: ['keyspace', 'write', 'slow', 'dangerous'] },
-  select: { name: 'select', categories: ['fast', 'connection'] },
-
   readSettings: administrative('config|get'),
   changeSettings: administrative('config|set'),
   listClients: { name: 'client|list', categories: ['admin', 'slow', 'dangerous', 'connection'] },

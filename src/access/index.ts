@@ -1,5 +1,6 @@
 /** Who a client is, what it may do, and the record of what it did (docs/decisions/0045-users.md). */
 export { AccessControl, credentialsOf, type Credentials, type LoginRefusal } from './access-control.js';
+export type { Denial } from './acl-log.js';
 export { ACTS } from './acts.js';
 export { ADMIN_DETAILS_LENGTH_MAX, AuditTrail, type AuditEvent } from './audit-trail.js';
 export {

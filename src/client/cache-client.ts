@@ -27,6 +27,7 @@ import { transaction, update, type Transaction, type UpdateOptions } from './coo
 import { RequestDispatcher } from './dispatch/request-dispatcher.js';
 import type { Key, Value } from './keys-and-values.js';
 import { clear, deletePrefix, scan, type ClearOptions, type ScanOptions } from './keys/all-shards.js';
+import { CommandCalls, type CommandArgument, type CommandOptions, type Reply } from './keys/command-calls.js';
 import type { KeyClient, Written } from './keys/key-client.js';
 import { KeyOperations } from './keys/key-operations.js';
 import { Namespaces } from './namespaces/cached-namespace.js';
@@ -45,6 +46,19 @@ type Awaitable<T> = T | Promise<T>;
 
 /** A connection to a cache. `close` it when done: until then its streams keep the process running. */
 export interface CacheClient extends KeyClient {
+  /**
+   * Runs any Redis data command whose keys are in one shard, such as `call('SETRANGE', key, 5, 'x')`. The last argument may be
+   * options. A write is applied at most once. An error reply rejects with Redis' text as the message.
+   */
+  call<T = Reply<Uint8Array>>(
+    command: string,
+    ...args: [...CommandArgument[], CommandOptions & { readonly as: 'bytes' }]
+  ): Promise<T>;
+  call<T = Reply>(
+    command: string,
+    ...args: CommandArgument[] | [...CommandArgument[], CommandOptions]
+  ): Promise<T>;
+
   /**
    * The keys that begin with `NAME:`, as a typed cache. Without options, or with the same ones, a second call returns the same
    * namespace. Throws INVALID_ARGUMENT.
@@ -128,12 +142,14 @@ export interface CacheClient extends KeyClient {
 export class ConnectedClient extends KeyOperations implements CacheClient {
   private readonly namespaces: Namespaces;
   private readonly wrappers: Wrappers;
+  private readonly commands: CommandCalls;
   private readonly updates = new KeyedQueue();
 
   constructor(private readonly deps: ClientDeps) {
     super(deps.runner);
     this.namespaces = new Namespaces(deps);
     this.wrappers = new Wrappers(this.namespaces);
+    this.commands = new CommandCalls(deps, (args, isDone) => this.namespaces.onCommand(args, isDone));
   }
 
   /** For inspect-key.ts and bulk-client.ts. */
@@ -154,6 +170,10 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   /** Keeps a write behind the calls of `getOrLoad` before it. Their keys are strings. */
   private onWrite(key: Key): void {
     if (typeof key === 'string') this.namespaces.withoutPrefix.onWrite(key);
+  }
+
+  call<T>(command: string, ...args: unknown[]): Promise<T> {
+    return this.commands.call(command, args) as Promise<T>;
   }
 
   namespace<T>(name: string, options?: NamespaceOptions<T>): Namespace<T> {

@@ -25,7 +25,7 @@ export type Key = string | Uint8Array;
  */
 export type Value = Uint8Array | string | number | boolean | object | null;
 
-const KEY_BYTES_MAX = 65_535;
+export const KEY_BYTES_MAX = 65_535;
 /** V8 keeps arrays of up to this many bytes on its heap, where they cost little. */
 const SHORT_TEXT_MAX = 64;
 const VALUE_ACCEPTED =

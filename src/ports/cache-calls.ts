@@ -15,6 +15,7 @@ export type CacheUnaryMethod =
   | 'Increment'
   | 'Touch'
   | 'Persist'
+  | 'Call'
   | 'BatchGet'
   | 'BatchWrite'
   | 'GetShardMap'

@@ -16,6 +16,7 @@ const METHODS = [
   'CompareAndSet',
   'CompareAndDelete',
   'Delete',
+  'Call',
   'BatchGet',
   'BatchWrite',
   'GetShardMap',
@@ -52,6 +53,7 @@ async function playKeys(cache: CacheClient): Promise<void> {
     cache.increment('n'),
     cache.touch('a', '2m'),
     cache.persist('a'),
+    cache.call('BITOP', 'NOT', '{a}bits', 'a'),
     cache.getMany(['a', 'b', 'c']),
     cache.compareAndDelete('a', version),
     cache.delete('a'),
@@ -96,6 +98,8 @@ async function playPlainClient(client: GrpcClient): Promise<void> {
     withMeta: true,
     expectedVersion: 1,
     delta: 1,
+    command: 'SETRANGE',
+    args: [key, Buffer.from('1'), key],
     operations: [{ id: 1, key, set }],
   };
   for (const method of METHODS) await client.call(method, request);

@@ -40,6 +40,7 @@ const UNARY: Readonly<Record<CacheUnaryMethod, true>> = {
   Increment: true,
   Touch: true,
   Persist: true,
+  Call: true,
   BatchGet: true,
   BatchWrite: true,
   GetShardMap: true,

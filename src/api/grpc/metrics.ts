@@ -3,6 +3,7 @@ import { OVERLOADED_HELP, type ErrorReason, type MetricsRegistry } from '../../b
 import { OperationKind } from '../../codec/cache/index.js';
 import { Outcome, outcomeOf } from '../../kv/index.js';
 import { FrontEndMetrics, type CacheUse } from '../front-end-metrics.js';
+import { COMMAND_ERRORS } from './operation-outcome.js';
 
 const PROTOCOL = 'grpc';
 
@@ -20,31 +21,24 @@ export const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
   [OperationKind.transaction]: 'transaction',
   [OperationKind.scan]: 'scan',
   [OperationKind.clear]: 'clear',
+  [OperationKind.call]: 'call',
 };
 
-/** Reasons of the state machine: the command ran, and was refused. They count as `error`, not as `failed`. */
-const REFUSED: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
-  'NOT_A_NUMBER',
-  'OVERFLOW',
-  'WRONG_TYPE',
-  'TOO_LARGE',
-  'INVALID_ARGUMENT',
-]);
-
-const CACHE_USES: Readonly<Record<OperationKind, CacheUse>> = {
-  [OperationKind.none]: 'none',
+/** A generic call counts as its command's definition says. */
+const CACHE_USES: Readonly<Partial<Record<OperationKind, CacheUse>>> = {
   [OperationKind.get]: 'get',
   [OperationKind.set]: 'put',
   [OperationKind.delete]: 'delete',
   [OperationKind.compareAndSet]: 'put',
   [OperationKind.compareAndDelete]: 'delete',
-  [OperationKind.increment]: 'none',
-  [OperationKind.touch]: 'none',
-  [OperationKind.persist]: 'none',
-  [OperationKind.transaction]: 'none',
-  [OperationKind.scan]: 'none',
-  [OperationKind.clear]: 'none',
 };
+
+export interface CallCounts {
+  readonly use: CacheUse;
+  readonly keyCount: number;
+  readonly hits: number;
+  readonly misses: number;
+}
 
 export class GrpcMetrics extends FrontEndMetrics {
   constructor(registry: MetricsRegistry, pendingOperations: () => number) {
@@ -65,11 +59,20 @@ export class GrpcMetrics extends FrontEndMetrics {
   /** An operation was answered; `failure` is null when it succeeded. `found` counts for reads only. */
   answered(kind: OperationKind, failure: ErrorReason | null, found: boolean, durationMs: number): void {
     const hits = found ? 1 : 0;
-    this.count(kind, outcomeFor(failure), CACHE_USES[kind], 1, hits, 1 - hits, failure, durationMs);
+    this.count(kind, outcomeFor(failure), CACHE_USES[kind] ?? 'none', 1, hits, 1 - hits, failure, durationMs);
+  }
+
+  /** A generic call was answered. `failure` is also set for an error reply. */
+  answeredCall(
+    { use, keyCount, hits, misses }: CallCounts,
+    failure: ErrorReason | null,
+    durationMs: number,
+  ): void {
+    this.count(OperationKind.call, outcomeFor(failure), use, keyCount, hits, misses, failure, durationMs);
   }
 }
 
 function outcomeFor(failure: ErrorReason | null): Outcome {
   if (failure === null) return Outcome.ok;
-  return REFUSED.has(failure) ? Outcome.error : outcomeOf(failure);
+  return COMMAND_ERRORS.has(failure) ? Outcome.error : outcomeOf(failure);
 }

@@ -1,12 +1,5 @@
 /** Checks the operations of one login of a gRPC client: rights, then quotas. It also records them in the audit trail. */
-import {
-  ACTS,
-  KeyUse,
-  type AccessControl,
-  type Act,
-  type AuditEvent,
-  type Login,
-} from '../../access/index.js';
+import type { AccessControl, Act, AuditEvent, Login } from '../../access/index.js';
 import {
   decodeUtf8,
   EMPTY_BYTES,
@@ -16,32 +9,46 @@ import {
   type MonoMs,
 } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
-import type { KeyOperation, Refusal } from './operation.js';
+import {
+  commandNamed,
+  DATABASE_COUNT,
+  EncodedArguments,
+  Verdict,
+  type Arguments,
+  type Command,
+  type KeySpec,
+} from '../../kv/index.js';
+import { noPermissionText, noteDeletion, sampledKeysOf } from '../command-checks.js';
+import { invalid, type KeyOperation, type Refusal } from './operation.js';
 
 const KEY_BYTES_SHOWN_MAX = 256;
+const KEY_BYTES_LOGGED_MAX = 128;
+const NO_SUCH_DATABASE = invalid(`databases have the numbers 0 to ${DATABASE_COUNT - 1}`);
 const TOO_MUCH_WORK: Refusal = {
   reason: 'TOO_LARGE',
   message:
     "checking the request against the user's key patterns takes too much work: send fewer or shorter keys",
 };
 
-/** Each operation counts as the Redis command that does the same. */
-const NEEDS: Readonly<Record<OperationKind, { readonly act: Act; readonly uses: number }>> = {
-  // These never get here: they are invalid, or checked by their parts (shard-operations.ts).
-  [OperationKind.none]: { act: ACTS.set, uses: KeyUse.both },
-  [OperationKind.transaction]: { act: ACTS.set, uses: KeyUse.both },
-  [OperationKind.scan]: { act: ACTS.scan, uses: KeyUse.both },
-  [OperationKind.clear]: { act: ACTS.clear, uses: KeyUse.both },
+/** The rights of the command with one key and no options. */
+function rightsOf(name: string): { readonly command: Command; readonly uses: number } {
+  const command = commandNamed(name);
+  return { command, uses: command.usesOf(command.keys[0] as KeySpec, new EncodedArguments()) };
+}
 
-  [OperationKind.get]: { act: ACTS.get, uses: KeyUse.read },
-  [OperationKind.set]: { act: ACTS.set, uses: KeyUse.write },
-  [OperationKind.compareAndSet]: { act: ACTS.set, uses: KeyUse.write },
-  [OperationKind.delete]: { act: ACTS.delete, uses: KeyUse.write },
-  [OperationKind.compareAndDelete]: { act: ACTS.delete, uses: KeyUse.write },
-  [OperationKind.increment]: { act: ACTS.increment, uses: KeyUse.both },
-  [OperationKind.touch]: { act: ACTS.touch, uses: KeyUse.write },
-  [OperationKind.persist]: { act: ACTS.persist, uses: KeyUse.write },
+/** Each operation on one key counts as the Redis command that does the same. */
+const RIGHTS = {
+  [OperationKind.get]: rightsOf('get'),
+  [OperationKind.set]: rightsOf('set'),
+  [OperationKind.compareAndSet]: rightsOf('set'),
+  [OperationKind.delete]: rightsOf('del'),
+  [OperationKind.compareAndDelete]: rightsOf('del'),
+  [OperationKind.increment]: rightsOf('incrby'),
+  [OperationKind.touch]: rightsOf('pexpire'),
+  [OperationKind.persist]: rightsOf('persist'),
 };
+/** Other kinds never get here: they are invalid, or have checks of their own. */
+type KeyKind = keyof typeof RIGHTS;
 
 export class OperationGuard {
   /** Why nothing is served any more; null while the login lasts. */
@@ -79,32 +86,63 @@ export class OperationGuard {
         ? this.ended
         : (this.check(request, op, bytes) ??
           this.charge(keyEnd - keyStart + op.valueEnd - op.valueStart, nowMs));
-    if (refusal === null && (kind === OperationKind.delete || kind === OperationKind.compareAndDelete))
-      this.access.deletions.addKey(this.login, ACTS.delete.name, bytes, keyStart, keyEnd, nowMs);
+    const { command } = RIGHTS[kind as KeyKind];
+    if (refusal === null && command.isDeleting)
+      this.access.deletions.addKey(this.login, command.name, bytes, keyStart, keyEnd, nowMs);
     return refusal;
   }
 
-  /** The same for an act on all keys with this prefix. */
+  /** Checks the rights for a generic call, as the Redis front end does. */
+  checkCommand(request: Correlated, command: Command, args: Arguments): Refusal | null {
+    const { isChecked, permissions } = this.login.principal;
+    if (this.ended !== null || !isChecked) return this.ended;
+    const verdict = command.check(permissions, args, this.budget);
+    if (verdict === Verdict.allowed) return null;
+    if (verdict === Verdict.tooMuchWork) return TOO_MUCH_WORK;
+    const key = verdict > 0 ? args.bytes.subarray(args.start(verdict), args.end(verdict)) : EMPTY_BYTES;
+    this.recordDenial(request, command, key);
+    return { reason: 'PERMISSION_DENIED', message: noPermissionText(command, verdict) };
+  }
+
+  /** Notes a generic call that is about to be submitted. Returns the event to `record`, if the audit trail wants one. */
+  onCommand(
+    request: Correlated,
+    command: Command,
+    args: Arguments,
+    database: number,
+    nowMs: MonoMs,
+  ): AuditEvent | null {
+    const { access, login } = this;
+    if (command.isDeleting) noteDeletion(access, login, command, args, database, nowMs);
+    const { name, isChecked } = login.principal;
+    const details =
+      isChecked && access.audit.hasRules ? sampledKeysOf(command, args, access.audit, name) : null;
+    return details && { ...this.eventOf(request, command, EMPTY_BYTES), details };
+  }
+
+  /** Like `admit`, for a command on all keys with this prefix. */
   admitPrefix(
     request: Correlated,
-    act: Act,
+    command: Command,
     uses: number,
     prefix: Uint8Array,
     nowMs: MonoMs,
   ): Refusal | null {
     const refusal =
-      this.ended ?? this.checkPrefix(request, act, uses, prefix) ?? this.charge(prefix.length, nowMs);
-    if (refusal === null && act === ACTS.clear) this.access.deletions.addAllKeys(this.login, act.name, nowMs);
+      this.ended ?? this.checkPrefix(request, command, uses, prefix) ?? this.charge(prefix.length, nowMs);
+    if (refusal === null && command.isDeleting)
+      this.access.deletions.addAllKeys(this.login, command.name, nowMs);
     return refusal;
   }
 
   /** Null: the user has the right. */
   check(request: Correlated, { kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
-    const { act, uses } = NEEDS[kind];
-    if (!isChecked || permissions.allowsOnKey(act, uses, bytes, keyStart, keyEnd, this.budget)) return null;
+    const { command, uses } = RIGHTS[kind as KeyKind];
+    if (!isChecked || permissions.allowsOnKey(command, uses, bytes, keyStart, keyEnd, this.budget))
+      return null;
     if (this.budget.isSpent) return TOO_MUCH_WORK;
-    return this.deny(request, act, bytes.subarray(keyStart, keyEnd), 'this key');
+    return this.deny(request, command, bytes.subarray(keyStart, keyEnd), 'this key');
   }
 
   /** For an act without keys. */
@@ -112,6 +150,11 @@ export class OperationGuard {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked || permissions.grantsFor(act).length > 0) return null;
     return this.deny(request, act, EMPTY_BYTES, 'this cluster');
+  }
+
+  checkDatabase(request: Correlated, database: number): Refusal | null {
+    if (database === 0) return null;
+    return database < DATABASE_COUNT ? this.checkAct(request, commandNamed('select')) : NO_SUCH_DATABASE;
   }
 
   checkPrefix(request: Correlated, act: Act, uses: number, prefix: Uint8Array): Refusal | null {
@@ -147,7 +190,7 @@ export class OperationGuard {
     bytes: Uint8Array,
   ): AuditEvent | null {
     if (!this.isSampled(bytes, keyStart, keyEnd)) return null;
-    return this.eventOf(request, NEEDS[kind].act, bytes.subarray(keyStart, keyEnd));
+    return this.eventOf(request, RIGHTS[kind as KeyKind].command, bytes.subarray(keyStart, keyEnd));
   }
 
   samplePrefix(request: Correlated, act: Act, prefix: Uint8Array): AuditEvent | null {
@@ -179,10 +222,25 @@ export class OperationGuard {
   }
 
   private deny(request: Correlated, act: Act, key: Uint8Array, what: string): Refusal {
-    this.access.refusals.permission.inc();
-    this.access.audit.record('access', this.eventOf(request, act, key), 'PERMISSION_DENIED');
+    this.recordDenial(request, act, key);
     const message = `user ${this.login.principal.name} may not run '${act.name}' on ${what}`;
     return { reason: 'PERMISSION_DENIED', message };
+  }
+
+  private recordDenial(request: Correlated, act: Act, key: Uint8Array): void {
+    const { access, login } = this;
+    const { name: user, permissions } = login.principal;
+    access.refusals.permission.inc();
+    access.audit.record('access', this.eventOf(request, act, key), 'PERMISSION_DENIED');
+    const isOfKey = permissions.allows(act);
+    access.aclLog.add({
+      reason: isOfKey ? 'key' : 'command',
+      context: 'toplevel',
+      object:
+        isOfKey && key.length > 0 ? String.fromCharCode(...key.subarray(0, KEY_BYTES_LOGGED_MAX)) : act.name,
+      user,
+      clientInfo: `addr=${login.client.address} name=(${login.client.protocol}) user=${user}`,
+    });
   }
 }
 

@@ -89,6 +89,15 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   },
 };
 
+/** The reasons for which the state machine rejects a command itself. Retrying doesn't help, and the cluster is healthy. */
+export const COMMAND_ERRORS: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
+  'NOT_A_NUMBER',
+  'OVERFLOW',
+  'WRONG_TYPE',
+  'TOO_LARGE',
+  'INVALID_ARGUMENT',
+]);
+
 export const SEQUENCE_REUSED: Refusal = {
   reason: 'INVALID_ARGUMENT',
   message: 'the sequence was used for another kind of write in this session: give each write its own',
@@ -218,6 +227,7 @@ export class OperationOutcome {
       case OperationKind.transaction:
       case OperationKind.scan:
       case OperationKind.clear:
+      case OperationKind.call:
       case OperationKind.none:
         assert(false, `the result of kind ${kind} is not read here`);
     }

@@ -18,6 +18,7 @@ import {
   Command,
   commandNamed,
   EXPIRY_MS_MAX,
+  hasSession,
   HeaderFlag,
   KEY_BYTES_MAX,
   putNumber,
@@ -84,7 +85,7 @@ const CONDITIONS: Readonly<Record<number, string>> = {
 
 const NO_KIND = invalid('the operation has no kind, or this server does not know it');
 const ONLY_ON_STREAM = invalid(
-  'transaction, scan and clear are served by Pipeline, and not inside a transaction',
+  'transaction, scan, clear and call are served by Pipeline, and not inside a transaction',
 );
 export const KEY_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
@@ -223,6 +224,7 @@ export function encodeOperation(
     case OperationKind.transaction:
     case OperationKind.scan:
     case OperationKind.clear:
+    case OperationKind.call:
       return ONLY_ON_STREAM;
     case OperationKind.none:
       return NO_KIND;
@@ -248,7 +250,9 @@ export function encodeWithSession(
     encodeOwn === null
       ? encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession ? 'inSession' : 'plain')
       : encodeOwn(inSession ? HeaderFlag.session : 0);
-  if (refusal !== null || !inSession) return refusal;
+  // A generic call leaves no room for the session if its command is a read, and is empty if it won't be submitted.
+  if (refusal !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
+    return refusal;
   sessionFields.session = header.session;
   sessionFields.grantedMs = header.sessionGrantedMs;
   sessionFields.lifetimeMs = header.sessionLifetimeMs;

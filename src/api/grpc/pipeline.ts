@@ -20,7 +20,7 @@ import {
   MalformedMessage,
   PipelineRequestReader,
   PipelineResponseWriter,
-  type OperationKind,
+  OperationKind,
 } from '../../codec/cache/index.js';
 import type { SessionGrant } from '../../kv/index.js';
 import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
@@ -28,6 +28,7 @@ import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { StreamFlowControl, UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
 import type { StreamTurns, TurnTaker } from '../stream-turns.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';
+import { CommandCall } from './command-call.js';
 import { MESSAGE_MARGIN_BYTES, RESPONSE_BYTES_FLUSH } from './limits.js';
 import {
   encodeWithSession,
@@ -85,8 +86,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private nowMs: MonoMs = 0;
   /** Operations that the audit trail records once they have their results, by token. */
   private readonly audited = new Map<number, readonly AuditEvent[]>();
-  /** Transactions, scans and clears without a result, by token. */
-  private readonly shardOperations = new Map<number, ShardOperation>();
+  /** Transactions, scans, clears and generic calls without a result, by token. */
+  private readonly shardOperations = new Map<number, ShardOperation | CommandCall>();
   /** The keys of some unanswered operations, by token, while the slow log asks for them. */
   private readonly slowKeys = new Map<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
@@ -256,14 +257,23 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.guard.beginChecks();
     const span = (this.span = this.beginSpan());
     this.knownId = '';
-    const ofShard = isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard, this) : null;
+    const call = reader.kind === OperationKind.call ? new CommandCall(deps, this.guard, this) : null;
+    const ofShard =
+      call ?? (isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard, this) : null);
     const refusal = this.refusal ?? (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
     if (refusal !== null) {
       span?.endWithReply(refusal.reason);
       outcome.refuse(refusal);
       return this.answer(reader.id, NO_TOKEN, reader.kind, NO_SHARD, this.nowMs);
     }
-    const slot = slotOfKey(reader.bytes, reader.keyStart, reader.keyEnd);
+    if (call?.isMisrouted === true) {
+      span?.endWithReply(null);
+      this.responses.result(reader.id, false, false, null, 0, 0, 0, call.keyAt, 0);
+      return deps.turns.schedule(this);
+    }
+    if (call !== null) span?.setKey(call.key);
+    const slot =
+      call === null ? slotOfKey(reader.bytes, reader.keyStart, reader.keyEnd) : slotOfKey(call.key);
     const shard = gateway.shardOf(slot);
     if (this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     const flags = resultFlags(reader);
@@ -275,7 +285,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       this.shardOperations.set(token, ofShard);
       this.audited.set(token, ofShard.audited);
     }
-    if (deps.slowLog.remembersKeys(this.nowMs))
+    if (call === null && deps.slowLog.remembersKeys(this.nowMs))
       this.slowKeys.set(token, copyBytes(reader.bytes, reader.keyStart, reader.keyEnd));
     if (span !== null) this.spans.set(token, span);
     else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
@@ -316,7 +326,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     );
   }
 
-  private encodeOfShard(operation: ShardOperation): Refusal | null {
+  private encodeOfShard(operation: ShardOperation | CommandCall): Refusal | null {
     const { reader } = this;
     const { scratch, limits, sessionFields } = this.deps;
     return encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields, (headerFlags) =>
@@ -334,15 +344,19 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (this.phase === 'closed' || this.phase === 'ended') return;
     const { operations, deps } = this;
     const kind = operations.kindOf(token);
+    let call: CommandCall | null = null;
     if (isShardKind(kind)) {
-      this.shardOperations.get(token)?.readResult(bytes, start, end);
+      const operation = this.shardOperations.get(token);
+      operation?.readResult(bytes, start, end);
+      if (operation instanceof CommandCall) call = operation;
       this.shardOperations.delete(token);
     } else deps.outcome.read(kind, operations.flagsOf(token), bytes, start, end);
     operations.remove(token);
     this.guard.chargeReply(end - start);
     const isAudited = this.audited.size > 0;
     if (isAudited)
-      for (const event of this.audited.get(token) ?? []) this.guard.record(event, deps.outcome.failure);
+      for (const event of this.audited.get(token) ?? [])
+        this.guard.record(event, deps.outcome.failure ?? call?.error ?? null);
     const key = this.slowKeys.size === 0 ? null : (this.slowKeys.get(token) ?? null);
     if (key !== null) this.slowKeys.delete(token);
     this.answer(
@@ -351,12 +365,13 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       kind,
       operations.shardOf(token),
       operations.startedMsOf(token),
-      key,
+      call?.key ?? key,
+      call,
     );
     if (isAudited) this.audited.delete(token);
     if (this.traceParents.size > 0) this.traceParents.delete(token);
     if (this.spans.size === 0) return;
-    this.spans.get(token)?.endWithReply(deps.outcome.failure);
+    this.spans.get(token)?.endWithReply(deps.outcome.failure ?? call?.error ?? null);
     this.spans.delete(token);
   }
 
@@ -368,14 +383,18 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     shard: number,
     startedMs: MonoMs,
     key: Uint8Array | null = null,
+    call: CommandCall | null = null,
   ): void {
     const { deps, responses } = this;
     const { outcome } = deps;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
     const isTooLarge = valueBytes + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax;
-    if (isTooLarge || this.hasNoRoomFor(valueBytes)) {
-      // A refusal would say that the transaction had no effect.
-      if (outcome.applied) outcome.succeed(true, null);
+    // A short reply takes no more room than the error that would replace it.
+    const isShortReply = call !== null && valueBytes <= MESSAGE_MARGIN_BYTES;
+    if (isTooLarge || (!isShortReply && this.hasNoRoomFor(valueBytes))) {
+      // A refusal would say that the write had no effect.
+      if (call?.isWrite === true) call.dropReply();
+      else if (outcome.applied) outcome.succeed(true, null);
       else outcome.refuse(isTooLarge ? RESULT_TOO_LARGE : TOO_MUCH_UNREAD);
     } else if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush(); // a large value goes alone: two may not fit one message
     if (isShardKind(kind) && outcome.bytes !== null)
@@ -390,9 +409,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       );
     }
     const durationMs = deps.clock.monoMs() - startedMs;
-    deps.metrics.answered(kind, outcome.failure, outcome.found, durationMs);
+    if (call === null) deps.metrics.answered(kind, outcome.failure, outcome.found, durationMs);
+    else deps.metrics.answeredCall(call, outcome.failure ?? call.error, durationMs);
     if (deps.slowLog.isSlow(durationMs))
-      deps.slowLog.onSlowOperation(OPERATION_NAMES[kind], key, durationMs, this.guard.login);
+      deps.slowLog.onSlowOperation(call?.name ?? OPERATION_NAMES[kind], key, durationMs, this.guard.login);
     if (responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
     if (this.phase === 'open' || this.phase === 'stopping') deps.turns.schedule(this);
   }

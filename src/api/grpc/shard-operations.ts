@@ -19,7 +19,6 @@ import {
   beginNestedCommands,
   beginTransaction,
   commandNamed,
-  DATABASE_COUNT,
   encodeScan,
   finishTransaction,
   KEY_BYTES_MAX,
@@ -50,6 +49,8 @@ import {
 } from './operation.js';
 import { NO_SHARD } from './outcome-encoder.js';
 
+const SCAN = commandNamed('scan');
+const FLUSHDB = commandNamed('flushdb');
 const SCAN_COUNT_DEFAULT = 1000;
 const END_OF_HASHES = 2 ** 32;
 const GLOB_CHARACTERS = [...'*?[]\\'].map((character) => character.charCodeAt(0));
@@ -62,7 +63,6 @@ const OTHER_SHARD = invalid(
 /** Rights and quotas are checked for each key, so a transaction without keys would pass them all. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
 const NO_READ = invalid('a transaction with is_read has only gets, and no writer');
-const NO_SUCH_DATABASE = invalid(`databases have the numbers 0 to ${DATABASE_COUNT - 1}`);
 const TOO_MANY_STEPS: Refusal = {
   reason: 'TOO_LARGE',
   message: `a transaction has at most ${TRANSACTION_COMMANDS_MAX} operations, and as many comparisons`,
@@ -139,7 +139,7 @@ export class ShardOperation {
 
   private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Refusal | null {
     const { prefix, cursor, count, database } = SCAN_OPERATION.decode(body);
-    const refusal = this.checkDatabase(database);
+    const refusal = this.guard.checkDatabase(this.request, database);
     if (refusal !== null) return refusal;
     if (prefix.length >= PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const escaped = [...prefix].flatMap((byte) =>
@@ -150,15 +150,15 @@ export class ShardOperation {
     const start = w.length;
     encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern);
     putDatabase(w.buffer, start, database);
-    this.audit(this.guard.samplePrefix(this.request, ACTS.scan, prefix));
-    return this.guard.admitPrefix(this.request, ACTS.scan, KeyUse.read, prefix, nowMs);
+    this.audit(this.guard.samplePrefix(this.request, SCAN, prefix));
+    return this.guard.admitPrefix(this.request, SCAN, KeyUse.read, prefix, nowMs);
   }
 
   private encodeClear(w: ByteWriter, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const allKeys = new Uint8Array(0);
-    beginCall(w, commandNamed('flushdb'), headerFlags);
-    this.audit(this.guard.eventOf(this.request, ACTS.clear, allKeys));
-    return this.guard.admitPrefix(this.request, ACTS.clear, KeyUse.write, allKeys, nowMs);
+    beginCall(w, FLUSHDB, headerFlags);
+    this.audit(this.guard.eventOf(this.request, FLUSHDB, allKeys));
+    return this.guard.admitPrefix(this.request, FLUSHDB, KeyUse.write, allKeys, nowMs);
   }
 
   private encodeTransaction(
@@ -183,7 +183,7 @@ export class ShardOperation {
     if (comparisons.length + step.count === 0 && writer === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
     const denial =
-      this.checkDatabase(database) ??
+      this.guard.checkDatabase(this.request, database) ??
       (isPrivileged ? (guard.ended ?? guard.checkAct(this.request, ACTS.changeSettings)) : null) ??
       (renameFrom.length > 0 ? this.checkRenamed(renameFrom, shard, nowMs) : null);
     if (denial !== null) return denial;
@@ -267,11 +267,6 @@ export class ShardOperation {
       guard.admit(request, readOf(key), key, nowMs) ?? guard.admit(request, deletion, key, nowMs);
     if (refusal === null) this.audit(guard.sample(request, deletion, key));
     return refusal;
-  }
-
-  private checkDatabase(database: number): Refusal | null {
-    if (database === 0) return null;
-    return database < DATABASE_COUNT ? this.guard.checkAct(this.request, ACTS.select) : NO_SUCH_DATABASE;
   }
 
   /** The reader is behind the tag of the transaction's array. Returns a `TransactionResult`. */

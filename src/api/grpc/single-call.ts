@@ -11,19 +11,23 @@ import {
   type ErrorReason,
   type MonoMs,
 } from '../../base/index.js';
+import { WireWriter } from '../../base/protobuf/index.js';
 import {
+  CallResponseTag,
   NO_EXPIRY,
   OperationKind,
   UNARY_REQUESTS,
   UNARY_RESPONSES,
+  type CallOperation,
   type Expiry,
   type KeyRequest,
   type RequestHeader,
 } from '../../codec/cache/index.js';
-import { putSessionFields } from '../../kv/index.js';
+import { hasSession, HeaderFlag, putSessionFields } from '../../kv/index.js';
 import type { CacheFailure, CacheUnaryMethod, Span } from '../../ports/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';
+import { CommandCall } from './command-call.js';
 import { MESSAGE_MARGIN_BYTES } from './limits.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationOutcome } from './operation-outcome.js';
@@ -35,6 +39,7 @@ import {
   RESULT_TOO_LARGE,
   resultFlags,
   type OperationFields,
+  type Refusal,
 } from './operation.js';
 import { NO_SHARD } from './outcome-encoder.js';
 import type { OperationGuard } from './operation-guard.js';
@@ -52,6 +57,8 @@ interface SingleRequest {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly fields: OperationFields;
+  /** Only for a generic call, whose key isn't known yet. */
+  readonly command?: CallOperation;
 }
 
 /** Throws `MalformedMessage`. */
@@ -89,6 +96,10 @@ function readRequest(method: SingleMethod, bytes: Uint8Array): SingleRequest {
     }
     case 'Persist':
       return requestOf(OperationKind.persist, UNARY_REQUESTS.Persist.decode(bytes));
+    case 'Call': {
+      const command = UNARY_REQUESTS.Call.decode(bytes);
+      return { ...requestOf(OperationKind.call, { header: command.header, key: EMPTY_BYTES }), command };
+    }
   }
 }
 
@@ -140,6 +151,12 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Ar
       return UNARY_RESPONSES.Increment.encode({ number, version });
     case 'Persist':
       return UNARY_RESPONSES.Persist.encode({ found, applied });
+    case 'Call': {
+      const w = new WireWriter(outcome.valueEnd + 16);
+      w.u8(CallResponseTag.reply);
+      w.delimited(outcome.bytes ?? EMPTY_BYTES);
+      return w.view();
+    }
   }
 }
 
@@ -149,13 +166,14 @@ export class SingleCall implements ResultSink {
   private shard = NO_SHARD;
   private kind: OperationKind = OperationKind.none;
   private flags = 0;
-  private key: Uint8Array | null = null;
+  private key: Uint8Array = EMPTY_BYTES;
   /** That of the call's metadata, unless the request's header has one. */
   traceParent = '';
   private span: Span | null = null;
   private knownId = '';
   private isOver = false;
   private audited: AuditEvent | null = null;
+  private call: CommandCall | null = null;
 
   constructor(
     private readonly deps: CallDeps,
@@ -177,7 +195,8 @@ export class SingleCall implements ResultSink {
   /** Throws `MalformedMessage`, and then has submitted nothing. */
   start(bytes: Uint8Array, callMs: number): void {
     const { deps } = this;
-    const { header, key, value, fields } = readRequest(this.method, bytes);
+    const request = readRequest(this.method, bytes);
+    const { header, key, value, fields, command } = request;
     this.startedMs = deps.clock.monoMs();
     this.kind = fields.kind;
     // For the slow log. A view would keep a large request in memory until it is answered.
@@ -187,7 +206,7 @@ export class SingleCall implements ResultSink {
     this.span =
       deps.tracer?.beginRequest('grpc', this.method, this.traceParent, this.guard.login.client.address) ??
       null;
-    this.span?.setKey(key);
+    if (command === undefined) this.span?.setKey(key);
     const headerRefusal =
       refusalOfCluster(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, false);
     if (headerRefusal !== null) return this.fail(headerRefusal.reason, headerRefusal.message);
@@ -198,24 +217,15 @@ export class SingleCall implements ResultSink {
     }
     const { scratch } = deps;
     scratch.reset();
-    const inSession = header.session !== 0 && fields.kind !== OperationKind.get;
     const refusal =
-      encodeOperation(
-        scratch,
-        fields,
-        key,
-        value,
-        deps.limits.valueBytesMax,
-        inSession ? 'inSession' : 'plain',
-      ) ?? this.guard.admit(this, fields, key, this.startedMs);
+      command === undefined ? this.encodeOperation(request) : this.encodeCommand(header, command);
     if (refusal !== null) return this.fail(refusal.reason, refusal.message);
-    if (inSession) {
+    if (hasSession(scratch.buffer, 0)) {
       const { session, sequence, lowestUnanswered } = header;
       const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];
       putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestUnanswered });
     }
-    this.audited = this.guard.sample(this, fields, key);
-    const slot = slotOfKey(key);
+    const slot = slotOfKey(this.key);
     this.shard = deps.gateway.shardOf(slot);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
     deps.gateway.submit(
@@ -231,23 +241,45 @@ export class SingleCall implements ResultSink {
     );
   }
 
+  private encodeOperation({ header, key, value, fields }: SingleRequest): Refusal | null {
+    const { scratch, limits } = this.deps;
+    const form = header.session !== 0 && fields.kind !== OperationKind.get ? 'inSession' : 'plain';
+    const refusal =
+      encodeOperation(scratch, fields, key, value, limits.valueBytesMax, form) ??
+      this.guard.admit(this, fields, key, this.startedMs);
+    if (refusal === null) this.audited = this.guard.sample(this, fields, key);
+    return refusal;
+  }
+
+  private encodeCommand({ session }: RequestHeader, command: CallOperation): Refusal | null {
+    const call = (this.call = new CommandCall(this.deps, this.guard, this));
+    const flags = session === 0 ? 0 : HeaderFlag.session;
+    const refusal = call.encodeCommand(this.deps.scratch, command, flags, this.startedMs);
+    this.key = call.key;
+    this.span?.setKey(call.key);
+    this.audited = call.audited[0] ?? null;
+    return refusal;
+  }
+
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
     if (this.isOver) return;
-    const { deps } = this;
+    const { deps, call } = this;
     const { outcome } = deps;
-    outcome.read(this.kind, this.flags, bytes, start, end);
-    this.guard.record(this.audited, outcome.failure);
+    if (call === null) outcome.read(this.kind, this.flags, bytes, start, end);
+    else call.readResult(bytes, start, end);
+    this.guard.record(this.audited, outcome.failure ?? call?.error ?? null);
     this.guard.chargeReply(end - start);
     if (outcome.failure !== null) return this.fail(outcome.failure, outcome.message, outcome.suggestedLeader);
     if (outcome.valueEnd - outcome.valueStart + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax) {
-      return this.fail(RESULT_TOO_LARGE.reason, RESULT_TOO_LARGE.message);
+      if (call?.isWrite !== true) return this.fail(RESULT_TOO_LARGE.reason, RESULT_TOO_LARGE.message);
+      call.dropReply();
     }
     this.count(null, outcome.found);
     const response = writeResponse(this.method, outcome);
     deps.metrics.bytesOut.inc(response.length);
     this.end();
     this.reply(null, response);
-    this.span?.endWithReply(null);
+    this.span?.endWithReply(call?.error ?? null);
   }
 
   /** The client cancelled the call. A write that was submitted may still take effect; its result is dropped. */
@@ -271,9 +303,16 @@ export class SingleCall implements ResultSink {
   private count(failure: ErrorReason | null, found: boolean): void {
     const { clock, metrics, slowLog } = this.deps;
     const durationMs = clock.monoMs() - this.startedMs;
-    metrics.answered(this.kind, failure, found, durationMs);
+    const { call } = this;
+    if (call === null) metrics.answered(this.kind, failure, found, durationMs);
+    else metrics.answeredCall(call, failure ?? call.error, durationMs);
     if (slowLog.isSlow(durationMs))
-      slowLog.onSlowOperation(OPERATION_NAMES[this.kind], this.key, durationMs, this.guard.login);
+      slowLog.onSlowOperation(
+        call?.name ?? OPERATION_NAMES[this.kind],
+        this.key,
+        durationMs,
+        this.guard.login,
+      );
   }
 
   private end(): void {

@@ -5,7 +5,7 @@
  * Invariants. A shard has one read under way at most, so its events leave in their order. A probe is returned only with a
  * read that was submitted after the probe came. Nothing is read while the client leaves responses unread.
  */
-import { ACTS, KeyUse } from '../../access/index.js';
+import { KeyUse } from '../../access/index.js';
 import {
   ByteWriter,
   copyBytes,
@@ -24,6 +24,7 @@ import {
   type WatchRequest,
 } from '../../codec/cache/index.js';
 import {
+  commandNamed,
   CHANGES_FILTERS_MAX,
   ChangesStatus,
   decodeChanges,
@@ -206,8 +207,10 @@ export class WatchCall implements MessageStreamHandler, ResultSink {
 
   private refusalOf({ prefixes, keys, allDatabases }: ChangesFilter): Refusal | null {
     this.guard.beginChecks();
-    let refusal = this.guard.ended ?? (allDatabases === true ? this.guard.checkAct(this, ACTS.select) : null);
-    for (const prefix of prefixes) refusal ??= this.guard.checkPrefix(this, ACTS.get, KeyUse.read, prefix);
+    let refusal =
+      this.guard.ended ?? (allDatabases === true ? this.guard.checkAct(this, commandNamed('select')) : null);
+    for (const prefix of prefixes)
+      refusal ??= this.guard.checkPrefix(this, commandNamed('get'), KeyUse.read, prefix);
     for (const key of keys) refusal ??= this.guard.check(this, readOf(key), key);
     return refusal;
   }

@@ -138,10 +138,15 @@ export function runOperations(caller: Caller, writer: PipelineRequestWriter): Pr
     if (valueEnd - valueStart > bytesLeft)
       return {
         ...result,
-        error: new QuorateError(
-          'TOO_LARGE',
-          'the values are larger than limits.outputBytesMax allows: ask for fewer',
-        ),
+        error: applied
+          ? new QuorateError(
+              'OUTCOME_UNKNOWN',
+              'the command was applied, but its reply exceeds limits.outputBytesMax',
+            )
+          : new QuorateError(
+              'TOO_LARGE',
+              'the values are larger than limits.outputBytesMax allows: ask for fewer',
+            ),
       };
     bytesLeft -= valueEnd - valueStart;
     return { ...result, error: null, value: copyBytes(bytes, valueStart, valueEnd) };

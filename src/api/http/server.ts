@@ -17,6 +17,7 @@ import { invalidArgument, readJson, readLargeJson, readQuery } from './request-v
 import { failureResponse, jsonResponse } from './responses.js';
 import { object, type Route } from './route.js';
 import { adminRoutes } from './routes/admin-routes.js';
+import { CALL_ROUTE } from './routes/call-route.js';
 import { clusterRoutes } from './routes/cluster-routes.js';
 import { dataRoutes } from './routes/data-routes.js';
 import { EXPLAIN_ROUTE } from './routes/explain-route.js';
@@ -46,6 +47,7 @@ export class HttpApi {
       ...KEY_ROUTES,
       SCAN_ROUTE,
       BATCH_ROUTE,
+      CALL_ROUTE,
       WATCH_ROUTE,
       EXPLAIN_ROUTE,
       ...clusterRoutes(deps, admin),
@@ -167,7 +169,7 @@ export class HttpApi {
     // No form can send this type, and a script of another origin has to ask first.
     if (!/^application\/json\s*(;|$)/i.test(request.header('content-type')))
       throw invalidArgument('expected the header Content-Type: application/json');
-    const bytes = await (route === BATCH_ROUTE
+    const bytes = await (route === BATCH_ROUTE || route === CALL_ROUTE
       ? readBody(request, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
       : readBody(request, SMALL_BODY_BYTES_MAX, 'the limit of this route'));
     return bytes.length <= SMALL_BODY_BYTES_MAX

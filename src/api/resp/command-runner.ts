@@ -28,18 +28,14 @@ import {
   type Arguments,
   type Join,
 } from '../../kv/index.js';
+import { notServedYetText, unknownCommandText } from '../command-checks.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { ClientAccess } from './access/client-access.js';
 import { CommandSpec, DirectReplies, ShardAccess, type NodeCommand } from './dispatch/command-context.js';
 import { CommandObserver } from './statistics/command-observer.js';
 import { RequestSpans } from './statistics/request-spans.js';
 import { ClientState } from './dispatch/client-state.js';
-import {
-  notServedYetText,
-  refusalOf,
-  scriptRefusalOf,
-  unknownCommandText,
-} from './dispatch/command-check.js';
+import { refusalOf, scriptRefusalOf } from './dispatch/command-check.js';
 import type { ListenerRouting } from './dispatch/listener-routing.js';
 import { dispatch, encodePart } from './dispatch/shard-submission.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';

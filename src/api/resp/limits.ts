@@ -13,10 +13,6 @@ export const REDIS_BULK_BYTES_MAX = 512 * 1024 * 1024;
 export const REDIS_ARGUMENTS_MAX = 2 ** 31 - 1;
 /** Commands between MULTI and EXEC. */
 export const QUEUED_COMMANDS_MAX = 100_000;
-/** Every argument may have this length, so that names and keys pass however small `limits.valueBytesMax` is. */
-export const BULK_BYTES_FLOOR = 64 * 1024;
-/** The payload of DUMP may be longer than its value by this: type, length, version and checksum. */
-export const DUMP_OVERHEAD_BYTES = 16;
 
 /** The name of a connection, or of its library. */
 export const NAME_BYTES_MAX = 1024;

@@ -19,7 +19,6 @@ import {
   type MessageBus,
 } from '../../gateway/index.js';
 import { StreamTurns } from '../stream-turns.js';
-import { AclLog } from './access/acl-log.js';
 import { clientTypeOf } from './commands/client-list.js';
 import { COMMAND_TABLE } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection.js';
@@ -125,7 +124,6 @@ export function createRespServer(deps: RespServerDeps): RespServer {
 
 class Server implements RespServer, ConnectionDeps {
   readonly access: AccessControl;
-  readonly aclLog = new AclLog();
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;

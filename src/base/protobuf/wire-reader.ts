@@ -115,6 +115,11 @@ export class WireReader {
     return Number.isSafeInteger(value) ? value : (BigInt(high) << 32n) | BigInt(low);
   }
 
+  double(): number {
+    this.skipBytes(8);
+    return new DataView(this.bytes.buffer, this.bytes.byteOffset).getFloat64(this.position - 8, true);
+  }
+
   /** Reads the length of the bytes that follow, and checks that they are there. */
   byteCount(): number {
     const count = this.uint32();

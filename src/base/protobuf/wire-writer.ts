@@ -9,7 +9,7 @@
 import { assert } from '../assert.js';
 import { ByteWriter } from '../bytes.js';
 
-/** Encodings of a field's value. Groups are refused, and fixed widths are only skipped. */
+/** Encodings of a field's value. Groups are refused. */
 export const WireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
 
 const CAPACITY_BYTES = 4096;
@@ -190,6 +190,12 @@ export class WireWriter extends ByteWriter {
   sint64(value: number | bigint): void {
     this.reserve(VARINT_BYTES_MAX);
     this.length = putSint64(this.buffer, this.length, value);
+  }
+
+  double(value: number): void {
+    this.reserve(8);
+    new DataView(this.buffer.buffer, this.buffer.byteOffset).setFloat64(this.length, value, true);
+    this.length += 8;
   }
 
   /** Length and bytes. */

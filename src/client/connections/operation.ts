@@ -41,7 +41,7 @@ export interface ClientOperation {
   readonly key: Uint8Array;
   /** The keys of a transaction other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
   readonly otherKeys?: readonly Uint8Array[];
-  /** The value to write. A transaction or a scan has its encoded message here. */
+  /** The value to write. A transaction, a scan or a generic call has its encoded message here. */
   readonly value: Uint8Array;
   readonly expiryKind: CacheExpiryKind;
   readonly expiryMs: number;
@@ -121,6 +121,7 @@ export function writeOperation(w: PipelineRequestWriter, id: number, operation: 
     case OperationKind.transaction:
     case OperationKind.scan:
     case OperationKind.clear:
+    case OperationKind.call:
       w.ofShard(id, key, kind, value);
       return;
     case OperationKind.none:

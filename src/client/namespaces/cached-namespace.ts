@@ -7,6 +7,7 @@ import type { ClientDeps } from '../client-deps.js';
 import type { ClientEventMap } from '../client-events.js';
 import { callOptionsOf, type CallOptions } from '../client-options.js';
 import { clientIsClosed } from '../connections/operation.js';
+import { decodeString, KEY_BYTES_MAX } from '../keys-and-values.js';
 import { deleteAllButLocks } from '../keys/all-shards.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
 import { EntryStore, ttlOf } from './entry-store.js';
@@ -139,6 +140,14 @@ class CachedNamespace<T> implements Namespace<T> {
     this.loading.onWrite(key);
   }
 
+  /** A generic call may change this key, or has done so (`isDone`). It is a whole key, of any namespace. */
+  onCommand(fullKey: string, isDone: boolean): void {
+    const { prefix, near } = this.store;
+    if (!fullKey.startsWith(prefix)) return;
+    near?.drop(fullKey.slice(prefix.length));
+    if (!isDone) this.onWrite(fullKey.slice(prefix.length));
+  }
+
   onClusterReplaced(): void {
     this.store.near?.reset();
   }
@@ -233,6 +242,15 @@ export class Namespaces {
     return invalidateTag(this.deps, tag, options, (marker) => {
       for (const namespace of this.byName.values()) namespace.onInvalidated(marker);
     });
+  }
+
+  /** Only the server knows which arguments of a generic call are keys, so each one counts as a key that is written. */
+  onCommand(args: readonly Uint8Array[], isDone: boolean): void {
+    for (const argument of args) {
+      if (argument.length > KEY_BYTES_MAX) continue;
+      const key = decodeString(argument, 0, argument.length);
+      for (const namespace of this.byName.values()) namespace.onCommand(key, isDone);
+    }
   }
 
   /** This process has cleared the cluster, and need not wait for the watch to say so. */

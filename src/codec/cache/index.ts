@@ -9,3 +9,4 @@ export * from './generated/cache.js';
 export * from './messages.js';
 export * from './pipeline-requests.js';
 export * from './pipeline-responses.js';
+export * from './reply.js';

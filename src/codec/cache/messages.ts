@@ -19,6 +19,7 @@ export const UNARY_REQUESTS = {
   Increment: CACHE.increment.request,
   Touch: CACHE.touch.request,
   Persist: CACHE.persist.request,
+  Call: CACHE.call.request,
   BatchGet: CACHE.batchGet.request,
   GetShardMap: CACHE.getShardMap.request,
   OpenSession: CACHE.openSession.request,
@@ -54,9 +55,9 @@ export function isReadKind(kind: OperationKind): boolean {
   return kind === OperationKind.get || kind === OperationKind.scan;
 }
 
-/** Whether the operation concerns more than one key of its shard. The pipeline treats its message as an opaque value. */
+/** Whether the operation may concern more than one key of its shard. The pipeline treats its message as an opaque value. */
 export function isShardKind(kind: number): boolean {
-  return kind >= OperationKind.transaction && kind <= OperationKind.clear;
+  return kind >= OperationKind.transaction && kind <= OperationKind.call;
 }
 
 /** `1`, the cluster's id, and for each shard four numbers in base 36: shard, index, term and version. */

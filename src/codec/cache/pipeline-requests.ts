@@ -158,7 +158,7 @@ export class PipelineRequestWriter {
     this.close(this.open(id, key, OperationKind.persist, 0));
   }
 
-  /** A transaction, a scan or a clear in the shard of `key`. `body` is the encoded message of that kind. */
+  /** A transaction, a scan, a clear or a call in the shard of `key`. `body` is the encoded message of that kind. */
   ofShard(id: number, key: Uint8Array, kind: OperationKind, body: Uint8Array): void {
     const at = this.open(id, key, kind, body.length);
     this.w.buffer.set(body, at);
@@ -178,10 +178,11 @@ export class PipelineRequestWriter {
    */
   private open(id: number, key: Uint8Array, kind: OperationKind, kindBytes: number): number {
     const w = this.w;
+    const kindTag = kind * 8 + WireType.bytes;
     const bytes =
       integerFieldBytes(id) +
       bytesFieldBytes(key.length) +
-      1 +
+      varintBytes(kindTag) +
       varintBytes(kindBytes) +
       kindBytes +
       integerFieldBytes(this.sequence) +
@@ -194,8 +195,7 @@ export class PipelineRequestWriter {
     this.operationEnd = at + bytes;
     at = putUint32Field(target, at, OperationTag.id, id);
     at = putBytesField(target, at, OperationTag.key, key, 0, key.length);
-    target[at++] = kind * 8 + WireType.bytes;
-    return putVarint(target, at, kindBytes);
+    return putVarint(target, putVarint(target, at, kindTag), kindBytes);
   }
 
   private close(kindEnd: number): void {
@@ -229,7 +229,7 @@ export class PipelineRequestReader implements ExpirySlots {
   kind: OperationKind = OperationKind.none;
   keyStart = 0;
   keyEnd = 0;
-  /** The value; of a transaction, a scan or a clear, the message of its kind. */
+  /** The value; of a transaction, a scan, a clear or a call, the message of its kind. */
   valueStart = 0;
   valueEnd = 0;
   withMeta = false;
@@ -361,6 +361,7 @@ export class PipelineRequestReader implements ExpirySlots {
       case OperationKind.transaction:
       case OperationKind.scan:
       case OperationKind.clear:
+      case OperationKind.call:
         return false;
     }
   }

@@ -100,7 +100,7 @@ export class PipelineResponseWriter {
     this.results++;
   }
 
-  /** The result of a transaction or a scan. `body` is its encoded `TransactionResult` or `ScanPage`. */
+  /** The result of a transaction, a scan or a call. `body` is its encoded `TransactionResult`, `ScanPage` or `Reply`. */
   resultOfShard(id: number, kind: OperationKind, applied: boolean, body: Uint8Array): void {
     const w = this.w;
     const bytes = integerFieldBytes(id) + flagFieldBytes(applied) + bytesFieldBytes(body.length);
@@ -110,7 +110,8 @@ export class PipelineResponseWriter {
     let at = putVarint(target, w.length + 1, bytes);
     at = putUint32Field(target, at, OperationResultTag.id, id);
     at = putFlagField(target, at, OperationResultTag.applied, applied);
-    const tag = kind === OperationKind.scan ? OperationResultTag.page : OperationResultTag.transaction;
+    const { page, reply, transaction } = OperationResultTag;
+    const tag = kind === OperationKind.scan ? page : kind === OperationKind.call ? reply : transaction;
     w.length = putBytesField(target, at, tag, body, 0, body.length);
     this.results++;
   }
@@ -197,7 +198,7 @@ export class PipelineResponseReader {
   readonly error: ErrorMessage = ERROR_MESSAGE.create();
   found = false;
   applied = false;
-  /** The value; of a transaction or a scan, its `TransactionResult` or `ScanPage`. */
+  /** The value; of a transaction, a scan or a call, its `TransactionResult`, `ScanPage` or `Reply`. */
   valueStart = 0;
   valueEnd = 0;
   version = 0;
@@ -301,6 +302,7 @@ export class PipelineResponseReader {
         return;
       case OperationResultTag.value:
       case OperationResultTag.transaction:
+      case OperationResultTag.reply:
       case OperationResultTag.page: {
         const count = r.byteCount();
         this.valueStart = r.position;

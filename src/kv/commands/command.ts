@@ -293,9 +293,14 @@ export class Command implements Act {
     return this.categories.includes('pubsub') ? 'channel' : 'key';
   }
 
+  /** The `KeyUse` that an ACL pattern must allow for the keys of `spec`. */
+  usesOf(spec: KeySpec, args: Arguments): number {
+    return this.keyFlags === undefined ? spec.uses : usesOf(this.keyFlags(args));
+  }
+
   private checkKeys(grant: Grant, args: Arguments, budget: MatchBudget): number {
     for (const spec of this.keys) {
-      const uses = this.keyFlags === undefined ? spec.uses : usesOf(this.keyFlags(args));
+      const uses = this.usesOf(spec, args);
       for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
         if (!grant.allowsKey(uses, args.bytes, args.start(at), args.end(at), budget)) return at;
       }

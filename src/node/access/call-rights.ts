@@ -1,6 +1,7 @@
 /** Which right each control call needs at the port for clients, and how the audit trail names it. A missing row does not compile. */
 import { ACTS, auditedRule, KeyUse, type Act, type Permissions } from '../../access/index.js';
 import { EMPTY_BYTES } from '../../base/index.js';
+import { commandNamed } from '../../kv/index.js';
 import type { BigKey, ControlMethod, ControlMethods, HotKey } from '../../ports/index.js';
 
 export interface CallRight {
@@ -147,13 +148,13 @@ function withoutKey<Row extends HotKey | BigKey>(row: Row, user: Permissions): R
   const { key, keyBytes } = row;
   const isWhole = key.length === keyBytes;
   const mayRead = isWhole
-    ? user.allowsOnKey(ACTS.get, KeyUse.read, key, 0, key.length)
+    ? user.allowsOnKey(commandNamed('get'), KeyUse.read, key, 0, key.length)
     : mayReadAll(key, user);
   return mayRead ? row : { ...row, key: EMPTY_BYTES, keyBytes: 0, isHidden: true };
 }
 
 function mayReadAll(prefix: Uint8Array, user: Permissions): boolean {
   return user
-    .grantsFor(ACTS.get)
+    .grantsFor(commandNamed('get'))
     .some((grant) => grant.allowsKeysLike(KeyUse.read, prefix, 0, prefix.length));
 }

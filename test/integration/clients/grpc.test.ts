@@ -163,6 +163,18 @@ describe('gRPC on a cluster of three', () => {
     expect(read.at(-1)?.['found']).toBe(false);
   });
 
+  it('runs any command through any node', async () => {
+    const call = (command: string, ...args: string[]): Fields => ({ command, args: args.map(key) });
+    expect(await ok('Call', call('SETRANGE', '{c}a', '1', 'x'))).toEqual({ reply: { integer: 2 } });
+    expect(await ok('Call', call('mget', '{c}a', '{c}b'), clients[1])).toEqual({
+      reply: { array: { items: [{ value: key('\0x') }, { nil: true }] } },
+    });
+    expect(await ok('Call', call('INCR', '{c}a'), clients[2])).toEqual({
+      reply: { error: 'ERR value is not an integer or out of range' },
+    });
+    expect(await client().call('Call', call('PING'))).toMatchObject({ code: 'INVALID_ARGUMENT' });
+  });
+
   it('tells the shard map, and its watchers of a new leader', async () => {
     const map = await ok('GetShardMap', {});
     expect((map['nodes'] as Fields[]).map((one) => one['grpc']).sort()).toEqual(

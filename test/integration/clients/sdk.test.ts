@@ -53,6 +53,13 @@ describe('every method', () => {
     expect(await cache.get('large')).toEqual(large);
   });
 
+  it('calls any command', async () => {
+    expect(await cache.call('SETRANGE', '{any}a', 1, 'x')).toBe(2);
+    expect(await cache.call('BITOP', 'NOT', '{any}b', '{any}a')).toBe(2);
+    expect(await cache.call('GET', '{any}b', { as: 'bytes' })).toEqual(Uint8Array.of(255, 135));
+    await expect(cache.call('INCR', '{any}a')).rejects.toThrow('ERR value is not an integer');
+  });
+
   it('sets by condition and by version', async () => {
     const first = await cache.setIfAbsent('c', '1');
     expect(first.applied).toBe(true);

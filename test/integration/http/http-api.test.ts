@@ -68,6 +68,28 @@ function statusWith(
 
 const failure = (status: number, code: string): object => ({ status, body: { error: { code } } });
 
+describe('the generic call', () => {
+  it('runs any command, with exact integers and binary data', async () => {
+    const call = (command: string, fields: object) => other.call('call', { body: { command, ...fields } });
+    const base64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
+    const large = '9223372036854775807';
+    expect((await call('INCRBY', { args: ['{c}n', large] })).body).toEqual({ type: 'integer', value: large });
+    expect((await call('SET', { argsBase64: ['{c}b', '\xff'].map(base64) })).body).toEqual({
+      type: 'status',
+      value: 'OK',
+    });
+    expect((await call('MGET', { args: ['{c}n', '{c}b', '{c}none'] })).body).toEqual({
+      type: 'array',
+      items: [{ type: 'string', value: large }, { type: 'string', valueBase64: '/w==' }, { type: 'nil' }],
+    });
+    expect(await call('INCR', { args: ['{c}n'] })).toMatchObject(failure(400, 'INVALID_ARGUMENT'));
+    expect(await call('GET', { args: ['a'], argsBase64: [] })).toMatchObject(
+      failure(400, 'INVALID_ARGUMENT'),
+    );
+    expect((await call('DEL', { args: ['{c}n', '{c}b'] })).body).toEqual({ type: 'integer', value: '2' });
+  });
+});
+
 describe('keys', () => {
   it('G5 are written and deleted on the condition of their ETag', async () => {
     const key = 'a/b c?ü';

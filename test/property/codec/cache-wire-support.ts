@@ -167,7 +167,7 @@ const NO_FIELDS = {
 };
 
 /** The kinds of one key. The others are tables (cache-wire.test.ts). */
-type KindName = Exclude<keyof typeof OperationKind, 'transaction' | 'scan' | 'clear'>;
+type KindName = Exclude<keyof typeof OperationKind, 'transaction' | 'scan' | 'clear' | 'call'>;
 
 const KIND_FIELDS: Readonly<Record<KindName, readonly (keyof typeof NO_FIELDS)[]>> = {
   none: [],

@@ -1,11 +1,11 @@
 /** Logins, whatever the listener: tokens, certificates, who needs no password, and what guessing costs. */
 import { expect, it } from 'vitest';
 
-import { ACTS, changeTable, credentialsOf, NO_USERS, type UserChange } from '../../../src/access/index.js';
+import { changeTable, credentialsOf, NO_USERS, type UserChange } from '../../../src/access/index.js';
 import { authorizationOf } from '../../../src/adapters/index.js';
 import type { CacheServer, OperationGuard } from '../../../src/api/index.js';
 import { encodeUtf8, MetricsRegistry } from '../../../src/base/index.js';
-import { isRedisName } from '../../../src/kv/index.js';
+import { commandNamed, isRedisName } from '../../../src/kv/index.js';
 import { CallLogins, LOGINS_MAX } from '../../../src/node/access/call-logins.js';
 import type { CallHandlers } from '../../../src/ports/index.js';
 import {
@@ -237,9 +237,11 @@ it('scans and watches are audited if their prefix overlaps that of a rule, and s
   const { guard, control } = proxy.call('eve');
   const request = { correlationId: '' };
   const prefixes = ['', 'pay', 'payment:', 'payment:1', 'paid', 'payments'];
-  const audited = prefixes.filter((prefix) => guard.samplePrefix(request, ACTS.scan, encodeUtf8(prefix)));
+  const audited = prefixes.filter((prefix) =>
+    guard.samplePrefix(request, commandNamed('scan'), encodeUtf8(prefix)),
+  );
   expect(audited).toEqual(['', 'pay', 'payment:', 'payment:1']);
-  expect(guard.sampleKey(request, ACTS.get, encodeUtf8('pay'))).toBeNull();
+  expect(guard.sampleKey(request, commandNamed('get'), encodeUtf8('pay'))).toBeNull();
   control('backupCut', { clusterId: 'c', shard: 1 }, () => undefined);
   control('backupRead', { cut: 1, offset: 0, release: false }, () => undefined);
   expect(proxy.auditFiles.lines.data.map(({ act }) => act)).toEqual(['backupCut', 'backupRead']);

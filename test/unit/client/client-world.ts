@@ -305,6 +305,7 @@ export class FakeCluster {
       case OperationKind.persist:
       case OperationKind.scan:
       case OperationKind.clear:
+      case OperationKind.call:
       case OperationKind.none:
         result(present !== undefined, present !== undefined, null, present?.version ?? 0);
     }

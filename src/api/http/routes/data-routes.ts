@@ -4,7 +4,7 @@
  */
 import { ACTS } from '../../../access/index.js';
 import { must } from '../../../base/index.js';
-import { DATABASE_COUNT } from '../../../kv/index.js';
+import { commandNamed, DATABASE_COUNT } from '../../../kv/index.js';
 import { BACKUP_STATUS } from '../../../ports/index.js';
 import type { DATA_JOBS } from '../data-jobs.js';
 import { JobRunner, type JobKind } from '../jobs.js';
@@ -187,7 +187,7 @@ export function dataRoutes(): Route[] {
     routeOf(
       {
         name: 'export',
-        rights: [ACTS.scan, ACTS.get],
+        rights: [commandNamed('scan'), commandNamed('get')],
         file: { contentType: FILE_TYPES.lines, name: 'quorate-export.jsonl' },
       },
       {
@@ -206,7 +206,7 @@ export function dataRoutes(): Route[] {
       },
     ),
     routeOf(
-      { name: 'import', rights: [ACTS.set, ACTS.scan, ACTS.status, ACTS.readSettings] },
+      { name: 'import', rights: [commandNamed('set'), commandNamed('scan'), ACTS.status, ACTS.readSettings] },
       {
         method: 'PUT',
         path: `${ADMIN_PATH}import`,
@@ -262,7 +262,7 @@ export function dataRoutes(): Route[] {
       },
     ),
     routeOf(
-      { name: 'deletePrefix', rights: [ACTS.scan, ACTS.delete], movesData: false },
+      { name: 'deletePrefix', rights: [commandNamed('scan'), commandNamed('del')], movesData: false },
       {
         method: 'DELETE',
         path: '/v1/keys',

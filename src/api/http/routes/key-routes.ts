@@ -321,7 +321,7 @@ const FIELDS = {
 } satisfies Record<string, string[]>;
 
 /** The response may be this many times `limits.outputBytesMax`, since JSON makes values longer. */
-const RESPONSE_RATIO_MAX = 2;
+export const RESPONSE_RATIO_MAX = 2;
 const RESPONSE_TOO_LARGE = {
   error: errorOf({ code: 'TOO_LARGE', message: 'the values are too large as JSON: ask for fewer' }),
 };

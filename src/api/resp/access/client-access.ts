@@ -9,42 +9,28 @@ import {
   type AccessControl,
   type Client,
   type Credentials,
+  type Denial,
   type Login,
   type LoginRefusal,
   type Permissions,
   type Principal,
 } from '../../../access/index.js';
 import { MatchBudget, type MonoMs } from '../../../base/index.js';
-import type { Clock } from '../../../ports/index.js';
-import {
-  Command,
-  commandNamed,
-  firstKeyAt,
-  lastKeyAt,
-  textOf,
-  Verdict,
-  type Arguments,
-} from '../../../kv/index.js';
+import { Command, commandNamed, textOf, Verdict, type Arguments } from '../../../kv/index.js';
+import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../../command-checks.js';
 import type { ClientState } from '../dispatch/client-state.js';
 import type { ConnectionLogin } from '../dispatch/command-context.js';
 import type { RespParser } from '../protocol/parser.js';
 import { bytesOfName } from '../pubsub/subscriptions.js';
-import type { AclLog, Denial } from './acl-log.js';
-import { CommandAudit, detailOf, isAdministrative } from './command-audit.js';
+import { CommandAudit, isAdministrative } from './command-audit.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
-const OTHER_KEYS = 'NOPERM this user has no permissions to access all keys that this command may touch';
-/** The error for `Verdict.tooMuchWork`. */
-export const ACL_TOO_MUCH_WORK =
-  "ERR checking this command against the user's ACL patterns takes too much work; send fewer or shorter keys or channels";
 /** No quota refuses these, because the commands behind them would mean something else. */
 const FREE_OF_CHARGE: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
 
 export interface ClientAccessDeps {
   readonly access: AccessControl;
-  readonly aclLog: AclLog;
-  readonly clock: Clock;
 }
 
 export interface AccessOwner {
@@ -118,7 +104,6 @@ export class ClientAccess implements Client, ConnectionLogin {
     const verdict = command.check(permissions, args);
     if (verdict === Verdict.allowed) return '';
     if (verdict === Verdict.tooMuchWork) return ACL_TOO_MUCH_WORK;
-    const reason = command.reasonOf(verdict);
     const details = verdict > 0 ? [detailOf(args, verdict)] : [];
     const { refusals, audit, correlationIds } = this.deps.access;
     refusals.permission.inc();
@@ -127,11 +112,8 @@ export class ClientAccess implements Client, ConnectionLogin {
       { user, client: this, act: command.name, details, correlationId: correlationIds.of() },
       'NOPERM',
     );
-    this.logDenial(reason, verdict > 0 ? textOf(args, verdict) : command.name, user);
-    if (verdict === Verdict.otherKeysDenied) return OTHER_KEYS;
-    return reason === 'command'
-      ? `NOPERM this user has no permissions to run the '${command.name}' command`
-      : `NOPERM this user has no permissions to access one of the ${reason}s used as arguments`;
+    this.logDenial(command.reasonOf(verdict), verdict > 0 ? textOf(args, verdict) : command.name, user);
+    return noPermissionText(command, verdict);
   }
 
   /** To be called once, just before an allowed command runs or is queued. Returns the error if a quota is used up. */
@@ -146,15 +128,10 @@ export class ClientAccess implements Client, ConnectionLogin {
     return problem && `TRYAGAIN ${problem}; nothing was applied`;
   }
 
-  /** Remembers who sent a deleting command that was admitted. Only database 0 counts: `quorate explain` knows no other. */
-  noteDeletion({ name, keys }: Command, args: Arguments, nowMs: MonoMs): void {
-    const { login } = this;
-    if (login === null || (this.owner.client.database !== 0 && name !== 'flushall')) return;
-    const { deletions } = this.deps.access;
-    const key = keys[0];
-    if (key === undefined) return deletions.addAllKeys(login, name, nowMs);
-    for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step)
-      deletions.addKey(login, name, args.bytes, args.start(at), args.end(at), nowMs);
+  /** Remembers who sent a deleting command that was admitted. */
+  noteDeletion(command: Command, args: Arguments, nowMs: MonoMs): void {
+    if (this.login !== null)
+      noteDeletion(this.deps.access, this.login, command, args, this.owner.client.database, nowMs);
   }
 
   /** `isLast`: no other reply is under way. */
@@ -221,6 +198,6 @@ export class ClientAccess implements Client, ConnectionLogin {
     const { id, client } = this.owner;
     const context = client.transaction.isOpen ? 'multi' : 'toplevel';
     const clientInfo = `id=${id} addr=${this.address} name=${client.name.slice(0, 128)} db=${client.database} user=${user}`;
-    this.deps.aclLog.add({ reason, context, object, user, clientInfo, atMs: this.deps.clock.monoMs() });
+    this.deps.access.aclLog.add({ reason, context, object, user, clientInfo });
   }
 }

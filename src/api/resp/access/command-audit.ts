@@ -8,12 +8,10 @@ import {
 } from '../../../access/index.js';
 import { decodeUtf8, type CorrelationIds } from '../../../base/index.js';
 import type { AuditFileName, Span } from '../../../ports/index.js';
-import { Command, commandNamed, firstKeyAt, isWord, lastKeyAt, type Arguments } from '../../../kv/index.js';
+import { Command, commandNamed, isWord, type Arguments } from '../../../kv/index.js';
+import { detailOf, sampledKeysOf } from '../../command-checks.js';
 import { secretsOf } from '../statistics/shown-arguments.js';
 
-/** More than fit into a line, so that the trail says that there are more. */
-const KEYS_MAX = 2049;
-const DETAIL_BYTES_MAX = 256;
 /** A script can reply with any word, also with a value. Other words than these count as ERR. */
 const CODE =
   /^-(OUTCOMEUNKNOWN|TRYAGAIN|CLUSTERDOWN|OOM|MISCONF|NOPERM|NOSCRIPT|EXECABORT|CROSSSLOT|WRONGTYPE) /;
@@ -116,16 +114,9 @@ export class CommandAudit {
   /** Null if the command is not to be recorded. Scripts and scans may touch any key, so they fit every prefix. */
   private sampledKeys(user: string, command: Command, args: Arguments): string[] | null {
     const { keys, categories } = command;
-    let sampled: string[] | null = null;
     const touchesAny = keys.length > 0 ? categories.includes('scripting') : showsAnyKey(command, args);
-    if (touchesAny && !this.trail.samples(user, null)) return null;
-    for (const key of keys) {
-      for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step) {
-        if (!touchesAny && !this.trail.samples(user, args.bytes, args.start(at), args.end(at))) continue;
-        if ((sampled ??= []).push(detailOf(args, at)) === KEYS_MAX) return sampled;
-      }
-    }
-    return sampled ?? (touchesAny ? [] : null);
+    if (!touchesAny) return sampledKeysOf(command, args, this.trail, user);
+    return this.trail.samples(user, null) ? (sampledKeysOf(command, args, null, user) ?? []) : null;
   }
 }
 
@@ -140,10 +131,6 @@ function showsAnyKey({ name, categories }: Command, args: Arguments): boolean {
   return false;
 }
 
-export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MAX): string {
-  return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + bytesMax));
-}
-
 /** The arguments of an administrative command, as many as a line can show. */
 function argumentsOf(act: string, args: Arguments): string[] {
   const isSecret = secretsOf(args);
@@ -154,7 +141,7 @@ function argumentsOf(act: string, args: Arguments): string[] {
     at++
   ) {
     const isRule = act === 'acl|setuser' && at > 2;
-    const text = detailOf(args, at, isRule ? room : DETAIL_BYTES_MAX);
+    const text = detailOf(args, at, isRule ? room : undefined);
     const shown = isRule ? auditedRule(text) : isSecret(at) ? '(redacted)' : text;
     details.push(shown);
     room -= shown.length + 1;

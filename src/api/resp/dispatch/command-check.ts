@@ -5,15 +5,8 @@
  * Clients send several commands at once, and most don't look at the reply to MULTI before they send the next. So
  * commands that were meant for a transaction must not run as if nothing had been asked. A command that is refused here was not sent to any shard.
  */
-import {
-  Command,
-  isRedisCommand,
-  isWord,
-  notServedText,
-  textOf,
-  wrongArityText,
-  type Arguments,
-} from '../../../kv/index.js';
+import { Command, isWord, notServedText, wrongArityText, type Arguments } from '../../../kv/index.js';
+import { unknownSubcommandText } from '../../command-checks.js';
 import type { ClientState } from './client-state.js';
 import { CommandSpec, ShardAccess } from './command-context.js';
 
@@ -23,17 +16,13 @@ const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
 const SCRIPTS_DISABLED =
   'ERR scripts are disabled in this cluster; enable them with: quorate config set scripts.enabled true';
 
-/** Redis quotes this much of an unknown command's arguments. */
-const QUOTED_BYTES_MAX = 128;
-
 /** The error for a command that may not run now; '' for one that may. `command` is the row's, or its subcommand. */
 export function refusalOf(spec: CommandSpec, command: Command, args: Arguments, client: ClientState): string {
   if (client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands) return IS_MONITOR;
   if (!command.fitsArity(args.count)) return wrongArityText(command.name);
   if (client.transaction.isOpen && (spec.flags.includes('no_multi') || isLogin(spec, args)))
     return NOT_IN_TRANSACTION;
-  if (command.subcommands.length > 0 && args.count > 1)
-    return `ERR unknown subcommand '${textOf(args, 1)}'. Try ${spec.name.toUpperCase()} HELP.`;
+  if (command.subcommands.length > 0 && args.count > 1) return unknownSubcommandText(command, args);
   if (command !== spec.command && !spec.subcommands.includes(command)) return notServedText(command.name);
   return client.subscriptions === null ? '' : subscriberRefusalOf(spec, client);
 }
@@ -61,19 +50,4 @@ function subscriberRefusalOf({ name, node }: CommandSpec, client: ClientState): 
 function isLogin({ name }: CommandSpec, args: Arguments): boolean {
   if (name === 'hello') for (let at = 2; at < args.count; at++) if (isWord(args, at, 'auth')) return true;
   return name === 'auth';
-}
-
-/** For a command that the cluster has only once its upgrade is finished. */
-export function notServedYetText(name: string): string {
-  return `ERR '${name}' is served once the upgrade of the cluster is finished (quorate upgrade finish)`;
-}
-
-export function unknownCommandText(args: Arguments): string {
-  const name = textOf(args, 0);
-  if (isRedisCommand(name.toLowerCase())) return notServedText(name.toLowerCase());
-  let quoted = '';
-  for (let i = 1; i < args.count && quoted.length < QUOTED_BYTES_MAX; i++) {
-    quoted += `'${textOf(args, i, QUOTED_BYTES_MAX - quoted.length)}' `;
-  }
-  return `ERR unknown command '${name}', with args beginning with: ${quoted}`;
 }

@@ -24,7 +24,6 @@ import {
 import type { Clock, Entropy } from '../../../ports/index.js';
 import type { ClusterDirectory, CommandGateway } from '../../../gateway/index.js';
 import type { CacheUse } from '../../front-end-metrics.js';
-import type { AclLog } from '../access/acl-log.js';
 import type { KeySplitter } from '../multi-shard/key-splitter.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
 import type { ScriptStore } from '../scripts/script-store.js';
@@ -56,7 +55,6 @@ export interface CommandServer {
   /** By the rows of the registry. */
   readonly commands: readonly CommandSpec[];
   readonly access: AccessControl;
-  readonly aclLog: AclLog;
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;

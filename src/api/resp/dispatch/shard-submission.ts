@@ -2,14 +2,12 @@
  * Runs a command that passed its checks. A data command is sent to the shards that it concerns, as its definition says: the
  * shard of its keys, one part for each shard of its keys, or every shard.
  */
-import { slotOfKey, type ByteWriter } from '../../../base/index.js';
+import type { ByteWriter } from '../../../base/index.js';
 import {
   ArgumentError,
   beginCall,
   Command,
   encodeCall,
-  firstKeyAt,
-  lastKeyAt,
   limitErrorOf,
   Outcome,
   putValue,
@@ -20,12 +18,9 @@ import {
   type Join,
   type KeySpec,
 } from '../../../kv/index.js';
+import { countKeysInShard, SEVERAL_SHARDS, slotAt } from '../../command-checks.js';
 import { KeySplitter } from '../multi-shard/key-splitter.js';
 import { CommandSpec, type CommandContext } from './command-context.js';
-
-const SEVERAL_SHARDS =
-  'CROSSSLOT the keys of this command are in several shards; nothing was applied. Give them a common hash tag, ' +
-  'as in {user1}:a and {user1}:b, or use a cluster with one shard (--shards 1)';
 
 /** `command` is the row's command, or its subcommand that the arguments name. */
 export function dispatch(c: CommandContext, spec: CommandSpec, command: Command): void {
@@ -56,24 +51,16 @@ function sendToShards(c: CommandContext, command: Command): void {
   else sendToAllShards(c, acrossShards);
 }
 
-function slotAt(args: Arguments, keyAt: number): number {
-  return slotOfKey(args.bytes, args.start(keyAt), args.end(keyAt));
-}
-
 /** Replies with an error, and sends nothing, if the keys are in several shards. Without keys it runs in the shard of slot 0. */
 function sendToOneShard(c: CommandContext, command: Command): void {
   const { args } = c;
   const { gateway } = c.server;
   const firstAt = command.firstKeyIn(args);
   const slot = firstAt === 0 ? 0 : slotAt(args, firstAt);
-  const shard = gateway.shardOf(slot);
-  if (shard < 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
-  let keys = 0;
-  for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step, keys++)
-      if (gateway.shardOf(slotAt(args, at)) !== shard) return c.replyError(SEVERAL_SHARDS);
-  }
-  c.submit(slot, keys);
+  if (gateway.shardOf(slot) < 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
+  const keys = countKeysInShard(gateway, slot, command, args);
+  if (keys < 0) c.replyError(SEVERAL_SHARDS);
+  else c.submit(slot, keys);
 }
 
 /** All arguments of such a command are keys, each with the same number of arguments after it. */

@@ -12,9 +12,8 @@
  */
 import { assert, ByteWriter, copyBytes } from '../../../base/index.js';
 import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../../kv/index.js';
+import { argumentBytesMaxOf } from '../../command-checks.js';
 import {
-  BULK_BYTES_FLOOR,
-  DUMP_OVERHEAD_BYTES,
   IDLE_BUFFER_BYTES_MAX,
   LINE_BYTES_MAX,
   REDIS_ARGUMENTS_MAX,
@@ -78,7 +77,7 @@ export class RespParser implements Arguments, WordSink {
   private readonly bulkBytesMax: number;
 
   constructor(private readonly limits: ParserLimits) {
-    this.bulkBytesMax = Math.max(limits.valueBytesMax + DUMP_OVERHEAD_BYTES, BULK_BYTES_FLOOR);
+    this.bulkBytesMax = argumentBytesMaxOf(limits.valueBytesMax);
   }
 
   /** Bytes behind the last command. */

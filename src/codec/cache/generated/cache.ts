@@ -110,8 +110,8 @@ export type ExpiryWhen = (typeof ExpiryWhen)[keyof typeof ExpiryWhen];
 export const CacheSetCondition = { none: 0, ifAbsent: 1, ifPresent: 2 } as const;
 export type CacheSetCondition = (typeof CacheSetCondition)[keyof typeof CacheSetCondition];
 
-export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, sequence: 88, lowestUnanswered: 96, fieldMax: 15 } as const;
-export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15 } as const;
+export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestUnanswered: 96, fieldMax: 16 } as const;
+export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15, call: 16 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
 export const GetOperationTag = { withMeta: 8, ttlOnly: 16, fieldMax: 2 } as const;
@@ -261,7 +261,40 @@ export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageTyp
 
 export const ClearOperationTag = { fieldMax: 0 } as const;
 
-export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, fieldMax: 10 } as const;
+/** A Redis command. See CallRequest. */
+export interface CallOperation {
+  readonly command: string;
+  readonly args: readonly Uint8Array[];
+  readonly database: number;
+}
+export const CALL_OPERATION: pb.MessageType<CallOperation> = /* @__PURE__ */ pb.messageType({
+  create: (): CallOperation => ({ command: '', args: [], database: 0 }),
+  readField(m: pb.Draft<CallOperation>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 2: m.command = r.expect(tag, 2).text(); return;
+      case 3: m.args = pb.append(m.args, r.expect(tag, 2).view()); return;
+      case 4: m.database = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<CallOperation>) {
+    pb.writeString(w, 2, m.command);
+    pb.writeBytesList(w, 3, m.args);
+    pb.writeUint32(w, 4, m.database);
+  },
+});
+
+export const ReplyTag = { nil: 8, status: 18, integer: 24, real: 33, value: 42, array: 50, set: 58, map: 66, error: 74, fieldMax: 9 } as const;
+export const ReplyKind = { none: 0, nil: 1, status: 2, integer: 3, real: 4, value: 5, array: 6, set: 7, map: 8, error: 9 } as const;
+export type ReplyKind = (typeof ReplyKind)[keyof typeof ReplyKind];
+
+export const ReplyListTag = { items: 10, fieldMax: 1 } as const;
+
+export const ReplyMapTag = { entries: 10, fieldMax: 1 } as const;
+
+export const ReplyEntryTag = { key: 10, value: 18, fieldMax: 2 } as const;
+
+export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, fieldMax: 11 } as const;
 
 export const PipelineRequestTag = { header: 10, operations: 18, fieldMax: 2 } as const;
 
@@ -784,6 +817,36 @@ export const PERSIST_RESPONSE: pb.MessageType<PersistResponse> = /* @__PURE__ */
   },
 });
 
+export interface CallRequest {
+  readonly header: RequestHeader;
+  /** The command's name, in any case. A subcommand is the first of `args`. */
+  readonly command: string;
+  /** At most 65,536. Numbers are decimal text, as in Redis. */
+  readonly args: readonly Uint8Array[];
+  /** 0 to 15. Any database but 0 needs the right to run SELECT. */
+  readonly database: number;
+}
+export const CALL_REQUEST: pb.MessageType<CallRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): CallRequest => ({ header: REQUEST_HEADER.create(), command: '', args: [], database: 0 }),
+  readField(m: pb.Draft<CallRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.header = pb.readMessage(r, tag, REQUEST_HEADER, m.header); return;
+      case 2: m.command = r.expect(tag, 2).text(); return;
+      case 3: m.args = pb.append(m.args, r.expect(tag, 2).view()); return;
+      case 4: m.database = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<CallRequest>) {
+    pb.writeMessage(w, 1, REQUEST_HEADER, m.header, false);
+    pb.writeString(w, 2, m.command);
+    pb.writeBytesList(w, 3, m.args);
+    pb.writeUint32(w, 4, m.database);
+  },
+});
+
+export const CallResponseTag = { reply: 10, fieldMax: 1 } as const;
+
 export interface BatchGetRequest {
   readonly header: RequestHeader;
   readonly keys: readonly Uint8Array[];
@@ -1023,6 +1086,8 @@ export const CACHE_SERVICE = {
   touch: { path: '/quorate.v1.Cache/Touch', request: TOUCH_REQUEST, response: TOUCH_RESPONSE },
   /** Takes a key's time to live away. */
   persist: { path: '/quorate.v1.Cache/Persist', request: PERSIST_REQUEST, response: PERSIST_RESPONSE },
+  /** Runs any Redis data command whose keys are in one shard. */
+  call: { path: '/quorate.v1.Cache/Call', request: CALL_REQUEST },
   /** Keys of one shard are read at one moment; keys of several shards are not, nor are any with `with_meta`. */
   batchGet: { path: '/quorate.v1.Cache/BatchGet', request: BATCH_GET_REQUEST },
   /** Operations take effect in their order for each shard; across shards nothing is promised. */

@@ -32,7 +32,7 @@ import {
   writeSimple,
   wrongArityText,
 } from '../../../../kv/index.js';
-import { ACL_TOO_MUCH_WORK } from '../../access/client-access.js';
+import { ACL_TOO_MUCH_WORK } from '../../../command-checks.js';
 import {
   helpSubcommand,
   type CommandContext,
@@ -193,7 +193,8 @@ function runGeneratePassword(c: CommandContext): void {
 }
 
 function runLog(c: CommandContext): void {
-  const { aclLog, clock } = c.server;
+  const { clock } = c.server;
+  const { aclLog } = c.server.access;
   if (c.args.count > 2 && isWord(c.args, 2, 'reset')) {
     aclLog.reset();
     return c.replyOk();

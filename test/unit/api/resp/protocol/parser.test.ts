@@ -3,7 +3,7 @@
  * position.
  */
 import { describe, expect, it } from 'vitest';
-import { DUMP_OVERHEAD_BYTES } from '../../../../../src/api/resp/limits.js';
+import { DUMP_OVERHEAD_BYTES } from '../../../../../src/api/command-checks.js';
 import { Parsed, RespParser, type ParserLimits } from '../../../../../src/api/resp/protocol/parser.js';
 import { loadRecordings } from '../recordings.js';
 import { multibulk } from '../resp-harness.js';

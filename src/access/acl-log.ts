@@ -1,5 +1,6 @@
-/** The latest refusals at this node, as ACL LOG shows them. Equal ones are counted in one entry. */
-import type { MonoMs } from '../../../base/index.js';
+/** The latest denials at this node, for any protocol, as ACL LOG shows them. Equal ones are counted in one entry. */
+import type { MonoMs } from '../base/index.js';
+import type { Clock } from '../ports/index.js';
 
 const ENTRIES_MAX = 128;
 
@@ -9,25 +10,31 @@ export interface Denial {
   /** The command, key or channel, with a character for each byte. */
   readonly object: string;
   readonly user: string;
-  /** The client that was refused last, and when. */
+  /** The client that was denied last. */
   readonly clientInfo: string;
+}
+
+interface Entry extends Denial {
+  readonly count: number;
   readonly atMs: MonoMs;
 }
 
 export class AclLog {
   /** The oldest first. */
-  private readonly entries = new Map<string, Denial & { readonly count: number }>();
+  private readonly entries = new Map<string, Entry>();
+
+  constructor(private readonly clock: Clock) {}
 
   add(denial: Denial): void {
     const key = [denial.reason, denial.context, denial.user, denial.object].join(' ');
     const count = (this.entries.get(key)?.count ?? 0) + 1;
     this.entries.delete(key);
-    this.entries.set(key, { ...denial, count });
+    this.entries.set(key, { ...denial, count, atMs: this.clock.monoMs() });
     const [oldest = ''] = this.entries.keys();
     if (this.entries.size > ENTRIES_MAX) this.entries.delete(oldest);
   }
 
-  newest(count: number): (Denial & { readonly count: number })[] {
+  newest(count: number): Entry[] {
     return [...this.entries.values()].reverse().slice(0, count);
   }
 

@@ -1,0 +1,142 @@
+/**
+ * `cache.call`: any data command, without a table of commands (docs/decisions/0097-generic-call.md).
+ *
+ * Order and sessions are per shard, so a call must wait in the queue of its first key. The client guesses that this is the first
+ * argument. If it is not, the server says which one is, and runs nothing. Every call is treated as a write.
+ */
+import { copyBytes, EMPTY_BYTES, isBytes, QuorateError } from '../../base/index.js';
+import {
+  CALL_OPERATION,
+  decodeReply,
+  errorOfReply,
+  MalformedMessage,
+  OperationKind,
+  type DecodedReply,
+} from '../../codec/cache/index.js';
+import { checkOptions, invalidArgument, readChoice } from '../arguments.js';
+import { Call } from '../calls/call.js';
+import { sharedDeadline } from '../calls/multi-step.js';
+import type { ClientDeps } from '../client-deps.js';
+import type { CallOptions } from '../client-options.js';
+import { decodeString, encodeValue, isPlainObject, KEY_BYTES_MAX } from '../keys-and-values.js';
+import { CALL_OPTIONS } from './key-operations.js';
+
+/** A string is sent as UTF-8, and a number as decimal text. */
+export type CommandArgument = string | Uint8Array | number | bigint;
+
+export interface CommandOptions extends CallOptions {
+  /** The form of the strings in the reply. Default: `'string'`, which decodes them as UTF-8. */
+  readonly as?: 'string' | 'bytes';
+}
+
+/**
+ * A command's reply, with the types of RESP3. A status such as `'OK'` is always a string. An integer is a bigint only if a number
+ * would not be exact. A `QuorateError` is an error inside a collection.
+ */
+export type Reply<Text = string> =
+  | null
+  | string
+  | Text
+  | number
+  | bigint
+  | QuorateError
+  | Reply<Text>[]
+  | Set<Reply<Text>>
+  | Map<Reply<Text>, Reply<Text>>;
+
+const OPTIONS = [...CALL_OPTIONS, 'as'];
+
+export class CommandCalls {
+  /** For the commands whose first key was not their first argument: where it was last time, counted from 1. */
+  private readonly keyPositions = new Map<string, number>();
+
+  /** `onWrite` gets the arguments before and after each call, since any of them may be a key that it changes. */
+  constructor(
+    private readonly deps: ClientDeps,
+    private readonly onWrite: (args: readonly Uint8Array[], isDone: boolean) => void,
+  ) {}
+
+  /** The last of `given` may be the options. */
+  async call(command: string, given: readonly unknown[]): Promise<Reply<string | Uint8Array>> {
+    if (typeof command !== 'string') throw invalidArgument('command', command, "a name such as 'SETRANGE'");
+    const last = given.at(-1);
+    const options: CommandOptions | undefined = isPlainObject(last) ? last : undefined;
+    checkOptions(options, OPTIONS);
+    const asBytes = readChoice('as', options?.as, ['string', 'bytes']) === 'bytes';
+    const args = (options === undefined ? given : given.slice(0, -1)).map(encodeArgument);
+    const body = CALL_OPERATION.encode({ command, args });
+    const whole = sharedDeadline(this.deps, options);
+    const send = (keyAt: number): Promise<DecodedReply | number> =>
+      this.deps.runner.run('call', whole, () => commandCall(args[keyAt - 1] ?? EMPTY_BYTES, body));
+
+    const name = command.toLowerCase();
+    this.onWrite(args, false);
+    try {
+      let answer = await send(this.keyPositions.get(name) ?? 1);
+      if (typeof answer === 'number') {
+        if (answer > 0) this.keyPositions.set(name, answer);
+        answer = await send(answer);
+      }
+      if (typeof answer === 'number')
+        throw new QuorateError(
+          'UNAVAILABLE',
+          `the nodes disagree about the keys of ${command}; it was not run`,
+        );
+      if (answer.type === 'error') throw errorOfReply(answer.text);
+      return valueOf(answer, asBytes);
+    } finally {
+      this.onWrite(args, true);
+    }
+  }
+}
+
+/** Its result is the reply, or the position of the first key if that is not `key`. */
+function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedReply | number> {
+  const routedBy = key.length > KEY_BYTES_MAX ? EMPTY_BYTES : key;
+  const call = new Call(OperationKind.call, routedBy, ({ bytes, valueStart, valueEnd, number }) => {
+    try {
+      return valueStart === valueEnd ? Number(number) : decodeReply(copyBytes(bytes, valueStart, valueEnd));
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      throw new QuorateError(
+        'OUTCOME_UNKNOWN',
+        `the command ran, but its reply is unreadable: ${error.message}`,
+      );
+    }
+  });
+  call.value = body;
+  return call;
+}
+
+function encodeArgument(given: unknown, index: number): Uint8Array {
+  if (typeof given === 'string' || isBytes(given)) return encodeValue(given);
+  if (typeof given === 'bigint' || (typeof given === 'number' && !Number.isNaN(given)))
+    return encodeValue(String(given).replace('Infinity', 'inf'));
+  throw invalidArgument(`args[${index}]`, given, 'a string, a Uint8Array, a number or a bigint');
+}
+
+function valueOf(reply: DecodedReply, asBytes: boolean): Reply<string | Uint8Array> {
+  switch (reply.type) {
+    case 'nil':
+      return null;
+    case 'status':
+      return reply.text;
+    case 'error':
+      return errorOfReply(reply.text);
+    case 'integer':
+    case 'double':
+      return reply.number;
+    case 'string':
+      return (asBytes ? copyBytes : decodeString)(reply.bytes, 0, reply.bytes.length);
+    case 'array':
+      return reply.items.map((item) => valueOf(item, asBytes));
+    case 'set':
+      return new Set(reply.items.map((item) => valueOf(item, asBytes)));
+    case 'map': {
+      const items = reply.items.map((item) => valueOf(item, asBytes));
+      return new Map(
+        items.flatMap((item, at) => (at % 2 === 0 ? [[item, items[at + 1] ?? null] as const] : [])),
+      );
+    }
+  }
+}

@@ -1,0 +1,86 @@
+/** `cache.call`, on real nodes in simulated time. */
+import { expect, test } from 'vitest';
+import { playing } from '../worlds/cache-world.js';
+
+test(
+  'converts arguments and replies, and rejects with the errors of Redis',
+  playing(async (cache) => {
+    expect(await cache.call('SET', 'n', 2n ** 63n - 2n)).toBe('OK');
+    expect(await cache.call('incr', 'n')).toBe(2n ** 63n - 1n);
+    expect(await cache.call('SETRANGE', '{t}a', 1, Uint8Array.of(255), { deadline: '1s' })).toBe(2);
+    expect(await cache.call('MGET', '{t}a', '{t}b', { as: 'bytes' })).toEqual([Uint8Array.of(0, 255), null]);
+    expect(await cache.call('OBJECT', 'ENCODING', 'n')).toBe('int');
+    const refused = [
+      [cache.call('INCR', 'n'), /^ERR increment or decrement would overflow/],
+      [cache.call('NOPE'), /^ERR unknown command/],
+      [cache.call('DEL', 'a', 'b', 'c', 'd'), /^CROSSSLOT/],
+      [cache.call('SET', 'k', NaN), /^args\[1\]/],
+      [cache.call('SET', 'k', { json: true } as never), /^options/],
+    ] as const;
+    const errors = await Promise.all(refused.map(([call]) => call.catch((error: unknown) => error)));
+    expect(errors).toMatchObject(
+      refused.map(([, message]) => ({
+        code: 'INVALID_ARGUMENT',
+        message: expect.stringMatching(message) as string,
+      })),
+    );
+  }),
+);
+
+test(
+  'keeps its place among the calls on its first key, once the client knows which argument that is',
+  playing(async (cache) => {
+    await cache.call('BITOP', 'OR', '{t}a', '{t}b');
+    const [, , value] = await Promise.all([
+      cache.set('{t}b', 'x'),
+      cache.call('BITOP', 'OR', '{t}a', '{t}b'),
+      cache.get('{t}a', { as: 'string' }),
+    ]);
+    expect(value).toBe('x');
+  }),
+);
+
+test(
+  'applies each write once while leaders die and answers get lost',
+  playing(async (cache, world) => {
+    const tags = ['{a}', '{b}', '{c}', '{d}'];
+    const counts = tags.map(() => 0);
+    const options = { deadline: 60_000 };
+    let isOver = false;
+    // The first argument of BITOP is no key. Applying either write twice would show in the next reply.
+    const writers = tags.map(async (tag, i) => {
+      await cache.set(`${tag}bits`, Uint8Array.of(0));
+      for (let count = 1; !isOver; counts[i] = count++) {
+        expect(await cache.call('APPEND', `${tag}log`, 'x', options)).toBe(count);
+        await cache.call('BITOP', 'NOT', `${tag}bits`, `${tag}bits`, options);
+        expect(await cache.call('GETBIT', `${tag}bits`, 0, options)).toBe(count % 2);
+      }
+    });
+    const done = Promise.all(writers);
+    for (const tag of [...tags, ...tags]) {
+      await world.sleep(100 + world.prng.below(20));
+      const leader = world.leaderOf(world.shardOfKey(`${tag}log`));
+      world.cluster.crash(leader, 'kill');
+      await Promise.race([done, world.sleep(3000)]);
+      world.cluster.start(leader);
+      await world.sleep(1000);
+    }
+    isOver = true;
+    await done;
+    expect(Math.min(...counts)).toBeGreaterThan(10);
+  }),
+);
+
+test(
+  'leaves no stale copy in a near cache, whichever argument the key is',
+  playing(async (cache, world) => {
+    const rows = cache.namespace('rows', { near: true, maxStale: '1h' });
+    await rows.set('{t}1', 'old');
+    await rows.set('{t}2', 'new');
+    await world.sleep(100);
+    await rows.get('{t}1');
+    expect(await rows.getEntry('{t}1')).toMatchObject({ source: 'near' });
+    await cache.call('COPY', 'rows:{t}2', 'rows:{t}1', 'REPLACE');
+    expect(await rows.get('{t}1')).toBe('new');
+  }),
+);
