@@ -41,7 +41,7 @@ const STAGE_OF_FILE: readonly (readonly [RegExp, Stage])[] = [
     /\/src\/api\/(resp\/(reply-|pending-|metrics|statistics|protocol\/re)|command-answers|stream-|grpc\/outcome)/,
     'reply',
   ],
-  [/@grpc|\/src\/(api\/(resp|grpc)|adapters\/(grpc|http2)|codec\/cache)\//, 'parse'],
+  [/@grpc|\/src\/(api\/(resp|grpc)|adapters\/grpc|codec\/cache)\//, 'parse'],
   [/\/src\/(api|topology|codec\/peer\/forward)/, 'route'],
   [/\/src\/group\/(writes|reads\/read-(queue|index))/, 'batch'],
   [/\/src\/(group\/(entry-applier|reads)|kv\/(?!encoding))/, 'apply'],

@@ -164,15 +164,6 @@ export const TARGETS: readonly Target[] = [
     then: { text: '200,000/s', limit: 200_000 },
   },
   {
-    what: 'writes, 64 clients, single gRPC calls',
-    rows: ['grpc.writes.64x1', 'etcd.writes.64x1'],
-    better: 'higher',
-    figure: ratio('grpc.writes.64x1', 'etcd.writes.64x1'),
-    unit: 'x etcd',
-    first: { text: '1 x etcd', limit: 1 },
-    then: { text: '2 x etcd', limit: 2 },
-  },
-  {
     what: 'one node, one replica, fsync, 50 x 16 writes',
     rows: ['single.writes.50x16', 'redis.writes.50x16'],
     better: 'higher',

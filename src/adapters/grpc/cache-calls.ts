@@ -12,12 +12,11 @@ import type {
   CacheFailure,
   CacheHandler,
   CacheUnaryMethod,
-  CallHandlers,
   MessageStream,
   MessageStreamHandler,
 } from '../../ports/index.js';
 import { toBuffer } from '../tcp/buffers.js';
-import { readRequest, refuseEmptyRequest, type Method, type ServerCall } from './server-call.js';
+import { readRequest, refuseEmptyRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
 
 /** Trailer with the encoded `Error`; gRPC demands `-bin` at the end of names whose values are bytes. */
 const ERROR_KEY = 'quorate-error-bin';
@@ -52,9 +51,6 @@ const SERVICE = '/quorate.v1.Cache/';
 const STREAM_METHODS = ['Pipeline', 'Watch', 'WatchShardMap'] as const;
 type StreamMethod = (typeof STREAM_METHODS)[number];
 
-/** Finds the handlers for a call by its connection and metadata. */
-export type LogIn = (call: ServerCall, done: (handlers: CallHandlers) => void) => void;
-
 /** Returns the methods by their paths. */
 export function cacheMethods(logIn: LogIn): [string, Method][] {
   const entry = (name: string, serve: (call: ServerCall, cache: CacheHandler) => void): [string, Method] => [
@@ -72,7 +68,7 @@ export function cacheMethods(logIn: LogIn): [string, Method][] {
 }
 
 function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMethod): void {
-  readRequest(call, call.origin.messageBytesMax, (request) => {
+  readRequest(call, call.connection.options.messageBytesMax, (request) => {
     let isAnswered = false;
     const cancel = cache.unary(
       method,
@@ -101,9 +97,7 @@ function timeToAnswerMs({ timeLeftMs }: ServerCall): number {
 }
 
 function fail(call: ServerCall, { code, message, details }: CacheFailure): void {
-  call.finish(status[ERROR_REASONS[code].grpc], message, {
-    [ERROR_KEY]: toBuffer(details).toString('base64'),
-  });
+  call.finish(status[ERROR_REASONS[code].grpc], message, [ERROR_KEY, toBuffer(details)]);
 }
 
 /**
@@ -151,7 +145,7 @@ class StreamCall implements MessageStream, MessageStreamHandler {
   // Called by the handler.
 
   get remoteAddress(): string {
-    return this.call.origin.caller.address;
+    return this.call.connection.caller.address;
   }
 
   get traceParent(): string {
@@ -178,7 +172,7 @@ class StreamCall implements MessageStream, MessageStreamHandler {
     const { call } = this;
     if (call.isOver) return;
     if (call.queuedBytes > 0)
-      this.linger = setTimeout(() => call.origin.connection.cutOff(), LINGER_MS).unref();
+      this.linger = setTimeout(() => call.connection.cutOff('output_limit'), LINGER_MS).unref();
     if (failure === null) call.finish(status.OK, '');
     else fail(call, failure);
   }

@@ -1,18 +1,19 @@
 /**
- * Cuts the request of one gRPC call into messages, and hands them on one at a time.
+ * Splits the request of one gRPC call into messages, and delivers them one at a time. grpc-js would do that without
+ * limits: it keeps every frame of an incomplete message, and inflates all compressed messages at the same time.
  *
  * A message that lies within one frame is not copied. All other bytes are held here, and count against the budget for input
  * (base/input-budget.ts). If the call or the budget says so, the stream is paused: HTTP/2's flow control then makes the
  * client wait, while other calls of the connection continue.
  */
+import { unzip, unzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
 import { EMPTY_BYTES, SMALL_INPUT_BYTES, type InputBudget, type PartialInput } from '../../base/index.js';
-import { u32At } from '../http2/frames.js';
-import type { Http2Stream } from '../http2/stream.js';
-import { ENCODINGS, inflateLater, inflateNow, type Inflated } from './inflate.js';
+import { plainBytes } from '../tcp/buffers.js';
+import type { RequestReader } from './internals.js';
 
 /** In front of each message: a byte that says whether it is compressed, and four with its length. */
-export const PREFIX_BYTES = 5;
+const PREFIX_BYTES = 5;
 const TOO_SLOW = 'the message came too slowly: other clients wait for the memory that its first part uses';
 
 export interface MessageReceiver {
@@ -45,20 +46,20 @@ export class MessageInput implements PartialInput {
   /** It begins paused. */
   constructor(
     private readonly receiver: MessageReceiver,
-    private readonly stream: Http2Stream,
+    private readonly stream: RequestReader,
     private readonly budget: InputBudget,
   ) {}
 
-  add(bytes: Uint8Array, start: number, end: number, isLast: boolean): void {
+  add(bytes: Uint8Array, isLast: boolean): void {
     if (this.isStopped) return;
-    this.receivedBytes += end - start;
+    this.receivedBytes += bytes.length;
     this.isComplete = isLast;
     const isBorrowed = this.start === this.end;
     if (isBorrowed) {
       this.held = bytes;
-      this.start = start;
-      this.end = end;
-    } else this.append(bytes, start, end);
+      this.start = 0;
+      this.end = bytes.length;
+    } else this.append(bytes);
     this.deliver();
     // A rest is copied, since a view would keep all that the socket has read with it.
     if (isBorrowed && this.start < this.end) this.moveTo(this.end - this.start);
@@ -88,11 +89,11 @@ export class MessageInput implements PartialInput {
     this.release();
   }
 
-  private append(bytes: Uint8Array, start: number, end: number): void {
-    if (this.end + end - start > this.held.length) {
-      const neededBytes = this.end - this.start + end - start;
+  private append(bytes: Uint8Array): void {
+    if (this.end + bytes.length > this.held.length) {
+      const neededBytes = this.end - this.start + bytes.length;
       const messageBytes =
-        this.end - this.start < PREFIX_BYTES ? 0 : PREFIX_BYTES + u32At(this.held, this.start + 1);
+        this.end - this.start < PREFIX_BYTES ? 0 : PREFIX_BYTES + lengthAt(this.held, this.start);
       // The length that a client announces is believed only as far as bytes have followed it.
       this.moveTo(
         neededBytes <= messageBytes
@@ -100,8 +101,8 @@ export class MessageInput implements PartialInput {
           : neededBytes + Math.min(neededBytes, SMALL_INPUT_BYTES),
       );
     }
-    this.held.set(bytes.subarray(start, end), this.end);
-    this.end += end - start;
+    this.held.set(bytes, this.end);
+    this.end += bytes.length;
   }
 
   private moveTo(capacityBytes: number): void {
@@ -135,7 +136,7 @@ export class MessageInput implements PartialInput {
   private takeMessage(): Uint8Array | null {
     const { held, start } = this;
     if (this.end - start < PREFIX_BYTES) return null;
-    const length = u32At(held, start + 1);
+    const length = lengthAt(held, start);
     if (length > this.receiver.messageBytesMax) return this.refuse('tooLarge');
     const end = start + PREFIX_BYTES + length;
     if (end > this.end) return null;
@@ -202,4 +203,64 @@ export class MessageInput implements PartialInput {
   refuseInput(): void {
     this.receiver.finish(status.RESOURCE_EXHAUSTED, TOO_SLOW);
   }
+}
+
+/** Reads the length from the prefix at `start`. */
+function lengthAt(bytes: Uint8Array, start: number): number {
+  let length = 0;
+  for (let at = start + 1; at < start + PREFIX_BYTES; at++) length = length * 256 + (bytes[at] as number);
+  return length;
+}
+
+// Small messages are inflated at once. Large ones are inflated in the background, one at a time in the whole process, so
+// that a few kilobytes from each of many calls can't add up to gigabytes.
+
+/** The values of `grpc-encoding` that are understood, besides `identity`. */
+const ENCODINGS: readonly string[] = ['gzip', 'deflate'];
+const AT_ONCE_BYTES_MAX = 64 * 1024;
+
+type Inflated = Uint8Array | 'tooLarge' | 'malformed';
+
+interface Job {
+  readonly bytes: Uint8Array;
+  readonly bytesMax: number;
+  readonly done: (result: Inflated) => void;
+}
+
+/** At most one for each open call. */
+const waiting = new Set<Job>();
+let isBusy = false;
+
+/** Returns null if the message has to be inflated with `inflateLater`. */
+function inflateNow(bytes: Uint8Array, bytesMax: number): Inflated | null {
+  if (bytes.length > AT_ONCE_BYTES_MAX) return null;
+  try {
+    return plainBytes(unzipSync(bytes, { maxOutputLength: Math.min(bytesMax, AT_ONCE_BYTES_MAX) }));
+  } catch (error) {
+    const failure = failureOf(error);
+    return failure === 'tooLarge' && bytesMax > AT_ONCE_BYTES_MAX ? null : failure;
+  }
+}
+
+/** Returns a function that gives the job up; `done` is not called then. */
+function inflateLater(bytes: Uint8Array, bytesMax: number, done: Job['done']): () => void {
+  const job = { bytes, bytesMax, done };
+  waiting.add(job);
+  runNext();
+  return () => void waiting.delete(job);
+}
+
+function runNext(): void {
+  const [job] = waiting;
+  if (isBusy || job === undefined) return;
+  isBusy = true;
+  unzip(job.bytes, { maxOutputLength: job.bytesMax, chunkSize: 256 * 1024 }, (error, result) => {
+    isBusy = false;
+    if (waiting.delete(job)) job.done(error === null ? plainBytes(result) : failureOf(error));
+    runNext();
+  });
+}
+
+function failureOf(error: unknown): Inflated {
+  return (error as { code?: unknown }).code === 'ERR_BUFFER_TOO_LARGE' ? 'tooLarge' : 'malformed';
 }

@@ -81,8 +81,43 @@ function load(): ReadonlyMap<string, LibraryMethod> {
       }
     },
   };
-  new ReflectionService(loadSync(FILES, { includeDirs: protoFolders() })).addToServer(collector as Server);
+  const definition = loadSync(FILES, { includeDirs: protoFolders(), keepCase: true });
+  // All types share one list of encoded files.
+  const fileLists = Object.values(definition).map(
+    (type) => type.fileDescriptorProtos as Buffer[] | undefined,
+  );
+  for (const files of new Set(fileLists)) files?.forEach((file, i) => (files[i] = fixMapEntries(file)));
+  new ReflectionService(definition).addToServer(collector as Server);
   return found;
+}
+
+interface MessageDescriptor {
+  name: string;
+  readonly options: { readonly mapEntry: boolean } | null;
+  readonly field: { typeName: string }[];
+  readonly nestedType: MessageDescriptor[];
+}
+
+/** protobuf.js names the entry type of `map<…> statuses` `Statuses`. Go's tools reject any name but `StatusesEntry`. */
+function fixMapEntries(encoded: Buffer): Buffer {
+  const requireAsLoader = createRequire(createRequire(import.meta.url).resolve('@grpc/proto-loader'));
+  const { FileDescriptorProto } = requireAsLoader('protobufjs/ext/descriptor') as {
+    FileDescriptorProto: {
+      decode(bytes: Buffer): { messageType: MessageDescriptor[] };
+      encode(file: object): { finish(): Uint8Array };
+    };
+  };
+  const fix = ({ field, nestedType }: MessageDescriptor): void => {
+    for (const nested of nestedType) {
+      fix(nested);
+      if (nested.options?.mapEntry !== true || nested.name.endsWith('Entry')) continue;
+      for (const user of field) if (user.typeName === nested.name) user.typeName += 'Entry';
+      nested.name += 'Entry';
+    }
+  };
+  const file = FileDescriptorProto.decode(encoded);
+  file.messageType.forEach(fix);
+  return toBuffer(FileDescriptorProto.encode(file).finish());
 }
 
 /**

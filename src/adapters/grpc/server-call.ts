@@ -1,85 +1,109 @@
 /**
- * One gRPC call at the listener for clients: its messages, its deadline and its status, on a stream of HTTP/2.
+ * One gRPC call, as the services see it: a grpc-js call with backpressure in both directions, whose memory is counted.
  *
  * Invariants: the handler is never called from inside a method of the call other than `listen`. Its `onClose` is
  * called once, and nothing after it. Once the call has its status, the handler gets nothing but `onClose`.
  */
-import { status } from '@grpc/grpc-js';
-import type { InputBudget } from '../../base/index.js';
-import type { Caller, MessageStreamHandler } from '../../ports/index.js';
-import type { Http2Connection } from '../http2/connection.js';
-import { encodeHeaders } from '../http2/hpack.js';
-import type { Http2Stream, StreamListener } from '../http2/stream.js';
-import { MessageInput, PREFIX_BYTES, type MessageReceiver } from './message-input.js';
+import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
+import { Metadata, status, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
+import { EMPTY_BYTES, type InputBudget } from '../../base/index.js';
+import type { Caller, CallHandlers, MessageStreamHandler } from '../../ports/index.js';
+import { plainBytes } from '../tcp/buffers.js';
+import { RequestReader } from './internals.js';
+import { MessageInput, type MessageReceiver } from './message-input.js';
 
 /** Above this number of queued bytes `write` returns false; `onDrain` is called when it has fallen below. */
 const HIGH_WATER_BYTES = 64 * 1024;
-/** Node.js would fire a longer timer at once. A later deadline counts as none. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
-const MS_OF_UNIT: Readonly<Record<string, number>> = {
-  H: 3_600_000,
-  M: 60_000,
-  S: 1000,
-  m: 1,
-  u: 1e-3,
-  n: 1e-6,
-};
-
-const RESPONSE_FIELDS = { ':status': '200', 'content-type': 'application/grpc' };
-const RESPONSE_HEADERS = encodeHeaders(RESPONSE_FIELDS);
-const OK_TRAILERS = encodeHeaders({ 'grpc-status': String(status.OK) });
+/** The objects around a queued message. Without them, tiny responses would stay far below the limits for anonymous calls. */
+const QUEUED_MESSAGE_BYTES = 512;
 
 /** Serves the calls of one method. */
 export type Method = (call: ServerCall) => void;
 
-/** What the calls of one connection share. */
-export interface CallOrigin {
-  readonly connection: Http2Connection;
+/** Finds the handlers for a call by its connection and metadata. */
+export type LogIn = (call: ServerCall, done: (handlers: CallHandlers) => void) => void;
+
+/** What the calls of one connection share. Counts are negative when memory is released. Exceeding a limit closes the connection. */
+export interface CallConnection {
   readonly caller: Caller;
-  readonly input: InputBudget;
-  /** The largest message in either direction. */
-  readonly messageBytesMax: number;
+  readonly options: { readonly input: InputBudget; readonly messageBytesMax: number };
+  readonly hasLogin: boolean;
+  onLogin(): void;
+  /** Counts queued responses. */
+  countOutput(bytes: number): void;
+  /** Counts calls without a login, and the bytes that they hold. */
+  countAnonymous(bytes: number, calls: number): void;
+  /** Counts something that costs the client less than the server, such as a call that is abandoned while its work goes on. */
+  spend(): void;
+  cutOff(reason: 'output_limit'): void;
 }
 
-export class ServerCall implements StreamListener, MessageReceiver {
+export class ServerCall implements MessageReceiver {
+  /** The largest request message. */
   messageBytesMax = 0;
-  /** The call has its status, or is closed. */
-  isOver = false;
+  queuedBytes = 0;
   private readonly input: MessageInput;
   private handler: MessageStreamHandler | null = null;
-  private hasResponded = false;
+  /** Null once the call has logged in, or is closed. */
+  private anonymousBytes: number | null = 0;
+  private isFinished = false;
+  private isClosed = false;
   private isFull = false;
   private wantsInput = false;
-  private deadlineAtMs = Infinity;
-  private timer: ReturnType<typeof setTimeout> | null = null;
 
   constructor(
-    readonly origin: CallOrigin,
-    private readonly stream: Http2Stream,
-    private readonly headers: ReadonlyMap<string, string>,
+    private readonly call: ServerInterceptingCallInterface,
+    readonly connection: CallConnection,
+    private readonly stream: ServerHttp2Stream,
+    private readonly headers: IncomingHttpHeaders,
+    headerBytes: number,
   ) {
-    this.input = new MessageInput(this, stream, origin.input);
-    stream.listener = this;
-    const timeout = headers.get('grpc-timeout');
-    if (timeout !== undefined) this.setDeadline(timeout);
+    const reader = new RequestReader(stream);
+    this.input = new MessageInput(this, reader, connection.options.input);
+    const unused = (): void => undefined;
+    call.start({
+      onReceiveMetadata: unused,
+      onReceiveMessage: unused,
+      onReceiveHalfClose: unused,
+      onCancel: () => this.onStatusSent(),
+    });
+    stream.on('close', () => this.onClose());
+    stream.on('end', () => {
+      // A reset without an error code also arrives as the end, and Node.js would keep the stream for its unsent output.
+      if (stream.closed) stream.destroy();
+      else if (!this.isOver) this.input.add(EMPTY_BYTES, true);
+    });
+    this.countAnonymous(connection.hasLogin ? 0 : headerBytes, 1);
+    reader.start((bytes) => {
+      if (this.isOver) return;
+      if (!connection.hasLogin) this.countAnonymous(bytes.length);
+      this.input.add(plainBytes(bytes), false);
+    });
+  }
+
+  /** The call has its status, has expired, or is closed. */
+  get isOver(): boolean {
+    return this.isFinished || this.stream.writableEnded || this.stream.destroyed;
   }
 
   /** The request's metadata of that name; empty without it. */
   header(name: string): string {
-    return this.headers.get(name) ?? '';
+    return String(this.headers[name] ?? '');
   }
 
   /** Infinity without a deadline. */
   get timeLeftMs(): number {
-    return this.deadlineAtMs === Infinity ? Infinity : Math.max(0, this.deadlineAtMs - performance.now());
+    return Math.max(0, Number(this.call.getDeadline()) - Date.now());
   }
 
-  get queuedBytes(): number {
-    return this.stream.queuedBytes;
+  /** Lifts the limits for anonymous clients from the call and its connection. */
+  onLogin(): void {
+    this.releaseAnonymous();
+    this.connection.onLogin();
   }
 
   /** Begins to read the request, whose messages may have at most `messageBytesMax` bytes. */
-  listen(handler: MessageStreamHandler, messageBytesMax = this.origin.messageBytesMax): void {
+  listen(handler: MessageStreamHandler, messageBytesMax = this.connection.options.messageBytesMax): void {
     this.handler = handler;
     this.messageBytesMax = messageBytesMax;
     this.wantsInput = true;
@@ -100,24 +124,21 @@ export class ServerCall implements StreamListener, MessageReceiver {
     });
   }
 
-  /** Sends the headers of the response, unless they were sent. The first message does that, too. */
+  /** Sends the response headers. The first message does that, too. */
   respond(): void {
-    if (this.hasResponded || this.isOver) return;
-    this.hasResponded = true;
-    this.stream.respond(RESPONSE_HEADERS);
+    if (!this.isOver) this.call.sendMetadata(new Metadata());
   }
 
-  /** Queues a message, which must not be changed afterwards. Returns false if the caller should wait for `onDrain`. */
+  /** Queues a message. Returns false if the caller should wait for `onDrain`. */
   write(message: Uint8Array): boolean {
     const { length } = message;
-    if (length > this.origin.messageBytesMax)
-      this.finish(status.RESOURCE_EXHAUSTED, `the answer has more than ${this.origin.messageBytesMax} bytes`);
+    const { messageBytesMax } = this.connection.options;
+    if (length > messageBytesMax)
+      this.finish(status.RESOURCE_EXHAUSTED, `the answer has more than ${messageBytesMax} bytes`);
     if (this.isOver) return false;
-    this.respond();
-    const prefix = new Uint8Array(PREFIX_BYTES);
-    for (let at = 1; at < PREFIX_BYTES; at++) prefix[at] = length >>> (8 * (PREFIX_BYTES - 1 - at));
-    this.stream.write(prefix);
-    this.stream.write(message);
+    this.call.sendMessage(message, () => this.onSent(length));
+    this.countOutput(length);
+    this.countAnonymous(length + QUEUED_MESSAGE_BYTES);
     this.isFull = this.queuedBytes > HIGH_WATER_BYTES;
     return !this.isFull;
   }
@@ -128,28 +149,15 @@ export class ServerCall implements StreamListener, MessageReceiver {
     this.finish(status.OK, '');
   }
 
-  /** Sends the status behind the queued messages, unless the call is over. The values of `metadata` must be ASCII. */
-  finish(code: status, message: string, metadata?: Readonly<Record<string, string>>): void {
-    if (this.isOver) return;
-    this.stop();
-    if (code === status.OK && this.hasResponded) return this.stream.end(OK_TRAILERS);
-    const trailers = { 'grpc-status': String(code), 'grpc-message': percentEncoded(message), ...metadata };
-    this.stream.end(encodeHeaders(this.hasResponded ? trailers : { ...RESPONSE_FIELDS, ...trailers }));
-  }
-
-  private setDeadline(timeout: string): void {
-    if (!/^\d{1,8}[HMSmun]$/.test(timeout))
-      return this.finish(status.INTERNAL, 'the header grpc-timeout is malformed');
-    const timeoutMs = Math.ceil(parseInt(timeout, 10) * (MS_OF_UNIT[timeout.slice(-1)] as number));
-    if (timeoutMs > TIMER_MS_MAX) return;
-    this.deadlineAtMs = performance.now() + timeoutMs;
-    this.timer = setTimeout(expire, timeoutMs, this);
-  }
-
-  private stop(): void {
-    this.isOver = true;
-    if (this.timer !== null) clearTimeout(this.timer);
+  /** Sends the status after the queued messages, unless the call is over. */
+  finish(code: status, message: string, trailer?: readonly [name: string, value: string | Buffer]): void {
     this.input.stop();
+    if (this.isOver) return;
+    this.isFinished = true;
+    const metadata = new Metadata();
+    if (trailer !== undefined) metadata.set(...trailer);
+    // The round trip through UTF-8 replaces lone surrogates, on which grpc-js would throw.
+    this.call.sendStatus({ code, details: message && Buffer.from(message).toString(), metadata });
   }
 
   // Called by the input.
@@ -159,42 +167,56 @@ export class ServerCall implements StreamListener, MessageReceiver {
   }
 
   onMessage(bytes: Uint8Array): void {
-    this.handler?.onMessage(bytes);
+    if (!this.isOver) this.handler?.onMessage(bytes);
   }
 
   onHalfClose(): void {
-    this.handler?.onHalfClose();
+    if (!this.isOver) this.handler?.onHalfClose();
   }
 
-  // Called by the stream.
+  // Called by grpc-js and the stream.
 
-  onData(bytes: Uint8Array, start: number, end: number, isLast: boolean): void {
-    this.input.add(bytes, start, end, isLast);
-  }
-
-  onSent(): void {
+  private onSent(bytes: number): void {
+    if (this.isClosed) return;
+    this.countOutput(-bytes);
+    this.countAnonymous(-bytes - QUEUED_MESSAGE_BYTES);
     if (!this.isFull || this.queuedBytes > HIGH_WATER_BYTES) return;
     this.isFull = false;
     if (!this.isOver) this.handler?.onDrain();
   }
 
-  onClose(): void {
-    if (!this.isOver) this.stop();
+  /** Tells a client that is still sending to stop (RFC 9113, section 8.1). Node.js sends the trailers in this turn's immediates. */
+  private onStatusSent(): void {
+    const { stream } = this;
+    this.input.stop();
+    if (!stream.readableEnded && !stream.destroyed) setImmediate(() => stream.close());
+  }
+
+  private onClose(): void {
+    this.isClosed = true;
+    this.input.stop();
+    this.countOutput(-this.queuedBytes);
+    this.releaseAnonymous();
+    // Expired calls count like resets. Otherwise a short deadline would do what a reset does, without its limit.
+    if (!this.isFinished) this.connection.spend();
     this.handler?.onClose();
   }
-}
 
-function expire(call: ServerCall): void {
-  call.finish(status.DEADLINE_EXCEEDED, 'Deadline exceeded');
-  // Otherwise a short deadline would do what a reset does, without its limit.
-  call.origin.connection.spend();
-}
+  private countOutput(bytes: number): void {
+    this.queuedBytes += bytes;
+    this.connection.countOutput(bytes);
+  }
 
-/** gRPC wants a message as UTF-8, with `%` and all bytes but printable ASCII escaped. HTTP/2 allows no blank at either end. */
-function percentEncoded(text: string): string {
-  return text.replace(/[^ -$&-~]+|^ | $/g, (run) =>
-    Buffer.from(run).toString('hex').toUpperCase().replace(/../g, '%$&'),
-  );
+  private countAnonymous(bytes: number, calls = 0): void {
+    if (this.anonymousBytes === null) return;
+    this.anonymousBytes += bytes;
+    this.connection.countAnonymous(bytes, calls);
+  }
+
+  private releaseAnonymous(): void {
+    this.countAnonymous(-(this.anonymousBytes ?? 0), -1);
+    this.anonymousBytes = null;
+  }
 }
 
 /**

@@ -1,167 +1,242 @@
 /**
- * The gRPC listener for clients: control calls, the cache, health and reflection on one address.
- *
- * There are limits for connections (connections.ts), for the calls and unread answers of a connection
- * (http2/connection.ts), for the size of a message, and for the memory of all messages that have arrived in part
- * (message-input.ts). A message above the limit, compressed or not, ends its call with RESOURCE_EXHAUSTED.
+ * A grpc-js server for connections that a listener has accepted. Node.js speaks HTTP/2, and grpc-js handles routing,
+ * deadlines, responses, keepalive and graceful shutdown. This file adds the limits that neither has
+ * (docs/decisions/0091-grpc-js-server.md). A client that exceeds one loses its connection.
  */
-import type { Socket } from 'node:net';
-import { status } from '@grpc/grpc-js';
 import {
-  ERROR_REASONS,
-  SMALL_INPUT_BYTES,
-  type InputBudget,
-  type MetricsRegistry,
-} from '../../base/index.js';
-import type { Caller, CloseListener, ControlFailure, ControlHandler, RpcServer } from '../../ports/index.js';
-import { Http2Connection } from '../http2/connection.js';
-import { PREFACE } from '../http2/frames.js';
-import { encodeHeaders } from '../http2/hpack.js';
-import type { Http2Stream } from '../http2/stream.js';
-import type { Admit, Protect } from '../tcp/streams.js';
-import { cacheMethods, type LogIn } from './cache-calls.js';
-import { acceptGrpcConnections, countCutOff, LOGIN_MS, PREFACE_MS } from './connections.js';
-import { answerControlCall, CONTROL_RPCS, REASON_KEY, TRACE_PARENT_KEY } from './control-services.js';
-import { createHealthService } from './health.js';
-import { reflectionMethods } from './reflection.js';
-import { readRequest, ServerCall, type CallOrigin, type Method } from './server-call.js';
+  constants,
+  type IncomingHttpHeaders,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+} from 'node:http2';
+import type { Socket } from 'node:net';
+import {
+  logVerbosity,
+  Server,
+  ServerCredentials,
+  ServerInterceptingCall,
+  setLogVerbosity,
+  type ConnectionInjector,
+  type ServerInterceptor,
+} from '@grpc/grpc-js';
+import { must, type InputBudget } from '../../base/index.js';
+import type { Caller } from '../../ports/index.js';
+import { asIs, toBuffer } from '../tcp/buffers.js';
+import { detachStreamHandler } from './internals.js';
+import { ServerCall, type CallConnection, type Method } from './server-call.js';
 
-const NOT_GRPC = encodeHeaders({ ':status': '415' });
+const KIB = 1024;
+const HEADER_BYTES_MAX = 32 * KIB;
+/** What RFC 9113 adds to the size of each header field. */
+const FIELD_BYTES = 32;
+/** Large, since it is the windows of the streams that hold a client back. */
+const CONNECTION_WINDOW_BYTES = 4096 * KIB;
+const STREAM_WINDOW_BYTES = 65_535;
+/** The sum of a connection's stream windows until it logs in. A client that has more to send waits. */
+const WINDOWS_BEFORE_LOGIN_BYTES = 256 * KIB;
+/** Headers, requests and unread responses of calls without a login: per connection, and per server. */
+export const ANONYMOUS_BYTES_MAX = 1024 * KIB;
+export const ANONYMOUS_TOTAL_BYTES_MAX = 32 * 1024 * KIB;
+/** The objects of an open call, which count toward the server's total. */
+const CALL_BYTES = 4 * KIB;
+/** The allowance for abandoned calls and SETTINGS frames, and how fast it grows back. */
+const ALLOWANCE_MAX = 1000;
+const ALLOWANCE_PER_SECOND = 100;
+const DEAD_CHECK_MS = 5_000;
+/** grpc-js computes timeouts in 32 bits, so a longer one would expire at once. */
+const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+const MS_OF_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000 };
 
-export interface GrpcServerLimits {
-  readonly grpcConnectionsMax: number;
+export interface ServerOptions {
   /** Open calls of one connection. */
-  readonly grpcStreamsMax: number;
+  readonly streamsMax: number;
   /** One message in either direction, after decompression. */
-  readonly grpcMessageBytesMax: number;
-  /** Answers that the client of one connection may leave unread. */
+  readonly messageBytesMax: number;
+  /** Responses that the client of one connection may leave unread. */
   readonly outputBytesMax: number;
-  /** Calls under way get this long when the server closes. */
-  readonly requestTimeoutMs: number;
-}
-
-export interface GrpcServerOptions {
-  readonly limits: GrpcServerLimits;
-  readonly metrics: MetricsRegistry;
-  readonly admit: Admit;
   /** For messages that have arrived in part. */
   readonly input: InputBudget;
-  /** Undefined: without TLS. */
-  readonly protect?: Protect | null;
+  /** The server closes a connection because of what its client did. */
+  readonly onCutOff: (reason: 'protocol' | 'no_login' | 'output_limit') => void;
 }
 
-export function createGrpcServer({ limits, metrics, admit, input, protect }: GrpcServerOptions): RpcServer {
-  return {
-    listen(address, handlers, done) {
-      const logIn: LogIn = (call, then) => {
-        const { caller, connection } = call.origin;
-        const authorization = call.header('authorization');
-        if (connection.hasLogin) return handlers.logIn(caller, authorization, then);
-        handlers.logIn(caller, authorization, (given) => {
-          if (given.refusal === null) connection.onLogin();
-          then(given);
-        });
-      };
-      const health = createHealthService(handlers);
-      const methods = new Map([
-        ...cacheMethods(logIn),
-        ...controlMethods(logIn, handlers.answerHello),
-        ...health.methods,
-        ...reflectionMethods(),
-      ]);
-      const open = new Set<Http2Connection>();
-      let isClosing = false;
-      const serve = (socket: Socket, caller: Caller): void => {
-        socket.read(PREFACE.length);
-        const connection = new Http2Connection(socket, {
-          streamsMax: limits.grpcStreamsMax,
-          outputBytesMax: limits.outputBytesMax,
-          lacksLogin: handlers.lacksLogin(caller),
-          onStream: (stream, headers) => dispatch(methods, origin, stream, headers),
-          onCutOff: (reason) => countCutOff(metrics, reason),
-        });
-        const origin: CallOrigin = { connection, caller, input, messageBytesMax: limits.grpcMessageBytesMax };
-        open.add(connection);
-        if (isClosing) connection.drain();
-        socket.once('close', () => {
-          open.delete(connection);
-          if (open.size === 0) whenDrained?.();
-        });
-      };
-      const connections = acceptGrpcConnections(
-        address,
-        {
-          connectionsMax: limits.grpcConnectionsMax,
-          prefaceMs: PREFACE_MS,
-          loginMs: LOGIN_MS,
-          lacksLogin: handlers.lacksLogin,
-          metrics,
-          admit,
-          protect: protect ?? null,
-          serve,
-        },
-        (error, bound) => {
-          if (error !== null) health.end();
-          done(error, bound, close);
-        },
-      );
-      let whenDrained: (() => void) | null = null;
-      const close: CloseListener = (closed) => {
-        isClosing = true;
-        health.end();
-        connections.stop();
-        for (const connection of open) connection.drain();
-        const finish = (): void => {
-          whenDrained = null;
-          clearTimeout(timer);
-          connections.close(closed);
-        };
-        const timer = setTimeout(finish, open.size === 0 ? 0 : limits.requestTimeoutMs);
-        whenDrained = finish;
-      };
-    },
-  };
+export class GrpcServer {
+  private readonly server: Server;
+  private readonly injector: ConnectionInjector;
+  private readonly connections = new Map<ServerHttp2Session, Connection>();
+  private readonly anonymous = new AnonymousBudget();
+  /** The session that `serve` is creating, and the stream that grpc-js is dispatching. */
+  private newSession: ServerHttp2Session | undefined;
+  private newStream: [Connection, ServerHttp2Stream, IncomingHttpHeaders, headerBytes: number] | undefined;
+  private isClosing = false;
+
+  /** `methods` are given by their paths. */
+  constructor(
+    methods: ReadonlyMap<string, Method>,
+    private readonly options: ServerOptions,
+  ) {
+    setLogVerbosity(logVerbosity.NONE); // it would write to standard error
+    // The interceptor serves each call. A registered handler would read the request before the login, and read ahead.
+    const serveCall: ServerInterceptor = ({ path }, call) => {
+      must(methods.get(path), path)(new ServerCall(call, ...must(this.newStream, 'the stream of a call')));
+      return new ServerInterceptingCall(call, { start: ignore });
+    };
+    this.server = new Server({
+      'grpc.max_concurrent_streams': options.streamsMax,
+      'grpc.keepalive_time_ms': 30_000,
+      'grpc.keepalive_timeout_ms': 20_000,
+      'grpc.enable_channelz': 0,
+      interceptors: [serveCall],
+    });
+    for (const path of methods.keys()) this.server.register(path, ignore, toBuffer, asIs, 'bidi');
+    this.injector = this.server.createConnectionInjector(ServerCredentials.createInsecure());
+
+    const { http2, handleStream } = detachStreamHandler(this.server);
+    http2.updateSettings({ maxHeaderListSize: HEADER_BYTES_MAX });
+    http2.on('session', (session) => (this.newSession = session));
+    http2.on('stream', (stream, headers) => {
+      stream.on('error', ignore); // 'close' follows
+      const connection = this.connections.get(stream.session as ServerHttp2Session);
+      // grpc-js would answer an unknown method on a stream that was reset, which throws where nothing can catch it.
+      if (connection === undefined || stream.closed || stream.destroyed) return void stream.destroy();
+      const headerBytes = sizeOf(headers);
+      // Node.js enforces the setting only after the client has acknowledged it.
+      if (headerBytes > HEADER_BYTES_MAX) return connection.cutOff('protocol');
+      this.newStream = [connection, stream, headers, headerBytes];
+      handleStream(stream, headersForLibrary(headers));
+      this.newStream = undefined;
+    });
+  }
+
+  /** Serves a socket that begins with the HTTP/2 preface. Until its first login, a connection has small limits. */
+  serve(socket: Socket, caller: Caller, hasLogin: boolean): void {
+    if (this.isClosing) return void socket.destroy();
+    // Node.js would refuse a TLS client that doesn't use ALPN.
+    this.injector.injectConnection(Object.assign(socket, { alpnProtocol: 'h2' }));
+    const session = must(this.newSession, 'the session of a connection');
+    this.newSession = undefined;
+    const connection = new Connection(socket, session, caller, hasLogin, this.options, this.anonymous);
+    this.connections.set(session, connection);
+    socket.once('close', () => this.connections.delete(session));
+  }
+
+  /** Sends GOAWAY to all clients, and gives open calls `graceMs` to finish. The caller closes the remaining sockets. */
+  shutDown(graceMs: number, done: () => void): void {
+    this.isClosing = true;
+    let isDone = false;
+    const finish = (): void => {
+      if (isDone) return;
+      isDone = true;
+      clearTimeout(timer);
+      this.server.forceShutdown();
+      done();
+    };
+    const timer = setTimeout(finish, graceMs);
+    this.server.tryShutdown(finish);
+  }
 }
 
-function dispatch(
-  methods: ReadonlyMap<string, Method>,
-  origin: CallOrigin,
-  stream: Http2Stream,
-  headers: ReadonlyMap<string, string>,
-): void {
-  if (headers.get('content-type')?.startsWith('application/grpc') !== true) return stream.end(NOT_GRPC);
-  const call = new ServerCall(origin, stream, headers);
-  const path = call.header(':path');
-  const method = methods.get(path);
-  if (method === undefined)
-    call.finish(status.UNIMPLEMENTED, `this server has no method ${path.slice(0, 200)}`);
-  else if (!call.isOver) method(call);
+class Connection implements CallConnection {
+  private queuedBytes = 0;
+  private anonymousBytes = 0;
+  private allowance = ALLOWANCE_MAX;
+  private allowanceAtMs = performance.now();
+
+  constructor(
+    private readonly socket: Socket,
+    private readonly session: ServerHttp2Session,
+    readonly caller: Caller,
+    public hasLogin: boolean,
+    readonly options: ServerOptions,
+    private readonly anonymous: AnonymousBudget,
+  ) {
+    if (!hasLogin) {
+      const windowBytes = Math.floor(WINDOWS_BEFORE_LOGIN_BYTES / options.streamsMax);
+      session.settings({ initialWindowSize: Math.min(STREAM_WINDOW_BYTES, windowBytes) });
+    } else session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
+    session.on('remoteSettings', () => this.spend());
+    session.on('error', ({ code }: NodeJS.ErrnoException) => {
+      if (code?.startsWith('ERR_HTTP2') === true && code !== 'ERR_HTTP2_SESSION_ERROR')
+        options.onCutOff('protocol');
+    });
+    // Node.js keeps the socket of a destroyed session until the client has read everything, which it may never do.
+    const check = setInterval(() => session.destroyed && socket.destroy(), DEAD_CHECK_MS).unref();
+    socket.once('close', () => {
+      clearInterval(check);
+      anonymous.remove(this);
+    });
+  }
+
+  onLogin(): void {
+    if (this.hasLogin || this.session.destroyed) return;
+    this.hasLogin = true;
+    this.session.settings({ initialWindowSize: STREAM_WINDOW_BYTES });
+    this.session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
+  }
+
+  countOutput(bytes: number): void {
+    this.queuedBytes += bytes;
+    if (this.queuedBytes > this.options.outputBytesMax) this.cutOff('output_limit');
+  }
+
+  countAnonymous(bytes: number, calls: number): void {
+    if (this.socket.destroyed) return;
+    this.anonymousBytes += bytes;
+    if (this.anonymousBytes > ANONYMOUS_BYTES_MAX) this.cutOff('no_login');
+    else this.anonymous.add(this, bytes + calls * CALL_BYTES);
+  }
+
+  spend(): void {
+    const nowMs = performance.now();
+    const regained = ((nowMs - this.allowanceAtMs) / 1000) * ALLOWANCE_PER_SECOND;
+    this.allowance = Math.min(ALLOWANCE_MAX, this.allowance + regained) - 1;
+    this.allowanceAtMs = nowMs;
+    if (this.allowance < 0) this.cutOff('protocol');
+  }
+
+  cutOff(reason: Parameters<ServerOptions['onCutOff']>[0]): void {
+    this.anonymous.remove(this);
+    if (!this.session.destroyed) this.options.onCutOff(reason);
+    this.session.destroy(undefined, constants.NGHTTP2_ENHANCE_YOUR_CALM);
+    this.socket.destroy();
+  }
 }
 
-/** Their requests are read before the login, since some need none. So they have to be small, except for the keys and users of a restore. */
-function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
-  return CONTROL_RPCS.map((rpc) => {
-    const answer = (call: ServerCall, control: ControlHandler, request: Uint8Array): void =>
-      answerControlCall(rpc, control, request, call.header(TRACE_PARENT_KEY), (outcome) => {
-        if ('code' in outcome) failControlCall(call, outcome);
-        else call.answer(outcome);
-      });
-    const small: Method = (call) =>
-      readRequest(call, SMALL_INPUT_BYTES, (request) =>
-        rpc.method === 'hello' && answerHello !== undefined
-          ? answer(call, answerHello, request)
-          : logIn(call, ({ control }) => answer(call, control, request)),
-      );
-    const large: Method = (call) =>
-      logIn(call, ({ refusal, control }) => {
-        if (refusal !== null) failControlCall(call, refusal);
-        else if (!call.isOver)
-          readRequest(call, call.origin.messageBytesMax, (request) => answer(call, control, request));
-      });
-    return [rpc.path, rpc.method.startsWith('restore') ? large : small];
-  });
+/** The memory of all calls without a login. Over the limit, the connection with the most is closed, so health checks get through. */
+class AnonymousBudget {
+  private readonly held = new Map<Connection, number>();
+  private totalBytes = 0;
+
+  add(connection: Connection, bytes: number): void {
+    this.held.set(connection, (this.held.get(connection) ?? 0) + bytes);
+    this.totalBytes += bytes;
+    while (this.totalBytes > ANONYMOUS_TOTAL_BYTES_MAX) {
+      const [largest] = [...this.held].reduce((most, next) => (next[1] > most[1] ? next : most));
+      largest.cutOff('no_login');
+    }
+  }
+
+  remove(connection: Connection): void {
+    this.totalBytes -= this.held.get(connection) ?? 0;
+    this.held.delete(connection);
+  }
 }
 
-function failControlCall(call: ServerCall, { code, message }: ControlFailure): void {
-  call.finish(status[ERROR_REASONS[code].grpc], message, { [REASON_KEY]: code });
+function sizeOf(headers: IncomingHttpHeaders): number {
+  let bytes = 0;
+  for (const name in headers) bytes += name.length + String(headers[name]).length + FIELD_BYTES;
+  return bytes;
+}
+
+/** grpc-js gets only the headers that it acts on. It would make a buffer for every comma in a binary header. */
+function headersForLibrary(headers: IncomingHttpHeaders): IncomingHttpHeaders {
+  const { ':path': path, 'content-type': type, 'grpc-timeout': timeout } = headers;
+  const needed = { ':path': path, 'content-type': type };
+  if (typeof timeout !== 'string') return needed;
+  const isTooLong = parseInt(timeout, 10) * (MS_OF_UNIT[timeout.slice(-1)] ?? 0) > TIMEOUT_MS_MAX;
+  return isTooLong ? needed : { ...needed, 'grpc-timeout': timeout };
+}
+
+function ignore(): void {
+  // Nothing to do.
 }

@@ -1,6 +1,6 @@
 /**
  * The port for other nodes. It serves two protocols: the frames of the peer links (peers.ts), and gRPC for the
- * control calls that nodes send each other (grpc/node-server.ts). The first four bytes of a connection tell
+ * control calls that nodes send each other (grpc/listeners.ts). The first four bytes of a connection tell
  * them apart: HTTP/2 begins with `PRI `, and a frame can't, since that would be a length of 1.3 GB.
  *
  * Each protocol has its own listener. The address stays open while there is at least one, and connections of a

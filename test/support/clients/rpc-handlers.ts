@@ -1,5 +1,5 @@
 /** gRPC listeners for tests: with production's limits, or the test's own, and handlers that serve one kind of call. */
-import { createGrpcServer, type GrpcServerLimits } from '../../../src/adapters/grpc/server.js';
+import { createGrpcServer, type GrpcServerLimits } from '../../../src/adapters/grpc/listeners.js';
 import { refuseUninitialised } from '../../../src/api/index.js';
 import { InputBudget, MetricsRegistry } from '../../../src/base/index.js';
 import type { CacheHandler, ControlHandler, RpcHandlers, RpcServer } from '../../../src/ports/index.js';

@@ -4,8 +4,12 @@ import net from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 
-import { acceptGrpcConnections, LOGIN_MS, PREFACE_MS } from '../../../../src/adapters/grpc/connections.js';
-import type { GrpcServerLimits } from '../../../../src/adapters/grpc/server.js';
+import {
+  acceptGrpcConnections,
+  LOGIN_MS,
+  PREFACE_MS,
+  type GrpcServerLimits,
+} from '../../../../src/adapters/grpc/listeners.js';
 import { type Counter, encodeUtf8, InputBudget, MetricsRegistry } from '../../../../src/base/index.js';
 import type { CacheHandler, CloseListener, MessageStream } from '../../../../src/ports/index.js';
 import { GrpcClient } from '../../../support/clients/grpc-client.js';

@@ -2,7 +2,7 @@
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 
 import { createGrpcControlClient, type CallTls } from '../../../../src/adapters/grpc/control-client.js';
-import { createGrpcServer } from '../../../../src/adapters/grpc/server.js';
+import { createGrpcServer } from '../../../../src/adapters/grpc/listeners.js';
 import { createChannelCredentials } from '../../../../src/adapters/tls/channel-credentials.js';
 import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-files.js';
 import type { TlsFiles } from '../../../../src/adapters/tls/certificates.js';

@@ -1,0 +1,57 @@
+/**
+ * The only code that relies on internals of grpc-js and of Node's `http2`. grpc-js has no options to limit what a client
+ * makes it buffer, so the server has to see each session and stream before the library does
+ * (docs/decisions/0091-grpc-js-server.md). The library's version is pinned, and `test/unit/adapters/grpc/internals.test.ts`
+ * fails if an assumption made here no longer holds.
+ */
+import type { Http2Server, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
+import type { Server } from '@grpc/grpc-js';
+import { must } from '../../base/index.js';
+
+export type StreamHandler = (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void;
+
+/**
+ * Returns the HTTP/2 server behind the server's only connection injector, and detaches the library's handler for its
+ * streams. The handler runs the server's interceptors synchronously.
+ */
+export function detachStreamHandler(server: Server): { http2: Http2Server; handleStream: StreamHandler } {
+  const [found] = (server as unknown as { http2Servers: Map<Http2Server, unknown> }).http2Servers.keys();
+  const http2 = must(found, 'the HTTP/2 server of grpc-js');
+  const handleStream = must(http2.listeners('stream')[0], 'the stream handler of grpc-js') as StreamHandler;
+  http2.off('stream', handleStream);
+  return { http2, handleStream };
+}
+
+/**
+ * Takes a request's bytes as they arrive, in place of grpc-js. They bypass the stream's own buffer, where every one-byte
+ * frame of a paused call would be an object that keeps a whole socket read in memory.
+ */
+export class RequestReader {
+  private isPaused = true;
+  private isWindowFrozen = true;
+
+  constructor(private readonly stream: ServerHttp2Stream) {}
+
+  start(onData: (bytes: Buffer) => void): void {
+    const { stream } = this;
+    stream.removeAllListeners('data');
+    const buffered = stream.read() as Buffer | null;
+    const push = stream.push.bind(stream);
+    // Node.js stops renewing the stream's window when `push` returns false, until `_read` is called.
+    stream.push = (bytes: Buffer | null): boolean => {
+      if (bytes === null) return push(null);
+      onData(bytes);
+      this.isWindowFrozen = this.isPaused;
+      return !this.isPaused;
+    };
+    if (buffered !== null) onData(buffered);
+  }
+
+  /** A paused request still receives what its flow-control window allows. */
+  setPaused(isPaused: boolean): void {
+    this.isPaused = isPaused;
+    if (isPaused || !this.isWindowFrozen) return;
+    this.isWindowFrozen = false;
+    this.stream._read(0);
+  }
+}

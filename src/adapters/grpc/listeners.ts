@@ -1,0 +1,355 @@
+/**
+ * The two gRPC listeners. The one for clients serves control calls, the cache, health and reflection. The one for other
+ * nodes serves only control calls, at the port of the peer links, which has already authenticated each connection.
+ *
+ * Invariants for clients: at most `connectionsMax` sockets are open, including those that have sent nothing yet. A socket
+ * is closed if it doesn't send the HTTP/2 preface within `prefaceMs`, or lacks a login for `loginMs`.
+ */
+import { createServer, type Socket } from 'node:net';
+import { status } from '@grpc/grpc-js';
+import {
+  ERROR_REASONS,
+  InputBudget,
+  parseTraceParent,
+  SMALL_INPUT_BYTES,
+  withCorrelationId,
+  type MetricsRegistry,
+} from '../../base/index.js';
+import { MalformedMessage } from '../../base/protobuf/index.js';
+import type {
+  Caller,
+  CloseListener,
+  ControlFailure,
+  ControlHandler,
+  ControlMethods,
+  NodeCallServer,
+  RpcServer,
+} from '../../ports/index.js';
+import { callerOf } from '../access/callers.js';
+import { boundAddress, parseAddress } from '../tcp/address.js';
+import { peekFirstBytes } from '../tcp/first-bytes.js';
+import { closeServer, listenOn } from '../tcp/listen.js';
+import type { NodePort } from '../tcp/node-port.js';
+import type { Admit, Protect } from '../tcp/streams.js';
+import { cacheMethods } from './cache-calls.js';
+import {
+  CONTROL_MESSAGE_BYTES_MAX,
+  CONTROL_RPCS,
+  REASON_KEY,
+  TRACE_PARENT_KEY,
+  type ControlRpc,
+} from './control-services.js';
+import { createHealthService } from './health.js';
+import { reflectionMethods } from './reflection.js';
+import { readRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
+import { GrpcServer } from './server.js';
+
+const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
+/** Connections that wait to be accepted while the event loop is busy. */
+const BACKLOG = 1024;
+/** How long a new connection may take to send the preface. */
+export const PREFACE_MS = 10_000;
+/** How long a connection may be without a login that it needs, as at the listeners for Redis clients. */
+export const LOGIN_MS = 30_000;
+/** How often the logins are checked in that time. */
+const LOGIN_CHECKS = 6;
+
+/** Each node has one connection to every node that it calls, and calls rarely. */
+const NODE_CONNECTIONS_MAX = 1024;
+const NODE_STREAMS_MAX = 256;
+/** How long open calls of other nodes may take when the listener closes. */
+const NODE_GRACE_MS = 500;
+
+export interface GrpcServerLimits {
+  readonly grpcConnectionsMax: number;
+  /** Open calls of one connection. */
+  readonly grpcStreamsMax: number;
+  /** One message in either direction, after decompression. */
+  readonly grpcMessageBytesMax: number;
+  /** Responses that the client of one connection may leave unread. */
+  readonly outputBytesMax: number;
+  /** How long open calls may take when the listener closes. */
+  readonly requestTimeoutMs: number;
+}
+
+export interface GrpcServerOptions {
+  readonly limits: GrpcServerLimits;
+  readonly metrics: MetricsRegistry;
+  readonly admit: Admit;
+  /** For messages that have arrived in part. */
+  readonly input: InputBudget;
+  /** Undefined: without TLS. */
+  readonly protect?: Protect | null;
+}
+
+/** The listener for clients. */
+export function createGrpcServer({ limits, metrics, admit, input, protect }: GrpcServerOptions): RpcServer {
+  return {
+    listen(address, handlers, done) {
+      const logIn: LogIn = (call, then) =>
+        handlers.logIn(call.connection.caller, call.header('authorization'), (given) => {
+          if (given.refusal === null) call.onLogin();
+          then(given);
+        });
+      const health = createHealthService(handlers);
+      const methods = [
+        ...cacheMethods(logIn),
+        ...controlMethods(logIn, handlers.answerHello),
+        ...health.methods,
+        ...reflectionMethods(),
+      ];
+      const server = new GrpcServer(new Map(methods), {
+        streamsMax: limits.grpcStreamsMax,
+        messageBytesMax: limits.grpcMessageBytesMax,
+        outputBytesMax: limits.outputBytesMax,
+        input,
+        onCutOff: (reason) => countCutOff(metrics, reason),
+      });
+      const connections = acceptGrpcConnections(
+        address,
+        {
+          connectionsMax: limits.grpcConnectionsMax,
+          prefaceMs: PREFACE_MS,
+          loginMs: LOGIN_MS,
+          lacksLogin: handlers.lacksLogin,
+          metrics,
+          admit,
+          protect: protect ?? null,
+          serve: (socket, caller) => server.serve(socket, caller, !handlers.lacksLogin(caller)),
+        },
+        (error, bound) => {
+          if (error !== null) health.end();
+          done(error, bound, close);
+        },
+      );
+      const close: CloseListener = (closed) => {
+        health.end();
+        connections.stop();
+        server.shutDown(limits.requestTimeoutMs, () => connections.close(closed));
+      };
+    },
+  };
+}
+
+/** The listener for other nodes. */
+export function createGrpcNodeServer(port: NodePort): NodeCallServer {
+  return {
+    listen(address, control, done) {
+      const methods = CONTROL_RPCS.map((rpc): [string, Method] => [
+        rpc.path,
+        (call) => {
+          call.onLogin();
+          readRequest(call, CONTROL_MESSAGE_BYTES_MAX, (request) =>
+            answerControlCall(call, rpc, control, request),
+          );
+        },
+      ]);
+      const server = new GrpcServer(new Map(methods), {
+        streamsMax: NODE_STREAMS_MAX,
+        messageBytesMax: CONTROL_MESSAGE_BYTES_MAX,
+        outputBytesMax: Infinity,
+        input: new InputBudget(Infinity, () => undefined),
+        onCutOff: () => undefined,
+      });
+      const open = new Set<Socket>();
+      const accept = (socket: Socket): void => {
+        if (open.size >= NODE_CONNECTIONS_MAX) return void socket.destroy();
+        open.add(socket);
+        socket.once('close', () => open.delete(socket));
+        awaitPreface(socket, PREFACE_MS, (isHttp2) => {
+          if (isHttp2) server.serve(socket, callerOf(socket), true);
+          else socket.destroy();
+        });
+      };
+      port.listen('grpc', address, accept, (error, bound, release) => {
+        const close: CloseListener = (closed) =>
+          server.shutDown(NODE_GRACE_MS, () => {
+            for (const socket of open) socket.destroy();
+            release(closed);
+          });
+        done(error, bound, close);
+      });
+    },
+  };
+}
+
+/** Requests are read before the login, since some need none. So they must be small, except for the keys and users of a restore. */
+function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
+  return CONTROL_RPCS.map((rpc) => {
+    const small: Method = (call) =>
+      readRequest(call, SMALL_INPUT_BYTES, (request) =>
+        rpc.method === 'hello' && answerHello !== undefined
+          ? answerControlCall(call, rpc, answerHello, request)
+          : logIn(call, ({ control }) => answerControlCall(call, rpc, control, request)),
+      );
+    const large: Method = (call) =>
+      logIn(call, ({ refusal, control }) => {
+        if (refusal !== null) failControlCall(call, refusal);
+        else if (!call.isOver)
+          readRequest(call, call.connection.options.messageBytesMax, (request) =>
+            answerControlCall(call, rpc, control, request),
+          );
+      });
+    return [rpc.path, rpc.method.startsWith('restore') ? large : small];
+  });
+}
+
+function answerControlCall(
+  call: ServerCall,
+  { method, action, request, response }: ControlRpc,
+  handler: ControlHandler,
+  bytes: Uint8Array,
+): void {
+  let decoded;
+  try {
+    decoded = request.decode(bytes);
+  } catch (error) {
+    if (!(error instanceof MalformedMessage)) throw error;
+    const message = `malformed control message: ${error.message}`;
+    return failControlCall(call, { code: 'INVALID_ARGUMENT', message });
+  }
+  const whole = withCorrelationId(
+    action === undefined ? decoded : { action, ...decoded },
+    parseTraceParent(call.header(TRACE_PARENT_KEY))?.traceId,
+  );
+  handler(method, whole as ControlMethods[typeof method]['request'], (failure, result) => {
+    if (failure === null && result) call.answer(response.encode(result));
+    else failControlCall(call, failure ?? { code: 'INTERNAL', message: `${method}: no answer` });
+  });
+}
+
+function failControlCall(call: ServerCall, { code, message }: ControlFailure): void {
+  call.finish(status[ERROR_REASONS[code].grpc], message, [REASON_KEY, code]);
+}
+
+export interface GrpcConnections {
+  /** Accepts no more connections. */
+  stop(): void;
+  /** Closes the open connections; calls back once the address is free. */
+  close: CloseListener;
+}
+
+interface Connection {
+  readonly socket: Socket;
+  /** Null until the connection speaks HTTP/2. */
+  caller: Caller | null;
+  /** The checks in a row at which it lacked a login. */
+  checksWithoutLogin: number;
+}
+
+interface Options {
+  readonly connectionsMax: number;
+  readonly metrics: MetricsRegistry;
+  /** Returns whether the process can take the connection; closes it if not. */
+  readonly admit: Admit;
+  readonly prefaceMs: number;
+  readonly loginMs: number;
+  readonly lacksLogin: (caller: Caller) => boolean;
+  /** Undefined or null: without TLS. */
+  readonly protect?: Protect | null;
+  /** Takes a connection that speaks HTTP/2. */
+  readonly serve: (socket: Socket, caller: Caller) => void;
+}
+
+type CutOffReason = 'protocol' | 'no_login' | 'output_limit';
+
+function countCutOff(metrics: MetricsRegistry, reason: CutOffReason): void {
+  metrics.counter('connections_cut_off_total', 'Client connections closed by the node', { reason }).inc();
+}
+
+/** `done` gets the bound address. */
+export function acceptGrpcConnections(
+  address: string,
+  options: Options,
+  done: (error: Error | null, bound: string) => void,
+): GrpcConnections {
+  const { metrics } = options;
+  const open = new Map<string, Connection>();
+  const rejected = metrics.counter('connections_rejected_total', 'Connections refused', { reason: 'limit' });
+  const cutOff = (connection: Connection, reason: CutOffReason): void => {
+    if (connection.socket.destroyed) return;
+    countCutOff(metrics, reason);
+    connection.socket.destroy();
+  };
+  metrics.gaugeRow('connections', 'Open client connections', { protocol: 'grpc' }, () => open.size);
+
+  const loginChecks = setInterval(() => {
+    for (const connection of open.values()) {
+      if (connection.caller === null || !options.lacksLogin(connection.caller))
+        connection.checksWithoutLogin = 0;
+      else if (++connection.checksWithoutLogin > LOGIN_CHECKS) cutOff(connection, 'no_login');
+    }
+  }, options.loginMs / LOGIN_CHECKS).unref();
+
+  const identify = (socket: Socket): void =>
+    awaitPreface(socket, options.prefaceMs, (isHttp2) => {
+      const connection = open.get(peerName(socket));
+      if (connection === undefined) return;
+      if (!isHttp2) return cutOff(connection, 'protocol');
+      connection.caller = callerOf(socket);
+      options.serve(socket, connection.caller);
+    });
+  const begin = options.protect?.(identify) ?? identify;
+  const asked = parseAddress(address);
+  const server = createServer({ noDelay: true, allowHalfOpen: false }, (socket) => {
+    // Every error is followed by 'close', which is handled.
+    socket.on('error', () => undefined);
+    if (open.size >= options.connectionsMax) {
+      rejected.inc();
+      socket.destroy();
+      return;
+    }
+    if (!options.admit(socket, false)) return;
+    const peer = peerName(socket);
+    const connection = { socket, caller: null, checksWithoutLogin: 0 };
+    // One port of a client can be connected to two addresses of this machine. Its calls must not get the other one's login.
+    open.get(peer)?.socket.destroy();
+    open.set(peer, connection);
+    socket.once('close', () => {
+      if (open.get(peer) === connection) open.delete(peer);
+    });
+    begin(socket);
+  });
+  listenOn(server, { ...asked, backlog: BACKLOG }, address, (error) => {
+    if (error !== null) clearInterval(loginChecks);
+    done(
+      error === null ? null : listenError(error, address),
+      error === null ? boundAddress(asked, server.address()) : '',
+    );
+  });
+  let isFree = false;
+  let whenFree: (() => void) | null = null;
+  return {
+    stop() {
+      clearInterval(loginChecks);
+      closeServer(server, () => {
+        isFree = true;
+        whenFree?.();
+      });
+    },
+    close(closed) {
+      for (const { socket } of open.values()) socket.destroy();
+      if (isFree) closed();
+      else whenFree = closed;
+    },
+  };
+}
+
+/** The same for a TCP socket and for the TLS socket above it. */
+function peerName(socket: Socket): string {
+  return `${socket.remoteAddress ?? ''}:${socket.remotePort ?? 0}`;
+}
+
+/**
+ * `done` gets whether the connection begins with the preface of HTTP/2; false also if its first bytes don't
+ * come in time.
+ */
+function awaitPreface(socket: Socket, prefaceMs: number, done: (isHttp2: boolean) => void): void {
+  peekFirstBytes(socket, PREFACE.length, prefaceMs, (bytes) => done(bytes !== null && PREFACE.equals(bytes)));
+}
+
+function listenError(error: Error, address: string): Error {
+  const code = (error as { code?: unknown }).code;
+  if (code !== 'EADDRINUSE') return error;
+  return Object.assign(new Error(`${address} is in use`, { cause: error }), { code });
+}

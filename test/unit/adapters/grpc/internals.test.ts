@@ -1,0 +1,53 @@
+/** What `adapters/grpc/internals.ts` assumes about grpc-js and Node.js. If an upgrade breaks this test, fix that file. */
+import { once } from 'node:events';
+import http2 from 'node:http2';
+import net from 'node:net';
+import { Server, ServerCredentials, ServerInterceptingCall, type ServerInterceptor } from '@grpc/grpc-js';
+import { expect, it, onTestFinished } from 'vitest';
+
+import { detachStreamHandler, RequestReader } from '../../../../src/adapters/grpc/internals.js';
+import { asIs } from '../../../../src/adapters/tcp/buffers.js';
+import { grpcHeaders } from '../../../support/clients/raw-http2.js';
+
+it('streams reach us before grpc-js, and their bytes bypass it with flow control', async () => {
+  let interceptedCount = 0;
+  const intercept: ServerInterceptor = (_method, call) => {
+    interceptedCount++;
+    return new ServerInterceptingCall(call, { start: () => undefined });
+  };
+  const server = new Server({ 'grpc.enable_channelz': 0, interceptors: [intercept] });
+  server.register('/test/Call', () => undefined, asIs, asIs, 'bidi');
+  const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
+  const inside = detachStreamHandler(server);
+  expect(inside.http2.listenerCount('stream')).toBe(0);
+
+  const listener = net.createServer((socket) => injector.injectConnection(socket)).listen(0, '127.0.0.1');
+  await once(listener, 'listening');
+  const client = http2.connect(`http://127.0.0.1:${(listener.address() as net.AddressInfo).port}`);
+  onTestFinished(() => {
+    client.destroy();
+    listener.close();
+    server.forceShutdown();
+  });
+  let receivedBytes = 0;
+  const started = new Promise<[http2.ServerHttp2Stream, RequestReader, number]>((resolve) =>
+    inside.http2.once('stream', (stream, headers) => {
+      inside.handleStream(stream, headers);
+      const reader = new RequestReader(stream);
+      reader.start((bytes) => (receivedBytes += bytes.length));
+      resolve([stream, reader, interceptedCount]);
+    }),
+  );
+  // grpc-js would take these bytes for the length of a message that is too large, and end the call.
+  const request = client.request(grpcHeaders('/test/Call')).on('error', () => undefined);
+  request.end(Buffer.alloc(1_000_000, 0xff));
+  const [stream, reader, countAtOnce] = await started;
+  expect(countAtOnce).toBe(1);
+
+  while (receivedBytes < 65_535) await new Promise((resolve) => client.ping(resolve));
+  for (let i = 0; i < 5; i++) await new Promise((resolve) => client.ping(resolve));
+  expect([receivedBytes, stream.readableLength]).toEqual([65_535, 0]);
+  reader.setPaused(false);
+  await once(stream, 'end');
+  expect([receivedBytes, stream.headersSent]).toEqual([1_000_000, false]);
+});
