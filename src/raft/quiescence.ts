@@ -12,10 +12,8 @@
  * agreement binds nobody: waking up is always allowed, and costs a few heartbeats.
  */
 import type { ReplicaId } from '../base/index.js';
-import type { Progress } from './replication/progress.js';
-import { quorumVote } from './membership/quorum.js';
-import { restartElectionTimer } from './election/roles.js';
-import type { MessageOf, RaftState } from './state.js';
+import type { MessageOf, Progress, RaftState } from './state.js';
+import { quorumVote } from './configuration.js';
 import type { Message } from './types.js';
 
 /** Whether the host knows that this follower can't answer; its return wakes the group. */
@@ -121,7 +119,7 @@ export function wake(state: RaftState, isLeaderLost: boolean): void {
   if (!quiescence.asleep) return;
   quiescence.asleep = false;
   quiescence.stillTicks = 0;
-  restartElectionTimer(state);
+  state.restartElectionTimer();
   if (state.role === 'leader') {
     state.heartbeatElapsed = 0;
     state.heartbeatDue = true;

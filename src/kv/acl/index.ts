@@ -1,0 +1,154 @@
+/**
+ * What a user may do: its ACL rules (access/user-rules.ts), compiled so that a check allocates nothing.
+ *
+ * Checks are charged to the `MatchBudget` of their request, and deny everything once it is spent.
+ *
+ * Replicas check the commands of scripts with this, so changing what a rule means needs a new cluster version. This file
+ * is an entry of its own, so that the command line can use it without loading the state machine.
+ */
+import { EMPTY_BYTES, encodeUtf8, equalBytes, Glob, MatchBudget } from '../../base/index.js';
+
+/** Something that a rule can allow: a command, or a subcommand as `command|name`, with its ACL categories. */
+export interface Act {
+  readonly name: string;
+  readonly categories: readonly string[];
+}
+
+export const isCommandRule = (rule: string): boolean => /^[+-]/.test(rule);
+export const isKeyRule = (rule: string): boolean => /^(%[RW]+)?~/i.test(rule);
+export const isChannelRule = (rule: string): boolean => rule.startsWith('&');
+
+/** Bits for what a command does with a key. With `none` it only learns about the key, which any pattern allows. */
+export const KeyUse = { none: 0, read: 1, write: 2, both: 3 } as const;
+
+interface KeyPattern {
+  readonly uses: number;
+  readonly glob: Glob;
+  /** The pattern is a prefix without special characters, and a star. */
+  readonly isPrefix: boolean;
+}
+
+/** One list of rules: a role, a selector, or a user's own. */
+export class Grant {
+  private readonly commandRules: readonly string[];
+  private readonly keys: readonly KeyPattern[];
+  private readonly channelPatterns: readonly Uint8Array[];
+  private readonly hasAllChannels: boolean;
+  private readonly channels: readonly Glob[];
+
+  constructor(rules: readonly string[]) {
+    this.commandRules = rules.filter(isCommandRule);
+    this.keys = rules.filter(isKeyRule).map(keyPatternOf);
+    this.channelPatterns = rules.filter(isChannelRule).map((rule) => encodeUtf8(rule.slice(1)));
+    this.hasAllChannels = rules.includes('&*');
+    this.channels = this.channelPatterns.map((pattern) => new Glob(pattern));
+  }
+
+  get allowsEverything(): boolean {
+    const hasAllCommands = this.commandRules.join() === '+@all';
+    return hasAllCommands && this.allowsAllKeys(KeyUse.both) && this.hasAllChannels;
+  }
+
+  allowsAct({ name, categories }: Act): boolean {
+    const names = ['@all', name, name.split('|')[0], ...categories.map((category) => `@${category}`)];
+    return this.commandRules.findLast((rule) => names.includes(rule.slice(1)))?.startsWith('+') ?? false;
+  }
+
+  allowsKey(uses: number, bytes: Uint8Array, start: number, end: number, budget: MatchBudget): boolean {
+    if (budget.isSpent) return false;
+    for (const key of this.keys) {
+      if ((key.uses & uses) !== uses) budget.steps++;
+      else if (budget.matches(key.glob, bytes, start, end)) return true;
+    }
+    return false;
+  }
+
+  /** Whether all keys are allowed that begin with these bytes, and all that match them as a pattern. */
+  allowsKeysLike(
+    uses: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    budget = new MatchBudget(),
+  ): boolean {
+    for (const key of this.keys) {
+      if (!key.isPrefix || (key.uses & uses) !== uses) budget.steps++;
+      else if (budget.matches(key.glob, bytes, start, end)) return true;
+    }
+    return false;
+  }
+
+  allowsAllKeys(uses: number): boolean {
+    return this.allowsKeysLike(uses, EMPTY_BYTES, 0, 0);
+  }
+
+  allowsChannel(bytes: Uint8Array, start: number, end: number, budget: MatchBudget): boolean {
+    for (const glob of this.channels) if (budget.matches(glob, bytes, start, end)) return true;
+    return false;
+  }
+
+  /** As in Redis, a subscription to a pattern needs a rule with the same pattern. */
+  allowsChannelPattern(bytes: Uint8Array, start: number, end: number, budget: MatchBudget): boolean {
+    if (this.hasAllChannels) return true;
+    for (const pattern of this.channelPatterns) {
+      budget.steps += pattern.length === end - start ? 1 + pattern.length : 1;
+      if (!budget.isSpent && equalBytes(bytes, pattern, start, end)) return true;
+    }
+    return false;
+  }
+}
+
+function keyPatternOf(rule: string): KeyPattern {
+  const pattern = rule.slice(rule.indexOf('~') + 1);
+  const uses = rule.startsWith('%R') ? KeyUse.read : rule.startsWith('%W') ? KeyUse.write : KeyUse.both;
+  return { uses, glob: new Glob(encodeUtf8(pattern)), isPrefix: /^[^*?[\\]*\*$/.test(pattern) };
+}
+
+/** All grants of a user. A command may run if one of them allows it with all its keys. */
+export class Permissions {
+  readonly allowsEverything: boolean;
+  /** A line for each grant, with blanks between its rules. */
+  readonly text: string;
+  readonly encodedText: Uint8Array;
+  private readonly grants: readonly Grant[];
+  private readonly grantsByAct = new Map<string, readonly Grant[]>();
+
+  constructor(ruleLists: readonly (readonly string[])[]) {
+    this.grants = ruleLists.map((rules) => new Grant(rules));
+    this.allowsEverything = this.grants.some((grant) => grant.allowsEverything);
+    this.text = ruleLists.map((rules) => rules.join(' ')).join('\n');
+    this.encodedText = encodeUtf8(this.text);
+  }
+
+  static parse(text: string): Permissions {
+    return new Permissions(text.split('\n').map((line) => line.split(' ')));
+  }
+
+  /** The grants that allow the act, on some keys at least. */
+  grantsFor(act: Act): readonly Grant[] {
+    return this.grantsByAct.get(act.name) ?? this.findGrants(act);
+  }
+
+  allows(act: Act): boolean {
+    return this.grantsFor(act).length > 0;
+  }
+
+  allowsOnKey(
+    act: Act,
+    uses: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    budget = new MatchBudget(),
+  ): boolean {
+    for (const grant of this.grantsFor(act))
+      if (grant.allowsKey(uses, bytes, start, end, budget)) return true;
+    return false;
+  }
+
+  private findGrants(act: Act): readonly Grant[] {
+    const grants = this.grants.filter((grant) => grant.allowsAct(act));
+    this.grantsByAct.set(act.name, grants);
+    return grants;
+  }
+}

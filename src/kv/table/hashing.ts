@@ -1,0 +1,204 @@
+/**
+ * The table's two hash functions: the keyed hash that places an item in the index, and the digest that replicas
+ * compare.
+ */
+import { EMPTY_BYTES } from '../../base/index.js';
+import type { Item } from './item.js';
+
+/**
+ * The table's hash: HalfSipHash-1-3 (Aumasson and Bernstein) with 32 bits of output, keyed by the shard's seed.
+ *
+ * It has a secret key, because clients choose the keys of items: with an unkeyed hash a client could send keys that all
+ * collide, and stall the event loop. `reap` and `evict` commands refer to items by this hash, so it must not change.
+ */
+export class KeyHasher {
+  private readonly k0: number;
+  private readonly k1: number;
+
+  /** `seed` is a safe integer; all of its bits count. */
+  constructor(readonly seed: number) {
+    this.k0 = seed | 0;
+    this.k1 = (Math.floor(seed / 4294967296) ^ Math.imul(seed, 0x9e3779b1)) | 0;
+  }
+
+  /** Hash of `bytes[start, end)`, 0..2^32-1. */
+  hash(bytes: Uint8Array, start: number, end: number): number {
+    return this.hash32(bytes, start, end) >>> 0;
+  }
+
+  /** The same bits as a signed integer, which the engine doesn't box. */
+  hash32(bytes: Uint8Array, start: number, end: number): number {
+    let v0 = this.k0;
+    let v1 = this.k1;
+    let v2 = this.k0 ^ 0x6c796765;
+    let v3 = this.k1 ^ 0x74656462;
+    const length = end - start;
+    const wordsEnd = end - (length & 3);
+    // The tail (0 to 3 bytes) and the length make the last word; then three rounds with nothing mixed in.
+    let last = length << 24;
+    for (let i = end - 1; i >= wordsEnd; i--) last |= (bytes[i] as number) << ((i - wordsEnd) * 8);
+    for (let i = start; i <= wordsEnd; i += 4) {
+      const word =
+        i < wordsEnd
+          ? (bytes[i] as number) |
+            ((bytes[i + 1] as number) << 8) |
+            ((bytes[i + 2] as number) << 16) |
+            ((bytes[i + 3] as number) << 24)
+          : last;
+      v3 ^= word;
+      v0 = (v0 + v1) | 0;
+      v1 = rotate(v1, 5) ^ v0;
+      v0 = rotate(v0, 16);
+      v2 = (v2 + v3) | 0;
+      v3 = rotate(v3, 8) ^ v2;
+      v0 = (v0 + v3) | 0;
+      v3 = rotate(v3, 7) ^ v0;
+      v2 = (v2 + v1) | 0;
+      v1 = rotate(v1, 13) ^ v2;
+      v2 = rotate(v2, 16);
+      v0 ^= word;
+    }
+    v2 ^= 0xff;
+    for (let round = 0; round < 3; round++) {
+      v0 = (v0 + v1) | 0;
+      v1 = rotate(v1, 5) ^ v0;
+      v0 = rotate(v0, 16);
+      v2 = (v2 + v3) | 0;
+      v3 = rotate(v3, 8) ^ v2;
+      v0 = (v0 + v3) | 0;
+      v3 = rotate(v3, 7) ^ v0;
+      v2 = (v2 + v1) | 0;
+      v1 = rotate(v1, 13) ^ v2;
+      v2 = rotate(v2, 16);
+    }
+    return v1 ^ v3;
+  }
+}
+
+const TWO_32 = 4294967296;
+const PRIME_A = 0x9e3779b1 | 0;
+const PRIME_B = 0x85ebca77 | 0;
+const PRIME_C = 0xc2b2ae3d | 0;
+const PRIME_D = 0x27d4eb2f | 0;
+/** Shorter fields are read byte by byte: each may be in another buffer, for which a `DataView` would have to be made. */
+const VIEW_BYTES_MIN = 16;
+const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
+
+/**
+ * Digests of items, by whose sum replicas compare their states: two 32-bit lanes over key, value, version and expiry. The
+ * sum of all digests (mod 2^32, lane by lane) doesn't depend on their order, so it can be updated as items come and go. It
+ * finds bugs and bit rot, and is no protection against an adversary. Checkpoints contain it: changing it needs a new
+ * checkpoint format.
+ */
+export class Digest {
+  /** The two lanes, as signed 32-bit integers (which the engine doesn't box). */
+  a = 0;
+  b = 0;
+  /** The buffer that was read last, and a view of it: many items in a row come from the same buffer. */
+  private source: Uint8Array = EMPTY_BYTES;
+  private view = NO_VIEW;
+
+  /** Drops the reference to the buffer that was read last: it may keep an arena of the table alive. */
+  forget(): void {
+    this.source = EMPTY_BYTES;
+    this.view = NO_VIEW;
+  }
+
+  begin(): void {
+    this.a = 0x243f6a88;
+    this.b = 0x85a308d3 | 0;
+  }
+
+  word(word: number): void {
+    this.a = Math.imul(rotate(this.a ^ Math.imul(word, PRIME_A), 13), PRIME_B);
+    this.b = Math.imul(rotate((this.b + Math.imul(word, PRIME_C)) | 0, 15), PRIME_D) ^ this.a;
+  }
+
+  /** A safe, non-negative integer. */
+  integer(value: number): void {
+    this.word(Math.floor(value / TWO_32) | 0);
+    this.word(value | 0);
+  }
+
+  /** Mixes in length and bytes, so that a byte that moves from one field to the next changes the digest. */
+  bytes(bytes: Uint8Array, start: number, end: number): void {
+    this.word(end - start);
+    const wordsEnd = end - ((end - start) & 3);
+    this.wholeWords(bytes, start, wordsEnd);
+    this.tail(bytes, wordsEnd, end);
+  }
+
+  /** Mixes in whole words of a field whose length was mixed in before. May be called for one part of them after another. */
+  wholeWords(bytes: Uint8Array, start: number, end: number): void {
+    if (end - start >= VIEW_BYTES_MIN) {
+      this.longBytes(bytes, start, end);
+    } else {
+      for (let i = start; i < end; i += 4) {
+        this.word(
+          (bytes[i] as number) |
+            ((bytes[i + 1] as number) << 8) |
+            ((bytes[i + 2] as number) << 16) |
+            ((bytes[i + 3] as number) << 24),
+        );
+      }
+    }
+  }
+
+  /** Mixes in the last 0 to 3 bytes of a field, after its whole words. */
+  tail(bytes: Uint8Array, start: number, end: number): void {
+    let tail = 0;
+    for (let i = start; i < end; i++) tail = (tail << 8) | (bytes[i] as number);
+    this.word(tail);
+  }
+
+  end(): void {
+    const a = this.a;
+    this.a = avalanche(a ^ this.b);
+    this.b = avalanche((Math.imul(this.b, PRIME_A) + rotate(a, 7)) | 0);
+  }
+
+  ofItem(item: Item): void {
+    this.beginItem(item);
+    const { valueBytes, valueStart, valueEnd } = item;
+    const wordsEnd = valueEnd - ((valueEnd - valueStart) & 3);
+    this.wholeWords(valueBytes, valueStart, wordsEnd);
+    this.tail(valueBytes, wordsEnd, valueEnd);
+    this.end();
+  }
+
+  /** Begins a digest with everything of an item that comes before the value's bytes. */
+  beginItem(item: Item): void {
+    this.begin();
+    this.integer(item.version);
+    this.integer(item.expiryMs);
+    this.bytes(item.keyBytes, item.keyStart, item.keyEnd);
+    this.word(item.valueEnd - item.valueStart);
+  }
+
+  /** The same as `word` for each word, but several times as fast. */
+  private longBytes(bytes: Uint8Array, start: number, end: number): void {
+    if (this.source !== bytes) {
+      this.source = bytes;
+      this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    }
+    const { view } = this;
+    let { a, b } = this;
+    for (let i = start; i < end; i += 4) {
+      const word = view.getInt32(i, true);
+      a = Math.imul(rotate(a ^ Math.imul(word, PRIME_A), 13), PRIME_B);
+      b = Math.imul(rotate((b + Math.imul(word, PRIME_C)) | 0, 15), PRIME_D) ^ a;
+    }
+    this.a = a;
+    this.b = b;
+  }
+}
+
+function rotate(x: number, bits: number): number {
+  return (x << bits) | (x >>> (32 - bits));
+}
+
+function avalanche(x: number): number {
+  let h = Math.imul(x ^ (x >>> 16), PRIME_B);
+  h = Math.imul(h ^ (h >>> 13), PRIME_C);
+  return h ^ (h >>> 16);
+}

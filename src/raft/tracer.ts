@@ -1,0 +1,168 @@
+/**
+ * Reports what a replica does, event by event, so that a run can be checked against a model of Raft (docs/testing.md).
+ * Production passes no tracer: every caller tests for null first, and no event is built.
+ *
+ * In the model a replica sends messages to itself, which the core does not do: a candidate's own vote, and a leader's
+ * acknowledgement of its own entries. This file reports them as sent with the Ready that has to be persisted for them,
+ * and as received when that Ready is durable. PreVote and read rounds are not in the model, and are not reported;
+ * neither are messages that the core drops unread. Other messages are reported as sent when a Ready takes them. The
+ * caller therefore takes Readys after every input, so that events are reported in the order in which they happened.
+ */
+import type { LogIndex, ReadyNumber, ReplicaId, Term } from '../base/index.js';
+import { membersOf } from './configuration.js';
+import type { RaftTracer, TraceDetail, TracedChange, TracedMessage } from './trace-events.js';
+import type { Configuration, Message, Role } from './types.js';
+
+/** The state of the replica that is reported with each event. */
+export interface TracedReplica {
+  readonly id: ReplicaId;
+  readonly term: Term;
+  readonly vote: ReplicaId;
+  readonly role: Role;
+  readonly log: { readonly commit: LogIndex; readonly lastIndex: LogIndex };
+  readonly configuration: Configuration;
+  follower(id: ReplicaId): { readonly match: LogIndex } | null;
+}
+
+interface SelfMessage {
+  readonly ready: ReadyNumber;
+  readonly message: TracedMessage;
+}
+
+/** Reports the events of one replica to a tracer. */
+export class Tracing {
+  /** Messages of the replica to itself whose Ready is not durable yet; oldest first. */
+  private toSelf: SelfMessage[] = [];
+  /** The last term in which the replica's vote for itself was reported. */
+  private votedTerm: Term = 0;
+
+  constructor(
+    private readonly state: TracedReplica,
+    private readonly tracer: RaftTracer,
+  ) {}
+
+  report(detail: TraceDetail): void {
+    const { id, term, vote, log, role, configuration } = this.state;
+    this.tracer.onEvent({
+      ...detail,
+      id,
+      term,
+      vote,
+      commit: log.commit,
+      role: role === 'precandidate' ? 'follower' : role,
+      lastIndex: log.lastIndex,
+      voters: configuration.voters,
+      outgoing: configuration.outgoing,
+    });
+  }
+
+  received(message: Message): void {
+    const traced = traceMessage(message);
+    if (traced !== null) this.report({ name: 'Receive', message: traced });
+  }
+
+  /**
+   * The leader appended this configuration. A member that is removed through a joint configuration is reported twice:
+   * when the group enters the joint configuration, and when it leaves it.
+   */
+  changed({ voters, learners, learnersNext }: Configuration): void {
+    const now = this.state.configuration;
+    const changes: TracedChange[] = [];
+    for (const id of voters) if (!now.voters.includes(id)) changes.push({ id, action: 'AddNewServer' });
+    for (const id of [...learners, ...learnersNext]) {
+      const isNews = !now.learners.includes(id) && !now.learnersNext.includes(id);
+      if (isNews) changes.push({ id, action: 'AddLearner' });
+    }
+    for (const id of membersOf(now)) {
+      const stays = [voters, learners, learnersNext].some((ids) => ids.includes(id));
+      if (!stays) changes.push({ id, action: 'RemoveServer' });
+    }
+    this.report({ name: 'ChangeConf', changes });
+  }
+
+  /** A Ready was taken. `entries`: whether it has entries to persist. */
+  ready(
+    number: ReadyNumber,
+    messages: readonly Message[],
+    messagesAfterPersist: readonly Message[],
+    entries: boolean,
+  ): void {
+    const { state } = this;
+    if (state.role === 'leader' && entries) {
+      this.sendToSelf(number, { type: 'MsgAppResp', index: state.log.lastIndex });
+    }
+    for (const message of messages) this.sent(message);
+    if (state.role === 'candidate' && this.votedTerm < state.term) {
+      this.votedTerm = state.term;
+      this.sendToSelf(number, { type: 'MsgVoteResp', index: 0 });
+    }
+    for (const message of messagesAfterPersist) this.sent(message);
+    this.report({ name: 'Ready' });
+  }
+
+  /** Every Ready up to this one is durable. Called before the core acts on that. */
+  persisted(number: ReadyNumber): void {
+    for (;;) {
+      const first = this.toSelf[0];
+      if (first === undefined || first.ready > number) return;
+      this.toSelf.shift();
+      this.report({ name: 'Receive', message: first.message });
+    }
+  }
+
+  private sendToSelf(ready: ReadyNumber, kind: Pick<TracedMessage, 'type' | 'index'>): void {
+    const { id, term } = this.state;
+    const message: TracedMessage = { ...NO_BODY, ...kind, term, from: id, to: id };
+    this.toSelf.push({ ready, message });
+    this.report({ name: 'Send', message, progress: null });
+  }
+
+  private sent(message: Message): void {
+    const traced = traceMessage(message);
+    if (traced === null) return;
+    const follower = message.type === 'append' ? this.state.follower(message.to) : null;
+    const progress = follower === null ? null : { match: follower.match, next: traced.index + 1 };
+    this.report({ name: 'Send', message: traced, progress });
+  }
+}
+
+const NO_BODY = { entries: 0, logTerm: 0, index: 0, commit: 0, reject: false, rejectHint: 0 } as const;
+
+/** Null for messages that the model doesn't have. */
+function traceMessage(message: Message): TracedMessage | null {
+  const { from, to, term } = message;
+  const head = { ...NO_BODY, from, to, term };
+  switch (message.type) {
+    case 'append': {
+      const { prevIndex: index, prevTerm: logTerm } = message;
+      const entries = message.entries.length;
+      // Limited to the message's own entries, because no receiver commits more by it.
+      const commit = Math.min(message.commit, index + entries);
+      return { ...head, type: 'MsgApp', index, logTerm, entries, commit };
+    }
+    case 'append_response': {
+      const { index, reject, hintIndex: rejectHint, hintTerm: logTerm } = message;
+      return { ...head, type: 'MsgAppResp', index, reject, rejectHint, logTerm };
+    }
+    case 'heartbeat':
+      return { ...head, type: 'MsgHeartbeat', commit: message.commit };
+    case 'heartbeat_response':
+      return { ...head, type: 'MsgHeartbeatResp' };
+    case 'vote':
+      if (message.pre) return null;
+      return { ...head, type: 'MsgVote', index: message.lastIndex, logTerm: message.lastTerm };
+    case 'vote_response':
+      if (message.pre) return null;
+      return { ...head, type: 'MsgVoteResp', reject: !message.granted };
+    case 'snapshot':
+      return { ...head, type: 'MsgSnap', entries: message.snapshot.index };
+    case 'read_round':
+    case 'read_round_response':
+    case 'read_request':
+    case 'read_answer':
+    case 'timeout_now':
+    case 'removed':
+    case 'suspect':
+      return null;
+  }
+}

@@ -1,0 +1,580 @@
+/**
+ * Decides which nodes hold each shard's replicas, and which of them should lead. The coordinator carries a plan out,
+ * with one joint change of members for each relocation.
+ */
+import { assert, machineOf, must, type GroupId, type NodeId } from '../base/index.js';
+import { FailureDomains, fairShares, NodePool, type Domain } from './failure-domains.js';
+import { buildRing, OpenRing, type Ring } from './ring.js';
+import { balance, shortestPath, transferAll, type NodeFilter, type TransferGraph } from './transfer-graph.js';
+
+/** A node as seen by placement. */
+export interface PlacementNode {
+  readonly id: NodeId;
+  /** Share relative to other nodes; default 1. */
+  readonly weight?: number;
+  /**
+   * Failure domains, the widest first: ["zone=a", "host=h1"]. A narrower one counts only together with the wider ones
+   * before it. Empty: the node is a domain of its own.
+   */
+  readonly labels?: readonly string[];
+  /**
+   * `takes`: accepts new replicas. `keeps`: keeps its replicas, and gets no new ones. `leaves`: all its replicas have
+   * to be moved (it is drained, removed, or down for too long).
+   */
+  readonly role: 'takes' | 'keeps' | 'leaves';
+}
+
+export interface PlacedShard {
+  readonly id: GroupId;
+  /** The nodes of its voters, the preferred leader first. */
+  readonly nodes: readonly NodeId[];
+}
+
+export type RelocationReason =
+  'node leaves' | 'too few replicas' | 'too many replicas' | 'two replicas in one failure domain' | 'balance';
+
+/** A joint change of one shard's members: adds a replica on each node of `add`, and removes those on `drop`. */
+export interface Relocation {
+  readonly group: GroupId;
+  readonly add: readonly NodeId[];
+  readonly drop: readonly NodeId[];
+  /** For operators: the first reason that applies, in the order of the type. */
+  readonly reason: RelocationReason;
+}
+
+export interface RelocationPlan {
+  readonly relocations: readonly Relocation[];
+  /** What can't be achieved, with the names of nodes and values. */
+  readonly problems: readonly string[];
+}
+
+export interface PreferredLeader {
+  readonly group: GroupId;
+  readonly node: NodeId;
+}
+
+/**
+ * Returns the nodes of shard 1, 2, … `shardCount` (at index 0, 1, …), the preferred leader first. With fewer nodes
+ * than `replicas` every node gets a replica of every shard.
+ */
+export function planFirstPlacement(
+  nodes: readonly Omit<PlacementNode, 'role'>[],
+  shardCount: number,
+  replicas: number,
+): NodeId[][] {
+  assert(nodes.length > 0, 'placement needs a node');
+  assert(shardCount >= 1 && replicas >= 1, `placement of ${shardCount} shards with ${replicas} replicas`);
+  const accepting = nodes.map((node): PlacementNode => ({ ...node, role: 'takes' }));
+  const empty = Array.from({ length: shardCount }, (_, i): PlacedShard => ({ id: i + 1, nodes: [] }));
+  const { relocations } = planRelocations(accepting, empty, replicas, 'balance');
+  const placed = relocations.map(({ group, add }): PlacedShard => ({ id: group, nodes: add }));
+  const leaders = new Map(planLeaders(accepting, placed).map(({ group, node }) => [group, node]));
+  return placed.map(({ id, nodes: members }) => {
+    const leader = leaders.get(id) ?? must(members[0], 'replica');
+    return [leader, ...members.filter((node) => node !== leader)];
+  });
+}
+
+// Plans which replicas move to which nodes. First what is necessary, for each shard: replicas on leaving nodes are
+// moved, missing ones are added, and no two replicas share a failure domain unnecessarily. Then, if requested,
+// balance: the fewest moves that bring each node to its fair share, rounded up or down. Replicas within that stay
+// where they are, so after a plan is carried out there is nothing left to plan.
+//
+// Two replicas never come to the same machine, even if a shard then has too few.
+//
+// The ring proposes where a replica goes, among the nodes with space for it. Nodes and shards are numbers from 0
+// here, in the order of their ids, so that the result doesn't depend on the order of the input.
+
+/** Shares are sums of fractions: a share this close to a whole number is one. */
+const ROUNDING = 1e-6;
+
+type AllowedMoves = 'free moves' | 'all moves';
+
+/**
+ * `needed`: only necessary changes (nodes that leave, a wrong number of replicas, avoidable sharing of a domain).
+ * `balance`: these, and then the fewest moves that bring every node within one replica of its weighted fair share, as
+ * far as labels allow.
+ */
+export function planRelocations(
+  nodes: readonly PlacementNode[],
+  shards: readonly PlacedShard[],
+  replicas: number,
+  mode: 'needed' | 'balance',
+): RelocationPlan {
+  const plan = new Placement(nodes, shards, replicas);
+  plan.fill();
+  plan.balance('free moves');
+  if (mode === 'balance') plan.balance('all moves');
+  return plan.result();
+}
+
+class Placement {
+  private readonly nodes: readonly PlacementNode[];
+  private readonly shards: readonly PlacedShard[];
+  private lazyRing: Ring | null = null;
+  private readonly domains: FailureDomains;
+  private readonly accepts: boolean[];
+  private readonly acceptingNodes: number[];
+  /** The machine of each node; null if each node is a machine of its own. */
+  private readonly machines: readonly (string | number)[] | null;
+  private readonly acceptingMachines: number;
+  /** The present nodes of each shard's replicas. */
+  private readonly before: number[][];
+  /** The planned nodes of each shard's replicas, without those that leave. */
+  private readonly members: number[][];
+  /** Shards on each node. Those for which it is the preferred leader come last, so that they are moved last. */
+  private readonly shardsOn: Set<number>[];
+  /** The fewest and the most replicas that each node should have. */
+  private readonly floor: Int32Array;
+  private readonly ceiling: Int32Array;
+  /** Shards whose members change. */
+  private readonly changed = new Set<number>();
+  /** Shards that had two replicas in one domain unnecessarily. */
+  private readonly separated = new Set<number>();
+
+  constructor(
+    nodes: readonly PlacementNode[],
+    shards: readonly PlacedShard[],
+    private readonly replicas: number,
+  ) {
+    this.shards = [...shards].sort((a, b) => a.id - b.id);
+    this.nodes = withUnknown(nodes, shards).sort((a, b) => a.id - b.id);
+    const numbers = new Map(this.nodes.map(({ id }, i) => [id, i]));
+    this.accepts = this.nodes.map(({ role }) => role === 'takes');
+    this.acceptingNodes = [...this.nodes.keys()].filter((node) => this.accepts[node]);
+    const machines = this.nodes.map(({ labels }, node) => machineOf(labels, node));
+    this.machines = new Set(machines).size < machines.length ? machines : null;
+    this.acceptingMachines = new Set(this.acceptingNodes.map((node) => machines[node])).size;
+    this.before = this.shards.map((shard) => shard.nodes.map((id) => must(numbers.get(id), 'node')));
+    this.domains = new FailureDomains(
+      this.nodes.map(({ labels }) => labels ?? []),
+      this.accepts,
+      Math.max(replicas, ...this.before.map((list) => list.length)),
+    );
+    this.members = this.before.map((list) => list.filter((node) => this.nodes[node]?.role !== 'leaves'));
+    this.shardsOn = this.nodes.map(() => new Set());
+    for (const leads of [false, true]) {
+      for (const [shard, members] of this.members.entries()) {
+        for (const node of members)
+          if ((node === this.before[shard]?.[0]) === leads) this.on(node).add(shard);
+      }
+    }
+    for (const [shard, members] of this.members.entries()) {
+      while (members.length > replicas) this.remove(shard, this.mostShared(members));
+    }
+    const shares = this.fairShares();
+    this.floor = Int32Array.from(shares, (share) => Math.floor(share + ROUNDING));
+    this.ceiling = Int32Array.from(shares, (share) => Math.ceil(share - ROUNDING));
+  }
+
+  /** Gives every shard its number of replicas, none of which share a domain unnecessarily. */
+  fill(): void {
+    let rings: OpenRing[] | null = null;
+    const place = (shard: number, members: readonly number[]): boolean => {
+      const least = this.leastSharing(members);
+      if (least === Infinity) return false;
+      rings ??= [
+        this.openRing((node) => this.load(node) < this.low(node)),
+        this.openRing((node) => this.load(node) < this.high(node)),
+        this.openRing(() => true),
+      ];
+      const sharesLeast: NodeFilter = (node) =>
+        this.isApart(members, node) && this.domains.sharing(members, node) === least;
+      for (const ring of rings) {
+        const node = ring.first(this.groupOf(shard), sharesLeast);
+        if (node < 0) continue;
+        this.add(shard, node);
+        return true;
+      }
+      return false;
+    };
+    for (const [shard, members] of this.members.entries()) {
+      while (members.length < this.replicas && place(shard, members));
+      for (let node = this.avoidablySharing(members); node >= 0; node = this.avoidablySharing(members)) {
+        this.separated.add(shard);
+        this.remove(shard, node);
+        place(shard, members);
+      }
+    }
+  }
+
+  /**
+   * Moves replicas until no node is above its ceiling or below its floor, as far as possible, without making any
+   * shard share more. Free moves don't make the plan longer: they only change the target of a replica that is moved
+   * anyway, or which of a shard's replicas stays.
+   */
+  balance(allowed: AllowedMoves): void {
+    balance(
+      (node) => this.load(node),
+      (node) => this.low(node),
+      (node) => this.high(node),
+      (gives, receives) =>
+        this.moveDirectly(allowed, gives, receives) + this.moveAlongPaths(allowed, gives, receives),
+    );
+  }
+
+  result(): RelocationPlan {
+    const relocations: Relocation[] = [];
+    const stuck = new Map<number, number>();
+    for (const [shard, members] of this.members.entries()) {
+      const before = this.before[shard] as number[];
+      // If no other node can take its replica, a leaving node keeps it: there must never be fewer voters than before.
+      const stay = before
+        .filter((node) => this.nodes[node]?.role === 'leaves')
+        .sort((a, b) => Number(this.isApart(members, b)) - Number(this.isApart(members, a)))
+        .slice(0, Math.max(0, Math.min(this.replicas, before.length) - members.length));
+      for (const node of stay) stuck.set(node, (stuck.get(node) ?? 0) + 1);
+      const after = [...members, ...stay];
+      const add = after.filter((node) => !before.includes(node));
+      const drop = before.filter((node) => !after.includes(node));
+      if (add.length + drop.length === 0) continue;
+      relocations.push({
+        group: this.groupOf(shard),
+        add: add.map((node) => this.idOf(node)),
+        drop: drop.map((node) => this.idOf(node)),
+        reason: this.reason(shard, add, drop),
+      });
+    }
+    const stuckById = [...stuck].map(([node, count]) => ({ id: this.idOf(node), count }));
+    const problems = placementProblems(this.domains.root, this.replicas, this.acceptingMachines, stuckById);
+    return { relocations, problems };
+  }
+
+  private reason(shard: number, add: readonly number[], drop: readonly number[]): RelocationReason {
+    if (drop.some((node) => this.nodes[node]?.role === 'leaves')) return 'node leaves';
+    if (add.length > drop.length) return 'too few replicas';
+    if (add.length < drop.length) return 'too many replicas';
+    return this.separated.has(shard) ? 'two replicas in one failure domain' : 'balance';
+  }
+
+  private fairShares(): Float64Array {
+    const kept = new Map<Domain, number>();
+    let total = 0;
+    for (const members of this.members) {
+      const keeping = members.filter((node) => !this.accepts[node]);
+      total += Math.min(this.replicas - keeping.length, this.acceptingMachines);
+      for (const node of keeping) {
+        for (const domain of this.domains.domainsOf(node)) kept.set(domain, (kept.get(domain) ?? 0) + 1);
+      }
+    }
+    return fairShares(this.domains.root, {
+      total,
+      shards: this.shards.length,
+      replicas: Math.min(this.replicas, this.acceptingMachines),
+      weights: this.nodes.map(({ weight }) => weight ?? 1),
+      kept,
+    });
+  }
+
+  /** Moves replicas directly from nodes that give to nodes that receive, which the ring chooses. */
+  private moveDirectly(allowed: AllowedMoves, gives: NodeFilter, receives: NodeFilter): number {
+    const surplus = (node: number): number => this.load(node) - this.high(node);
+    const givers = this.acceptingNodes.filter(gives).sort((a, b) => surplus(b) - surplus(a) || a - b);
+    if (givers.length === 0) return 0;
+    let moves = 0;
+    const ring = this.openRing(receives);
+    const pool = new NodePool(this.domains);
+    for (const from of givers) {
+      for (const shard of [...this.on(from)]) {
+        if (!gives(from)) break;
+        let to = this.replacement(shard, from, allowed, pool, receives);
+        if (to < 0) continue;
+        const isReturn = (this.before[shard] as number[]).includes(to);
+        if (!isReturn) to = ring.first(this.groupOf(shard), this.sharesNoMore(shard, from));
+        assert(to >= 0, 'the ring has whom the pool has');
+        this.replace(shard, from, to);
+        moves++;
+      }
+    }
+    return moves;
+  }
+
+  /** Where labels prevent a direct move: a replica goes to a third node, and another one from there. */
+  private moveAlongPaths(allowed: AllowedMoves, gives: NodeFilter, receives: NodeFilter): number {
+    const graph: TransferGraph = {
+      nodeCount: this.nodes.length,
+      offers: () => {
+        const pool = new NodePool(this.domains);
+        return (from, reach) => {
+          for (const shard of this.on(from)) {
+            if (this.replacement(shard, from, allowed, pool, (to) => reach(to, shard)) >= 0) return;
+          }
+        };
+      },
+      transfer: (shard, from, to) => this.replace(shard, from, to),
+    };
+    const accepting = (filter: NodeFilter) => (node: number) => this.accepts[node] === true && filter(node);
+    return transferAll(graph, accepting(gives), accepting(receives));
+  }
+
+  /**
+   * A node that can replace `from` without sharing more, and for which `isFound` returns true; -1 when there is none.
+   */
+  private replacement(
+    shard: number,
+    from: number,
+    allowed: AllowedMoves,
+    pool: NodePool,
+    isFound: NodeFilter,
+  ): number {
+    const before = this.before[shard] as number[];
+    if (allowed === 'free moves' && !this.changed.has(shard)) return -1;
+    if (allowed === 'free moves' && before.includes(from)) {
+      const sharesNoMore = this.sharesNoMore(shard, from);
+      return before.find((to) => this.accepts[to] && sharesNoMore(to) && isFound(to)) ?? -1;
+    }
+    const others = (this.members[shard] as number[]).filter((node) => node !== from);
+    return pool.find(
+      others,
+      this.domains.sharing(others, from),
+      (to) => this.isApart(others, to) && isFound(to),
+    );
+  }
+
+  private sharesNoMore(shard: number, from: number): (to: number) => boolean {
+    const members = this.members[shard] as number[];
+    const others = members.filter((node) => node !== from);
+    const sharing = this.domains.sharing(others, from);
+    return (to) => to !== from && this.isApart(others, to) && this.domains.sharing(others, to) <= sharing;
+  }
+
+  /** Whether the node is on another machine than all of these. */
+  private isApart(others: readonly number[], node: number): boolean {
+    const { machines } = this;
+    return machines === null
+      ? !others.includes(node)
+      : others.every((other) => machines[other] !== machines[node]);
+  }
+
+  /** The least that an accepting node on another machine would share; infinite when there is none. */
+  private leastSharing(others: readonly number[]): number {
+    if (this.machines === null) return this.domains.leastSharing(others);
+    const apart = this.acceptingNodes.filter((node) => this.isApart(others, node));
+    return Math.min(...apart.map((node) => this.domains.sharing(others, node)));
+  }
+
+  /** The member that another node could replace to share less; -1 when there is none. */
+  private avoidablySharing(members: readonly number[]): number {
+    let found = -1;
+    let gainMax = 0;
+    for (const node of members) {
+      if (!this.accepts[node]) continue;
+      const others = members.filter((other) => other !== node);
+      const sharing = this.domains.sharing(others, node);
+      if (sharing === 0) continue;
+      const gain = sharing - this.leastSharing(others);
+      if (gain <= gainMax) continue;
+      found = node;
+      gainMax = gain;
+    }
+    return found;
+  }
+
+  /**
+   * The member to remove when there are too many: the one that shares most; then one that accepts no new replicas;
+   * then the last in the list.
+   */
+  private mostShared(members: readonly number[]): number {
+    const rank = (node: number): number => {
+      const others = members.filter((other) => other !== node);
+      return this.domains.sharing(others, node) + (this.accepts[node] ? 0 : 0.5);
+    };
+    return members.reduce((worst, node) => (rank(node) >= rank(worst) ? node : worst));
+  }
+
+  /**
+   * A ring of the nodes that accept replicas, in the order of `acceptingNodes`. Built on first use, since most plans
+   * place nothing.
+   */
+  private openRing(isOpen: NodeFilter): OpenRing {
+    this.lazyRing ??= ringByShare(this.acceptingNodes.map((node) => this.nodes[node] as PlacementNode));
+    return new OpenRing(this.lazyRing, this.acceptingNodes, isOpen);
+  }
+
+  private add(shard: number, node: number): void {
+    (this.members[shard] as number[]).push(node);
+    this.on(node).add(shard);
+    this.changed.add(shard);
+  }
+
+  private remove(shard: number, node: number): void {
+    const members = this.members[shard] as number[];
+    members.splice(members.indexOf(node), 1);
+    this.on(node).delete(shard);
+    this.changed.add(shard);
+  }
+
+  private replace(shard: number, from: number, to: number): void {
+    this.remove(shard, from);
+    this.add(shard, to);
+  }
+
+  private on(node: number): Set<number> {
+    return this.shardsOn[node] as Set<number>;
+  }
+
+  private load(node: number): number {
+    return this.on(node).size;
+  }
+
+  private low(node: number): number {
+    return this.floor[node] as number;
+  }
+
+  private high(node: number): number {
+    return this.ceiling[node] as number;
+  }
+
+  private groupOf(shard: number): GroupId {
+    return (this.shards[shard] as PlacedShard).id;
+  }
+
+  private idOf(node: number): NodeId {
+    return (this.nodes[node] as PlacementNode).id;
+  }
+}
+
+/** Only ratios count: with the weights as they are, large ones would make a large ring. */
+function ringByShare(nodes: readonly PlacementNode[]): Ring {
+  const average = nodes.reduce((sum, { weight }) => sum + (weight ?? 1), 0) / nodes.length;
+  return buildRing(nodes.map(({ id, weight }) => ({ id, weight: (weight ?? 1) / (average || 1) })));
+}
+
+/** Adds nodes that shards refer to, but that are not in the list: they are gone. */
+function withUnknown(nodes: readonly PlacementNode[], shards: readonly PlacedShard[]): PlacementNode[] {
+  const known = new Set(nodes.map(({ id }) => id));
+  const gone = new Set(shards.flatMap((shard) => shard.nodes).filter((id) => !known.has(id)));
+  return [...nodes, ...[...gone].map((id): PlacementNode => ({ id, role: 'leaves' }))];
+}
+
+/** The most names in a message: a cluster may have hundreds. */
+const NAMES_MAX = 5;
+
+export interface StuckNode {
+  readonly id: NodeId;
+  /** Number of replicas that no other node can take. */
+  readonly count: number;
+}
+
+/** Describes what a placement can't achieve, with the names of nodes and values. */
+function placementProblems(
+  root: Domain,
+  replicas: number,
+  /** How many machines the nodes that accept replicas are on. */
+  machines: number,
+  stuck: readonly StuckNode[],
+): readonly string[] {
+  const problems: string[] = [];
+  if (machines < replicas) {
+    const takers = machines < root.acceptingNodes ? 'machines' : 'nodes';
+    problems.push(
+      `${replicas} replicas of each shard are wanted, and only ${machines} ${takers} take replicas`,
+    );
+  }
+  for (const { id, count } of stuck) {
+    problems.push(`node ${id} leaves, and no other node can take its replicas of ${count} shards`);
+  }
+  const domain = widestWithParts(root);
+  if (domain.acceptingParts < Math.min(replicas, machines)) {
+    const names = domain.subdomains
+      .filter(({ acceptingNodes }) => acceptingNodes > 0)
+      .map(({ name }) => name);
+    const shown = names.length > NAMES_MAX ? [...names.slice(0, NAMES_MAX), '…'] : names;
+    problems.push(
+      `${replicas} replicas of each shard share ${domain.acceptingParts} failure domains (${shown.join(', ')})`,
+    );
+  }
+  return problems;
+}
+
+/** Skips domains that contain all nodes. */
+function widestWithParts(domain: Domain): Domain {
+  const only = domain.subdomains.find(({ acceptingNodes }) => acceptingNodes > 0);
+  return domain.acceptingParts === 1 && only !== undefined ? widestWithParts(only) : domain;
+}
+
+// Chooses preferred leaders so that nodes lead equally many shards. It changes as few shards as possible: first until
+// every node is at the average, then, where replicas don't allow that, as long as some node leads at least two more
+// shards than another one that it can reach.
+
+/**
+ * The numbers of shards led by each node, apart from leaving nodes, differ by at most one as far as replicas allow.
+ * Returns only shards whose preferred leader changes.
+ */
+export function planLeaders(
+  nodes: readonly PlacementNode[],
+  shards: readonly PlacedShard[],
+): PreferredLeader[] {
+  const ids = nodes.flatMap(({ id, role }) => (role === 'leaves' ? [] : [id])).sort((a, b) => a - b);
+  const numbers = new Map<NodeId, number>(ids.map((id, number) => [id, number]));
+  const sorted = [...shards].sort((a, b) => a.id - b.id);
+  const candidates = sorted.map((shard) => shard.nodes.flatMap((id) => numbers.get(id) ?? []));
+  const present = sorted.map((shard) => numbers.get(shard.nodes[0] ?? 0) ?? -1);
+  const leaders = balanceLeaders(ids.length, candidates, present);
+  return sorted.flatMap((shard, i) => {
+    const node = ids[leaders[i] as number];
+    return node === undefined || node === shard.nodes[0] ? [] : [{ group: shard.id, node }];
+  });
+}
+
+/**
+ * The leader of each shard, one of its candidates; -1 when it has none. `present` is the present leader, -1 for none.
+ */
+function balanceLeaders(
+  nodeCount: number,
+  candidates: readonly (readonly number[])[],
+  present: readonly number[],
+): number[] {
+  const leaders = [...present];
+  const ledBy = Array.from({ length: nodeCount }, () => new Set<number>());
+  const load = (node: number): number => (ledBy[node] as Set<number>).size;
+  for (const [shard, leader] of leaders.entries()) ledBy[leader]?.add(shard);
+  for (const [shard, nodes] of candidates.entries()) {
+    if (leaders[shard] !== -1 || nodes.length === 0) continue;
+    const leader = nodes.reduce((best, node) => (load(node) < load(best) ? node : best));
+    leaders[shard] = leader;
+    ledBy[leader]?.add(shard);
+  }
+  const graph: TransferGraph = {
+    nodeCount,
+    offers: () => (from, reach) => {
+      // Shards that get another leader anyway come first: moving them on is no further change.
+      const led = [...(ledBy[from] as Set<number>)];
+      const changed = led.filter((shard) => present[shard] !== from);
+      for (const shard of [...changed, ...led]) {
+        for (const to of candidates[shard] as number[]) if (reach(to, shard)) return;
+      }
+    },
+    transfer: (shard, from, to) => {
+      leaders[shard] = to;
+      ledBy[from]?.delete(shard);
+      ledBy[to]?.add(shard);
+    },
+  };
+  const average = candidates.filter((nodes) => nodes.length > 0).length / new Set(candidates.flat()).size;
+  balance(
+    load,
+    () => Math.floor(average),
+    () => Math.ceil(average),
+    (gives, receives) => transferAll(graph, gives, receives),
+  );
+  reduceMaximum(graph, load);
+  return leaders;
+}
+
+/**
+ * Starts with the nodes that lead the most shards: each gives one to a node that leads at least two fewer. No node
+ * comes to lead as many again. A node that can't reach such a node can't do so later either, nor can the nodes that
+ * it reached.
+ */
+function reduceMaximum(graph: TransferGraph, load: (node: number) => number): void {
+  const nodes = Array.from({ length: graph.nodeCount }, (_, node) => node);
+  const stuck = new Uint8Array(graph.nodeCount);
+  for (let most = Math.max(0, ...nodes.map(load)); most >= 2; most--) {
+    for (const node of nodes) {
+      if (load(node) !== most || stuck[node]) continue;
+      const steps = shortestPath(graph, [node], (to) => load(to) <= most - 2, stuck);
+      for (const { item, from, to } of steps) graph.transfer(item, from, to);
+    }
+  }
+}
