@@ -28,6 +28,8 @@ export interface CallConnection {
   readonly caller: Caller;
   readonly options: { readonly input: InputBudget; readonly messageBytesMax: number };
   readonly hasLogin: boolean;
+  /** The connection is about to be closed. */
+  readonly isCutOff: boolean;
   onLogin(): void;
   /** Counts queued responses. */
   countOutput(bytes: number): void;
@@ -83,7 +85,7 @@ export class ServerCall implements MessageReceiver {
 
   /** The call has its status, has expired, or is closed. */
   get isOver(): boolean {
-    return this.isFinished || this.stream.writableEnded || this.stream.destroyed;
+    return this.isFinished || this.connection.isCutOff || this.stream.writableEnded || this.stream.destroyed;
   }
 
   /** The request's metadata of that name; empty without it. */

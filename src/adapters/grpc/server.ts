@@ -97,8 +97,9 @@ export class GrpcServer {
     http2.on('stream', (stream, headers) => {
       stream.on('error', ignore); // 'close' follows
       const connection = this.connections.get(stream.session as ServerHttp2Session);
+      if (connection === undefined || connection.isCutOff) return void stream.resume();
       // grpc-js would answer an unknown method on a stream that was reset, which throws where nothing can catch it.
-      if (connection === undefined || stream.closed || stream.destroyed) return void stream.destroy();
+      if (stream.closed || stream.destroyed) return void stream.destroy();
       const headerBytes = sizeOf(headers);
       // Node.js enforces the setting only after the client has acknowledged it.
       if (headerBytes > HEADER_BYTES_MAX) return connection.cutOff('protocol');
@@ -137,6 +138,7 @@ export class GrpcServer {
 }
 
 class Connection implements CallConnection {
+  isCutOff = false;
   private queuedBytes = 0;
   private anonymousBytes = 0;
   private allowance = ALLOWANCE_MAX;
@@ -180,7 +182,7 @@ class Connection implements CallConnection {
   }
 
   countAnonymous(bytes: number, calls: number): void {
-    if (this.socket.destroyed) return;
+    if (this.isCutOff || this.socket.destroyed) return;
     this.anonymousBytes += bytes;
     if (this.anonymousBytes > ANONYMOUS_BYTES_MAX) this.cutOff('no_login');
     else this.anonymous.add(this, bytes + calls * CALL_BYTES);
@@ -195,10 +197,15 @@ class Connection implements CallConnection {
   }
 
   cutOff(reason: Parameters<ServerOptions['onCutOff']>[0]): void {
+    if (this.isCutOff) return;
+    this.isCutOff = true;
     this.anonymous.remove(this);
     if (!this.session.destroyed) this.options.onCutOff(reason);
-    this.session.destroy(undefined, constants.NGHTTP2_ENHANCE_YOUR_CALM);
-    this.socket.destroy();
+    // Events of a session run inside nghttp2. Destroying it from there frees a stream twice, which aborts the process.
+    setImmediate(() => {
+      this.session.destroy(undefined, constants.NGHTTP2_ENHANCE_YOUR_CALM);
+      this.socket.destroy();
+    });
   }
 }
 

@@ -45,6 +45,8 @@ async function until(isTrue: () => boolean): Promise<void> {
   while (!isTrue()) await nextTurn();
 }
 
+const untilOver = (peer: RawHttp2): Promise<void> => until(() => peer.isOver);
+
 class World {
   readonly calls: ServerCall[] = [];
   readonly cutOffs: string[] = [];
@@ -232,8 +234,7 @@ describe('a hostile client', () => {
     vi.useFakeTimers({ toFake: ['performance'] }); // the allowance doesn't grow back on a slow machine
     onTestFinished(() => void vi.useRealTimers());
     const world = await World.start();
-    const peer = await world.connect(...frames);
-    await until(() => peer.isOver);
+    await untilOver(await world.connect(...frames));
     world.sockets[0]?.destroy(); // as the keepalive does if Node.js has only stopped reading
     await until(() => world.closedCount === world.calls.length);
   });
@@ -332,7 +333,8 @@ describe('L12 calls without a login', () => {
   it('lose their connection beyond a limit for all their headers', async () => {
     const calls = times(100, (id) => begin(id, FILLER));
     const anonymous = await World.start(WITHOUT_LOGIN);
-    expect([(await anonymous.connect(...calls)).isOver, anonymous.cutOffs]).toEqual([true, ['no_login']]);
+    await untilOver(await anonymous.connect(...calls));
+    expect(anonymous.cutOffs).toEqual(['no_login']);
     const known = await World.start();
     expect([(await known.connect(...calls)).isOver, known.calls.length]).toEqual([false, 100]);
   });
@@ -345,8 +347,8 @@ describe('L12 calls without a login', () => {
       const request = framed(Buffer.concat([Uint8Array.of(0x22, symbol.length), symbol]));
       const path = { ':path': '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo' };
       const calls = times(256, (id) => [begin(id, path), data(id, request)]);
-      const peer = await world.connect(initialWindow(0), ...calls);
-      expect([peer.isOver, world.cutOffs]).toEqual([true, ['no_login']]);
+      await untilOver(await world.connect(initialWindow(0), ...calls));
+      expect(world.cutOffs).toEqual(['no_login']);
     },
   );
 
@@ -362,7 +364,7 @@ describe('L12 calls without a login', () => {
     const modest = await world.connect(begin(1));
     const calls = times(60, (id) => begin(id, FILLER));
     for (let i = 0; i < 40; i++) await world.connect(...calls);
-    const openCount = world.sockets.filter(({ destroyed }) => !destroyed).length - 1;
+    const openCount = 40 - world.cutOffs.length;
     expect(openCount * 60 * FILLER.filler.length).toBeLessThan(ANONYMOUS_TOTAL_BYTES_MAX);
     expect(openCount).toBeGreaterThan(20);
     await send(modest, data(1, framed(u32(0))));
