@@ -6,11 +6,12 @@ import { fileURLToPath } from 'node:url';
 export const root = path.resolve(fileURLToPath(import.meta.url), '../../..');
 
 /**
- * Packages that are not joined into the program: the first has native code, the second is loaded only for backups in S3, and the
+ * Packages that are not joined into the program: the first two have native code, the third is loaded only for backups in S3, and the
  * others only when a client asks for gRPC reflection.
  */
 export const APART = [
   'classic-level',
+  'lz4-napi',
   '@aws-sdk/client-s3',
   '@grpc/reflection',
   '@grpc/proto-loader',

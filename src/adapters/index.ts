@@ -13,7 +13,7 @@ export { collectWhenIdle } from './process/idle-collection.js';
 export { limitDeadBuffers } from './process/buffer-garbage.js';
 export { levelColdDisks } from './disk/level-cold-disk.js';
 export { levelStores, openLevelStore } from './disk/level-store.js';
-export { lz4Compressor } from './disk/lz4.js';
+export { loadFastCompressor, lz4Compressor } from './disk/lz4.js';
 export { createNodeControlClient } from './node-auth/node-client.js';
 export { SocketAuthenticator } from './node-auth/socket-authenticator.js';
 export { openTokenSource } from './node-auth/token-source.js';

@@ -19,7 +19,7 @@ import {
   levelColdDisks,
   createTracer,
   levelStores,
-  lz4Compressor,
+  loadFastCompressor,
   machineMemoryBytes,
   nodeFiles,
   NodePort,
@@ -131,7 +131,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     readMachineFile: (path, done) => nodeFiles.readAll(path, done),
     crc32,
     createSha1,
-    compressor: lz4Compressor,
+    compressor: loadFastCompressor(),
     peers: createTcpPeers({
       crc32,
       logger: logger.child({ component: 'links' }),

@@ -1,5 +1,7 @@
 /**
- * LZ4 frames, as the `lz4` tool reads and writes them; lz4-block.ts handles their blocks.
+ * LZ4 frames, as the `lz4` tool reads and writes them. Their blocks are handled by lz4js, which works
+ * everywhere. If the optional package lz4-napi is installed, checkpoints are compressed with it, off the event loop
+ * (docs/decisions/0092-lz4-libraries.md).
  *
  * A frame is not trusted: every length in it is checked against the bytes that are there, and memory is
  * allocated by the size that the caller expects. Checksums in the frame are ignored, since callers have CRCs of
@@ -7,9 +9,10 @@
  *
  * Results are returned in memory that the next call reuses, since new memory costs more than the work itself.
  */
+import { createRequire } from 'node:module';
+import lz4js from 'lz4js';
 import { Scratch } from '../../base/index.js';
 import { REUSED_RESULT_BYTES_MAX, type Compressor } from '../../ports/index.js';
-import { blockBytesMax, compressBlock, decompressBlock } from './lz4-block.js';
 
 const MAGIC = 0x184d2204;
 const VERSION_MASK = 0xc0;
@@ -24,12 +27,27 @@ const BLOCK_BYTES = new Map([
   [7, 4 * 1024 * 1024],
 ]);
 
+/**
+ * Larger frames, which hold one large value, are written without compression. A frame is written at once, and
+ * to compress 8 MiB would block the event loop, heartbeats included, for longer than everything else that is
+ * done with such a value.
+ */
+const COMPRESSED_BYTES_MAX = 1024 * 1024;
+/** Magic number; version 1, no sums; blocks of at most 4 MiB; a byte of the xxHash of the two bytes before. */
+const FRAME_HEADER = Uint8Array.of(0x04, 0x22, 0x4d, 0x18, 0x40, 0x70, 0xdf);
+const WRITTEN_BLOCK_BYTES = 4 * 1024 * 1024;
+const FIRST_BLOCK_AT = FRAME_HEADER.length + 4;
+
+const hashTable = new Uint32Array(1 << 16);
 const packedScratch = new Scratch(REUSED_RESULT_BYTES_MAX);
 const plainScratch = new Scratch(REUSED_RESULT_BYTES_MAX);
 
 export const lz4Compressor: Compressor = {
   compress(plain) {
-    return compressFrame(plain);
+    const frame = packedScratch.take(frameBytesMax(plain));
+    if (plain.length > COMPRESSED_BYTES_MAX) return writeFrame(frame, plain, 0);
+    const block = frame.subarray(FIRST_BLOCK_AT);
+    return writeFrame(frame, plain, lz4js.compressBlock(plain, block, 0, plain.length, hashTable.fill(0)));
   },
 
   decompress(packed, plainBytes) {
@@ -51,7 +69,8 @@ export const lz4Compressor: Compressor = {
         plain.set(packed.subarray(from, from + blockBytes), to);
         to += blockBytes;
       } else {
-        to = decompressBlock(packed, from, from + blockBytes, plain, to);
+        checkBlock(packed, from, from + blockBytes, to, plainBytes);
+        to = lz4js.decompressBlock(packed, plain, from, blockBytes, to);
       }
       from += blockBytes + (frame.blockChecksum ? 4 : 0);
     }
@@ -62,38 +81,81 @@ export const lz4Compressor: Compressor = {
   },
 };
 
-/**
- * Larger frames, which hold one large value, are written without compression. A frame is written at once, and
- * to compress 8 MiB would block the event loop, heartbeats included, for longer than everything else that is
- * done with such a value.
- */
-const COMPRESSED_BYTES_MAX = 1024 * 1024;
-/** Magic number; version 1, no sums; blocks of at most 4 MiB; a byte of the xxHash of the two bytes before. */
-const FRAME_HEADER = Uint8Array.of(0x04, 0x22, 0x4d, 0x18, 0x40, 0x70, 0xdf);
-const WRITTEN_BLOCK_BYTES = 4 * 1024 * 1024;
+/** Returns `lz4Compressor`, with `compressInBackground` if lz4-napi is installed and has a binary for this machine. */
+export function loadFastCompressor(): Compressor {
+  let native: { compress(plain: Uint8Array): Promise<Buffer> };
+  try {
+    native = createRequire(import.meta.url)('lz4-napi') as typeof native;
+  } catch {
+    return lz4Compressor;
+  }
+  const compress = async (plain: Uint8Array): Promise<Uint8Array> => {
+    try {
+      const block = (await native.compress(plain)).subarray(4); // after the plain length
+      const isSmaller = block.length < plain.length;
+      const frame = new Uint8Array(FIRST_BLOCK_AT + Math.min(block.length, plain.length) + 4);
+      if (isSmaller) frame.set(block, FIRST_BLOCK_AT);
+      return writeFrame(frame, plain, isSmaller ? block.length : 0);
+    } catch {
+      return lz4Compressor.compress(plain).slice();
+    }
+  };
+  return {
+    ...lz4Compressor,
+    compressInBackground(chunks, done) {
+      // The callback runs outside the promise chain, so that what it throws is an uncaught exception.
+      void Promise.all(chunks.map(compress)).then((frames) => process.nextTick(done, frames));
+    },
+  };
+}
 
-function compressFrame(plain: Uint8Array): Uint8Array {
-  const blocks = Math.ceil(plain.length / WRITTEN_BLOCK_BYTES);
-  const capacity =
-    FRAME_HEADER.length + blocks * (4 + blockBytesMax(Math.min(plain.length, WRITTEN_BLOCK_BYTES))) + 4;
-  const frame = packedScratch.take(capacity);
+/** The bound for one compressed block also leaves room for the lengths of several uncompressed ones. */
+function frameBytesMax(plain: Uint8Array): number {
+  return FIRST_BLOCK_AT + lz4js.compressBound(plain.length) + 4;
+}
+
+/** Completes a frame that has a block of `blockBytes` at `FIRST_BLOCK_AT`. Without a block that saves space, `plain` is stored as it is. */
+function writeFrame(frame: Uint8Array, plain: Uint8Array, blockBytes: number): Uint8Array {
   const view = new DataView(frame.buffer, frame.byteOffset, frame.length);
   frame.set(FRAME_HEADER);
   let at = FRAME_HEADER.length;
-  for (let from = 0; from < plain.length; from += WRITTEN_BLOCK_BYTES) {
-    const to = Math.min(plain.length, from + WRITTEN_BLOCK_BYTES);
-    const isCompressed = plain.length <= COMPRESSED_BYTES_MAX;
-    let end = isCompressed ? compressBlock(plain, from, to, frame, at + 4) : 0;
-    const isSmaller = isCompressed && end - at - 4 < to - from;
-    if (!isSmaller) {
-      frame.set(plain.subarray(from, to), at + 4);
-      end = at + 4 + to - from;
+  if (blockBytes > 0 && blockBytes < plain.length) {
+    view.setUint32(at, blockBytes, true);
+    at += 4 + blockBytes;
+  } else {
+    for (let from = 0; from < plain.length; from += WRITTEN_BLOCK_BYTES) {
+      const block = plain.subarray(from, from + WRITTEN_BLOCK_BYTES);
+      view.setUint32(at, block.length | UNCOMPRESSED, true);
+      frame.set(block, at + 4);
+      at += 4 + block.length;
     }
-    view.setUint32(at, isSmaller ? end - at - 4 : (end - at - 4) | UNCOMPRESSED, true);
-    at = end;
   }
   view.setUint32(at, 0, true);
   return frame.subarray(0, at + 4);
+}
+
+/**
+ * Throws unless the block `packed[from, end)`, decompressed to `at`, stays within its input and output. lz4js checks nothing,
+ * and would spend seconds on a block that claims a gigabyte. A block is a list of: token, literals, distance of a match.
+ */
+function checkBlock(packed: Uint8Array, from: number, end: number, at: number, plainBytes: number): void {
+  while (from < end) {
+    const token = packed[from++] as number;
+    let literals = token >>> 4;
+    for (let goesOn = literals === 15; goesOn && from < end; goesOn = packed[from++] === 255)
+      literals += packed[from] as number;
+    from += literals;
+    at += literals;
+    if (at > plainBytes) throw new Error(`LZ4 frame holds more than ${plainBytes} bytes`);
+    if (from === end) return; // the last sequence has no match
+    if (from + 2 > end) break;
+    const distance = (packed[from++] as number) | ((packed[from++] as number) << 8);
+    if (distance === 0 || distance > at) throw new Error(`LZ4 block: a match ${distance} bytes before ${at}`);
+    at += (token & 15) + 4;
+    for (let goesOn = (token & 15) === 15; goesOn && from < end; goesOn = packed[from++] === 255)
+      at += packed[from] as number;
+  }
+  throw new Error('LZ4 block ends in the middle');
 }
 
 interface FrameHeader {

@@ -144,6 +144,7 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
     ports.controlClient.close();
     closed();
   });
+  const { compressInBackground } = ports.compressor;
   return {
     ...ports,
     timers: life.timers,
@@ -156,6 +157,12 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
     openColdDisk: (folder) => guardColdDisk(ports.openColdDisk(folder), life),
     auditFiles: {
       append: (file, lines, done) => life.work(done, (then) => ports.auditFiles.append(file, lines, then)),
+    },
+    compressor: {
+      ...ports.compressor,
+      ...(compressInBackground && {
+        compressInBackground: (chunks, done) => compressInBackground(chunks, life.guard(done)),
+      }),
     },
     passwords: {
       ...ports.passwords,

@@ -115,6 +115,9 @@ class BodyWriter {
   private ready: Uint8Array | null = null;
   /** The buffer for the next slice, and that of the last one, which may still be being written. */
   private buffers: [ByteWriter, ByteWriter];
+  /** The chunks of a slice that is compressed in the background, and the buffer that holds them. */
+  private chunks: Uint8Array[] = [];
+  private readonly chunkBuffer = new ByteWriter(0);
   /** A chunk with a large item takes several slices: it is read in one, packed in the next, and written in pieces. */
   private largePlain: Uint8Array | null = null;
   private largePacked: Uint8Array = EMPTY_BYTES;
@@ -152,12 +155,12 @@ class BodyWriter {
         else this.next();
       });
       this.makeMore();
-    } else if (this.isOver) this.finish();
+    } else if (this.isOver && this.chunks.length === 0) this.finish();
     else this.makeMore();
   }
 
   private makeMore(): void {
-    if (this.isOver || this.isSliceDue || this.ready !== null) return;
+    if (this.isOver || this.isSliceDue || this.ready !== null || this.chunks.length > 0) return;
     this.isSliceDue = true;
     this.whenDue(() => {
       this.isSliceDue = false;
@@ -171,8 +174,19 @@ class BodyWriter {
         if (!this.isWriting) this.done(this.failure);
         return;
       }
-      this.next();
+      if (this.chunks.length === 0) this.next();
+      else this.deps.compressor.compressInBackground?.(this.chunks, (frames) => this.onCompressed(frames));
     });
+  }
+
+  private onCompressed(frames: readonly Uint8Array[]): void {
+    if (this.failure !== null) return;
+    const [, out] = this.buffers;
+    this.chunks.forEach((plain, i) => this.addFrame(out, plain, frames[i] as Uint8Array));
+    this.chunks = [];
+    this.chunkBuffer.reset();
+    this.ready = out.view();
+    this.next();
   }
 
   /**
@@ -196,7 +210,7 @@ class BodyWriter {
   private takeSlice(): Uint8Array | null {
     if (this.largePlain !== null) return this.packLarge(this.largePlain);
     if (this.largePacked.length > 0) return this.takeLargePiece();
-    const { clock } = this.deps;
+    const { clock, compressor } = this.deps;
     const sinceMs = clock.monoMs();
     const msMax = this.sliceMs(sinceMs - this.lastMs);
     const [out, last] = this.buffers;
@@ -207,13 +221,18 @@ class BodyWriter {
         this.isOver = true;
         break;
       }
+      this.plainBytes += plain.length;
       if (plain.length > REUSED_RESULT_BYTES_MAX) {
         this.largePlain = plain;
         break;
       }
-      const packed = this.deps.compressor.compress(plain);
-      out.bytes(this.sectionOf(plain, packed));
-      out.bytes(packed);
+      if (compressor.compressInBackground === undefined) this.addFrame(out, plain, compressor.compress(plain));
+      else {
+        // The source reuses the chunk's memory.
+        const at = this.chunkBuffer.length;
+        this.chunkBuffer.bytes(plain);
+        this.chunks.push(this.chunkBuffer.view().subarray(at));
+      }
       this.lastMs = clock.monoMs();
       const isBehind = this.plainBytes < ((this.lastMs - this.beganMs) * BYTES_PER_SECOND) / 1000;
       if (!isBehind || this.lastMs - sinceMs >= msMax) break;
@@ -243,9 +262,13 @@ class BodyWriter {
     return packed.subarray(0, PIECE_BYTES);
   }
 
+  private addFrame(out: ByteWriter, plain: Uint8Array, packed: Uint8Array): void {
+    out.bytes(this.sectionOf(plain, packed));
+    out.bytes(packed);
+  }
+
   /** Counts a frame, and returns the section that comes before it. */
   private sectionOf(plain: Uint8Array, packed: Uint8Array): Uint8Array {
-    this.plainBytes += plain.length;
     return encodeFrameSection(this.frames++, packed, plain, this.deps.crc32);
   }
 

@@ -1,18 +1,21 @@
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { MetricsRegistry, Prng } from '../../../src/base/index.js';
 import { systemClock, systemTimers } from '../../../src/adapters/index.js';
 import { crc32 } from '../../../src/adapters/disk/crc32.js';
-import { lz4Compressor } from '../../../src/adapters/disk/lz4.js';
+import { loadFastCompressor, lz4Compressor } from '../../../src/adapters/disk/lz4.js';
 import { nodeFiles } from '../../../src/adapters/disk/node-files.js';
 import { openCheckpoints } from '../../../src/storage/index.js';
 import { CONFIGURATION, StorageWorld } from './harness.js';
 
 const hasTool = spawnSync('lz4', ['--version']).status === 0;
 const NO_TOOL = 'needs the lz4 tool (Debian: apt-get install lz4)';
+const fastCompressor = loadFastCompressor();
+const NO_NATIVE = 'needs the optional package lz4-napi';
 
 function sample(prng: Prng, bytes: number): Uint8Array {
   const letters = prng.pick([1, 2, 16, 256]);
@@ -22,11 +25,45 @@ function sample(prng: Prng, bytes: number): Uint8Array {
 describe('LZ4', () => {
   it('decompresses to the original bytes, at every size around its limits', () => {
     const prng = new Prng(1);
-    for (const bytes of [0, 1, 12, 13, 14, 100, 65535, 65536, 65537, 300_000, 4_200_000]) {
+    for (const bytes of [0, 1, 12, 13, 14, 100, 65535, 65536, 65537, 300_000, 1_048_576, 1_048_577, 4_200_000]) {
       const plain = sample(prng, bytes);
       const packed = lz4Compressor.compress(plain);
       expect(Buffer.compare(lz4Compressor.decompress(packed, bytes), plain)).toBe(0);
     }
+  });
+
+  it('compresses chunks, but not one large value, which would block the event loop', () => {
+    const MIB = 1024 * 1024;
+    expect(lz4Compressor.compress(new Uint8Array(MIB)).length).toBeLessThan(MIB / 100);
+    expect(lz4Compressor.compress(new Uint8Array(MIB + 1)).length).toBeGreaterThan(MIB);
+  });
+
+  it("lz4js and lz4-napi read each other's frames", async (context) => {
+    const { compressInBackground } = fastCompressor;
+    if (compressInBackground === undefined) return context.skip(NO_NATIVE);
+    const native = createRequire(import.meta.url)('lz4-napi') as { decompressFrameSync(frame: Buffer): Buffer };
+    const prng = new Prng(8);
+    const chunks = [...Array(300).keys(), 65_536, 70_000, 300_000].map((bytes) => sample(prng, bytes));
+    chunks.push(new Uint8Array(100_000));
+    const frames = await new Promise<Uint8Array[]>((resolve) => compressInBackground(chunks, resolve));
+    expect(frames.at(-1)?.length).toBeLessThan(1000);
+    chunks.forEach((plain, i) => {
+      expect(Buffer.compare(lz4Compressor.decompress(frames[i] as Uint8Array, plain.length), plain)).toBe(0);
+      expect(native.decompressFrameSync(Buffer.from(lz4Compressor.compress(plain))).equals(plain)).toBe(true);
+    });
+  });
+
+  it.each([
+    ['a match of 250 MB', [0x1f, 7, 1, 0, ...Array<number>(1_000_000).fill(255), 0, 0], /more than 1000/],
+    ['literals beyond its end', [0xf0, 255, 255, 0, 7], /ends in the middle/],
+    ['a match before the start', [0x10, 7, 2, 0, 0], /2 bytes before 1/],
+    ['a distance of zero', [0x10, 7, 0, 0, 0], /0 bytes before 1/],
+    ['no literals at its end', [0x10, 7, 1, 0], /ends in the middle/],
+  ])('E54 refuses a block with %s before decompressing it', (_what, block, message) => {
+    const header = lz4Compressor.compress(new Uint8Array(0)).slice();
+    new DataView(header.buffer).setUint32(header.length - 4, block.length, true);
+    const frame = Buffer.concat([header, Uint8Array.from(block), new Uint8Array(4)]);
+    expect(() => lz4Compressor.decompress(frame, 1000)).toThrow(message);
   });
 
   it('E54 throws if the length is not the expected one, and on every frame that ends early', () => {
@@ -63,7 +100,8 @@ describe('LZ4', () => {
     }
   });
 
-  it('a whole checkpoint file is readable by the lz4 tool', async (context) => {
+  it.for(['lz4js', 'lz4-napi'])('the lz4 tool reads a whole checkpoint file from %s', async (name, context) => {
+    if (name === 'lz4-napi' && fastCompressor === lz4Compressor) context.skip(NO_NATIVE);
     if (!hasTool) context.skip(NO_TOOL);
     const folder = mkdtempSync(join(tmpdir(), 'quorate-lz4-'));
     onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
@@ -75,11 +113,21 @@ describe('LZ4', () => {
       folder,
       files: nodeFiles,
       crc32,
+      compressor: name === 'lz4js' ? lz4Compressor : fastCompressor,
     });
-    const chunks = [sample(new Prng(5), 70_000), sample(new Prng(6), 100), sample(new Prng(7), 260_000)];
+    const prng = new Prng(5);
+    const sizes = [70_000, 100, 260_000, 1_500_000, ...Array<number>(40).fill(50_000)];
+    const chunks = sizes.map((bytes) => sample(prng, bytes));
+    const reused = new Uint8Array(Math.max(...sizes));
     let at = 0;
     const meta = { group: 1, index: 9, term: 2, configuration: CONFIGURATION, stateHash: 'ff' };
-    const source = { next: () => chunks[at++] ?? null, release: () => undefined };
+    const next = (): Uint8Array | null => {
+      const chunk = chunks[at++];
+      if (chunk === undefined) return null;
+      reused.set(chunk);
+      return reused.subarray(0, chunk.length);
+    };
+    const source = { next, release: () => undefined };
     await new Promise<void>((resolve, reject) =>
       store.write(meta, source, (error) => (error ? reject(error) : resolve())),
     );
