@@ -5,7 +5,7 @@
  */
 import type { GroupId, LogIndex, ReplicaId, Term } from '../base/index.js';
 import type { Done, SnapshotLoader, SnapshotSource } from '../ports/index.js';
-import type { Configuration, Entry, HardState, SnapshotMeta, TermRun } from '../raft/index.js';
+import type { Configuration, Entry, HardState, RaftInitial, SnapshotMeta } from '../raft/index.js';
 import type { DiskFailures } from './disk-failures.js';
 
 /** A checkpoint file of a group. */
@@ -17,17 +17,9 @@ export interface CheckpointPointer {
 }
 
 /** A group as recovery found it. */
-export interface RecoveredGroup {
+export interface RecoveredGroup extends Omit<RaftInitial, 'appliedIndex'> {
   readonly group: GroupId;
   readonly replica: ReplicaId;
-  readonly hardState: HardState;
-  /** The newest configuration that was applied, or the first one, and its log index. */
-  readonly configuration: Configuration;
-  readonly configurationIndex: LogIndex;
-  readonly truncatedIndex: LogIndex;
-  readonly truncatedTerm: Term;
-  readonly lastIndex: LogIndex;
-  readonly termRuns: readonly TermRun[];
   /** Newest first; at most two. */
   readonly checkpoints: readonly CheckpointPointer[];
   /** Why this replica may have lost entries that it acknowledged; null when its log is complete. */
@@ -114,8 +106,6 @@ export interface LogStore {
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void;
   /** Stores a small value of the node (identity, shard map, hints, fences). */
   putNodeValue(name: string, value: Uint8Array): void;
-  /** The file FORMAT has this cluster version durably, so records that need it may be written from now on. */
-  onFormatRaised(clusterVersion: number): void;
   /** History of the disk's failures. A new one is recorded in the same batch as the loss that shows it. */
   readonly diskFailures: DiskFailures;
   /** An operator has dealt with the disk's failures so far. */
@@ -214,7 +204,7 @@ export interface CheckpointStore {
   ): void;
   /**
    * Checks all CRCs and passes the state to the loader, in steps. After any error the loader was dropped. `bytes` is
-   * the size of the file. `gentle` is for a node that serves clients meanwhile (throttled-timers.ts); default:
+   * the size of the file. `gentle` is for a node that serves clients meanwhile (checkpoint-receiver.ts); default:
    * `full`.
    */
   load(

@@ -1,0 +1,163 @@
+/** `npm run bench -- memory`: how much memory the table needs per key, next to a Map and Redis. */
+import path from 'node:path';
+import { parseArgs } from 'node:util';
+
+import { inFolder, numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { longInAll } from '../memory/cases.js';
+import type { Case, MemoryFigures, SpeedFigures, StepFigures, StepRun } from '../memory/cases.js';
+import { measureNode, measureRedis } from '../memory/servers.js';
+import { hasTool } from '../processes/children.js';
+
+export const HELP = `npm run bench -- memory [options]
+
+Bytes that the table takes for each key besides key (16 bytes) and value (32), versions included: resident memory
+after, less before, less keys and values, in a fresh process each; fresh, and after as many overwrites as keys, a fifth
+deleted, and an idle time. Beside a Map<string, Buffer>, redis-server and a whole node. Then get and set beside the Map
+(CPU time), and the longest single steps.
+
+  --keys N     keys (default 1000000)
+  --only WORDS memory, servers, speed, steps; separated by commas (default all)
+  --json       the last line is {"overhead_bytes_per_key":…,"with_expiry":…,"live_node":…}; null for what wasn't measured
+
+redis-server is Debian's; where it is missing its row says so. Exit codes: 0 measured; 1 failed; 2 usage.`;
+
+const PARTS = ['memory', 'servers', 'speed', 'steps'];
+const CASE_MS_MAX = 600_000;
+/** Processes for each row of memory, of which the middle one counts. */
+const RUNS = 3;
+
+export async function run(context: BenchContext, args: string[]): Promise<number> {
+  const { values } = parseArgs({
+    args,
+    options: {
+      keys: { type: 'string', default: '1000000' },
+      only: { type: 'string', default: PARTS.join() },
+      json: { type: 'boolean', default: false },
+    },
+  });
+  const keys = Math.floor(numberOption('keys', values.keys, 1000, 50_000_000));
+  const parts = values.only.split(',');
+  const unknown = parts.find((part) => !PARTS.includes(part));
+  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is none of ${PARTS.join(', ')}`);
+  let overhead: number | null = null;
+  let withExpiry: number | null = null;
+  let liveNode: number | null = null;
+  say(`${keys} keys; bytes a key besides key and value: resident (counted by the table itself)`);
+  if (parts.includes('memory')) {
+    const one = await memoryRow(context, 'table, 1 shard', 'table', keys, 1, false);
+    const sixteen = await memoryRow(context, 'table, 16 shards', 'table', keys, 16, false);
+    overhead = Math.max(one, sixteen);
+    const oneDue = await memoryRow(context, 'with expiry, 1 shard', 'table', keys, 1, true);
+    const sixteenDue = await memoryRow(context, 'with expiry, 16 shards', 'table', keys, 16, true);
+    withExpiry = Math.max(oneDue, sixteenDue);
+    await memoryRow(context, 'Map<string, Buffer>', 'map', keys, 1, false);
+  }
+  if (parts.includes('servers')) liveNode = await serverRows(context, keys);
+  if (parts.includes('speed')) await speedRows(context, keys);
+  if (parts.includes('steps')) await stepRows(context, keys);
+  if (values.json) {
+    const figures = { overhead_bytes_per_key: overhead, with_expiry: withExpiry, live_node: liveNode };
+    say(JSON.stringify(figures, (_, value: unknown) => (typeof value === 'number' ? round(value) : value)));
+  }
+  return 0;
+}
+
+/** Prints a row; returns the larger of its figures fresh and used. */
+async function memoryRow(
+  context: BenchContext,
+  name: string,
+  kind: Case,
+  keys: number,
+  shards: number,
+  expiry: boolean,
+): Promise<number> {
+  const runs: MemoryFigures[] = [];
+  for (let run = 0; run < RUNS; run++)
+    runs.push(await inProcess<MemoryFigures>(context, kind, keys, shards, expiry));
+  const middle = (of: (figures: MemoryFigures) => number): number =>
+    runs.map(of).sort((a, b) => a - b)[RUNS >> 1] as number;
+  const figures: MemoryFigures = {
+    freshBytes: middle((each) => each.freshBytes),
+    usedBytes: middle((each) => each.usedBytes),
+    busyBytes: middle((each) => each.busyBytes),
+    countedFreshBytes: middle((each) => each.countedFreshBytes),
+    countedUsedBytes: middle((each) => each.countedUsedBytes),
+  };
+  const counted = (bytes: number): string => ` (${bytes.toFixed(2)})`;
+  const fresh = `fresh ${figures.freshBytes.toFixed(1)}${counted(figures.countedFreshBytes)}`;
+  const used = `used ${figures.usedBytes.toFixed(1)}${counted(figures.countedUsedBytes)}`;
+  const busy = `before the idle time ${figures.busyBytes.toFixed(1)}`;
+  say(`  ${name.padEnd(24)} ${fresh.padEnd(22)} ${used.padEnd(22)} ${busy}`);
+  return Math.max(figures.freshBytes, figures.usedBytes);
+}
+
+async function serverRows(context: BenchContext, keys: number): Promise<number> {
+  const node = await inFolder(context, (folder) =>
+    measureNode({ ...context, hasMoved: false }, folder, keys),
+  );
+  say(`  ${'one node, 16 shards'.padEnd(24)} fresh ${node.toFixed(1)}`);
+  if (hasTool('redis-server')) {
+    const redis = await inFolder(context, (folder) => measureRedis(context, folder, keys));
+    say(`  ${'redis-server'.padEnd(24)} fresh ${redis.toFixed(1)}`);
+  } else say('  redis-server: not installed, not measured');
+  return node;
+}
+
+async function speedRows(context: BenchContext, keys: number): Promise<void> {
+  const table = await inProcess<SpeedFigures>(context, 'table-speed', keys, 1, false);
+  const map = await inProcess<SpeedFigures>(context, 'map-speed', keys, 1, false);
+  say('CPU nanoseconds an operation: table, Map<string, Buffer>, ratio (below 1: the table is faster)');
+  const row = (name: string, ours: number, theirs: number): void =>
+    say(
+      `  ${name.padEnd(24)} ${ours.toFixed(0).padStart(6)} ${theirs.toFixed(0).padStart(6)} ${(ours / theirs).toFixed(2)}`,
+    );
+  row('set, fresh', table.fillNs, map.fillNs);
+  row('get, hits at random', table.getNs, map.getNs);
+  row('set, overwrites', table.setNs, map.setNs);
+}
+
+async function stepRows(context: BenchContext, keys: number): Promise<void> {
+  const runs: StepFigures[] = [];
+  for (let run = 0; run < RUNS; run++)
+    runs.push(await inProcess<StepFigures>(context, 'table-steps', keys, 1, true));
+  say(
+    `longest single steps, ms: each step's least of ${RUNS} runs; in the run where it took longest; with a collection`,
+  );
+  for (const name of Object.keys(runs[0] ?? {})) {
+    const rows = runs.map((run) => run[name] as StepRun);
+    const long = longInAll(rows);
+    const least = (long[0] ?? 0) === 0 ? 'below 0.5' : (long[0] as number).toFixed(2);
+    const once = Math.max(0, ...rows.flatMap((row) => row.long.map(([, ms]) => ms)));
+    const collected = Math.max(...rows.map((row) => row.withCollection));
+    const above = long.filter((ms) => ms >= 1).length;
+    say(
+      `  ${name.padEnd(24)} ${least.padStart(9)} (${above} of ${rows[0]?.count} took 1 ms); ` +
+        `${once.toFixed(2)}; ${collected.toFixed(2)}`,
+    );
+  }
+}
+
+async function inProcess<Figures>(
+  { children, root }: BenchContext,
+  kind: Case,
+  keys: number,
+  shards: number,
+  expiry: boolean,
+): Promise<Figures> {
+  const file = path.join(root, 'scripts', 'bench', 'memory', 'child.mjs');
+  const words = [kind, String(keys), String(shards), expiry ? '1' : '0'];
+  const nodeWords = ['--expose-gc', '--max-old-space-size=12288'];
+  // A small nursery: the collector's own room, megabytes more or less from run to run, is not the table's.
+  if (kind === 'table' || kind === 'map') nodeWords.push('--max-semi-space-size=1');
+  const { out } = await children.run(
+    kind,
+    [process.execPath, ...nodeWords, file, ...words],
+    CASE_MS_MAX,
+    root,
+  );
+  return JSON.parse(out) as Figures;
+}
+
+function round(value: number): number {
+  return Math.round(value * 100) / 100;
+}
