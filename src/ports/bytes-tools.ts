@@ -20,7 +20,10 @@ export interface Compressor {
    * Compresses each chunk to a frame off the event loop, where that is possible. A chunk has at most
    * `REUSED_RESULT_BYTES_MAX` bytes, and must not change until `done` is called.
    */
-  readonly compressInBackground?: (chunks: readonly Uint8Array[], done: (frames: Uint8Array[]) => void) => void;
+  readonly compressInBackground?: (
+    chunks: readonly Uint8Array[],
+    done: (frames: Uint8Array[]) => void,
+  ) => void;
   /**
    * `plainBytes`: the exact length of the result. A frame with another length is refused before memory is
    * allocated.

@@ -3,7 +3,13 @@ declare module 'lz4js' {
   const lz4js: {
     compressBound(plainBytes: number): number;
     /** Returns the block's length, or 0 if no match was found. `hashTable` has 65,536 zeros. */
-    compressBlock(src: Uint8Array, dst: Uint8Array, from: number, bytes: number, hashTable: Uint32Array): number;
+    compressBlock(
+      src: Uint8Array,
+      dst: Uint8Array,
+      from: number,
+      bytes: number,
+      hashTable: Uint32Array,
+    ): number;
     /** Returns the end of the output. Checks nothing. */
     decompressBlock(src: Uint8Array, dst: Uint8Array, from: number, bytes: number, at: number): number;
   };

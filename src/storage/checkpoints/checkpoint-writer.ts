@@ -116,7 +116,7 @@ class BodyWriter {
   private buffers: [ByteWriter, ByteWriter];
   /** The chunks of a slice that is compressed in the background, and the buffer that holds them. */
   private chunks: Uint8Array[] = [];
-  private readonly chunkBuffer = new ByteWriter(0);
+  private readonly chunkBuffer = new ByteWriter(1024);
   /** A chunk with a large item takes several slices: it is read in one, packed in the next, and written in pieces. */
   private largePlain: Uint8Array | null = null;
   private largePacked: Uint8Array = EMPTY_BYTES;
@@ -225,7 +225,8 @@ class BodyWriter {
         this.largePlain = plain;
         break;
       }
-      if (compressor.compressInBackground === undefined) this.addFrame(out, plain, compressor.compress(plain));
+      if (compressor.compressInBackground === undefined)
+        this.addFrame(out, plain, compressor.compress(plain));
       else {
         // The source reuses the chunk's memory.
         const at = this.chunkBuffer.length;

@@ -25,7 +25,9 @@ function sample(prng: Prng, bytes: number): Uint8Array {
 describe('LZ4', () => {
   it('decompresses to the original bytes, at every size around its limits', () => {
     const prng = new Prng(1);
-    for (const bytes of [0, 1, 12, 13, 14, 100, 65535, 65536, 65537, 300_000, 1_048_576, 1_048_577, 4_200_000]) {
+    for (const bytes of [
+      0, 1, 12, 13, 14, 100, 65535, 65536, 65537, 300_000, 1_048_576, 1_048_577, 4_200_000,
+    ]) {
       const plain = sample(prng, bytes);
       const packed = lz4Compressor.compress(plain);
       expect(Buffer.compare(lz4Compressor.decompress(packed, bytes), plain)).toBe(0);
@@ -41,7 +43,9 @@ describe('LZ4', () => {
   it("lz4js and lz4-napi read each other's frames", async (context) => {
     const { compressInBackground } = fastCompressor;
     if (compressInBackground === undefined) return context.skip(NO_NATIVE);
-    const native = createRequire(import.meta.url)('lz4-napi') as { decompressFrameSync(frame: Buffer): Buffer };
+    const native = createRequire(import.meta.url)('lz4-napi') as {
+      decompressFrameSync(frame: Buffer): Buffer;
+    };
     const prng = new Prng(8);
     const chunks = [...Array(300).keys(), 65_536, 70_000, 300_000].map((bytes) => sample(prng, bytes));
     chunks.push(new Uint8Array(100_000));
@@ -100,39 +104,42 @@ describe('LZ4', () => {
     }
   });
 
-  it.for(['lz4js', 'lz4-napi'])('the lz4 tool reads a whole checkpoint file from %s', async (name, context) => {
-    if (name === 'lz4-napi' && fastCompressor === lz4Compressor) context.skip(NO_NATIVE);
-    if (!hasTool) context.skip(NO_TOOL);
-    const folder = mkdtempSync(join(tmpdir(), 'quorate-lz4-'));
-    onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
-    const store = openCheckpoints({
-      ...new StorageWorld().ports,
-      clock: systemClock,
-      timers: systemTimers,
-      metrics: new MetricsRegistry(),
-      folder,
-      files: nodeFiles,
-      crc32,
-      compressor: name === 'lz4js' ? lz4Compressor : fastCompressor,
-    });
-    const prng = new Prng(5);
-    const sizes = [70_000, 100, 260_000, 1_500_000, ...Array<number>(40).fill(50_000)];
-    const chunks = sizes.map((bytes) => sample(prng, bytes));
-    const reused = new Uint8Array(Math.max(...sizes));
-    let at = 0;
-    const meta = { group: 1, index: 9, term: 2, configuration: CONFIGURATION, stateHash: 'ff' };
-    const next = (): Uint8Array | null => {
-      const chunk = chunks[at++];
-      if (chunk === undefined) return null;
-      reused.set(chunk);
-      return reused.subarray(0, chunk.length);
-    };
-    const source = { next, release: () => undefined };
-    await new Promise<void>((resolve, reject) =>
-      store.write(meta, source, (error) => (error ? reject(error) : resolve())),
-    );
-    const read = spawnSync('lz4', ['-d', '-c', `${folder}/checkpoints/g1/9-2.ckpt`], { maxBuffer: 1e7 });
-    expect(read.status).toBe(0);
-    expect(Buffer.compare(read.stdout, Buffer.concat(chunks))).toBe(0);
-  });
+  it.for(['lz4js', 'lz4-napi'])(
+    'the lz4 tool reads a whole checkpoint file from %s',
+    async (name, context) => {
+      if (name === 'lz4-napi' && fastCompressor === lz4Compressor) context.skip(NO_NATIVE);
+      if (!hasTool) context.skip(NO_TOOL);
+      const folder = mkdtempSync(join(tmpdir(), 'quorate-lz4-'));
+      onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+      const store = openCheckpoints({
+        ...new StorageWorld().ports,
+        clock: systemClock,
+        timers: systemTimers,
+        metrics: new MetricsRegistry(),
+        folder,
+        files: nodeFiles,
+        crc32,
+        compressor: name === 'lz4js' ? lz4Compressor : fastCompressor,
+      });
+      const prng = new Prng(5);
+      const sizes = [70_000, 100, 260_000, 1_500_000, ...Array<number>(40).fill(50_000)];
+      const chunks = sizes.map((bytes) => sample(prng, bytes));
+      const reused = new Uint8Array(Math.max(...sizes));
+      let at = 0;
+      const meta = { group: 1, index: 9, term: 2, configuration: CONFIGURATION, stateHash: 'ff' };
+      const next = (): Uint8Array | null => {
+        const chunk = chunks[at++];
+        if (chunk === undefined) return null;
+        reused.set(chunk);
+        return reused.subarray(0, chunk.length);
+      };
+      const source = { next, release: () => undefined };
+      await new Promise<void>((resolve, reject) =>
+        store.write(meta, source, (error) => (error ? reject(error) : resolve())),
+      );
+      const read = spawnSync('lz4', ['-d', '-c', `${folder}/checkpoints/g1/9-2.ckpt`], { maxBuffer: 1e7 });
+      expect(read.status).toBe(0);
+      expect(Buffer.compare(read.stdout, Buffer.concat(chunks))).toBe(0);
+    },
+  );
 });
