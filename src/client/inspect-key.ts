@@ -1,16 +1,16 @@
 /**
  * Finds out all that a client can know of one key: its place, what is stored under it, and why it is gone. This is for the
- * command line, and no part of the SDK's public API.
+ * operations (operations/explain.ts), and no part of the SDK's public API.
  */
 import { slotOfKey, type GroupId, type Slot } from '../base/index.js';
 import { MalformedMessage } from '../base/protobuf/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import type { ClientDeps } from './client-deps.js';
 import type { ValueWithMeta } from './keys/key-client.js';
-import type { Key } from './keys/keys-and-values.js';
-import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/stored-entry.js';
+import type { Key } from './keys-and-values.js';
+import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-coder.js';
 import { checkTag, firstSlotOf, markerKey, type TagState } from './namespaces/tags.js';
-import type { WatchEvent } from './watch/watch-events.js';
+import type { WatchEvent } from './watch/key-watch.js';
 
 /** How often an absent key is read, if it is written again and again meanwhile. */
 const READS_MAX = 4;
@@ -68,13 +68,13 @@ export interface Removal {
 export async function inspectKey(
   cache: CacheClient,
   key: Uint8Array,
-  { withHistory }: { readonly withHistory: boolean },
+  { withHistory, withEntry = true }: { readonly withHistory: boolean; readonly withEntry?: boolean },
 ): Promise<InspectedKey> {
   const deps = ConnectedClient.depsOf(cache);
   const { stored, removal } = withHistory
     ? await readWithHistory(cache, key)
     : { stored: await cache.getWithMeta(key), removal: null };
-  const entry = stored && (await inspectEntry(cache, deps, key, stored, withHistory));
+  const entry = stored && withEntry ? await inspectEntry(cache, deps, key, stored, withHistory) : null;
   const { routes } = deps.dispatcher;
   const slot = slotOfKey(key);
   const shard = routes.shardOf(slot);

@@ -3,10 +3,9 @@
  * server: it imports only `base`, and `codec/index.ts` doesn't import it.
  */
 export { Consistency } from '../../base/index.js';
-export { MalformedMessage, WireReader, WireType, WireWriter } from '../../base/protobuf/index.js';
+export { MalformedMessage } from '../../base/protobuf/index.js';
 export { CacheExpiryKind, NO_EXPIRY, type Expiry } from './expiry.js';
 export * from './generated/cache.js';
 export * from './messages.js';
 export * from './pipeline-requests.js';
 export * from './pipeline-responses.js';
-export * from './position-text.js';

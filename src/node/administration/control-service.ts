@@ -2,170 +2,148 @@
  * Answers control calls in every state of the node: while it opens its directory, while it waits for a cluster, and as a member
  * of one.
  */
-import { isAddress, META_GROUP } from '../../base/index.js';
+import { correlationIdOf, isAddress, META_GROUP, type NodeId } from '../../base/index.js';
+import { TOKEN_VALID_MS_MAX } from '../../codec/index.js';
+import type { Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
 import { encodeMetaState, knowsStart, readMetaState, type MetaState } from '../../meta/index.js';
-import type { ControlFailure, ControlMethod, ControlMethods, Instance } from '../../ports/index.js';
+import type {
+  ControlFailure,
+  ControlMethod,
+  ControlMethods,
+  Instance,
+  TransferRequest,
+} from '../../ports/index.js';
 import { isLabels } from '../../settings/index.js';
-import { answerConfig } from './cluster-config.js';
-import { answerUpgrade } from './cluster-upgrade.js';
-import { answerCanStop } from './stop-check.js';
-import { answerTransfer } from './leader-transfer.js';
-import { leadingMetaReplica } from '../cluster/meta-history.js';
-import { isPassedOn, noLeaderOf } from '../cluster/node-calls.js';
-import { STILL_STARTING } from '../cluster/advertised-address.js';
-import { answerJoinToken } from '../secret/join-tokens.js';
-import type { ClusterNode } from '../cluster-node.js';
-import type { UninitialisedNode } from '../start/bootstrap.js';
 import { isUserTable } from '../access/user-administration.js';
+import type { ClusterNode } from '../cluster-node.js';
+import { STILL_STARTING } from '../cluster/addresses.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import { leadingMetaReplica } from '../cluster/meta-client.js';
+import { isPassedOn, nameOf, noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls.js';
+import type { UninitialisedNode } from '../start/bootstrap.js';
+import { answerConfig, answerUpgrade } from './cluster-config.js';
+import { answerCanStop } from './stop-check.js';
 
-export interface ControlServiceDeps {
+export interface ControlledNode {
   readonly self: Instance | null;
   readonly uninitialisedNode: UninitialisedNode | null;
   readonly clusterNode: ClusterNode | null;
   readonly status: () => ControlMethods['status']['response'];
 }
 
-type Reply<M extends ControlMethod> = (
-  failure: ControlFailure | null,
-  response: ControlMethods[M]['response'] | null,
-) => void;
+type Request<M extends ControlMethod> = ControlMethods[M]['request'];
+type Handler<Node, M extends ControlMethod> = (node: Node, request: Request<M>, reply: Answered<M>) => void;
 
-type Handler<M extends ControlMethod> = (request: ControlMethods[M]['request'], reply: Reply<M>) => void;
-type Handlers = { [M in ControlMethod]: Handler<M> };
+const NOT_A_MEMBER: ControlFailure = { code: 'NOT_INITIALISED', message: 'this node is no member of a cluster yet' };
+const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING };
 
-export class ControlService {
-  private readonly handlers: Handlers;
-
-  constructor(private readonly deps: ControlServiceDeps) {
-    this.handlers = {
-      status: (_request, reply) => reply(null, deps.status()),
-      hello: (request, reply) => this.hello(request, reply),
-      init: (request, reply) => this.init(request, reply),
-      found: (request, reply) => this.found(request, reply),
-      join: this.byMetaLeader((clusterNode, request, reply) => join(clusterNode, deps.self, request, reply)),
-      joinToken: this.byMember(answerJoinToken),
-      report: this.byMetaLeader(report),
-      transfer: this.byMember(answerTransfer),
-      config: this.byMetaLeader(answerConfig),
-      upgrade: this.byMetaLeader(answerUpgrade),
-      users: this.byMember(({ users }, request, reply) => users.answer(request, reply)),
-      storeUsers: this.byMetaLeader(storeUsers),
-      events: this.byMember(({ monitor }, request, reply) => monitor.events(request, reply)),
-      recordEvents: this.byMember(({ monitor }, { batch }, reply) => monitor.sender.commit(batch, reply)),
-      topKeys: this.byMember(({ monitor }, request, reply) => monitor.topKeys(request, reply)),
-      slowCommands: this.byMember(({ monitor }, request, reply) => monitor.slowCommands(request, reply)),
-      clients: this.byMember(({ monitor }, request, reply) => monitor.clients(request, reply)),
-      slotLoad: this.byMember(({ monitor }, request, reply) => monitor.slotLoad(request, reply)),
-      advice: this.byMember(({ monitor }, _request, reply) => monitor.advice(reply)),
-      usage: this.byMember(({ monitor }, _request, reply) => reply(null, monitor.figures.usage())),
-      logLevel: this.byMember(({ debug }, request, reply) => debug.logLevel(request, reply)),
-      traceClient: this.byMember(({ debug }, request, reply) => debug.traceClient(request, reply)),
-      profile: this.byMember(({ debug }, request, reply) => debug.profile(request, reply)),
-      nodeReport: this.byMember(({ debug }, request, reply) => debug.nodeReport(request, reply)),
-      canStop: this.byMember(({ view, options }, { node }, reply) =>
+const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = {
+  status: (node, _request, reply) => reply(null, node.status()),
+  hello,
+  init,
+  found,
+  join: byMetaLeader(join),
+      joinToken: byMember(answerJoinToken),
+      report: byMetaLeader(report),
+      transfer: byMember(answerTransfer),
+      config: byMetaLeader(answerConfig),
+      upgrade: byMetaLeader(answerUpgrade),
+      users: byMember(({ users }, request, reply) => users.answer(request, reply)),
+      storeUsers: byMetaLeader(storeUsers),
+      events: byMember(({ monitor }, request, reply) => monitor.events(request, reply)),
+      recordEvents: byMember(({ monitor }, { batch }, reply) => monitor.sender.commit(batch, reply)),
+      topKeys: byMember(({ monitor }, request, reply) => monitor.topKeys(request, reply)),
+      slowCommands: byMember(({ monitor }, request, reply) => monitor.slowCommands(request, reply)),
+      clients: byMember(({ monitor }, request, reply) => monitor.clients(request, reply)),
+      slotLoad: byMember(({ monitor }, request, reply) => monitor.slotLoad(request, reply)),
+      advice: byMember(({ monitor }, _request, reply) => monitor.advice(reply)),
+      usage: byMember(({ monitor }, _request, reply) => reply(null, monitor.figures.usage())),
+      logLevel: byMember(({ debug }, request, reply) => debug.logLevel(request, reply)),
+      traceClient: byMember(({ debug }, request, reply) => debug.traceClient(request, reply)),
+      profile: byMember(({ debug }, request, reply) => debug.profile(request, reply)),
+      nodeReport: byMember(({ debug }, request, reply) => debug.nodeReport(request, reply)),
+      canStop: byMember(({ view, options }, { node }, reply) =>
         answerCanStop({ view, controlClient: options.ports.controlClient }, node, reply),
       ),
-      traceKey: this.byMember(traceKey),
-      verify: this.byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
-      nodeLoad: this.byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),
-      mark: this.byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
-      audit: this.byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
-      fence: this.byMember(({ replicaChecks }, request, reply) => replicaChecks.fence(request, reply)),
-      checkpoint: this.byMember(({ checkpoints }, request, reply) => checkpoints.checkpoint(request, reply)),
-      writeCheckpoint: this.byMember(({ checkpoints }, request, reply) => checkpoints.write(request, reply)),
-      backupMeta: this.byMember(({ backups }, _request, reply) => backups.readMeta(reply)),
-      backupCut: this.byMember(({ backups }, request, reply) => backups.cut(request, reply)),
-      backupRead: this.byMember(({ backups }, request, reply) => backups.cuts.read(request, reply)),
-      backupChanges: this.byMember(({ backups }, request, reply) => backups.changes(request, reply)),
-      backupDone: this.byMember(({ backups }, request, reply) => backups.record(request, reply)),
-      restoreState: this.byMember(({ restores }, request, reply) => restores.answer(request, reply)),
-      restoreShard: this.byMember(({ restores }, request, reply) => restores.shards.answer(request, reply)),
-      cluster: this.byMember(({ administration }, request, reply) => administration.cluster(request, reply)),
-      manage: this.byMember(({ administration }, request, reply) => administration.manage(request, reply)),
-      order: this.byMember(({ coordination }, request, reply) => coordination.orders.execute(request, reply)),
-    };
-  }
+      traceKey: byMember(traceKey),
+      verify: byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
+      nodeLoad: byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),
+      mark: byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
+      audit: byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
+      fence: byMember(({ replicaChecks }, request, reply) => replicaChecks.fence(request, reply)),
+      checkpoint: byMember(({ checkpoints }, request, reply) => checkpoints.checkpoint(request, reply)),
+      writeCheckpoint: byMember(({ checkpoints }, request, reply) => checkpoints.write(request, reply)),
+      backupMeta: byMember(({ backups }, _request, reply) => backups.readMeta(reply)),
+      backupCut: byMember(({ backups }, request, reply) => backups.cut(request, reply)),
+      backupRead: byMember(({ backups }, request, reply) => backups.cuts.read(request, reply)),
+      backupChanges: byMember(({ backups }, request, reply) => backups.changes(request, reply)),
+      backupDone: byMember(({ backups }, request, reply) => backups.record(request, reply)),
+      restoreState: byMember(({ restores }, request, reply) => restores.answer(request, reply)),
+      restoreShard: byMember(({ restores }, request, reply) => restores.shards.answer(request, reply)),
+      cluster: byMember(({ administration }, request, reply) => administration.cluster(request, reply)),
+      manage: byMember(({ administration }, request, reply) => administration.manage(request, reply)),
+      order: byMember(({ coordination }, request, reply) => coordination.orders.execute(request, reply)),
+};
 
-  handle<M extends ControlMethod>(method: M, request: ControlMethods[M]['request'], reply: Reply<M>): void {
-    const caller = 'from' in request ? request.from : 'founder' in request ? request.founder : null;
-    if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
-      reply(
-        {
-          code: 'INVALID_ARGUMENT',
-          message: 'the caller has an address that is not HOST:PORT, or a label that is not NAME=VALUE',
-        },
-        null,
-      );
-      return;
-    }
-    this.handlers[method](request, reply);
+export function answerControlCall<M extends ControlMethod>(node: ControlledNode, method: M, request: Request<M>, reply: Answered<M>): void {
+  const caller = 'from' in request ? request.from : 'founder' in request ? request.founder : null;
+  if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
+    const message = 'the caller has an address that is not HOST:PORT, or a label that is not NAME=VALUE';
+    return reply({ code: 'INVALID_ARGUMENT', message }, null);
   }
+  HANDLERS[method](node, request, reply);
+}
 
-  private hello(request: ControlMethods['hello']['request'], reply: Reply<'hello'>): void {
-    const { self, clusterNode, uninitialisedNode } = this.deps;
-    if (self === null) reply(STARTING, null);
-    else if (clusterNode !== null)
-      reply(null, { self, clusterId: clusterNode.view.state.clusterId, waiting: [] });
-    else if (uninitialisedNode !== null) reply(null, uninitialisedNode.onHello(request));
-    else reply(STARTING, null);
-  }
+/** A call that only a member of a cluster can answer. */
+function byMember<M extends ControlMethod>(answer: Handler<ClusterNode, M>): Handler<ControlledNode, M> {
+  return ({ clusterNode }, request, reply) => clusterNode === null ? reply(NOT_A_MEMBER, null) : answer(clusterNode, request, reply);
+}
 
-  /** A call that only a member of a cluster can answer. */
-  private byMember<M extends ControlMethod>(
-    answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Reply<M>) => void,
-  ): Handler<M> {
-    return (request, reply) => {
-      const { clusterNode } = this.deps;
-      if (clusterNode === null) reply(NOT_A_MEMBER, null);
-      else answer(clusterNode, request, reply);
-    };
-  }
+/**
+ * A call that only the meta group's leader can answer. Any member forwards it to that leader, but only once, or two nodes
+ * that each believe the other leads would forward it forever.
+ */
+function byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(answer: Handler<ClusterNode, M>): Handler<ControlledNode, M> {
+  return byMember<M>((clusterNode, request, reply) => {
+    const isAstray = isPassedOn(request) && leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
+    if (isAstray) reply(noLeaderOf(META_GROUP), null);
+    else answer(clusterNode, request, reply);
+  });
+}
 
-  /**
-   * A call that only the leader of the meta group can answer. Any member passes it on to that leader, but only once: two nodes
-   * that take each other for the leader would else send it to and fro for ever.
-   */
-  private byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(
-    answer: (clusterNode: ClusterNode, request: ControlMethods[M]['request'], reply: Reply<M>) => void,
-  ): Handler<M> {
-    return this.byMember<M>((clusterNode, request, reply) => {
-      const isAstray = isPassedOn(request) && leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
-      if (isAstray) reply(noLeaderOf(META_GROUP), null);
-      else answer(clusterNode, request, reply);
-    });
-  }
+function hello(node: ControlledNode, request: Request<'hello'>, reply: Answered<'hello'>): void {
+  const { self, clusterNode, uninitialisedNode } = node;
+  if (self === null) reply(STARTING, null);
+  else if (clusterNode !== null) reply(null, { self, clusterId: clusterNode.view.state.clusterId, waiting: [] });
+  else if (uninitialisedNode !== null) reply(null, uninitialisedNode.onHello(request));
+  else reply(STARTING, null);
+}
 
-  private init(request: ControlMethods['init']['request'], reply: Reply<'init'>): void {
-    const { clusterNode, uninitialisedNode } = this.deps;
-    if (clusterNode !== null) {
-      const { clusterId, nodes } = clusterNode.view.state;
-      reply(
-        {
-          code: 'ALREADY_INITIALISED',
-          message: `this node is already a member of cluster ${clusterId} (${nodes.length} nodes)`,
-        },
-        null,
-      );
-    } else if (uninitialisedNode !== null) uninitialisedNode.onInit(request, reply);
-    else reply(STARTING, null);
-  }
+function init(node: ControlledNode, request: Request<'init'>, reply: Answered<'init'>): void {
+  const { clusterNode, uninitialisedNode } = node;
+  if (clusterNode !== null) {
+    const { clusterId, nodes } = clusterNode.view.state;
+    const message = `this node is already a member of cluster ${clusterId} (${nodes.length} nodes)`;
+    reply({ code: 'ALREADY_INITIALISED', message }, null);
+  } else if (uninitialisedNode !== null) uninitialisedNode.onInit(request, reply);
+  else reply(STARTING, null);
+}
 
-  private found(request: ControlMethods['found']['request'], reply: Reply<'found'>): void {
-    const { clusterNode, uninitialisedNode } = this.deps;
-    if (clusterNode !== null) {
-      const { clusterId } = clusterNode.view.state;
-      const mine = request.step === 'genesis' && readMetaState(request.state)?.clusterId === clusterId;
-      reply(null, { accepted: mine, reason: mine ? '' : `it belongs to cluster ${clusterId} already` });
-    } else if (uninitialisedNode !== null) uninitialisedNode.onFound(request, reply);
-    else reply(STARTING, null);
-  }
+function found(node: ControlledNode, request: Request<'found'>, reply: Answered<'found'>): void {
+  const { clusterNode, uninitialisedNode } = node;
+  if (clusterNode !== null) {
+    const { clusterId } = clusterNode.view.state;
+    const mine = request.step === 'genesis' && readMetaState(request.state)?.clusterId === clusterId;
+    reply(null, { accepted: mine, reason: mine ? '' : `it belongs to cluster ${clusterId} already` });
+  } else if (uninitialisedNode !== null) uninitialisedNode.onFound(request, reply);
+  else reply(STARTING, null);
 }
 
 function join(
   clusterNode: ClusterNode,
-  self: Instance | null,
-  request: ControlMethods['join']['request'],
-  reply: Reply<'join'>,
+  request: Request<'join'>,
+  reply: Answered<'join'>,
 ): void {
   const { clusterId } = clusterNode.view.state;
   if (request.clusterId !== '' && request.clusterId !== clusterId) {
@@ -174,8 +152,8 @@ function join(
     return;
   }
   const missed =
-    request.clusterId === '' && self !== null
-      ? missedGenesis(clusterNode.view.state, self, request.from)
+    request.clusterId === ''
+      ? missedGenesis(clusterNode.view.state, clusterNode.options.self, request.from)
       : null;
   if (missed !== null) {
     reply(null, missed);
@@ -193,8 +171,8 @@ function join(
 
 function traceKey(
   { options, host }: ClusterNode,
-  { key, shard }: ControlMethods['traceKey']['request'],
-  reply: Reply<'traceKey'>,
+  { key, shard }: Request<'traceKey'>,
+  reply: Answered<'traceKey'>,
 ): void {
   const deletions = options.access.control.deletions.find(key, options.ports.clock.monoMs());
   const replica = host.replica(shard);
@@ -205,8 +183,8 @@ function traceKey(
 
 function storeUsers(
   { meta }: ClusterNode,
-  request: ControlMethods['storeUsers']['request'],
-  reply: Reply<'storeUsers'>,
+  request: Request<'storeUsers'>,
+  reply: Answered<'storeUsers'>,
 ): void {
   if (!isUserTable(request.table))
     return reply({ code: 'INVALID_ARGUMENT', message: 'malformed table of users' }, null);
@@ -225,15 +203,15 @@ function missedGenesis(
   from: Instance,
 ): ControlMethods['join']['response'] | null {
   const node = state.nodes.find(({ instanceId }) => instanceId === from.instanceId);
-  const isInterrupted = state.mapVersion === 1 && state.profiles.length > 0 && !knowsStart(state, self);
+  const isInterrupted = state.mapVersion === 1 && !knowsStart(state, self);
   if (node === undefined || !isInterrupted || !knowsStart(state, from)) return null;
   return { clusterId: state.clusterId, nodeId: node.id, state: encodeMetaState(state) };
 }
 
 function report(
   clusterNode: ClusterNode,
-  request: ControlMethods['report']['request'],
-  reply: Reply<'report'>,
+  request: Request<'report'>,
+  reply: Answered<'report'>,
 ): void {
   clusterNode.meta.report(request.group, request.members, (failure, outcome) => {
     if (outcome === null) reply(failure, null);
@@ -245,7 +223,7 @@ function report(
  * The instance ends up in the log and in the map of every node. So addresses that can't be dialled and malformed labels are
  * refused.
  */
-export function isInstance({ instanceId, addresses, profile }: Instance): boolean {
+function isInstance({ instanceId, addresses, profile }: Instance): boolean {
   const { grpc, peer, resp, respMoved, http } = addresses;
   return (
     instanceId.length > 0 &&
@@ -257,8 +235,76 @@ export function isInstance({ instanceId, addresses, profile }: Instance): boolea
   );
 }
 
-const NOT_A_MEMBER: ControlFailure = {
-  code: 'NOT_INITIALISED',
-  message: 'this node is no member of a cluster yet',
-};
-const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING };
+
+/** A transfer takes no longer, whether or not it succeeds. */
+const CALL_MS = 10_000;
+
+/** Answers `transfer` calls: an administrator wants the leadership of a group on another node. */
+function answerTransfer(
+  { host, view, calls }: ClusterNode,
+  request: TransferRequest,
+  reply: Answered<'transfer'>,
+): void {
+  const { group, node } = request;
+  const replica = host.replica(group);
+  const isLeader = replica?.raft.role === 'leader';
+  if (!isLeader && view.replicasOf(group).length === 0) {
+    const message = `there is no shard ${group}: there are 1 to ${view.state.shards.at(-1)?.id ?? 0}`;
+    reply({ code: 'INVALID_ARGUMENT', message }, null);
+    return;
+  }
+  const here = isLeader ? (done: Answered<'transfer'>): void => transfer(host, replica, node, done) : null;
+  calls.askLeader({ group, method: 'transfer', request, deadlineMs: CALL_MS, here }, reply);
+}
+
+/** `node`: 0 leaves the choice to this node. */
+function transfer(host: Host, replica: Replica, node: NodeId, reply: Answered<'transfer'>): void {
+  const group = nameOf(replica.group);
+  if (node === host.nodeId) {
+    reply(null, { leader: node, tookMs: 0 });
+    return;
+  }
+  const { homes, voters } = replica.configuration;
+  const home = homes.find((known) => known.node === node && voters.includes(known.replica));
+  if (node !== 0 && home === undefined) {
+    reply({ code: 'INVALID_ARGUMENT', message: `node ${node} has no voting replica of ${group}` }, null);
+    return;
+  }
+  const { leaderTransfers } = host;
+  const constraint = home === undefined ? {} : { to: home.replica };
+  const to = leaderTransfers.begin(replica, { reason: 'request', ...constraint });
+  if (to === 0) {
+    const message =
+      `${node === 0 ? 'no other node can' : `node ${node} can't`} lead ${group} now: it must be up and not stopping, with ` +
+      'disk space, a right clock, and a sound replica that follows the present leader';
+    reply({ code: 'UNAVAILABLE', message }, null);
+    return;
+  }
+  leaderTransfers.watch(replica, Infinity, ({ isDone, tookMs }) => {
+    if (isDone) reply(null, { leader: replica.leaderNode, tookMs });
+    else reply({ code: 'UNAVAILABLE', message: `replica ${to} did not take ${group} over in time` }, null);
+  });
+}
+
+/** Answers `joinToken` calls. Any member can, also without a quorum, since tokens are derived from the cluster secret. */
+function answerJoinToken(
+  { options: { ports } }: Pick<ClusterNode, 'options'>,
+  request: Request<'joinToken'>,
+  reply: Answered<'joinToken'>,
+): void {
+  const { validMs } = request;
+  if (!(validMs >= 1 && validMs <= TOKEN_VALID_MS_MAX)) {
+    reply({ code: 'INVALID_ARGUMENT', message: 'a join token is valid for 1 ms to 365 days' }, null);
+    return;
+  }
+  const expiresMs = Math.floor(ports.clock.wallMs() + validMs);
+  const token = ports.authenticator?.createToken(expiresMs) ?? null;
+  if (token === null) {
+    const message =
+      'this node does not have the cluster secret yet: ask another one, or see `quorate doctor`';
+    reply({ code: 'UNAVAILABLE', message }, null);
+    return;
+  }
+  ports.logger.info('a join token was made', { correlationId: correlationIdOf(request), expiresMs });
+  reply(null, { token, expiresMs });
+}

@@ -1,0 +1,114 @@
+/** Checks and parses arguments of the public API. An INVALID_ARGUMENT error names the argument, its value, and what is accepted. */
+import { QuorateError } from '../base/index.js';
+
+export function invalidArgument(
+  name: string,
+  given: unknown,
+  accepted: string,
+  cause?: unknown,
+): QuorateError {
+  return new QuorateError(
+    'INVALID_ARGUMENT',
+    `${name}: ${describe(given)} is not accepted; give ${accepted}`,
+    { argument: name },
+    cause === undefined ? undefined : { cause },
+  );
+}
+
+const SHOWN_MAX = 40;
+
+function describe(given: unknown): string {
+  switch (typeof given) {
+    case 'string':
+      return given.length > SHOWN_MAX ? `"${given.slice(0, SHOWN_MAX)}…"` : `"${given}"`;
+    case 'number':
+    case 'boolean':
+    case 'undefined':
+      return String(given);
+    case 'bigint':
+      return `${given}n`;
+    case 'symbol':
+    case 'function':
+      return `a ${typeof given}`;
+    case 'object':
+      if (given === null) return 'null';
+      if (Array.isArray(given)) return given.length === 0 ? 'an empty array' : 'an array';
+      return `an object of ${given.constructor?.name ?? 'no class'}`;
+    default:
+      return typeof given;
+  }
+}
+
+/** Throws INVALID_ARGUMENT for unknown options, so that a misspelt one is not silently ignored. */
+export function checkOptions(options: unknown, known: readonly string[]): void {
+  if (options === undefined) return;
+  if (typeof options !== 'object' || options === null) {
+    throw invalidArgument('options', options, `an object with any of ${known.join(', ')}`);
+  }
+  for (const name of Object.keys(options)) {
+    if (!known.includes(name)) throw invalidArgument('options', name, `any of ${known.join(', ')}`);
+  }
+}
+
+export function checkFunction(name: string, given: unknown): void {
+  if (typeof given !== 'function') throw invalidArgument(name, given, 'a function');
+}
+
+/** The first choice is the default. */
+export function readChoice<const Choice extends string>(
+  name: string,
+  given: unknown,
+  choices: readonly Choice[],
+): Choice {
+  const choice = given === undefined ? choices[0] : choices.find((one) => one === given);
+  if (choice === undefined) throw invalidArgument(name, given, `one of '${choices.join("', '")}'`);
+  return choice;
+}
+
+export function readFlag(name: string, given: unknown, byDefault: boolean): boolean {
+  if (given !== undefined && typeof given !== 'boolean') throw invalidArgument(name, given, 'true or false');
+  return given ?? byDefault;
+}
+
+export function readInteger(
+  name: string,
+  given: unknown,
+  min: number,
+  max = Number.MAX_SAFE_INTEGER,
+): number {
+  if (typeof given === 'number' && Number.isSafeInteger(given) && given >= min && given <= max) return given;
+  throw invalidArgument(
+    name,
+    given,
+    `an integer from ${min}${max === Number.MAX_SAFE_INTEGER ? '' : ` to ${max}`}`,
+  );
+}
+
+export function listOf<T>(name: string, given: Iterable<T>): T[] {
+  const isList = typeof given === 'object' && given !== null && Symbol.iterator in given;
+  if (!isList) throw invalidArgument(name, given, 'an array, or anything else that can be iterated');
+  return [...given];
+}
+
+/** Milliseconds as an integer from 1, or `'500ms'`, `'30s'`, `'5m'`, `'2h'`, `'1d'`. */
+export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
+
+const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+const DURATION_FORM = /^([0-9]{1,15})(ms|s|m|h|d)$/;
+const DURATION_ACCEPTED =
+  "milliseconds as an integer from 1, or an integer with a unit such as '500ms', '30s', '5m', '2h', '1d'";
+
+/** Throws INVALID_ARGUMENT naming the argument. The result is from 1 to `maxMs`. */
+export function parseDuration(name: string, given: unknown, maxMs = Number.MAX_SAFE_INTEGER): number {
+  const ms = typeof given === 'string' ? durationMsOf(given) : given;
+  if (typeof ms !== 'number' || !Number.isSafeInteger(ms) || ms < 1) {
+    throw invalidArgument(name, given, DURATION_ACCEPTED);
+  }
+  if (ms > maxMs) throw invalidArgument(name, given, `at most ${maxMs} ms`);
+  return ms;
+}
+
+function durationMsOf(text: string): number {
+  const [, digits = '', unit = ''] = DURATION_FORM.exec(text) ?? [];
+  return Number(digits) * (UNIT_MS[unit] ?? NaN);
+}

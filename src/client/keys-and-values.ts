@@ -1,0 +1,167 @@
+/**
+ * Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. Also has the key and value
+ * formats that all clients must agree on: hash tags for slots, and the value of a held lock.
+ */
+import {
+  copyBytes,
+  encodeUtf8,
+  equalBytes,
+  isBytes,
+  QuorateError,
+  SLOT_COUNT,
+  slotOfKey,
+  toHex,
+  type Slot,
+} from '../base/index.js';
+import type { Entropy } from '../ports/index.js';
+import { invalidArgument } from './arguments.js';
+
+/** A string is its UTF-8 bytes. At most 65,535 bytes. */
+export type Key = string | Uint8Array;
+
+/**
+ * Bytes are stored as they are, strings as UTF-8, and plain objects, arrays, numbers, booleans and null as JSON.
+ * Bytes must not be changed before the call's promise is settled.
+ */
+export type Value = Uint8Array | string | number | boolean | object | null;
+
+const KEY_BYTES_MAX = 65_535;
+/** V8 keeps arrays of up to this many bytes on its heap, where they cost little. */
+const SHORT_TEXT_MAX = 64;
+const VALUE_ACCEPTED =
+  'a Uint8Array, a string, or what JSON can say: a plain object, array, finite number, boolean or null';
+
+const encoder = new TextEncoder();
+const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
+
+/** Throws INVALID_ARGUMENT. */
+export function encodeKey(key: unknown, name = 'key'): Uint8Array {
+  const bytes = typeof key === 'string' ? encodeText(key) : key;
+  if (!isBytes(bytes)) throw invalidArgument(name, key, 'a string or a Uint8Array');
+  if (bytes.length > KEY_BYTES_MAX) {
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      `${name}: ${bytes.length} bytes are too many; give at most ${KEY_BYTES_MAX}`,
+      { argument: name },
+    );
+  }
+  return bytes;
+}
+
+/** Throws what `encodeKey` would, but encodes only a key that may be too long. */
+export function checkKey(key: unknown, name: string): Key {
+  return typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX ? key : encodeKey(key, name);
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function encodeValue(value: unknown, name = 'value'): Uint8Array {
+  const snapshot = snapshotOf(value, name);
+  return typeof snapshot === 'string' ? encodeText(snapshot) : snapshot;
+}
+
+/** The value in a form that can be encoded later: an object may be changed meanwhile. Throws INVALID_ARGUMENT. */
+export function snapshotOf(value: unknown, name: string): string | Uint8Array {
+  return typeof value === 'string' || isBytes(value) ? value : jsonOf(value, name);
+}
+
+/** Strings, too, become JSON. Throws INVALID_ARGUMENT. */
+export function encodeJson(value: unknown, name = 'value'): Uint8Array {
+  return encodeText(jsonOf(value, name));
+}
+
+/** For a short text in ASCII, as most keys are, a loop takes a fraction of the time of `TextEncoder`. */
+function encodeText(text: string): Uint8Array {
+  if (text.length > SHORT_TEXT_MAX) return encoder.encode(text);
+  const bytes = new Uint8Array(text.length);
+  for (let i = 0; i < text.length; i++) {
+    const code = text.charCodeAt(i);
+    if (code > 0x7f) return encoder.encode(text);
+    bytes[i] = code;
+  }
+  return bytes;
+}
+
+function jsonOf(value: unknown, name: string): string {
+  if (!isJson(value)) throw invalidArgument(name, value, VALUE_ACCEPTED);
+  let text: unknown;
+  try {
+    text = JSON.stringify(value);
+  } catch (error) {
+    throw invalidArgument(name, value, VALUE_ACCEPTED, error);
+  }
+  if (typeof text !== 'string') throw invalidArgument(name, value, VALUE_ACCEPTED);
+  return text;
+}
+
+/** Whether JSON can represent the value. `JSON.stringify` writes a Map as `{}` and NaN as `null`: such values are refused. */
+function isJson(value: unknown): boolean {
+  if (value === null || typeof value === 'boolean' || typeof value === 'string') return true;
+  if (typeof value === 'number') return Number.isFinite(value);
+  if (typeof value !== 'object') return false;
+  return Array.isArray(value) || 'toJSON' in value || isPlainObject(value);
+}
+
+export function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  if (typeof value !== 'object' || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === null || prototype === Object.prototype || isForeignPlain(prototype);
+}
+
+/** Whether it is the `Object.prototype` of another realm, such as a test runner's context. */
+function isForeignPlain(prototype: unknown): boolean {
+  return (
+    typeof prototype === 'object' &&
+    prototype !== null &&
+    Object.getPrototypeOf(prototype) === null &&
+    Object.hasOwn(prototype, 'hasOwnProperty')
+  );
+}
+
+/** Bytes are copied, because a view would keep the whole message in memory. */
+export function decodeValue(bytes: Uint8Array, form: 'bytes' | 'string' | 'json'): unknown {
+  return (form === 'bytes' ? copyBytes : form === 'string' ? decodeString : decodeJson)(
+    bytes,
+    0,
+    bytes.length,
+  );
+}
+
+export function decodeString(bytes: Uint8Array, start: number, end: number): string {
+  return decoder.decode(bytes.subarray(start, end));
+}
+
+/** Throws WRONG_TYPE when the value is not JSON. */
+export function decodeJson(bytes: Uint8Array, start: number, end: number): unknown {
+  try {
+    return JSON.parse(decodeString(bytes, start, end));
+  } catch (error) {
+    throw new QuorateError('WRONG_TYPE', 'the value is not JSON', {}, { cause: error });
+  }
+}
+
+/** For each slot the lowest number, from 1, whose digits have that slot; 0 until it is found. */
+const tagNumbers = new Uint32Array(SLOT_COUNT);
+let tagsTried = 0;
+
+/**
+ * A hash tag, with its braces, that maps a key to this slot. The client uses it to put its own keys into a specific shard.
+ * All client versions must find the same tag, because they share these keys.
+ */
+export function hashTagOf(slot: Slot): string {
+  while (tagNumbers[slot] === 0) tagNumbers[slotOfKey(encodeUtf8(String(++tagsTried)))] ||= tagsTried;
+  return `{${tagNumbers[slot]}}`;
+}
+
+/** A held lock's value is this prefix and random digits that identify its owner. */
+const OWNER_PREFIX = 'held by ';
+const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
+const RANDOM_BYTES = 16;
+
+export function drawLockValue(entropy: Entropy): Uint8Array {
+  return encodeUtf8(OWNER_PREFIX + toHex(entropy.bytes(RANDOM_BYTES)));
+}
+
+export function isLockValue(value: Uint8Array): boolean {
+  const { length } = PREFIX_BYTES;
+  return value.length === length + 2 * RANDOM_BYTES && equalBytes(value.subarray(0, length), PREFIX_BYTES);
+}

@@ -1,0 +1,213 @@
+/** A one-time import from any source: the checks, the claim on the cluster, and the copy. */
+import { QuorateError } from '../base/errors/index.js';
+import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
+import { ITEM_CHARGE_BYTES } from '../kv/index.js';
+import type { AdminClient } from './cluster.js';
+import { Claim, claimOptionsOf, Promoted, withBulk, type CopyOptions } from './copies/claim.js';
+import { entriesOf, reportTo, type Report } from './copies/file-entries.js';
+import { Mirror, runMirror } from './copies/mirror.js';
+import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
+import { Tally, type CopySummary, type SourceEntry } from './copies/tally.js';
+import { Target, type DatabaseChoice, type KeyStore } from './copies/target.js';
+import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
+
+export type { CopyOptions } from './copies/claim.js';
+export type { Method, RedisServer } from './copies/redis/redis-source.js';
+export type { CopySummary } from './copies/tally.js';
+export { DATABASES } from './copies/target.js';
+
+/** What a small cluster is assumed to take each second. A dry run writes nothing, so it can't measure that. */
+export const ASSUMED_RATE = { keys: 50_000, bytes: 20 * 1024 * 1024 } as const;
+const POLL_MS = 50;
+
+/** An RDB file, or an export. */
+export interface ImportFile {
+  readonly name: string;
+  read(): AsyncIterable<Uint8Array>;
+  /** Such a file is read twice, so that nothing of a damaged one is written. */
+  readonly isRereadable: boolean;
+  /** Fetches the file, once the cluster is known to accept the import. */
+  fetch?(): Promise<void>;
+  readonly valueBytesMax?: number;
+}
+
+export interface ImportOptions extends CopyOptions {
+  readonly source: ImportFile | RedisServer;
+  /** Gets a line of JSON for each key that is left out. */
+  readonly onSkipped?: (line: string) => void;
+}
+
+export interface ImportResult extends CopySummary {
+  readonly source: string;
+  readonly durationMs: number;
+}
+
+export interface ImportEstimate extends CopySummary {
+  readonly source: string;
+  readonly dryRun: true;
+  /** For each replica of the data. */
+  readonly memoryBytes: number;
+  readonly readMs: number;
+  readonly estimatedMs: number;
+}
+
+interface Input {
+  readonly name: string;
+  /** Checks that it can be read, before the cluster is touched. */
+  verify(): Promise<void>;
+  copyTo(target: Target, signal: AbortSignal): Promise<void>;
+}
+
+export function importKeys(
+  admin: AdminClient,
+  options: ImportOptions,
+  onProgress: OnProgress,
+): Promise<ImportResult> {
+  const { ports } = admin;
+  const claimOptions = claimOptionsOf(options);
+  const input = inputOf(admin, options.source, onProgress);
+  const tally = new Tally(options.onSkipped);
+  return withBulk(admin, async (bulk) => {
+    const claim = new Claim(admin, bulk, {
+      ...claimOptions,
+      reason: `the import of ${input.name} is not complete`,
+    });
+    await claim.check();
+    const checking = (): Status => ({ kind: 'checking', source: input.name });
+    if (!(await reporting(ports, onProgress, checking, () => input.verify()))) throw interrupted();
+
+    const beganMs = ports.monoMs();
+    const status = (): Status => ({
+      kind: 'imported',
+      keys: tally.keys,
+      bytes: tally.bytes,
+      elapsedMs: ports.monoMs() - beganMs,
+    });
+    try {
+      const copy = async (signal: AbortSignal): Promise<void> => {
+        await input.copyTo(await claim.renew(tally), signal);
+        await claim.checkWritten(tally);
+      };
+      if (!(await reporting(ports, onProgress, status, copy)))
+        throw new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the import is not complete');
+    } catch (error) {
+      if (QuorateError.is(error) && error.code === 'READ_ONLY' && claim.token !== 0) await claim.verify();
+      throw await claim.explain(error);
+    }
+    await claim.release().catch((error: unknown) => {
+      if (!(error instanceof Promoted)) throw error;
+    });
+    return { source: input.name, durationMs: Math.round(ports.monoMs() - beganMs), ...tally.summary() };
+  });
+}
+
+/** A dry run: reads the source once, and makes no call to the cluster. */
+export async function estimateImport(
+  admin: AdminClient,
+  options: ImportOptions,
+  onProgress: OnProgress,
+): Promise<ImportEstimate> {
+  const { ports } = admin;
+  const { source } = options;
+  const tally = new Tally(options.onSkipped);
+  const target = dryRunTarget(tally, claimOptionsOf(options).choice);
+  // SCAN spares the server a snapshot.
+  const input = inputOf(admin, 'address' in source ? { ...source, method: 'scan' } : source, onProgress);
+  const beganMs = ports.monoMs();
+  const status = (): Status => ({ kind: 'read', keys: tally.keys, bytes: tally.bytes });
+  if (!(await reporting(ports, onProgress, status, (signal) => input.copyTo(target, signal))))
+    throw interrupted();
+  const readMs = ports.monoMs() - beganMs;
+  const writeMs = 1000 * (tally.keys / ASSUMED_RATE.keys + tally.bytes / ASSUMED_RATE.bytes);
+  return {
+    source: input.name,
+    dryRun: true,
+    memoryBytes: tally.bytes + tally.keys * ITEM_CHARGE_BYTES,
+    readMs: Math.round(readMs),
+    estimatedMs: Math.ceil(readMs + writeMs),
+    ...tally.summary(),
+  };
+}
+
+function inputOf(
+  { ports, timeoutMs }: AdminClient,
+  from: ImportOptions['source'],
+  onProgress: OnProgress,
+): Input {
+  const note = notesTo(onProgress);
+  if ('address' in from) {
+    const source = new RedisSource({ ...from, follows: false, timeoutMs }, { sleep: ports.sleep, note });
+    return {
+      name: source.name,
+      verify: () => source.verify(),
+      copyTo(target, signal) {
+        const mirror = new Mirror(source, target, ports.sleep);
+        return runMirror(source, mirror, null, signal, async (ended) => {
+          while (mirror.applied === null && !ended.aborted) await ports.sleep(POLL_MS);
+        });
+      },
+    };
+  }
+  const read = (report: Report): ReturnType<typeof entriesOf> =>
+    entriesOf(from.name, from.read(), report, from.valueBytesMax);
+  return {
+    name: from.name,
+    async verify() {
+      await from.fetch?.();
+      if (from.isRereadable) await checkEntries(read(() => undefined));
+    },
+    copyTo: (target, signal) => copyEntries(read(reportTo(note, target.tally)), target, signal),
+  };
+}
+
+/** Reads the entries of a file to their end, which checks it. */
+export async function checkEntries(file: AsyncIterable<readonly SourceEntry[]>): Promise<void> {
+  for await (const entries of file) void entries;
+}
+
+/**
+ * The next entries are read while the last ones are written. Existing keys are deleted only once the input has produced a key or
+ * ended properly, so a pipe from a failed command deletes nothing.
+ */
+async function copyEntries(
+  file: AsyncIterable<readonly SourceEntry[]>,
+  target: Target,
+  signal: AbortSignal,
+): Promise<void> {
+  let isClearDue = target.isExclusive && !target.isEmpty;
+  let writing = Promise.resolve();
+  try {
+    for await (const entries of file) {
+      await writing;
+      signal.throwIfAborted();
+      if (entries.length === 0) continue;
+      if (isClearDue) await target.clear();
+      isClearDue = false;
+      writing = target.write(entries, false);
+      writing.catch(() => undefined);
+    }
+  } finally {
+    await writing;
+  }
+  if (isClearDue) await target.clear();
+}
+
+function interrupted(): QuorateError {
+  return new QuorateError('REFUSED', 'interrupted', { next: 'nothing was changed' });
+}
+
+const TOO_LARGE = new QuorateError('TOO_LARGE', 'the value is too large');
+
+function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Target {
+  const isTooLarge = ({ value }: KeyState): boolean => (value?.length ?? 0) > COPIED_VALUE_BYTES_MAX;
+  const store: KeyStore = {
+    shards: [],
+    get clusterMs() {
+      return Date.now();
+    },
+    keysOf: async function* () {},
+    write: (states) =>
+      Promise.resolve(states.filter(isTooLarge).map((state) => ({ state, error: TOO_LARGE }))),
+  };
+  return new Target(store, tally, { writer: 0, choice, isEmpty: true, sample: null });
+}

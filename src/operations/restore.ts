@@ -1,0 +1,474 @@
+/**
+ * Restores a backup: first the checks, then the record in the cluster, the keys, and last the settings and users
+ * (docs/decisions/0056-restores.md).
+ */
+import { QuorateError, type ErrorReason } from '../base/errors/index.js';
+import { EMPTY_BYTES } from '../base/index.js';
+import type { ControlMethods, MetaBackup, RestoreState } from '../ports/index.js';
+import { RULE_SETTING } from '../settings/rules/index.js';
+import { ClusterCalls } from './backups/cluster-calls.js';
+import type { BackupKey } from './backups/encryption.js';
+import { filesOf, keysOf, type Manifest, type ShardBackup } from './backups/manifest.js';
+import { BatchWriter, KeySelection, type SelectionOptions } from './backups/restore-keys.js';
+import { clearShards, clusterTimeMs, countKeys, RestoreRecord } from './backups/restore-record.js';
+import { readShard } from './backups/shard-content.js';
+import { checkFile, chooseManifest, keyFor, missingFiles, readMeta, type Target } from './backups/target.js';
+import { unlessInterrupted, usageError, type AdminClient } from './cluster.js';
+import { continueRestore, describeRestore } from './health.js';
+import { notesTo, Pace, type OnProgress } from './progress.js';
+import { count, shellWord } from './text.js';
+
+/** Progress is recorded at most this often, since all nodes are told of it. */
+const RECORD_MS = 1000;
+/** Keys that expire within this time may already be gone at a leader whose clock is ahead. */
+const CLOCK_MARGIN_MS = 60_000;
+
+/** What has to be done before the restore can go on. */
+const REMEDIES: Partial<Record<ErrorReason, string>> = {
+  OUT_OF_MEMORY: 'give the nodes more memory, or add nodes; then ',
+  TOO_LARGE: 'give the nodes more memory; then ',
+  PREFIX_FULL: 'raise the limit that `quorate rules list` shows; then ',
+  DISK_FULL: 'free or add disk space; then ',
+};
+
+export interface RestoreOptions extends SelectionOptions {
+  readonly backup?: string;
+  readonly replace?: boolean;
+  readonly settings: boolean;
+  readonly users: boolean;
+  /** Bytes a second. */
+  readonly rate: number;
+
+  readonly dryRun?: boolean;
+}
+
+/** Where the backup is. */
+export interface RestoreSource {
+  readonly target: Target;
+  /** Null without a key. */
+  readonly secret: string | null;
+  /** Both as words of a command line, for the command that goes on with the restore. */
+  readonly words: string;
+}
+
+export interface RestoreResult {
+  readonly summary: {
+    readonly backup: string;
+    readonly clusterId: string;
+    readonly dryRun: boolean;
+    /** Keys that this run has written. */
+    readonly keys: number;
+    readonly bytes: number;
+    readonly existingKeys: number;
+    readonly expiredKeys: number;
+    readonly settings: Settings;
+    readonly settingsLeftOut: Settings;
+    readonly users: boolean;
+  };
+  /** It continued an unfinished restore. */
+  readonly isResumed: boolean;
+  readonly elapsedMs: number;
+}
+
+interface Job {
+  readonly onProgress: OnProgress;
+  readonly sourceWords: string;
+  readonly calls: ClusterCalls;
+  readonly target: Target;
+  readonly manifest: Manifest;
+  readonly key: BackupKey | null;
+  readonly options: RestoreOptions;
+  readonly nowMs: number;
+  /** The restore that this one continues. */
+  readonly former: RestoreState | null;
+  readonly settings: SettingsPlan;
+  readonly users: Uint8Array;
+}
+
+/** Refuses what can be refused without the backup, so that a large one is not uploaded in vain. */
+export async function refuseEarly(admin: AdminClient, options: RestoreOptions): Promise<void> {
+  checkRestoreOptions(options);
+  const calls = await ClusterCalls.connect(admin);
+  await requireReady(calls, unfinishedRestore(calls, options), options);
+}
+
+export async function restoreBackup(
+  admin: AdminClient,
+  options: RestoreOptions & RestoreSource,
+  onProgress: OnProgress,
+): Promise<RestoreResult> {
+  const job = await prepare(admin, options, onProgress);
+  if (options.dryRun === true) return dryRun(job);
+  if (options.replace === true)
+    await admin.ports.confirm?.(`keys that begin with "${options.into}" will be overwritten`);
+  await checkFiles(job);
+  return unlessInterrupted(admin.ports, restore(job), () => {
+    const next = 'the same command goes on, and `quorate restore --abort` gives up';
+    return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the restore is unfinished', { next });
+  });
+}
+
+/** Everything that can refuse the restore without reading all files. */
+async function prepare(
+  admin: AdminClient,
+  options: RestoreOptions & RestoreSource,
+  onProgress: OnProgress,
+): Promise<Job> {
+  const { target, secret, words } = options;
+  const note = notesTo(onProgress);
+  const catalogue = await target.catalogue();
+  const calls = await ClusterCalls.connect(admin);
+  const former = unfinishedRestore(calls, options);
+  const id = options.backup ?? former?.backup;
+  const manifest = chooseManifest(target, catalogue, id, note);
+  if (id === undefined) requireObviousChoice(calls, catalogue.manifests, manifest, options, note);
+  const key = keyFor(manifest, secret);
+  const [missing] = missingFiles(filesOf(manifest), catalogue.sizes);
+  if (missing !== undefined) throw missing;
+  await requireReady(calls, former, options);
+  const isWhole = options.into === undefined;
+  const meta = await readMeta(target, manifest, key);
+  const settings = await planSettings(calls, isWhole && options.settings ? meta.settings : []);
+  const users = isWhole && options.users ? meta.users : EMPTY_BYTES;
+  return {
+    onProgress,
+    sourceWords: words,
+    calls,
+    target,
+    manifest,
+    key,
+    options,
+    nowMs: await clusterTimeMs(calls),
+    former,
+    settings,
+    users,
+  };
+}
+
+export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
+  if (replace === true && into === undefined)
+    throw usageError('--replace needs --into', '`quorate restore --help` shows what it accepts');
+}
+
+/** The restore that this one continues; null if there is none. Throws if another one is unfinished. */
+function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): RestoreState | null {
+  const former = cluster.restore ?? null;
+  if (former === null) return null;
+  if ((options.backup ?? former.backup) === former.backup && optionWords(options) === former.options)
+    return former;
+  throw new QuorateError('REFUSED', describeRestore(former), { next: waysOn(former) });
+}
+
+async function requireReady(
+  calls: ClusterCalls,
+  former: RestoreState | null,
+  { into }: RestoreOptions,
+): Promise<void> {
+  requireWritable(calls);
+  if (into === undefined && former === null) requireEmpty(calls, await countKeys(calls));
+}
+
+/** Without --backup the newest backup is used, but only if the user can't have meant another one. */
+function requireObviousChoice(
+  { cluster }: ClusterCalls,
+  manifests: readonly Manifest[],
+  newest: Manifest,
+  { into }: RestoreOptions,
+  note: (line: string) => void,
+): void {
+  const refuse = (why: string, others: readonly Manifest[]): never => {
+    const choices = [...others, newest].map(
+      (each) => `--backup ${each.id} (${count(keysOf(each), 'key')} of cluster ${each.clusterId})`,
+    );
+    throw new QuorateError('REFUSED', `the newest backup, ${newest.id}, ${why}: nothing was restored`, {
+      next: `choose one: ${choices.join(', or ')}; \`quorate backup list\` shows all`,
+    });
+  };
+  const filled = manifests.findLast((each) => keysOf(each) > 0);
+  if (keysOf(newest) === 0 && filled !== undefined) refuse(`is empty, but ${filled.id} is not`, [filled]);
+  const ofOthers = manifests.filter(({ clusterId }) => clusterId !== newest.clusterId);
+  const others = [...new Map(ofOthers.map((each) => [each.clusterId, each])).values()];
+  if (others.length === 0) return;
+  const why = `is of cluster ${newest.clusterId}, and there are also backups of other clusters`;
+  if (into === undefined || newest.clusterId !== cluster.clusterId) refuse(why, others);
+  note(`the newest backup, ${newest.id}, ${why}, which --backup ID chooses`);
+}
+
+function requireWritable({ cluster }: ClusterCalls): void {
+  if (cluster.readOnly === '') return;
+  throw new QuorateError('REFUSED', `the cluster is read-only: ${cluster.readOnly}`, {
+    next: '`quorate config reset readOnly` lets it take writes',
+  });
+}
+
+function requireEmpty({ cluster }: ClusterCalls, keys: number): void {
+  if (keys === 0) return;
+  throw new QuorateError(
+    'REFUSED',
+    `cluster ${cluster.clusterId} has ${count(keys, 'key')}: nothing was restored`,
+    {
+      next: 'restore into a new cluster, or into this one with --prefix PREFIX --into PREFIX',
+    },
+  );
+}
+
+async function checkFiles({ calls, target, manifest, key, former, onProgress }: Job): Promise<void> {
+  const pace = new Pace(calls.admin.ports, onProgress);
+  const files = manifest.shards.slice(former?.shardsDone ?? 0).flatMap((shard) => shard.files);
+  await pace.during(async () => {
+    for (const [done, file] of files.entries()) {
+      pace.step('checking', 'file', done, files.length);
+      await checkFile(target, file, key, (bytes) => pace.add(bytes));
+    }
+  });
+}
+
+async function dryRun(job: Job): Promise<RestoreResult> {
+  const { calls, manifest, options, nowMs } = job;
+  const pace = new Pace(calls.admin.ports, job.onProgress);
+  const selection = new KeySelection(options, nowMs, () => undefined);
+  await pace.during(async () => {
+    for (const [done, shard] of manifest.shards.entries()) {
+      pace.step('reading', 'shard', done, manifest.shards.length);
+      await select(job, shard, selection, pace, () => Promise.resolve());
+    }
+  });
+  return resultOf(job, selection, selection.keys, pace);
+}
+
+async function restore(job: Job): Promise<RestoreResult> {
+  const { calls, manifest, options, nowMs } = job;
+  const record = await begin(job);
+  const pace = new Pace(calls.admin.ports, job.onProgress, options.rate);
+  const keepsExisting = options.into !== undefined && options.replace !== true;
+  const writer = new BatchWriter(calls, record.state.id, keepsExisting ? 'add' : 'put');
+  const selection = new KeySelection(options, nowMs, writer.add);
+  try {
+    await writeSettings(calls, tierRules(job.settings.restored));
+    await pace.during(() => writeKeys(job, record, selection, writer, pace));
+    if (record.state.closesCluster && !record.state.isFinishing) {
+      await checkCount(job, record, selection);
+      await record.update({ isFinishing: true });
+    }
+    await writeSettings(calls, job.settings.restored);
+    await record.remove(job.users);
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    const message = `the restore of backup ${manifest.id} is unfinished: ${error.message}`;
+    throw new QuorateError(error.code, message, {
+      next: (REMEDIES[error.code] ?? '') + waysOn(record.state),
+    });
+  }
+  if (options.into !== undefined && job.former === null) requireMatch(job, selection);
+  return resultOf(job, selection, writer.writtenKeys, pace);
+}
+
+async function begin({
+  calls,
+  sourceWords,
+  manifest,
+  options,
+  former,
+  onProgress,
+}: Job): Promise<RestoreRecord> {
+  const record = await RestoreRecord.take(calls, former, {
+    backup: manifest.id,
+    options: optionWords(options),
+    closesCluster: options.into === undefined,
+    shardsDone: 0,
+    shardsTotal: manifest.shards.length,
+    lastingKeys: 0,
+    isFinishing: false,
+    ...former,
+    source: sourceWords,
+  });
+  if (former !== null)
+    onProgress({ kind: 'note', text: `going on after ${former.shardsDone} of ${former.shardsTotal} shards` });
+  else if (record.state.closesCluster) {
+    // A client may have written since the first look.
+    const keys = await countKeys(calls, record.state.id);
+    if (keys > 0) await record.remove();
+    requireEmpty(calls, keys);
+  }
+  return record;
+}
+
+async function writeKeys(
+  job: Job,
+  record: RestoreRecord,
+  selection: KeySelection,
+  writer: BatchWriter,
+  pace: Pace,
+): Promise<void> {
+  const { shardsDone: first, lastingKeys: before } = record.state;
+  const shards = job.manifest.shards.slice(first);
+  let recordedMs = 0;
+  for (const [done, shard] of shards.entries()) {
+    pace.step('restoring', 'shard', done, shards.length);
+    await select(job, shard, selection, pace, () => writer.send().then(() => pace.throttle()));
+    if (pace.elapsedMs - recordedMs < RECORD_MS && done + 1 < shards.length) continue;
+    await writer.flush();
+    await record.update({ shardsDone: first + done + 1, lastingKeys: before + selection.lastingKeys });
+    recordedMs = pace.elapsedMs;
+  }
+}
+
+async function select(
+  { target, key }: Job,
+  shard: ShardBackup,
+  selection: KeySelection,
+  pace: Pace,
+  onPause: () => Promise<void>,
+): Promise<void> {
+  const pause = (): Promise<void> => {
+    pace.add(selection.bytes - pace.bytes);
+    return onPause();
+  };
+  await readShard(target, shard, key, {
+    onKey: (database, expiryMs, item) => selection.offer(shard.timeMs, database, expiryMs, item),
+    onPause: pause,
+  });
+  await pause();
+}
+
+/** Keys may have been evicted, or lost with a shard that was recovered. Then the next run writes all of them again. */
+async function checkCount(
+  { calls, nowMs }: Job,
+  record: RestoreRecord,
+  selection: KeySelection,
+): Promise<void> {
+  const { id, lastingKeys } = record.state;
+  const demand = async (expected: number, kept: number, which: string): Promise<void> => {
+    if (kept >= expected) return;
+    await record.update({ shardsDone: 0, lastingKeys: 0 });
+    const what = `the backup has ${count(expected, 'key')} ${which}, and the cluster has kept only ${kept}`;
+    throw new QuorateError('OUT_OF_MEMORY', what);
+  };
+  const keys = await countKeys(calls, id);
+  // A rule can give keys an expiry, or shorten the one that they have.
+  if (await hasTtlRule(calls)) return demand(lastingKeys, keys, 'without an expiry');
+  // Keys with an expiry must not make up for lost ones without.
+  await demand(lastingKeys, await countKeys(calls, id, 'count_lasting'), 'without an expiry');
+  const elapsedMs = (await clusterTimeMs(calls)) - nowMs + CLOCK_MARGIN_MS;
+  await demand(lastingKeys + selection.keysOutliving(elapsedMs), keys, 'that have not expired');
+}
+
+function requireMatch({ manifest, options: { prefix } }: Job, { keys, expiredKeys }: KeySelection): void {
+  if (prefix === undefined || keys + expiredKeys > 0) return;
+  throw new QuorateError(
+    'REFUSED',
+    `backup ${manifest.id} has no key that begins with "${prefix}": nothing was restored`,
+    {
+      next: 'check the prefix, or choose an older backup with --backup ID; `quorate backup list` shows them',
+    },
+  );
+}
+
+function resultOf(
+  job: Job,
+  { keys, bytes, expiredKeys }: KeySelection,
+  writtenKeys: number,
+  pace: Pace,
+): RestoreResult {
+  const summary = {
+    backup: job.manifest.id,
+    clusterId: job.calls.cluster.clusterId,
+    dryRun: job.options.dryRun === true,
+    keys: writtenKeys,
+    bytes,
+    existingKeys: keys - writtenKeys,
+    expiredKeys,
+    settings: job.settings.restored,
+    settingsLeftOut: job.settings.leftOut,
+    users: job.users.length > 0,
+  };
+  return { summary, isResumed: job.former !== null, elapsedMs: pace.elapsedMs };
+}
+
+/** `aborted` is the backup whose restore was given up. `effect` says what that does; null if no restore is unfinished. */
+export async function abortRestore(
+  admin: AdminClient,
+  { dryRun: isDry = false }: Pick<RestoreOptions, 'dryRun'>,
+): Promise<{ aborted: string | null; effect: string | null }> {
+  const calls = await ClusterCalls.connect(admin);
+  const former = calls.cluster.restore ?? null;
+  if (former === null) return { aborted: null, effect: null };
+  if (former.isFinishing)
+    throw new QuorateError('REFUSED', 'the restore has written all keys, and can only be finished', {
+      next: waysOn(former),
+    });
+  if (former.closesCluster) requireWritable(calls);
+  const outcome = former.closesCluster
+    ? 'all keys of the cluster are removed'
+    : 'the keys that it has written stay';
+  const what = `the restore of backup ${former.backup} is given up, and ${outcome}`;
+  if (isDry) return { aborted: null, effect: what };
+  await admin.ports.confirm?.(what);
+  const record = await RestoreRecord.take(calls, former, { ...former, shardsDone: 0, lastingKeys: 0 });
+  if (former.closesCluster) await clearShards(calls, record.state.id);
+  await record.remove();
+  return { aborted: former.backup, effect: what };
+}
+
+/** The options that decide what is written, as words of a command line. A restore goes on only with the same ones. */
+function optionWords({ prefix, into, replace, ttl, settings, users }: RestoreOptions): string {
+  return [
+    ...(prefix === undefined ? [] : [`--prefix ${shellWord(prefix)}`]),
+    ...(into === undefined ? [] : [`--into ${shellWord(into)}`]),
+    ...(replace === true ? ['--replace'] : []),
+    ...(ttl === 'keep' ? [] : [`--ttl ${ttl}`]),
+    ...(settings ? [] : ['--no-settings']),
+    ...(users ? [] : ['--no-users']),
+  ].join(' ');
+}
+
+function waysOn(state: RestoreState): string {
+  const goOn = `\`${continueRestore(state)}\` goes on`;
+  return state.isFinishing ? goOn : `${goOn}, and \`quorate restore --abort\` gives up`;
+}
+
+/** These fit the machines and the networks of the old cluster, or its role. An `allow` list could lock everybody out of the new one. */
+const OF_THE_OLD_CLUSTER = /^(replicas$|memory\.|allow\.|chaos\.|readOnly)/;
+
+type Settings = MetaBackup['settings'];
+
+export interface SettingsPlan {
+  readonly restored: Settings;
+  readonly leftOut: Settings;
+}
+
+/** What the new cluster has set itself stays. */
+async function planSettings(calls: ClusterCalls, settings: Settings): Promise<SettingsPlan> {
+  if (settings.length === 0) return { restored: [], leftOut: [] };
+  const rows = [...(await listSettings(calls, '')), ...(await listSettings(calls, RULE_SETTING))];
+  const present = new Map(rows.map((row) => [row.name, row]));
+  const isRestored = ({ name, value }: Settings[number]): boolean => {
+    const row = present.get(name);
+    if (row === undefined) return name.startsWith(RULE_SETTING);
+    return !OF_THE_OLD_CLUSTER.test(name) && (row.isDefault || row.value === value);
+  };
+  return { restored: settings.filter(isRestored), leftOut: settings.filter((each) => !isRestored(each)) };
+}
+
+/** The rules with a cold tier. They come before the keys, which may not fit into memory. */
+function tierRules(settings: Settings): Settings {
+  return settings.filter(({ name, value }) => name.startsWith(RULE_SETTING) && value.includes('max-disk='));
+}
+
+/** Whether a rule of the cluster gives keys an expiry when they are written. */
+async function hasTtlRule(calls: ClusterCalls): Promise<boolean> {
+  return (await listSettings(calls, RULE_SETTING)).some(({ value }) => value.includes('ttl='));
+}
+
+async function listSettings(
+  calls: ClusterCalls,
+  name: string,
+): Promise<ControlMethods['config']['response']['settings']> {
+  return (await calls.persist(() => calls.admin.call('config', { action: 'list', name, value: '' })))
+    .settings;
+}
+
+async function writeSettings(calls: ClusterCalls, settings: Settings): Promise<void> {
+  for (const { name, value } of settings)
+    await calls.persist(() => calls.admin.call('config', { action: 'set', name, value }));
+}
