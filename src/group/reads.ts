@@ -16,7 +16,13 @@ import {
 } from '../base/index.js';
 import type { ReadStatus } from '../kv/index.js';
 import type { Entry, ReadOutcome } from '../raft/index.js';
-import { answerInternalError, consistencyOf, maxStalenessMsOf, ReadIndexSource, type CommandSink } from './commands.js';
+import {
+  answerInternalError,
+  consistencyOf,
+  maxStalenessMsOf,
+  ReadIndexSource,
+  type CommandSink,
+} from './commands.js';
 import type { HostServices } from './host-services.js';
 import { aheadOfMostClocks } from './log-clock.js';
 import { MachineFailure } from './machine.js';

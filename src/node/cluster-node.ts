@@ -13,7 +13,14 @@ import {
   type QuorateError,
   type VersionRange,
 } from '../base/index.js';
-import { createCacheServer, createRespServer, ScriptStore, type CacheServer, type CompiledScripts, type ObservedScriptRunner } from '../api/index.js';
+import {
+  createCacheServer,
+  createRespServer,
+  ScriptStore,
+  type CacheServer,
+  type CompiledScripts,
+  type ObservedScriptRunner,
+} from '../api/index.js';
 import {
   ClusterBus,
   createGatewayMetrics,
@@ -185,18 +192,51 @@ export class ClusterNode {
     const liveness = new MemberLiveness({ nodeId, host, view, clock });
     const unheard = (): NodeId[] => liveness.unheard();
     const book = (this.book = new PeerBook({ node: nodeId, bootNumber, addresses: self.addresses }, peers));
-    this.gossip = new Gossip({ nodeId, bootNumber, host, view, book, unheard, peers, timers, entropy, logger, onHints: () => this.onHints() });
+    this.gossip = new Gossip({
+      nodeId,
+      bootNumber,
+      host,
+      view,
+      book,
+      unheard,
+      peers,
+      timers,
+      entropy,
+      logger,
+      onHints: () => this.onHints(),
+    });
     const directory = (this.directory = new Directory({ nodeId, host, view, timers }));
     const blocked = () => this.halted.blockedShards();
-    const served = (this.served = createServedGroups({ nodeId, host, view, liveness, clock, settings, blocked }));
-    this.seeds = new SeedNodes({ self, settings, view, book, unheard, controlClient, clock, fatal: ports.fatal,
+    const served = (this.served = createServedGroups({
+      nodeId,
+      host,
+      view,
+      liveness,
+      clock,
+      settings,
+      blocked,
+    }));
+    this.seeds = new SeedNodes({
+      self,
+      settings,
+      view,
+      book,
+      unheard,
+      controlClient,
+      clock,
+      fatal: ports.fatal,
       addressProblems: options.addressProblems,
       hasMetaLeader: () => !served.leaderless().includes(META_GROUP),
     });
     this.hintCache = new LeaderHintCache(view.hints, options.storeHints);
     const meta = (this.meta = new MetaClient({ self, host, view, calls, client: controlClient }));
     this.users = new UserAdministration({ view, meta, clock, timers, entropy, passwords: ports.passwords });
-    const registration = new NodeRegistration({ self, nodeId, view, meta, logger,
+    const registration = new NodeRegistration({
+      self,
+      nodeId,
+      view,
+      meta,
+      logger,
       join: settings.join,
       giveUpMembership: () => this.joinsAnew(),
       onRefused: options.onRefused,
@@ -204,19 +244,38 @@ export class ClusterNode {
 
     // ---- replicas
     const limits = memoryLimits(settings);
-    const memory = new Memory({ nodeId, host, view, peers, logger, metrics, leaderOf, limits,
+    const memory = new Memory({
+      nodeId,
+      host,
+      view,
+      peers,
+      logger,
+      metrics,
+      leaderOf,
+      limits,
       seed: entropy.u32(),
       proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
     });
     const { createRaft, createKv, cold, scripts, versions } = options;
-    this.loader = new ReplicaLoader({ host, view, memory, settings, entropy, createRaft,
+    this.loader = new ReplicaLoader({
+      host,
+      view,
+      memory,
+      settings,
+      entropy,
+      createRaft,
       logger: ports.logger,
       checkpoints: checkpointStore,
       createKv: (shard) => createKv({ ...shard, cold, scripts }),
       versions,
       haltOf: (found) => this.halted.haltOf(found),
     });
-    const lifecycle = (this.lifecycle = new Lifecycle({ host, store, clock, logger, events,
+    const lifecycle = (this.lifecycle = new Lifecycle({
+      host,
+      store,
+      clock,
+      logger,
+      events,
       checkpoints: checkpointStore,
       knownVersionOf: (group) => view.configurationVersionOf(group),
       report: (group, members, done) => this.report(group, members, done),
@@ -232,38 +291,90 @@ export class ClusterNode {
     this.loadHistory = new LoadHistory({ host, leaderOf, metrics, renderMetrics: ports.renderMetrics });
     const verifier = (this.verifier = new ShardVerifier({ host, view, calls, clock, timers }));
     this.replicaChecks = new ReplicaChecks({ host, view, calls, verifier, clock, logger, events, metrics });
-    this.halted = new HaltedReplicas({ self, host, store, view, calls, controlClient, lifecycle, events, metrics, checks: this.replicaChecks });
+    this.halted = new HaltedReplicas({
+      self,
+      host,
+      store,
+      view,
+      calls,
+      controlClient,
+      lifecycle,
+      events,
+      metrics,
+      checks: this.replicaChecks,
+    });
     const intervalMs = settings.log.checkpointIntervalMs;
     this.checkpoints = new ShardCheckpoints({ host, view, calls, clock, timers, intervalMs });
-    this.backups = new BackupService({ bootNumber, host, view, meta, checkpointStore, clock, timers, metrics, hasRoomFor: options.hasRoomFor });
+    this.backups = new BackupService({
+      bootNumber,
+      host,
+      view,
+      meta,
+      checkpointStore,
+      clock,
+      timers,
+      metrics,
+      hasRoomFor: options.hasRoomFor,
+    });
     this.restores = new RestoreService({ host, view, meta, clock, timers, metrics, writeRefusal });
 
     // ---- commands on their way to the leader of their shard
     const isRestoring = (): boolean => this.restores.closesCluster;
     const gatewayMetrics = createGatewayMetrics(metrics);
-    const sessions = new SessionGrants(nodeId, entropy, () => host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()));
-    const relays = new Relays({ nodeId, peers,
+    const sessions = new SessionGrants(nodeId, entropy, () =>
+      host.clockOffsets.clusterWallMs(clock.wallMs(), clock.monoMs()),
+    );
+    const relays = new Relays({
+      nodeId,
+      peers,
       now: () => clock.monoMs(),
       canReach: (witness, node) => view.reachability.hears(witness, node),
       metrics: gatewayMetrics,
       logger: ports.logger,
     });
-    const gateway = (this.gateway = new Gateway({ nodeId, host, clock, timers, relays, sessions, writeRefusal, isRestoring,
+    const gateway = (this.gateway = new Gateway({
+      nodeId,
+      host,
+      clock,
+      timers,
+      relays,
+      sessions,
+      writeRefusal,
+      isRestoring,
       hints: view.hints,
       map: () => view.map,
       metrics: gatewayMetrics,
       firstBatch: entropy.u32(),
-      inflightBytesMax: Math.min(settings.limits.inflightBytesMax, memoryPlan(settings.memory.max).inflightBytesMax),
+      inflightBytesMax: Math.min(
+        settings.limits.inflightBytesMax,
+        memoryPlan(settings.memory.max).inflightBytesMax,
+      ),
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
     }));
-    const forwardServer = (this.forwardServer = new ForwardServer({ host, relays, timers, tracer, leaderOf, writeRefusal, isRestoring,
+    const forwardServer = (this.forwardServer = new ForwardServer({
+      host,
+      relays,
+      timers,
+      tracer,
+      leaderOf,
+      writeRefusal,
+      isRestoring,
       metrics: gatewayMetrics,
       mapVersion: () => view.version,
     }));
 
     // ---- clients
     const bus = new ClusterBus({ bootNumber, peers, timers, metrics, nodes: () => book.nodes() });
-    const redisOperations = new RedisOperations({ host, view, meta, memory, bus, settings, clock, timers, metrics,
+    const redisOperations = new RedisOperations({
+      host,
+      view,
+      meta,
+      memory,
+      bus,
+      settings,
+      clock,
+      timers,
+      metrics,
       users: this.users,
       readProcess: ports.readProcess,
       monitor: () => this.monitor,
@@ -275,7 +386,13 @@ export class ClusterNode {
     const streams = new KeyChangeStreams({ bus, interests, changes, timers, replicas: () => host.all() });
     directory.onChange(() => streams.update());
     /** What both front ends use. */
-    const frontEnd = { gateway, directory, changes, clock, timers, metrics,
+    const frontEnd = {
+      gateway,
+      directory,
+      changes,
+      clock,
+      timers,
+      metrics,
       ...(tracer && { tracer }),
       logger: ports.logger.child({ component: 'clients' }),
       clusterVersion: (): number => view.state.clusterVersion,
@@ -300,7 +417,19 @@ export class ClusterNode {
       accept: (stream: ByteStream) => resp.accept(stream, routing, transactions === 'strict'),
     }));
     const listeners = (this.listeners = new Listeners(ports.streams, respListeners));
-    const shutdown = (this.shutdown = new GracefulShutdown({ nodeId, host, view, listeners, resp, cache, forwardServer, clock, timers, peers, controlClient, unheard,
+    const shutdown = (this.shutdown = new GracefulShutdown({
+      nodeId,
+      host,
+      view,
+      listeners,
+      resp,
+      cache,
+      forwardServer,
+      clock,
+      timers,
+      peers,
+      controlClient,
+      unheard,
       logger: ports.logger,
       timeoutMs: settings.shutdown.timeoutMs,
       waitForQuorum: settings.shutdown.waitForQuorum,
@@ -309,18 +438,75 @@ export class ClusterNode {
     this.readiness = new Readiness(this, ports, metrics);
 
     // ---- monitoring and administration
-    this.monitor = new Monitor({ nodeId, bootNumber, host, view, calls, events, liveness, resp, access, limits, clock, timers, metrics, writeRefusal, isStopping });
-    this.debug = new DebugService({ nodeId, settings, calls, logger: ports.logger, diagnostics: ports.diagnostics, readProcess: ports.readProcess, renderMetrics: ports.renderMetrics });
-    const coordination = (this.coordination = new Coordination({ nodeId, clusterId, host, store, view, ports, calls, liveness, leaderOf, isStopping,
+    this.monitor = new Monitor({
+      nodeId,
+      bootNumber,
+      host,
+      view,
+      calls,
+      events,
+      liveness,
+      resp,
+      access,
+      limits,
+      clock,
+      timers,
+      metrics,
+      writeRefusal,
+      isStopping,
+    });
+    this.debug = new DebugService({
+      nodeId,
+      settings,
+      calls,
+      logger: ports.logger,
+      diagnostics: ports.diagnostics,
+      readProcess: ports.readProcess,
+      renderMetrics: ports.renderMetrics,
+    });
+    const coordination = (this.coordination = new Coordination({
+      nodeId,
+      clusterId,
+      host,
+      store,
+      view,
+      ports,
+      calls,
+      liveness,
+      leaderOf,
+      isStopping,
       succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
     }));
-    const administration = (this.administration = new Administration({ nodeId, host, view, ports, calls, liveness, coordination, leaderOf,
+    const administration = (this.administration = new Administration({
+      nodeId,
+      host,
+      view,
+      ports,
+      calls,
+      liveness,
+      coordination,
+      leaderOf,
       bytesOf: (group) => memory.chargeOf(group),
       unserved: () => this.readiness.unserved(),
     }));
 
     const { gossip, firstElections } = this;
-    this.peerEvents = new PeerEvents({ nodeId, host, book, liveness, registration, firstElections, relays, bus, gossip, forwardServer, gateway, memory, shutdown, logger });
+    this.peerEvents = new PeerEvents({
+      nodeId,
+      host,
+      book,
+      liveness,
+      registration,
+      firstElections,
+      relays,
+      bus,
+      gossip,
+      forwardServer,
+      gateway,
+      memory,
+      shutdown,
+      logger,
+    });
     this.services = [
       access,
       new LeaderBalance({
@@ -345,7 +531,17 @@ export class ClusterNode {
       new MetaBootstrap(host, options.state),
       this.book,
       this.seeds,
-      new ClusterLoss({ self, host, view, served, controlClient, logger, shutdown, unheard, onClusterLost: options.onClusterLost }),
+      new ClusterLoss({
+        self,
+        host,
+        view,
+        served,
+        controlClient,
+        logger,
+        shutdown,
+        unheard,
+        onClusterLost: options.onClusterLost,
+      }),
       registration,
       new SelfDrain({ nodeId, view, store, clock, logger, liveness, administration }),
       new SelfRemoval({ nodeId, logger, administration, isLeaving: options.isLeaving }),
@@ -374,7 +570,22 @@ export class ClusterNode {
     const { ports, settings, nodeId, bootNumber, store, hasRoomFor } = options;
     const { clock, timers, metrics, peers, observer, tracer, fatal } = ports;
     const { tickMs, diskStallMs, heartbeatTicks, electionTicks } = settings.raft;
-    return new Host({ nodeId, bootNumber, store, hasRoomFor, clock, timers, metrics, peers, observer, tracer, fatal, tickMs, diskStallMs, heartbeatTicks, electionTicks,
+    return new Host({
+      nodeId,
+      bootNumber,
+      store,
+      hasRoomFor,
+      clock,
+      timers,
+      metrics,
+      peers,
+      observer,
+      tracer,
+      fatal,
+      tickMs,
+      diskStallMs,
+      heartbeatTicks,
+      electionTicks,
       logger: ports.logger.child({ component: 'raft' }),
       checkpoints: options.checkpointStore,
       snapshotBytesPerSecond: settings.snapshot.bytesPerSecondMax,

@@ -30,7 +30,13 @@ import {
 
 /** The source of a setting's value. `derived`: from the gRPC address. `opentelemetry`: from an `OTEL_*` variable. */
 export type SettingOrigin =
-  'flag' | 'environment' | 'file' | 'stored' | 'opentelemetry' | 'derived' | 'default';
+  | 'flag'
+  | 'environment'
+  | 'file'
+  | 'stored'
+  | 'opentelemetry'
+  | 'derived'
+  | 'default';
 
 export interface SettingsText {
   /** Name of the file, for errors. */

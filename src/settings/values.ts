@@ -7,7 +7,8 @@ import { isSettingName, SETTINGS, type SettingName } from './names.js';
 import { splitListeners } from './listeners.js';
 
 export type Parsed =
-  { readonly ok: true; readonly value: unknown } | { readonly ok: false; readonly expected: string };
+  | { readonly ok: true; readonly value: unknown }
+  | { readonly ok: false; readonly expected: string };
 
 interface Unit {
   readonly parse: (text: string) => number | null;

@@ -250,7 +250,8 @@ class KeyList {
 }
 
 export type ItemResult<T> =
-  { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: QuorateError };
+  | { readonly ok: true; readonly value: T }
+  | { readonly ok: false; readonly error: QuorateError };
 
 /** The message names this many keys for each reason, and shows this many bytes of each key. */
 const KEYS_NAMED = 3;

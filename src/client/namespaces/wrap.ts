@@ -42,7 +42,8 @@ export interface WritingMethod<Store, Args extends unknown[]> {
 /** Only methods that return promises can be named. All other members are those of the object. */
 export type WrappedMethods<Store> = {
   readonly [Name in MethodName<Store>]?:
-    CachedMethod<ArgumentsOf<Store[Name]>> | WritingMethod<Store, ArgumentsOf<Store[Name]>>;
+    | CachedMethod<ArgumentsOf<Store[Name]>>
+    | WritingMethod<Store, ArgumentsOf<Store[Name]>>;
 };
 
 export interface WrapOptions extends Omit<NamespaceOptions<unknown>, 'schema'> {

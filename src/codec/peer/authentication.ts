@@ -46,7 +46,12 @@ export interface KeyOffer {
 }
 
 export type KeyRefusal =
-  'no_token' | 'unknown_token' | 'expired_token' | 'other_secret' | 'other_address' | 'other_cluster';
+  | 'no_token'
+  | 'unknown_token'
+  | 'expired_token'
+  | 'other_secret'
+  | 'other_address'
+  | 'other_cluster';
 
 export type KeyChoice =
   | { readonly kind: 'secret' | 'none' }

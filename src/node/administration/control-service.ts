@@ -35,7 +35,10 @@ export interface ControlledNode {
 type Request<M extends ControlMethod> = ControlMethods[M]['request'];
 type Handler<Node, M extends ControlMethod> = (node: Node, request: Request<M>, reply: Answered<M>) => void;
 
-const NOT_A_MEMBER: ControlFailure = { code: 'NOT_INITIALISED', message: 'this node is no member of a cluster yet' };
+const NOT_A_MEMBER: ControlFailure = {
+  code: 'NOT_INITIALISED',
+  message: 'this node is no member of a cluster yet',
+};
 const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING };
 
 const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = {
@@ -44,49 +47,54 @@ const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = 
   init,
   found,
   join: byMetaLeader(join),
-      joinToken: byMember(answerJoinToken),
-      report: byMetaLeader(report),
-      transfer: byMember(answerTransfer),
-      config: byMetaLeader(answerConfig),
-      upgrade: byMetaLeader(answerUpgrade),
-      users: byMember(({ users }, request, reply) => users.answer(request, reply)),
-      storeUsers: byMetaLeader(storeUsers),
-      events: byMember(({ monitor }, request, reply) => monitor.events(request, reply)),
-      recordEvents: byMember(({ monitor }, { batch }, reply) => monitor.sender.commit(batch, reply)),
-      topKeys: byMember(({ monitor }, request, reply) => monitor.topKeys(request, reply)),
-      slowCommands: byMember(({ monitor }, request, reply) => monitor.slowCommands(request, reply)),
-      clients: byMember(({ monitor }, request, reply) => monitor.clients(request, reply)),
-      slotLoad: byMember(({ monitor }, request, reply) => monitor.slotLoad(request, reply)),
-      advice: byMember(({ monitor }, _request, reply) => monitor.advice(reply)),
-      usage: byMember(({ monitor }, _request, reply) => reply(null, monitor.figures.usage())),
-      logLevel: byMember(({ debug }, request, reply) => debug.logLevel(request, reply)),
-      traceClient: byMember(({ debug }, request, reply) => debug.traceClient(request, reply)),
-      profile: byMember(({ debug }, request, reply) => debug.profile(request, reply)),
-      nodeReport: byMember(({ debug }, request, reply) => debug.nodeReport(request, reply)),
-      canStop: byMember(({ view, options }, { node }, reply) =>
-        answerCanStop({ view, controlClient: options.ports.controlClient }, node, reply),
-      ),
-      traceKey: byMember(traceKey),
-      verify: byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
-      nodeLoad: byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),
-      mark: byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
-      audit: byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
-      fence: byMember(({ replicaChecks }, request, reply) => replicaChecks.fence(request, reply)),
-      checkpoint: byMember(({ checkpoints }, request, reply) => checkpoints.checkpoint(request, reply)),
-      writeCheckpoint: byMember(({ checkpoints }, request, reply) => checkpoints.write(request, reply)),
-      backupMeta: byMember(({ backups }, _request, reply) => backups.readMeta(reply)),
-      backupCut: byMember(({ backups }, request, reply) => backups.cut(request, reply)),
-      backupRead: byMember(({ backups }, request, reply) => backups.cuts.read(request, reply)),
-      backupChanges: byMember(({ backups }, request, reply) => backups.changes(request, reply)),
-      backupDone: byMember(({ backups }, request, reply) => backups.record(request, reply)),
-      restoreState: byMember(({ restores }, request, reply) => restores.answer(request, reply)),
-      restoreShard: byMember(({ restores }, request, reply) => restores.shards.answer(request, reply)),
-      cluster: byMember(({ administration }, request, reply) => administration.cluster(request, reply)),
-      manage: byMember(({ administration }, request, reply) => administration.manage(request, reply)),
-      order: byMember(({ coordination }, request, reply) => coordination.orders.execute(request, reply)),
+  joinToken: byMember(answerJoinToken),
+  report: byMetaLeader(report),
+  transfer: byMember(answerTransfer),
+  config: byMetaLeader(answerConfig),
+  upgrade: byMetaLeader(answerUpgrade),
+  users: byMember(({ users }, request, reply) => users.answer(request, reply)),
+  storeUsers: byMetaLeader(storeUsers),
+  events: byMember(({ monitor }, request, reply) => monitor.events(request, reply)),
+  recordEvents: byMember(({ monitor }, { batch }, reply) => monitor.sender.commit(batch, reply)),
+  topKeys: byMember(({ monitor }, request, reply) => monitor.topKeys(request, reply)),
+  slowCommands: byMember(({ monitor }, request, reply) => monitor.slowCommands(request, reply)),
+  clients: byMember(({ monitor }, request, reply) => monitor.clients(request, reply)),
+  slotLoad: byMember(({ monitor }, request, reply) => monitor.slotLoad(request, reply)),
+  advice: byMember(({ monitor }, _request, reply) => monitor.advice(reply)),
+  usage: byMember(({ monitor }, _request, reply) => reply(null, monitor.figures.usage())),
+  logLevel: byMember(({ debug }, request, reply) => debug.logLevel(request, reply)),
+  traceClient: byMember(({ debug }, request, reply) => debug.traceClient(request, reply)),
+  profile: byMember(({ debug }, request, reply) => debug.profile(request, reply)),
+  nodeReport: byMember(({ debug }, request, reply) => debug.nodeReport(request, reply)),
+  canStop: byMember(({ view, options }, { node }, reply) =>
+    answerCanStop({ view, controlClient: options.ports.controlClient }, node, reply),
+  ),
+  traceKey: byMember(traceKey),
+  verify: byMember(({ verifier }, request, reply) => verifier.verify(request, reply)),
+  nodeLoad: byMember(({ loadHistory }, request, reply) => loadHistory.answer(request, reply)),
+  mark: byMember(({ verifier }, { group }, reply) => verifier.mark(group, reply)),
+  audit: byMember(({ verifier }, request, reply) => verifier.audits.run(request, reply)),
+  fence: byMember(({ replicaChecks }, request, reply) => replicaChecks.fence(request, reply)),
+  checkpoint: byMember(({ checkpoints }, request, reply) => checkpoints.checkpoint(request, reply)),
+  writeCheckpoint: byMember(({ checkpoints }, request, reply) => checkpoints.write(request, reply)),
+  backupMeta: byMember(({ backups }, _request, reply) => backups.readMeta(reply)),
+  backupCut: byMember(({ backups }, request, reply) => backups.cut(request, reply)),
+  backupRead: byMember(({ backups }, request, reply) => backups.cuts.read(request, reply)),
+  backupChanges: byMember(({ backups }, request, reply) => backups.changes(request, reply)),
+  backupDone: byMember(({ backups }, request, reply) => backups.record(request, reply)),
+  restoreState: byMember(({ restores }, request, reply) => restores.answer(request, reply)),
+  restoreShard: byMember(({ restores }, request, reply) => restores.shards.answer(request, reply)),
+  cluster: byMember(({ administration }, request, reply) => administration.cluster(request, reply)),
+  manage: byMember(({ administration }, request, reply) => administration.manage(request, reply)),
+  order: byMember(({ coordination }, request, reply) => coordination.orders.execute(request, reply)),
 };
 
-export function answerControlCall<M extends ControlMethod>(node: ControlledNode, method: M, request: Request<M>, reply: Answered<M>): void {
+export function answerControlCall<M extends ControlMethod>(
+  node: ControlledNode,
+  method: M,
+  request: Request<M>,
+  reply: Answered<M>,
+): void {
   const caller = 'from' in request ? request.from : 'founder' in request ? request.founder : null;
   if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
     const message = 'the caller has an address that is not HOST:PORT, or a label that is not NAME=VALUE';
@@ -97,14 +105,17 @@ export function answerControlCall<M extends ControlMethod>(node: ControlledNode,
 
 /** A call that only a member of a cluster can answer. */
 function byMember<M extends ControlMethod>(answer: Handler<ClusterNode, M>): Handler<ControlledNode, M> {
-  return ({ clusterNode }, request, reply) => clusterNode === null ? reply(NOT_A_MEMBER, null) : answer(clusterNode, request, reply);
+  return ({ clusterNode }, request, reply) =>
+    clusterNode === null ? reply(NOT_A_MEMBER, null) : answer(clusterNode, request, reply);
 }
 
 /**
  * A call that only the meta group's leader can answer. Any member forwards it to that leader, but only once, or two nodes
  * that each believe the other leads would forward it forever.
  */
-function byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(answer: Handler<ClusterNode, M>): Handler<ControlledNode, M> {
+function byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(
+  answer: Handler<ClusterNode, M>,
+): Handler<ControlledNode, M> {
   return byMember<M>((clusterNode, request, reply) => {
     const isAstray = isPassedOn(request) && leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
     if (isAstray) reply(noLeaderOf(META_GROUP), null);
@@ -115,7 +126,8 @@ function byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'stor
 function hello(node: ControlledNode, request: Request<'hello'>, reply: Answered<'hello'>): void {
   const { self, clusterNode, uninitialisedNode } = node;
   if (self === null) reply(STARTING, null);
-  else if (clusterNode !== null) reply(null, { self, clusterId: clusterNode.view.state.clusterId, waiting: [] });
+  else if (clusterNode !== null)
+    reply(null, { self, clusterId: clusterNode.view.state.clusterId, waiting: [] });
   else if (uninitialisedNode !== null) reply(null, uninitialisedNode.onHello(request));
   else reply(STARTING, null);
 }
@@ -140,11 +152,7 @@ function found(node: ControlledNode, request: Request<'found'>, reply: Answered<
   else reply(STARTING, null);
 }
 
-function join(
-  clusterNode: ClusterNode,
-  request: Request<'join'>,
-  reply: Answered<'join'>,
-): void {
+function join(clusterNode: ClusterNode, request: Request<'join'>, reply: Answered<'join'>): void {
   const { clusterId } = clusterNode.view.state;
   if (request.clusterId !== '' && request.clusterId !== clusterId) {
     const message = `the caller is a node of cluster ${request.clusterId}, and this one of cluster ${clusterId}`;
@@ -208,11 +216,7 @@ function missedGenesis(
   return { clusterId: state.clusterId, nodeId: node.id, state: encodeMetaState(state) };
 }
 
-function report(
-  clusterNode: ClusterNode,
-  request: Request<'report'>,
-  reply: Answered<'report'>,
-): void {
+function report(clusterNode: ClusterNode, request: Request<'report'>, reply: Answered<'report'>): void {
   clusterNode.meta.report(request.group, request.members, (failure, outcome) => {
     if (outcome === null) reply(failure, null);
     else reply(null, { state: encodeMetaState(outcome.state) });
@@ -234,7 +238,6 @@ function isInstance({ instanceId, addresses, profile }: Instance): boolean {
     [resp, respMoved].every((address) => address === '' || isAddress(address))
   );
 }
-
 
 /** A transfer takes no longer, whether or not it succeeds. */
 const CALL_MS = 10_000;

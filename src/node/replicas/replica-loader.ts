@@ -1,8 +1,22 @@
 /** Loads the replicas that the log store recovered, each with the state machine of its group. */
-import { META_GROUP, type ByteWriter, type Fatal, type GroupId, type NodeId, type VersionRange } from '../../base/index.js';
+import {
+  META_GROUP,
+  type ByteWriter,
+  type Fatal,
+  type GroupId,
+  type NodeId,
+  type VersionRange,
+} from '../../base/index.js';
 import type { Halt, Machine } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { APPLY_VALUE_BYTES_MAX, putFailed, SLICE_STEPS, type ColdTierDeps, type Kv, type KvOptions } from '../../kv/index.js';
+import {
+  APPLY_VALUE_BYTES_MAX,
+  putFailed,
+  SLICE_STEPS,
+  type ColdTierDeps,
+  type Kv,
+  type KvOptions,
+} from '../../kv/index.js';
 import { type MetaState, MetaMachine } from '../../meta/index.js';
 import { feedBytesMax, memoryPlan, type NodeSettings } from '../../settings/index.js';
 import { BufferedColdStore, type RecoveredGroup, type CheckpointStore } from '../../storage/index.js';
@@ -77,10 +91,7 @@ export class ReplicaLoader {
 
 const NONE_SKIPPED: readonly number[] = [];
 
-function createStateMachine(
-  group: GroupId,
-  deps: ReplicaLoaderDeps,
-): Machine {
+function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
   const { view, memory, createKv, settings, versions } = deps;
   if (group === META_GROUP) return new MetaReplicaMachine((state) => view.update(state));
   const { shards } = view.state;

@@ -36,6 +36,7 @@ function service(context: Partial<ControlledNode>): {
 
 function memberOf(): ClusterNode {
   const fake = {
+    options: { self: makeInstance(1) },
     view: { state: STATE },
     knowsGenesis: (bytes: Uint8Array) => decodeMetaState(bytes).clusterId === STATE.clusterId,
     meta: {
