@@ -24,7 +24,7 @@ export interface LeaderBalanceDeps {
   readonly pauseMsMax: () => number;
   /** Writes waited for a transfer, whether or not it succeeded. */
   readonly onPause: (pausedMs: number) => void;
-  /** This node is stopping, and transfers its leaderships by itself (leaders.ts). */
+  /** This node is stopping, and transfers its leaderships by itself. */
   readonly isPaused: () => boolean;
 }
 

@@ -1,19 +1,23 @@
 /**
  * Sends commands to the leaders of their shards, to the replica here or through the forwarder, and holds them back while a
- * shard's leader changes. When a command may leave is decided by shard-route.ts.
+ * shard's leader changes. When a command may leave is decided by `ShardRoute`.
  */
 import { Consistency, copyBytes, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../group/index.js';
 import type { Host } from '../host/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import type { LeaderHints } from '../topology/index.js';
-import type { CommandSpans } from './forwarding/command-spans.js';
+import {
+  PendingState,
+  type CommandAnswers,
+  type CommandSpans,
+  type PendingTable,
+  type ResultSink,
+} from './pending-commands.js';
 import type { Relays } from './forwarding/relays.js';
 import type { SessionForwards } from './forwarding/sessions.js';
 import { encodeHops, type ShardForwarder } from './forwarding/shard-forwarder.js';
 import type { GatewayMetrics } from './gateway-metrics.js';
-import type { ResultSink } from './gateway-port.js';
-import { PendingState, type CommandAnswers, type PendingTable } from './pending-commands.js';
 
 export interface CommandRouterDeps {
   readonly nodeId: NodeId;

@@ -2,7 +2,7 @@
  * Every client command of this node passes here on its way to the leader of its shard, and its answer on the way back.
  *
  *   front end -> gateway -> command-router -> replica here, or forwarder -> leader's node
- *   front end <- command-answers <- gateway <-----------------------------------'
+ *   front end <- CommandAnswers <- gateway <-----------------------------------'
  *
  * Invariants: each command gets exactly one answer, by its deadline, and never from inside `submit`. A command is sent again
  * only after a refusal that came before it was appended, or under the node's session, by which it is applied once. Any other
@@ -23,14 +23,20 @@ import type { Host } from '../host/index.js';
 import { isClientWrite, isWriteOp } from '../kv/index.js';
 import type { Clock, Timers, Span } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
-import { CommandAnswers, PendingState, PendingTable } from './pending-commands.js';
+import {
+  CommandAnswers,
+  CommandSpans,
+  PendingState,
+  PendingTable,
+  shardAttributes,
+  type ResultSink,
+} from './pending-commands.js';
 import { CommandRouter } from './command-router.js';
-import { CommandSpans, shardAttributes } from './forwarding/command-spans.js';
 import { ShardForwarder, isSessionRefusal } from './forwarding/shard-forwarder.js';
 import { NodeSession, SessionForwards, type SessionGrants } from './forwarding/sessions.js';
 import type { Relays } from './forwarding/relays.js';
 import type { GatewayMetrics } from './gateway-metrics.js';
-import type { CommandGateway, ResultSink, ShardRange } from './gateway-port.js';
+import type { CommandGateway, ShardRange } from './gateway-port.js';
 
 /** How often routes are checked; only while commands wait for an answer. */
 const POLL_MS = 10;
@@ -90,7 +96,7 @@ export class Gateway implements CommandGateway, CommandSink {
       mapVersion: () => deps.map().version,
       now: () => clock.monoMs(),
       sink: this,
-      contextOf: spans === null ? undefined : (handle, node, via) => this.contextOf(handle, node, via),
+      contextOf: spans === null ? undefined : (handle, node, via) => spans.onForwarded(handle, node, via),
       firstBatch: deps.firstBatch,
       latency: metrics.forwardLatency,
       onLost: (handle, command, start, end) => this.onLost(handle, command, start, end),
@@ -211,10 +217,6 @@ export class Gateway implements CommandGateway, CommandSink {
     this.sessionForwards.settle(row);
     this.spans?.end(this.table.handleOf(row), 'CANCELLED');
     this.table.free(row);
-  }
-
-  private contextOf(handle: number, node: NodeId, via: NodeId): string {
-    return this.spans?.onForwarded(handle, node, via) ?? '';
   }
 
   // ---- CommandSink: answers of replicas and peers --------------------------------------------------------------

@@ -1,13 +1,12 @@
 /** Routes a client's command to the leader of its shard, in order, and brings the result back. */
 export {
   EXPIRY_MS_MAX,
-  PendingCounts,
   SCRATCH_BYTES_KEPT_MAX,
   type ClusterDirectory,
   type CommandGateway,
-  type ResultSink,
   type ShardRange,
 } from './gateway-port.js';
+export { PendingCounts, type ResultSink } from './pending-commands.js';
 export { SESSION_LIFETIME_MS, SessionGrants } from './forwarding/sessions.js';
 export { KeyChanges, KeyChangeStreams, type KeyChangeListener } from './bus/key-changes.js';
 export {

@@ -1,20 +1,31 @@
-/** The gateway's unanswered commands. `PendingTable` stores them, and `CommandAnswers` answers each exactly once. */
+/**
+ * The gateway's unanswered commands. `PendingTable` stores them, `PendingCounts` counts them by connection, `CommandSpans`
+ * traces the sampled ones, and `CommandAnswers` answers each exactly once.
+ */
 import {
   assert,
   ByteWriter,
   Consistency,
   ERROR_REASONS,
+  reasonFromNumber,
   type Counter,
   type ErrorReason,
   type GroupId,
   type MonoMs,
   type NodeId,
 } from '../base/index.js';
-import { CommandFlag, hasFlag, isInLog, withFlag } from '../group/index.js';
-import { putFailed } from '../kv/index.js';
-import type { Timers } from '../ports/index.js';
-import type { CommandSpans } from './forwarding/command-spans.js';
-import type { ResultSink } from './gateway-port.js';
+import {
+  CommandFlag,
+  hasFlag,
+  isInLog,
+  withFlag,
+  type CommandSink,
+  type CommandStages,
+  type FollowedCommand,
+  type Replica,
+} from '../group/index.js';
+import { putFailed, Tag } from '../kv/index.js';
+import type { Span, Timers } from '../ports/index.js';
 
 const ROW_BITS = 20;
 const ROWS_MAX = 1 << ROW_BITS;
@@ -356,4 +367,156 @@ export class CommandAnswers {
       sink.onResult(token, this.scratch.buffer, 0, this.scratch.length);
     });
   }
+}
+
+/** Gets the results of submitted commands. `bytes[start, end)` is one result (kv/encoding/result.ts), valid during the call. */
+export interface ResultSink {
+  /** Counts the submitted commands without an answer. The gateway keeps it. */
+  readonly unanswered: PendingCounts;
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
+}
+
+const BUCKETS = 32;
+
+/**
+ * Counts the commands of one connection (or stream) that have no answer yet, by shard. The counts decide what its next command
+ * on a shard must wait for (docs/decisions/0001-order-and-batching.md).
+ *
+ * Shards share 32 counters of each kind. When two shards use the same counter, a read may go through the log without need.
+ */
+export class PendingCounts {
+  /** Over all shards. `ordered` commands go through the log. */
+  reads = 0;
+  ordered = 0;
+  /** Row of the newest one in the gateway's table, which keeps it; -1: none. */
+  firstRow = -1;
+  /** For each bucket the reads and the ordered commands. Made with the first command, so that idle connections are cheap. */
+  private counters: Uint32Array | null = null;
+
+  get total(): number {
+    return this.reads + this.ordered;
+  }
+
+  readsOf(shard: GroupId): number {
+    return this.counters === null ? 0 : (this.counters[indexOf(shard)] as number);
+  }
+
+  orderedOf(shard: GroupId): number {
+    return this.counters === null ? 0 : (this.counters[indexOf(shard) + 1] as number);
+  }
+
+  /** Adds to the flags of the connection's next command on the shard what its unanswered commands require. */
+  withOrder(flags: number, shard: GroupId): number {
+    const isWrite = hasFlag(flags, CommandFlag.write);
+    const ordered = this.orderedOf(shard);
+    if (!isWrite && ordered === 0) return flags;
+    const inLog = isWrite ? flags : withFlag(flags, CommandFlag.readInLog);
+    if (this.readsOf(shard) > 0) return withFlag(inLog, CommandFlag.afterReads);
+    return ordered === 0 ? withFlag(inLog, CommandFlag.alone) : inLog;
+  }
+
+  add(shard: GroupId, isOrdered: boolean): void {
+    this.counters ??= new Uint32Array(2 * BUCKETS);
+    const at = indexOf(shard) + (isOrdered ? 1 : 0);
+    this.counters[at] = (this.counters[at] as number) + 1;
+    if (isOrdered) this.ordered++;
+    else this.reads++;
+  }
+
+  remove(shard: GroupId, isOrdered: boolean): void {
+    const counters = this.counters as Uint32Array;
+    const at = indexOf(shard) + (isOrdered ? 1 : 0);
+    counters[at] = (counters[at] as number) - 1;
+    if (isOrdered) this.ordered--;
+    else this.reads--;
+  }
+}
+
+function indexOf(shard: GroupId): number {
+  return 2 * (shard & (BUCKETS - 1));
+}
+
+// ---- command spans ----------------------------------------------------------------------------------------------
+//
+// The spans of sampled commands between a front end and a replica: `route` for the whole time in the gateway, `forward` for
+// each attempt at another node, and there `forwarded`. The stages below them come from group/writes/command-stages.ts.
+//
+// Invariant: a command is kept here only while its gateway or its forward server waits for its answer.
+
+interface TracedCommand {
+  readonly span: Span;
+  /** The present attempt is at most one of these two. */
+  forward: Span | null;
+  local: FollowedCommand | null;
+}
+
+/** The traced commands of one sink, by their tokens. All methods but `add` ignore other commands. */
+export class CommandSpans {
+  private readonly commands = new Map<number, TracedCommand>();
+
+  constructor(
+    private readonly sink: CommandSink,
+    private readonly stages: CommandStages,
+  ) {}
+
+  /** Ends the span when the command ends. */
+  add(token: number, span: Span | null): void {
+    if (span !== null) this.commands.set(token, { span, forward: null, local: null });
+  }
+
+  /** The command is being submitted to a replica on this node. */
+  onSubmitted(token: number, replica: Replica, flags: number): void {
+    const command = this.beginAttempt(token);
+    if (command !== undefined)
+      command.local = this.stages.follow(replica, this.sink, token, isInLog(flags), command.span);
+  }
+
+  /** The command is being sent to another node. Returns the context to send with it; empty if it has none. */
+  onForwarded(token: number, node: NodeId, via: NodeId): string {
+    const command = this.beginAttempt(token);
+    if (command === undefined) return '';
+    const attributes = { 'quorate.peer.node': node, ...(via === 0 ? {} : { 'quorate.relay.node': via }) };
+    command.forward = command.span.child('forward', attributes, 'client');
+    return command.forward?.traceParent ?? '';
+  }
+
+  /** The present attempt has failed. Another one may follow. */
+  onAttemptFailed(token: number, reason: ErrorReason): void {
+    const command = this.find(token);
+    if (command !== undefined) this.endAttempt(command, reason);
+  }
+
+  /** The command has its answer, which begins at `bytes[start]`. */
+  onAnswer(token: number, bytes: Uint8Array, start: number): void {
+    if (this.commands.size === 0) return;
+    this.end(token, bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null);
+  }
+
+  end(token: number, error: string | null): void {
+    const command = this.find(token);
+    if (command === undefined) return;
+    this.commands.delete(token);
+    this.endAttempt(command, error);
+    command.span.end(error);
+  }
+
+  private find(token: number): TracedCommand | undefined {
+    return this.commands.size === 0 ? undefined : this.commands.get(token);
+  }
+
+  private beginAttempt(token: number): TracedCommand | undefined {
+    // An attempt that is still open was given up without an answer.
+    this.onAttemptFailed(token, 'OUTCOME_UNKNOWN');
+    return this.find(token);
+  }
+
+  private endAttempt(command: TracedCommand, error: string | null): void {
+    command.forward?.end(error);
+    if (command.local !== null) this.stages.end(command.local, error === null);
+    command.forward = command.local = null;
+  }
+}
+
+export function shardAttributes(shard: GroupId): { readonly 'quorate.shard': GroupId } {
+  return { 'quorate.shard': shard };
 }

@@ -43,10 +43,7 @@ export interface FeedReader {
   readonly newest: FeedPosition | null;
   /** The position before the last `count` events, or before all that are kept; null when the feed is unavailable. */
   recent(count: number): FeedPosition | null;
-  /**
-   * The present state, for readers that have none, or a position that is too old; null when it is
-   * unavailable.
-   */
+  /** The present state, for readers that have none, or a position that is too old; null when it is unavailable. */
   takeState(): FeedState | null;
   close(): void;
 }

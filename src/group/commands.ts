@@ -85,14 +85,9 @@ export type ReadIndexSource = (typeof ReadIndexSource)[keyof typeof ReadIndexSou
  * submitted it has returned. The bytes are views, valid during the call.
  */
 export interface CommandSink {
-  /**
-   * The command ran: `bytes[start, end)` is its result, or an error that says that the outcome is unknown.
-   */
+  /** The command ran: `bytes[start, end)` is its result, or an error that says that the outcome is unknown. */
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
-  /**
-   * The command certainly did not run. `command[start, end)` are its bytes, so that it can be submitted
-   * again.
-   */
+  /** The command certainly did not run. `command[start, end)` are its bytes, so that it can be submitted again. */
   onRefused(
     token: number,
     reason: ErrorReason,

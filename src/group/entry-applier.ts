@@ -281,9 +281,7 @@ const OTHER_HOMES_MAX = 16;
 export class Membership {
   private savingIndex: LogIndex = 0;
   private savedIndex: LogIndex = 0;
-  /**
-   * The configuration before the one in force: messages from and to its members may still be on their way.
-   */
+  /** The configuration before the one in force: messages from and to its members may still be on their way. */
   private previous: Configuration | null = null;
   /** Nodes of replicas that are in neither configuration, learned from their messages. */
   private readonly otherHomes = new Map<ReplicaId, NodeId>();

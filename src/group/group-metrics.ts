@@ -20,10 +20,7 @@ const KINDS: Readonly<Record<ReadIndexSource, string>> = {
 export interface GroupMetrics {
   readonly proposals: Counter;
   readonly proposalsFailed: (reason: string) => Counter;
-  /**
-   * Commands that a leader refused because applying is too far behind, or because too many reads wait for a
-   * quorum.
-   */
+  /** Commands that a leader refused because applying is too far behind, or because too many reads wait for a quorum. */
   readonly overloaded: (reason: 'log' | 'reads') => Counter;
   readonly proposeLatency: Histogram;
   readonly readIndex: Counter;

@@ -33,17 +33,11 @@ export interface HostServices {
   whenDurable(run: () => void): void;
   /** The node on which a replica lives; 0 when that is not known. */
   nodeOf(group: GroupId, replica: ReplicaId): NodeId;
-  /**
-   * Whether nothing is heard of a node. When it is heard again, the groups that quiesced without it are
-   * woken.
-   */
+  /** Whether nothing is heard of a node. When it is heard again, the groups that quiesced without it are woken. */
   isNodeDown(node: NodeId): boolean;
   /** Whether some node of the cluster is being restarted. Work that can wait is put off meanwhile. */
   readonly isNodeRestarting: boolean;
-  /**
-   * Whether a checkpoint that is being written may pause for such a restart: no other checkpoint waits for
-   * its end.
-   */
+  /** Whether a checkpoint that is being written may pause for such a restart: no other checkpoint waits for its end. */
   readonly mayCheckpointWait: boolean;
   /**
    * Calls `start` when a checkpoint may be written: a node writes one at a time. `start` must call `done` at

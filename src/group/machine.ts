@@ -61,10 +61,7 @@ export interface Machine extends StateMachine {
    * written to `out`. 'paused': the read is long, and `continueRead` does its next part.
    */
   read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
-  /**
-   * Runs one read as of `stampMs`, the stamp of the entry that is about to be applied. It never
-   * needs time.
-   */
+  /** Runs one read as of `stampMs`, the stamp of the entry that is about to be applied. It never needs time. */
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   continueRead?(): ReadStatus;
   /** Drops the paused read, if there is one. */
@@ -83,18 +80,13 @@ export interface Machine extends StateMachine {
   hashesUpTo?(index: LogIndex): Uint8Array;
   /** Hashes the present state again, item by item. Absent if there is nothing to hash. */
   rehash?(): StateRehash;
-  /**
-   * Frees memory, in a step of at most `itemsMax` items, while the replica is idle. Has no effect on results.
-   */
+  /** Frees memory, in a step of at most `itemsMax` items, while the replica is idle. Has no effect on results. */
   maintain?(itemsMax: number): boolean;
   /** The replica was removed. The machine frees its memory in steps, and is not used any more. */
   close?(): void;
   /** Whether `maintain` has more to do, so that the group should not quiesce yet. */
   readonly isCompacting?: boolean;
-  /**
-   * Writes a command that removes up to `countMax` items that have expired at `nowMs`. Returns how many it
-   * names.
-   */
+  /** Writes a command that removes up to `countMax` items that have expired at `nowMs`. Returns how many it names. */
   encodeReap(nowMs: number, countMax: number, out: ByteWriter): number;
   /**
    * By how many milliseconds the log's time is ahead of the wall clock. Set by the replica; absent if no item

@@ -3,7 +3,7 @@
  * no work left, so that its core may quiesce the group, and wakes a quiesced leader when items have
  * expired.
  *
- * `HostQuiescence` (host/quiescence/) has the node's share: it stops the ticks of quiesced replicas,
+ * `HostQuiescence` (host/quiescence.ts) has the node's share: it stops the ticks of quiesced replicas,
  * watches other nodes on their behalf, and wakes them when a node goes down or comes back.
  */
 import type { ReplicaId } from '../base/index.js';
@@ -49,9 +49,7 @@ export class ReplicaQuiescence {
     return isDue;
   }
 
-  /**
-   * `isLeaderLost`: the group's leader is known to be gone, so the replica campaigns without waiting for it.
-   */
+  /** `isLeaderLost`: the group's leader is known to be gone, so the replica campaigns without waiting for it. */
   wake(isLeaderLost: boolean): void {
     this.replica.raft.wake(isLeaderLost);
     this.replica.markDirty();

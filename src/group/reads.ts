@@ -71,10 +71,7 @@ export class ReadBatch {
   term: Term = 0;
   /** With a learned index: the state that the reads see is not older than this. */
   asOfMs: MonoMs = 0;
-  /**
-   * The reads of this batch wait for a time entry (group/reads.ts). Later reads of their connections
-   * wait behind them.
-   */
+  /** The reads of this batch wait for a time entry. Later reads of their connections wait behind them. */
   isTimeRead = false;
   /** For time reads: the log time that they wait for. */
   awaitedMs = 0;
@@ -398,10 +395,7 @@ export class ReadIndex {
     }
   }
 
-  /**
-   * The wall clock by which the items that the batch reads are judged: now, or when their state was up to
-   * date.
-   */
+  /** The wall clock by which the items that the batch reads are judged: now, or when their state was up to date. */
   wallMsOf(batch: ReadBatch): WallMs {
     const { host } = this;
     const ageMs = isLearned(batch) ? host.clock.monoMs() - batch.asOfMs : 0;
@@ -444,9 +438,7 @@ export class ReadIndex {
     metrics.readIndexLatency.observe((clock.monoMs() - batch.requestedAtMs) / 1000);
   }
 
-  /**
-   * Once a tick: refuses the reads that have waited too long for the entries up to a remote leader's index.
-   */
+  /** Once a tick: refuses the reads that have waited too long for the entries up to a remote leader's index. */
   expire(): void {
     const requestedBeforeMs = this.host.clock.monoMs() - APPLY_WAIT_MS_MAX;
     for (;;) {

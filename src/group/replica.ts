@@ -104,9 +104,7 @@ export interface ReplicaOptions {
   readonly logger: Logger;
   /** The core uses leases: it is told the time, and reads may be answered under them. */
   readonly usesLeases?: boolean;
-  /**
-   * The node writes without fsync: a power loss may take committed entries from most replicas of the group.
-   */
+  /** The node writes without fsync: a power loss may take committed entries from most replicas of the group. */
   readonly mayLoseCommitted?: boolean;
 }
 
@@ -144,10 +142,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   isInstalling = false;
   snapshotsInstalled = 0;
   private stopped = false;
-  /**
-   * Not written yet: a commit index that moved alone is not worth an fsync, and is written with the next
-   * records.
-   */
+  /** Not written yet: a commit index that moved alone is not worth an fsync, and is written with the next records. */
   private unsavedHardState: HardState | null = null;
   private wasLeader = false;
   private leadsSinceMs: MonoMs = 0;
@@ -302,9 +297,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.markDirty();
   }
 
-  /**
-   * Submits a read that does not go through the log. Of `flags` (commands.ts) the consistency counts.
-   */
+  /** Submits a read that does not go through the log. Of `flags` (commands.ts) the consistency counts. */
   submitRead(
     command: Uint8Array,
     start: number,
@@ -413,9 +406,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.markDirty();
   }
 
-  /**
-   * Applies committed entries and answers reads until `untilMonoMs`; true when the next turn should continue.
-   */
+  /** Applies committed entries and answers reads until `untilMonoMs`; true when the next turn should continue. */
   applyCommitted(untilMonoMs: MonoMs): boolean {
     if (this.stopped) return false;
     try {

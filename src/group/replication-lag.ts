@@ -8,9 +8,7 @@
  */
 import type { LogIndex, MonoMs } from '../base/index.js';
 
-/**
- * How many recent ticks are kept, and how many older ones. A longer lag is reported as the span of them all.
- */
+/** How many recent ticks are kept, and how many older ones. A longer lag is reported as the span of them all. */
 const TICKS_KEPT = 128;
 /** Of older ticks, one in this many is kept. */
 const OLDER_TICKS_STEP = 10;

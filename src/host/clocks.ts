@@ -82,9 +82,7 @@ export class ClockOffsets {
     return medianOf(all);
   }
 
-  /**
-   * This node's wall clock, or the median if this node's is ahead of it by more than `CLOCK_OFFSET_MAX_MS`.
-   */
+  /** This node's wall clock, or the median if this node's is ahead of it by more than `CLOCK_OFFSET_MAX_MS`. */
   trustedWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs {
     if (!this.isAnyFarBehind(ownWallMs, monoMs)) return ownWallMs; // this is asked for each batch
     const median = this.timeMedianMs(ownWallMs, monoMs);
@@ -179,7 +177,7 @@ export interface ClockWatchDeps {
 
 /**
  * Watches this node's own wall clock. It is wrong when it is more than `CLOCK_OFFSET_MAX_MS` away from the
- * median of the peers' clocks (clocks.ts). Steps are found by comparing it with the monotonic clock.
+ * median of the peers' clocks (`ClockOffsets`). Steps are found by comparing it with the monotonic clock.
  *
  *   wrong                     other nodes campaign first, and this one accepts no leadership
  *   wrong for `PATIENCE_MS`   this node transfers its leaderships to nodes whose clocks are right

@@ -57,10 +57,7 @@ export interface HostOptions {
   readonly hasRoomFor: (bytes: number) => boolean;
   /** Ticks between two heartbeats to a node. */
   readonly heartbeatTicks: number;
-  /**
-   * The election time-out of the groups, without its random part. Nodes are judged by it too
-   * (host/quiescence.ts).
-   */
+  /** The election time-out of the groups, without its random part. Nodes are judged by it too (host/quiescence.ts). */
   readonly electionTicks: number;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -77,10 +74,7 @@ export interface HostOptions {
   readonly mapVersion: () => number;
   /** Whether a node said that it is stopping. It then accepts no leadership. */
   readonly isStopping: (node: NodeId) => boolean;
-  /**
-   * Whether a node transfers all its leaderships to others: it is being drained, or most nodes can't reach
-   * it.
-   */
+  /** Whether a node transfers all its leaderships to others: it is being drained, or most nodes can't reach it. */
   readonly evictsLeaders: (node: NodeId) => boolean;
   readonly onRoleChange: (replica: Replica, change: RoleChange) => void;
   /** A message came for a replica that is not here. It is to be created, or was removed. */
@@ -229,7 +223,7 @@ export class Host implements ReplicaHost {
       this.options.logger.warn('a failed replica could not free its memory', { group, error: String(error) });
     }
     this.replicas.delete(group);
-    this.quiescence.onRole(group, false, this.clock.monoMs());
+    this.quiescence.endedLeaderships.onRole(group, false, this.clock.monoMs());
     this.snapshotTransfers.onReplicaRemoved(group);
     this.leaderTransfers.forget(group);
   }
@@ -253,13 +247,13 @@ export class Host implements ReplicaHost {
     if (this.turns.isStopped) return;
     this.inbox.onFrame(from, frame);
     // The heartbeat of a node that is known to be up needs no turn.
-    if (this.inbox.length > 0 || this.quiescence.hasNews) this.wake();
+    if (this.inbox.length > 0 || this.quiescence.liveness.hasNews) this.wake();
   }
 
   private onHeader(from: NodeId, header: RaftFrameHeader): void {
     const nowMs = this.clock.monoMs();
     this.clockOffsets.note(from, header.wallMs, nowMs);
-    if (this.quiescence.onFrame(from, header, nowMs)) this.restartWatch.onBack(nowMs);
+    if (this.quiescence.liveness.hear(from, header, nowMs)) this.restartWatch.onBack(nowMs);
     this.diskStatus.note(from, header.isShortOfDisk);
     if (header.mapVersion > this.options.mapVersion()) this.options.onMapVersion(from, header.mapVersion);
   }
@@ -283,7 +277,7 @@ export class Host implements ReplicaHost {
     if (this.turns.isStopped) return;
     if (channel === 'bulk') this.snapshotTransfers.onLinkDown(node);
     if (channel !== 'raft') return;
-    this.quiescence.onLinkDown(node);
+    this.quiescence.liveness.onLinkDown(node);
     for (const replica of this.replicas.values()) {
       for (const home of replica.configuration.homes) {
         if (home.node === node) replica.raft.onUnreachable(home.replica);
@@ -294,10 +288,10 @@ export class Host implements ReplicaHost {
   /** The node's process is known to have ended. Its groups need not wait until its silence shows that. */
   onNodeEnded(node: NodeId): void {
     if (this.turns.isStopped) return;
-    this.quiescence.onProcessEnded(node);
+    this.quiescence.liveness.onProcessEnded(node);
     this.clockOffsets.onProcessEnded(node);
     this.restartWatch.onProcessEnded(this.clock.monoMs());
-    if (this.quiescence.hasNews) this.wake();
+    if (this.quiescence.liveness.hasNews) this.wake();
   }
 
   // ---- which nodes may lead ------------------------------------------------------------------------------------
@@ -321,7 +315,7 @@ export class Host implements ReplicaHost {
   mayLead(node: NodeId, upForMs = 0): boolean {
     return (
       !this.options.isStopping(node) &&
-      this.quiescence.isUpFor(node, upForMs, this.clock.monoMs()) &&
+      this.quiescence.liveness.isUpFor(node, upForMs, this.clock.monoMs()) &&
       !this.clockOffsets.isPeerWrong(node, this.clock.wallMs(), this.clock.monoMs()) &&
       !this.diskStatus.isPeerShort(node)
     );
@@ -385,7 +379,7 @@ export class Host implements ReplicaHost {
   }
 
   isNodeDown(node: NodeId): boolean {
-    return this.quiescence.isDown(node);
+    return this.quiescence.liveness.isDown(node);
   }
 
   /** For how long the log write in flight has lasted; 0 without one. */
@@ -404,7 +398,7 @@ export class Host implements ReplicaHost {
   // ---- ReplicaHost: events of replicas -------------------------------------------------------------------------
 
   onRoleChange(replica: Replica, change: RoleChange): void {
-    this.quiescence.onRole(replica.group, change.role === 'leader', this.clock.monoMs());
+    this.quiescence.endedLeaderships.onRole(replica.group, change.role === 'leader', this.clock.monoMs());
     this.options.onRoleChange(replica, change);
   }
 
@@ -434,7 +428,7 @@ export class Host implements ReplicaHost {
       bootNumber: this.options.bootNumber,
       wallMs: this.clock.wallMs() - (this.clock.skippedMs ?? 0),
       mapVersion: this.options.mapVersion(),
-      endings: this.quiescence.leadershipEndings(this.clock.monoMs()),
+      endings: this.quiescence.endedLeaderships.forHeader(this.clock.monoMs()),
       isShortOfDisk: this.isShortOfDisk,
     };
   }

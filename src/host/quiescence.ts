@@ -28,10 +28,10 @@ export interface HostQuiescenceDeps {
 }
 
 export class HostQuiescence {
-  private readonly tickScheduler: TickScheduler;
-  private readonly liveness: NodeLiveness;
+  readonly tickScheduler: TickScheduler;
+  readonly liveness: NodeLiveness;
   private readonly heartbeatPeers: HeartbeatPeers;
-  private readonly endedLeaderships = new EndedLeaderships();
+  readonly endedLeaderships = new EndedLeaderships();
 
   constructor(private readonly deps: HostQuiescenceDeps) {
     const { tickMs, replicas } = deps;
@@ -42,51 +42,12 @@ export class HostQuiescence {
 
   // ---- nodes ---------------------------------------------------------------------------------------------------
 
-  /** A frame came. Returns whether it is the first one of a node that was restarted. */
-  onFrame(from: NodeId, header: RaftFrameHeader, nowMs: MonoMs): boolean {
-    return this.liveness.hear(from, header, nowMs);
-  }
-
-  onLinkDown(node: NodeId): void {
-    this.liveness.onLinkDown(node);
-  }
-
-  /** The node's process is known to have ended (docs/decisions/0022-ended-processes.md). */
-  onProcessEnded(node: NodeId): void {
-    this.liveness.onProcessEnded(node);
-  }
-
-  /** Whether there is news for `takeNews`, so that a turn is needed. */
-  get hasNews(): boolean {
-    return this.liveness.hasNews;
-  }
-
-  isDown(node: NodeId): boolean {
-    return this.liveness.isDown(node);
-  }
-
-  isUpFor(node: NodeId, forMs: number, nowMs: MonoMs): boolean {
-    return this.liveness.isUpFor(node, forMs, nowMs);
-  }
-
   /**
    * Whether the message is an outdated offer to quiesce: its leader may have stepped down, and that news can
    * overtake the offer.
    */
   isOldOffer(from: NodeId, header: RaftFrameHeader, message: Message): boolean {
     return message.type === 'heartbeat' && message.quiesce && !this.liveness.isCurrent(from, header);
-  }
-
-  /**
-   * A replica here has begun or stopped to lead its group. The headers of this node's frames tell the others.
-   */
-  onRole(group: GroupId, leads: boolean, nowMs: MonoMs): void {
-    this.endedLeaderships.onRole(group, leads, nowMs);
-  }
-
-  /** The leaderships that have ended here, for the header of a frame; null while none has ended. */
-  leadershipEndings(nowMs: MonoMs): LeadershipEndings | null {
-    return this.endedLeaderships.forHeader(nowMs);
   }
 
   /** Wakes the groups that the news of other nodes concerns. */
@@ -159,17 +120,9 @@ export class HostQuiescence {
     if (tickCount % deps.heartbeatTicks !== 0) return;
     for (const node of this.heartbeatPeers.list(deps.mapVersion(), nowMs)) deps.touch(node);
   }
-
-  /** Call this after anything that may have woken the replica. */
-  noteAwake(replica: Replica): void {
-    this.tickScheduler.noteAwake(replica);
-  }
 }
 
-/**
- * Delay before the first voter campaigns. By then the others know that the leader's process ended, and will
- * vote.
- */
+/** Delay before the first voter campaigns. By then the others know that the leader's process ended, and will vote. */
 const FIRST_CAMPAIGN_DELAY_TICKS = 2;
 /**
  * Time between the campaigns of two voters, so that they don't split the votes. On a busy machine one node may
@@ -199,10 +152,7 @@ export type NodeNews =
   | { readonly kind: 'process_ended'; readonly node: NodeId }
   /** The node is up again, or was restarted. Groups that are led here may have quiesced without it. */
   | { readonly kind: 'back'; readonly node: NodeId }
-  /**
-   * This node itself was blocked for so long that others believe it to be down. Its leaders must send
-   * something.
-   */
+  /** This node itself was blocked for so long that others believe it to be down. Its leaders must send something. */
   | { readonly kind: 'stalled' };
 
 /**
@@ -299,10 +249,7 @@ export class NodeLiveness {
     if (peer !== undefined) peer.linkDown = true;
   }
 
-  /**
-   * The node's process is known to have ended. Its last frames have been read, since its links went down
-   * first.
-   */
+  /** The node's process is known to have ended. Its last frames have been read, since its links went down first. */
   onProcessEnded(node: NodeId): void {
     const peer = this.peers.get(node);
     if (peer === undefined || peer.down) return;

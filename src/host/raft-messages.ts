@@ -189,10 +189,7 @@ export class Outbox {
     if (frame.writer.bytes > FRAME_BYTES_MAX) this.finish(to, frame);
   }
 
-  /**
-   * Sends the node an empty frame, unless there are messages for it in this turn: the heartbeat between two
-   * nodes.
-   */
+  /** Sends the node an empty frame, unless there are messages for it in this turn: the heartbeat between two nodes. */
   touch(to: NodeId): void {
     this.begin(to, this.frameOf(to));
   }

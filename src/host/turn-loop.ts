@@ -51,10 +51,7 @@ export interface TurnLoopDeps {
 export class TurnLoop {
   /** Replicas with work for the next turn. */
   private dirty: Replica[] = [];
-  /**
-   * Replicas whose commands wait for the log write in flight, or for a turn that has not proposed too much
-   * yet.
-   */
+  /** Replicas whose commands wait for the log write in flight, or for a turn that has not proposed too much yet. */
   private blocked: Replica[] = [];
   private isScheduled = false;
   private isRunning = false;
@@ -176,7 +173,7 @@ export class TurnLoop {
       const replica = dirty[i] as Replica;
       replica.isDirty = false;
       replica.processReady();
-      this.deps.quiescence.noteAwake(replica);
+      this.deps.quiescence.tickScheduler.noteAwake(replica);
     }
     this.dirty = [];
     return dirty;

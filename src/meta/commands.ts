@@ -4,14 +4,14 @@
  *
  *   bootstrap: u8 1 | encoded state            (ignored once there is a cluster)
  *   report: u8 4 | u32 group | members         (a group's configuration: stored when its version is higher; refused when
- *                                               it can't be its leader's: report-validation.ts)
+ *                                               it can't be its leader's)
  *   set:    u8 5 | name | value                (a setting of the cluster; an empty value: its default)
  *   shares: u8 6 | u64 map version | u32 count | (u32 group | u64 bytes | u64 items)…
  *                                              (the shards' shares of memory; ignored when the map has changed since)
- *   raise:  u8 8 | u32 to                      (the cluster version, if every node knows it: upgrade.ts)
+ *   raise:  u8 8 | u32 to                      (the cluster version, if every node knows it)
  *
- * The others are in node-commands.ts, plan-commands.ts, recoveries.ts, users.ts, skipped-requests.ts and
- * events/event-batch.ts.
+ * The others are in node-commands.ts, plan-commands.ts, recoveries.ts and events.ts.
+ * state.ts describes the bytes of users and skipped requests.
  *
  * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for commands up to 8)
  *         u8 6                                            malformed, and nothing changed

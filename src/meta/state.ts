@@ -4,7 +4,7 @@
  *
  * Encoded: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
  * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans (coordination.ts)
- * | u8 has users | [users (users.ts)] | skipped requests (skipped-requests.ts)
+ * | u8 has users | [users] | skipped requests
  */
 import {
   ByteReader,

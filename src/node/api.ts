@@ -103,9 +103,7 @@ export interface ReplicaStatus {
   readonly suspect: string | null;
   /** Absent unless apply threw. */
   readonly halt?: HaltReport | undefined;
-  /**
-   * The boot ids of the power losses after which the replica continued (replicas/power-loss.ts).
-   */
+  /** The boot ids of the power losses after which the replica continued (replicas/power-loss.ts). */
   readonly resumedAfter?: readonly string[];
   /** Snapshots that this leader sends to followers, with their progress. */
   readonly snapshotsOut: readonly StreamStatus[];

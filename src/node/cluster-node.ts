@@ -521,7 +521,7 @@ export class ClusterNode {
       this.powerLoss,
       this.coordination,
       this.checkpoints,
-      this.backups,
+      this.backups.cuts,
       this.restores,
       memory,
       redisOperations,
@@ -626,10 +626,7 @@ export class ClusterNode {
       this.lifecycle.removeLeftovers(this.view.state, nodeId);
       ports.peers.setVersions(versions, this.view.state.clusterVersion);
       ports.peers.start(settings.peer, identity, this.peerEvents, (error) => {
-        if (error !== null || this.isStopped) {
-          done(error);
-          return;
-        }
+        if (error !== null || this.isStopped) return done(error);
         this.host.start();
         this.gossip.start();
         this.poll();

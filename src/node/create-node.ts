@@ -165,10 +165,7 @@ class QuorateNode implements Node {
           this.stopParts();
           return;
         }
-        if (error !== null || store === null) {
-          done(error ?? new Error('the log store did not open'));
-          return;
-        }
+        if (error !== null || store === null) return done(error ?? new Error('the log store did not open'));
         this.checkpoints = openCheckpoints({
           folder: settings.data,
           files: ports.files,
@@ -190,10 +187,7 @@ class QuorateNode implements Node {
    * start that is interrupted is not called.
    */
   stop(done: () => void): void {
-    if (this.stopWaiters === null) {
-      done();
-      return;
-    }
+    if (this.stopWaiters === null) return done();
     this.stopWaiters.push(done);
     if (this.stopped) return;
     this.stopped = true;
@@ -294,10 +288,7 @@ class QuorateNode implements Node {
         if (error === null) close(() => undefined);
         return;
       }
-      if (error !== null) {
-        done(error);
-        return;
-      }
+      if (error !== null) return done(error);
       this.closers.push(close);
       this.bound.grpc = bound;
       ports.http.listen(
@@ -308,10 +299,7 @@ class QuorateNode implements Node {
             if (httpError === null) closeHttp(() => undefined);
             return;
           }
-          if (httpError !== null) {
-            done(httpError);
-            return;
-          }
+          if (httpError !== null) return done(httpError);
           this.closers.push(closeHttp);
           this.bound.http = httpBound;
           then();
@@ -409,10 +397,8 @@ class QuorateNode implements Node {
     assert(this.self !== null && this.store !== null, 'identity is known');
     const refusal = refusalToFound(this.store);
     if (refusal !== null) {
-      if (settings.single && settings.join.length === 0) {
-        done(new QuorateError('REFUSED', `this node can't found a cluster: ${refusal}`));
-        return;
-      }
+      if (settings.single && settings.join.length === 0)
+        return done(new QuorateError('REFUSED', `this node can't found a cluster: ${refusal}`));
       ports.logger.error('the log lost batches: this node looks for its cluster at the addresses of --join', {
         join: settings.join,
       });
@@ -489,10 +475,8 @@ class QuorateNode implements Node {
   ): void {
     const { ports, settings, store, checkpoints, self } = this;
     const { clusterVersion } = membership.state;
-    if (!knowsVersion(this.versions, clusterVersion)) {
-      done(new UnknownVersionError(`cluster ${membership.clusterId}`, clusterVersion, this.versions));
-      return;
-    }
+    if (!knowsVersion(this.versions, clusterVersion))
+      return done(new UnknownVersionError(`cluster ${membership.clusterId}`, clusterVersion, this.versions));
     this.folder.raiseFormat(clusterVersion);
     assert(store !== null && checkpoints !== null && self !== null, 'opened before');
     ports.logger.info('node is a member', { clusterId: membership.clusterId, nodeId: membership.nodeId });
@@ -525,8 +509,8 @@ class QuorateNode implements Node {
         store.putNodeValue(VALUE_HINTS, bytes);
         clusterNode.host.wake();
       },
-      writeRefusal: () => this.folder.writeRefusal(),
-      hasRoomFor: (bytes) => this.folder.hasRoomFor(bytes),
+      writeRefusal: this.folder.writeRefusal,
+      hasRoomFor: this.folder.hasRoomFor,
       addressProblems: this.addressProblems,
       onRefused: (refusal, wasMember) => this.onRefused(refusal, wasMember),
       isLeaving: this.options.isLeaving ?? false,

@@ -3,7 +3,7 @@
  * (docs/decisions/0031-ready-to-serve.md). Health checks ask several times a second.
  *
  * A node that starts becomes ready once every shard has a leader and the node counts toward its quorums again
- * (start/catch-up.ts), except for shards that have lost their majority. After that it stays ready while most shards have a
+ * (`CatchUp`), except for shards that have lost their majority. After that it stays ready while most shards have a
  * leader.
  *
  * It also decides whether the node is alive. Only what a restart may mend counts against that, so no loss of other nodes does.

@@ -83,15 +83,11 @@ export interface RespListener {
   /** HOST:PORT to listen on. */
   readonly address: string;
   readonly routing: RespRouting;
-  /**
-   * `strict`: a transaction with keys in several shards is refused. Otherwise each shard runs its part by itself.
-   */
+  /** `strict`: a transaction with keys in several shards is refused. Otherwise each shard runs its part by itself. */
   readonly transactions?: 'strict';
-  /**
-   * HOST:PORT under which clients and other nodes reach it; empty: derived from `address` and `advertiseHost`.
-   */
+  /** HOST:PORT under which clients and other nodes reach it; empty: derived from `address` and `advertiseHost`. */
   readonly advertise: string;
-  /** What it does otherwise than the settings `tls.*` say (listeners.ts), such as `off`; absent: nothing. */
+  /** What it does otherwise than the settings `tls.*` say, such as `off`; absent: nothing. */
   readonly tls?: string;
 }
 

@@ -27,19 +27,13 @@ const STORE_BUFFER_BYTES_MAX = 64 * MIB;
  * uses a core for up to a second; larger buffers are full less often.
  */
 const STORE_BUFFER_SHARE = { tight: 1 / 32, ample: 1 / 8 };
-/**
- * Recent entries of a group's log that are kept in memory, to be sent without reading the disk: at least one
- * entry.
- */
+/** Recent entries of a group's log that are kept in memory, to be sent without reading the disk: at least one entry. */
 const TAIL_BYTES_MIN = MIB / 4;
 const TAIL_BYTES_MAX = 4 * MIB;
 /** Commands that are not answered yet: at least one with a value of the largest size. */
 const INFLIGHT_BYTES_MIN = 8 * MIB;
 
-/**
- * Commands that have arrived in part (base/input-budget.ts). A single command of the largest size may exceed
- * it.
- */
+/** Commands that have arrived in part (base/input-budget.ts). A single command of the largest size may exceed it. */
 const INPUT_BYTES_MAX = 256 * MIB;
 
 /** From this `memory.max` on garbage fits into the additional 15 %, so V8 keeps its default settings. */
@@ -64,10 +58,7 @@ export interface MemoryPlan {
   readonly deadBufferBytesMax: number;
 }
 
-/**
- * `memoryMax`: the setting `memory.max`. 0 means no limit, and so does `auto` if the machine's memory is
- * unknown.
- */
+/** `memoryMax`: the setting `memory.max`. 0 means no limit, and so does `auto` if the machine's memory is unknown. */
 export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
   if (memoryMax === 0 || memoryMax === 'auto')
     return {
@@ -121,7 +112,7 @@ function powerBelow(value: number): number {
 // Fits a node into the memory of its machine or container: the default of `memory.max`, and the minimum that a node needs
 // (docs/decisions/0085-small-machines.md). Pure. `availableBytes` is always the memory for one process.
 
-/** What a process needs regardless of its data (memory.ts). */
+/** What a process needs regardless of its data. */
 const PROCESS_BYTES = 256 * MIB;
 /** One script may allocate 256 MiB on every replica, and the cache of compiled scripts holds 64 MiB. */
 const SCRIPTS_BYTES = 320 * MIB;

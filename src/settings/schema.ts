@@ -239,10 +239,7 @@ export const nodeSettingsSchema = z.strictObject({
     .prefault({}),
   snapshot: z
     .strictObject({
-      /**
-       * Limit for checkpoints that the node sends, and for those that it receives. Higher rates slow clients
-       * down.
-       */
+      /** Limit for checkpoints that the node sends, and for those that it receives. Higher rates slow clients down. */
       bytesPerSecondMax: z
         .int()
         .min(64 * KIB)

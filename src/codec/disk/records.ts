@@ -309,7 +309,7 @@ export class RecordReader {
 //   key of the entry | u16 1       the first ENTRY_PIECE_BYTES of the data
 //   key of the entry | u16 2       …
 //
-// The values, joined, are the value of an ordinary entry record (records.ts). So its CRC finds a piece that is damaged, missing
+// The values, joined, are the value of an ordinary entry record. So its CRC finds a piece that is damaged, missing
 // or out of place.
 
 /** Readers accept pieces of any size. */

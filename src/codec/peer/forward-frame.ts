@@ -10,7 +10,7 @@
  * If the highest bit of a request's length is set, the context of the client's request stands before the command, as a
  * string16 (docs/decisions/0066-traces.md).
  *
- * The other kinds are in node-reports.ts, relay-frames.ts and bus-frame.ts.
+ * The other kinds are described below, with their encoders.
  *
  * Deadlines are sent as the remaining time, since the nodes' clocks differ. Writers are reused, and visitors get plain
  * numbers and ranges of the frame, so that no object is created for each command.
@@ -37,10 +37,32 @@ import {
   resetWriter,
 } from '../malformed.js';
 
-const COUNT_AT = 10;
-const BATCH_HEADER_BYTES = 14;
-const GOSSIP_COUNT_AT = 14;
-const GOSSIP_HEADER_BYTES = 18;
+const FORWARD_VERSION = 1;
+
+/** A frame begins with u8 version | u8 kind. These numbers are sent on the wire, and must never be reused. */
+export const ForwardKind = {
+  request: 1,
+  response: 2,
+  gossip: 3,
+  mapRequest: 4,
+  map: 5,
+  memory: 6,
+  accessStats: 7,
+  leaving: 8,
+  reachability: 9,
+  addresses: 12,
+  relayed: 10,
+  undelivered: 11,
+  bus: 13,
+} as const;
+
+/** Empties a reused writer, and begins a frame in it. */
+function beginForwardFrame(w: ByteWriter, kind: number): void {
+  resetWriter(w);
+  w.u8(FORWARD_VERSION);
+  w.u8(kind);
+}
+
 const REQUEST_BYTES_MIN = 17;
 const RESPONSE_BYTES_MIN = 8;
 const GOSSIP_BYTES = 20;
@@ -76,12 +98,8 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
 class BatchWriter {
   protected readonly w = new ByteWriter(4096);
   private items = 0;
-
-  constructor(
-    private readonly kind: number,
-    private readonly countAt: number,
-    private readonly headerBytes: number,
-  ) {}
+  /** 0 before the first `begin`. */
+  private countAt = 0;
 
   /** Number of items since `begin`. */
   get count(): number {
@@ -95,31 +113,29 @@ class BatchWriter {
 
   /** A view of the frame, valid until the next `begin`. */
   finish(): Uint8Array {
-    assert(this.w.length >= this.headerBytes, 'finish before begin');
+    assert(this.countAt > 0, 'finish before begin');
     this.w.putU32(this.countAt, this.items);
     return this.w.view();
   }
 
-  protected open(): void {
+  /** Ends the header with a place for the count. */
+  protected beginItems(): void {
     this.items = 0;
-    beginForwardFrame(this.w, this.kind);
+    this.countAt = this.w.length;
+    this.w.u32(0);
   }
 
   protected addItem(): void {
-    assert(this.w.length >= this.headerBytes, 'add before begin');
+    assert(this.countAt > 0, 'add before begin');
     this.items++;
   }
 }
 
 export class ForwardRequestWriter extends BatchWriter {
-  constructor() {
-    super(ForwardKind.request, COUNT_AT, BATCH_HEADER_BYTES);
-  }
-
   begin(mapVersion: MapVersion): void {
-    this.open();
+    beginForwardFrame(this.w, ForwardKind.request);
     putSafe(this.w, mapVersion);
-    this.w.u32(0);
+    this.beginItems();
   }
 
   /** Copies `command[start, end)`. `remainingMs` is rounded down, and at most 2^32 - 1. */
@@ -146,14 +162,10 @@ export class ForwardRequestWriter extends BatchWriter {
 }
 
 export class ForwardResponseWriter extends BatchWriter {
-  constructor() {
-    super(ForwardKind.response, COUNT_AT, BATCH_HEADER_BYTES);
-  }
-
   begin(mapVersion: MapVersion): void {
-    this.open();
+    beginForwardFrame(this.w, ForwardKind.response);
     putSafe(this.w, mapVersion);
-    this.w.u32(0);
+    this.beginItems();
   }
 
   /** Copies `result[start, end)`. */
@@ -166,15 +178,11 @@ export class ForwardResponseWriter extends BatchWriter {
 }
 
 export class GossipWriter extends BatchWriter {
-  constructor() {
-    super(ForwardKind.gossip, GOSSIP_COUNT_AT, GOSSIP_HEADER_BYTES);
-  }
-
   begin(node: NodeId, mapVersion: MapVersion): void {
-    this.open();
+    beginForwardFrame(this.w, ForwardKind.gossip);
     putId(this.w, node);
     putSafe(this.w, mapVersion);
-    this.w.u32(0);
+    this.beginItems();
   }
 
   add(group: GroupId, term: Term, configurationVersion: number, leader: NodeId): void {
@@ -327,41 +335,8 @@ function readMap(reader: ByteReader, visitor: ForwardVisitor): void {
   visitor.onMap(version, reader.buffer, start, start + length);
 }
 
-// ---- forward kind -----------------------------------------------------------------------------------------------
-//
-// The kinds of frames on the `forward` channel, and the two bytes that each begins with: u8 version | u8 kind.
+// ---- cluster bus ------------------------------------------------------------------------------------------------
 
-export const FORWARD_VERSION = 1;
-
-/** Numbers are sent on the wire, and must never be reused. */
-export const ForwardKind = {
-  // forward-frame.ts
-  request: 1,
-  response: 2,
-  gossip: 3,
-  mapRequest: 4,
-  map: 5,
-  // node-reports.ts
-  memory: 6,
-  accessStats: 7,
-  leaving: 8,
-  reachability: 9,
-  addresses: 12,
-  // forward-frame.ts
-  relayed: 10,
-  undelivered: 11,
-  // forward-frame.ts
-  bus: 13,
-} as const;
-
-/** Empties a reused writer, and begins a frame in it. */
-export function beginForwardFrame(w: ByteWriter, kind: number): void {
-  resetWriter(w);
-  w.u8(FORWARD_VERSION);
-  w.u8(kind);
-}
-
-const BUS_COUNT_AT = 6;
 const MESSAGE_BYTES_MIN = 5;
 
 export interface BusFrameVisitor {
@@ -380,40 +355,23 @@ export interface BusFrameVisitor {
  * The sender numbers the frames for each receiver, and counts those that it had to drop. So a gap in the numbers tells the
  * receiver that it has missed something. A frame without messages only says which number is next.
  */
-export class BusFrameWriter {
-  /** Messages since `begin`. */
-  count = 0;
-  private readonly w = new ByteWriter(256);
-
-  /** Bytes of the frame so far. */
-  get bytes(): number {
-    return this.w.length;
-  }
-
+export class BusFrameWriter extends BatchWriter {
   begin(number: number): void {
-    this.count = 0;
     beginForwardFrame(this.w, ForwardKind.bus);
     putId(this.w, number);
-    this.w.u32(0);
+    this.beginItems();
   }
 
   /** Copies `message[start, end)`. */
   add(topic: number, message: Uint8Array, start: number, end: number): void {
-    assert(this.w.length > 0, 'add before begin');
-    this.count++;
+    this.addItem();
     this.w.u8(topic);
     this.w.u32(end - start);
     this.w.bytes(message, start, end);
   }
-
-  /** A view of the frame, valid until the next `begin`. */
-  finish(): Uint8Array {
-    this.w.putU32(BUS_COUNT_AT, this.count);
-    return this.w.view();
-  }
 }
 
-export function readBusFrame(r: ByteReader, visitor: BusFrameVisitor): void {
+function readBusFrame(r: ByteReader, visitor: BusFrameVisitor): void {
   const number = r.u32();
   const count = readCount(r, MESSAGE_BYTES_MIN, 'bus messages');
   visitor.onBusFrame(number);
@@ -437,7 +395,7 @@ export function readBusFrame(r: ByteReader, visitor: BusFrameVisitor): void {
 // `batch` is the sender's number for the batch plus one; 0 for responses, for which no `undelivered` is sent. A build
 // that doesn't know these kinds drops them.
 
-export interface RelayVisitor {
+interface RelayVisitor {
   /** `bytes[start, end)` is a complete frame from one node to another. */
   onRelayed(from: NodeId, to: NodeId, batch: number, bytes: Uint8Array, start: number, end: number): void;
   /** The relaying node couldn't deliver the batch. */
@@ -469,7 +427,7 @@ export function encodeUndelivered(w: ByteWriter, to: NodeId, batch: number): Uin
   return w.view();
 }
 
-export function readRelayed(r: ByteReader, visitor: RelayVisitor): void {
+function readRelayed(r: ByteReader, visitor: RelayVisitor): void {
   const [from, to, batch, length] = [r.u32(), r.u32(), r.u32(), r.u32()];
   const start = r.position;
   r.skip(length);
@@ -477,7 +435,7 @@ export function readRelayed(r: ByteReader, visitor: RelayVisitor): void {
   visitor.onRelayed(from, to, batch, r.buffer, start, start + length);
 }
 
-export function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
+function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
   const [to, batch] = [r.u32(), r.u32()];
   expectEnd(r, 'undelivered');
   visitor.onUndelivered(to, batch);
@@ -526,7 +484,7 @@ export interface AddressRecord {
   readonly addresses: NodeAddresses;
 }
 
-export interface NodeReportVisitor {
+interface NodeReportVisitor {
   onMemory(report: MemoryReport): void;
   onAccessStats(group: GroupId, words: Uint32Array): void;
   /** The node is stopping. */
@@ -593,7 +551,7 @@ export function encodeAddressRecords(w: ByteWriter, records: readonly AddressRec
   return w.view();
 }
 
-export function readMemoryReport(r: ByteReader): MemoryReport {
+function readMemoryReport(r: ByteReader): MemoryReport {
   const [node, bytesMax, itemsMax] = [r.u32(), r.u64(), r.u64()];
   const rows: MemoryRow[] = [];
   for (let left = readCount(r, MEMORY_ROW_BYTES, 'memory rows'); left > 0; left--) {
@@ -609,14 +567,14 @@ export function readMemoryReport(r: ByteReader): MemoryReport {
   return { node, bytesMax, itemsMax, rows };
 }
 
-export function readAccessStats(r: ByteReader): { readonly group: GroupId; readonly words: Uint32Array } {
+function readAccessStats(r: ByteReader): { readonly group: GroupId; readonly words: Uint32Array } {
   const group = r.u32();
   const words = new Uint32Array(readCount(r, 4, 'access stats'));
   for (let i = 0; i < words.length; i++) words[i] = r.u32();
   return { group, words };
 }
 
-export function readReachability(r: ByteReader): ReachabilityReport[] {
+function readReachability(r: ByteReader): ReachabilityReport[] {
   return Array.from({ length: readCount(r, REACHABILITY_BYTES_MIN, 'reachability reports') }, () => {
     const [node, bootNumber, sequence] = [r.u32(), r.u64(), r.u32()];
     const unreachable = Array.from({ length: readCount(r, 4, 'nodes') }, () => r.u32());
@@ -624,7 +582,7 @@ export function readReachability(r: ByteReader): ReachabilityReport[] {
   });
 }
 
-export function readAddressRecords(r: ByteReader): AddressRecord[] {
+function readAddressRecords(r: ByteReader): AddressRecord[] {
   return Array.from({ length: readCount(r, ADDRESSES_BYTES_MIN, 'address records') }, () => {
     const [node, bootNumber, grpc, peer] = [r.u32(), r.u64(), r.string16(), r.string16()];
     const [resp, respMoved, http] = [r.string16(), r.string16(), r.string16()];

@@ -6,7 +6,7 @@
  *   endings, with flag 1:  u64 number | u16 count | u32 group…
  *   flag 2: the sender is short of disk, and takes no leadership
  *
- * raft-message.ts has the encoding of messages. `RaftFrameWriter` is reused from turn to turn; `finish` returns a
+ * The second half of this file has the encoding of messages. `RaftFrameWriter` is reused from turn to turn; `finish` returns a
  * view that is valid until the next `begin`.
  */
 import {
@@ -165,7 +165,7 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
 
 // ---- raft message -----------------------------------------------------------------------------------------------
 //
-// One Raft message as bytes, inside a Raft frame (raft-frame.ts):
+// One Raft message as bytes, inside a Raft frame:
 //
 //   u32 group | u8 type | u8 flags | u32 from | u32 to | u64 term | u64 configuration version | fields of the type
 //

@@ -18,7 +18,7 @@ import type { CancelTimer, PeerNetwork, Timers } from '../../ports/index.js';
 
 /** What messages are about. Numbers are sent on the wire, and must never be reused. */
 export const BusTopic = {
-  // cluster-bus.ts
+  // `Interests`
   interests: 1,
   interestsKnown: 2,
   // api/resp/scripts/script-store.ts

@@ -33,7 +33,7 @@ export interface KeyChangesDeps {
 
 /**
  * Tells this node which keys change, in all shards of the cluster: for keyspace notifications, near caches and watches.
- * The leaders of the shards send them (key-changes.ts), as long as this node says that it wants them.
+ * The leaders of the shards send them (`KeyChangeStreams`), as long as this node says that it wants them.
  *
  *   keyChangesFrom   u32 shard | u64 from | u64 newest    a leader begins: the changes after version `from` follow
  *   keyChanges       u32 shard | u64 from | (u8 kind | u8 database | u16 length | key)…
@@ -173,7 +173,7 @@ interface Stream {
 }
 
 /**
- * Sends the changes of the shards that this node leads to the nodes that want them (key-changes.ts). While nobody does, the
+ * Sends the changes of the shards that this node leads to the nodes that want them. While nobody does, the
  * shards' change feeds are not read.
  *
  * A new leader begins with changes that the leader before it has probably sent already. Their receivers know them by their

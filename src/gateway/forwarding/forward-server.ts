@@ -12,7 +12,7 @@ import type { Host } from '../../host/index.js';
 import { isWriteOp, putFailed } from '../../kv/index.js';
 import type { Timers, Tracer } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
-import { CommandSpans, shardAttributes } from './command-spans.js';
+import { CommandSpans, shardAttributes } from '../pending-commands.js';
 import { decodeHops, hopCountOf } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
 

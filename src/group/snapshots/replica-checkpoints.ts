@@ -1,8 +1,8 @@
 /**
  * The checkpoints of one replica: writes, loads and deletes them, and truncates the log behind them.
- * snapshot-streams.ts decides which followers get a checkpoint as a snapshot.
+ * snapshot-sender.ts decides which followers get a checkpoint as a snapshot.
  *
- * A checkpoint is written when enough was applied since the last one (checkpoint-due.ts), when it is
+ * A checkpoint is written when enough was applied since the last one (`CheckpointDue`), when it is
  * requested, and when the last one is old. The newest two are kept. The log is truncated to the older one,
  * but not past a snapshot that is being streamed or whose receiver is still catching up.
  */
@@ -17,10 +17,7 @@ import { SnapshotStreams, type CheckpointSource } from './snapshot-sender.js';
 export interface CheckpointLimits {
   readonly bytes: number;
   readonly entries: number;
-  /**
-   * How much of the log is kept for slow receivers of snapshots, besides the entries behind the older
-   * checkpoint.
-   */
+  /** How much of the log is kept for slow receivers of snapshots, besides the entries behind the older checkpoint. */
   readonly logBytesMax: number;
 }
 
@@ -224,10 +221,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     replica.raft.onCompacted(older.index);
   }
 
-  /**
-   * Removes all other files, once the new pointers are durable: after a crash before that, the old ones are
-   * needed.
-   */
+  /** Removes all other files, once the new pointers are durable: after a crash before that, the old ones are needed. */
   private prune(): void {
     const { pointers } = this;
     const { group } = this.replica;
@@ -381,18 +375,12 @@ export class CheckpointDue {
     return this.bytes >= coldBytes || this.workMs >= coldBytes / WRITE_BYTES_PER_MS;
   }
 
-  /**
-   * The time that a restart would take to replay the log, divided by the time that writing a checkpoint
-   * takes.
-   */
+  /** The time that a restart would take to replay the log, divided by the time that writing a checkpoint takes. */
   gain(stateBytes: number): number {
     return Math.min(this.workMs, this.bytes / REPLAY_BYTES_PER_MS) / writeMs(stateBytes);
   }
 
-  /**
-   * Whether a follower without a state gets one sooner from a new checkpoint than from the newest one and the
-   * log.
-   */
+  /** Whether a follower without a state gets one sooner from a new checkpoint than from the newest one and the log. */
   get isFarBehind(): boolean {
     return this.bytes > FAR_BYTES_MIN && this.bytes * LOG_BYTE_COST > this.checkpointBytes;
   }

@@ -19,9 +19,7 @@ const SILENCE_MS = 15_000;
 
 export type SnapshotOffer = Extract<BulkFrame, { kind: 'offer' }>;
 
-/**
- * Tells the core that this replica has everything up to the snapshot, from the received file or otherwise.
- */
+/** Tells the core that this replica has everything up to the snapshot, from the received file or otherwise. */
 export function snapshotMessage({ from, to, term, snapshot }: SnapshotOffer): Message {
   // The sender's configuration is at least as new as that of its checkpoint.
   const configurationVersion = snapshot.configuration.version;

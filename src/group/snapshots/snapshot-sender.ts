@@ -14,10 +14,7 @@ const CATCH_UP_MS = 60_000;
 /** How long the file and the log are kept for a stream that was cut off. */
 const RESUME_MS = 60_000;
 const DOUBLINGS_MAX = 3;
-/**
- * After this many failed attempts in a row, which take some minutes, the status reports the receiver's
- * refusal.
- */
+/** After this many failed attempts in a row, which take some minutes, the status reports the receiver's refusal. */
 const ATTEMPTS_MAX = 30;
 /** A follower that lacks no more entries than this has caught up. */
 const CAUGHT_UP_ENTRIES = 64;
@@ -40,16 +37,11 @@ interface Follower {
   sentAtMs: MonoMs | null;
   /** The index of that snapshot. */
   sentIndex: LogIndex;
-  /**
-   * The newest checkpoint at the time when a newer one was requested for this follower; null: none was
-   * requested.
-   */
+  /** The newest checkpoint at the time when a newer one was requested for this follower; null: none was requested. */
   outdated: LogIndex | null;
   /** Failed attempts in a row. */
   failures: number;
-  /**
-   * Why the receiver refused the last attempt; empty when it was busy, or the attempt ended in another way.
-   */
+  /** Why the receiver refused the last attempt; empty when it was busy, or the attempt ended in another way. */
   refusal: string;
   /** Whole transfers that were useless, because the log behind them was gone. */
   restarts: number;
@@ -75,10 +67,7 @@ export interface CheckpointSource {
   readonly pointers: readonly CheckpointPointer[];
   /** A checkpoint is being written, or waits for its turn. */
   readonly isWriting: boolean;
-  /**
-   * Receivers of the newest checkpoint would have much log to catch up with: writing another one first is
-   * cheaper.
-   */
+  /** Receivers of the newest checkpoint would have much log to catch up with: writing another one first is cheaper. */
   readonly isFarBehind: boolean;
   /** Writes a checkpoint if anything was applied since the newest. */
   start(): void;
@@ -300,10 +289,7 @@ export class SnapshotStreams {
     return follower.kept?.pointer ?? this.source.pointers.find((p) => !this.isBad(p)) ?? null;
   }
 
-  /**
-   * The follower has one of the node's slots. The file is chosen only now, so that waiting for a slot keeps
-   * no log.
-   */
+  /** The follower has one of the node's slots. The file is chosen only now, so that waiting for a slot keeps no log. */
   private begin(follower: Follower): void {
     const { kept } = follower;
     const pointer = this.pointerFor(follower);
@@ -402,9 +388,7 @@ export class SnapshotStreams {
     return true;
   }
 
-  /**
-   * Whether a follower that needs the log has reached its limit. If so, its stream and its file are given up.
-   */
+  /** Whether a follower that needs the log has reached its limit. If so, its stream and its file are given up. */
   private isPastLimit(follower: Follower, logBytes: number): boolean {
     const factor = limitFactor(follower.restarts);
     const { sentAtMs, sender } = follower;

@@ -16,10 +16,7 @@ const BURST_SECONDS = 0.1;
 /** Snapshots sent at once: each holds an open file and a chunk in memory. */
 const SENDERS_MAX = 8;
 
-/**
- * A token bucket of bytes. It may be overdrawn by one chunk, so that a chunk larger than the burst passes
- * too.
- */
+/** A token bucket of bytes. It may be overdrawn by one chunk, so that a chunk larger than the burst passes too. */
 export class ByteRate {
   private tokens: number;
   private filledAtMs: MonoMs | null = null;

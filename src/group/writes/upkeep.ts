@@ -77,16 +77,14 @@ export class RuleUpkeep implements CommandSink {
   /** Rules whose last search for items to evict found little. Each tick releases the one that has waited longest. */
   private readonly paused: Rule[] = [];
   private readonly out = new ByteWriter(64);
-  private readonly promoter: Promoter;
+  private mayPromote = true;
 
   constructor(
     private readonly replica: ReplicaContext,
     private readonly evicted: Counter,
     /** Submits a command to the replica; its result goes to the sink. */
     private readonly submit: (command: ByteWriter, sink: CommandSink) => void,
-  ) {
-    this.promoter = new Promoter(replica, submit);
-  }
+  ) {}
 
   get isBusy(): boolean {
     return this.inFlight || this.replica.machine.memory?.rules.list.some(needsCommand) === true;
@@ -99,7 +97,7 @@ export class RuleUpkeep implements CommandSink {
 
   tick(): void {
     this.paused.shift();
-    this.promoter.tick();
+    this.mayPromote = true;
     this.poll();
   }
 
@@ -107,7 +105,7 @@ export class RuleUpkeep implements CommandSink {
   poll(): void {
     const { replica, out } = this;
     const { memory } = replica.machine;
-    this.promoter.poll();
+    this.promote();
     if (memory === undefined || memory.rules.isEmpty || this.inFlight || !replica.serves) return;
     // The writes of a paused entry may still be rolled back, and their versions used again.
     if (replica.machine.isPaused === true) return;
@@ -124,6 +122,19 @@ export class RuleUpkeep implements CommandSink {
     }
   }
 
+  /**
+   * Proposes moving cold items that are in use back into memory (docs/decisions/0059-cold-tier.md), at most once a tick so
+   * that reads cost the log little. Reads don't wait for it, and a lost command is not retried: the next use asks again.
+   */
+  private promote(): void {
+    const tier = this.replica.machine.memory?.coldTier ?? null;
+    if (tier === null || !tier.hasWanted || !this.mayPromote || !this.replica.serves) return;
+    this.mayPromote = false;
+    const command = new ByteWriter(256);
+    encodePromote(command, tier.takeWanted());
+    this.submit(command, NO_ANSWER);
+  }
+
   /** The result of an eviction is the number of items that were dropped. */
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
     this.inFlight = false;
@@ -133,32 +144,5 @@ export class RuleUpkeep implements CommandSink {
 
   onRefused(): void {
     this.inFlight = false;
-  }
-}
-
-/**
- * Proposes that cold items which are in use come back into memory (docs/decisions/0059-cold-tier.md). Reads don't wait for that.
- * It proposes at most one command in a tick, so that a load of reads costs the log little.
- */
-class Promoter {
-  private mayPropose = true;
-
-  constructor(
-    private readonly replica: ReplicaContext,
-    private readonly submit: (command: ByteWriter, sink: CommandSink) => void,
-  ) {}
-
-  tick(): void {
-    this.mayPropose = true;
-  }
-
-  poll(): void {
-    const tier = this.replica.machine.memory?.coldTier ?? null;
-    if (tier === null || !tier.hasWanted || !this.mayPropose || !this.replica.serves) return;
-    this.mayPropose = false;
-    const command = new ByteWriter(256);
-    encodePromote(command, tier.takeWanted());
-    // A lost command needn't be repeated: its keys are requested again at their next use.
-    this.submit(command, NO_ANSWER);
   }
 }

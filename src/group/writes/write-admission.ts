@@ -143,10 +143,7 @@ export class WriteAdmission implements CommandSink {
     if (isLate || mustEvict || this.waitsForCheckpoint) this.wake();
   }
 
-  /**
-   * Takes the new batches, and returns those that may be proposed now. `stampMs` is the time of the log
-   * clock.
-   */
+  /** Takes the new batches, and returns those that may be proposed now. `stampMs` is the time of the log clock. */
   admit(batches: WriteBatch[], stampMs: number): WriteBatch[] {
     this.due = this.waitsForCheckpoint = this.waitsForEntry = false;
     const { memory } = this;
@@ -170,10 +167,7 @@ export class WriteAdmission implements CommandSink {
     return admitted;
   }
 
-  /**
-   * Moves the urgent commands of a waiting batch to `admitted`. Returns false when no command is left in the
-   * batch.
-   */
+  /** Moves the urgent commands of a waiting batch to `admitted`. Returns false when no command is left in the batch. */
   private takeUrgent(item: WaitingBatch, stampMs: number, admitted: WriteBatch[]): boolean {
     if (!item.batch.urgent) return true;
     const { batch, next, offset } = item;
@@ -246,9 +240,7 @@ export class WriteAdmission implements CommandSink {
     return this.replica.appliedIndex >= this.settledIndex;
   }
 
-  /**
-   * Evictions of a leadership that has ended may still be applied here, but only a leader can propose more.
-   */
+  /** Evictions of a leadership that has ended may still be applied here, but only a leader can propose more. */
   private wake(): void {
     if (this.replica.raft.role !== 'leader') return;
     this.due = true;
@@ -338,9 +330,7 @@ export class WriteAdmission implements CommandSink {
 
   // ---- evictions -----------------------------------------------------------------------------------------------
 
-  /**
-   * An entry with nothing but an `evict` command, for a shard that exceeds its budget while no write waits.
-   */
+  /** An entry with nothing but an `evict` command, for a shard that exceeds its budget while no write waits. */
   private bareEviction(stampMs: number): WriteBatch | null {
     const reservation = this.reservations.create();
     this.reserveVictims({ bytes: 0, items: 0 }, reservation);
@@ -410,9 +400,7 @@ function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory
   return sum;
 }
 
-/**
- * The limit for the items of one shard, whatever its budget: a table has only as many segments as these need.
- */
+/** The limit for the items of one shard, whatever its budget: a table has only as many segments as these need. */
 export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /**
  * A checkpoint that is being written keeps overwritten items in memory. They may exceed the budget by this
@@ -426,7 +414,7 @@ const OVERWRITE_SHARE = 1 / 16;
 
 /**
  * Computes how many bytes and items a shard will have once everything that its leader proposed is applied. The
- * leader compares that with the shard's budget before it appends a write (writes/write-admission.ts).
+ * leader compares that with the shard's budget before it appends a write.
  */
 class MemoryReservations {
   private leadership = 0;

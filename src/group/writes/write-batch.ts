@@ -55,9 +55,7 @@ export interface WriteBatch {
    * sent earlier on the same connections.
    */
   readonly readBarrier: number;
-  /**
-   * How many of the commands are reads, which are in the log because their connection has writes before them.
-   */
+  /** How many of the commands are reads, which are in the log because their connection has writes before them. */
   readonly reads: number;
   /** Positions of the commands that may pass all waiting ones, ascending; null when there is none. */
   readonly urgent: readonly number[] | null;

@@ -222,9 +222,7 @@ export class WriteQueue {
     return 0;
   }
 
-  /**
-   * Time reads run once the last entry of this turn is applied, because its time stamp is later than the reads.
-   */
+  /** Time reads run once the last entry of this turn is applied, because its time stamp is later than the reads. */
   private confirmTimeReads(index: LogIndex): void {
     const waiting = this.timeReads;
     this.timeReads = [];

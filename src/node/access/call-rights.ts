@@ -29,7 +29,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     cluster: () => toRead(ACTS.status),
     canStop: () => toRead(ACTS.status),
     events: () => toRead(ACTS.events),
-    // call-rights.ts takes the names of keys out of the answers to these.
+    // `hideKeys` takes the names of keys out of the answers to these.
     topKeys: () => toRead(ACTS.metrics),
     advice: () => toRead(ACTS.metrics),
     slowCommands: () => onKeys(ACTS.listClients),

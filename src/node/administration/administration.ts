@@ -196,10 +196,7 @@ export class Administration {
   }
 
   private begin(decision: PlanDecision, request: ManageRequest, reply: ManageReply): void {
-    if ('refusal' in decision) {
-      reply(decision.refusal, null);
-      return;
-    }
+    if ('refusal' in decision) return reply(decision.refusal, null);
     const { host, ports, coordination } = this.deps;
     const { plan, problems = [], losses = [] } = decision;
     if (plan === null || request.dryRun) {
@@ -237,10 +234,7 @@ export class Administration {
     reply: ManageReply,
     problems: readonly string[] = [],
   ): void {
-    if (refusal !== null) {
-      reply(refusal, null);
-      return;
-    }
+    if (refusal !== null) return reply(refusal, null);
     const { coordination } = this.deps;
     const plan = coordination.state()?.plans.find(({ id }) => id === planId);
     const { driver } = coordination.coordinator;

@@ -37,19 +37,14 @@ export function answerConfig(
   const { action, name, expected = '' } = request;
   if (name.startsWith(RULE_SETTING)) return answerRuleConfig(clusterNode, request, reply);
   const done = (failure: ControlFailure | null, state: MetaState | null): void => {
-    if (state === null) {
-      reply(failure, null);
-      return;
-    }
+    if (state === null) return reply(failure, null);
     clusterNode.view.update(state);
     const wanted =
       action === 'list' ? CLUSTER_SETTING_NAMES : CLUSTER_SETTING_NAMES.filter((n) => n === name);
     reply(null, { settings: wanted.map((n) => rowOf(n, state)), state: encodeMetaState(state) });
   };
-  if (action !== 'list' && !isClusterSettingName(name)) {
-    reply({ code: 'INVALID_ARGUMENT', message: unknownSetting(name) }, null);
-    return;
-  }
+  if (action !== 'list' && !isClusterSettingName(name))
+    return reply({ code: 'INVALID_ARGUMENT', message: unknownSetting(name) }, null);
   if (action === 'set') {
     const read = readClusterSetting(name, request.value);
     if (!read.ok) reply({ code: 'INVALID_ARGUMENT', message: read.problem }, null);
@@ -128,10 +123,7 @@ export function answerUpgrade(
 ): void {
   const { meta, view } = clusterNode;
   const answer = (failure: ControlFailure | null, state: MetaState | null): void => {
-    if (state === null) {
-      reply(failure, null);
-      return;
-    }
+    if (state === null) return reply(failure, null);
     view.update(state);
     reply(null, describe(state));
   };

@@ -83,7 +83,7 @@ const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = 
   backupChanges: byMember(({ backups }, request, reply) => backups.changes(request, reply)),
   backupDone: byMember(({ backups }, request, reply) => backups.record(request, reply)),
   restoreState: byMember(({ restores }, request, reply) => restores.answer(request, reply)),
-  restoreShard: byMember(({ restores }, request, reply) => restores.shards.answer(request, reply)),
+  restoreShard: byMember(({ restores }, request, reply) => restores.answerShard(request, reply)),
   cluster: byMember(({ administration }, request, reply) => administration.cluster(request, reply)),
   manage: byMember(({ administration }, request, reply) => administration.manage(request, reply)),
   order: byMember(({ coordination }, request, reply) => coordination.orders.execute(request, reply)),
@@ -163,15 +163,9 @@ function join(clusterNode: ClusterNode, request: Request<'join'>, reply: Answere
     request.clusterId === ''
       ? missedGenesis(clusterNode.view.state, clusterNode.options.self, request.from)
       : null;
-  if (missed !== null) {
-    reply(null, missed);
-    return;
-  }
+  if (missed !== null) return reply(null, missed);
   clusterNode.meta.register(request.from, '', (failure, outcome) => {
-    if (outcome === null) {
-      reply(failure, null);
-      return;
-    }
+    if (outcome === null) return reply(failure, null);
     const { id: nodeId, state } = outcome;
     reply(null, { clusterId: state.clusterId, nodeId, state: encodeMetaState(state) });
   });
@@ -263,16 +257,14 @@ function answerTransfer(
 /** `node`: 0 leaves the choice to this node. */
 function transfer(host: Host, replica: Replica, node: NodeId, reply: Answered<'transfer'>): void {
   const group = nameOf(replica.group);
-  if (node === host.nodeId) {
-    reply(null, { leader: node, tookMs: 0 });
-    return;
-  }
+  if (node === host.nodeId) return reply(null, { leader: node, tookMs: 0 });
   const { homes, voters } = replica.configuration;
   const home = homes.find((known) => known.node === node && voters.includes(known.replica));
-  if (node !== 0 && home === undefined) {
-    reply({ code: 'INVALID_ARGUMENT', message: `node ${node} has no voting replica of ${group}` }, null);
-    return;
-  }
+  if (node !== 0 && home === undefined)
+    return reply(
+      { code: 'INVALID_ARGUMENT', message: `node ${node} has no voting replica of ${group}` },
+      null,
+    );
   const { leaderTransfers } = host;
   const constraint = home === undefined ? {} : { to: home.replica };
   const to = leaderTransfers.begin(replica, { reason: 'request', ...constraint });
@@ -296,10 +288,8 @@ function answerJoinToken(
   reply: Answered<'joinToken'>,
 ): void {
   const { validMs } = request;
-  if (!(validMs >= 1 && validMs <= TOKEN_VALID_MS_MAX)) {
-    reply({ code: 'INVALID_ARGUMENT', message: 'a join token is valid for 1 ms to 365 days' }, null);
-    return;
-  }
+  if (!(validMs >= 1 && validMs <= TOKEN_VALID_MS_MAX))
+    return reply({ code: 'INVALID_ARGUMENT', message: 'a join token is valid for 1 ms to 365 days' }, null);
   const expiresMs = Math.floor(ports.clock.wallMs() + validMs);
   const token = ports.authenticator?.createToken(expiresMs) ?? null;
   if (token === null) {

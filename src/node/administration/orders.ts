@@ -89,10 +89,7 @@ export class Orders {
       return;
     }
     const problem = problemOfTerm(order, Math.max(this.highestTerm, metaTerm()));
-    if (problem !== null) {
-      reply({ code: 'REFUSED', message: problem }, null);
-      return;
-    }
+    if (problem !== null) return reply({ code: 'REFUSED', message: problem }, null);
     if (order.coordinatorTerm > this.highestTerm) {
       this.highestTerm = order.coordinatorTerm;
       store.putNodeValue(VALUE_FENCE, encodeNumber(this.highestTerm));
@@ -110,10 +107,8 @@ export class Orders {
   private dispatch(order: OrderRequest, reply: Reply): void {
     const replica = this.deps.host.replica(order.group);
     const problem = replica === null ? null : problemOfNumbers(order, replica.configuration);
-    if (problem !== null) {
-      reply({ code: 'REFUSED', message: `${nameOf(order.group)}: ${problem}` }, null);
-      return;
-    }
+    if (problem !== null)
+      return reply({ code: 'REFUSED', message: `${nameOf(order.group)}: ${problem}` }, null);
     if (order.action === 'gone') {
       const isHere = replica !== null && order.remove.includes(replica.id);
       reply(null, { ...NOTHING, leader: isHere ? this.deps.nodeId : 0 });
@@ -196,10 +191,11 @@ export class Orders {
       return;
     }
     const problem = replica === null ? 'it has none' : this.whyNotSucceeded(replica, remove);
-    if (replica === null || problem !== null) {
-      refuse('REFUSED', `${nameOf(group)} can't go on from its replica on node ${deps.nodeId}: ${problem}`);
-      return;
-    }
+    if (replica === null || problem !== null)
+      return refuse(
+        'REFUSED',
+        `${nameOf(group)} can't go on from its replica on node ${deps.nodeId}: ${problem}`,
+      );
     const w = new ByteWriter(16);
     encodeRecovered(w);
     const replacement = successorOf({
@@ -277,10 +273,7 @@ export class Orders {
       return;
     }
     const to = transfers.begin(replica, { reason: 'move', except: remove });
-    if (to === 0) {
-      refuse('UNAVAILABLE', 'has no other replica that can lead it now');
-      return;
-    }
+    if (to === 0) return refuse('UNAVAILABLE', 'has no other replica that can lead it now');
     transfers.watch(replica, pauseMsMax, ({ isDone, hasPaused, pausedMs }) => {
       if (isDone) this.answer(replica, pausedMs, reply);
       else if (hasPaused) refuse('TARGET_TOO_SLOW', `was not taken over by replica ${to} in time`);

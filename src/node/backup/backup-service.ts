@@ -55,14 +55,6 @@ export class BackupService {
     );
   }
 
-  poll(nowMs: MonoMs): void {
-    this.cuts.poll(nowMs);
-  }
-
-  stop(): void {
-    this.cuts.stop();
-  }
-
   readMeta(reply: Answered<'backupMeta'>): void {
     const { host, view, meta, clock } = this.deps;
     const replica = leadingMetaReplica(host, view);

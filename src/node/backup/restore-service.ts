@@ -1,6 +1,6 @@
 /**
- * Keeps the record of a restore in the meta group, and says whether clients are refused because of it
- * (docs/decisions/0056-restores.md).
+ * Keeps the record of a restore in the meta group, writes its keys into shards, and says whether clients are refused
+ * meanwhile (docs/decisions/0056-restores.md).
  */
 import { USER_TABLE, type UserTable } from '../../access/index.js';
 import {
@@ -43,24 +43,41 @@ import { RESTORE_ENTRY, restoreEntryOf, restoreOf, type EndedRestore } from './s
 type Request = ControlMethods['restoreState']['request'];
 type Done = (failure: ControlFailure | null) => void;
 
+type ShardRequest = ControlMethods['restoreShard']['request'];
+type Reply = Answered<'restoreShard'>;
+
+/** The longest value that a client can have made, and its key. */
+const UPLOAD_BYTES_MAX = 65 * 1024 * 1024;
+const UPLOAD_IDLE_MS_MAX = 60_000;
+
+/** Records that arrive in pieces. There is one at a time. */
+interface Upload {
+  readonly id: string;
+  readonly records: ByteWriter;
+  usedAtMs: MonoMs;
+}
+
 const TAKEN_OVER = 'another run of `quorate restore` has taken over';
 
-export interface RestoreServiceDeps extends Omit<ShardRestoresDeps, 'restore'> {
+export interface RestoreServiceDeps {
+  readonly host: Host;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly writeRefusal: () => ErrorReason | null;
   readonly view: ClusterView;
   readonly meta: MetaClient;
   readonly metrics: MetricsRegistry;
 }
 
 export class RestoreService {
-  readonly shards: ShardRestores;
   /** Clients are refused. This is read for every command. */
   closesCluster = false;
   private restore: RestoreState | null = null;
+  private upload: Upload | null = null;
   /** Changes take turns, so that each one sees the outcome of the one before. */
   private isChanging = false;
 
   constructor(private readonly deps: RestoreServiceDeps) {
-    this.shards = new ShardRestores({ ...deps, restore: () => this.restore });
     this.onMap(deps.view.state);
     deps.metrics.gaugeValue('restore_unfinished', '1 while a restore runs, or was interrupted', () =>
       this.restore === null ? 0 : 1,
@@ -70,10 +87,6 @@ export class RestoreService {
   onMap(state: MetaState): void {
     this.restore = restoreOf(state);
     this.closesCluster = this.restore?.closesCluster === true;
-  }
-
-  poll(nowMs: MonoMs): void {
-    this.shards.poll(nowMs);
   }
 
   answer(request: Request, reply: Answered<'restoreState'>): void {
@@ -131,78 +144,19 @@ export class RestoreService {
       next(result.state);
     });
   }
-}
-
-/** In a condition, `off` stands for an entry that was never set. */
-function storedValue({ settings }: MetaState): string {
-  return settings.find(({ name }) => name === RESTORE_ENTRY)?.value ?? 'off';
-}
-
-/** Why the record may not be changed like this; '' if it may. */
-function conflictOf(present: RestoreState | EndedRestore | null, { expected, restore }: Request): string {
-  if (present === null || 'endedBy' in present) {
-    const isAllowed =
-      restore === null ? present?.endedBy === expected : expected === '' && present?.endedBy !== restore.id;
-    return isAllowed ? '' : 'another run of `quorate restore` has already finished or aborted the restore';
-  }
-  // The second id is that of a call that is repeated because its response was lost.
-  if (present.id !== expected && present.id !== restore?.id) return TAKEN_OVER;
-  return present.isFinishing && restore?.isFinishing === false
-    ? 'the restore has written all keys, and can only be finished'
-    : '';
-}
-
-function merge(own: UserTable, added: UserTable): UserTable {
-  const union = <T extends { readonly name: string }>(first: readonly T[], second: readonly T[]): T[] => [
-    ...first,
-    ...second.filter(({ name }) => !first.some((known) => known.name === name)),
-  ];
-  return { users: union(own.users, added.users), roles: union(own.roles, added.roles) };
-}
-
-type ShardRequest = ControlMethods['restoreShard']['request'];
-type Reply = Answered<'restoreShard'>;
-
-/** The longest value that a client can have made, and its key. */
-const UPLOAD_BYTES_MAX = 65 * 1024 * 1024;
-const UPLOAD_IDLE_MS_MAX = 60_000;
-
-/** Records that arrive in pieces. There is one at a time. */
-interface Upload {
-  readonly id: string;
-  readonly records: ByteWriter;
-  usedAtMs: MonoMs;
-}
-
-export interface ShardRestoresDeps {
-  readonly host: Host;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly writeRefusal: () => ErrorReason | null;
-  /** The restore of which this node knows. */
-  readonly restore: () => RestoreState | null;
-}
-
-/**
- * Writes the batches of a restore into the shards that this node leads. A batch becomes one transaction of `set` commands, so it
- * costs one call and one result for about a thousand keys.
- */
-class ShardRestores {
-  private upload: Upload | null = null;
-
-  constructor(private readonly deps: ShardRestoresDeps) {}
 
   poll(nowMs: MonoMs): void {
     if (this.upload !== null && nowMs - this.upload.usedAtMs > UPLOAD_IDLE_MS_MAX) this.upload = null;
   }
 
-  answer(request: ShardRequest, reply: Reply): void {
+  /** Writes a batch of a restore into a shard that this node leads, as one transaction of about a thousand keys. */
+  answerShard(request: ShardRequest, reply: Reply): void {
     const { host, timers, writeRefusal } = this.deps;
     const { action, shard } = request;
     const replica = shard === META_GROUP ? null : host.replica(shard);
     if (replica?.accepts !== true)
       return reply({ code: 'NOT_LEADER', message: `node ${host.nodeId} does not lead shard ${shard}` }, null);
-    const restore = this.deps.restore();
+    const { restore } = this;
     const needsRestore = action !== 'count' || request.restore !== '';
     if (needsRestore && restore?.id !== request.restore)
       return reply({ code: 'STALE_MAP', message: `node ${host.nodeId} does not know this restore` }, null);
@@ -249,6 +203,33 @@ class ShardRestores {
     this.upload = null;
     return upload.records.view();
   }
+}
+
+/** In a condition, `off` stands for an entry that was never set. */
+function storedValue({ settings }: MetaState): string {
+  return settings.find(({ name }) => name === RESTORE_ENTRY)?.value ?? 'off';
+}
+
+/** Why the record may not be changed like this; '' if it may. */
+function conflictOf(present: RestoreState | EndedRestore | null, { expected, restore }: Request): string {
+  if (present === null || 'endedBy' in present) {
+    const isAllowed =
+      restore === null ? present?.endedBy === expected : expected === '' && present?.endedBy !== restore.id;
+    return isAllowed ? '' : 'another run of `quorate restore` has already finished or aborted the restore';
+  }
+  // The second id is that of a call that is repeated because its response was lost.
+  if (present.id !== expected && present.id !== restore?.id) return TAKEN_OVER;
+  return present.isFinishing && restore?.isFinishing === false
+    ? 'the restore has written all keys, and can only be finished'
+    : '';
+}
+
+function merge(own: UserTable, added: UserTable): UserTable {
+  const union = <T extends { readonly name: string }>(first: readonly T[], second: readonly T[]): T[] => [
+    ...first,
+    ...second.filter(({ name }) => !first.some((known) => known.name === name)),
+  ];
+  return { users: union(own.users, added.users), roles: union(own.roles, added.roles) };
 }
 
 function countKeys({ machine }: Replica, withExpiring: boolean): number {

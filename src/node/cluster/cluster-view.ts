@@ -7,6 +7,8 @@ import {
   isImplausibleId,
   META_GROUP,
   type GroupId,
+  type LogIndex,
+  type Term,
   type MapVersion,
   type MonoMs,
   type NodeId,
@@ -17,6 +19,8 @@ import { membersOf, type MetaReplica, type MetaState } from '../../meta/index.js
 import type { Clock } from '../../ports/index.js';
 import type { Message } from '../../raft/index.js';
 import { Reachability, LeaderHints, ShardMap } from '../../topology/index.js';
+
+const NONE_SKIPPED: readonly number[] = [];
 
 export class ClusterView {
   readonly hints = new LeaderHints();
@@ -47,9 +51,7 @@ export class ClusterView {
     return this.current.mapVersion;
   }
 
-  /**
-   * Whether a map of this version is newer than the known one. Versions far above it can't exist (base/ids.ts).
-   */
+  /** Whether a map of this version is newer than the known one. Versions far above it can't exist (base/ids.ts). */
   isNewer(version: MapVersion): boolean {
     return version > this.current.mapVersion && !isImplausible(this.current.mapVersion, version);
   }
@@ -115,6 +117,14 @@ export class ClusterView {
     };
     add(META_GROUP, state.metaGroup.replicas);
     for (const shard of state.shards) add(shard.id, shard.replicas);
+  }
+
+  /** For a shard's state machine: the positions of the requests in a log entry that an operator has skipped. */
+  skippedIn(group: GroupId): (index: LogIndex, term: Term) => readonly number[] {
+    return (index, term) =>
+      this.current.skipped
+        ?.filter((one) => one.index === index && one.group === group && one.term === term)
+        .map(({ position }) => position) ?? NONE_SKIPPED;
   }
 }
 

@@ -165,14 +165,9 @@ export function proposeToMeta(replica: Replica, command: Uint8Array, done: Done)
     onResult: (_token, bytes, start, end) => {
       const r = new ByteReader(bytes, start, end);
       const tag = r.u8();
-      if (tag === Tag.failed) {
-        done({ code: reasonFromNumber(r.u8()), message: r.string16() }, null);
-        return;
-      }
-      if (tag !== Tag.ok) {
-        done({ code: 'INTERNAL', message: 'the meta group could not read the command' }, null);
-        return;
-      }
+      if (tag === Tag.failed) return done({ code: reasonFromNumber(r.u8()), message: r.string16() }, null);
+      if (tag !== Tag.ok)
+        return done({ code: 'INTERNAL', message: 'the meta group could not read the command' }, null);
       const id = r.u32();
       // Results of later commands don't hold the state: the state machine beside them has it.
       const state = r.remaining > 0 ? decodeMetaState(r.bytes(r.remaining)) : stateOf(replica);
@@ -247,10 +242,8 @@ export function findDuplicateInstance(
 ): void {
   const node = state.nodes.find(({ instanceId }) => instanceId === start.instanceId);
   const before = state.profiles.find((profile) => profile.node === node?.id);
-  if (node === undefined || before === undefined || before.bootNumber >= start.profile.bootNumber) {
-    done(null);
-    return;
-  }
+  if (node === undefined || before === undefined || before.bootNumber >= start.profile.bootNumber)
+    return done(null);
   const answered = (running: Instance | null): void => {
     const isRunning = running?.instanceId === node.instanceId && running.profile.nonce === before.nonce;
     done(isRunning ? refusalOf(node.id, running.addresses.grpc) : null);

@@ -74,7 +74,6 @@ export class PeerBook {
 
   onMap(state: MetaState, nowMs: MonoMs): void {
     if (!this.isStarted) return;
-    const before = this.members;
     const known = new Set(state.nodes.map(({ id }) => id));
     // Nodes that the state has forgotten are gone for good: ids are not used again.
     for (const node of this.linked.keys()) if (!known.has(node)) this.remove(node, nowMs);
@@ -83,7 +82,7 @@ export class PeerBook {
     for (const member of this.members.values()) {
       if (member.node === this.self.node) continue;
       const later = this.laterStarts.get(member.node);
-      if (later !== undefined && isOvertaken(later.record, member, before.get(member.node)))
+      if (later !== undefined && member.bootNumber >= later.record.bootNumber)
         this.laterStarts.delete(member.node);
       this.linked.set(member.node, Infinity);
       this.tellAddress(member.node);
@@ -156,19 +155,6 @@ function membersIn({ nodes, profiles }: MetaState): Map<NodeId, AddressRecord> {
   return new Map(
     members.map(({ id, addresses }) => [id, { node: id, bootNumber: boots.get(id) ?? 0, addresses }]),
   );
-}
-
-/**
- * Whether the state knows a start as new as this one. In early cluster versions the state has no boot numbers: there any change
- * of the addresses in it counts as newer.
- */
-function isOvertaken(
-  later: AddressRecord,
-  member: AddressRecord,
-  before: AddressRecord | undefined,
-): boolean {
-  if (member.bootNumber > 0) return member.bootNumber >= later.bootNumber;
-  return before !== undefined && !isSamePlace(before.addresses, member.addresses);
 }
 
 function isSamePlace(a: NodeAddresses, b: NodeAddresses): boolean {

@@ -21,15 +21,9 @@ export class Listeners {
   /** `done` gets the error of the first address where listening fails. */
   open(done: (error: Error | null) => void): void {
     const next = this.addresses[this.closers.length];
-    if (next === undefined || this.isClosed) {
-      done(null);
-      return;
-    }
+    if (next === undefined || this.isClosed) return done(null);
     this.streams.listen(next.address, next.accept, (error, _bound, close) => {
-      if (error !== null) {
-        done(error);
-        return;
-      }
+      if (error !== null) return done(error);
       this.closers.push(close);
       if (this.isClosed) this.close();
       this.open(done);

@@ -265,10 +265,7 @@ export class Lifecycle {
     const { host, store, logger, recover } = this.deps;
     const { group, raft } = replica;
     const made = this.busy.has(group) ? null : store.succeed(group, successor, (index) => raft.termAt(index));
-    if (made === null) {
-      done(false);
-      return;
-    }
+    if (made === null) return done(false);
     logger.warn('the majority is lost: a replica goes on alone', {
       group,
       replica: replica.id,

@@ -118,19 +118,11 @@ function loadNewest(
     const pointer = pointers[i];
     // Each attempt needs a new state machine: a damaged file may have left something in the last one.
     const machine = deps.machineOf(recovered.group);
-    if (pointer === undefined) {
-      done(machine, null, broken, 0);
-      return;
-    }
-    if ((deps.halt ?? null) !== null) {
-      done(machine, pointer, broken, 0);
-      return;
-    }
+    if (pointer === undefined) return done(machine, null, broken, 0);
+    if ((deps.halt ?? null) !== null) return done(machine, pointer, broken, 0);
     deps.checkpoints.load(recovered.group, pointer, machine.loader(), (error, meta, bytes) => {
-      if (error === null && meta !== null && meta.stateHash === machine.stateHash()) {
-        done(machine, pointer, broken, bytes);
-        return;
-      }
+      if (error === null && meta !== null && meta.stateHash === machine.stateHash())
+        return done(machine, pointer, broken, bytes);
       machine.close?.();
       const unknown = unknownVersionIn(error);
       if (unknown !== null) {

@@ -89,8 +89,6 @@ export class ReplicaLoader {
 //
 // Creates the state machine of a replica: that of the meta group, or that of a shard.
 
-const NONE_SKIPPED: readonly number[] = [];
-
 function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
   const { view, memory, createKv, settings, versions } = deps;
   if (group === META_GROUP) return new MetaReplicaMachine((state) => view.update(state));
@@ -105,10 +103,7 @@ function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
     initialClusterVersion,
     versions,
     sliceSteps: SLICE_STEPS,
-    skippedIn: (index, term) =>
-      view.state.skipped
-        ?.filter((one) => one.index === index && one.group === group && one.term === term)
-        .map(({ position }) => position) ?? NONE_SKIPPED,
+    skippedIn: view.skippedIn(group),
     feed: {
       bytesMax: feedBytesMax(memoryPlan(settings.memory.max), shards.length, settings.feed.bytesMax),
       eventsMax: settings.feed.eventsMax,

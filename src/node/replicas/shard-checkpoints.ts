@@ -81,10 +81,8 @@ export class ShardCheckpoints {
   checkpoint({ group, timeoutMs }: CheckpointRequest, done: Answer<CheckpointResponse>): void {
     const { host, view, calls } = this.deps;
     const members = view.replicasOf(group);
-    if (group === META_GROUP || members.length === 0) {
-      done({ code: 'INVALID_ARGUMENT', message: `there is no shard ${group}` }, null);
-      return;
-    }
+    if (group === META_GROUP || members.length === 0)
+      return done({ code: 'INVALID_ARGUMENT', message: `there is no shard ${group}` }, null);
     const waitMs = Math.min(timeoutMs, TIMEOUT_MS_MAX);
     const rows: CheckpointRow[] = [];
     for (const { replica, node, isLearner } of members) {

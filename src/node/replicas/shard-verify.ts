@@ -4,7 +4,7 @@
  *   1. The node that is asked has the shard's leader append a mark to the shard's log. The leader answers with the index and
  *      the members.
  *   2. It asks the node of every member for the hash of the state at that index, and has all items hashed again
- *      (state-audit.ts).
+ *      (`StateAudits`).
  *   3. It compares the answers.
  *
  * The hash that most replicas have counts as right. A mark changes nothing, so it can be appended again: when the leader
@@ -67,20 +67,16 @@ export class ShardVerifier {
 
   verify({ group, timeoutMs }: VerifyRequest, done: Answer<VerifyResponse>): void {
     const { view, clock } = this.deps;
-    if (group === META_GROUP || view.replicasOf(group).length === 0) {
-      done({ code: 'INVALID_ARGUMENT', message: `there is no shard ${group}` }, null);
-      return;
-    }
+    if (group === META_GROUP || view.replicasOf(group).length === 0)
+      return done({ code: 'INVALID_ARGUMENT', message: `there is no shard ${group}` }, null);
     this.round(group, clock.monoMs() + Math.min(timeoutMs, TIMEOUT_MS_MAX), ROUNDS_MAX, done);
   }
 
   /** Appends a mark to the log of a shard that this node leads. */
   mark(group: GroupId, done: Answer<MarkResponse>): void {
     const replica = this.deps.host.replica(group);
-    if (replica === null || !replica.serves) {
-      done({ code: 'NOT_LEADER', message: `this node does not lead shard ${group}` }, null);
-      return;
-    }
+    if (replica === null || !replica.serves)
+      return done({ code: 'NOT_LEADER', message: `this node does not lead shard ${group}` }, null);
     const command = new ByteWriter(8);
     encodeMark(command);
     const sink: CommandSink = {
@@ -100,10 +96,7 @@ export class ShardVerifier {
 
   private round(group: GroupId, untilMs: number, roundsLeft: number, done: Answer<VerifyResponse>): void {
     this.markUntil(group, untilMs, (failure, mark) => {
-      if (mark === null) {
-        done(failure, null);
-        return;
-      }
+      if (mark === null) return done(failure, null);
       this.auditAll(group, mark, untilMs, (answers) => {
         const isForgotten = answers.some(({ audit }) => audit?.hash === '');
         if (isForgotten && roundsLeft > 1 && this.deps.clock.monoMs() < untilMs)
@@ -285,15 +278,11 @@ class StateAudits {
 
   private audit(replica: Replica, request: AuditRequest, untilMs: number, done: Done): void {
     const marked = stateAt(replica, request);
-    if (request.mode === 'hash') {
-      done(null, { ...marked, isRotten: false, rehashedIndex: 0, items: 0 });
-      return;
-    }
+    if (request.mode === 'hash')
+      return done(null, { ...marked, isRotten: false, rehashedIndex: 0, items: 0 });
     const rehash = replica.machine.rehash?.();
-    if (rehash === undefined) {
-      done({ code: 'INVALID_ARGUMENT', message: 'this group has no items to verify' }, null);
-      return;
-    }
+    if (rehash === undefined)
+      return done({ code: 'INVALID_ARGUMENT', message: 'this group has no items to verify' }, null);
     const rehashedIndex = replica.appliedIndex;
     this.slice(rehash, request, untilMs, (problem) => {
       rehash.drop();

@@ -276,18 +276,14 @@ export class UninitialisedNode {
       case 'genesis': {
         const state = readMetaState(request.state);
         const own = state?.nodes.find(({ id }) => id === request.nodeId);
-        if (state === null || own?.instanceId !== this.deps.self.instanceId) {
-          refuse('the cluster that was founded does not have it as that node');
-          return;
-        }
+        if (state === null || own?.instanceId !== this.deps.self.instanceId)
+          return refuse('the cluster that was founded does not have it as that node');
         if (this.becoming?.clusterId === state.clusterId) {
           this.becoming.done.push(accept); // the message was repeated, or this server found the cluster by itself first
           return;
         }
-        if (this.over || this.claimedByOther(founder) || this.founding?.decided === true) {
-          refuse('it is claimed by another founder');
-          return;
-        }
+        if (this.over || this.claimedByOther(founder) || this.founding?.decided === true)
+          return refuse('it is claimed by another founder');
         this.member(state.clusterId, request.nodeId, state, accept);
         return;
       }
@@ -303,20 +299,16 @@ export class UninitialisedNode {
   // ---- init ------------------------------------------------------------------------------------------------------
 
   onInit(request: ControlMethods['init']['request'], reply: Answered<'init'>): void {
-    if (this.deps.refusalToFound !== null) {
-      reply({ code: 'REFUSED', message: this.deps.refusalToFound }, null);
-      return;
-    }
+    if (this.deps.refusalToFound !== null)
+      return reply({ code: 'REFUSED', message: this.deps.refusalToFound }, null);
     const { shards, replicas } = request;
     if (shards < 1 || shards > SHARDS_MAX || replicas < 1 || replicas > REPLICAS_MAX) {
       const message = `a cluster has 1 to ${SHARDS_MAX} shards, and 1 to ${REPLICAS_MAX} replicas of each`;
       reply({ code: 'INVALID_ARGUMENT', message }, null);
       return;
     }
-    if (this.founding !== null) {
-      reply({ code: 'ALREADY_INITIALISED', message: 'another init is under way at this node' }, null);
-      return;
-    }
+    if (this.founding !== null)
+      return reply({ code: 'ALREADY_INITIALISED', message: 'another init is under way at this node' }, null);
     if (this.over) {
       const message = `this node is just becoming a member of cluster ${this.becoming?.clusterId ?? '?'}`;
       reply({ code: 'ALREADY_INITIALISED', message }, null);

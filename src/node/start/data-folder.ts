@@ -78,13 +78,9 @@ export class DataFolder {
   }
 
   /** Why writes of clients are refused; null when there is space for them. */
-  writeRefusal(): ErrorReason | null {
-    return this.space.state === 'low' ? 'DISK_FULL' : null;
-  }
+  readonly writeRefusal = (): ErrorReason | null => (this.space.state === 'low' ? 'DISK_FULL' : null);
 
-  hasRoomFor(bytes: number): boolean {
-    return this.space.hasSpaceFor(bytes);
-  }
+  readonly hasRoomFor = (bytes: number): boolean => this.space.hasSpaceFor(bytes);
 
   /** Deletes the ballast file, so that the next start has space to truncate the log. */
   giveUpBallast(done: () => void): void {

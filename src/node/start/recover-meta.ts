@@ -57,10 +57,8 @@ type Done = (error: Error | null, recovery: MetaRecovery | null) => void;
 export function recoverMeta(ports: RecoveryPorts, folder: string, isDry: boolean, done: Done): void {
   // To open a folder that does not exist would create it.
   ports.files.readAll(`${folder}/FORMAT`, (formatError, bytes) => {
-    if (formatError !== null || bytes === null) {
-      done(formatError ?? refusal(`${folder} is no data directory of a node`), null);
-      return;
-    }
+    if (formatError !== null || bytes === null)
+      return done(formatError ?? refusal(`${folder} is no data directory of a node`), null);
     openLogStore({ ...ports, folder, storePath: `${folder}/log`, sync: true }, (error, store) => {
       if (store === null) done(error, null);
       else
@@ -79,32 +77,23 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
   const { groups, values } = store.recovered;
   const stored = values.get(VALUE_MEMBER);
   const group = groups.find((found) => found.group === META_GROUP);
-  if (stored === undefined || stored.length === 0) {
-    done(refusal(`${folder} belongs to a node that is no member of a cluster`), null);
-    return;
-  }
+  if (stored === undefined || stored.length === 0)
+    return done(refusal(`${folder} belongs to a node that is no member of a cluster`), null);
   const membership = decodeMembership(stored);
   const { nodeId, clusterId, state } = membership;
   const holders = state.metaGroup.replicas.map(({ node }) => node).join(', ');
-  if (group === undefined) {
-    done(refusal(`node ${nodeId} has no copy of the cluster's state: nodes ${holders} had one`), null);
-    return;
-  }
+  if (group === undefined)
+    return done(refusal(`node ${nodeId} has no copy of the cluster's state: nodes ${holders} had one`), null);
   const { configuration } = group;
   const { voters, outgoing } = configuration;
-  if (voters.length === 1 && voters[0] === group.replica && outgoing.length === 0) {
-    done(null, { clusterId, nodeId, isAlone: true, losses: [] });
-    return;
-  }
+  if (voters.length === 1 && voters[0] === group.replica && outgoing.length === 0)
+    return done(null, { clusterId, nodeId, isAlone: true, losses: [] });
   // All nodes are asked: the group may have moved, or may have been recovered on another node, since this one ran.
   const others = state.nodes.filter((node) => node.id !== nodeId && node.state !== 'removed');
   const decide = (reportOf: ReportOf, found: readonly FoundReplica[]): void => {
     // A node that refuses this one is alive, and may be part of a majority.
     const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
-    if (refused !== undefined) {
-      done(refusal(`a node that runs can't be asked: ${refused}`), null);
-      return;
-    }
+    if (refused !== undefined) return done(refusal(`a node that runs can't be asked: ${refused}`), null);
     const members = [...membersOf(membership, group, reportOf), ...strangersOf(membership, found)];
     // The replica here counts: it only has to be started.
     const quorum = quorumOf(members);
@@ -191,10 +180,7 @@ function dropBroken(
 ): void {
   const files = openCheckpoints({ ...ports, folder });
   const check = (pointer: CheckpointPointer | undefined, left: readonly CheckpointPointer[]): void => {
-    if (pointer === undefined) {
-      done();
-      return;
-    }
+    if (pointer === undefined) return done();
     const machine = new MetaMachine(() => undefined);
     files.load(META_GROUP, pointer, machine.loader(), (error) => {
       if (error !== null) store.dropCheckpoint(META_GROUP, pointer.file);

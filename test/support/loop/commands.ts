@@ -6,7 +6,7 @@ import {
   reasonFromNumber,
   type ErrorReason,
 } from '../../../src/base/index.js';
-import { PendingCounts, type ResultSink } from '../../../src/gateway/gateway-port.js';
+import { PendingCounts, type ResultSink } from '../../../src/gateway/index.js';
 import {
   SessionFieldsSlot,
   beginMany,

@@ -12,7 +12,7 @@ import {
   type Slot,
 } from '../../../../src/base/index.js';
 import { ChangeSubscriptions } from '../../../../src/group/index.js';
-import type { CommandGateway, ResultSink, ShardRange } from '../../../../src/gateway/gateway-port.js';
+import type { CommandGateway, ResultSink, ShardRange } from '../../../../src/gateway/index.js';
 import {
   appendCommand,
   beginEntry,

@@ -98,17 +98,6 @@ test('E153 once the meta group has the later start, nothing more is passed on', 
   expect(told).toContain('2 at 10.0.0.2:9150');
 });
 
-test('E153 in a cluster without boot numbers a change of the state counts as later', () => {
-  const { book, told } = bookOf();
-  const old = { ...STATE, profiles: [] };
-  book.onMap(old, 0);
-  book.learn(elsewhere(2, 3));
-  book.onMap(old, 1);
-  expect(told.at(-2)).toBe('2 at 10.0.0.2:9050');
-  const { addresses } = elsewhere(2, 4, 9100);
-  book.onMap({ ...old, nodes: old.nodes.map((node) => (node.id === 2 ? { ...node, addresses } : node)) }, 2);
-  expect(book.addressesOf(2)).toEqual(addresses);
-});
 
 test('E154 a node that answered at another one’s address is called there until it tells its address', () => {
   const { book, told } = bookOf();
