@@ -131,8 +131,8 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
   expect(await refusal()).toMatch(
     /is of cluster version 99.*\n.*use the version of quorate that made the backup/,
   );
-  store.files.set(name, encodeManifest({ ...manifest, format: 2 }, crc32));
-  expect(await refusal()).toContain('has format 2, and this program knows format 1');
+  store.files.set(name, encodeManifest({ ...manifest, format: 3 }, crc32));
+  expect(await refusal()).toContain('has format 3, and this program knows format 2');
   expect([...changing]).toEqual([]);
 
   // Nothing is removed while a manifest can't be read.
