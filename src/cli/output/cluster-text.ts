@@ -1,7 +1,17 @@
-/** Nodes and shards of a cluster as tables. */
+/** Nodes, shards and plans as text. */
 import { describeVersions } from '../../base/index.js';
-import type { NodeInfo, ShardInfo } from '../../ports/index.js';
-import { alignColumns, shardName } from './text.js';
+import type { Outage } from '../../operations/health.js';
+import {
+  addressProblemsOf,
+  diskFailuresOf,
+  isText,
+  parseStatus,
+  secretProblemsOf,
+} from '../../operations/node-status.js';
+import { isMoveOver, planName, SENT_PHASES, sentShare } from '../../operations/plans.js';
+import { bytesText, count, durationText, shardName } from '../../operations/text.js';
+import type { MoveInfo, NodeInfo, PlanInfo, ShardInfo, StatusResponse } from '../../ports/index.js';
+import { alignColumns, indent } from './tables.js';
 
 export function describeNodes(nodes: readonly NodeInfo[]): string[] {
   const rows = nodes.map((node) => [
@@ -29,4 +39,154 @@ export function describeShards(shards: readonly ShardInfo[]): string[] {
     replicas.map(({ node, isLearner }) => (isLearner ? `${node} (learner)` : String(node))).join(', '),
   ]);
   return alignColumns([['shard', 'slots', 'leader', 'on nodes'], ...rows]);
+}
+
+const BAR_COLUMNS = 20;
+const BAR_FITS_COLUMNS = 60;
+/** As JSON, where a group is called shard. */
+export function planData({ moves, ...plan }: PlanInfo): unknown {
+  return { ...plan, moves: moves.map(({ group, ...move }) => ({ shard: group, ...move })) };
+}
+
+export function describePlan(plan: PlanInfo): string[] {
+  const { moves, note } = plan;
+  const bytes = moves.reduce((sum, move) => sum + move.totalBytes, 0);
+  const size = bytes === 0 ? '' : `, ${bytesText(bytes)}`;
+  // The progress line of a running plan has the time.
+  const leftMs = plan.id === 0 ? Math.max(0, ...moves.map((move) => move.leftMs)) : 0;
+  const time = leftMs === 0 ? '' : `, about ${durationText(leftMs)}`;
+  const state = plan.id === 0 ? 'would have' : `${plan.state},`;
+  const header = ['shard', 'from', 'to', 'phase', 'sent', 'entries behind', ''];
+  return [
+    `${planName(plan)}: ${state} ${count(moves.length, 'move')}${size}${time}${note === '' ? '' : `: ${note}`}`,
+    ...(moves.length === 0 ? [] : indent(alignColumns([header, ...moves.map(rowOf)]))),
+  ];
+}
+
+function rowOf(move: MoveInfo): string[] {
+  const { group, phase, totalBytes, sentBytes, entriesBehind, note } = move;
+  return [
+    shardName(group),
+    nodesOf(move.drop),
+    nodesOf(move.add),
+    phase,
+    totalBytes === 0 ? '-' : `${bytesText(sentBytes)} of ${bytesText(totalBytes)}`,
+    entriesBehind === 0 ? '-' : String(entriesBehind),
+    note,
+  ];
+}
+
+function nodesOf(placements: MoveInfo['add']): string {
+  return placements.length === 0 ? '-' : placements.map(({ node }) => `node ${node}`).join(', ');
+}
+
+export interface ProgressLineOptions {
+  /** Width of the terminal; 0: there is none. */
+  readonly columns?: number;
+  /** Estimated time until the plan is done; 0: unknown. */
+  readonly leftMs?: number;
+}
+
+/** The most important parts come first, since a narrow terminal cuts the end off. */
+export function progressLine(
+  plan: PlanInfo,
+  { columns = 0, leftMs: estimatedMs = 0 }: ProgressLineOptions = {},
+): string {
+  const { moves } = plan;
+  const sum = (of: (move: MoveInfo) => number): number => moves.reduce((total, move) => total + of(move), 0);
+  const sent = sentShare(plan);
+  const filled = Math.floor(sent * BAR_COLUMNS);
+  const bar = ` [${'='.repeat(filled)}${'-'.repeat(BAR_COLUMNS - filled)}]`;
+  const open = moves.filter(({ phase }) => !isMoveOver(phase));
+  const done = moves.length - open.length;
+  // A move has an estimate of its own once it has begun. Before, the caller's estimate is used.
+  const isAllBegun = moves.every(({ phase }) => phase !== 'planned');
+  const leftMs = isAllBegun ? Math.max(0, ...open.map((move) => move.leftMs)) : estimatedMs;
+  // A move that has sent everything keeps its last rate, which does not count.
+  const rate = sum(({ phase, bytesPerSecond }) => (SENT_PHASES.has(phase) ? 0 : bytesPerSecond));
+  const behind = open.reduce((total, move) => total + move.entriesBehind, 0);
+  return [
+    `plan ${plan.id}${columns > 0 && columns < BAR_FITS_COLUMNS ? '' : bar} ${Math.floor(sent * 100)}%`,
+    ...(plan.state === 'running' ? [] : [plan.state]),
+    ...(leftMs === 0 ? [] : [`${durationText(leftMs)} left`]),
+    ...(rate === 0 ? [] : [`${bytesText(rate)}/s`]),
+    `${done} of ${count(moves.length, 'move')}${phasesOf(open)}`,
+    ...(sum((move) => move.totalBytes) === 0
+      ? []
+      : [`${bytesText(sum((move) => move.sentBytes))} of ${bytesText(sum((move) => move.totalBytes))}`]),
+    ...(behind === 0 ? [] : [`${count(behind, 'entry', 'entries')} behind`]),
+  ].join(', ');
+}
+
+/** How many moves are in each phase: ` (2 adding, 1 planned)`. */
+function phasesOf(moves: readonly MoveInfo[]): string {
+  const counts = new Map<string, number>();
+  for (const { phase } of moves) counts.set(phase, (counts.get(phase) ?? 0) + 1);
+  return counts.size === 0
+    ? ''
+    : ` (${[...counts].map(([phase, amount]) => `${amount} ${phase}`).join(', ')})`;
+}
+
+/** Columns of the table of replicas; the JSON has more fields. */
+const COLUMNS = [
+  'group',
+  'replica',
+  'role',
+  'term',
+  'leaderNode',
+  'commit',
+  'applied',
+  'quiesced',
+  'suspect',
+] as const;
+
+/** The fields of the answer, and those of the JSON in it. */
+export function wholeStatus(status: StatusResponse): Record<string, unknown> {
+  const { clusterId, nodeId, ready, missing } = status;
+  return { clusterId, nodeId, ready, missing, ...parseStatus(status) };
+}
+
+export function describeStatus(status: StatusResponse): string[] {
+  const lines = [
+    `cluster  ${status.clusterId === '' ? 'none: waits to be part of one (quorate init)' : status.clusterId}`,
+    `node     ${status.nodeId === 0 ? '-' : status.nodeId}`,
+    `ready    ${status.ready ? 'yes' : 'no'}`,
+    ...status.missing.map((missing) => `missing  ${missing}`),
+    ...(status.ready ? addressProblemsOf(status).map((problem) => `address  ${problem}`) : []),
+    ...(status.ready ? secretProblemsOf(status).map((problem) => `secret   ${problem}`) : []),
+  ];
+  const { unserved } = parseStatus(status);
+  if (Array.isArray(unserved) && unserved.length > 0)
+    lines.push(`unserved ${(unserved as number[]).map(shardName).join(', ')}`);
+  const failures = diskFailuresOf(status);
+  if (failures > 0) {
+    lines.push(
+      `disk     failed its checks ${count(failures, 'time')} within a week; what to do: quorate doctor`,
+    );
+  }
+  const { replicas, nodes } = parseStatus(status);
+  lines.push(...describeListeners(nodes, status.nodeId));
+  if (!Array.isArray(replicas) || replicas.length === 0) return lines;
+  const rows = (replicas as Record<string, unknown>[]).map((replica) =>
+    COLUMNS.map((column) => cell(replica[column])),
+  );
+  return [...lines, '', ...alignColumns([[...COLUMNS], ...rows])];
+}
+
+/** The advertised addresses of the node's RESP listeners. */
+function describeListeners(nodes: unknown, nodeId: number): string[] {
+  if (!Array.isArray(nodes)) return [];
+  const self = (nodes as Record<string, unknown>[]).find((node) => node['id'] === nodeId);
+  const lines: string[] = [];
+  if (isText(self?.['resp'])) lines.push(`resp     ${self['resp']}`);
+  if (isText(self?.['respMoved'])) lines.push(`resp     ${self['respMoved']} (routing=moved)`);
+  return lines;
+}
+
+function cell(value: unknown): string {
+  return value === undefined || value === null ? '-' : String(value as string | number | boolean);
+}
+
+export function describeOutage({ headline, effect, next }: Outage): string[] {
+  return [headline, `  ${effect}`, `  next: ${next}`];
 }

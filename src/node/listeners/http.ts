@@ -127,7 +127,7 @@ function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpAp
     // A node that was wiped comes back under a new id, at its old address.
     memberAt: (address) => members().findLast(({ addresses }) => addresses.grpc === address)?.id ?? 0,
     nodeId: () => member()?.host.nodeId ?? 0,
-    members: () => members().map(({ id }) => id),
+    members: () => members().map(({ id, addresses }) => ({ id, grpc: addresses.grpc })),
   });
 }
 

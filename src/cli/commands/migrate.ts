@@ -1,0 +1,460 @@
+/** `quorate import`, `export`, `follow` and `promote`: their flags, files and output. */
+import {
+  closeSync,
+  createReadStream,
+  existsSync,
+  openSync,
+  readFileSync,
+  statSync,
+  writeSync,
+} from 'node:fs';
+import { open, rename, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { Option, type Command } from 'commander';
+
+import { isAddress } from '../../base/addresses/index.js';
+import { isError, QuorateError } from '../../base/errors/index.js';
+import type { CacheClient, ClientTlsOptions } from '../../client/index.js';
+import { TIMEOUTS_MS, usageError } from '../../operations/cluster.js';
+import { exportKeys, type ExportOptions } from '../../operations/export.js';
+import { followCluster, followRedis, promote, type FollowResult } from '../../operations/follow.js';
+import {
+  ASSUMED_RATE,
+  DATABASES,
+  estimateImport,
+  importKeys,
+  type CopyOptions,
+  type CopySummary,
+  type ImportEstimate,
+  type ImportFile,
+  type Method,
+  type RedisServer,
+} from '../../operations/import.js';
+import { bytesText, count, durationText, keysText } from '../../operations/text.js';
+import type { LoginOptions } from '../../ports/index.js';
+import { alignColumns, indent } from '../output/tables.js';
+import { countBetween, tlsFilesOf, type LoginFlags } from '../runtime/arguments.js';
+import type { TlsFiles } from '../runtime/cli-deps.js';
+import { writeOut, type CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+import { addressesOf, contextNamed, readContexts } from '../runtime/contexts.js';
+import { EXIT } from '../runtime/exit-codes.js';
+import { progressPrinter } from '../runtime/progress.js';
+import { readSecret } from '../runtime/secrets.js';
+
+const CALL_TIMEOUT = { timeoutMs: TIMEOUTS_MS.copy, timeoutHelp: 'how long to wait for each answer' };
+
+interface ImportFlags extends SourceOptions, CopyOptions {
+  readonly follow?: true;
+  readonly dryRun?: true;
+  readonly method: Method;
+  readonly skippedFile?: string;
+}
+
+const IMPORT_HELP = `
+String keys are copied with their expiries. Keys of other types are counted and named.
+The cluster must be empty, and is read-only until the import is complete; an import that was interrupted is simply repeated.
+With --follow it stays read-only, and gets all changes until \`quorate promote\`. docs/migration.md has the whole recipe.
+The exit code is 1 if any key was skipped, or if the source may be only a part of the data. The output says why.`;
+
+export function defineImport(command: Command, { cluster }: CommandSetup): void {
+  const examples = [
+    'quorate import redis://10.0.0.5:6379 --dry-run',
+    'quorate import rediss://cache.example.com:6380 --source-password-file redis.secret --follow',
+    'quorate import dump.rdb',
+    'gunzip < sessions.jsonl.gz | quorate import - --merge',
+  ];
+  const methodHelp =
+    'psync: as a replica; scan: by SCAN and keyspace notifications; auto: psync where it is allowed';
+  withSourceOptions(cluster.define(command, runImport, { examples, asks: true, ...CALL_TIMEOUT }))
+    .argument(
+      '<SOURCE>',
+      'redis://[USER@]HOST[:PORT][/DATABASE], rediss://… for TLS, a file, or - for standard input',
+    )
+    .option('--follow', 'go on copying the changes of the server')
+    .option(
+      '--dry-run',
+      'only read the source, and tell size, time and what would be skipped; needs no cluster',
+    )
+    .addOption(
+      new Option('--merge', 'add to the keys of the cluster, which stays writable').conflicts('replace'),
+    )
+    .option('--replace', 'delete the keys that the cluster has, and the source has not')
+    .option('--database <N>', 'only this database of the source (default: all)', countBetween(0, 2 ** 31))
+    .option('--to-database <N>', 'put its keys into this database', countBetween(0, DATABASES.length - 1))
+    .addOption(new Option('--method <METHOD>', methodHelp).choices(['auto', 'psync', 'scan']).default('auto'))
+    .option('--skipped-file <FILE>', 'write the names of all skipped keys there, as lines of JSON')
+    .addHelpText('after', IMPORT_HELP);
+}
+
+async function runImport(run: CommandRun, given: string, flags: ImportFlags): Promise<number> {
+  const url = isRedisUrl(given) ? readRedisUrl(given, flags) : null;
+  if (flags.follow === true && url === null) throw usageError('--follow needs a server, and no file');
+  const source = url === null ? fileOf(run, given) : { ...url, method: flags.method };
+  const skippedFile = openSkippedFile(flags.skippedFile);
+  const onSkipped = (line: string): void => writeSkipped(skippedFile, line);
+  const options = { ...flags, source, database: flags.database ?? url?.database, onSkipped };
+  const onProgress = progressPrinter(run.deps);
+  try {
+    if (flags.dryRun === true) return printEstimate(run, await estimateImport(run, options, onProgress));
+    if (flags.follow === true && 'address' in source)
+      return printFollowed(
+        run,
+        await followRedis(run, { ...options, source, stateFileOf: stateFileOf(run, flags) }, onProgress),
+      );
+    const result = await importKeys(run, options, onProgress);
+    const line = `imported ${keysText(result)} from ${result.source} in ${durationText(result.durationMs)}`;
+    return printCopy(run, result, [isComplete(result) ? line : `${line}, but the copy is incomplete`]);
+  } finally {
+    if (skippedFile !== null) closeSync(skippedFile);
+  }
+}
+
+function printEstimate(run: CommandRun, estimate: ImportEstimate): number {
+  const { source, memoryBytes, estimatedMs, readMs } = estimate;
+  const assumed = `${ASSUMED_RATE.keys} keys or ${bytesText(ASSUMED_RATE.bytes)} a second`;
+  return printCopy(run, estimate, [
+    `${source} has ${keysText(estimate)} to import; nothing was written`,
+    `memory: ${bytesText(memoryBytes)} for each replica of the data`,
+    `time: about ${durationText(estimatedMs)}; reading took ${durationText(readMs)}, and the cluster is assumed to take ${assumed}`,
+  ]);
+}
+
+/** Prints the lines, and then what was left out. Returns the exit code. */
+function printCopy(run: CommandRun, summary: CopySummary, lines: readonly string[]): number {
+  const { expired, skipped, doubts } = summary;
+  const rows = skipped.map(({ reason, keys, examples }) => [
+    count(keys, 'key'),
+    reason,
+    `${examples.join(', ')}${keys > examples.length ? ', …' : ''}`,
+  ]);
+  run.print(summary, [
+    ...lines,
+    ...(expired === 0 ? [] : [`${count(expired, 'key')} had expired`]),
+    ...(rows.length === 0 ? [] : ['! skipped:', ...indent(alignColumns(rows))]),
+    ...doubts.map((doubt) => `! ${doubt}`),
+  ]);
+  return isComplete(summary) ? EXIT.done : EXIT.failed;
+}
+
+function isComplete({ skipped, doubts }: CopySummary): boolean {
+  return skipped.length + doubts.length === 0;
+}
+
+function fileOf(run: CommandRun, file: string): ImportFile {
+  if (file !== '-') {
+    const name = path
+      .basename(file)
+      .replace(/\p{Cc}/gu, '?')
+      .slice(0, 120);
+    return {
+      name,
+      read: () => createReadStream(file, { highWaterMark: 256 * 1024 }),
+      isRereadable: !isStream(file),
+    };
+  }
+  const piped = run.deps.input();
+  if (piped === null) throw usageError('standard input is a terminal', 'pipe a file into the command');
+  return { name: 'standard input', read: () => piped, isRereadable: false };
+}
+
+/** Whether the file can be read only once, like a named pipe or /dev/stdin. */
+function isStream(file: string): boolean {
+  try {
+    const stats = statSync(file);
+    return !stats.isFile() && !stats.isDirectory();
+  } catch {
+    return false; // reading the file reports the error
+  }
+}
+
+function writeSkipped(file: number | null, text: string): void {
+  try {
+    if (file !== null) writeSync(file, text);
+  } catch (error) {
+    throw usageError(`the list of skipped keys cannot be written: ${String(error)}`, 'check --skipped-file');
+  }
+}
+
+function openSkippedFile(file: string | undefined): number | null {
+  try {
+    return file === undefined ? null : openSync(file, 'w', 0o600);
+  } catch (error) {
+    throw usageError(`${file} cannot be written: ${String(error)}`, 'name another file with --skipped-file');
+  }
+}
+
+const EXPORT_HELP = `
+Each line has database, key, value and expiresAtMs; bytes that are no UTF-8 stand in keyBase64 and valueBase64.
+A first and a last line let \`quorate import\` notice a file that is cut off or damaged.
+Keys are read one page after the other while clients go on writing, so the export is not of one moment.`;
+
+/** `quorate export`: writes keys with their values and expiries as lines of JSON, which `quorate import` reads back. */
+export function defineExport(command: Command, { cluster }: CommandSetup): void {
+  const examples = [
+    'quorate export keys.jsonl',
+    'quorate export --prefix session: | gzip > sessions.jsonl.gz',
+    "quorate export | jq -r 'select(.key) | .key'",
+  ];
+  cluster
+    .define(command, runExport, { examples, asks: true, ...CALL_TIMEOUT })
+    .argument('[FILE]', 'the file to write (default: standard output)')
+    .option('--prefix <PREFIX>', 'only keys that begin with this')
+    .option('--database <N>', 'only this database (default: all)', countBetween(0, DATABASES.length - 1))
+    .addHelpText('after', EXPORT_HELP);
+}
+
+async function runExport(
+  run: CommandRun,
+  file: string | undefined,
+  flags: Omit<ExportOptions, 'write'>,
+): Promise<void> {
+  const isToFile = file !== undefined && file !== '-';
+  if (isToFile && existsSync(file)) {
+    if (!statSync(file).isFile())
+      throw usageError(`${file} is no regular file`, 'name a file, or redirect standard output');
+    await run.confirm(`${file} will be replaced`);
+  }
+  if (!isToFile) {
+    // On a terminal, progress would be drawn between the lines.
+    const onProgress = run.deps.tty.width === 0 ? progressPrinter(run.deps) : () => undefined;
+    await exportKeys(run, { ...flags, write: (chunks) => toOutput(run, chunks) }, onProgress);
+    return;
+  }
+  let writing = Promise.resolve();
+  const write: ExportOptions['write'] = (chunks, signal) => (writing = toFile(chunks, file, signal));
+  try {
+    const result = await exportKeys(run, { ...flags, write }, progressPrinter(run.deps));
+    run.print({ file, ...result }, [`exported ${keysText(result)} to ${file}`]);
+  } finally {
+    // After Ctrl-C the partial file still has to be removed.
+    await writing.catch(() => undefined);
+  }
+}
+
+async function toOutput(run: CommandRun, chunks: AsyncIterable<Buffer>): Promise<void> {
+  for await (const chunk of chunks) if (!(await writeOut(run, chunk))) return;
+}
+
+/** The file gets its name when it is complete. Only its owner may read it. */
+async function toFile(chunks: AsyncIterable<Buffer>, file: string, signal: AbortSignal): Promise<void> {
+  const partial = `${file}.partial`;
+  try {
+    const handle = await open(partial, 'w', 0o600);
+    try {
+      for await (const chunk of chunks) await handle.writeFile(chunk, { signal });
+      await handle.sync();
+    } finally {
+      await handle.close();
+    }
+    await rename(partial, file);
+  } catch (error) {
+    await rm(partial, { force: true }).catch(() => undefined);
+    if (!isError(error) || !('syscall' in error)) throw error;
+    throw new QuorateError('INTERNAL', `${file} cannot be written: ${error.message}`, {
+      next: 'no file was left; check the folder and the free space, and repeat the command',
+    });
+  }
+}
+
+interface FollowFlags extends SourceOptions {
+  readonly replace?: true;
+}
+
+const FOLLOW_HELP = `
+The cluster that --context or --endpoint names becomes the copy. It serves reads, and refuses writes until \`quorate promote\`.
+The command runs until then. It may be killed at any time: started again, it goes on. \`quorate status\` shows the lag.
+Keys of all databases are copied, with their expiries. Users, rules and settings are not (docs/migration.md).`;
+
+/** `quorate follow`: keeps the cluster a read-only copy of another Quorate cluster, until it is promoted. */
+export function defineFollow(command: Command, { cluster }: CommandSetup): void {
+  const examples = [
+    'quorate follow 10.0.1.1:7600,10.0.1.2:7600 --endpoint 10.8.1.1:7600',
+    'quorate follow production --context standby   # both by their names (quorate context)',
+  ];
+  withSourceOptions(cluster.define(command, runFollow, { examples, asks: true, ...CALL_TIMEOUT }))
+    .argument('<CLUSTER>', 'the source: the name of its context, or gRPC addresses of its nodes')
+    .option('--source-token-file <FILE>', 'log in to the source with the token in this file')
+    .option('--replace', 'delete the keys that this cluster has, and the source has not')
+    .addHelpText('after', FOLLOW_HELP);
+}
+
+async function runFollow(run: CommandRun, name: string, flags: FollowFlags): Promise<number> {
+  const options = {
+    ...flags,
+    stateFileOf: stateFileOf(run, flags),
+    connectToSource: () => connectToSource(run, name, flags),
+  };
+  return printFollowed(run, await followCluster(run, options, progressPrinter(run.deps)));
+}
+
+function stateFileOf(
+  { deps: { contextsFile } }: CommandRun,
+  { stateFile }: SourceOptions,
+): (clusterId: string) => string | null {
+  return (clusterId) =>
+    stateFile ?? (contextsFile && path.join(path.dirname(contextsFile), 'followers', `${clusterId}.json`));
+}
+
+function printFollowed(run: CommandRun, { summary, staysReadOnly }: FollowResult): number {
+  const { source, promoted, copiedUpTo } = summary;
+  const copied = isComplete(summary)
+    ? `it has all writes of ${source}`
+    : `the copy of ${source} is incomplete, and has changes`;
+  const copy = copiedUpTo === null ? 'the copy is not complete' : `${copied} up to ${copiedUpTo}`;
+  const code = printCopy(run, summary, [
+    `${promoted ? 'the cluster was promoted' : 'stopped'}; ${copy}`,
+    ...(staysReadOnly
+      ? ['the cluster stays read-only: repeat the command to go on, or use `quorate promote`']
+      : []),
+  ]);
+  return copiedUpTo === null ? EXIT.failed : code;
+}
+
+async function connectToSource(run: CommandRun, name: string, flags: FollowFlags): Promise<CacheClient> {
+  const { contextsFile } = run.deps;
+  const isNamed = contextsFile !== null && !name.split(',').every(isAddress);
+  const context = isNamed ? contextNamed(readContexts(contextsFile), name) : null;
+  const tls = sourceTlsOf(flags) ?? context?.tls ?? null;
+  const options = {
+    endpoints: context === null ? name.split(',') : addressesOf(context),
+    deadline: run.timeoutMs,
+    ...sourceLoginOf(flags, context?.login),
+    ...(tls !== null && { tls: tls as ClientTlsOptions }),
+  };
+  try {
+    return await run.deps.connect(options, 'other');
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    throw new QuorateError(error.code, `the source: ${error.message}`, {
+      next: 'nothing was changed; check its addresses, and the options that begin with --source',
+    });
+  }
+}
+
+const PROMOTE_HELP = `
+Stop the writes to the source first. Then the cluster has all of them when this command ends.
+If keys were skipped or the copy is in doubt, it says so, asks for confirmation, and exits with 1.
+A follower that still runs can write no more, and ends. The source is not changed.`;
+
+/** `quorate promote`: waits until a following cluster has caught up, and then lets its clients write. */
+export function definePromote(command: Command, { cluster }: CommandSetup): void {
+  cluster
+    .define(command, runPromote, {
+      examples: ['quorate promote --context standby', 'quorate promote --force   # the source is lost'],
+      asks: true,
+      timeoutMs: TIMEOUTS_MS.promotion,
+      timeoutHelp: 'how long to wait for the follower to catch up',
+    })
+    .option('--force', 'do not wait for the follower; writes that it has not copied are missing')
+    .addHelpText('after', PROMOTE_HELP);
+}
+
+async function runPromote(run: CommandRun, flags: { readonly force?: boolean }): Promise<number> {
+  const { summary, clusterId, copy } = await promote(run, flags, progressPrinter(run.deps, run.options.json));
+  const line = `cluster ${clusterId} takes writes now${copy === null ? '' : `; ${copy}`}`;
+  run.print(summary, [summary.promoted ? line : 'the cluster is writable already']);
+  return summary.problems === null ? EXIT.done : EXIT.failed;
+}
+
+/** How `import` and `follow` reach their source. The login for the target is never sent to the source. */
+export interface SourceOptions {
+  readonly sourceUser?: string;
+  readonly sourcePasswordFile?: string;
+  readonly sourceTokenFile?: string;
+  readonly sourceTls?: true;
+  readonly sourceTlsCa?: string;
+  readonly sourceTlsCert?: string;
+  readonly sourceTlsKey?: string;
+  readonly stateFile?: string;
+}
+
+function withSourceOptions(command: Command): Command {
+  return command
+    .option('--source-user <NAME>', 'log in to the source as this user')
+    .option(
+      '--source-password-file <FILE>',
+      'file with the password for the source; or set QUORATE_SOURCE_PASSWORD',
+    )
+    .option('--source-tls', 'encrypt the way to the source, and trust the CAs of this machine')
+    .option('--source-tls-ca <FILE>', 'encrypt, and trust the CA in this file')
+    .option('--source-tls-cert <FILE>', 'certificate to show to the source')
+    .option('--source-tls-key <FILE>', 'its key')
+    .addOption(
+      new Option(
+        '--state-file <FILE>',
+        'where to keep the position (default: beside the file of contexts)',
+      ).env('QUORATE_STATE_FILE'),
+    );
+}
+
+/** Options count first, then the environment, then what is `known` of the source. */
+function sourceLoginOf(options: SourceOptions, known: LoginFlags = {}): LoginOptions {
+  const user = options.sourceUser ?? known.user;
+  const fromFiles = (passwordFile?: string, tokenFile?: string): LoginOptions | null => {
+    if (passwordFile !== undefined) return { user, password: readSecret(passwordFile) };
+    return tokenFile === undefined ? null : { token: readSecret(tokenFile) };
+  };
+  const password = process.env['QUORATE_SOURCE_PASSWORD'];
+  return (
+    fromFiles(options.sourcePasswordFile, options.sourceTokenFile) ??
+    (password ? { user, password } : fromFiles(known.passwordFile, known.tokenFile)) ?? { user }
+  );
+}
+
+/** Null: the options don't ask for TLS. */
+function sourceTlsOf({
+  sourceTls,
+  sourceTlsCa,
+  sourceTlsCert,
+  sourceTlsKey,
+}: SourceOptions): TlsFiles | null {
+  const files = { tlsCa: sourceTlsCa, tlsCert: sourceTlsCert, tlsKey: sourceTlsKey };
+  return tlsFilesOf({ ...(files as object), tls: sourceTls === true });
+}
+
+const FORM = 'write it as redis://[USER@]HOST[:PORT][/DATABASE]';
+
+interface RedisUrl extends Omit<RedisServer, 'method'> {
+  readonly database: number | undefined;
+}
+
+function isRedisUrl(text: string): boolean {
+  return /^(redis|valkey)s?:\/\//i.test(text);
+}
+
+/** Throws INVALID_ARGUMENT, without the text: it may have a password. */
+function readRedisUrl(text: string, options: SourceOptions): RedisUrl {
+  const url = URL.canParse(text) ? new URL(text) : null;
+  if (url === null || url.hostname === '' || url.search !== '' || !/^\/?\d{0,9}$/.test(url.pathname))
+    throw usageError('the address of the source is not valid', FORM);
+  if (url.password !== '') {
+    throw usageError(
+      'the address has a password, and others can read command lines',
+      'give it by --source-password-file FILE, or in QUORATE_SOURCE_PASSWORD',
+    );
+  }
+  const files = sourceTlsOf(options) ?? (/^(redis|valkey)s:/.test(url.protocol) ? {} : null);
+  return {
+    address: `${url.hostname}:${url.port || 6379}`,
+    database: url.pathname.length > 1 ? Number(url.pathname.slice(1)) : undefined,
+    login: sourceLoginOf(options, { user: userOf(url) }),
+    tls: files && { ca: contentOf(files.ca), cert: contentOf(files.cert), key: contentOf(files.key) },
+  };
+}
+
+function userOf({ username }: URL): string | undefined {
+  try {
+    return decodeURIComponent(username) || undefined;
+  } catch {
+    throw usageError('the user in the address of the source is not valid', 'write % as %25');
+  }
+}
+
+function contentOf(file: string | undefined): Buffer | undefined {
+  try {
+    return file === undefined ? undefined : readFileSync(file);
+  } catch (error) {
+    throw usageError(`${file} cannot be read: ${String(error)}`, 'name a file in PEM');
+  }
+}

@@ -1,0 +1,262 @@
+/** The place where backups are kept: finds them, chooses one, and writes and reads their files with CRCs and encryption. */
+import { QuorateError } from '../../base/errors/index.js';
+import { KNOWN_VERSIONS } from '../../base/index.js';
+import { META_BACKUP, type Compressor, type Crc32, type MetaBackup } from '../../ports/index.js';
+import { asChunks, joinChunks } from './chunk-reader.js';
+import { BackupKey } from './encryption.js';
+import { asTargetError, damaged, decoding, ofNewerProgram, TargetError } from './errors.js';
+import {
+  backupIdOf,
+  decodeManifest,
+  encodeManifest,
+  isSignedBy,
+  manifestName,
+  namesIn,
+  type BackupFile,
+  type Manifest,
+} from './manifest.js';
+
+/** That of 16,384 shards with all their files is smaller. */
+const MANIFEST_BYTES_MAX = 64 * 1024 * 1024;
+
+export interface BackupAdapters {
+  /** `target` is `s3://BUCKET/PATH`, or the path of a folder. */
+  openStore(target: string): Promise<BackupStore>;
+  readonly crc32: Crc32;
+  readonly compressor: Compressor;
+}
+
+/** The files of backups, with names such as `ID/meta`. Errors are those of the system, or of the store's library. */
+export interface BackupStore {
+  /** The target, as it can be named from any folder. */
+  readonly name: string;
+  /** Files can't be read back, as in a download. */
+  readonly isWriteOnly?: boolean;
+  /** The size of each file, by its name. */
+  list(): Promise<ReadonlyMap<string, number>>;
+  /** `bytes` is the size that the file should have. */
+  read(name: string, bytes: number): AsyncIterable<Uint8Array>;
+  /** The file appears whole and durable, or not at all. The chunks must not change afterwards. `bytes`: its size, if that is known. */
+  write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void>;
+  /** A file that is not there is no error. */
+  remove(name: string): Promise<void>;
+}
+
+/** What a target holds at one moment. */
+export interface Catalogue {
+  /** The sizes of the files of backups, by name. */
+  readonly sizes: ReadonlyMap<string, number>;
+  /** Oldest first. */
+  readonly manifests: readonly Manifest[];
+  /** By id: why a manifest can't be used. */
+  readonly unreadable: ReadonlyMap<string, QuorateError>;
+}
+
+export class Target {
+  constructor(
+    private readonly store: BackupStore,
+    readonly adapters: Pick<BackupAdapters, 'crc32' | 'compressor'>,
+  ) {}
+
+  static async open(deps: { loadBackupAdapters(): Promise<BackupAdapters> }, name: string): Promise<Target> {
+    if (name === '' || /^(?!s3:\/\/[^/])[a-zA-Z\d]+:\/\//.test(name)) {
+      const next = 'name a folder, or s3://BUCKET/PATH';
+      throw new TargetError('INVALID_ARGUMENT', `backups can't be kept at "${name}"`, next);
+    }
+    const adapters = await deps.loadBackupAdapters();
+    return new Target(await adapters.openStore(name), adapters);
+  }
+
+  get name(): string {
+    return this.store.name;
+  }
+
+  get isWriteOnly(): boolean {
+    return this.store.isWriteOnly === true;
+  }
+
+  async sizes(): Promise<Map<string, number>> {
+    const all = await this.attempt('listing the files', this.store.list());
+    return new Map([...all].filter(([name]) => backupIdOf(name) !== null));
+  }
+
+  async catalogue(): Promise<Catalogue> {
+    const sizes = await this.sizes();
+    const manifests: Manifest[] = [];
+    const unreadable = new Map<string, QuorateError>();
+    for (const name of [...sizes.keys()].sort()) {
+      const id = backupIdOf(name) ?? '';
+      if (name !== manifestName(id)) continue;
+      const manifest = await this.readManifest(id, sizes.get(name) ?? 0);
+      if (QuorateError.is(manifest)) unreadable.set(id, manifest);
+      else if (manifest !== null) manifests.push(manifest);
+    }
+    return { sizes, manifests, unreadable };
+  }
+
+  /** Null: another process has just removed it. */
+  private async readManifest(id: string, size: number): Promise<Manifest | QuorateError | null> {
+    const name = manifestName(id);
+    if (size > MANIFEST_BYTES_MAX) return damaged(name, 'is too large for a manifest');
+    try {
+      return decodeManifest(id, await joinChunks(this.store.read(name, size)), this.adapters.crc32);
+    } catch (error) {
+      if (QuorateError.is(error)) return error;
+      if (isMissing(error)) return null;
+      throw asTargetError(error, `reading ${name}`, this.name);
+    }
+  }
+
+  writeManifest(manifest: Manifest): Promise<BackupFile> {
+    return this.write(
+      manifestName(manifest.id),
+      asChunks(encodeManifest(manifest, this.adapters.crc32)),
+      null,
+    );
+  }
+
+  /** `plainBytes`: what the chunks will have together, if that is known. */
+  async write(
+    name: string,
+    chunks: AsyncIterable<Uint8Array>,
+    key: BackupKey | null,
+    plainBytes?: number,
+  ): Promise<BackupFile> {
+    const file = { name, bytes: 0, crc32: 0 };
+    const stored = this.counted(key?.encrypt(name, chunks) ?? chunks, file);
+    await this.attempt(
+      `writing ${name}`,
+      this.store.write(name, stored, key === null ? plainBytes : undefined),
+    );
+    return file;
+  }
+
+  /** The content of a file; without a key, its stored bytes. Its size and CRC are checked after the last chunk. */
+  read(file: BackupFile, key: BackupKey | null): AsyncIterable<Uint8Array> {
+    return key?.decrypt(file.name, this.readStored(file)) ?? this.readStored(file);
+  }
+
+  private async *readStored({ name, bytes, crc32 }: BackupFile): AsyncIterable<Uint8Array> {
+    const found = { bytes: 0, crc32: 0 };
+    try {
+      yield* this.counted(this.store.read(name, bytes), found);
+    } catch (error) {
+      throw isMissing(error)
+        ? damaged(name, 'is missing')
+        : asTargetError(error, `reading ${name}`, this.name);
+    }
+    if (found.bytes !== bytes) throw damaged(name, `has ${found.bytes} bytes instead of ${bytes}`);
+    if (found.crc32 !== crc32) throw damaged(name, 'is damaged: its CRC is wrong');
+  }
+
+  remove(name: string): Promise<void> {
+    return this.attempt(`removing ${name}`, this.store.remove(name));
+  }
+
+  private async *counted(
+    chunks: AsyncIterable<Uint8Array>,
+    sum: { bytes: number; crc32: number },
+  ): AsyncIterable<Uint8Array> {
+    for await (const chunk of chunks) {
+      sum.bytes += chunk.length;
+      sum.crc32 = this.adapters.crc32(chunk, sum.crc32);
+      yield chunk;
+    }
+  }
+
+  private async attempt<T>(doing: string, work: Promise<T>): Promise<T> {
+    try {
+      return await work;
+    } catch (error) {
+      throw asTargetError(error, doing, this.name);
+    }
+  }
+}
+
+function isMissing(error: unknown): boolean {
+  const { code, name } = error as NodeJS.ErrnoException;
+  return code === 'ENOENT' || name === 'NoSuchKey';
+}
+
+/** Files that are not there, or have another size. */
+export function missingFiles(files: readonly BackupFile[], sizes: Catalogue['sizes']): TargetError[] {
+  return files.flatMap(({ name, bytes }) => {
+    const size = sizes.get(name);
+    if (size === bytes) return [];
+    return damaged(name, size === undefined ? 'is missing' : `has ${size} bytes instead of ${bytes}`);
+  });
+}
+
+/** Ids of backups that have files and no manifest: they are being written, were interrupted, or have lost their manifest. */
+export function unfinishedIds({ sizes, manifests }: Catalogue): string[] {
+  const named = namesIn(manifests);
+  const ids = new Set(
+    [...sizes.keys()].filter((name) => !named.has(name)).map((name) => backupIdOf(name) ?? ''),
+  );
+  return [...ids].filter((id) => !sizes.has(manifestName(id))).sort();
+}
+
+/**
+ * The manifest with this id; without one, the newest. A newest manifest that is damaged is an error, since an older backup must not
+ * take its place unnoticed.
+ */
+export function chooseManifest(
+  target: Target,
+  catalogue: Catalogue,
+  id: string | undefined,
+  note: (line: string) => void,
+): Manifest {
+  const { manifests, unreadable } = catalogue;
+  const wanted = id ?? [...manifests.map((each) => each.id), ...unreadable.keys()].sort().at(-1) ?? '';
+  const problem = unreadable.get(wanted);
+  if (problem !== undefined) throw problem;
+  const manifest = manifests.find((each) => each.id === wanted);
+  const unfinished = unfinishedIds(catalogue);
+  if (manifest === undefined) {
+    const next = `quorate backup list ${target.name} shows what is there`;
+    const without = id === undefined ? unfinished.at(-1) : unfinished.find((each) => each === id);
+    if (without !== undefined)
+      throw new TargetError('BAD_BACKUP', `backup ${without} is unfinished: it has no manifest`, next);
+    const what = id === undefined ? 'no backup' : `no backup ${id}`;
+    throw new TargetError('INVALID_ARGUMENT', `there is ${what} in ${target.name}`, next);
+  }
+  for (const newer of unfinished.filter((each) => id === undefined && each > wanted))
+    note(`the newer backup ${newer} is unfinished: it has no manifest`);
+  if (manifest.clusterVersion <= KNOWN_VERSIONS.max) return manifest;
+  const what = `is of cluster version ${manifest.clusterVersion}, and this program knows up to ${KNOWN_VERSIONS.max}`;
+  throw ofNewerProgram(manifestName(wanted), what);
+}
+
+/** Null for a backup that is not encrypted. With a secret the backup has to be encrypted: else anyone could have put it there. */
+export function keyFor(manifest: Manifest, secret: string | null): BackupKey | null {
+  const { id, encryption } = manifest;
+  if (encryption === undefined) {
+    if (secret === null) return null;
+    const next = 'if you trust it, leave out --key-file and QUORATE_BACKUP_KEY_FILE';
+    throw new TargetError('REFUSED', `a key was given, but backup ${id} is not encrypted`, next);
+  }
+  const next = 'name the file with the key that it was made with: --key-file FILE';
+  if (secret === null) throw new TargetError('REFUSED', `backup ${id} is encrypted`, next);
+  const key = new BackupKey(secret, encryption.salt);
+  if (isSignedBy(manifest, key)) return key;
+  throw new TargetError('REFUSED', `the key does not fit backup ${id}, or its manifest was changed`, next);
+}
+
+/** Reads a file to its end, which checks it. `onBytes` is told of the progress. */
+export async function checkFile(
+  target: Target,
+  file: BackupFile,
+  key: BackupKey | null,
+  onBytes: (bytes: number) => void,
+): Promise<void> {
+  for await (const chunk of target.read(file, key)) onBytes(chunk.length);
+}
+
+export async function readMeta(
+  target: Target,
+  { meta }: Manifest,
+  key: BackupKey | null,
+): Promise<MetaBackup> {
+  const bytes = await joinChunks(target.read(meta.file, key));
+  return decoding(meta.file.name, () => META_BACKUP.decode(bytes));
+}

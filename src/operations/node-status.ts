@@ -1,0 +1,108 @@
+/** Reads the JSON in a node's status, and asks several nodes at once. None of this needs a coordinator. */
+import { QuorateError, type NodeId } from '../base/index.js';
+import type { ClusterResponse, StatusResponse } from '../ports/index.js';
+import { describeRule, sumOfReports, type PrefixRule, type RuleReport } from '../settings/rules/index.js';
+import { isAccessError, type AdminClient } from './cluster.js';
+
+export function parseStatus({ json }: StatusResponse): Record<string, unknown> {
+  if (json === '') return {};
+  const value: unknown = JSON.parse(json);
+  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
+}
+
+/**
+ * How often the node's disk failed its checks within a week (storage/disk-failures.ts); 0 for older builds,
+ * which don't report it.
+ */
+export function diskFailuresOf(status: StatusResponse): number {
+  const { diskFailures } = parseStatus(status);
+  return typeof diskFailures === 'number' ? diskFailures : 0;
+}
+
+/**
+ * Addresses that don't lead where they should (node/cluster/addresses.ts); none for older builds, which
+ * don't report them.
+ */
+export function addressProblemsOf(status: StatusResponse): readonly string[] {
+  const { addressProblems } = parseStatus(status);
+  return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];
+}
+
+/** Problems with the cluster secret or the join token; none for older builds. */
+export function secretProblemsOf(status: StatusResponse): readonly string[] {
+  const { secretProblems } = parseStatus(status);
+  return Array.isArray(secretProblems) ? secretProblems.filter(isText) : [];
+}
+
+export function isText(value: unknown): value is string {
+  return typeof value === 'string' && value !== '';
+}
+
+/** The reports of all nodes that answered. Older builds send none. */
+export function ruleReportsOf(statuses: readonly (StatusResponse | null)[]): RuleReport[] {
+  return statuses.flatMap((status) =>
+    status === null ? [] : ((parseStatus(status) as { rules?: RuleReport[] }).rules ?? []),
+  );
+}
+
+/** The usage of a rule in the whole cluster. Nodes that still have other options for its prefix don't count. */
+export function usageOf(rule: PrefixRule, reports: readonly RuleReport[]): RuleReport {
+  const isSame = (other: PrefixRule): boolean =>
+    other.pattern === rule.pattern && describeRule(other) === describeRule(rule);
+  return sumOfReports(rule, reports.filter(isSame));
+}
+
+/** The rule as the words after `quorate rules set`. */
+export function ruleArguments(rule: PrefixRule): string {
+  return `'${rule.pattern}' ${describeRule(rule).replace(/(\S+)=/g, '--$1 ')}`;
+}
+
+export interface Member {
+  readonly id: NodeId;
+  readonly grpc: string;
+  readonly http: string;
+}
+
+export function membersOf({ nodes }: ClusterResponse): Member[] {
+  return nodes
+    .filter(({ state }) => state !== 'removed')
+    .map(({ id, addresses }) => ({ id, grpc: addresses.grpc, http: addresses.http }));
+}
+
+/** The members that one node knows of; this needs no coordinator. */
+export function membersKnownTo(status: StatusResponse): Member[] {
+  const { nodes = [] } = parseStatus(status) as { nodes?: (Member & { state: string })[] };
+  return nodes.filter(({ state }) => state !== 'removed');
+}
+
+export type NodeAnswer<T> =
+  | { readonly node: NodeId; readonly answer: T }
+  | { readonly node: NodeId; readonly problem: string };
+
+/** All members, or the one that the user named. */
+export async function membersFor(admin: AdminClient, node?: NodeId): Promise<Member[]> {
+  const members = membersKnownTo(await admin.call('status', {}));
+  if (members.length === 0) throw new QuorateError('NOT_INITIALISED', 'the node belongs to no cluster yet');
+  const named = members.filter(({ id }) => node === undefined || id === node);
+  if (named.length > 0) return named;
+  throw new QuorateError('INVALID_ARGUMENT', `the cluster has no node ${node}`, {
+    next: '`quorate node list` shows its nodes',
+  });
+}
+
+/** Rejects if the request is wrong, or the user may not make it: then all nodes would say the same. */
+export function askEach<T>(
+  members: readonly Member[],
+  ask: (member: Member) => Promise<T>,
+): Promise<NodeAnswer<T>[]> {
+  return Promise.all(
+    members.map(async (member) => {
+      try {
+        return { node: member.id, answer: await ask(member) };
+      } catch (error) {
+        if (!QuorateError.is(error) || error.code === 'INVALID_ARGUMENT' || isAccessError(error)) throw error;
+        return { node: member.id, problem: error.message };
+      }
+    }),
+  );
+}
