@@ -9,6 +9,7 @@ import type { ChannelCredentials, ServiceError } from '@grpc/grpc-js';
 import { correlationIdOf, ERROR_REASONS, traceParentFor, type ErrorReason } from '../../base/index.js';
 import type { ControlClient, ControlFailure, ControlMethod, ControlMethods } from '../../ports/index.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
+import type { CallTls } from '../tls/client-tls.js';
 import { withAuthorization } from './authorization.js';
 import { connectionFailureText } from './connection-failures.js';
 import { CONTROL_MESSAGE_BYTES_MAX, REASON_KEY, rpcFor, TRACE_PARENT_KEY } from './control-services.js';
@@ -28,13 +29,6 @@ const CHANNEL_OPTIONS = {
   'grpc.max_send_message_length': CONTROL_MESSAGE_BYTES_MAX,
   'grpc.max_receive_message_length': CONTROL_MESSAGE_BYTES_MAX,
 } as const;
-
-/** How calls are encrypted. */
-export interface CallTls {
-  readonly credentials: ChannelCredentials;
-  /** A node that does not speak TLS is called without it. */
-  readonly isOptional: boolean;
-}
 
 export interface ClosableControlClient extends ControlClient {
   /** Closes every channel, so that the process can end; open calls still get their answer. */

@@ -30,7 +30,7 @@ import { boundAddress, parseAddress } from '../tcp/address.js';
 import { peekFirstBytes } from '../tcp/first-bytes.js';
 import { closeServer, listenOn } from '../tcp/listen.js';
 import type { NodePort } from '../tcp/node-port.js';
-import type { Admit, Protect } from '../tcp/streams.js';
+import type { Admit, Protect } from '../tcp/listen.js';
 import { cacheMethods } from './cache-calls.js';
 import {
   CONTROL_MESSAGE_BYTES_MAX,

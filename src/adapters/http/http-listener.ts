@@ -13,7 +13,8 @@ import type { InputBudget } from '../../base/index.js';
 import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
 import { boundAddress, parseAddress } from '../tcp/address.js';
 import { closeServer, listenOn } from '../tcp/listen.js';
-import type { Admit, Protect } from '../tcp/streams.js';
+import type { Admit, Protect } from '../tcp/listen.js';
+import { TLS_ONLY } from '../tls/tls-acceptor.js';
 import { callerOf } from '../access/callers.js';
 import { Connections } from './connections.js';
 import { readConsoleFile } from './console-files.js';
@@ -38,7 +39,6 @@ const LIMITS = {
   connectionsCheckingInterval: 1_000,
 };
 const HEALTH_CHECK = /^\/(healthz|readyz)(\?|$)/;
-export const TLS_ONLY = 'this port speaks TLS only: use https://\n';
 
 export interface HttpListenerOptions {
   readonly connectionsMax: number;

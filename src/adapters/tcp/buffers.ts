@@ -16,19 +16,3 @@ export function toBuffer(bytes: Uint8Array): Buffer {
 export function asIs(bytes: Buffer): Buffer {
   return bytes;
 }
-
-/** A copy keeps its whole slab alive, and each connection may keep one copy. */
-const SLAB_BYTES = 4 * 1024;
-let slab = new Uint8Array(0);
-let slabUsedBytes = 0;
-
-/** Small copies share their memory, since each allocation costs more than a small command. */
-export function copyOf(bytes: Uint8Array): Uint8Array {
-  if (bytes.length > SLAB_BYTES / 4) return bytes.slice();
-  if (slabUsedBytes + bytes.length > slab.length) {
-    slab = new Uint8Array(SLAB_BYTES);
-    slabUsedBytes = 0;
-  }
-  slab.set(bytes, slabUsedBytes);
-  return slab.subarray(slabUsedBytes, (slabUsedBytes += bytes.length));
-}

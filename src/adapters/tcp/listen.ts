@@ -10,6 +10,17 @@ const KEEP_ALIVE_MS = 300_000;
 /** The servers of this process, by the address that they were given. */
 const servers = new Map<string, Server>();
 
+/** Returns whether a new connection may stay; closes it if not. `isPlain`: it is not encrypted, so it can be told why. */
+export type Admit = (socket: Socket, isPlain: boolean) => boolean;
+
+/**
+ * Puts TLS before a listener: returns the function that takes its TCP connections, and passes on those that may talk.
+ * `isForHealthChecks`: a connection without TLS that may make health checks and nothing else.
+ */
+export type Protect = (
+  serve: (socket: Socket, isForHealthChecks?: boolean) => void,
+) => (socket: Socket) => void;
+
 /** Calls `done` once. The error names the address. */
 export function listenOn(
   server: Server,

@@ -19,7 +19,7 @@ import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { peekFirstBytes } from './first-bytes.js';
 import { closeServer, listenOn } from './listen.js';
-import type { Admit, Protect } from './streams.js';
+import type { Admit, Protect } from './listen.js';
 
 /** All other nodes may connect at once. */
 const BACKLOG = 512;

@@ -7,10 +7,9 @@ import {
   type StreamHandler,
   type StreamListeners,
 } from '../../ports/index.js';
-import { copyOf } from './buffers.js';
 import { DirectWriter, isBorrowed, readDirectly } from './direct-io.js';
 import { boundAddress, formatAddress, parseAddress } from './address.js';
-import { closeServer, listenOn } from './listen.js';
+import { closeServer, listenOn, type Admit, type Protect } from './listen.js';
 import { subjectOf } from '../access/callers.js';
 
 /** Connections that wait to be accepted while the event loop is busy. */
@@ -20,17 +19,6 @@ const BACKLOG = 1024;
 const HALF_OPEN_MS = 250;
 
 let nextStreamId = 1;
-
-/** Returns whether a new connection may stay; closes it if not. `isPlain`: it is not encrypted, so it can be told why. */
-export type Admit = (socket: Socket, isPlain: boolean) => boolean;
-
-/**
- * Puts TLS before a listener: returns the function that takes its TCP connections, and passes on those that may talk.
- * `isForHealthChecks`: a connection without TLS that may make health checks and nothing else.
- */
-export type Protect = (
-  serve: (socket: Socket, isForHealthChecks?: boolean) => void,
-) => (socket: Socket) => void;
 
 /** `protectOf`: null for an address without TLS. */
 export function createTcpStreams(
@@ -133,4 +121,20 @@ class TcpStream implements ByteStream {
   destroy(): void {
     this.socket.destroy();
   }
+}
+
+/** A copy keeps its whole slab alive, and each connection may keep one copy. */
+const SLAB_BYTES = 4 * 1024;
+let slab = new Uint8Array(0);
+let slabUsedBytes = 0;
+
+/** Small copies share their memory, since each allocation costs more than a small command. */
+function copyOf(bytes: Uint8Array): Uint8Array {
+  if (bytes.length > SLAB_BYTES / 4) return bytes.slice();
+  if (slabUsedBytes + bytes.length > slab.length) {
+    slab = new Uint8Array(SLAB_BYTES);
+    slabUsedBytes = 0;
+  }
+  slab.set(bytes, slabUsedBytes);
+  return slab.subarray(slabUsedBytes, (slabUsedBytes += bytes.length));
 }

@@ -58,3 +58,10 @@ export function readEncryptedPage(
     request.on('error', () => resolve(null));
   });
 }
+
+/** How calls are encrypted. */
+export interface CallTls {
+  readonly credentials: ChannelCredentials;
+  /** A node that does not speak TLS is called without it. */
+  readonly isOptional: boolean;
+}

@@ -8,16 +8,15 @@ import {
   type ListenerTls,
   type NodeSettings,
 } from '../../settings/index.js';
-import type { CallTls } from '../grpc/control-client.js';
-import { TLS_ONLY } from '../http/http-listener.js';
-import type { Protect } from '../tcp/streams.js';
+import type { Protect } from '../tcp/listen.js';
 import { hasPurpose, isOfNode, isValidFor, oneLine, type LoadedFiles } from './certificate-files.js';
 import { watchCertificates, type CertificateWatch } from './certificate-watch.js';
 import { Certificates, tlsFilesOf } from './certificates.js';
 import { createChannelCredentials } from './channel-credentials.js';
+import type { CallTls } from './client-tls.js';
 import type { PeerTls } from './peer-dialer.js';
 import { testHandshake } from './self-handshake.js';
-import { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.js';
+import { TLS_ONLY, TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.js';
 
 /** Null stands for a listener without TLS. */
 export interface NodeTls {

@@ -22,6 +22,8 @@ const NODE_HANDSHAKE_MS = 2_000;
 /** The first byte of a TLS connection: a record that holds a handshake. */
 const HANDSHAKE_RECORD = 0x16;
 const WARN_EVERY_MS = 60_000;
+/** What an HTTP client without TLS is told. */
+export const TLS_ONLY = 'this port speaks TLS only: use https://\n';
 const UNTRUSTED = 'is not from a CA that is trusted here';
 /** By the code of OpenSSL. */
 const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
