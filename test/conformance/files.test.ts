@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { nodeFiles } from '../../src/adapters/disk/node-files.js';
-import { MemoryFiles } from '../../src/adapters/memory/memory-files.js';
+import { MemoryFiles } from '../../src/adapters/disk/memory-storage.js';
 import { simDiskHost } from './disk-hosts.js';
 import { filesSuite } from './files.js';
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
 import { openLevelStore } from '../../src/adapters/disk/level-store.js';
-import { memoryStores } from '../../src/adapters/memory/memory-store.js';
+import { memoryStores } from '../../src/adapters/disk/memory-storage.js';
 import { must } from '../../src/base/index.js';
 import type { OrderedStore, StoreRecord } from '../../src/ports/index.js';
 import { simDiskHost } from './disk-hosts.js';

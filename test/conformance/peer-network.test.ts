@@ -1,11 +1,9 @@
 /** All peer networks do what the suite says: the simulated one with mild faults, the one over TCP, and that with TLS. */
-import { crc32 } from '../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../src/adapters/hashes.js';
 import { MetricsRegistry, Prng } from '../../src/base/index.js';
-import { createSystemEntropy } from '../../src/adapters/entropy.js';
-import { systemClock } from '../../src/adapters/clock.js';
-import { systemTimers } from '../../src/adapters/timers.js';
-import { NodePort } from '../../src/adapters/tcp/node-port.js';
-import { createTcpPeers, type TcpPeersOptions } from '../../src/adapters/tcp/peers.js';
+import { createSystemEntropy, systemClock, systemTimers } from '../../src/adapters/system.js';
+import { NodePort } from '../../src/adapters/peers/node-port.js';
+import { createTcpPeers, type TcpPeersOptions } from '../../src/adapters/peers/network.js';
 import { TlsAcceptor } from '../../src/adapters/tls/tls-acceptor.js';
 import { certificatesOf, TestAuthority } from '../support/certificates.js';
 import { silentLogger } from '../support/silent-logger.js';

@@ -5,8 +5,8 @@
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 
-import { crc32 } from '../../src/adapters/disk/crc32.js';
-import { MAC_BYTES } from '../../src/adapters/node-auth/keys.js';
+import { crc32 } from '../../src/adapters/hashes.js';
+import { MAC_BYTES } from '../../src/adapters/node-auth/handshake.js';
 import { must, type Prng } from '../../src/base/index.js';
 import { decodeHello, OFFER_BYTES, PieceKind } from '../../src/codec/index.js';
 import { ForwardKind } from '../../src/codec/peer/forward-frame.js';

@@ -1,7 +1,7 @@
 /** The ports of logins and of the audit trail, for tests that run no real node. */
 import { CorrelationIds, encodeUtf8, type MetricsRegistry } from '../../src/base/index.js';
 import { AccessControl, AuditTrail } from '../../src/access/index.js';
-import { passwordHasher } from '../../src/adapters/access/password-hasher.js';
+import { passwordHasher } from '../../src/adapters/hashes.js';
 import type {
   AuditFileName,
   AuditFiles,

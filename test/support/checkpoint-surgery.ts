@@ -2,7 +2,7 @@
  * Checkpoint files that are wrong in a known way: where the sections of a good one begin, and copies of it that were cut,
  * flipped, put together otherwise or made by another version. Layout: src/codec/disk/checkpoint-file.ts.
  */
-import { crc32 } from '../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../src/adapters/hashes.js';
 import { concatBytes } from '../../src/base/index.js';
 import {
   decodeFrameOrFooter,

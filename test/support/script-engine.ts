@@ -1,4 +1,4 @@
-import { createSha1 } from '../../src/adapters/sha1.js';
+import { createSha1 } from '../../src/adapters/hashes.js';
 import { CompiledScripts, createScriptRunner } from '../../src/api/index.js';
 import { ByteWriter, fromHex } from '../../src/base/index.js';
 import { beginScript, putValue, type Script } from '../../src/kv/index.js';

@@ -9,11 +9,12 @@
  * After a failed write every further call fails. LevelDB itself would continue: it was seen to acknowledge
  * synced writes that were gone when the store was opened again.
  */
-import { mkdir } from 'node:fs/promises';
 import { ClassicLevel } from 'classic-level';
+import { spawn } from 'node:child_process';
+import { existsSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { mkdir } from 'node:fs/promises';
+import { createRequire } from 'node:module';
 import { assert } from '../../base/index.js';
-import { CrashLoopGuard } from './crash-loop-guard.js';
-import { IDLE_CHECK_MS, IdleFlush, mayFlush } from './idle-flush.js';
 import {
   STORE_BUFFER_BYTES,
   type Done,
@@ -233,4 +234,94 @@ function codeOf(cause: unknown, text: string): string | null {
   if (text.includes('Permission denied')) return 'EACCES';
   if (text.includes('Too many open files')) return 'EMFILE';
   return typeof code === 'string' ? code : null;
+}
+
+const IDLE_CHECK_MS = 1000;
+/** A smaller buffer isn't worth a file of its own, which later has to be merged. */
+const FLUSHED_BYTES_MIN = 8 * 1024 * 1024;
+/** With fewer bytes between two checks the store is idle. */
+const IDLE_BYTES_MAX = 32 * 1024;
+/** A flush that finds the disk full would end the node. */
+const FREE_BYTES_MIN = 256 * 1024 * 1024;
+
+/**
+ * Frees the write buffer of the log's store when writes have ended. LevelDB keeps it, up to 64 MiB, until it is full,
+ * which on a node that is only read from is never. A flush writes it to a table, as a full buffer would.
+ */
+export class IdleFlush {
+  private sinceFlushBytes = 0;
+  private sinceCheckBytes = 0;
+
+  onWrite(bytes: number): void {
+    this.sinceFlushBytes += bytes;
+    this.sinceCheckBytes += bytes;
+  }
+
+  /** Called every `IDLE_CHECK_MS`. True once after each burst of writes. */
+  isDue(): boolean {
+    const isIdle = this.sinceCheckBytes < IDLE_BYTES_MAX;
+    this.sinceCheckBytes = 0;
+    if (!isIdle || this.sinceFlushBytes < FLUSHED_BYTES_MIN) return false;
+    this.sinceFlushBytes = 0;
+    return true;
+  }
+}
+
+/** Whether the write buffer of the store at `path` is large enough to be flushed, and its disk has room. */
+function mayFlush(path: string, bufferBytes: number): boolean {
+  if (bufferBytes <= FLUSHED_BYTES_MIN) return false;
+  const { bavail, bsize } = statfsSync(path);
+  return bavail * bsize >= FREE_BYTES_MIN;
+}
+
+// Keeps a damaged store from crashing the node at every start. LevelDB doesn't verify checksums when it merges
+// tables. A damaged table can make it abort the process, which can't be caught here, and again at each start,
+// since the merge is then continued.
+//
+// So a file beside the store counts attempts to open it, until one has lasted for a while. After two crashes
+// the next attempt is first made in a process of its own. If that crashes, too, the store is refused.
+
+/** Pending merges start when the store is opened. An attempt that lasts this long has succeeded. */
+const SUCCESS_MS = 5_000;
+const TRIAL_MS = 2_000;
+const CRASHES_SUSPICIOUS = 2;
+
+const TRIAL = `const { ClassicLevel } = require(process.argv[1]);
+const level = new ClassicLevel(process.argv[2], { createIfMissing: false });
+level.open().then(() => setTimeout(() => level.close(), ${TRIAL_MS}), () => undefined);`;
+
+export class CrashLoopGuard {
+  private readonly file: string;
+
+  constructor(private readonly store: string) {
+    this.file = `${store}.openings`;
+  }
+
+  /** To be called before the store is opened. Rejects with `LOG_UNUSABLE` if that would crash the process. */
+  async begin(): Promise<void> {
+    if (!existsSync(this.store)) return;
+    const crashes = existsSync(this.file) ? Number(readFileSync(this.file, 'latin1')) || 0 : 0;
+    if (crashes >= CRASHES_SUSPICIOUS && (await crashesProcess(this.store))) {
+      const what = `a damaged file of ${this.store} crashes the process: replace the node (docs/operations.md, a bad disk)`;
+      throw Object.assign(new Error(what), { code: 'LOG_UNUSABLE' });
+    }
+    writeFileSync(this.file, String(crashes + 1));
+    setTimeout(() => this.end(), SUCCESS_MS).unref();
+  }
+
+  /** The attempt did not crash the process, whether it failed or not. */
+  end(): void {
+    rmSync(this.file, { force: true });
+  }
+}
+
+function crashesProcess(store: string): Promise<boolean> {
+  const library = createRequire(import.meta.url).resolve('classic-level');
+  const child = spawn(process.execPath, ['-e', TRIAL, library, store], { stdio: 'ignore' });
+  return new Promise((resolve, reject) => {
+    child.once('error', reject);
+    child.once('exit', (_, signal) =>
+      resolve(signal === 'SIGABRT' || signal === 'SIGSEGV' || signal === 'SIGBUS'),
+    );
+  });
 }

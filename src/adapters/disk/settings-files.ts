@@ -5,9 +5,15 @@
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import path from 'node:path';
 
-import { dataFolderOf, hasStoredSettings, loadSettings } from '../../settings/index.js';
-import { describeDenied } from './denied-files.js';
-import type { LoadResult, SettingName, SettingsText } from '../../settings/index.js';
+import {
+  dataFolderOf,
+  hasStoredSettings,
+  loadSettings,
+  type LoadResult,
+  type SettingName,
+  type SettingsText,
+} from '../../settings/index.js';
+import { describeDenied } from './node-files.js';
 
 const DEFAULT_CONFIG = 'quorate.yaml';
 const STORED_NAME = 'settings.json';

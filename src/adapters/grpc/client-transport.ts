@@ -5,13 +5,19 @@
  * Invariant: `onOpen` is called when the server's headers arrive, which it sends once it has the stream. The
  * library never sends twice what is written after that, since it does not retry a call that has headers.
  */
-import { Client, credentials, logVerbosity, setLogVerbosity, status } from '@grpc/grpc-js';
-import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js';
+import {
+  Client,
+  credentials,
+  logVerbosity,
+  setLogVerbosity,
+  status,
+  type ClientReadableStream,
+  type ServiceError,
+} from '@grpc/grpc-js';
 import type { ErrorReason } from '../../base/index.js';
 import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../ports/index.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
-import { withAuthorization } from './authorization.js';
-import { connectionFailureText } from './connection-failures.js';
+import { connectionFailureText, withAuthorization } from './channels.js';
 import type { ClientCredentials } from '../tls/client-tls.js';
 
 const PIPELINE_PATH = '/quorate.v1.Cache/Pipeline';

@@ -4,14 +4,24 @@
  * A call that fails without an answer of the node is `UNAVAILABLE` if there was no connection for it, and
  * `OUTCOME_UNKNOWN` otherwise.
  */
-import { Client, credentials, Metadata, setLogVerbosity, logVerbosity, status } from '@grpc/grpc-js';
-import type { ChannelCredentials, ServiceError } from '@grpc/grpc-js';
+import {
+  ChannelCredentials,
+  Client,
+  credentials,
+  logVerbosity,
+  Metadata,
+  setLogVerbosity,
+  status,
+  type experimental,
+  type ServiceError,
+} from '@grpc/grpc-js';
 import { correlationIdOf, ERROR_REASONS, traceParentFor, type ErrorReason } from '../../base/index.js';
 import type { ControlClient, ControlFailure, ControlMethod, ControlMethods } from '../../ports/index.js';
+import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 import type { CallTls } from '../tls/client-tls.js';
-import { withAuthorization } from './authorization.js';
-import { connectionFailureText } from './connection-failures.js';
+import type { NodeTls } from '../tls/node-tls.js';
+import { connectionFailureText, withAuthorization } from './channels.js';
 import { CONTROL_MESSAGE_BYTES_MAX, REASON_KEY, rpcFor, TRACE_PARENT_KEY } from './control-services.js';
 
 /** Channels that are kept open; beyond that the least recently used one is closed. */
@@ -183,3 +193,62 @@ function asFailure(error: ServiceError, address: string, isEncrypted: boolean): 
   }
   return { code: 'INTERNAL', message: `${address}: ${error.details}` };
 }
+
+/** The client for control calls of a node: its connections to the port for nodes begin with the handshake (node-auth/handshake.ts). */
+export function createNodeControlClient(
+  authenticator: SocketAuthenticator,
+  tls: Pick<NodeTls, 'callTls' | 'atNodesPort'>,
+): ClosableControlClient {
+  const authenticated = createGrpcControlClient(
+    () => tls.atNodesPort,
+    '',
+    (inner) => new ProvingCredentials(inner, authenticator),
+  );
+  const plain = createGrpcControlClient(tls.callTls);
+  const close = (): void => {
+    plain.close();
+    authenticated.close();
+  };
+  return { ...plain, authenticated, close };
+}
+
+/** Runs the handshake on each connection that the inner credentials have set up, with or without TLS. */
+class ProvingCredentials extends ChannelCredentials {
+  constructor(
+    private readonly inner: ChannelCredentials,
+    private readonly authenticator: SocketAuthenticator,
+  ) {
+    super();
+  }
+
+  _isSecure(): boolean {
+    return this.inner._isSecure();
+  }
+
+  _equals(other: ChannelCredentials): boolean {
+    return other === this;
+  }
+
+  _createSecureConnector(
+    ...given: Parameters<ChannelCredentials['_createSecureConnector']>
+  ): experimental.SecureConnector {
+    const [{ path: address }] = given;
+    const connector = this.inner._createSecureConnector(...given);
+    return {
+      waitForReady: () => connector.waitForReady(),
+      getCallCredentials: () => connector.getCallCredentials(),
+      destroy: () => connector.destroy(),
+      connect: async (socket) => {
+        const connected = await connector.connect(socket.on('error', ignore));
+        const problem = await new Promise<string | null>((resolve) =>
+          this.authenticator.prove(connected.socket.on('error', ignore), address, resolve),
+        );
+        if (problem !== null) throw new Error(problem);
+        return connected;
+      },
+    };
+  }
+}
+
+/** Every error of a socket is followed by 'close', which ends the handshake. */
+function ignore(): void {}

@@ -25,12 +25,9 @@ import type {
   NodeCallServer,
   RpcServer,
 } from '../../ports/index.js';
-import { callerOf } from '../access/callers.js';
+import { callerOf, closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from '../tcp/listen.js';
 import { boundAddress, parseAddress } from '../tcp/address.js';
-import { peekFirstBytes } from '../tcp/first-bytes.js';
-import { closeServer, listenOn } from '../tcp/listen.js';
-import type { NodePort } from '../tcp/node-port.js';
-import type { Admit, Protect } from '../tcp/listen.js';
+import type { NodePort } from '../peers/node-port.js';
 import { cacheMethods } from './cache-calls.js';
 import {
   CONTROL_MESSAGE_BYTES_MAX,

@@ -2,22 +2,21 @@
  * The HTTP listener, over `node:http`.
  *
  * A supervisor that gets no answer from `/healthz` ends the node. So a new connection is always accepted: at
- * the limit, another one is closed (connections.ts).
+ * the limit, another one is closed (see below).
  *
  * The requests of a connection are served one after the other, so pipelined writes keep their order, and the limit for connections
  * also bounds the work under way.
  */
+import { existsSync, readFile } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import { createServer as createTcpServer, type Server as TcpServer, type Socket } from 'node:net';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
 import type { InputBudget } from '../../base/index.js';
 import type { Caller, CloseListener, HttpListeners, HttpRequest, HttpResponse } from '../../ports/index.js';
-import { boundAddress, parseAddress } from '../tcp/address.js';
-import { closeServer, listenOn } from '../tcp/listen.js';
-import type { Admit, Protect } from '../tcp/listen.js';
+import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
+import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tcp/listen.js';
 import { TLS_ONLY } from '../tls/tls-acceptor.js';
-import { callerOf } from '../access/callers.js';
-import { Connections } from './connections.js';
-import { readConsoleFile } from './console-files.js';
 import { HttpExchange, UnsentResponses } from './http-exchange.js';
 
 type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
@@ -124,4 +123,101 @@ function listenerBefore(server: Server, protect: Protect, forHealthChecks: WeakS
   // From this event on the HTTP server checks its time limits.
   listener.once('listening', () => server.emit('listening'));
   return listener;
+}
+
+/** Every connection starts without a login, so this share of them is spared. Otherwise new connections would close each other. */
+const NEWCOMER_SHARE = 1 / 16;
+
+interface Connection {
+  readonly socket: Socket;
+  /** Null without a login. */
+  user: string | null;
+  isBusy: boolean;
+}
+
+/**
+ * The open connections of the HTTP listener, and which one is closed at the limit. Connections without a login go first. Otherwise
+ * the user with the most connections loses one, so that no client can cut off the downloads and watches of another user.
+ */
+class Connections {
+  /**
+   * By the address of the client, which is the same for a TCP connection and for the TLS inside it. The connection that was used
+   * least recently comes first.
+   */
+  private readonly open = new Map<string, Connection>();
+
+  constructor(private readonly max: number) {}
+
+  add(socket: Socket): void {
+    if (this.open.size >= this.max) this.closeOne();
+    const client = clientOf(socket);
+    this.open.get(client)?.socket.destroy();
+    this.open.set(client, { socket, user: null, isBusy: false });
+    socket.once('close', () => {
+      if (this.open.get(client)?.socket === socket) this.open.delete(client);
+    });
+  }
+
+  closeAll(): void {
+    for (const { socket } of this.open.values()) socket.destroy();
+  }
+
+  onLogin(socket: Socket, user: string): void {
+    const connection = this.open.get(clientOf(socket));
+    if (connection !== undefined) connection.user = user;
+  }
+
+  beginRequest(socket: Socket): void {
+    this.use(clientOf(socket), true);
+  }
+
+  endRequest(socket: Socket): void {
+    this.use(clientOf(socket), false);
+  }
+
+  private use(client: string, isBusy: boolean): void {
+    const connection = this.open.get(client);
+    if (connection === undefined) return;
+    connection.isBusy = isBusy;
+    // Requests without a login don't count as use, or a flood of them would make a new connection the oldest.
+    if (connection.user === null) return;
+    this.open.delete(client);
+    this.open.set(client, connection);
+  }
+
+  private closeOne(): void {
+    const user = this.userToLose();
+    const own = [...this.open].filter(([, connection]) => connection.user === user);
+    const victim = (user === null ? undefined : own.find(([, { isBusy }]) => !isBusy)) ?? own[0];
+    if (victim === undefined) return;
+    this.open.delete(victim[0]);
+    victim[1].socket.destroy();
+  }
+
+  private userToLose(): string | null {
+    const counts = new Map<string | null, number>();
+    for (const { user } of this.open.values()) counts.set(user, (counts.get(user) ?? 0) + 1);
+    if ((counts.get(null) ?? 0) > this.max * NEWCOMER_SHARE) return null;
+    const most = Math.max(...counts.values());
+    return [...counts].find(([, count]) => count === most)?.[0] ?? null;
+  }
+}
+
+function clientOf(socket: Socket): string {
+  return formatAddress(socket.remoteAddress, socket.remotePort);
+}
+
+/** Reads the files of the web console, which the build puts into `dist/console`. */
+function readConsoleFile(name: string, done: (bytes: Uint8Array | null) => void): void {
+  readFile(path.join(packageRoot(), 'dist', 'console', path.basename(name)), (error, bytes) =>
+    done(error === null ? bytes : null),
+  );
+}
+
+/** The root is higher above the built files than above the sources. */
+function packageRoot(): string {
+  let folder = path.dirname(fileURLToPath(import.meta.url));
+  while (!existsSync(path.join(folder, 'proto', 'quorate')) && path.dirname(folder) !== folder)
+    folder = path.dirname(folder);
+  return folder;
 }

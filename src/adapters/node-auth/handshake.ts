@@ -12,21 +12,33 @@
  * Invariant: until the dialer has proven the key, the listener reads a fixed number of bytes, computes only a few hashes, and
  * sends nothing but its offer.
  */
-import { timingSafeEqual } from 'node:crypto';
+import {
+  createCipheriv,
+  createDecipheriv,
+  createHash,
+  createHmac,
+  createPublicKey,
+  diffieHellman,
+  generateKeyPairSync,
+  hkdfSync,
+  timingSafeEqual,
+} from 'node:crypto';
 import { ByteReader, ByteWriter, concatBytes, EMPTY_BYTES, equalBytes, must } from '../../base/index.js';
 import {
   chooseKey,
   decodeOffer,
   encodeOffer,
-  SECRET_KEY_BYTES,
+  expiresMsOf,
+  NAME_DIGEST_BYTES,
   OFFER_BYTES,
+  SECRET_ID_BYTES,
+  SECRET_KEY_BYTES,
   type JoinToken,
   type KeyChoice,
   type KeyOffer,
+  type KeyRefusal,
 } from '../../codec/index.js';
 import type { ClusterSecret, FetchedSecret } from '../../ports/index.js';
-import { KeyExchange, mac, MAC_BYTES, PUBLIC_KEY_BYTES, TAG_BYTES, tokenKeyOf } from './keys.js';
-import { NO_PROOF, refusalOf, WRONG_PROOF, type Refusal } from './refusals.js';
 
 /** The listener's public key, and encrypted: u32 the node that drew the secret | its key. */
 const SEALED_BYTES = PUBLIC_KEY_BYTES + 4 + SECRET_KEY_BYTES + TAG_BYTES;
@@ -134,4 +146,122 @@ function verified(
 ): Uint8Array | null {
   const body = message.subarray(0, -MAC_BYTES);
   return timingSafeEqual(message, signed(body, key, role, earlier)) ? body : null;
+}
+
+// The cryptography of connections between nodes. Each use of a key has a label of its own, so that no result fits another use.
+
+export const MAC_BYTES = 32;
+export const PUBLIC_KEY_BYTES = 32;
+export const TAG_BYTES = 16;
+/** Each key encrypts one message, so the nonce needn't change. */
+const NONCE = new Uint8Array(12);
+
+export function mac(key: Uint8Array, label: string, ...parts: readonly Uint8Array[]): Uint8Array {
+  const hmac = createHmac('sha256', key).update(`quorate ${label}\n`);
+  for (const part of parts) hmac.update(part);
+  return hmac.digest();
+}
+
+export function secretIdOf(secretKey: Uint8Array): Uint8Array {
+  return mac(secretKey, 'secret id').subarray(0, SECRET_ID_BYTES);
+}
+
+export function tokenKeyOf(secretKey: Uint8Array, tokenId: Uint8Array): Uint8Array {
+  return mac(secretKey, 'join token', tokenId);
+}
+
+export function digestOf(name: string): Uint8Array {
+  return createHash('sha256').update(name).digest().subarray(0, NAME_DIGEST_BYTES);
+}
+
+/** One side of an X25519 exchange, for one message with AES-256-GCM. `salt` ties it to its handshake. */
+export class KeyExchange {
+  private readonly pair = generateKeyPairSync('x25519');
+  readonly publicKey = this.pair.publicKey
+    .export({ type: 'spki', format: 'der' })
+    .subarray(-PUBLIC_KEY_BYTES);
+
+  /** Returns null when the other side's public key can't be used. */
+  encrypt(theirs: Uint8Array, salt: Uint8Array, message: Uint8Array): Uint8Array | null {
+    try {
+      const cipher = createCipheriv('aes-256-gcm', this.sharedKey(theirs, salt), NONCE);
+      return Buffer.concat([cipher.update(message), cipher.final(), cipher.getAuthTag()]);
+    } catch {
+      return null;
+    }
+  }
+
+  /** Returns null when the message was not encrypted for this side. */
+  decrypt(theirs: Uint8Array, salt: Uint8Array, encrypted: Uint8Array): Uint8Array | null {
+    try {
+      const cipher = createDecipheriv('aes-256-gcm', this.sharedKey(theirs, salt), NONCE);
+      cipher.setAuthTag(encrypted.subarray(-TAG_BYTES));
+      return Buffer.concat([cipher.update(encrypted.subarray(0, -TAG_BYTES)), cipher.final()]);
+    } catch {
+      return null;
+    }
+  }
+
+  private sharedKey(theirs: Uint8Array, salt: Uint8Array): Uint8Array {
+    const x = Buffer.from(theirs).toString('base64url');
+    const publicKey = createPublicKey({ key: { kty: 'OKP', crv: 'X25519', x }, format: 'jwk' });
+    const shared = diffieHellman({ privateKey: this.pair.privateKey, publicKey });
+    return new Uint8Array(hkdfSync('sha256', shared, salt, 'quorate cluster secret', SECRET_KEY_BYTES));
+  }
+}
+
+// Says in words why two servers don't accept each other, and what the operator can do.
+
+export interface Refusal {
+  readonly kind: 'refused';
+  readonly reason: KeyRefusal | 'wrong_proof' | 'no_proof';
+  readonly text: string;
+  /** The other side says that it is a member of no cluster, or of another one. */
+  readonly isStranger?: boolean;
+}
+
+export const GIVE_TOKEN =
+  'make one with `quorate join-token` (before `quorate init`: with --new-cluster, the same for all servers), ' +
+  'and give it by --join-token-file or QUORATE_JOIN_TOKEN';
+
+export const NO_PROOF: Refusal = {
+  kind: 'refused',
+  reason: 'no_proof',
+  text: 'the other side offers no proof: it is not a node, or it runs a build with an incompatible format',
+};
+
+export const WRONG_PROOF: Refusal = {
+  kind: 'refused',
+  reason: 'wrong_proof',
+  text: 'a proof is wrong: a join token was not copied correctly, or the other side is no node of this cluster',
+};
+
+export function refusalOf(reason: KeyRefusal, own: KeyOffer, other: KeyOffer): Refusal {
+  const isStranger = other.nodeId === 0 || reason === 'other_cluster';
+  return { kind: 'refused', reason, text: describe(reason, own, other), isStranger };
+}
+
+function describe(reason: KeyRefusal, own: KeyOffer, other: KeyOffer): string {
+  const isOwnFault = own.stage !== 'agreed' && (reason !== 'no_token' || own.tokenId === null);
+  const who = isOwnFault ? 'this server' : 'the other server';
+  switch (reason) {
+    case 'no_token':
+      return `${who} has neither the cluster secret nor a join token; ${GIVE_TOKEN}`;
+    case 'unknown_token':
+      return `the join token of ${who} is not one of this cluster; ${GIVE_TOKEN}`;
+    case 'expired_token': {
+      const { tokenId } = isOwnFault ? own : other;
+      const when = tokenId === null ? '' : ` at ${new Date(expiresMsOf(tokenId)).toISOString()}`;
+      return `the join token of ${who} expired${when}; ${GIVE_TOKEN}`;
+    }
+    case 'other_secret':
+      return (
+        'the two nodes have different cluster secrets; stop the one that differs from the rest, ' +
+        'remove the file cluster-secret from its data directory, and start it with a join token'
+      );
+    case 'other_address':
+      return 'the node that answers advertises another address than the one that was dialled; check --advertise-host and --join';
+    case 'other_cluster':
+      return 'the two servers are not members of the same cluster; check their addresses';
+  }
 }

@@ -2,14 +2,17 @@
  * Holds the keys of a server, decides what it offers in a handshake, and reports refusals. It knows no sockets:
  * socket-authenticator.ts adds them, and the simulator its own network.
  */
+import { readFileSync } from 'node:fs';
 import type { MetricsRegistry, MonoMs } from '../../base/index.js';
 import {
   CHALLENGE_BYTES,
   encodeTokenId,
   expiresMsOf,
   formatJoinToken,
+  parseJoinToken,
   SECRET_ID_BYTES,
   TOKEN_NONCE_BYTES,
+  type JoinToken,
 } from '../../codec/index.js';
 import type {
   Clock,
@@ -19,10 +22,19 @@ import type {
   NodeAuthenticator,
   NodeCredentials,
 } from '../../ports/index.js';
-import { dialerHandshake, listenerHandshake, type Handshake, type OwnSide, type Send } from './handshake.js';
-import { digestOf, secretIdOf, tokenKeyOf } from './keys.js';
-import { GIVE_TOKEN, type Refusal } from './refusals.js';
-import type { TokenSource } from './token-source.js';
+import { JOIN_TOKEN_VARIABLE } from '../../settings/index.js';
+import {
+  dialerHandshake,
+  digestOf,
+  GIVE_TOKEN,
+  listenerHandshake,
+  secretIdOf,
+  tokenKeyOf,
+  type Handshake,
+  type OwnSide,
+  type Refusal,
+  type Send,
+} from './handshake.js';
 
 /** A refused node dials again every second. A refusal that is older than this is no longer reported. */
 const PROBLEM_MS = 10_000;
@@ -162,5 +174,44 @@ export abstract class Keyring implements NodeAuthenticator {
       challenge: this.deps.entropy.bytes(CHALLENGE_BYTES),
     };
     return { offer, secret, token };
+  }
+}
+
+/** However many connections come, the file is read once in this time. */
+const READ_EVERY_MS = 1000;
+
+/** Returns the token, or a sentence that says why there is none. */
+export type TokenSource = () => JoinToken | string;
+
+/**
+ * Reads the join token of a server from a file or the environment. The token is no setting, since settings are logged and
+ * stored. A file is read again while the server runs, so an expired token can be replaced without a restart.
+ *
+ * Returns null when no token was named. Removes the variable, since diagnostic reports of Node.js list the environment.
+ */
+export function openTokenSource(
+  file: string,
+  environment: Record<string, string | undefined>,
+  clock: Clock,
+): TokenSource | null {
+  const text = environment[JOIN_TOKEN_VARIABLE] ?? '';
+  delete environment[JOIN_TOKEN_VARIABLE];
+  if (text !== '') {
+    const token = parseJoinToken(text) ?? `${JOIN_TOKEN_VARIABLE} holds no join token`;
+    return () => token;
+  }
+  if (file === '') return null;
+  let last = { token: readToken(file), atMs: clock.monoMs() };
+  return () => {
+    if (clock.monoMs() - last.atMs >= READ_EVERY_MS) last = { token: readToken(file), atMs: clock.monoMs() };
+    return last.token;
+  };
+}
+
+function readToken(file: string): JoinToken | string {
+  try {
+    return parseJoinToken(readFileSync(file, 'utf8')) ?? `the file ${file} holds no join token`;
+  } catch (error) {
+    return `the join token in ${file} can't be read (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`;
   }
 }

@@ -9,9 +9,8 @@ import { EMPTY_BYTES } from '../../base/index.js';
 import type { FetchedSecret, NodeCredentials } from '../../ports/index.js';
 import { parseAddress } from '../tcp/address.js';
 import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
-import type { Handshake, Outcome } from './handshake.js';
+import { NO_PROOF, type Handshake, type Outcome } from './handshake.js';
 import { Keyring, type KeyringDeps } from './keyring.js';
-import { NO_PROOF } from './refusals.js';
 
 const HANDSHAKE_MS = 2000;
 

@@ -1,8 +1,7 @@
 /** How a node's process ends: reasons and exit codes, signals, and the end of the process that started it. */
-import { EXIT_CODES, QuorateError, isError } from '../../base/index.js';
-import type { Fatal, FatalReason } from '../../base/index.js';
+import { EXIT_CODES, isError, QuorateError, type Fatal, type FatalReason } from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
-import { describeDenied } from '../disk/denied-files.js';
+import { describeDenied } from '../disk/node-files.js';
 
 /** Error codes which mean that this node can't use the data directory or belong to the cluster. */
 const REFUSALS: ReadonlySet<string> = new Set([

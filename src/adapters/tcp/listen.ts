@@ -1,5 +1,8 @@
-/** Listening and closing, for all TCP adapters. */
+/** What all TCP listeners share: listening and closing, a connection's first bytes, and its caller. */
 import type { Server, Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
+import type { Caller } from '../../ports/index.js';
+import { formatAddress } from './address.js';
 
 /**
  * Idle time before TCP keep-alive probes begin, as in Redis. Without them, a client that vanishes without a FIN would hold its
@@ -61,4 +64,52 @@ function listenError(error: Error, address: string): Error {
 export function closeServer(server: Server, done: () => void): void {
   if (!server.listening) process.nextTick(done);
   else server.close(() => done());
+}
+
+/**
+ * `done` gets the first `count` bytes; null if they don't come in time, or the other side ends before. It is
+ * not called if the socket is closed.
+ */
+export function peekFirstBytes(
+  socket: Socket,
+  count: number,
+  waitMs: number,
+  done: (bytes: Uint8Array | null) => void,
+): void {
+  const finish = (bytes: Buffer | null): void => {
+    clearTimeout(timer);
+    socket.off('readable', look);
+    socket.off('close', stop);
+    if (bytes !== null) socket.unshift(bytes);
+    done(bytes);
+  };
+  const look = (): void => {
+    const bytes = socket.read(count) as Buffer | null;
+    if (bytes === null) {
+      if (socket.readableEnded) finish(null);
+    } else finish(bytes.length === count ? bytes : null);
+  };
+  const stop = (): void => clearTimeout(timer);
+  const timer = setTimeout(() => finish(null), waitMs);
+  timer.unref();
+  socket.on('readable', look);
+  socket.once('close', stop);
+  // Bytes that an earlier call put back cause no event.
+  if (socket.readableLength > 0) look();
+}
+
+/** What listeners tell the node about a client's connection. */
+export function callerOf(socket: Socket): Caller {
+  return {
+    address: formatAddress(socket.remoteAddress, socket.remotePort),
+    subject: subjectOf(socket),
+    onClose: (listener) => (socket.destroyed ? listener() : void socket.once('close', listener)),
+  };
+}
+
+/** The subject of the client's certificate, such as `O=Shop,CN=alice`; empty unless the CA has issued it. */
+export function subjectOf(socket: Socket): string {
+  if (!(socket instanceof TLSSocket) || !socket.authorized) return '';
+  // A certificate may have no subject, whatever its type says.
+  return socket.getPeerX509Certificate()?.subject?.replaceAll('\n', ',') ?? '';
 }

@@ -2,12 +2,15 @@
  * The metrics registry as Prometheus text. The node increments plain numbers. When they are scraped, this reads
  * them, and prom-client formats them together with its own metrics of the process (`process_*`, `nodejs_*`).
  */
-import { collectDefaultMetrics, Registry } from 'prom-client';
-import type { Metric } from 'prom-client';
-
-import { Counter } from '../../base/index.js';
-import type { Labels, MetricFamily, MetricsRegistry, Histogram } from '../../base/index.js';
-import { measureLoopDelay } from '../process/loop-delay.js';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { collectDefaultMetrics, Registry, type Metric } from 'prom-client';
+import {
+  Counter,
+  type Histogram,
+  type Labels,
+  type MetricFamily,
+  type MetricsRegistry,
+} from '../../base/index.js';
 
 const PREFIX = 'quorate_';
 
@@ -86,4 +89,38 @@ function histogramSamples(name: string, labels: Labels, cell: Histogram): Sample
   rows.push({ metricName: `${name}_sum`, labels: { ...labels }, value: cell.sum });
   rows.push({ metricName: `${name}_count`, labels: { ...labels }, value: cell.count });
   return rows;
+}
+
+const RESOLUTION_MS = 10;
+const RESET_MS = 30_000;
+const NANOSECONDS_PER_SECOND = 1e9;
+
+export interface LoopDelay {
+  /** In seconds; `quantile` above 0, at most 1. */
+  at(quantile: number): number;
+  stop(): void;
+}
+
+/**
+ * Measures the delay of the event loop over the last 30 to 60 seconds. Every reader gets the same figures: if a
+ * reading reset the measurement, readers would hide delays from each other. So there are two measurements.
+ * Every 30 s the older one is reset, and the older one is what is read.
+ */
+export function measureLoopDelay(): LoopDelay {
+  let older = monitorEventLoopDelay({ resolution: RESOLUTION_MS });
+  let younger = monitorEventLoopDelay({ resolution: RESOLUTION_MS });
+  older.enable();
+  younger.enable();
+  const timer = setInterval(() => {
+    older.reset();
+    [older, younger] = [younger, older];
+  }, RESET_MS).unref();
+  return {
+    at: (quantile) => older.percentile(quantile * 100) / NANOSECONDS_PER_SECOND,
+    stop: () => {
+      clearInterval(timer);
+      older.disable();
+      younger.disable();
+    },
+  };
 }

@@ -1,6 +1,6 @@
 /**
  * Samples requests, gives their spans ids, and collects the spans that have ended for an exporter. It also follows the
- * requests that a watcher wants to hear of (request-log.ts); their spans are not exported for that.
+ * requests that a watcher wants to hear of (logging.ts); their spans are not exported for that.
  *
  * Invariants: at most `requestsPerSecondMax` requests of clients are traced, whatever the clients ask for. A request has at
  * most `SPANS_OF_REQUEST_MAX` spans on one node. At most `WAITING_SPANS_MAX` spans wait, and one export is under way. Spans

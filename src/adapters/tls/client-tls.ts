@@ -1,9 +1,10 @@
 /** TLS of the command line and the SDK: certificates from files or texts, and what uses them. */
+import { ChannelCredentials, credentials, type CallCredentials, type experimental } from '@grpc/grpc-js';
 import { get } from 'node:https';
-import type { ChannelCredentials } from '@grpc/grpc-js';
-import { watchCertificates } from './certificate-watch.js';
-import { Certificates, tlsFilesOf, type TlsFiles } from './certificates.js';
-import { createChannelCredentials } from './channel-credentials.js';
+import { isIP, type Socket } from 'node:net';
+import { connect } from 'node:tls';
+import { parseAddress, type HostPort } from '../tcp/address.js';
+import { Certificates, tlsFilesOf, watchCertificates, type TlsFiles } from './certificates.js';
 
 export interface ClientCredentials {
   readonly credentials: ChannelCredentials;
@@ -64,4 +65,76 @@ export interface CallTls {
   readonly credentials: ChannelCredentials;
   /** A node that does not speak TLS is called without it. */
   readonly isOptional: boolean;
+}
+
+// TLS for clients over gRPC. Each new connection uses the certificates that are in force then.
+//
+// The gRPC library has credentials of its own, which read their certificates once, and send the name of the server even where
+// that is an IP address. So this class fills in what the library leaves abstract.
+
+type Target = Parameters<ChannelCredentials['_createSecureConnector']>[0];
+
+/** `onFailure`: a handshake failed, perhaps since the certificates are out of date. */
+export function createChannelCredentials(
+  certificates: Certificates,
+  onFailure: () => void = () => undefined,
+): ChannelCredentials {
+  return new TlsChannelCredentials(certificates, onFailure);
+}
+
+class TlsChannelCredentials extends ChannelCredentials {
+  constructor(
+    private readonly certificates: Certificates,
+    private readonly onFailure: () => void,
+  ) {
+    super();
+  }
+
+  _isSecure(): boolean {
+    return true;
+  }
+
+  _equals(other: ChannelCredentials): boolean {
+    return other === this;
+  }
+
+  _createSecureConnector(
+    target: Target,
+    _options: unknown,
+    callCredentials: CallCredentials = credentials.createEmpty(),
+  ): experimental.SecureConnector {
+    const address = parseAddress(target.path);
+    return {
+      connect: (socket) => this.encrypt(socket, address),
+      waitForReady: () => Promise.resolve(),
+      getCallCredentials: () => callCredentials,
+      destroy: () => undefined,
+    };
+  }
+
+  private encrypt(socket: Socket, { host }: HostPort): Promise<experimental.SecureConnectResult> {
+    return new Promise((resolve, reject) => {
+      const encrypted = connect({
+        socket,
+        host,
+        ...serverNameOf(host),
+        secureContext: this.certificates.context,
+        ALPNProtocols: ['h2'],
+      });
+      const failed = (error: Error): void => {
+        this.onFailure();
+        reject(error);
+      };
+      encrypted.once('error', failed);
+      encrypted.once('secureConnect', () => {
+        encrypted.off('error', failed);
+        resolve({ socket: encrypted, secure: true });
+      });
+    });
+  }
+}
+
+/** The name that a client asks for. TLS has no place for IP addresses there. */
+export function serverNameOf(host: string): { readonly servername?: string } {
+  return isIP(host) === 0 ? { servername: host } : {};
 }

@@ -1,4 +1,6 @@
 /** TLS of a node: what its listeners and its own calls to other nodes use, made from the settings `tls.*`. */
+import { duplexPair } from 'node:stream';
+import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
 import { QuorateError, type MetricsRegistry } from '../../base/index.js';
 import type { Clock, ControlMethod, Logger } from '../../ports/index.js';
 import {
@@ -10,12 +12,9 @@ import {
 } from '../../settings/index.js';
 import type { Protect } from '../tcp/listen.js';
 import { hasPurpose, isOfNode, isValidFor, oneLine, type LoadedFiles } from './certificate-files.js';
-import { watchCertificates, type CertificateWatch } from './certificate-watch.js';
-import { Certificates, tlsFilesOf } from './certificates.js';
-import { createChannelCredentials } from './channel-credentials.js';
-import type { CallTls } from './client-tls.js';
+import { Certificates, tlsFilesOf, watchCertificates, type CertificateWatch } from './certificates.js';
+import { createChannelCredentials, serverNameOf, type CallTls } from './client-tls.js';
 import type { PeerTls } from './peer-dialer.js';
-import { testHandshake } from './self-handshake.js';
 import { TLS_ONLY, TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.js';
 
 /** Null stands for a listener without TLS. */
@@ -228,4 +227,46 @@ function watch(all: NodeCertificates, { metrics, logger, clock }: NodeTlsDeps): 
       });
     }
   });
+}
+
+export interface HandshakeOptions {
+  /** Where other nodes reach this one. */
+  readonly host: string;
+  /** Whether the certificate must also be accepted as a client's. */
+  readonly isMutual: boolean;
+}
+
+/**
+ * Tests a node's certificate files with a TLS handshake in memory, in which the node plays both sides. OpenSSL then applies
+ * every rule that it will apply between two nodes: key usage, name constraints, path length, signature strength and so on.
+ *
+ * Resolves with OpenSSL's reason if the handshake fails, and otherwise with null.
+ */
+async function testHandshake(
+  files: SecureContextOptions,
+  { host, isMutual }: HandshakeOptions,
+): Promise<string | null> {
+  const [near, far] = duplexPair();
+  const server = createServer({ ...files, requestCert: isMutual, rejectUnauthorized: false });
+  const client = connect({ ...files, ...serverNameOf(host), host, socket: near });
+  const sockets: TLSSocket[] = [client];
+  const asServer = new Promise<void>((resolve, reject) => {
+    client.on('secureConnect', resolve);
+    client.on('error', (error: Error) => reject(new Error(`as a server: ${error.message}`)));
+  });
+  const asClient = new Promise<void>((resolve, reject) => {
+    server.on('tlsClientError', reject);
+    server.on('secureConnection', (socket) => {
+      sockets.push(socket.on('error', () => undefined));
+      if (!isMutual || socket.authorized) resolve();
+      else reject(new Error(`as a client: ${String(socket.authorizationError)}`));
+    });
+  });
+  server.emit('connection', far);
+  const problem = await Promise.all([asServer, asClient]).then(
+    () => null,
+    (error: Error) => error.message,
+  );
+  for (const stream of [...sockets, near, far]) stream.destroy();
+  return problem;
 }

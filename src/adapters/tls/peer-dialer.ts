@@ -9,7 +9,7 @@ import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import type { HostPort } from '../tcp/address.js';
 import type { Certificates } from './certificates.js';
-import { serverNameOf } from './server-name.js';
+import { serverNameOf } from './client-tls.js';
 
 export interface PeerTls {
   readonly certificates: Certificates;

@@ -12,7 +12,7 @@ import { createServer, type TLSSocket } from 'node:tls';
 import type { MetricsRegistry } from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
 import { isLoopback } from '../../settings/index.js';
-import { peekFirstBytes } from '../tcp/first-bytes.js';
+import { peekFirstBytes } from '../tcp/listen.js';
 import { isOfNode } from './certificate-files.js';
 import { tlsFilesOf, type Certificates } from './certificates.js';
 

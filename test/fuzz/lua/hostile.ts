@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import v8 from 'node:v8';
 import vm from 'node:vm';
 
-import { createSha1 } from '../../../src/adapters/sha1.js';
+import { createSha1 } from '../../../src/adapters/hashes.js';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
 import { compileScript, runScript, type CompiledScript } from '../../../src/kv/scripts/lua/engine.js';
 import type { ScriptHost } from '../../../src/kv/scripts/script-engine.js';

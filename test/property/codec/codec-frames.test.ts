@@ -2,7 +2,7 @@
  * Goal: decoding undoes encoding for frames of any content, in both directions, and random bytes never do worse than
  * `MalformedFrame`. Method: frames drawn from a seeded generator; streams split at random places.
  */
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import {

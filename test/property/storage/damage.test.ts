@@ -4,7 +4,7 @@
  * from a replica that still votes.
  */
 import { describe, expect, it } from 'vitest';
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { Prng } from '../../../src/base/index.js';
 import {
   NODE_GROUP,

@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { decodeManifest, encodeManifest } from '../../../src/operations/backups/manifest.js';
 import { createNode } from '../../../src/node/index.js';
 import type { ControlMethods, RestoreState } from '../../../src/ports/index.js';

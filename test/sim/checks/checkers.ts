@@ -17,7 +17,7 @@
  * checker knows only the committed part for certain and leaves the rest out until it is told again.
  * Memory: the maps keep the newest `WINDOW` facts of each group.
  */
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import {
   META_GROUP,
   must,

@@ -3,7 +3,7 @@
  * node ends, none is harmed for good, and what the cluster acknowledged stays.
  */
 import { expect, test } from 'vitest';
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { must, Prng } from '../../../src/base/index.js';
 import { RaftFrameWriter, RecordWriter } from '../../../src/codec/index.js';
 import type { Message } from '../../../src/raft/index.js';

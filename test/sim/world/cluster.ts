@@ -6,8 +6,7 @@
  * A `fatal` of a node ends its life, as it ends a process. Without an injected disk fault it also fails the run, and
  * a broken invariant (an exception out of an event) always does. A machine whose disk was damaged may end for good.
  */
-import { createSha1 } from '../../../src/adapters/sha1.js';
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32, createSha1 } from '../../../src/adapters/hashes.js';
 import {
   InputBudget,
   MetricsRegistry,

@@ -1,5 +1,5 @@
 /** A simulated cluster whose command line keeps backups in memory. A test can break the target, and kill the command at any step. */
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { MemoryStore } from '../../support/memory-store.js';
 import { plainCompressor } from '../world/ports.js';
 import { DoctorWorld } from './doctor-world.js';

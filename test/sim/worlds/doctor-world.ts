@@ -2,7 +2,7 @@
  * A cluster in simulated time, and an administrator who types `quorate doctor` and the commands that it gives, as they stand. It
  * is the real command line: only its network, its clock and its pages are the simulator's.
  */
-import { authorizationOf } from '../../../src/adapters/grpc/authorization.js';
+import { authorizationOf } from '../../../src/adapters/grpc/channels.js';
 import { Counter, type MetricsRegistry } from '../../../src/base/index.js';
 import type { Finding, FindingKind } from '../../../src/operations/findings/finding.js';
 import type { CliDeps } from '../../../src/cli/index.js';

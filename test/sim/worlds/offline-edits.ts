@@ -1,5 +1,5 @@
 /** Changes to the files of a simulated machine that is down. */
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { MetricsRegistry, Prng } from '../../../src/base/index.js';
 import { recoverMeta, type MetaRecovery } from '../../../src/node/index.js';
 import { openLogStore } from '../../../src/storage/index.js';

@@ -5,13 +5,15 @@ import path from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
 import { createSystemEntropy, createTracer, systemTimers } from '../../../src/adapters/index.js';
-import { textOfLine } from '../../../src/adapters/telemetry/log-text.js';
 import {
+  COMMANDS_MAX,
   createPinoLogger,
+  LEASE_MS,
+  RequestLog,
+  textOfLine,
   type PinoLoggerOptions,
   type ServerLogger,
-} from '../../../src/adapters/telemetry/pino-logger.js';
-import { COMMANDS_MAX, LEASE_MS, RequestLog } from '../../../src/adapters/telemetry/request-log.js';
+} from '../../../src/adapters/telemetry/logging.js';
 import { encodeUtf8, MetricsRegistry } from '../../../src/base/index.js';
 import type { Clock, LogFields, Tracer } from '../../../src/ports/index.js';
 

@@ -1,11 +1,9 @@
 /** Clock, timers, entropy and the reasons why a process ends. */
 import { describe, expect, it, vi } from 'vitest';
 
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
-import { systemClock } from '../../../src/adapters/clock.js';
-import { createSystemEntropy } from '../../../src/adapters/entropy.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
+import { createSystemEntropy, systemClock, systemTimers } from '../../../src/adapters/system.js';
 import { createFatal, fatalReasonOf } from '../../../src/adapters/process/process-end.js';
-import { systemTimers } from '../../../src/adapters/timers.js';
 import { QuorateError } from '../../../src/base/index.js';
 
 describe('entropy', () => {

@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 
-import { systemClock } from '../../../src/adapters/clock.js';
+import { systemClock } from '../../../src/adapters/system.js';
 import { createOtlpExporter } from '../../../src/adapters/telemetry/otlp-exporter.js';
 import {
   createTracer,

@@ -9,9 +9,9 @@ const SDK_FILES = [
   /^src\/(sdk|roots\/sdk-ports)\.ts$/,
   /^src\/(base|ports|topology|client)\//,
   /^src\/codec\/cache\//,
-  /^src\/adapters\/(sdk\/.*|clock|timers|entropy|tcp\/(address|buffers))\.ts$/,
-  /^src\/adapters\/grpc\/(authorization|client-transport|connection-failures)\.ts$/,
-  /^src\/adapters\/tls\/(certificate.*|channel-credentials|client-tls|server-name)\.ts$/,
+  /^src\/adapters\/(sdk\/.*|system|tcp\/(address|buffers))\.ts$/,
+  /^src\/adapters\/grpc\/(channels|client-transport)\.ts$/,
+  /^src\/adapters\/tls\/(certificate.*|client-tls)\.ts$/,
 ];
 const SDK_PACKAGES = ['@grpc/grpc-js', '@msgpack/msgpack', '@opentelemetry/api', 'devalue'];
 

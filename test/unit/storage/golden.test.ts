@@ -4,7 +4,7 @@
  */
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { lz4Compressor } from '../../../src/adapters/disk/lz4.js';
 import {
   decodeWatermarkSlot,

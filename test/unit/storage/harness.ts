@@ -1,6 +1,6 @@
 /** A node's storage on a simulated disk: opens, crashes and reopens, with the loop run until a callback came. */
 import { MetricsRegistry, Prng, type Counter, type GroupId } from '../../../src/base/index.js';
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { lz4Compressor } from '../../../src/adapters/disk/lz4.js';
 import type { Clock, Done, LogFields, Logger, Timers } from '../../../src/ports/index.js';
 import type { Configuration, Entry } from '../../../src/raft/index.js';

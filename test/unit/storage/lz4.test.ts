@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { MetricsRegistry, Prng } from '../../../src/base/index.js';
 import { systemClock, systemTimers } from '../../../src/adapters/index.js';
-import { crc32 } from '../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
 import { loadFastCompressor, lz4Compressor } from '../../../src/adapters/disk/lz4.js';
 import { nodeFiles } from '../../../src/adapters/disk/node-files.js';
 import { openCheckpoints } from '../../../src/storage/index.js';

@@ -4,7 +4,7 @@ import type { S3Store } from './s3-store.js';
 
 export { createTarWriter, packArchive, readTarEntry } from './archive.js';
 export { ScratchFile } from './scratch-file.js';
-export { crc32 } from '../crc32.js';
+export { crc32 } from '../../hashes.js';
 export { lz4Compressor as compressor } from '../lz4.js';
 
 /** `target` is `s3://BUCKET/PATH`, or the path of a folder. Nothing is read or written yet. */

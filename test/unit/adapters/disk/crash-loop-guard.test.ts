@@ -6,7 +6,7 @@ import path from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { CrashLoopGuard } from '../../../../src/adapters/disk/crash-loop-guard.js';
+import { CrashLoopGuard } from '../../../../src/adapters/disk/level-store.js';
 
 const KEYS = 100;
 const ROUNDS = 4;

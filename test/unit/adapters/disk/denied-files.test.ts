@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { describeDenied } from '../../../../src/adapters/disk/denied-files.js';
+import { describeDenied } from '../../../../src/adapters/disk/node-files.js';
 
 /** A user that no machine has. */
 const OTHER = 54_321;

@@ -2,8 +2,7 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { IdleFlush } from '../../../../src/adapters/disk/idle-flush.js';
-import { openLevelStore } from '../../../../src/adapters/disk/level-store.js';
+import { IdleFlush, openLevelStore } from '../../../../src/adapters/disk/level-store.js';
 import type { OrderedStore, StoreRecord } from '../../../../src/ports/index.js';
 import { realWorld } from '../../../conformance/world.js';
 

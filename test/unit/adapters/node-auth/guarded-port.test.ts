@@ -2,7 +2,7 @@
 import net from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 import { parseAddress } from '../../../../src/adapters/tcp/address.js';
-import { NodePort } from '../../../../src/adapters/tcp/node-port.js';
+import { NodePort } from '../../../../src/adapters/peers/node-port.js';
 import { EMPTY_BYTES } from '../../../../src/base/index.js';
 import { OFFER_BYTES } from '../../../../src/codec/index.js';
 import type { CloseListener, SecretStage } from '../../../../src/ports/index.js';

@@ -2,10 +2,9 @@
 import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
 import { expect, test } from 'vitest';
-import { crc32 } from '../../../../src/adapters/disk/crc32.js';
-import type { Outcome } from '../../../../src/adapters/node-auth/handshake.js';
+import { crc32 } from '../../../../src/adapters/hashes.js';
+import { KeyExchange, type Outcome } from '../../../../src/adapters/node-auth/handshake.js';
 import type { Dial } from '../../../../src/adapters/node-auth/keyring.js';
-import { KeyExchange } from '../../../../src/adapters/node-auth/keys.js';
 import { decodeUtf8, toHex, encodeUtf8, must } from '../../../../src/base/index.js';
 import { formatJoinToken, parseJoinToken } from '../../../../src/codec/index.js';
 import { decodeSecretFile, encodeSecretFile } from '../../../../src/storage/secret-file.js';

@@ -1,6 +1,6 @@
 /** When V8 is made to look for dead buffers: at a growth, once, and again only when it has looked. */
 import { expect, test } from 'vitest';
-import { BufferGrowth } from '../../../../src/adapters/process/buffer-garbage.js';
+import { BufferGrowth } from '../../../../src/adapters/process/garbage-collection.js';
 
 const MIB = 1024 * 1024;
 const MADE = 64 * MIB;

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { buildSync } from 'esbuild';
 import { expect, test } from 'vitest';
-import { inOrderOfStart } from '../../../../src/adapters/process/helper-priority.js';
+import { inOrderOfStart } from '../../../../src/adapters/process/priority.js';
 import { autogroupsRule } from './autogroup-support.js';
 
 test('the ids of threads start over after the highest', () => {

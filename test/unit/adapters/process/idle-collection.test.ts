@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { IdleTime } from '../../../../src/adapters/process/idle-collection.js';
+import { IdleTime } from '../../../../src/adapters/process/garbage-collection.js';
 
 const MIB = 1024 * 1024;
 

@@ -1,7 +1,7 @@
 /** The delay of the event loop: no reader takes anything from another, and what is long over is forgotten. */
 import { afterEach, expect, it, vi } from 'vitest';
 
-import { measureLoopDelay } from '../../../../src/adapters/process/loop-delay.js';
+import { measureLoopDelay } from '../../../../src/adapters/telemetry/prom-metrics.js';
 
 const STALL_MS = 100;
 

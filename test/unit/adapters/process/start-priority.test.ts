@@ -1,7 +1,7 @@
 /** A node that starts is nicer than others for a while, and never for longer. */
 import { spawnSync } from 'node:child_process';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { lowerPriorityWhileStarting } from '../../../../src/adapters/process/start-priority.js';
+import { lowerPriorityWhileStarting } from '../../../../src/adapters/process/priority.js';
 import { autogroupsRule } from './autogroup-support.js';
 
 class FakeAutogroup {

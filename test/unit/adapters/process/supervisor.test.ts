@@ -2,10 +2,9 @@
 import type { Socket } from 'node:net';
 import { describe, expect, it } from 'vitest';
 
-import { machineCores, machineMemoryBytes } from '../../../../src/adapters/process/machine-limits.js';
+import { machineCores, machineMemoryBytes } from '../../../../src/adapters/process/resources.js';
 import { REMOVED_EXIT_CODE, type ProcessState } from '../../../../src/adapters/supervisor/channel.js';
-import type { ProcessEvents } from '../../../../src/adapters/supervisor/child-process.js';
-import { Supervisor } from '../../../../src/adapters/supervisor/supervisor.js';
+import { Supervisor, type ProcessEvents } from '../../../../src/adapters/supervisor/supervisor.js';
 import { EXIT_CODES, must } from '../../../../src/base/index.js';
 import {
   checkProcesses,

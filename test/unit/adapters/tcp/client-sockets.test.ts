@@ -3,8 +3,8 @@ import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import { expect, it, vi } from 'vitest';
 
-import { ClientSockets } from '../../../../src/adapters/tcp/client-sockets.js';
-import { openFilesLimit, openFilesPlan } from '../../../../src/adapters/process/open-files.js';
+import { ClientSockets } from '../../../../src/adapters/tcp/admission.js';
+import { openFilesLimit, openFilesPlan } from '../../../../src/adapters/process/resources.js';
 import { MetricsRegistry } from '../../../../src/base/index.js';
 
 class FakeSocket extends EventEmitter {

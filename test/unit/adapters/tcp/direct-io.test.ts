@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { DirectWriter, isBorrowed, readDirectly } from '../../../../src/adapters/tcp/direct-io.js';
+import { DirectWriter, isBorrowed, readDirectly } from '../../../../src/adapters/tcp/streams.js';
 
 async function socketPair(): Promise<{ accepted: Socket; opened: Socket }> {
   const server = createServer().listen(0, '127.0.0.1');

@@ -3,7 +3,7 @@ import net from 'node:net';
 import { afterEach, expect, test } from 'vitest';
 import { createGrpcControlClient } from '../../../../src/adapters/grpc/control-client.js';
 import { createGrpcNodeServer } from '../../../../src/adapters/grpc/listeners.js';
-import { NodePort } from '../../../../src/adapters/tcp/node-port.js';
+import { NodePort } from '../../../../src/adapters/peers/node-port.js';
 import type { CloseListener, ControlFailure } from '../../../../src/ports/index.js';
 import { startPeer, stopPeer } from './peers-support.js';
 

@@ -1,11 +1,9 @@
 /** TCP peer networks for tests, with a logger that keeps its warnings. */
 import { createServer, connect, type Server, type Socket } from 'node:net';
-import { crc32 } from '../../../../src/adapters/disk/crc32.js';
-import { systemClock } from '../../../../src/adapters/clock.js';
-import { createSystemEntropy } from '../../../../src/adapters/entropy.js';
-import type { NodePort } from '../../../../src/adapters/tcp/node-port.js';
-import { createTcpPeers } from '../../../../src/adapters/tcp/peers.js';
-import { systemTimers } from '../../../../src/adapters/timers.js';
+import { crc32 } from '../../../../src/adapters/hashes.js';
+import { createSystemEntropy, systemClock, systemTimers } from '../../../../src/adapters/system.js';
+import type { NodePort } from '../../../../src/adapters/peers/node-port.js';
+import { createTcpPeers } from '../../../../src/adapters/peers/network.js';
 import type { NodeId } from '../../../../src/base/index.js';
 import type { Clock, Logger, PeerHandlers, PeerNetwork, Timers } from '../../../../src/ports/index.js';
 import { realWorld } from '../../../conformance/world.js';

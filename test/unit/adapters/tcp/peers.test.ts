@@ -4,8 +4,8 @@
  */
 import dns from 'node:dns';
 import { connect } from 'node:net';
-import { crc32 } from '../../../../src/adapters/disk/crc32.js';
-import { DirectWriter } from '../../../../src/adapters/tcp/direct-io.js';
+import { crc32 } from '../../../../src/adapters/hashes.js';
+import { DirectWriter } from '../../../../src/adapters/tcp/streams.js';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import {
   encodeHello,

@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
-import { watchCertificates, type CertificateWatch } from '../../../../src/adapters/tls/certificate-watch.js';
+import { watchCertificates, type CertificateWatch } from '../../../../src/adapters/tls/certificates.js';
 import { certificatesOf, daysAgo, TestAuthority } from '../../../support/certificates.js';
 
 const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-watch-'));

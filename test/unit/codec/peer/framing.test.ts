@@ -2,7 +2,7 @@
  * Goal: the parser gives back what was framed, however the bytes are split, and refuses everything else before it
  * takes memory for it. Method: a stream of small and large frames, whole, byte by byte, and split at every boundary.
  */
-import { crc32 } from '../../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../../src/adapters/hashes.js';
 import { describe, expect, it } from 'vitest';
 import {
   framedBytes,

@@ -1,6 +1,6 @@
 /** Requests that would do much more work, or keep much more memory, than their commands suggest. */
 import { describe, expect, test } from 'vitest';
-import { createSha1 } from '../../../../src/adapters/sha1.js';
+import { createSha1 } from '../../../../src/adapters/hashes.js';
 import { CompiledScripts, createScriptRunner } from '../../../../src/api/index.js';
 import { writeCrc64 } from '../../../../src/base/rdb/index.js';
 import { decompressLzf } from '../../../../src/base/rdb/lzf.js';

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { writeScriptReply } from '../../../../src/api/resp/protocol/script-reply.js';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { createSha1 } from '../../../../src/adapters/sha1.js';
+import { createSha1 } from '../../../../src/adapters/hashes.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/script-engine.js';
 import { DIGEST, evalLua, runLua, startLua } from './run-lua.js';
 

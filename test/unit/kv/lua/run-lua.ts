@@ -1,5 +1,5 @@
 /** Runs a Lua script for a test. All strings are byte strings, with one code unit per byte. */
-import { createSha1 } from '../../../../src/adapters/sha1.js';
+import { createSha1 } from '../../../../src/adapters/hashes.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { compileScript, runScript, type CompiledScript } from '../../../../src/kv/scripts/lua/engine.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/script-engine.js';

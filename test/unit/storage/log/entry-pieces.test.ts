@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it, vi } from 'vitest';
 
-import { crc32 } from '../../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../../src/adapters/hashes.js';
 import { fromHex, Prng, toHex } from '../../../../src/base/index.js';
 import { ENTRY_PIECE_BYTES, EntryPieces, PieceJoiner, RecordReader } from '../../../../src/codec/index.js';
 import type { Entry } from '../../../../src/raft/index.js';

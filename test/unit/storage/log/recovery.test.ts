@@ -1,6 +1,6 @@
 /** The table "What recovery concludes" of docs/formats.md: a test a row, named by it. */
 import { describe, expect, it } from 'vitest';
-import { crc32 } from '../../../../src/adapters/disk/crc32.js';
+import { crc32 } from '../../../../src/adapters/hashes.js';
 import { RecordKind, RecordWriter, readRecordKey, type RecordKey } from '../../../../src/codec/index.js';
 import { encodeUtf8 } from '../../../../src/base/index.js';
 import type { OrderedStore, StoreBatch } from '../../../../src/ports/index.js';

@@ -1,4 +1,24 @@
-/** Why a client has no connection: patterns in the messages of grpc-js, and what each means. */
+/** What the gRPC clients share: the `authorization` header, and explanations of connection failures. */
+import { InterceptingCall, type ClientOptions, type Interceptor } from '@grpc/grpc-js';
+import type { LoginOptions } from '../../ports/index.js';
+
+/** `authorization`: empty for a client that doesn't log in. */
+export function withAuthorization(options: ClientOptions, authorization: string): ClientOptions {
+  const addHeader: Interceptor = (callOptions, nextCall) =>
+    new InterceptingCall(nextCall(callOptions), {
+      start(metadata, listener, next) {
+        metadata.set('authorization', authorization);
+        next(metadata, listener);
+      },
+    });
+  return authorization === '' ? options : { ...options, interceptors: [addHeader] };
+}
+
+/** The value of the header `authorization`; empty without a password and a token. */
+export function authorizationOf({ user = '', password, token }: LoginOptions): string {
+  const secret = token ?? password;
+  return secret === undefined ? '' : `Basic ${Buffer.from(`${user}:${secret}`).toString('base64')}`;
+}
 
 const REASONS: readonly (readonly [RegExp, string])[] = [
   [/ECONNREFUSED/, 'connection refused, no process listens there'],

@@ -1,15 +1,36 @@
-/**
- * Unpredictable numbers from the operating system. They are read in blocks, since a system call for four bytes
- * is expensive.
- */
+/** The system's clocks, timers and random numbers. */
 import { randomFillSync } from 'node:crypto';
-
+import { performance } from 'node:perf_hooks';
 import { assert } from '../base/index.js';
-import type { Entropy } from '../ports/index.js';
+import type { Clock, Entropy, Timers } from '../ports/index.js';
+
+/** The machine's clocks. The monotonic one has fractions of a millisecond. */
+export const systemClock: Clock = {
+  wallMs: () => Date.now(),
+  monoMs: () => performance.now(),
+};
+
+/** Node fires a longer timer at once, so delays are limited to this (24 days). */
+const DELAY_MS_MAX = 2 ** 31 - 1;
+
+/** Node's event loop as the `Timers` port. `soon` is `setImmediate`, which runs after the sockets were polled. */
+export const systemTimers: Timers = {
+  after(delayMs, run) {
+    const timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(delayMs)), DELAY_MS_MAX));
+    return () => clearTimeout(timer);
+  },
+  soon(run) {
+    setImmediate(run);
+  },
+};
 
 const BLOCK_WORDS = 256;
 const U32_VALUES = 2 ** 32;
 
+/**
+ * Unpredictable numbers from the operating system. They are read in blocks, since a system call for four bytes
+ * is expensive.
+ */
 export function createSystemEntropy(): Entropy {
   const block = new Uint32Array(BLOCK_WORDS);
   let used = BLOCK_WORDS;

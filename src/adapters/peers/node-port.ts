@@ -16,10 +16,8 @@ import { equalBytes } from '../../base/index.js';
 import { OFFER_MAGIC } from '../../codec/index.js';
 import type { CloseListener } from '../../ports/index.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
-import { boundAddress, formatAddress, parseAddress } from './address.js';
-import { peekFirstBytes } from './first-bytes.js';
-import { closeServer, listenOn } from './listen.js';
-import type { Admit, Protect } from './listen.js';
+import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
+import { closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from '../tcp/listen.js';
 
 /** All other nodes may connect at once. */
 const BACKLOG = 512;

@@ -1,26 +1,182 @@
 /**
- * The send queue of one peer connection. A small frame is copied once, with its header, into a segment; a segment
- * is one buffer that is passed to the socket. Small frames share segments, so that all frames of one turn are
- * one write. A large frame is cut into pieces only when the socket takes them, so its size costs nothing at once.
- *
- *   express  segments of small frames; on ordered channels also the large frames, in order
- *   large    large frames on the raft channel: a piece is sent whenever `express` is empty
- *
- * The socket gets at most about `WRITE_AHEAD_BYTES` at a time. The rest waits here, where a later small frame
- * can still overtake the pieces of a large one.
+ * One TCP connection between two nodes, from the first byte of the handshake to the end. The node that opened
+ * it sends its frames on it; the node that accepted it sends only the welcome and keep-alives. Malformed bytes
+ * close this connection and no other. It reports to its owner, which decides about links.
  */
 import type { Socket } from 'node:net';
-import { assert, copyBytes, EMPTY_BYTES } from '../../base/index.js';
+import { assert, ByteWriter, copyBytes, EMPTY_BYTES, type Counter, type MonoMs } from '../../base/index.js';
 import {
+  encodeHello,
+  encodeWelcome,
   FrameCutter,
   framedBytes,
+  FrameParser,
+  MalformedFrame,
   PIECE_BYTES_MAX,
   PIECE_HEADER_BYTES,
   PieceKind,
   putPiece,
+  type Hello,
+  type Welcome,
 } from '../../codec/index.js';
-import { COPIED_FRAME_BYTES_MAX, type Crc32 } from '../../ports/index.js';
-import { DirectWriter } from './direct-io.js';
+import { COPIED_FRAME_BYTES_MAX, type Clock, type Crc32 } from '../../ports/index.js';
+import { DirectWriter, readDirectly } from '../tcp/streams.js';
+
+/** Nothing is called after `onClosed`, which is called once, and not from within `close`. */
+export interface ConnectionOwner {
+  /**
+   * The handshake of the other side: a hello on an accepted connection, a welcome on one that this node opened.
+   */
+  onHandshake(connection: PeerConnection, payload: Uint8Array): void;
+  /** Something was received on an open connection. */
+  onPiece(connection: PeerConnection): void;
+  onFrame(connection: PeerConnection, frame: Uint8Array): void;
+  onProgress(connection: PeerConnection): void;
+  /** `malformed`: what was wrong with the bytes, if that was the reason. */
+  onClosed(connection: PeerConnection, malformed: string | null): void;
+}
+
+export interface ConnectionDeps {
+  readonly crc32: Crc32;
+  readonly clock: Clock;
+  readonly pool: SegmentPool;
+  readonly frameBytesMax: number;
+  readonly bytesIn: Counter;
+}
+
+export class PeerConnection {
+  readonly outbox: Outbox;
+  /** The handshake was accepted, so frames may be sent. */
+  open = false;
+  closed = false;
+  readonly remoteAddress: string;
+  readonly sinceMs: MonoMs;
+  lastReceivedMs: MonoMs;
+  lastSentMs: MonoMs;
+  private readonly parser: FrameParser;
+
+  /** The connection was refused, since no process listens there. */
+  wasRefused = false;
+  /** Why the certificate of the other side, or of this one, was refused; empty: it was not. */
+  tlsProblem = '';
+  /** The other side is not checked yet, so nothing is sent or read. */
+  private isHeld = true;
+
+  constructor(
+    private readonly socket: Socket,
+    /** Whether this node opened the connection. */
+    readonly outgoing: boolean,
+    overtaking: boolean,
+    private readonly deps: ConnectionDeps,
+    private readonly owner: ConnectionOwner,
+  ) {
+    const now = deps.clock.monoMs();
+    this.remoteAddress = socket.remoteAddress ?? '';
+    this.sinceMs = now;
+    this.lastReceivedMs = now;
+    this.lastSentMs = now;
+    this.outbox = new Outbox(socket, deps.crc32, deps.pool, overtaking, () => owner.onProgress(this));
+    const sink = {
+      onPiece: (): void => {
+        if (this.open) owner.onPiece(this);
+      },
+      onFrame: (kind: PieceKind, payload: Uint8Array): boolean => this.onPayload(kind, payload),
+    };
+    this.parser = new FrameParser(deps.crc32, sink, deps.frameBytesMax);
+    socket.setNoDelay(true);
+    // Every error is followed by 'close'.
+    socket.on('error', (error: NodeJS.ErrnoException) => {
+      this.wasRefused = error.code === 'ECONNREFUSED';
+      if (isTlsProblem(error)) this.tlsProblem = error.message;
+    });
+    socket.on('end', () => socket.destroy());
+    socket.on('close', () => this.onSocketClosed());
+  }
+
+  /** Begins to read and to send. Until then the socket belongs to TLS and to the authenticator. */
+  release(): void {
+    this.isHeld = false;
+    readDirectly(this.socket, (bytes) => this.onData(bytes));
+    this.flush();
+  }
+
+  sendHello(hello: Hello): void {
+    this.outbox.addPiece(PieceKind.hello, encodeHello(new ByteWriter(), hello));
+    this.flush();
+  }
+
+  sendWelcome(welcome: Welcome): void {
+    this.outbox.addPiece(PieceKind.welcome, encodeWelcome(new ByteWriter(), welcome));
+    this.flush();
+  }
+
+  /** The handshake is over. */
+  accept(): void {
+    this.open = true;
+    this.parser.onAccepted();
+  }
+
+  /** Sends what the outbox holds. */
+  flush(): void {
+    if (this.closed || this.isHeld) return;
+    this.lastSentMs = this.deps.clock.monoMs();
+    this.outbox.pump();
+  }
+
+  keepAlive(): void {
+    this.outbox.addPiece(PieceKind.keepAlive, EMPTY_BYTES);
+    this.flush();
+  }
+
+  /** Closes once everything queued was sent, so that the other side can read why it was refused. */
+  endAfterFlush(): void {
+    this.socket.end();
+  }
+
+  /** Closes the connection at once, without calling the owner. */
+  close(): void {
+    if (this.closed) return;
+    this.closed = true;
+    this.outbox.close();
+    this.socket.destroy();
+  }
+
+  /** Closes the connection at once, and calls the owner. */
+  fail(malformed: string | null): void {
+    if (this.closed) return;
+    this.close();
+    this.owner.onClosed(this, malformed);
+  }
+
+  private onData(bytes: Uint8Array): void {
+    if (this.closed) return;
+    this.lastReceivedMs = this.deps.clock.monoMs();
+    this.deps.bytesIn.inc(bytes.length);
+    try {
+      this.parser.push(bytes);
+    } catch (error) {
+      if (!(error instanceof MalformedFrame)) throw error;
+      this.fail(error.message);
+    }
+  }
+
+  private onPayload(kind: PieceKind, payload: Uint8Array): boolean {
+    if (this.closed) return false;
+    if (kind === PieceKind.whole) this.owner.onFrame(this, payload);
+    else if ((kind === PieceKind.welcome) === this.outgoing) this.owner.onHandshake(this, payload);
+    else throw new MalformedFrame('a handshake from the wrong side');
+    return !this.closed;
+  }
+
+  private onSocketClosed(): void {
+    this.fail(null);
+  }
+}
+
+/** Errors of TLS and of certificates have no number of the operating system. */
+function isTlsProblem({ code, errno }: NodeJS.ErrnoException): boolean {
+  return code !== undefined && errno === undefined;
+}
 
 /**
  * Size of a shared segment: enough for the small frames of a turn, or for a chunk of a checkpoint (128 KiB)
@@ -54,7 +210,18 @@ export class SegmentPool {
   }
 }
 
-export class Outbox {
+/**
+ * The send queue of one peer connection. A small frame is copied once, with its header, into a segment; a segment
+ * is one buffer that is passed to the socket. Small frames share segments, so that all frames of one turn are
+ * one write. A large frame is cut into pieces only when the socket takes them, so its size costs nothing at once.
+ *
+ *   express  segments of small frames; on ordered channels also the large frames, in order
+ *   large    large frames on the raft channel: a piece is sent whenever `express` is empty
+ *
+ * The socket gets at most about `WRITE_AHEAD_BYTES` at a time. The rest waits here, where a later small frame
+ * can still overtake the pieces of a large one.
+ */
+class Outbox {
   /** Bytes that were added and are not written yet. */
   bytes = 0;
   /** The part of `bytes` that belongs to frames with a body, until their last piece is passed to the socket. */

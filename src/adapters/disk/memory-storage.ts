@@ -1,0 +1,334 @@
+/** The ports of a node with `--storage memory`, in place of those that write to a data directory. */
+import { posix } from 'node:path';
+import { assert, copyBytes, toHex } from '../../base/index.js';
+import type {
+  AuditFiles,
+  ColdDisk,
+  Done,
+  Files,
+  Logger,
+  OpenColdDisk,
+  OpenFile,
+  OpenOrderedStore,
+  OrderedStore,
+  StoreBatch,
+  StoreRange,
+  StoreRecord,
+} from '../../ports/index.js';
+
+export function createMemoryStorage(): {
+  readonly files: Files;
+  readonly openStore: OpenOrderedStore;
+  readonly openColdDisk: OpenColdDisk;
+} {
+  const files = new MemoryFiles();
+  const open = memoryStores();
+  // A store makes its folder, in which the node keeps a file of its own.
+  return {
+    files,
+    openStore: (path, done) => files.makeFolder(path, () => open(path, done)),
+    openColdDisk: createMemoryColdDisk,
+  };
+}
+
+/** Writes the audit trail to the node's log, where it has no folder. */
+export function createLoggedAuditFiles(logger: Logger): AuditFiles {
+  return {
+    append(trail, lines, done) {
+      for (const { fields } of lines) logger.info('audit', { trail, line: fields });
+      setImmediate(done, null);
+    },
+  };
+}
+
+/** A run that grows longer is split in two. */
+const RUN_RECORDS_MAX = 256;
+
+/**
+ * An ordered store in the memory of the process, for `--storage memory`. The records stand in sorted runs of limited length, so
+ * that a write moves few of them wherever its key belongs.
+ *
+ * Stores keep their records, also while they are closed, for as long as the returned function is kept.
+ */
+export function memoryStores(): OpenOrderedStore {
+  const stores = new Map<string, MemoryStore>();
+  return (path, done) => {
+    const before = stores.get(path);
+    if (before?.isOpen === true) {
+      setImmediate(done, Object.assign(new Error(`${path} is open already`), { code: 'LOCKED' }), null);
+      return;
+    }
+    const store = new MemoryStore(before?.records ?? new SortedRecords());
+    stores.set(path, store);
+    setImmediate(done, null, store);
+  };
+}
+
+class MemoryBatch implements StoreBatch {
+  /** A value of null deletes the key. */
+  readonly operations: { readonly key: string; readonly value: Uint8Array | null }[] = [];
+
+  get length(): number {
+    return this.operations.length;
+  }
+
+  put(key: Uint8Array, value: Uint8Array): void {
+    this.operations.push({ key: textOf(key), value: new Uint8Array(value) });
+  }
+
+  del(key: Uint8Array): void {
+    this.operations.push({ key: textOf(key), value: null });
+  }
+}
+
+class MemoryStore implements OrderedStore {
+  isOpen = true;
+  private isWriting = false;
+
+  constructor(readonly records: SortedRecords) {}
+
+  batch(): StoreBatch {
+    return new MemoryBatch();
+  }
+
+  write(batch: StoreBatch, _sync: boolean, done: Done): void {
+    assert(!this.isWriting, 'a write is in flight already');
+    assert(batch instanceof MemoryBatch, 'the batch is of another store');
+    if (!this.isOpen) return void setImmediate(done, closedError());
+    for (const { key, value } of batch.operations) {
+      if (value === null) this.records.delete(key);
+      else this.records.put(key, value);
+    }
+    this.isWriting = true;
+    setImmediate(() => {
+      this.isWriting = false;
+      done(null);
+    });
+  }
+
+  scan(range: StoreRange, done: (error: Error | null, records: StoreRecord[]) => void): void {
+    if (!this.isOpen) return void setImmediate(done, closedError(), []);
+    const { countMax = Infinity, bytesMax = Infinity } = range;
+    const found: StoreRecord[] = [];
+    let bytes = 0;
+    for (const { key, value } of this.records.between(textOf(range.gte), textOf(range.lt), range.reverse)) {
+      found.push({ key: new Uint8Array(Buffer.from(key, 'latin1')), value: value.slice() });
+      bytes += value.length;
+      if (found.length >= countMax || bytes >= bytesMax) break;
+    }
+    setImmediate(done, null, found);
+  }
+
+  close(done: Done): void {
+    this.isOpen = false;
+    setImmediate(done, null);
+  }
+}
+
+interface KeptRecord {
+  readonly key: string;
+  readonly value: Uint8Array;
+}
+
+/** Invariant: there is at least one run, and none is empty unless it is the only one. */
+class SortedRecords {
+  private readonly runs: KeptRecord[][] = [[]];
+
+  put(key: string, value: Uint8Array): void {
+    const runAt = this.runOf(key);
+    const run = this.runs[runAt] as KeptRecord[];
+    const at = placeOf(run, key);
+    run.splice(at, run[at]?.key === key ? 1 : 0, { key, value });
+    if (run.length > RUN_RECORDS_MAX) this.runs.splice(runAt + 1, 0, run.splice(RUN_RECORDS_MAX / 2));
+  }
+
+  delete(key: string): void {
+    const runAt = this.runOf(key);
+    const run = this.runs[runAt] as KeptRecord[];
+    const at = placeOf(run, key);
+    if (run[at]?.key === key) run.splice(at, 1);
+    if (run.length === 0 && this.runs.length > 1) this.runs.splice(runAt, 1);
+  }
+
+  /** From `first` up to `end`, which is excluded. */
+  *between(first: string, end: string, isReverse = false): Generator<KeptRecord> {
+    const runs = this.runs.slice(this.runOf(first), this.runOf(end) + 1);
+    for (const run of isReverse ? runs.reverse() : runs) {
+      const part = run.slice(placeOf(run, first), placeOf(run, end));
+      yield* isReverse ? part.reverse() : part;
+    }
+  }
+
+  /** The last run that begins at or before the key, or else the first one. */
+  private runOf(key: string): number {
+    let [low, high] = [0, this.runs.length - 1];
+    while (low < high) {
+      const middle = (low + high + 1) >> 1;
+      if ((this.runs[middle]?.[0]?.key ?? '') <= key) low = middle;
+      else high = middle - 1;
+    }
+    return low;
+  }
+}
+
+/** The place of the first record whose key is not below this one. */
+function placeOf(run: readonly KeptRecord[], key: string): number {
+  let [low, high] = [0, run.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((run[middle] as KeptRecord).key < key) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** One character for each byte, so that texts compare as the bytes do. */
+function textOf(key: Uint8Array): string {
+  return Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1');
+}
+
+function closedError(): Error {
+  return new Error('the store is closed');
+}
+
+const PAGE_BYTES = 16 * 1024;
+/** There is no disk that could be full. The tables' limit bounds what is written here. */
+const SPACE_BYTES = 2 ** 50;
+
+/** Files in the memory of the process, for `--storage memory`. A file is a list of pages, so that it grows without being copied. */
+export class MemoryFiles implements Files {
+  private readonly files = new Map<string, MemoryFile>();
+  /** The names in each folder. */
+  private readonly folders = new Map<string, Set<string>>();
+
+  open(...[path, mode, done]: Parameters<Files['open']>): void {
+    const known = mode === 'read' || mode === 'update' ? this.files.get(posix.normalize(path)) : undefined;
+    const file = known ?? new MemoryFile();
+    if (known !== undefined || (mode !== 'read' && this.link(path, file))) setImmediate(done, null, file);
+    else setImmediate(done, missing(path), null);
+  }
+
+  readAll(path: string, done: (error: Error | null, bytes: Uint8Array | null) => void): void {
+    const file = this.files.get(posix.normalize(path));
+    if (file === undefined) setImmediate(done, null, null);
+    else file.read(0, new Uint8Array(file.length), done);
+  }
+
+  list(folder: string, done: (error: Error | null, names: string[]) => void): void {
+    setImmediate(done, null, [...(this.folders.get(posix.join(folder, '.')) ?? [])].sort());
+  }
+
+  makeFolder(folder: string, done: Done): void {
+    this.namesIn(posix.join(folder, '.'));
+    setImmediate(done, null);
+  }
+
+  rename(from: string, to: string, done: Done): void {
+    const file = this.files.get(posix.normalize(from));
+    if (file === undefined || !this.link(to, file)) return void setImmediate(done, missing(from));
+    this.remove(from, done);
+  }
+
+  remove(path: string, done: Done): void {
+    const normal = posix.normalize(path);
+    if (this.files.delete(normal)) this.folders.get(posix.dirname(normal))?.delete(posix.basename(normal));
+    setImmediate(done, null);
+  }
+
+  syncFolder(_folder: string, done: Done): void {
+    setImmediate(done, null);
+  }
+
+  space(_path: string, done: (error: Error | null, freeBytes: number, totalBytes: number) => void): void {
+    setImmediate(done, null, SPACE_BYTES, SPACE_BYTES);
+  }
+
+  /** Makes the folder and its parents if they are not there. */
+  private namesIn(folder: string): Set<string> {
+    let names = this.folders.get(folder);
+    if (names === undefined) {
+      this.folders.set(folder, (names = new Set()));
+      const parent = posix.dirname(folder);
+      if (parent !== folder) this.namesIn(parent).add(posix.basename(folder));
+    }
+    return names;
+  }
+
+  /** Returns false when there is no such folder. */
+  private link(path: string, file: MemoryFile): boolean {
+    const normal = posix.normalize(path);
+    const names = this.folders.get(posix.dirname(normal))?.add(posix.basename(normal));
+    if (names !== undefined) this.files.set(normal, file);
+    return names !== undefined;
+  }
+}
+
+class MemoryFile implements OpenFile {
+  length = 0;
+  private readonly pages: Uint8Array[] = [];
+
+  read(offset: number, into: Uint8Array, done: (error: Error | null, bytes: Uint8Array) => void): void {
+    const bytes = into.subarray(0, Math.max(0, this.length - offset));
+    this.forEachPart(offset, bytes.length, (part, at) => bytes.set(part, at));
+    setImmediate(done, null, bytes);
+  }
+
+  write(offset: number, bytes: Uint8Array, done: Done): void {
+    this.length = Math.max(this.length, offset + bytes.length);
+    while (this.pages.length * PAGE_BYTES < this.length) this.pages.push(new Uint8Array(PAGE_BYTES));
+    this.forEachPart(offset, bytes.length, (part, at) => part.set(bytes.subarray(at, at + part.length)));
+    setImmediate(done, null);
+  }
+
+  sync(done: Done): void {
+    setImmediate(done, null);
+  }
+
+  size(done: (error: Error | null, bytes: number) => void): void {
+    setImmediate(done, null, this.length);
+  }
+
+  close(done: Done): void {
+    setImmediate(done, null);
+  }
+
+  /** Visits the parts of pages that make up a range. `at`: where the part begins within the range. */
+  private forEachPart(offset: number, length: number, visit: (part: Uint8Array, at: number) => void): void {
+    for (let at = 0; at < length;) {
+      const page = this.pages[Math.floor((offset + at) / PAGE_BYTES)] as Uint8Array;
+      const start = (offset + at) % PAGE_BYTES;
+      const part = page.subarray(start, start + length - at);
+      visit(part, at);
+      at += part.length;
+    }
+  }
+}
+
+function missing(path: string): Error {
+  return Object.assign(new Error(`ENOENT: no such file or folder: ${path}`), { code: 'ENOENT' });
+}
+
+/**
+ * The disk of the cold tier for a node with `--storage memory`. Such a node refuses to set a rule with `max-disk`, but it must
+ * apply the same log as the other replicas if the cluster has one all the same.
+ */
+function createMemoryColdDisk(): ColdDisk {
+  /** By the key in hexadecimal digits, which sort as the bytes do. */
+  const records = new Map<string, Uint8Array>();
+  return {
+    get: (key) => records.get(toHex(key)) ?? null,
+    write(writes, done) {
+      for (const { key, value } of writes) {
+        if (value === null) records.delete(toHex(key));
+        else records.set(toHex(key), copyBytes(value));
+      }
+      setImmediate(done, null);
+    },
+    clear(gte, lt, done) {
+      const [first, end] = [toHex(gte), toHex(lt)];
+      for (const key of records.keys()) if (key >= first && key < end) records.delete(key);
+      setImmediate(done, null);
+    },
+    close: (done) => void setImmediate(done, null),
+  };
+}

@@ -1,0 +1,119 @@
+/** The memory, cores and open files that the process may use, and how much it uses. */
+import { readFileSync } from 'node:fs';
+import { availableParallelism, machine, release, totalmem, type } from 'node:os';
+import { posix } from 'node:path';
+import type { ProcessFigures } from '../../ports/index.js';
+
+const ROOT = '/sys/fs/cgroup';
+
+/** Returns an empty text for a file that can't be read. */
+export type ReadText = (file: string) => string;
+
+export function machineMemoryBytes(read: ReadText = readText): number {
+  const limits = groupsOf('memory', read).map((group) =>
+    Number(read(`${group}/memory.max`) || read(`${group}/memory.limit_in_bytes`)),
+  );
+  return lowest([totalmem(), process.constrainedMemory(), ...limits]);
+}
+
+/** May be a fraction. Node.js 20 knows which cores the process may run on, but not its quota of time. */
+export function machineCores(read: ReadText = readText, cores = availableParallelism()): number {
+  const quotas = groupsOf('cpu', read).map((group) => {
+    const text =
+      read(`${group}/cpu.max`) ||
+      `${read(`${group}/cpu.cfs_quota_us`)} ${read(`${group}/cpu.cfs_period_us`)}`;
+    const [quota, period] = text.split(' ');
+    return Number(quota) / Number(period);
+  });
+  return lowest([cores, ...quotas]);
+}
+
+/** The folders of the process's control group and of all above it, in both versions of cgroups(7). A limit in any of them counts. */
+function groupsOf(controller: string, read: ReadText): string[] {
+  return read('/proc/self/cgroup')
+    .split('\n')
+    .flatMap((line) => {
+      const [, controllers, path] = /^\d+:([^:]*):(\/.*)$/.exec(line) ?? [];
+      if (controllers === undefined || path === undefined) return [];
+      if (controllers !== '' && !controllers.split(',').includes(controller)) return [];
+      const paths = [path];
+      for (let above = path; above !== '/';) paths.push((above = posix.dirname(above)));
+      return paths.map((one) => posix.join(ROOT, controllers === '' ? '' : controller, one, '.'));
+    });
+}
+
+/** Anything but a positive number means that there is no limit. */
+function lowest(limits: readonly number[]): number {
+  return Math.min(...limits.filter((limit) => limit > 0));
+}
+
+function readText(file: string): string {
+  try {
+    return readFileSync(file, 'utf8').trim();
+  } catch {
+    return '';
+  }
+}
+
+const MICROSECONDS_A_SECOND = 1e6;
+const BYTES_A_KIB = 1024;
+
+/** Reads what INFO shows of the process: processor time and memory. */
+export function readProcessFigures(): ProcessFigures {
+  const { rss, heapUsed, external } = process.memoryUsage();
+  const { userCPUTime, systemCPUTime, maxRSS } = process.resourceUsage();
+  return {
+    processId: process.pid,
+    operatingSystem: `${type()} ${release()} ${machine()}`,
+    userCpuSeconds: userCPUTime / MICROSECONDS_A_SECOND,
+    systemCpuSeconds: systemCPUTime / MICROSECONDS_A_SECOND,
+    residentBytes: rss,
+    residentBytesMax: Math.max(rss, maxRSS * BYTES_A_KIB),
+    allocatedBytes: heapUsed + external,
+    machineMemoryBytes: machineMemoryBytes(),
+  };
+}
+
+// Divides the files that the process may have open. Every client connection needs one. When none is left,
+// LevelDB can't create a file, and a node that can't write its log has to end. So some are reserved for files
+// and for connections between nodes, and clients share the rest (admission.ts).
+
+/** Enough for a node without clients: program, log, checkpoints, listeners, and links to a few dozen nodes. */
+const RESERVED_MIN = 256;
+/** Higher limits reserve more, for clusters with many nodes. */
+const RESERVED_RATIO = 1 / 16;
+/** Shares of the reserved files. */
+const STORE_RATIO = 1 / 2;
+const HTTP_RATIO = 1 / 4;
+const STORE_FILES_MAX = 1000;
+const HTTP_CONNECTIONS_MAX = 256;
+
+export interface OpenFilesPlan {
+  /** The system's limit for this process; Infinity where it is unknown. */
+  readonly limit: number;
+  /** Client connections over RESP and gRPC together. */
+  readonly clientsMax: number;
+  readonly httpConnectionsMax: number;
+  /** Tables that LevelDB keeps open. */
+  readonly storeFilesMax: number;
+}
+
+export function openFilesPlan(limit: number): OpenFilesPlan {
+  const reserved = Math.min(limit / 2, RESERVED_MIN + limit * RESERVED_RATIO);
+  return {
+    limit,
+    clientsMax: Math.floor(limit === Infinity ? Infinity : limit - reserved),
+    httpConnectionsMax: Math.floor(Math.min(HTTP_CONNECTIONS_MAX, reserved * HTTP_RATIO)),
+    storeFilesMax: Math.floor(Math.min(STORE_FILES_MAX, reserved * STORE_RATIO)),
+  };
+}
+
+/** The soft limit, which Node.js raises to the hard limit when it starts. */
+export function openFilesLimit(): number {
+  try {
+    const limit = /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))?.[1];
+    return limit === undefined ? Infinity : Number(limit);
+  } catch {
+    return Infinity; // not Linux
+  }
+}

@@ -1,0 +1,121 @@
+/** Decides whether a new client connection is accepted: by its network, and by the number of open connections. */
+import { BlockList, type Socket } from 'node:net';
+import type { MetricsRegistry } from '../../base/index.js';
+import type { AllowLists, Clock, ListenerKind, Logger, Network } from '../../ports/index.js';
+
+const WARN_EVERY_MS = 60_000;
+const ANY_PORT = 0;
+
+/** Closes connections from networks that a listener doesn't allow, before a byte of them is read. */
+export class SocketAllowLists implements AllowLists {
+  /** By listener and local port. A listener without an entry allows everybody. */
+  private readonly lists = new Map<ListenerKind, Map<number, BlockList>>();
+  private readonly open = new Map<Socket, ListenerKind>();
+  private warnedMs = -Infinity;
+
+  constructor(private readonly deps: { readonly metrics: MetricsRegistry; readonly logger: Logger }) {}
+
+  set(listener: ListenerKind, networks: readonly Network[] | null): void {
+    if (networks === null) return void this.lists.delete(listener);
+    const byPort = new Map<number, BlockList>();
+    for (const { address, bits, port } of networks) {
+      const list = byPort.get(port) ?? new BlockList();
+      list.addSubnet(address, bits, familyOf(address));
+      byPort.set(port, list);
+    }
+    this.lists.set(listener, byPort);
+    for (const [socket, kind] of this.open) if (kind === listener) this.check(kind, socket);
+  }
+
+  /** Returns whether a new connection may stay; closes it if not. */
+  admit(listener: ListenerKind, socket: Socket): boolean {
+    if (!this.check(listener, socket)) return false;
+    // Links between nodes outlive a new list: without them a mistake in it could not be corrected.
+    if (listener === 'peer') return true;
+    this.open.set(socket, listener);
+    socket.once('close', () => this.open.delete(socket));
+    return true;
+  }
+
+  private check(listener: ListenerKind, socket: Socket): boolean {
+    const byPort = this.lists.get(listener);
+    if (byPort === undefined) return true;
+    const { remoteAddress: from = '', localPort = ANY_PORT } = socket;
+    if ([ANY_PORT, localPort].some((port) => byPort.get(port)?.check(from, familyOf(from)))) return true;
+    socket.destroy();
+    this.deps.metrics
+      .counter('connections_rejected_total', 'Connections refused', { reason: 'allow_list' })
+      .inc();
+    if (performance.now() - this.warnedMs >= WARN_EVERY_MS) {
+      this.warnedMs = performance.now();
+      const why = `its address is not in the setting allow.${listener}`;
+      this.deps.logger.warn('a connection was refused', { listener, from, why });
+    }
+    return false;
+  }
+}
+
+function familyOf(address: string): 'ipv4' | 'ipv6' {
+  return address.includes(':') ? 'ipv6' : 'ipv4';
+}
+
+const ONE_PROTOCOL_RATIO = 7 / 8;
+
+export type ClientProtocol = 'resp' | 'grpc';
+
+export interface ClientSocketsOptions {
+  readonly clientsMax: number;
+  /** The system's limit for the process, for the log. */
+  readonly openFilesMax: number;
+  readonly metrics: MetricsRegistry;
+  readonly logger: Logger;
+  readonly clock: Clock;
+}
+
+/**
+ * Limits client connections, over all listeners for clients together: each needs an open file, and some files
+ * are reserved for the log and for other nodes (process/resources.ts).
+ *
+ * Invariants: at most `clientsMax` admitted sockets are open. One protocol can use at most seven eighths of
+ * them, so that a flood of Redis clients leaves some for administrators, who use gRPC. A refused socket is
+ * closed before `admit` returns.
+ */
+export class ClientSockets {
+  private readonly open: Record<ClientProtocol, number> = { resp: 0, grpc: 0 };
+  private readonly perProtocolMax: number;
+  private warnedAtMs = -Infinity;
+
+  constructor(private readonly options: ClientSocketsOptions) {
+    this.perProtocolMax = Math.ceil(options.clientsMax * ONE_PROTOCOL_RATIO);
+  }
+
+  /**
+   * Returns whether the socket may stay. If not, it is closed; `refusal` is sent first, as far as the socket
+   * takes it at once.
+   */
+  admit(protocol: ClientProtocol, socket: Socket, refusal: Uint8Array | null): boolean {
+    const { open } = this;
+    if (open.resp + open.grpc >= this.options.clientsMax || open[protocol] >= this.perProtocolMax) {
+      if (refusal !== null) socket.write(refusal);
+      socket.destroy();
+      this.reportRefusal();
+      return false;
+    }
+    open[protocol]++;
+    socket.once('close', () => open[protocol]--);
+    return true;
+  }
+
+  private reportRefusal(): void {
+    const { metrics, clock, logger, openFilesMax } = this.options;
+    metrics.counter('connections_rejected_total', 'Connections refused', { reason: 'open_files' }).inc();
+    const nowMs = clock.monoMs();
+    if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
+    this.warnedAtMs = nowMs;
+    logger.warn('client connections are refused: the limit of open files is reached', {
+      connections: { ...this.open },
+      openFilesMax,
+      next: 'raise the limit of open files: `ulimit -n`, LimitNOFILE of systemd, or nofile of the container',
+    });
+  }
+}

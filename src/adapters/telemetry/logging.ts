@@ -1,0 +1,231 @@
+/**
+ * A server's log: one JSON object a line by pino, or lines for people (docs/logs.md). They are written synchronously, so that
+ * the last line before an exit is not lost. Nothing on the hot path logs.
+ *
+ * Invariants: the field `key` is redacted before a line exists anywhere. A level that was set at run time has an end. At most
+ * `RECENT_CHARACTERS_MAX` of lines are kept.
+ */
+import { isatty } from 'node:tty';
+import { pino, destination } from 'pino';
+import { decodeUtf8, type MonoMs } from '../../base/index.js';
+import {
+  LOG_COMPONENTS,
+  LOG_LEVELS,
+  type Clock,
+  type LogComponent,
+  type LogControl,
+  type LogFields,
+  type Logger,
+  type LogLevel,
+  type TracedCommand,
+  type TracedCommands,
+} from '../../ports/index.js';
+import { systemClock } from '../system.js';
+import type { EndedRequest, RequestWatcher } from './tracer.js';
+
+const RECENT_CHARACTERS_MAX = 512 * 1024;
+
+export interface PinoLoggerOptions {
+  readonly level: LogLevel;
+  /** `json` when absent. `auto` is `text` on a terminal. */
+  readonly format?: 'auto' | 'json' | 'text';
+  /** What is shown of a key; `hide` when absent. */
+  readonly keys?: 'hide' | 'prefix' | 'show';
+  /** File descriptor; standard output when absent. */
+  readonly descriptor?: number;
+  /** Added to every line. */
+  readonly fields?: LogFields;
+  readonly clock?: Clock;
+}
+
+export interface ServerLogger extends Logger, LogControl {
+  isDebugOn(component: LogComponent): boolean;
+}
+
+export function createPinoLogger(options: PinoLoggerOptions): ServerLogger {
+  const { clock = systemClock, keys = 'hide' } = options;
+  const recent: string[] = [];
+  let recentCharacters = 0;
+  const print = printerOf(options);
+  const write = (line: string): void => {
+    recent.push(line.trimEnd());
+    recentCharacters += line.length;
+    while (recentCharacters > RECENT_CHARACTERS_MAX) recentCharacters -= (recent.shift() ?? '').length + 1;
+    print(line);
+  };
+  const log = pino(
+    {
+      level: 'debug',
+      base: { ...options.fields },
+      messageKey: 'event',
+      timestamp: () => `,"time":"${new Date().toISOString()}"`,
+      formatters: { level: (label) => ({ level: label }) },
+    },
+    { write },
+  );
+
+  const overrides = new Map<string, { readonly level: LogLevel; readonly untilMs: number }>();
+  const levelOf = (component: string): LogLevel => {
+    const override = overrides.size === 0 ? undefined : overrides.get(component);
+    if (override === undefined) return options.level;
+    if (clock.monoMs() < override.untilMs) return override.level;
+    overrides.delete(component);
+    return options.level;
+  };
+
+  const loggerWith = (bound: LogFields): Logger => {
+    const at = (level: LogLevel) => (event: string, fields?: LogFields) => {
+      if (LOG_LEVELS.indexOf(level) < LOG_LEVELS.indexOf(levelOf(bound['component'] as string))) return;
+      const all = { ...bound, ...fields };
+      if (all['key'] !== undefined) all['key'] = shownKey(all['key'], keys);
+      log[level](all, event);
+    };
+    const child = (fields: LogFields): Logger => loggerWith({ ...bound, ...fields });
+    return { debug: at('debug'), info: at('info'), warn: at('warn'), error: at('error'), child };
+  };
+
+  return {
+    ...loggerWith({ component: 'node' }),
+    isDebugOn: (component) => levelOf(component) === 'debug',
+    setLevel(component, level, forMs) {
+      if (level === null) overrides.delete(component);
+      else overrides.set(component, { level, untilMs: clock.monoMs() + forMs });
+    },
+    levels: () =>
+      LOG_COMPONENTS.map((component) => {
+        const level = levelOf(component);
+        const endsInMs = Math.ceil((overrides.get(component)?.untilMs ?? 0) - clock.monoMs());
+        return { component, level, endsInMs: Math.max(0, endsInMs) };
+      }),
+    recentLines: () => [...recent],
+  };
+}
+
+function printerOf({ descriptor = 1, format = 'json' }: PinoLoggerOptions): (line: string) => void {
+  const sink = destination({ dest: descriptor, sync: true });
+  // If the reader of the logs goes away, the node must not end.
+  sink.on('error', () => undefined);
+  const isTerminal = isatty(descriptor);
+  if (format === 'json' || (format === 'auto' && !isTerminal)) return (line) => void sink.write(line);
+  const hasColours = isTerminal && !process.env['NO_COLOR'] && process.env['TERM'] !== 'dumb';
+  return (line) => void sink.write(textOfLine(JSON.parse(line) as LogFields, hasColours));
+}
+
+function shownKey(key: unknown, keys: PinoLoggerOptions['keys']): string {
+  const text = key instanceof Uint8Array ? decodeUtf8(key, 0, key.length) : String(key);
+  if (keys === 'show') return text;
+  return `${keys === 'prefix' ? text.slice(0, text.indexOf(':') + 1) : ''}(hidden)`;
+}
+
+/** The parameters of ANSI's graphic rendition. */
+const DIM = 2;
+const COLOUR_OF_LEVEL: Readonly<Record<string, number>> = { debug: 34, info: 32, warn: 33, error: 31 };
+const COMPONENT_WIDTH = 11;
+
+/** A line of the log for people. Pure. Nothing that a client has sent can begin a new line, or control the terminal. */
+export function textOfLine(line: LogFields, hasColours: boolean): string {
+  const { time, level, component, event, pid: _, ...fields } = line;
+  const paint = (code: number, text: string): string => (hasColours ? `\x1b[${code}m${text}\x1b[0m` : text);
+  const words = [
+    paint(DIM, String(time)),
+    paint(COLOUR_OF_LEVEL[String(level)] ?? DIM, String(level).toUpperCase().padEnd(5)),
+    paint(DIM, String(component).padEnd(COMPONENT_WIDTH)),
+    escaped(String(event)),
+    ...Object.entries(fields).map(([name, value]) => paint(DIM, `${name}=`) + textOf(value)),
+  ];
+  return `${words.join(' ')}\n`;
+}
+
+function textOf(value: unknown): string {
+  return typeof value === 'string' && /^[\w.:/@-]+$/.test(value) ? value : escaped(JSON.stringify(value));
+}
+
+function escaped(text: string): string {
+  return text.replace(/\p{Cc}/gu, (control) => `\\u${control.charCodeAt(0).toString(16).padStart(4, '0')}`);
+}
+
+const CLIENTS_MAX = 8;
+export const COMMANDS_MAX = 1_000;
+export const LEASE_MS = 10_000;
+
+interface ClientTrace {
+  untilMs: MonoMs;
+  commands: TracedCommand[];
+  /** Commands that have begun since the last fetch. */
+  begun: number;
+}
+
+/**
+ * Tells of single requests: in the log while the component `request` is at `debug`, and to an administrator who traces a client.
+ * The tracer follows these requests as it follows sampled ones, and a trace's id is the correlation id.
+ *
+ * Invariants: at most `CLIENTS_MAX` clients are traced, each with at most `COMMANDS_MAX` commands that were not fetched. A trace
+ * ends `LEASE_MS` after it was last fetched. Its commands and their keys never get into the log.
+ */
+export class RequestLog implements RequestWatcher {
+  private readonly traces = new Map<string, ClientTrace>();
+  private readonly logger: Logger;
+
+  constructor(
+    private readonly log: Pick<ServerLogger, 'child' | 'isDebugOn'>,
+    private readonly clock: Clock,
+  ) {
+    this.logger = log.child({ component: 'request' });
+  }
+
+  get logsRequests(): boolean {
+    return this.log.isDebugOn('request');
+  }
+
+  tracesNextOf(client: string): boolean {
+    const trace = this.traceOf(client);
+    return trace !== undefined && trace.begun++ < COMMANDS_MAX;
+  }
+
+  onEnded({ span, client, key, stages, isTraced }: EndedRequest): void {
+    const { traceId: correlationId, name: command, error, attributes } = span;
+    const durationMicros = Math.round(1000 * (span.endMs - span.startMs));
+    this.logger.debug(client === null ? 'forwarded request' : 'request', {
+      correlationId,
+      ...(client === null
+        ? { shard: attributes['quorate.shard'] }
+        : { protocol: attributes['quorate.protocol'], client, command, key: key ?? undefined }),
+      durationMicros,
+      error: error ?? undefined,
+      stages,
+    });
+    const trace = isTraced && client !== null ? this.traceOf(client) : undefined;
+    if (client === null || trace === undefined || trace.commands.length === COMMANDS_MAX) return;
+    trace.commands.push({
+      atMs: this.clock.wallMs(),
+      correlationId,
+      address: client,
+      command,
+      key: key ?? new Uint8Array(0),
+      isHidden: false,
+      durationMicros,
+      error: error ?? '',
+      stages,
+    });
+  }
+
+  /** See `Diagnostics.traceClient`. */
+  traceClient(address: string): TracedCommands | null {
+    this.dropEnded();
+    const last = this.traces.get(address);
+    if (last === undefined && this.traces.size === CLIENTS_MAX) return null;
+    this.traces.set(address, { untilMs: this.clock.monoMs() + LEASE_MS, commands: [], begun: 0 });
+    return { commands: last?.commands ?? [], skipped: Math.max(0, (last?.begun ?? 0) - COMMANDS_MAX) };
+  }
+
+  private traceOf(client: string): ClientTrace | undefined {
+    if (this.traces.size === 0) return undefined;
+    this.dropEnded();
+    return this.traces.get(client) ?? this.traces.get(client.slice(0, client.lastIndexOf(':')));
+  }
+
+  private dropEnded(): void {
+    const nowMs = this.clock.monoMs();
+    for (const [address, { untilMs }] of this.traces) if (nowMs >= untilMs) this.traces.delete(address);
+  }
+}
