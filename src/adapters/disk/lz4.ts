@@ -10,7 +10,7 @@
  * Results are returned in memory that the next call reuses, since new memory costs more than the work itself.
  */
 import { createRequire } from 'node:module';
-import lz4js from 'lz4js';
+import * as lz4js from 'lz4js';
 import { Scratch } from '../../base/index.js';
 import { REUSED_RESULT_BYTES_MAX, type Compressor } from '../../ports/index.js';
 

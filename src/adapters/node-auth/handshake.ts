@@ -40,6 +40,11 @@ import {
 } from '../../codec/index.js';
 import type { ClusterSecret, FetchedSecret } from '../../ports/index.js';
 
+export const MAC_BYTES = 32;
+export const PUBLIC_KEY_BYTES = 32;
+export const TAG_BYTES = 16;
+/** Each key encrypts one message, so the nonce needn't change. */
+const NONCE = new Uint8Array(12);
 /** The listener's public key, and encrypted: u32 the node that drew the secret | its key. */
 const SEALED_BYTES = PUBLIC_KEY_BYTES + 4 + SECRET_KEY_BYTES + TAG_BYTES;
 
@@ -149,12 +154,6 @@ function verified(
 }
 
 // The cryptography of connections between nodes. Each use of a key has a label of its own, so that no result fits another use.
-
-export const MAC_BYTES = 32;
-export const PUBLIC_KEY_BYTES = 32;
-export const TAG_BYTES = 16;
-/** Each key encrypts one message, so the nonce needn't change. */
-const NONCE = new Uint8Array(12);
 
 export function mac(key: Uint8Array, label: string, ...parts: readonly Uint8Array[]): Uint8Array {
   const hmac = createHmac('sha256', key).update(`quorate ${label}\n`);

@@ -30,18 +30,7 @@ const PRESSURE_BYTES = 64 * 1024 * 1024;
 /** A marking costs some milliseconds, so there is at most one in this time. */
 const PAUSE_MS = 500;
 
-/**
- * Limits the memory of dead buffers. V8 frees old ones only after buffers have grown by 64 MiB since its last
- * marking. On a node with little memory that is a fifth of all it may use, and memory that is freed late
- * fragments the heap of the C library.
- *
- * V8 has no setting for that. But it counts a buffer's size when the buffer is created, so this creates one of
- * 64 MiB and drops it when buffers have grown by a lower limit. The buffer is never written, so it takes no
- * memory. The marking that it triggers runs in small steps beside the program, unlike an explicit garbage
- * collection.
- *
- * Decides when a marking is due: by the growth of buffers since their lowest size after the last marking.
- */
+/** Decides when a marking is due: by the growth of buffers since their lowest size after the last marking. */
 export class BufferGrowth {
   private leastBytes = Infinity;
   private triggeredAtBytes = 0;
@@ -67,6 +56,15 @@ export class BufferGrowth {
 }
 
 /**
+ * Limits the memory of dead buffers. V8 frees old ones only after buffers have grown by 64 MiB since its last
+ * marking. On a node with little memory that is a fifth of all it may use, and memory that is freed late
+ * fragments the heap of the C library.
+ *
+ * V8 has no setting for that. But it counts a buffer's size when the buffer is created, so this creates one of
+ * 64 MiB and drops it when buffers have grown by a lower limit. The buffer is never written, so it takes no
+ * memory. The marking that it triggers runs in small steps beside the program, unlike an explicit garbage
+ * collection.
+ *
  * Works from now on, for the life of the process. `growthBytesMax`: how much buffers may grow between two
  * markings.
  */
@@ -90,12 +88,7 @@ const IDLE_CHECKS = 4;
 /** Less growth isn't worth a collection, after which the young generation has to grow again. */
 const GROWTH_BYTES_MIN = 16 * 1024 * 1024;
 
-/**
- * Has V8 give memory back when a burst of work is over. By itself it collects garbage only while a program allocates,
- * so an idle node would keep its garbage, and a young generation of 32 MiB, for minutes.
- *
- * Decides when a collection is due: once in each idle time, if memory has grown since the last one.
- */
+/** Decides when a collection is due: once in each idle time, if memory has grown since the last one. */
 export class IdleTime {
   private idleChecks = 0;
   private leastBytes = 0;
@@ -112,6 +105,9 @@ export class IdleTime {
 }
 
 /**
+ * Has V8 give memory back when a burst of work is over. By itself it collects garbage only while a program allocates,
+ * so an idle node would keep its garbage, and a young generation of 32 MiB, for minutes.
+ *
  * Works from now on, for the life of the process. `shrinksHeap` must be false where the young generation may not grow
  * again (`limitDeadBuffers`).
  */

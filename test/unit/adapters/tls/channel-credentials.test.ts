@@ -1,9 +1,9 @@
 /** What a gRPC client is told when there is no connection, because the two sides don't agree about TLS. */
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 
-import { createGrpcControlClient, type CallTls } from '../../../../src/adapters/grpc/control-client.js';
+import { createGrpcControlClient } from '../../../../src/adapters/grpc/control-client.js';
 import { createGrpcServer } from '../../../../src/adapters/grpc/listeners.js';
-import { createChannelCredentials } from '../../../../src/adapters/tls/client-tls.js';
+import { createChannelCredentials, type CallTls } from '../../../../src/adapters/tls/client-tls.js';
 import type { CertificateFiles } from '../../../../src/adapters/tls/certificate-files.js';
 import type { TlsFiles } from '../../../../src/adapters/tls/certificates.js';
 import { TlsAcceptor } from '../../../../src/adapters/tls/tls-acceptor.js';
