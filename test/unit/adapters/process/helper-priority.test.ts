@@ -12,7 +12,7 @@ test('the ids of threads start over after the highest', () => {
 /** Makes garbage for a while, and tells the priorities of the threads that worked on it besides its own. */
 const PROGRAM = `
 import { readFileSync, readdirSync } from 'node:fs';
-import { lowerHelperPriority } from './src/adapters/process/helper-priority.ts';
+import { lowerHelperPriority } from './src/adapters/process/priority.ts';
 const ranMs = (thread) => Number(readFileSync('/proc/self/task/' + thread + '/schedstat', 'utf8').split(' ')[0]) / 1e6;
 const niceOf = (thread) => Number(readFileSync('/proc/self/task/' + thread + '/stat', 'utf8').split(') ').at(-1).split(' ')[16]);
 lowerHelperPriority();

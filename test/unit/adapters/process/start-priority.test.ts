@@ -71,7 +71,7 @@ test('a priority that a user sets meanwhile stays, too', () => {
 
 /** Lowers its own priority, raises it again, and tells it before, between and after. */
 const PROGRAM = `
-import { autogroup } from './src/adapters/process/start-priority.ts';
+import { autogroup } from './src/adapters/process/priority.ts';
 const told = [autogroup.nice()];
 for (const nice of told[0] === null ? [] : [10, 0]) {
   while (autogroup.nice() !== nice) try { autogroup.setNice(nice) } catch {} // it takes one change in 100 ms
