@@ -185,7 +185,7 @@ export function greet(
 export function formatRefusal({ addresses, versions }: Instance): ControlFailure | null {
   if (versions.max >= FIRST_CLUSTER_VERSION) return null;
   const message =
-    `${addresses.grpc} runs a build with an older format, and the two builds can't be in one cluster. ` +
+    `refused: the server at ${addresses.grpc} runs a build with an older format, and the two builds can't be in one cluster. ` +
     'To move the data, run `quorate export` with the old build, then `quorate import` with the new one';
   return { code: 'UNSUPPORTED_VERSION', message };
 }

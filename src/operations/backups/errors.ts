@@ -27,9 +27,11 @@ export function ofNewerProgram(file: string, what: string): TargetError {
 }
 
 export function ofOlderFormat(file: string, found: number, known: number): TargetError {
-  const what = `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed`;
-  const next =
-    'restore the backup with the old build and run `quorate export` there, then run `quorate import` with this build';
+  // The commands are in the message, because those in `next` get this cluster's endpoint.
+  const what =
+    `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed. To keep the data, ` +
+    'restore it with the old build and run `quorate export` there, then run `quorate import` with this build';
+  const next = 'see docs/upgrades.md';
   return new TargetError('UNSUPPORTED_VERSION', what, next);
 }
 

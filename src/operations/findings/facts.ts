@@ -29,7 +29,7 @@ export interface Facts {
   readonly nodes: readonly NodeFacts[];
   /** Settings of the cluster by name; none without a coordinator. */
   readonly settings: ReadonlyMap<string, string>;
-  /** None from a node of an older build. */
+  /** May be absent. */
   readonly advice: readonly Advice[];
 }
 

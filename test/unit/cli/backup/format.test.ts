@@ -96,7 +96,7 @@ it('a backup of an older format is refused with advice to export and import, and
   const before = structuredClone(store.files);
   await expect(open(store)).rejects.toMatchObject({
     code: 'UNSUPPORTED_VERSION',
-    details: { next: expect.stringMatching(/quorate export.*quorate import/) },
+    message: expect.stringMatching(/quorate export.*quorate import/),
   });
   expect(structuredClone(store.files)).toEqual(before);
 });
