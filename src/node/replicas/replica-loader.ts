@@ -1,8 +1,22 @@
 /** Loads the replicas that the log store recovered, each with the state machine of its group. */
-import { META_GROUP, type ByteWriter, type Fatal, type GroupId, type NodeId, type VersionRange } from '../../base/index.js';
+import {
+  META_GROUP,
+  type ByteWriter,
+  type Fatal,
+  type GroupId,
+  type NodeId,
+  type VersionRange,
+} from '../../base/index.js';
 import type { Halt, Machine } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { APPLY_VALUE_BYTES_MAX, putFailed, SLICE_STEPS, type ColdTierDeps, type Kv, type KvOptions } from '../../kv/index.js';
+import {
+  APPLY_VALUE_BYTES_MAX,
+  putFailed,
+  SLICE_STEPS,
+  type ColdTierDeps,
+  type Kv,
+  type KvOptions,
+} from '../../kv/index.js';
 import { type MetaState, MetaMachine } from '../../meta/index.js';
 import { feedBytesMax, memoryPlan, type NodeSettings } from '../../settings/index.js';
 import { BufferedColdStore, type RecoveredGroup, type CheckpointStore } from '../../storage/index.js';
@@ -75,12 +89,7 @@ export class ReplicaLoader {
 //
 // Creates the state machine of a replica: that of the meta group, or that of a shard.
 
-const NONE_SKIPPED: readonly number[] = [];
-
-function createStateMachine(
-  group: GroupId,
-  deps: ReplicaLoaderDeps,
-): Machine {
+function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
   const { view, memory, createKv, settings, versions } = deps;
   if (group === META_GROUP) return new MetaReplicaMachine((state) => view.update(state));
   const { shards } = view.state;
@@ -94,10 +103,7 @@ function createStateMachine(
     initialClusterVersion,
     versions,
     sliceSteps: SLICE_STEPS,
-    skippedIn: (index, term) =>
-      view.state.skipped
-        ?.filter((one) => one.index === index && one.group === group && one.term === term)
-        .map(({ position }) => position) ?? NONE_SKIPPED,
+    skippedIn: view.skippedIn(group),
     feed: {
       bytesMax: feedBytesMax(memoryPlan(settings.memory.max), shards.length, settings.feed.bytesMax),
       eventsMax: settings.feed.eventsMax,

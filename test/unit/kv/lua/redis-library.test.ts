@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { createSha1 } from '../../../../src/adapters/sha1.js';
+import { createSha1 } from '../../../../src/adapters/hashes.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/lua/host.js';
 import { DIGEST, evalLua, runLua, startLua } from './run-lua.js';
 
