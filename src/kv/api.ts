@@ -15,7 +15,7 @@ import type { ScriptRunner } from './scripts/script-runner.js';
 import type { ItemRef } from './table/table.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
-import type { KeySampler } from './usage/key-sampler.js';
+import type { KeySampler } from './key-sampler.js';
 
 export interface KvOptions {
   /** A safe, non-negative integer. Replicated state: drawn when the shard is created, equal on every replica. */

@@ -48,8 +48,8 @@ import { RequestRunner } from './requests/request-runner.js';
 import { encodeRuleCommand } from './requests/rule-commands.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
-import type { KeySampler } from './usage/key-sampler.js';
-import { SLICE_STEPS, WorkDebt } from './work/work-budget.js';
+import type { KeySampler } from './key-sampler.js';
+import { SLICE_STEPS, WorkDebt } from './work-budget.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 

@@ -29,29 +29,29 @@ import {
   type Join,
 } from '../../kv/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
-import { ClientAccess } from './access/client-access.js';
-import { CommandSpec, DirectReplies, ShardAccess, type NodeCommand } from './dispatch/command-context.js';
-import { CommandObserver } from './statistics/command-observer.js';
+import { ClientAccess } from './client-access.js';
+import { CommandSpec, DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
+import { CommandObserver } from './command-observer.js';
 import { RequestSpans } from './statistics/request-spans.js';
-import { ClientState } from './dispatch/client-state.js';
+import { ClientState } from './client-state.js';
 import {
   notServedYetText,
   refusalOf,
   scriptRefusalOf,
   unknownCommandText,
 } from './dispatch/command-check.js';
-import type { ListenerRouting } from './dispatch/listener-routing.js';
-import { dispatch, encodePart } from './dispatch/shard-submission.js';
+import type { ListenerRouting } from './listener-routing.js';
+import { dispatch, encodePart } from './dispatch.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
 import type { PagedMget } from './multi-shard/paged-mget.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import type { ScanQuerySender } from './multi-shard/pending-parts.js';
-import type { RespParser } from './protocol/parser.js';
+import type { RespParser } from './parser.js';
 import { ReplyQueue, type ReadResender, type ReplyQueueDeps } from './reply-queue.js';
 import type { TransactionCaller, TransactionServer } from './transactions/queued-context.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
 import type { TransactionPart } from './transactions/transaction-part.js';
-import type { MonitoringClient } from './statistics/monitor-feed.js';
+import type { MonitoringClient } from './monitor-feed.js';
 import { WatchedKeys } from './transactions/watched-keys.js';
 
 /** Row of a command that is not in the table. */

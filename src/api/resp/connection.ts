@@ -13,11 +13,11 @@ import type { ByteStream, StreamHandler } from '../../ports/index.js';
 import { StreamFlowControl, type OutputLimits } from '../stream-flow-control.js';
 import type { TurnTaker } from '../stream-turns.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
-import type { ClientState } from './dispatch/client-state.js';
+import type { ClientState } from './client-state.js';
 import { clientIdOf, type ClientConnection } from './dispatch/client-connection.js';
-import type { ListenerRouting } from './dispatch/listener-routing.js';
+import type { ListenerRouting } from './listener-routing.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
-import { Parsed, RespParser, type ParserLimits } from './protocol/parser.js';
+import { Parsed, RespParser, type ParserLimits } from './parser.js';
 
 const TOO_SLOW =
   'ERR the command came too slowly: other clients wait for the memory that its first part takes';

@@ -1,6 +1,6 @@
 /** The RESP front end, for Redis clients. Sockets are in adapters/tcp; their streams come through `accept`. */
-export type * from './dispatch/node-operations.js';
-export { ScriptStore } from './scripts/script-store.js';
+export type * from './node-operations.js';
+export { ScriptStore } from './script-store.js';
 export {
   createRespServer,
   TOO_MANY_CLIENTS,

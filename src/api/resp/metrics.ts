@@ -5,7 +5,7 @@
 import type { Counter, MetricsRegistry } from '../../base/index.js';
 import { FrontEndMetrics, type OperationTotals } from '../front-end-metrics.js';
 import { Outcome, type ResultEncoder } from '../../kv/index.js';
-import { CommandSpec } from './dispatch/command-context.js';
+import { CommandSpec } from './command-context.js';
 
 const PROTOCOL = 'resp';
 

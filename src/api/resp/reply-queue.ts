@@ -29,7 +29,7 @@ import {
   type RespVersion,
   type ResultEncoder,
 } from '../../kv/index.js';
-import { CommandSpec, ShardAccess } from './dispatch/command-context.js';
+import { CommandSpec, ShardAccess } from './command-context.js';
 import { PAGE_BYTES } from './limits.js';
 import type { RespMetrics } from './metrics.js';
 import type { MultiShardCommand } from './multi-shard/multi-shard-command.js';
@@ -43,7 +43,7 @@ import { ReplyBudget } from './reply-budget.js';
 import { ReplyOutput } from './reply-output.js';
 import { TransactionReply } from './transactions/transaction-reply.js';
 import type { RuntimeSettings } from './dispatch/runtime-settings.js';
-import type { ServerStatistics } from './statistics/server-statistics.js';
+import type { ServerStatistics } from './statistics.js';
 
 const NOT_WRITING = -1;
 /** Stands for the size of a result that the shard refused to make because it was too large. */

@@ -21,7 +21,7 @@ export const BusTopic = {
   // `Interests`
   interests: 1,
   interestsKnown: 2,
-  // api/resp/scripts/script-store.ts
+  // api/resp/script-store.ts
   script: 16,
   scriptWanted: 17,
   scriptUnknown: 18,
@@ -37,14 +37,14 @@ export const BusTopic = {
   // node/listeners/info.ts
   databasesQuery: 9,
   databases: 10,
-  // api/resp/dispatch/cluster-clients.ts
+  // api/resp/cluster-clients.ts
   clientsRequest: 20,
   clientsAnswer: 21,
   // api/resp/pubsub/redirects.ts
   redirectWanted: 22,
   redirectState: 23,
   invalidation: 24,
-  // api/resp/statistics/monitor-feed.ts
+  // api/resp/monitor-feed.ts
   monitorLine: 25,
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];

@@ -35,7 +35,7 @@ const TWO_32 = 4294967296;
 
 /**
  * Grants sessions to this node's clients, and to the node itself. It needs no other node and keeps nothing: a shard learns of a
- * session from the first write under it (kv/sessions/sessions.ts).
+ * session from the first write under it (kv/sessions.ts).
  *
  * A session's number has the node's id and a random part, and the millisecond of the grant belongs to its identity. So no two
  * sessions are the same.

@@ -15,7 +15,7 @@ import {
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
 import { KvError, putError, putInt } from '../encoding/result.js';
-import type { Pausable } from '../work/work-budget.js';
+import type { Pausable } from '../work-budget.js';
 import { NO_EXPIRY, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { toOffset } from './strings.js';

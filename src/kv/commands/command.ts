@@ -5,7 +5,7 @@
 import { KNOWN_VERSIONS, MatchBudget } from '../../base/index.js';
 import { KeyUse, type Act, type Grant, type Permissions } from '../acl/index.js';
 import { isWord, lengthOf, parseInteger, type Arguments } from '../encoding/arguments.js';
-import type { RestOfWork } from '../work/work-budget.js';
+import type { RestOfWork } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
 
 /** What Redis' COMMAND reports about a command. `redis-cli command info NAME` shows the values to use. */

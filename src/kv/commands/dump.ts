@@ -29,7 +29,7 @@ import {
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
 import { KvError, putError, putNil, putOk, Tag } from '../encoding/result.js';
-import type { Pausable } from '../work/work-budget.js';
+import type { Pausable } from '../work-budget.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,

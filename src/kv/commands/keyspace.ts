@@ -21,7 +21,7 @@ import {
 import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js';
 import { putArray, putBytes, putErrorText, putInt, putNil, putOk, putString } from '../encoding/result.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
-import type { Pausable } from '../work/work-budget.js';
+import type { Pausable } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';

@@ -9,7 +9,7 @@ import {
   REJECTION_STEPS,
   stepsForBytes,
 } from '../work/command-costs.js';
-import type { Pausable, RestOfWork } from '../work/work-budget.js';
+import type { Pausable, RestOfWork } from '../work-budget.js';
 import { WrongShardError, type CommandContext } from './command-context.js';
 import { firstKeyAt, lastKeyAt, type Command, type CommandDefinition } from './command.js';
 import { mayGrow, PrefixPlan } from './growth.js';

@@ -31,7 +31,7 @@ import {
 } from '../encoding/result.js';
 import { STRING_TOO_LONG } from '../resp/error-texts.js';
 import { stepsForBytes } from '../work/command-costs.js';
-import type { Pausable, RestOfWork } from '../work/work-budget.js';
+import type { Pausable, RestOfWork } from '../work-budget.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,

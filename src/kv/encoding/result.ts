@@ -85,7 +85,7 @@ export const KvError = {
   idleTimeNotMeasured: 25,
   /** The request exceeded its budget of memory. Not applied. */
   tooMuchMemory: 26,
-  /** The request exceeded a budget that was reduced because of the requests before it (kv/work/work-budget.ts). Not applied. */
+  /** The request exceeded a budget that was reduced because of the requests before it (kv/work-budget.ts). Not applied. */
   shardBusy: 27,
   /** A value is too long for LCS or DIGEST. Not applied. */
   valueTooLong: 28,

@@ -27,7 +27,7 @@ import { PREFIX_FULL } from '../rules/shard-rules.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
 import type { ShardState } from '../state/shard-state.js';
 import { stepsForBytes } from '../work/command-costs.js';
-import { BudgetExceededError, type Pausable, type RestOfWork, type WorkDebt } from '../work/work-budget.js';
+import { BudgetExceededError, type Pausable, type RestOfWork, type WorkDebt } from '../work-budget.js';
 import { runChanges } from './changes-command.js';
 import {
   runMark,

@@ -28,7 +28,7 @@ import {
 import { KvError, putArray, putError, putNil, RESULT_BYTES_MAX } from '../encoding/result.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
 import { ARGUMENT_STEPS } from '../work/command-costs.js';
-import type { Pausable, RestOfWork } from '../work/work-budget.js';
+import type { Pausable, RestOfWork } from '../work-budget.js';
 
 const ABSENT = 0;
 /** Reading the head of a nested command. */

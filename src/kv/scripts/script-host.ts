@@ -32,7 +32,7 @@ import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
 import { writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
 import { ResultEncoder } from '../resp/result-encoder.js';
 import { stepsForBytes } from '../work/command-costs.js';
-import type { Pausable, RestOfWork } from '../work/work-budget.js';
+import type { Pausable, RestOfWork } from '../work-budget.js';
 import type { ScriptHost } from './lua/host.js';
 
 /** The total size of the messages that a script publishes. They travel with its reply. */

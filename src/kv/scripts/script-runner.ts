@@ -17,7 +17,7 @@ import {
 } from '../encoding/command-encoding.js';
 import { beginReply, endReply, putInt, putMessagesBefore, REPLY_HEAD_BYTES } from '../encoding/result.js';
 import { writeErrorBytes } from '../resp/reply-writer.js';
-import type { Pausable, WorkBudget } from '../work/work-budget.js';
+import type { Pausable, WorkBudget } from '../work-budget.js';
 import type { CompiledScripts } from './compiled-scripts.js';
 import { runScript, type CompiledScript } from './lua/engine.js';
 import { ShardScriptHost, type ScriptObserver } from './script-host.js';

@@ -8,7 +8,7 @@
  */
 import { ByteWriter, type ByteReader } from '../../base/index.js';
 import { KEPT_REPLY_BYTES_MAX } from './session.js';
-import type { Sessions } from './sessions.js';
+import type { Sessions } from '../sessions.js';
 
 export const CHUNK_SESSIONS = 3;
 /** A chunk ends after the session that makes it this long. */

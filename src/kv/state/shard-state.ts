@@ -26,9 +26,9 @@ import { SCRIPT_LIMITS, ScriptTable } from './script-table.js';
 import { Item, type StoredItem } from '../table/item.js';
 import { KeyHasher } from '../table/hashing.js';
 import { SEGMENT_BYTES } from '../table/arenas.js';
-import { Sessions } from '../sessions/sessions.js';
+import { Sessions } from '../sessions.js';
 import type { Table } from '../table/table.js';
-import type { KeyLookup, KeySampler } from '../usage/key-sampler.js';
+import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
   CLEAR_STEPS,
   DETACH_STEPS,
@@ -39,7 +39,7 @@ import {
   stepsForScannedItem,
   stepsForWrite,
 } from '../work/command-costs.js';
-import { WORK_LIMITS, WorkBudget, WorkDebt, type Pausable } from '../work/work-budget.js';
+import { WORK_LIMITS, WorkBudget, WorkDebt, type Pausable } from '../work-budget.js';
 import { UndoJournal } from './undo-journal.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';

@@ -7,7 +7,7 @@
  */
 import { DEFERRED_DIGEST_BYTES_MAX } from '../table/large-items.js';
 import type { StoredItem } from '../table/item.js';
-import type { WorkBudget } from './work-budget.js';
+import type { WorkBudget } from '../work-budget.js';
 
 /** Starting a command inside a transaction or a script. */
 export const NESTED_COMMAND_STEPS = 50;

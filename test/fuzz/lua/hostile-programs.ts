@@ -1,6 +1,6 @@
 /** Random Lua programs that try to crash the interpreter, outrun its budget, or leave something for the next script. */
 import { Prng } from '../../../src/base/index.js';
-import { REQUEST_MEMORY_BYTES_MAX, REQUEST_STEPS_MAX } from '../../../src/kv/work/work-budget.js';
+import { REQUEST_MEMORY_BYTES_MAX, REQUEST_STEPS_MAX } from '../../../src/kv/work-budget.js';
 import { bytesOf, mutateBytes, mutateText } from '../mutations.js';
 import { Expander, repeated, type Rules } from './grammar.js';
 import { prelude, PROGRAM_RULES } from './programs.js';

@@ -10,12 +10,7 @@ import { createSha1 } from '../../../src/adapters/hashes.js';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
 import { compileScript, runScript, type CompiledScript } from '../../../src/kv/scripts/lua/engine.js';
 import type { ScriptHost } from '../../../src/kv/scripts/lua/host.js';
-import {
-  BudgetExceededError,
-  SLICE_STEPS,
-  WorkBudget,
-  type Pausable,
-} from '../../../src/kv/work/work-budget.js';
+import { BudgetExceededError, SLICE_STEPS, WorkBudget, type Pausable } from '../../../src/kv/work-budget.js';
 import { elementsOf } from '../../differential/raw-client.js';
 import { bytesOf } from '../mutations.js';
 import { generateHostileProgram, LARGE_STEPS, limitsOf, PROBE, type Limits } from './hostile-programs.js';

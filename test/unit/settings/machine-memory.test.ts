@@ -1,7 +1,7 @@
 /** A node fits into the memory of its machine or container, or says that it doesn't. */
 import { expect, it } from 'vitest';
 
-import { REQUEST_MEMORY_BYTES_MAX } from '../../../src/kv/work/work-budget.js';
+import { REQUEST_MEMORY_BYTES_MAX } from '../../../src/kv/work-budget.js';
 import { checkMemory, defaultMemoryMax, nodeSettingsSchema } from '../../../src/settings/index.js';
 
 const MIB = 1024 * 1024;

@@ -14,13 +14,13 @@ import {
   writeVerbatimPieces,
 } from '../../../kv/index.js';
 import { replyForClients } from '../dispatch/clients-reply.js';
-import { ClientsAction } from '../dispatch/cluster-clients.js';
+import { ClientsAction } from '../cluster-clients.js';
 import {
   helpSubcommand,
   type CommandContext,
   type NodeCommand,
   type Subcommand,
-} from '../dispatch/command-context.js';
+} from '../command-context.js';
 import { runKill } from './client-kill.js';
 import { CLIENT_TYPES, describeClient, FilterKind, type ClientFilter } from './client-list.js';
 import { isPrintable, replySetName } from './connection-commands.js';

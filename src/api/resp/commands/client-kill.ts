@@ -10,8 +10,8 @@ import {
   writeSimple,
 } from '../../../kv/index.js';
 import { replyForClients } from '../dispatch/clients-reply.js';
-import { ClientsAction } from '../dispatch/cluster-clients.js';
-import type { CommandContext } from '../dispatch/command-context.js';
+import { ClientsAction } from '../cluster-clients.js';
+import type { CommandContext } from '../command-context.js';
 import { CLIENT_TYPES, FilterKind, matcherOf, type ClientFilter } from './client-list.js';
 
 const NO_SUCH_CLIENT = 'ERR No such client';

@@ -14,8 +14,8 @@ import {
   writeSimple,
   writeVerbatim,
 } from '../../../kv/index.js';
-import type { CommandContext, NodeCommand, Subcommand } from '../dispatch/command-context.js';
-import { SLOT_DOWN_TEXT } from '../dispatch/listener-routing.js';
+import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
+import { SLOT_DOWN_TEXT } from '../listener-routing.js';
 import { KeyScan } from '../multi-shard/key-scan.js';
 import {
   clusterNodeId,

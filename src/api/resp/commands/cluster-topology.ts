@@ -8,7 +8,7 @@ import type { NodeId } from '../../../base/index.js';
 import { splitAddress, type RespRouting } from '../../../settings/index.js';
 import type { SlotRange } from '../../../topology/index.js';
 import type { ClusterDirectory } from '../../../gateway/index.js';
-import { respAddressOf } from '../dispatch/listener-routing.js';
+import { respAddressOf } from '../listener-routing.js';
 
 export interface ListedNode {
   readonly nodeId: NodeId;

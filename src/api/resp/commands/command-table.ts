@@ -3,7 +3,7 @@
  * data command needs nothing here.
  */
 import { COMMANDS } from '../../../kv/index.js';
-import { CommandSpec, type NodeCommand } from '../dispatch/command-context.js';
+import { CommandSpec, type NodeCommand } from '../command-context.js';
 import { CLIENT_COMMAND } from './client-command.js';
 import { CLUSTER_COMMANDS } from './cluster-commands.js';
 import { CONNECTION_COMMANDS } from './connection-commands.js';

@@ -20,7 +20,7 @@ import {
   wrongArityText,
   type Arguments,
 } from '../../../kv/index.js';
-import type { CommandContext, NodeCommand } from '../dispatch/command-context.js';
+import type { CommandContext, NodeCommand } from '../command-context.js';
 import { NAME_BYTES_MAX } from '../limits.js';
 
 const NO_PASSWORD =

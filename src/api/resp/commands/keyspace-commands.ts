@@ -14,7 +14,7 @@ import {
   type RespVersion,
 } from '../../../kv/index.js';
 import type { ShardRange } from '../../../gateway/index.js';
-import type { CommandContext, NodeCommand } from '../dispatch/command-context.js';
+import type { CommandContext, NodeCommand } from '../command-context.js';
 import { KEYS_CURSORS_MAX } from '../limits.js';
 import { KeyScan } from '../multi-shard/key-scan.js';
 import { MultiShardScan } from '../multi-shard/multi-shard-scan.js';

@@ -20,7 +20,7 @@ import {
   writeSimple,
   type Arguments,
 } from '../../../kv/index.js';
-import type { CommandContext, NodeCommand, Subcommand } from '../dispatch/command-context.js';
+import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
 import { LISTING_BYTES_MAX, MAPPED_NAME_BYTES_MAX, SUBSCRIPTION_BYTES_MAX } from '../limits.js';
 import { holdReplies } from '../pubsub/hold-replies.js';
 import {

@@ -14,7 +14,7 @@ import {
   writeBulkText,
   type ScanOptions,
 } from '../../../kv/index.js';
-import type { CommandContext, NodeCommand } from '../dispatch/command-context.js';
+import type { CommandContext, NodeCommand } from '../command-context.js';
 import { PAGE_KEYS_MAX, SCAN_BYTES_ENOUGH } from '../limits.js';
 import { HASH_END, KeyScan } from '../multi-shard/key-scan.js';
 

@@ -20,8 +20,8 @@ import {
   writeSimple,
   type Arguments,
 } from '../../../kv/index.js';
-import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../dispatch/command-context.js';
-import type { StoredScript } from '../scripts/script-store.js';
+import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
+import type { StoredScript } from '../script-store.js';
 
 const DIGEST_LENGTH = 40;
 const OTHER_SHARDS =

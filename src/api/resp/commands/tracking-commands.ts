@@ -15,7 +15,7 @@ import {
   writeSet,
   type Arguments,
 } from '../../../kv/index.js';
-import type { CommandContext, CommandServer, Subcommand } from '../dispatch/command-context.js';
+import type { CommandContext, CommandServer, Subcommand } from '../command-context.js';
 import { holdReplies } from '../pubsub/hold-replies.js';
 import { bytesOfName } from '../pubsub/subscriptions.js';
 import { TrackingClient, type TrackingOptions } from '../pubsub/tracking-client.js';

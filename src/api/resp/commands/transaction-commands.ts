@@ -3,7 +3,7 @@
  * (command-runner.ts); transactions/ has what becomes of them.
  */
 import { KEY_BYTES_MAX, KEY_TOO_LONG, lengthOf, Outcome, reject, writeNullArray } from '../../../kv/index.js';
-import type { CommandContext, NodeCommand } from '../dispatch/command-context.js';
+import type { CommandContext, NodeCommand } from '../command-context.js';
 import { WatchedKeys } from '../transactions/watched-keys.js';
 import { WatchScan } from '../transactions/watch-scan.js';
 

@@ -1,7 +1,7 @@
 /** What commands may know of other connections, and the ids by which clients name them. */
 import type { MonoMs, NodeId } from '../../../base/index.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
-import type { ClientState } from './client-state.js';
+import type { ClientState } from '../client-state.js';
 
 /** Each node has its own range of client ids. */
 const IDS_PER_NODE = 10_000_000_000;

@@ -2,8 +2,8 @@
 import type { ByteWriter } from '../../../base/index.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
 import { Outcome, writeError } from '../../../kv/index.js';
-import { ClientsAction, ClientsStatus, type ClientsRequest, type ClientsResult } from './cluster-clients.js';
-import type { CommandContext } from './command-context.js';
+import { ClientsAction, ClientsStatus, type ClientsRequest, type ClientsResult } from '../cluster-clients.js';
+import type { CommandContext } from '../command-context.js';
 
 /** `write` writes the reply, unless a node has failed. It returns an outcome if that isn't `ok`. */
 export function replyForClients(

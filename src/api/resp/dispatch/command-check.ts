@@ -14,8 +14,8 @@ import {
   wrongArityText,
   type Arguments,
 } from '../../../kv/index.js';
-import type { ClientState } from './client-state.js';
-import { CommandSpec, ShardAccess } from './command-context.js';
+import type { ClientState } from '../client-state.js';
+import { CommandSpec, ShardAccess } from '../command-context.js';
 
 /** Redis treats a client that monitors like one of its replicas. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";

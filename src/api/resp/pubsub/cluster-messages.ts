@@ -29,8 +29,8 @@ import {
   type MessageBus,
 } from '../../../gateway/index.js';
 import { LISTING_BYTES_MAX } from '../limits.js';
-import type { ClientState } from '../dispatch/client-state.js';
-import type { Scope } from '../dispatch/listener-routing.js';
+import type { ClientState } from '../client-state.js';
+import type { Scope } from '../listener-routing.js';
 import type { KeyspaceNotifications } from './keyspace-notifications.js';
 import { JobQueue, type Job } from './sliced-work.js';
 import {

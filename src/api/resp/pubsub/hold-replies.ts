@@ -1,6 +1,6 @@
 /** For commands whose reply is a promise that other nodes have to know of first. */
 import { EMPTY_BYTES } from '../../../base/index.js';
-import type { CommandContext } from '../dispatch/command-context.js';
+import type { CommandContext } from '../command-context.js';
 
 /**
  * Holds back the replies from here on, until `done` is called. `start` returns true if there is nothing to wait for; then `done` is

@@ -1,7 +1,7 @@
 /** Shows the commands of scripts to MONITOR. */
 import type { ClusterDirectory } from '../../../gateway/index.js';
 import type { ScriptObserver } from '../../../kv/index.js';
-import type { MonitorFeed } from '../statistics/monitor-feed.js';
+import type { MonitorFeed } from '../monitor-feed.js';
 import { quotedArguments } from '../statistics/shown-arguments.js';
 
 /** The time that formatting a line takes, in steps of the work budget. */

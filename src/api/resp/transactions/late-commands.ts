@@ -5,8 +5,8 @@
  * The reply to EXEC is encoded after them. Both take as many turns as they need.
  */
 import { ByteWriter } from '../../../base/index.js';
-import { CommandSpec, type CommandContext } from '../dispatch/command-context.js';
-import { dispatch } from '../dispatch/shard-submission.js';
+import { CommandSpec, type CommandContext } from '../command-context.js';
+import { dispatch } from '../dispatch.js';
 import { SINGLE_REPLY_SHARE } from '../limits.js';
 import { Command, Outcome, Verdict, type RespVersion } from '../../../kv/index.js';
 import { QueuedContext, type TransactionCaller, type TransactionServer } from './queued-context.js';

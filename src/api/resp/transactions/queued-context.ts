@@ -4,14 +4,14 @@
  */
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
 import type { StreamTurns } from '../../stream-turns.js';
-import type { ClientState } from '../dispatch/client-state.js';
+import type { ClientState } from '../client-state.js';
 import {
   DirectReplies,
   type CommandContext,
   type CommandServer,
   type ConnectionLogin,
-} from '../dispatch/command-context.js';
-import type { ListenerRouting } from '../dispatch/listener-routing.js';
+} from '../command-context.js';
+import type { ListenerRouting } from '../listener-routing.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
 import type { ResultEncoder } from '../../../kv/index.js';
 import type { QueuedCommands } from './queued-commands.js';

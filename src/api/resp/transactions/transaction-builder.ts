@@ -10,8 +10,8 @@
 import type { Slot } from '../../../base/index.js';
 import { failureText, putDatabase, type Join, type Script } from '../../../kv/index.js';
 import { scriptRefusalOf } from '../dispatch/command-check.js';
-import { CommandSpec, ShardAccess, type CommandContext } from '../dispatch/command-context.js';
-import { dispatch } from '../dispatch/shard-submission.js';
+import { CommandSpec, ShardAccess, type CommandContext } from '../command-context.js';
+import { dispatch } from '../dispatch.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
 import { ScatterGather } from '../multi-shard/scatter-gather.js';
 import { LateCommands } from './late-commands.js';

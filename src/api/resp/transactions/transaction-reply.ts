@@ -28,7 +28,7 @@ import {
   type ResultEncoder,
 } from '../../../kv/index.js';
 import type { StreamTurns } from '../../stream-turns.js';
-import { CommandSpec } from '../dispatch/command-context.js';
+import { CommandSpec } from '../command-context.js';
 import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
 import { FinishedReply, type TransactionStep } from './transaction-steps.js';
 

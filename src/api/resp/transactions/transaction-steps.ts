@@ -4,7 +4,7 @@
  */
 import { ByteReader, type ByteWriter } from '../../../base/index.js';
 import { skipResult, writeError, type RespVersion, type ResultEncoder } from '../../../kv/index.js';
-import { CommandSpec } from '../dispatch/command-context.js';
+import { CommandSpec } from '../command-context.js';
 import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
 
 export interface TransactionStep {

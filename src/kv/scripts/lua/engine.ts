@@ -1,6 +1,6 @@
 /** Compiles and runs Redis scripts. This is the only file of the Lua engine that the rest of the state machine uses. */
 import type { ByteWriter } from '../../../base/index.js';
-import type { Pausable } from '../../work/work-budget.js';
+import type { Pausable } from '../../work-budget.js';
 import type { ScriptHost, ScriptInput } from './host.js';
 import type { Chunk } from './compiler/bytecode.js';
 import { compile, SCRIPT_BYTES_MAX } from './compiler/parser.js';

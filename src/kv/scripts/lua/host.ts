@@ -2,7 +2,7 @@
 import type { ByteWriter } from '../../../base/index.js';
 import type { CreateSha1 } from '../../../ports/index.js';
 import type { Arguments } from '../../encoding/arguments.js';
-import type { Pausable, WorkBudget } from '../../work/work-budget.js';
+import type { Pausable, WorkBudget } from '../../work-budget.js';
 
 /** What a script is given, as positions in `bytes`. */
 export interface ScriptInput {

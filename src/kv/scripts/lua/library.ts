@@ -1,5 +1,5 @@
 /** What library functions have in common: checking their arguments, and the read-only tables that hold them. */
-import { WorkBudget } from '../../work/work-budget.js';
+import { WorkBudget } from '../../work-budget.js';
 import { numberToString, stringToNumber } from './numbers.js';
 import { LuaTable } from './table.js';
 import {

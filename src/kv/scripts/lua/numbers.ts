@@ -3,7 +3,7 @@
  *
  * NaN is always written as "nan": its sign differs between CPUs.
  */
-import type { WorkBudget } from '../../work/work-budget.js';
+import type { WorkBudget } from '../../work-budget.js';
 import { binaryExponent, pow, scale } from './portable-math.js';
 import { allocateString } from './strings.js';
 

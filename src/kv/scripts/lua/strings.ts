@@ -1,6 +1,6 @@
 /** Builds Lua strings within the budget, and converts between them and bytes. */
 import type { ByteWriter } from '../../../base/index.js';
-import type { WorkBudget } from '../../work/work-budget.js';
+import type { WorkBudget } from '../../work-budget.js';
 
 /** What V8 needs for a string besides its bytes. */
 const STRING_OVERHEAD_BYTES = 32;

@@ -4,7 +4,7 @@
  * It has its own hash index instead of a `Map`, because collisions have to be charged to the budget: a script can choose
  * keys that all collide, and V8 neither reports that nor bounds it.
  */
-import type { WorkBudget } from '../../work/work-budget.js';
+import type { WorkBudget } from '../../work-budget.js';
 import { LuaObject, SHARED_ID, type LuaValue, type Runtime } from './values.js';
 
 /** Upper estimates of V8's memory, including spare capacity. */

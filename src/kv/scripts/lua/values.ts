@@ -3,7 +3,7 @@
  *
  * nil is `undefined`. A string is a JavaScript string whose code units are bytes (0 to 255).
  */
-import type { WorkBudget } from '../../work/work-budget.js';
+import type { WorkBudget } from '../../work-budget.js';
 
 export type LuaValue = undefined | boolean | number | string | LuaObject;
 

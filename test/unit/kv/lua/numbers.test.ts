@@ -1,7 +1,7 @@
 /** Conversions between numbers and text. The expected values are those of glibc. */
 import { describe, expect, it } from 'vitest';
 import { formatFloat, numberToString, stringToNumber } from '../../../../src/kv/scripts/lua/numbers.js';
-import { WorkBudget } from '../../../../src/kv/work/work-budget.js';
+import { WorkBudget } from '../../../../src/kv/work-budget.js';
 
 describe('numbers', () => {
   it.each<[number, string]>([

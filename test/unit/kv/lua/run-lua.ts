@@ -9,7 +9,7 @@ import {
   REQUEST_STEPS_MAX,
   SLICE_STEPS,
   WorkBudget,
-} from '../../../../src/kv/work/work-budget.js';
+} from '../../../../src/kv/work-budget.js';
 
 export interface LuaOptions {
   readonly keys?: readonly string[];

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { copyBytes } from '../../../../src/base/index.js';
 import { SESSION_WINDOW } from '../../../../src/kv/index.js';
-import { KEPT_REPLIES_MAX, SESSIONS_MAX } from '../../../../src/kv/sessions/sessions.js';
+import { KEPT_REPLIES_MAX, SESSIONS_MAX } from '../../../../src/kv/sessions.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, applyTo, encodeEntry } from '../kv-driver.js';
 
 const incr = (sequence: number, lowestUnanswered = 1, key = 'n'): Uint8Array =>

@@ -32,13 +32,13 @@ import {
   writeSimple,
   wrongArityText,
 } from '../../../../kv/index.js';
-import { ACL_TOO_MUCH_WORK } from '../../access/client-access.js';
+import { ACL_TOO_MUCH_WORK } from '../../client-access.js';
 import {
   helpSubcommand,
   type CommandContext,
   type NodeCommand,
   type Subcommand,
-} from '../../dispatch/command-context.js';
+} from '../../command-context.js';
 
 const WORD_BYTES_MAX = 4096;
 const PASSWORD_BITS_MAX = 4096;

@@ -30,7 +30,7 @@ import {
   type CommandContext,
   type NodeCommand,
   type Subcommand,
-} from '../../dispatch/command-context.js';
+} from '../../command-context.js';
 import { matchesGlob } from './config-command.js';
 
 /** Where the command begins whose keys are asked for. */

@@ -17,8 +17,8 @@ import {
   type CommandServer,
   type NodeCommand,
   type Subcommand,
-} from '../../dispatch/command-context.js';
-import type { ConfigRow } from '../../dispatch/node-operations.js';
+} from '../../command-context.js';
+import type { ConfigRow } from '../../node-operations.js';
 import { PARAMETERS, type Change, type Parameter } from './config-parameters.js';
 
 const VALUE_BYTES_MAX = 4096;

@@ -9,8 +9,8 @@
  */
 import { DEFAULT_USER } from '../../../../access/index.js';
 import { readKeyspaceEvents } from '../../../../settings/index.js';
-import type { CommandServer } from '../../dispatch/command-context.js';
-import type { OperationDone } from '../../dispatch/node-operations.js';
+import type { CommandServer } from '../../command-context.js';
+import type { OperationDone } from '../../node-operations.js';
 
 const INT32_MAX = 2 ** 31 - 1;
 const SLOW_LOG_ENTRIES_MAX = 100_000;

@@ -1,8 +1,8 @@
 /** INFO: figures of this node, in sections with Redis' names, and one section of Quorate's own. */
 import type { ByteWriter } from '../../../../base/index.js';
 import { Outcome, textOf, writeVerbatim } from '../../../../kv/index.js';
-import type { CommandContext, NodeCommand } from '../../dispatch/command-context.js';
-import type { DatabaseFacts, InfoRow } from '../../dispatch/node-operations.js';
+import type { CommandContext, NodeCommand } from '../../command-context.js';
+import type { DatabaseFacts, InfoRow } from '../../node-operations.js';
 import { describeServer, INFO_SECTIONS } from './info-sections.js';
 
 /** Arguments that ask for all sections that INFO shows by itself. */

@@ -5,10 +5,10 @@
  * `used_memory` is the memory of the tables, which `maxmemory` limits. The process takes more: see `used_memory_rss`.
  */
 import { REDIS_VERSION } from '../../../../kv/index.js';
-import type { CommandContext } from '../../dispatch/command-context.js';
-import type { DatabaseFacts, InfoRow, NodeFacts } from '../../dispatch/node-operations.js';
+import type { CommandContext } from '../../command-context.js';
+import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
 import { percentileMicros } from '../../statistics/command-statistics.js';
-import type { Totals } from '../../statistics/server-statistics.js';
+import type { Totals } from '../../statistics.js';
 
 const SECONDS_A_DAY = 86_400;
 const KIB = 1024;

@@ -13,7 +13,7 @@ import {
   type CommandContext,
   type NodeCommand,
   type Subcommand,
-} from '../../dispatch/command-context.js';
+} from '../../command-context.js';
 import { BOUNDS_MICROS, type CommandFigures } from '../../statistics/command-statistics.js';
 import type { LatencySeries } from '../../statistics/latency-events.js';
 

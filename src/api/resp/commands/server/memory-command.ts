@@ -5,8 +5,8 @@ import {
   type CommandContext,
   type NodeCommand,
   type Subcommand,
-} from '../../dispatch/command-context.js';
-import type { NodeFacts } from '../../dispatch/node-operations.js';
+} from '../../command-context.js';
+import type { NodeFacts } from '../../node-operations.js';
 import {
   Outcome,
   writeBulkText,

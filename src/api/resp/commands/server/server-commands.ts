@@ -18,7 +18,7 @@ import {
   type CommandContext,
   type NodeCommand,
   type Subcommand,
-} from '../../dispatch/command-context.js';
+} from '../../command-context.js';
 import { holdReplies } from '../../pubsub/hold-replies.js';
 
 const SAVE_STARTED = 'Background saving started';

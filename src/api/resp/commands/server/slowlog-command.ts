@@ -18,7 +18,7 @@ import {
   type CommandContext,
   type NodeCommand,
   type Subcommand,
-} from '../../dispatch/command-context.js';
+} from '../../command-context.js';
 import { LISTING_BYTES_MAX } from '../../limits.js';
 import type { SlowCommand } from '../../statistics/slow-log.js';
 

@@ -1,5 +1,5 @@
 /** Conversions are written as jobs: small inputs finish without the cost of a generator, and large ones can pause. */
-import type { Pausable, WorkBudget } from '../../../work/work-budget.js';
+import type { Pausable, WorkBudget } from '../../../work-budget.js';
 import type { Results, Task } from '../values.js';
 
 /** The most bytes of a string that one `advance` converts or scans. */

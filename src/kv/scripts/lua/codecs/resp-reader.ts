@@ -1,6 +1,6 @@
 /** Converts bytes from the host to Lua values: the replies of commands, and the script's keys and arguments. */
 import { EMPTY_BYTES, readU32 } from '../../../../base/index.js';
-import type { Pausable, WorkBudget } from '../../../work/work-budget.js';
+import type { Pausable, WorkBudget } from '../../../work-budget.js';
 import type { ScriptInput } from '../host.js';
 import { stringToNumber } from '../numbers.js';
 import { allocateString, stringFromBytes } from '../strings.js';

@@ -1,6 +1,6 @@
 /** Converts what a script returns or raises to a reply in RESP3, by Redis' rules. */
 import type { ByteWriter } from '../../../../base/index.js';
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import { formatFloat, numberToString } from '../numbers.js';
 import { writeString } from '../strings.js';
 import { LuaTable } from '../table.js';

@@ -1,5 +1,5 @@
 /** One level of the explicit stack with which the encoders visit nested tables. Metatables are ignored. */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import type { LuaTable } from '../table.js';
 import type { LuaValue } from '../values.js';
 

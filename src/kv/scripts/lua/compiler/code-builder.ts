@@ -1,5 +1,5 @@
 /** Generates code while the parser reads the source: allocates registers, tracks scopes, and resolves names. */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import type { LuaValue } from '../values.js';
 import {
   ALL,

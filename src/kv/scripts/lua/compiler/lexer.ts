@@ -1,5 +1,5 @@
 /** Splits Lua source text into tokens. */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import { stringToNumber } from '../numbers.js';
 import { StringBuilder } from '../strings.js';
 

@@ -2,7 +2,7 @@
  * Parses Lua 5.1 by recursive descent, and compiles it in the same pass. This is the only part of the engine that recurses
  * on V8's stack, and it does so only for nested constructs: lists and left-associative chains are loops.
  */
-import { BudgetExceededError, WorkBudget } from '../../../work/work-budget.js';
+import { BudgetExceededError, WorkBudget } from '../../../work-budget.js';
 import { DEPTH_MAX, DepthCost } from '../values.js';
 import { ALL, Op, Origin, originBits, REGISTER_MASK, type Chunk } from './bytecode.js';
 import { CodeBuilder, Expression, FALSE, NIL, NO_JUMP, TRUE } from './code-builder.js';

@@ -1,5 +1,5 @@
 /** The `cjson` library. Unlike in Redis, changes to its settings last for one run only. */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import {
   chargeScan,
   PIECE_BYTES,

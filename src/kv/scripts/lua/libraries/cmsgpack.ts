@@ -1,5 +1,5 @@
 /** The `cmsgpack` library: MessagePack without the binary and extension types, as in Redis. */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import { INT64_LIMIT, packFloat, packInteger, unpackFloat, unpackInteger } from '../codecs/binary-numbers.js';
 import { runJob, SETUP_STEPS, TABLE_STEPS, type FunctionJob } from '../codecs/job.js';
 import { TableWalk } from '../codecs/table-walk.js';

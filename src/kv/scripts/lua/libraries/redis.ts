@@ -2,7 +2,7 @@
 import { ByteWriter } from '../../../../base/index.js';
 import type { Sha1 } from '../../../../ports/index.js';
 import type { Arguments } from '../../../encoding/arguments.js';
-import type { Pausable, WorkBudget } from '../../../work/work-budget.js';
+import type { Pausable, WorkBudget } from '../../../work-budget.js';
 import type { ScriptHost } from '../host.js';
 import {
   chargeScan,

@@ -1,5 +1,5 @@
 /** Lua's `table` library. As in Lua 5.1, it ignores the table's metamethods. */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import { numberToString } from '../numbers.js';
 import { StringBuilder } from '../strings.js';
 import type { LuaTable } from '../table.js';

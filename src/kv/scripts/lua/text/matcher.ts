@@ -4,7 +4,7 @@
  * Backtracking can take exponential time, so the matcher is a state machine that does a bounded amount of work per call
  * and charges for all of it. It reads the pattern as it goes: as in Lua, a malformed part is an error only once it's reached.
  */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import { substring } from '../strings.js';
 import { DepthCost, type LuaValue, type Runtime, type Task } from '../values.js';
 

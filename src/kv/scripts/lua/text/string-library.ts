@@ -2,7 +2,7 @@
  * Lua's `string` library. It is not in ../libraries/ because the virtual machine needs it: it is the metatable of
  * strings.
  */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import { checkInteger, checkString, defineLibrary, RESULTS_MAX, withManyNumbers } from '../library.js';
 import { numberToString } from '../numbers.js';
 import { allocateString, StringBuilder, stringFromBytes, substring } from '../strings.js';

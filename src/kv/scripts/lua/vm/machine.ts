@@ -4,7 +4,7 @@
  * No method here runs Lua code. A call only pushes a frame, which the loop in interpreter.ts picks up, so V8's stack stays
  * flat whatever the script does.
  */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import {
   ALL,
   INSTRUCTION_WORDS,

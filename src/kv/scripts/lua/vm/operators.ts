@@ -4,7 +4,7 @@
  *
  * Parameters named `…Operand` are operands of the running instruction. They only serve to name variables in errors.
  */
-import type { WorkBudget } from '../../../work/work-budget.js';
+import type { WorkBudget } from '../../../work-budget.js';
 import { Op, type VariableName } from '../compiler/bytecode.js';
 import { checkInteger, checkTable, defineLibrary } from '../library.js';
 import { numberToString, power, stringToNumber } from '../numbers.js';

@@ -4,7 +4,7 @@
  */
 import { describe, expect, it } from 'vitest';
 import { DUMP_OVERHEAD_BYTES } from '../../../../../src/api/resp/limits.js';
-import { Parsed, RespParser, type ParserLimits } from '../../../../../src/api/resp/protocol/parser.js';
+import { Parsed, RespParser, type ParserLimits } from '../../../../../src/api/resp/parser.js';
 import { loadRecordings } from '../recordings.js';
 import { multibulk } from '../resp-harness.js';
 

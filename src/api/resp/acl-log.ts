@@ -1,5 +1,5 @@
 /** The latest refusals at this node, as ACL LOG shows them. Equal ones are counted in one entry. */
-import type { MonoMs } from '../../../base/index.js';
+import type { MonoMs } from '../../base/index.js';
 
 const ENTRIES_MAX = 128;
 

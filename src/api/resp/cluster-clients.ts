@@ -5,14 +5,14 @@
  *   clientsRequest   u32 request | u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
  *   clientsAnswer    u32 request | u8 status | u32 clients that matched | their lines, for a list
  */
-import { ByteReader, ByteWriter, encodeUtf8, type NodeId } from '../../../base/index.js';
-import type { CancelTimer, Clock, Timers } from '../../../ports/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../../gateway/index.js';
-import { describeClient, matcherOf, type ClientFilter } from '../commands/client-list.js';
-import { LISTING_BYTES_MAX } from '../limits.js';
-import { JobQueue, type Job } from '../pubsub/sliced-work.js';
-import type { ClientConnection } from './client-connection.js';
-import type { ClientPause } from './client-pause.js';
+import { ByteReader, ByteWriter, encodeUtf8, type NodeId } from '../../base/index.js';
+import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../gateway/index.js';
+import { describeClient, matcherOf, type ClientFilter } from './commands/client-list.js';
+import { LISTING_BYTES_MAX } from './limits.js';
+import { JobQueue, type Job } from './pubsub/sliced-work.js';
+import type { ClientConnection } from './dispatch/client-connection.js';
+import type { ClientPause } from './dispatch/client-pause.js';
 import type { Scope } from './listener-routing.js';
 
 /** These numbers, and those of `ClientsStatus`, are sent to other nodes. */

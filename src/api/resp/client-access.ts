@@ -13,9 +13,9 @@ import {
   type LoginRefusal,
   type Permissions,
   type Principal,
-} from '../../../access/index.js';
-import { MatchBudget, type MonoMs } from '../../../base/index.js';
-import type { Clock } from '../../../ports/index.js';
+} from '../../access/index.js';
+import { MatchBudget, type MonoMs } from '../../base/index.js';
+import type { Clock } from '../../ports/index.js';
 import {
   Command,
   commandNamed,
@@ -24,13 +24,13 @@ import {
   textOf,
   Verdict,
   type Arguments,
-} from '../../../kv/index.js';
-import type { ClientState } from '../dispatch/client-state.js';
-import type { ConnectionLogin } from '../dispatch/command-context.js';
-import type { RespParser } from '../protocol/parser.js';
-import { bytesOfName } from '../pubsub/subscriptions.js';
+} from '../../kv/index.js';
+import type { ClientState } from './client-state.js';
+import type { ConnectionLogin } from './command-context.js';
+import type { RespParser } from './parser.js';
+import { bytesOfName } from './pubsub/subscriptions.js';
 import type { AclLog, Denial } from './acl-log.js';
-import { CommandAudit, detailOf, isAdministrative } from './command-audit.js';
+import { CommandAudit, detailOf, isAdministrative } from './access/command-audit.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';

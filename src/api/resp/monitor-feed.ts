@@ -4,17 +4,17 @@
  *
  *   monitorLine   the line, as UTF-8
  */
-import { decodeUtf8, encodeUtf8, type NodeId } from '../../../base/index.js';
-import type { Clock, Timers } from '../../../ports/index.js';
-import { TokenBucket } from '../../../access/index.js';
+import { decodeUtf8, encodeUtf8, type NodeId } from '../../base/index.js';
+import type { Clock, Timers } from '../../ports/index.js';
+import { TokenBucket } from '../../access/index.js';
 import {
   BusTopic,
   Interest,
   type BusListener,
   type Interests,
   type MessageBus,
-} from '../../../gateway/index.js';
-import type { Scope } from '../dispatch/listener-routing.js';
+} from '../../gateway/index.js';
+import type { Scope } from './listener-routing.js';
 
 const MICROSECOND_DIGITS = 6;
 /** More lines are not sent to other nodes, since they share a link with commands. */

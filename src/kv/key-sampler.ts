@@ -8,14 +8,14 @@
  *
  * A command that is in neither sample costs a decrement and a few comparisons.
  */
-import type { WallMs } from '../../base/index.js';
-import { chargeOfItem } from '../eviction/budget.js';
-import { EventKind } from '../feed/feed-events.js';
-import type { Item, StoredItem } from '../table/item.js';
-import { HotKeys, type SampledUse } from './hot-keys.js';
-import { KeyFates } from './key-fates.js';
-import { MEMORY_FACTORS, PrefixUsage } from './prefix-usage.js';
-import { SlotLoad } from './slot-load.js';
+import type { WallMs } from '../base/index.js';
+import { chargeOfItem } from './eviction/budget.js';
+import { EventKind } from './feed/feed-events.js';
+import type { Item, StoredItem } from './table/item.js';
+import { HotKeys, type SampledUse } from './usage/hot-keys.js';
+import { KeyFates } from './usage/key-fates.js';
+import { MEMORY_FACTORS, PrefixUsage } from './usage/prefix-usage.js';
+import { SlotLoad } from './usage/slot-load.js';
 
 const SAMPLES_PER_ROUND = 24;
 /** At most one key in so many is followed, and about so many of those that exist. */

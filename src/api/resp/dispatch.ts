@@ -2,7 +2,7 @@
  * Runs a command that passed its checks. A data command is sent to the shards that it concerns, as its definition says: the
  * shard of its keys, one part for each shard of its keys, or every shard.
  */
-import { slotOfKey, type ByteWriter } from '../../../base/index.js';
+import { slotOfKey, type ByteWriter } from '../../base/index.js';
 import {
   ArgumentError,
   beginCall,
@@ -19,8 +19,8 @@ import {
   type CommandDefinition,
   type Join,
   type KeySpec,
-} from '../../../kv/index.js';
-import { KeySplitter } from '../multi-shard/key-splitter.js';
+} from '../../kv/index.js';
+import { KeySplitter } from './multi-shard/key-splitter.js';
 import { CommandSpec, type CommandContext } from './command-context.js';
 
 const SEVERAL_SHARDS =

@@ -1,13 +1,17 @@
 /** All that a server counts about its clients' commands, for INFO, SLOWLOG and LATENCY; and CONFIG RESETSTAT. */
-import type { MonoMs } from '../../../base/index.js';
-import type { Clock } from '../../../ports/index.js';
-import type { Login } from '../../../access/index.js';
-import type { RuntimeSettings } from '../dispatch/runtime-settings.js';
-import { CommandStatistics, type CommandCounters, type CountedCommand } from './command-statistics.js';
-import { ErrorCounts } from './error-counts.js';
-import { LatencyEvents } from './latency-events.js';
-import { shortArgument, SlowLog, type SlowCommandSender } from './slow-log.js';
-import { TrafficRates, type TrafficTotals } from './traffic-rates.js';
+import type { MonoMs } from '../../base/index.js';
+import type { Clock } from '../../ports/index.js';
+import type { Login } from '../../access/index.js';
+import type { RuntimeSettings } from './dispatch/runtime-settings.js';
+import {
+  CommandStatistics,
+  type CommandCounters,
+  type CountedCommand,
+} from './statistics/command-statistics.js';
+import { ErrorCounts } from './statistics/error-counts.js';
+import { LatencyEvents } from './statistics/latency-events.js';
+import { shortArgument, SlowLog, type SlowCommandSender } from './statistics/slow-log.js';
+import { TrafficRates, type TrafficTotals } from './statistics/traffic-rates.js';
 
 /** Counters that go up while the server runs. */
 export interface Totals extends TrafficTotals {

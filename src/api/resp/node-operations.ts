@@ -1,7 +1,7 @@
 /** What the front end asks of its node for INFO, CONFIG, BGSAVE and the like. The node implements it. */
-import type { Permissions, UserChange } from '../../../access/index.js';
-import type { QuorateError, WallMs } from '../../../base/index.js';
-import type { Advice, ProcessFigures, SlowCommandInfo } from '../../../ports/index.js';
+import type { Permissions, UserChange } from '../../access/index.js';
+import type { QuorateError, WallMs } from '../../base/index.js';
+import type { Advice, ProcessFigures, SlowCommandInfo } from '../../ports/index.js';
 
 /** A section of INFO: `# Name`, then `key:value` lines. */
 export interface InfoSection {

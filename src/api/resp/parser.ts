@@ -10,8 +10,8 @@
  * connection is closed. A command that is well-formed but exceeds a limit is no such error: its bytes are dropped as they
  * come, because other requests may share the connection.
  */
-import { assert, ByteWriter, copyBytes } from '../../../base/index.js';
-import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../../kv/index.js';
+import { assert, ByteWriter, copyBytes } from '../../base/index.js';
+import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../kv/index.js';
 import {
   BULK_BYTES_FLOOR,
   DUMP_OVERHEAD_BYTES,
@@ -19,8 +19,8 @@ import {
   LINE_BYTES_MAX,
   REDIS_ARGUMENTS_MAX,
   REDIS_BULK_BYTES_MAX,
-} from '../limits.js';
-import { splitInline, type WordSink } from './inline.js';
+} from './limits.js';
+import { splitInline, type WordSink } from './protocol/inline.js';
 
 export const Parsed = { command: 0, more: 1, error: 2, oversized: 3 } as const;
 export type Parsed = (typeof Parsed)[keyof typeof Parsed];

@@ -2,12 +2,12 @@
  * What a connection remembers between commands: everything that HELLO, AUTH, SELECT, MULTI, READONLY and CLIENT SETNAME
  * set, and that RESET sets back.
  */
-import { DEFAULT_USER, type Principal } from '../../../access/index.js';
-import { isMuted, replyForm, versionIn, type ReplyForm } from '../protocol/reply-form.js';
-import type { ClientSubscriptions } from '../pubsub/subscriptions.js';
-import type { TrackingClient } from '../pubsub/tracking-client.js';
-import type { RespVersion } from '../../../kv/index.js';
-import { ClientTransaction } from '../transactions/client-transaction.js';
+import { DEFAULT_USER, type Principal } from '../../access/index.js';
+import { isMuted, replyForm, versionIn, type ReplyForm } from './protocol/reply-form.js';
+import type { ClientSubscriptions } from './pubsub/subscriptions.js';
+import type { TrackingClient } from './pubsub/tracking-client.js';
+import type { RespVersion } from '../../kv/index.js';
+import { ClientTransaction } from './transactions/client-transaction.js';
 
 /**
  * Which replies a client wants, as CLIENT REPLY says: `on` and `off` hold until the next change. `skip`: not the one to the
@@ -23,7 +23,7 @@ export class ClientState {
   name = '';
   /** After READONLY any replica may answer the reads of a client of a `moved` listener. */
   readOnly = false;
-  /** Null while the client is not logged in. access/client-access.ts sets it. */
+  /** Null while the client is not logged in. api/resp/client-access.ts sets it. */
   user: Principal | null = null;
   /** While another password is being checked: the user that the client keeps if it is wrong. Otherwise null. */
   previousUser: Principal | null = null;

@@ -8,10 +8,10 @@
  * While a shard changes its leader, no node can be named. Redis refuses commands then, and many clients pass the error on
  * to their caller. Here the command is taken, and waits for the leader as it would on a `forward` listener.
  */
-import { slotOfKey, type NodeId } from '../../../base/index.js';
-import { Command, firstKeyAt, lastKeyAt, type Arguments } from '../../../kv/index.js';
-import { splitAddress, type HostPort, type RespRouting } from '../../../settings/index.js';
-import type { ClusterDirectory, CommandGateway, ShardRange } from '../../../gateway/index.js';
+import { slotOfKey, type NodeId } from '../../base/index.js';
+import { Command, firstKeyAt, lastKeyAt, type Arguments } from '../../kv/index.js';
+import { splitAddress, type HostPort, type RespRouting } from '../../settings/index.js';
+import type { ClusterDirectory, CommandGateway, ShardRange } from '../../gateway/index.js';
 
 const CROSSSLOT_TEXT = "CROSSSLOT Keys in request don't hash to the same slot";
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';

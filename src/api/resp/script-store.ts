@@ -6,11 +6,11 @@
  * may be lost, or come later than a client does. So before a client is told that a script is unknown, the other nodes are
  * asked.
  */
-import { copyBytes, EMPTY_BYTES, encodeUtf8, fromHex, hashBytes, type NodeId } from '../../../base/index.js';
-import { SCRIPT_BYTES_MAX, type CompiledScripts, type Script } from '../../../kv/index.js';
-import type { CancelTimer, CreateSha1, Timers } from '../../../ports/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../../gateway/index.js';
-import { readScriptOptions } from './shebang.js';
+import { copyBytes, EMPTY_BYTES, encodeUtf8, fromHex, hashBytes, type NodeId } from '../../base/index.js';
+import { SCRIPT_BYTES_MAX, type CompiledScripts, type Script } from '../../kv/index.js';
+import type { CancelTimer, CreateSha1, Timers } from '../../ports/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../gateway/index.js';
+import { readScriptOptions } from './scripts/shebang.js';
 
 /** Scripts beyond these limits are forgotten, the one that was used longest ago first. */
 const SCRIPTS_MAX = 10_000;

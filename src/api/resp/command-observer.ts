@@ -1,13 +1,13 @@
 /** Tells of one connection's commands: in the slow log, when they took long, in the audit trail, and to clients that monitor. */
-import type { MonoMs } from '../../../base/index.js';
-import { Command } from '../../../kv/index.js';
-import type { CommandAudit } from '../access/command-audit.js';
-import type { ClientState } from '../dispatch/client-state.js';
-import { CommandSpec, type CommandServer } from '../dispatch/command-context.js';
-import type { RespParser } from '../protocol/parser.js';
-import type { ReplyListener } from '../reply-queue.js';
-import type { RequestSpans } from './request-spans.js';
-import { quotedArguments, shortArguments } from './shown-arguments.js';
+import type { MonoMs } from '../../base/index.js';
+import { Command } from '../../kv/index.js';
+import type { CommandAudit } from './access/command-audit.js';
+import type { ClientState } from './client-state.js';
+import { CommandSpec, type CommandServer } from './command-context.js';
+import type { RespParser } from './parser.js';
+import type { ReplyListener } from './reply-queue.js';
+import type { RequestSpans } from './statistics/request-spans.js';
+import { quotedArguments, shortArguments } from './statistics/shown-arguments.js';
 
 /** Commands whose arguments are remembered for the slow log. */
 const REMEMBERED_MAX = 1_000;

@@ -12,11 +12,11 @@
  * Invariants: apart from that, a session is never dropped before it expires. An ended session accepts no writes, even
  * before the sweep drops it. The numbers of sessions and replies are bounded, and a write beyond them changes nothing.
  */
-import type { ByteReader, ByteWriter } from '../../base/index.js';
-import { Digest } from '../table/hashing.js';
-import { KvError, putError } from '../encoding/result.js';
-import { Session, SESSION_WINDOW } from './session.js';
-import { SessionFieldsSlot } from '../encoding/command-encoding.js';
+import type { ByteReader, ByteWriter } from '../base/index.js';
+import { Digest } from './table/hashing.js';
+import { KvError, putError } from './encoding/result.js';
+import { Session, SESSION_WINDOW } from './sessions/session.js';
+import { SessionFieldsSlot } from './encoding/command-encoding.js';
 
 /** The most sessions of a shard, including ended ones that are not dropped yet. */
 export const SESSIONS_MAX = 16_384;

@@ -5,8 +5,8 @@
  * A command function ends in exactly one of: `beginReply` … `endReply`, one of the `reply…` shorthands, `submit`,
  * `startScan`, or `beginScatterGather` and as many `submitPart` as it has parts.
  */
-import type { AccessControl, Credentials } from '../../../access/index.js';
-import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../../base/index.js';
+import type { AccessControl, Credentials } from '../../access/index.js';
+import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../base/index.js';
 import {
   Command,
   failureText,
@@ -20,25 +20,25 @@ import {
   type CommandDocs,
   type Join,
   type Script,
-} from '../../../kv/index.js';
-import type { Clock, Entropy } from '../../../ports/index.js';
-import type { ClusterDirectory, CommandGateway } from '../../../gateway/index.js';
-import type { CacheUse } from '../../front-end-metrics.js';
-import type { AclLog } from '../access/acl-log.js';
-import type { KeySplitter } from '../multi-shard/key-splitter.js';
-import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
-import type { ScriptStore } from '../scripts/script-store.js';
-import type { ShardScripts } from '../scripts/shard-scripts.js';
-import type { ClientConnection } from './client-connection.js';
+} from '../../kv/index.js';
+import type { Clock, Entropy } from '../../ports/index.js';
+import type { ClusterDirectory, CommandGateway } from '../../gateway/index.js';
+import type { CacheUse } from '../front-end-metrics.js';
+import type { AclLog } from './acl-log.js';
+import type { KeySplitter } from './multi-shard/key-splitter.js';
+import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
+import type { ScriptStore } from './script-store.js';
+import type { ShardScripts } from './scripts/shard-scripts.js';
+import type { ClientConnection } from './dispatch/client-connection.js';
 import type { ClusterClients } from './cluster-clients.js';
-import type { Redirects } from '../pubsub/redirects.js';
-import type { ClientPause } from './client-pause.js';
-import type { RuntimeSettings } from './runtime-settings.js';
-import type { MonitorFeed } from '../statistics/monitor-feed.js';
-import type { ServerStatistics } from '../statistics/server-statistics.js';
-import type { ClusterMessages } from '../pubsub/cluster-messages.js';
-import type { PushReceiver } from '../pubsub/subscriptions.js';
-import type { Tracking } from '../pubsub/tracking.js';
+import type { Redirects } from './pubsub/redirects.js';
+import type { ClientPause } from './dispatch/client-pause.js';
+import type { RuntimeSettings } from './dispatch/runtime-settings.js';
+import type { MonitorFeed } from './monitor-feed.js';
+import type { ServerStatistics } from './statistics.js';
+import type { ClusterMessages } from './pubsub/cluster-messages.js';
+import type { PushReceiver } from './pubsub/subscriptions.js';
+import type { Tracking } from './pubsub/tracking.js';
 import type { ClientState } from './client-state.js';
 import type { ListenerRouting } from './listener-routing.js';
 import type { NodeOperations } from './node-operations.js';
