@@ -7,8 +7,8 @@
  */
 import { Command, isWord, notServedText, wrongArityText, type Arguments } from '../../../kv/index.js';
 import { unknownSubcommandText } from '../../command-checks.js';
-import type { ClientState } from './client-state.js';
-import { CommandSpec, ShardAccess } from './command-context.js';
+import type { ClientState } from '../client-state.js';
+import { CommandSpec, ShardAccess } from '../command-context.js';
 
 /** Redis treats a client that monitors like one of its replicas. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";

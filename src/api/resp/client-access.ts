@@ -1,0 +1,203 @@
+/**
+ * The login of one connection, and the checks of its commands: rights, then quotas.
+ *
+ * A connection is closed when its login ends, as in Redis: libraries then connect and log in again. It is also closed when it
+ * gets messages that its user may no longer have.
+ */
+import {
+  KeyUse,
+  type AccessControl,
+  type Client,
+  type Credentials,
+  type Denial,
+  type Login,
+  type LoginRefusal,
+  type Permissions,
+  type Principal,
+} from '../../access/index.js';
+import { MatchBudget, type MonoMs } from '../../base/index.js';
+import { Command, commandNamed, textOf, Verdict, type Arguments } from '../../kv/index.js';
+import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../command-checks.js';
+import type { ClientState } from './client-state.js';
+import type { ConnectionLogin } from './command-context.js';
+import type { RespParser } from './parser.js';
+import { bytesOfName } from './pubsub/subscriptions.js';
+import { CommandAudit, isAdministrative } from './access/command-audit.js';
+
+const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
+const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
+/** No quota refuses these, because the commands behind them would mean something else. */
+const FREE_OF_CHARGE: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
+
+export interface ClientAccessDeps {
+  readonly access: AccessControl;
+}
+
+export interface AccessOwner {
+  readonly id: number;
+  readonly client: ClientState;
+  /** Sends no more messages, reads no more commands, and closes the connection. */
+  expel(): void;
+}
+
+export class ClientAccess implements Client, ConnectionLogin {
+  readonly protocol = 'resp';
+  readonly audit: CommandAudit;
+  private login: Login | null = null;
+  /** The reply to commands while there is no login. */
+  private refusal = NOT_LOGGED_IN;
+  /** The rights under which commands were queued, and messages were asked for. */
+  private rights = '';
+  /** The user with a quota whose replies are under way. It pays for them, although the client may have another one by then. */
+  private payer: Principal | null = null;
+
+  constructor(
+    private readonly deps: ClientAccessDeps,
+    private readonly owner: AccessOwner,
+    readonly address: string,
+    readonly subject: string,
+  ) {
+    this.audit = new CommandAudit(deps.access.audit, deps.access.correlationIds);
+    this.reset();
+  }
+
+  reset(): void {
+    this.logOut();
+    this.take(this.deps.access.logInUnasked(this));
+  }
+
+  logIn(credentials: Credentials, done: (error: string) => void): void {
+    const { access } = this.deps;
+    const previous = this.login;
+    this.owner.client.previousUser = previous?.principal ?? null;
+    // The present login must not count against the quota of connections for the new one.
+    this.logOut();
+    access.logIn(this, credentials, (outcome) => {
+      this.owner.client.previousUser = null;
+      this.take('code' in outcome && previous !== null ? access.resume(previous) : outcome);
+      if (!('code' in outcome)) return done('');
+      if (outcome.code === 'QUOTA_EXCEEDED') return done(`TRYAGAIN ${outcome.message}`);
+      this.logDenial('auth', 'AUTH', access.principal(credentials.user)?.name ?? '');
+      done(WRONG_PASSWORD);
+    });
+  }
+
+  close(): void {
+    this.logOut();
+    this.audit.close();
+  }
+
+  /** Whether the command needs `refusalOf` and `admit`. */
+  isNeededFor(command: Command): boolean {
+    return (
+      this.login === null ||
+      this.login.principal.isChecked ||
+      isAdministrative(command) ||
+      this.audit.awaitsTransaction
+    );
+  }
+
+  /** The error for a command that the user may not run; '' for one that it may. */
+  refusalOf(command: Command, args: Arguments): string {
+    if (this.login === null) return command.needsLogin ? this.refusal : '';
+    const { name: user, permissions } = this.login.principal;
+    const verdict = command.check(permissions, args);
+    if (verdict === Verdict.allowed) return '';
+    if (verdict === Verdict.tooMuchWork) return ACL_TOO_MUCH_WORK;
+    const details = verdict > 0 ? [detailOf(args, verdict)] : [];
+    const { refusals, audit, correlationIds } = this.deps.access;
+    refusals.permission.inc();
+    audit.record(
+      'access',
+      { user, client: this, act: command.name, details, correlationId: correlationIds.of() },
+      'NOPERM',
+    );
+    this.logDenial(command.reasonOf(verdict), verdict > 0 ? textOf(args, verdict) : command.name, user);
+    return noPermissionText(command, verdict);
+  }
+
+  /** To be called once, just before an allowed command runs or is queued. Returns the error if a quota is used up. */
+  admit(command: Command, args: RespParser, nowMs: MonoMs): string {
+    const { login } = this;
+    if (login === null) return '';
+    if (login.principal.user.bytesPerSecondMax > 0) this.payer = login.principal;
+    const isFree = !command.needsLogin || FREE_OF_CHARGE.has(command.name);
+    const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs);
+    if (problem === '') this.audit.begin(login, command, args);
+    else this.deps.access.refusals.quota.inc();
+    return problem && `TRYAGAIN ${problem}; nothing was applied`;
+  }
+
+  /** Remembers who sent a deleting command that was admitted. */
+  noteDeletion(command: Command, args: Arguments, nowMs: MonoMs): void {
+    if (this.login !== null)
+      noteDeletion(this.deps.access, this.login, command, args, this.owner.client.database, nowMs);
+  }
+
+  /** `isLast`: no other reply is under way. */
+  chargeReply(bytes: number, isLast: boolean): void {
+    (this.payer ?? this.login?.principal)?.chargeReply(bytes);
+    if (isLast) this.payer = null;
+  }
+
+  onLoginEnded(): void {
+    this.logOut();
+    this.owner.expel();
+  }
+
+  onRightsChanged(): void {
+    const { client } = this.owner;
+    const permissions = client.user?.permissions ?? null;
+    if ((permissions?.text ?? '') === this.rights) return;
+    this.rights = permissions?.text ?? '';
+    if (permissions?.allowsEverything === true) return;
+    // An EXEC under way still needs the queue, so that stays.
+    client.transaction.isFailed = client.transaction.isOpen;
+    if (!this.mayGetItsMessages(permissions)) this.owner.expel();
+  }
+
+  private mayGetItsMessages(permissions: Permissions | null): boolean {
+    const { isMonitor, tracking, subscriptions } = this.owner.client;
+    const grantsFor = (name: string) => permissions?.grantsFor(commandNamed(name)) ?? [];
+    const budget = new MatchBudget();
+    const allows = (command: string, names: Iterable<string> = []): boolean => {
+      const grants = grantsFor(command);
+      const test = command === 'psubscribe' ? 'allowsChannelPattern' : 'allowsChannel';
+      return [...names].every((name) =>
+        grants.some((grant) => grant[test](bytesOfName(name), 0, name.length, budget)),
+      );
+    };
+    // Which keys a client tracks is not known here. It empties its cache when it loses the connection.
+    if (tracking !== null) return false;
+    if (isMonitor && !grantsFor('monitor').some((grant) => grant.allowsAllKeys(KeyUse.read))) return false;
+    if (subscriptions === null) return true;
+    const { channel, shardChannel, pattern } = subscriptions.names;
+    return (
+      allows('subscribe', channel) && allows('ssubscribe', shardChannel) && allows('psubscribe', pattern)
+    );
+  }
+
+  private take(outcome: Login | LoginRefusal): void {
+    const { client } = this.owner;
+    if ('code' in outcome) {
+      this.refusal = outcome.code === 'QUOTA_EXCEEDED' ? `TRYAGAIN ${outcome.message}` : NOT_LOGGED_IN;
+    } else {
+      this.login = outcome;
+      client.user = outcome.principal;
+    }
+    if (client.isClosed) this.logOut();
+    else this.onRightsChanged();
+  }
+
+  private logOut(): void {
+    if (this.login !== null) this.deps.access.logOut(this.login);
+    this.login = this.owner.client.user = null;
+  }
+
+  private logDenial(reason: Denial['reason'], object: string, user: string): void {
+    const { id, client } = this.owner;
+    const context = client.transaction.isOpen ? 'multi' : 'toplevel';
+    const clientInfo = `id=${id} addr=${this.address} name=${client.name.slice(0, 128)} db=${client.database} user=${user}`;
+    this.deps.access.aclLog.add({ reason, context, object, user, clientInfo });
+  }
+}

@@ -1,0 +1,116 @@
+/**
+ * Runs a command that passed its checks. A data command is sent to the shards that it concerns, as its definition says: the
+ * shard of its keys, one part for each shard of its keys, or every shard.
+ */
+import type { ByteWriter } from '../../base/index.js';
+import {
+  ArgumentError,
+  beginCall,
+  Command,
+  encodeCall,
+  limitErrorOf,
+  Outcome,
+  putValue,
+  writeInt,
+  wrongArityText,
+  type Arguments,
+  type CommandDefinition,
+  type Join,
+  type KeySpec,
+} from '../../kv/index.js';
+import { countKeysInShard, SEVERAL_SHARDS, slotAt } from '../command-checks.js';
+import { KeySplitter } from './multi-shard/key-splitter.js';
+import { CommandSpec, type CommandContext } from './command-context.js';
+
+/** `command` is the row's command, or its subcommand that the arguments name. */
+export function dispatch(c: CommandContext, spec: CommandSpec, command: Command): void {
+  const run = spec.node === undefined ? undefined : spec.functionOf(command);
+  c.server.scratch.reset();
+  if (run === undefined) return sendToShards(c, command);
+  try {
+    run(c);
+  } catch (error) {
+    if (!(error instanceof ArgumentError)) throw error;
+    c.replyErrorBytes(error.text);
+  }
+}
+
+function sendToShards(c: CommandContext, command: Command): void {
+  const { args, server } = c;
+  const { clusterModeError, acrossShards } = command.definition as CommandDefinition;
+  const error =
+    (c.routing.mode === 'moved' && clusterModeError?.(args)) ||
+    (command.hasWholeKeys(args.count)
+      ? limitErrorOf(command, args, server.valueBytesMax)
+      : wrongArityText(command.name));
+  if (error !== '') return c.replyError(error);
+  if (acrossShards !== undefined && command.keys.length > 0) return sendInParts(c, command, acrossShards);
+  encodeCall(server.scratch, command, args);
+  if (command.onlyKeyAt !== 0) c.submit(slotAt(args, command.onlyKeyAt), 1);
+  else if (acrossShards === undefined) sendToOneShard(c, command);
+  else sendToAllShards(c, acrossShards);
+}
+
+/** Replies with an error, and sends nothing, if the keys are in several shards. Without keys it runs in the shard of slot 0. */
+function sendToOneShard(c: CommandContext, command: Command): void {
+  const { args } = c;
+  const { gateway } = c.server;
+  const firstAt = command.firstKeyIn(args);
+  const slot = firstAt === 0 ? 0 : slotAt(args, firstAt);
+  if (gateway.shardOf(slot) < 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
+  const keys = countKeysInShard(gateway, slot, command, args);
+  if (keys < 0) c.replyError(SEVERAL_SHARDS);
+  else c.submit(slot, keys);
+}
+
+/** All arguments of such a command are keys, each with the same number of arguments after it. */
+function sendInParts(c: CommandContext, command: Command, join: Join): void {
+  const { args, server } = c;
+  const { splitter, scratch } = server;
+  const { step } = command.keys[0] as KeySpec;
+  splitter.split(server.gateway, args, 1, step);
+  if (splitter.partCount === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
+  if (splitter.partCount === 1 || join === 'array') encodeCall(scratch, command, args);
+  if (splitter.partCount === 1) return c.submit(splitter.slotOf(0), splitter.keyCount);
+  const partOfKey = join === 'array' ? splitter.takePartOfKey() : null;
+  c.beginScatterGather(join, splitter.partCount, splitter.keyCount, partOfKey);
+  for (let part = 0; part < splitter.partCount; part++) {
+    scratch.reset();
+    encodePart(scratch, command, args, 1, splitter, part);
+    c.submitPart(splitter.slotOf(part));
+  }
+}
+
+/** Encodes one part of the command that was split last. Its keys are the arguments from `first` on. */
+export function encodePart(
+  w: ByteWriter,
+  command: Command,
+  args: Arguments,
+  first: number,
+  splitter: KeySplitter,
+  part: number,
+): void {
+  const { step } = command.keys[0] as KeySpec;
+  beginCall(w, command);
+  for (let key = splitter.headOf(part); key >= 0; key = splitter.nextOf(key)) {
+    for (let at = first + key * step, end = at + step; at < end; at++)
+      putValue(w, args.bytes, args.start(at), args.end(at));
+  }
+}
+
+function sendToAllShards(c: CommandContext, join: Join): void {
+  const shards = c.routing.keyspaceShards();
+  const [first] = shards;
+  if (first === undefined) return replyForNoShard(c, join);
+  if (shards.length === 1) return c.submit(first.firstSlot, 0);
+  c.beginScatterGather(join, shards.length, 0, null);
+  for (const shard of shards) c.submitPart(shard.firstSlot);
+}
+
+/** When the shard map is known, a keyspace without shards is an empty one. */
+function replyForNoShard(c: CommandContext, join: Join): void {
+  if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
+  if (join !== 'sum') return c.replyOk();
+  writeInt(c.beginReply(), 0);
+  c.endReply(Outcome.ok);
+}

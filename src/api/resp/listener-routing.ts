@@ -1,0 +1,82 @@
+/**
+ * The two kinds of RESP listeners (setting `routing`), and what differs between them for a command.
+ *
+ * A `forward` listener takes every command, and the gateway passes it to the shard's leader. A `moved` listener behaves
+ * like a node of Redis Cluster: a command whose slot another node leads is answered with `MOVED`, and "all keys" are
+ * those of the shards that this node leads, since such clients ask each node for its keys.
+ *
+ * While a shard changes its leader, no node can be named. Redis refuses commands then, and many clients pass the error on
+ * to their caller. Here the command is taken, and waits for the leader as it would on a `forward` listener.
+ */
+import { slotOfKey, type NodeId } from '../../base/index.js';
+import { Command, firstKeyAt, lastKeyAt, type Arguments } from '../../kv/index.js';
+import { splitAddress, type HostPort, type RespRouting } from '../../settings/index.js';
+import type { ClusterDirectory, CommandGateway, ShardRange } from '../../gateway/index.js';
+
+const CROSSSLOT_TEXT = "CROSSSLOT Keys in request don't hash to the same slot";
+export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
+
+/** Whose clients a command covers. */
+export type Scope = 'cluster' | 'node';
+
+export class ListenerRouting {
+  constructor(
+    readonly mode: RespRouting,
+    private readonly gateway: CommandGateway,
+    private readonly directory: ClusterDirectory,
+    /** Transactions with keys of several shards are refused, since each shard would run its part by itself. */
+    readonly isStrict = false,
+  ) {}
+
+  /** A `forward` listener acts as one server. Cluster clients ask each node, and add up the answers. */
+  get scope(): Scope {
+    return this.mode === 'forward' ? 'cluster' : 'node';
+  }
+
+  /**
+   * The shards that commands on the whole keyspace cover (DBSIZE, FLUSHALL, SCAN, KEYS, RANDOMKEY). Empty while the shard
+   * map is unknown, and on a `moved` listener of a node that leads no shard.
+   */
+  keyspaceShards(): readonly ShardRange[] {
+    const shards = this.gateway.shards();
+    if (this.mode === 'forward') return shards;
+    return shards.filter(({ shard }) => this.directory.leaderOf(shard) === this.directory.nodeId);
+  }
+
+  /**
+   * The error with which a `moved` listener sends a client elsewhere; '' when the command may run here. `anyReplica`: it is
+   * a read that a replica on this node may answer.
+   */
+  redirectOf({ keySpecs }: Command, args: Arguments, anyReplica: boolean): string {
+    const { directory } = this;
+    let slot = -1;
+    for (const spec of keySpecs) {
+      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+        const next = slotOfKey(args.bytes, args.start(at), args.end(at));
+        if (slot >= 0 && next !== slot) return CROSSSLOT_TEXT;
+        slot = next;
+      }
+    }
+    if (slot < 0) return '';
+    const shard = directory.map().shardIdOfSlot(slot);
+    if (shard < 0) return SLOT_DOWN_TEXT;
+    const leader = directory.leaderOf(shard);
+    if (leader === 0 || leader === directory.nodeId) return '';
+    if (anyReplica && directory.servesAnyReads(shard)) return '';
+    const address = respAddressOf(directory, leader, 'moved');
+    return address === null ? SLOT_DOWN_TEXT : `MOVED ${slot} ${address.host}:${address.port}`;
+  }
+}
+
+/** Where clients reach a node's listener of this kind; null when the node has none, or advertises no address of it. */
+export function respAddressOf(
+  directory: ClusterDirectory,
+  node: NodeId,
+  routing: RespRouting,
+): HostPort | null {
+  const addresses = directory.map().node(node)?.addresses;
+  const address = routing === 'moved' ? addresses?.respMoved : addresses?.resp;
+  if (address === undefined || address === '') return null;
+  const split = splitAddress(address);
+  return split.port === 0 ? null : split;
+}

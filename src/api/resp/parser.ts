@@ -1,0 +1,397 @@
+/**
+ * Parses commands from the bytes of a client as they come. The arguments of a command are positions in those bytes,
+ * which are copied only when a command comes in several chunks.
+ *
+ *   bytes:   [ done ... | base: command being read ... | position: next byte to look at ... | filled )
+ *
+ * Invariants. The commands depend on the bytes alone, never on how they were cut into chunks. The work per byte is
+ * constant, however small the chunks are: an unfinished command is read on, not again from its start. Memory grows with
+ * the bytes that came, never with a length that was announced. After an error nothing more is parsed, and the
+ * connection is closed. A command that is well-formed but exceeds a limit is no such error: its bytes are dropped as they
+ * come, because other requests may share the connection.
+ */
+import { assert, ByteWriter, copyBytes } from '../../base/index.js';
+import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../kv/index.js';
+import { argumentBytesMaxOf } from '../command-checks.js';
+import {
+  IDLE_BUFFER_BYTES_MAX,
+  LINE_BYTES_MAX,
+  REDIS_ARGUMENTS_MAX,
+  REDIS_BULK_BYTES_MAX,
+} from './limits.js';
+import { splitInline, type WordSink } from './protocol/inline.js';
+
+export const Parsed = { command: 0, more: 1, error: 2, oversized: 3 } as const;
+export type Parsed = (typeof Parsed)[keyof typeof Parsed];
+
+export interface ParserLimits {
+  readonly valueBytesMax: number;
+  readonly commandBytesMax: number;
+}
+
+const CR = 13;
+const LF = 10;
+const DOLLAR = 36;
+const STAR = 42;
+const POSITIONS_INITIAL = 32;
+/** An array of more positions is given back after the command. */
+const POSITIONS_KEPT_MAX = 2048;
+/** Longer than the name of any command. */
+const NAME_BYTES_KEPT = 64;
+const NO_BYTES = new Uint8Array(0);
+
+export class RespParser implements Arguments, WordSink {
+  /** The bytes in which the arguments of the present command are. */
+  bytes: Uint8Array = NO_BYTES;
+  count = 0;
+  /** Without the leading '-'; set when `next` returned `error`. */
+  error = '';
+  /** The error for the command for which `next` returned `oversized`. Its name is its only argument then. */
+  excess = '';
+
+  private buffer: Uint8Array = NO_BYTES;
+  /** Whether the parser made `buffer`, and may write to it. A chunk must not be changed. */
+  private owned = false;
+  /** Start of the command that is being read. Positions are relative to it, so they stay valid when its bytes are moved. */
+  private base = 0;
+  private position = 0;
+  private filled = 0;
+  /** What is added to a position: `base`, or 0 for an inline command. */
+  private origin = 0;
+  private positions = new Int32Array(POSITIONS_INITIAL);
+  /** Arguments still to come; 0 between commands. */
+  private missing = 0;
+  /** Length of the argument that is being read; -1 before its header is complete. */
+  private bulkLength = -1;
+  /** Announced length of all arguments of this command so far. */
+  private commandBytes = 0;
+  /** The line that is being read has no end before this position. So each byte is searched once. */
+  private searched = 0;
+  private inline: ByteWriter | null = null;
+  /** Arguments of the command that was parsed last; 0 once their positions are overwritten. */
+  private lastCount = 0;
+  /** The name of the command that is being skipped; null if there is none. */
+  private skippedName: Uint8Array | null = null;
+  /** What is left of the argument that is being skipped, with its line end. */
+  private bytesToSkip = 0;
+  private readonly bulkBytesMax: number;
+
+  constructor(private readonly limits: ParserLimits) {
+    this.bulkBytesMax = argumentBytesMaxOf(limits.valueBytesMax);
+  }
+
+  /** Bytes behind the last command. */
+  get buffered(): number {
+    return this.filled - this.base;
+  }
+
+  get isSkipping(): boolean {
+    return this.skippedName !== null;
+  }
+
+  /** Memory that the unfinished command takes. */
+  get heldBytes(): number {
+    return this.owned ? this.buffer.length : this.buffered;
+  }
+
+  /** Bytes of the present command, from its first argument to the last. */
+  get argumentBytes(): number {
+    return this.end(this.count - 1) - this.start(0);
+  }
+
+  /** The command that was parsed last, while its arguments are still here; else null. */
+  get lastCommand(): Arguments | null {
+    if (this.lastCount === 0) return null;
+    return {
+      bytes: this.bytes,
+      count: this.lastCount,
+      start: (index) => this.start(index),
+      end: (index) => this.end(index),
+    };
+  }
+
+  start(index: number): number {
+    return this.origin + (this.positions[2 * index] as number);
+  }
+
+  end(index: number): number {
+    return this.origin + (this.positions[2 * index + 1] as number);
+  }
+
+  /** Adds a chunk, which must not be changed afterwards. */
+  push(chunk: Uint8Array): void {
+    if (this.missing === 0) this.base = this.position;
+    const rest = this.filled - this.base;
+    if (this.owned || rest > 0) this.lastCount = 0;
+    if (rest === 0) {
+      this.buffer = chunk;
+      this.owned = false;
+      this.base = this.position = this.searched = 0;
+      this.filled = chunk.length;
+      return;
+    }
+    if (!this.owned || this.filled + chunk.length > this.buffer.length) this.makeRoom(rest, chunk.length);
+    this.buffer.set(chunk, this.filled);
+    this.filled += chunk.length;
+  }
+
+  /** Parses the next command. After `command` its arguments are in this object. Empty commands are skipped, as in Redis. */
+  next(): Parsed {
+    if (this.error !== '') return Parsed.error;
+    const parsed = this.readCommand();
+    if (parsed === Parsed.more) {
+      if (this.base === this.filled) this.dropConsumed();
+      else this.keepRest();
+    }
+    return parsed;
+  }
+
+  private readCommand(): Parsed {
+    for (;;) {
+      if (this.missing === 0) {
+        this.beginCommand();
+        if (this.position >= this.filled) return Parsed.more;
+        const begun = this.buffer[this.position] === STAR ? this.readCount() : this.readInline();
+        if (begun !== Parsed.command) return begun;
+        if (this.missing === 0) {
+          this.lastCount = this.count;
+          if (this.count > 0) return Parsed.command; // inline
+          continue;
+        }
+      }
+      const read = this.skippedName === null ? this.readArguments() : this.skipArguments(this.skippedName);
+      if (read === Parsed.command) {
+        this.bytes = this.buffer;
+        this.origin = this.base;
+        this.lastCount = this.count;
+      }
+      return read;
+    }
+  }
+
+  /** Has `next` return the last command again. */
+  putBack(): void {
+    this.position = this.searched = this.base;
+    this.count = 0;
+  }
+
+  /** Gives all memory back, when the connection is closed. */
+  release(): void {
+    this.buffer = this.bytes = NO_BYTES;
+    this.base = this.position = this.filled = 0;
+    this.missing = this.count = this.lastCount = 0;
+    this.positions = new Int32Array(0);
+    this.inline = null;
+  }
+
+  word(start: number, end: number): void {
+    this.addArgument(start, end);
+  }
+
+  private beginCommand(): void {
+    this.base = this.position;
+    if (this.searched < this.base) this.searched = this.base;
+    this.count = 0;
+    this.commandBytes = 0;
+    if (this.positions.length > POSITIONS_KEPT_MAX) {
+      this.positions = new Int32Array(POSITIONS_INITIAL);
+      this.lastCount = 0;
+    }
+  }
+
+  /** `*COUNT\r\n` */
+  private readCount(): Parsed {
+    const cr = this.findLineEnd(CR, 'too big mbulk count string');
+    if (cr < 0) return this.error === '' ? Parsed.more : Parsed.error;
+    const count = parseInteger(this.buffer, this.base + 1, cr);
+    if (!(count <= REDIS_ARGUMENTS_MAX)) return this.fail('invalid multibulk length');
+    this.position = cr + 2;
+    this.lastCount = 0;
+    this.missing = Math.max(0, count);
+    this.bulkLength = -1;
+    return Parsed.command;
+  }
+
+  private readArguments(): Parsed {
+    while (this.missing > 0) {
+      if (this.bulkLength < 0) {
+        const length = this.readBulkLength();
+        if (length < 0) return this.error === '' ? Parsed.more : Parsed.error;
+        this.commandBytes += length;
+        const excess = this.excessOf(length);
+        if (excess !== '') return this.beginSkipping(excess, length);
+        this.bulkLength = length;
+      }
+      // The two bytes behind an argument are skipped without a check, as in Redis.
+      if (this.filled - this.position < this.bulkLength + 2) return Parsed.more;
+      const start = this.position - this.base;
+      this.addArgument(start, start + this.bulkLength);
+      this.position += this.bulkLength + 2;
+      this.bulkLength = -1;
+      this.missing--;
+    }
+    return Parsed.command;
+  }
+
+  /** `$LENGTH\r\n`. Returns -1 while it is incomplete, and when it is malformed (then `error` is set). */
+  private readBulkLength(): number {
+    if (this.searched < this.position) this.searched = this.position;
+    const cr = this.findLineEnd(CR, 'too big bulk count string');
+    if (cr < 0) return -1;
+    const kind = this.buffer[this.position] as number;
+    if (kind !== DOLLAR) {
+      const shown = kind === CR || kind === LF ? ' ' : String.fromCharCode(kind);
+      this.fail(`expected '$', got '${shown}'`);
+      return -1;
+    }
+    const length = parseInteger(this.buffer, this.position + 1, cr);
+    if (!(length >= 0 && length <= REDIS_BULK_BYTES_MAX)) {
+      this.fail('invalid bulk length');
+      return -1;
+    }
+    this.position = cr + 2;
+    return length;
+  }
+
+  /** The error if the command exceeds a limit with its next argument; else ''. */
+  private excessOf(length: number): string {
+    const { valueBytesMax, commandBytesMax } = this.limits;
+    if (length > this.bulkBytesMax) return `ERR value is longer than ${valueBytesMax} bytes`;
+    if (this.commandBytes > commandBytesMax) return `ERR command is longer than ${commandBytesMax} bytes`;
+    const hasTooMany = this.count > 0 && this.count + this.missing > ARGUMENTS_MAX;
+    return hasTooMany ? `ERR command has more than ${ARGUMENTS_MAX} arguments` : '';
+  }
+
+  private beginSkipping(excess: string, length: number): Parsed {
+    const start = this.base + (this.positions[0] as number);
+    const end = Math.min(this.base + (this.positions[1] as number), start + NAME_BYTES_KEPT);
+    this.skippedName = this.count === 0 ? NO_BYTES : copyBytes(this.buffer, start, end);
+    this.excess = excess;
+    this.bytesToSkip = length + 2;
+    return this.skipArguments(this.skippedName);
+  }
+
+  private skipArguments(name: Uint8Array): Parsed {
+    while (this.missing > 0) {
+      if (this.bytesToSkip === 0) {
+        const length = this.readBulkLength();
+        if (length < 0) return this.error === '' ? Parsed.more : Parsed.error;
+        this.bytesToSkip = length + 2;
+      }
+      const skipped = Math.min(this.bytesToSkip, this.filled - this.position);
+      this.base = this.position += skipped;
+      this.bytesToSkip -= skipped;
+      if (this.bytesToSkip > 0) return Parsed.more;
+      this.missing--;
+    }
+    this.skippedName = null;
+    this.bytes = name;
+    this.origin = this.count = 0;
+    this.addArgument(0, name.length);
+    return Parsed.oversized;
+  }
+
+  private readInline(): Parsed {
+    const lf = this.findLineEnd(LF, 'too big inline request');
+    if (lf < 0) return this.error === '' ? Parsed.more : Parsed.error;
+    this.lastCount = 0;
+    this.inline ??= new ByteWriter(256);
+    this.inline.reset();
+    const lineEnd = lf > this.base && this.buffer[lf - 1] === CR ? lf - 1 : lf;
+    if (!splitInline(this.buffer, this.base, lineEnd, this.inline, this)) {
+      return this.fail('unbalanced quotes in request');
+    }
+    this.position = lf + 1;
+    this.bytes = this.inline.buffer;
+    this.origin = 0;
+    return Parsed.command;
+  }
+
+  /**
+   * Where the line at `position` ends; -1 while it is incomplete, and when it is too long (then `error` is set). A line
+   * is too long whether or not its end is there, so that chunks make no difference. A CR ends a line only when one more
+   * byte is there: Redis skips both without looking at the second.
+   */
+  private findLineEnd(terminator: number, tooLong: string): number {
+    const buffer = this.buffer;
+    const limit = Math.min(this.filled, this.position + LINE_BYTES_MAX + 1);
+    let i = this.searched;
+    while (i < limit && buffer[i] !== terminator) i++;
+    this.searched = i;
+    if (i < limit) return terminator === CR && i + 1 >= this.filled ? -1 : i;
+    if (limit - this.position > LINE_BYTES_MAX) this.fail(tooLong);
+    return -1;
+  }
+
+  private addArgument(start: number, end: number): void {
+    const at = 2 * this.count++;
+    if (at + 2 > this.positions.length) {
+      const grown = new Int32Array(this.positions.length * 2);
+      grown.set(this.positions);
+      this.positions = grown;
+    }
+    this.positions[at] = start;
+    this.positions[at + 1] = end;
+  }
+
+  private fail(what: string): Parsed {
+    assert(this.error === '', `a second protocol error: ${what}`);
+    this.error = `ERR Protocol error: ${what}`;
+    return Parsed.error;
+  }
+
+  /** All bytes were parsed: drops the chunk, and buffers that have become large. */
+  private dropConsumed(): void {
+    if (!this.owned || this.buffer.length > IDLE_BUFFER_BYTES_MAX) {
+      this.buffer = NO_BYTES;
+      this.owned = false;
+    }
+    this.base = this.position = this.searched = this.filled = 0;
+    if (this.inline && this.inline.buffer.length > IDLE_BUFFER_BYTES_MAX) this.inline = null;
+  }
+
+  /**
+   * Copies a short rest out of a long chunk. Otherwise the chunk would stay in memory until a slow client has sent the
+   * whole command. That happens at most once per chunk.
+   */
+  private keepRest(): void {
+    const rest = this.filled - this.base;
+    if (this.owned || rest > this.buffer.length / 2) return;
+    this.moveTo(new Uint8Array(roundUp(rest)), rest);
+  }
+
+  /** Moves the unfinished command to the front of an own buffer with room for `more` bytes. */
+  private makeRoom(rest: number, more: number): void {
+    const fits = this.owned && rest + more <= this.buffer.length;
+    this.moveTo(fits ? this.buffer : new Uint8Array(this.capacityFor(rest + more)), rest);
+  }
+
+  /**
+   * Grows to the next power of two, but not beyond the end of the argument that is being read and one more line. An end just
+   * behind that power is taken at once: a value of 8 MiB would else be copied again for the few bytes before it.
+   */
+  private capacityFor(bytes: number): number {
+    if (this.bulkLength < 0) return roundUp(bytes);
+    const wanted = this.position - this.base + this.bulkLength + LINE_BYTES_MAX;
+    const capacity = roundUp(bytes);
+    return Math.max(bytes, wanted <= capacity + capacity / 8 ? wanted : capacity);
+  }
+
+  private moveTo(target: Uint8Array, rest: number): void {
+    if (target === this.buffer) target.copyWithin(0, this.base, this.filled);
+    else target.set(this.buffer.subarray(this.base, this.filled));
+    this.buffer = target;
+    this.owned = true;
+    this.position -= this.base;
+    this.searched -= this.base;
+    this.base = 0;
+    this.filled = rest;
+  }
+}
+
+/** The next power of two. So a command that comes in many small chunks is copied only a few times. */
+function roundUp(bytes: number): number {
+  let capacity = 256;
+  while (capacity < bytes) capacity *= 2;
+  return capacity;
+}

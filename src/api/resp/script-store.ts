@@ -1,0 +1,202 @@
+/**
+ * The scripts that clients may name by their SHA-1 digest (EVALSHA), at this node. Shards have their own copies
+ * (shard-scripts.ts), so no shard depends on this.
+ *
+ * A script that was loaded or run at one node is known to the others soon: it is sent over the cluster bus. Messages there
+ * may be lost, or come later than a client does. So before a client is told that a script is unknown, the other nodes are
+ * asked.
+ */
+import { copyBytes, EMPTY_BYTES, encodeUtf8, fromHex, hashBytes, type NodeId } from '../../base/index.js';
+import { SCRIPT_BYTES_MAX, type CompiledScripts, type Script } from '../../kv/index.js';
+import type { CancelTimer, CreateSha1, Timers } from '../../ports/index.js';
+import { BusTopic, type BusListener, type MessageBus } from '../../gateway/index.js';
+import { readScriptOptions } from './scripts/shebang.js';
+
+/** Scripts beyond these limits are forgotten, the one that was used longest ago first. */
+const SCRIPTS_MAX = 10_000;
+const SCRIPTS_BYTES_MAX = 16 * 1024 * 1024;
+/** How long other nodes have to answer. */
+const ANSWER_MS = 300;
+const DIGEST_LENGTH = 40;
+
+export interface StoredScript extends Script {
+  /** The digest as clients write it: 40 hexadecimal digits. */
+  readonly name: string;
+  /** It has declared that it writes nothing, so it may run as a read. */
+  readonly writesNothing: boolean;
+  /** It has declared that it may write. */
+  readonly mayWrite: boolean;
+}
+
+export interface ScriptStoreDeps {
+  readonly compiled: CompiledScripts;
+  readonly bus: MessageBus;
+  readonly timers: Timers;
+}
+
+/** A script that other nodes were asked for. */
+interface Search {
+  readonly asked: Set<NodeId>;
+  readonly callbacks: (() => void)[];
+  readonly cancel: CancelTimer;
+}
+
+export class ScriptStore implements BusListener {
+  /** By their digests; the one that was used longest ago is first. */
+  private readonly scripts = new Map<string, StoredScript>();
+  /** The same scripts by a hash of their text, to recognise one without computing its digest. */
+  private readonly byHash = new Map<number, StoredScript>();
+  /** The last one of `scripts`, which needn't be moved when it is used again. */
+  private newest: StoredScript | null = null;
+  private bytes = 0;
+  private readonly searches = new Map<string, Search>();
+  /** Why the last script was refused. */
+  error = '';
+
+  constructor(private readonly deps: ScriptStoreDeps) {
+    deps.bus.listen(
+      [BusTopic.script, BusTopic.scriptWanted, BusTopic.scriptUnknown, BusTopic.scriptsFlushed],
+      this,
+    );
+  }
+
+  /** For INFO. */
+  get figures(): { readonly count: number; readonly bytes: number } {
+    return { count: this.scripts.size, bytes: this.bytes };
+  }
+
+  /** The script with this digest, in any case. It counts as used. */
+  find(digest: string): StoredScript | undefined {
+    const script = this.scripts.get(digest.toLowerCase());
+    return script && this.markUsed(script);
+  }
+
+  /** The script `bytes[start, end)`, which is stored if it is new. Undefined if it can't be compiled; see `error`. */
+  learn(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
+    if (end - start > SCRIPT_BYTES_MAX) {
+      this.error = `ERR the script is longer than ${SCRIPT_BYTES_MAX} bytes`;
+      return undefined;
+    }
+    const hash = hashBytes(bytes, start, end);
+    const known = this.byHash.get(hash);
+    if (known !== undefined && isEqual(known.text, bytes, start, end)) return this.markUsed(known);
+    const script = this.compile(bytes, start, end);
+    if (script === undefined) return undefined;
+    if (!this.scripts.has(script.name)) this.sendToAll(BusTopic.script, script.text);
+    this.add(script, hash);
+    return script;
+  }
+
+  /** Whether there are other nodes to ask. */
+  get canSearch(): boolean {
+    return this.deps.bus.linked().length > 0;
+  }
+
+  /** Asks the other nodes for a script, and calls `done` when it is stored, or none of them knows it. */
+  search(digest: string, done: () => void): void {
+    const name = digest.toLowerCase();
+    const under = this.searches.get(name);
+    if (under !== undefined) return void under.callbacks.push(done);
+    const { bus, timers } = this.deps;
+    const asked = new Set(bus.linked());
+    const cancel = timers.after(ANSWER_MS, () => this.endSearch(name));
+    this.searches.set(name, { asked, callbacks: [done], cancel });
+    for (const node of asked) bus.send(node, BusTopic.scriptWanted, encodeUtf8(name));
+  }
+
+  /** Forgets all scripts, at all nodes. */
+  flush(): void {
+    this.clear();
+    this.sendToAll(BusTopic.scriptsFlushed, EMPTY_BYTES);
+  }
+
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    if (topic === BusTopic.scriptsFlushed) return this.clear();
+    if (topic === BusTopic.script) {
+      // The sender has checked that it compiles. A node that never runs it needn't pay for that.
+      const script = scriptOf(copyBytes(bytes, start, end), this.deps.compiled.createSha1);
+      this.add(script, hashBytes(bytes, start, end));
+      return this.endSearch(script.name);
+    }
+    const digest = String.fromCharCode(...bytes.subarray(start, Math.min(end, start + DIGEST_LENGTH)));
+    if (topic === BusTopic.scriptWanted) {
+      const script = this.scripts.get(digest);
+      if (script !== undefined) this.deps.bus.send(from, BusTopic.script, script.text);
+      else this.deps.bus.send(from, BusTopic.scriptUnknown, bytes, start, end);
+      return;
+    }
+    const search = this.searches.get(digest);
+    search?.asked.delete(from);
+    if (search?.asked.size === 0) this.endSearch(digest);
+  }
+
+  private sendToAll(topic: BusTopic, bytes: Uint8Array): void {
+    const { bus } = this.deps;
+    for (const node of bus.linked()) bus.send(node, topic, bytes);
+  }
+
+  private endSearch(digest: string): void {
+    const search = this.searches.get(digest);
+    if (search === undefined) return;
+    this.searches.delete(digest);
+    search.cancel();
+    for (const done of search.callbacks) done();
+  }
+
+  private compile(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
+    const script = scriptOf(copyBytes(bytes, start, end), this.deps.compiled.createSha1);
+    const { error } = readScriptOptions(firstLineOf(script.text));
+    const compiled = error === '' ? this.deps.compiled.get(script) : error;
+    this.error = typeof compiled === 'string' ? compiled : '';
+    return this.error === '' ? script : undefined;
+  }
+
+  private markUsed(script: StoredScript): StoredScript {
+    if (script === this.newest) return script;
+    this.scripts.delete(script.name);
+    this.scripts.set(script.name, script);
+    return (this.newest = script);
+  }
+
+  private add(script: StoredScript, hash: number): void {
+    const { scripts } = this;
+    if (scripts.has(script.name)) return;
+    scripts.set(script.name, script);
+    this.newest = script;
+    this.byHash.set(hash, script);
+    this.bytes += script.text.length;
+    for (const oldest of scripts.values()) {
+      if (scripts.size <= SCRIPTS_MAX && this.bytes <= SCRIPTS_BYTES_MAX) return;
+      scripts.delete(oldest.name);
+      this.byHash.delete(hashBytes(oldest.text));
+      this.bytes -= oldest.text.length;
+    }
+  }
+
+  private clear(): void {
+    this.scripts.clear();
+    this.byHash.clear();
+    this.newest = null;
+    this.bytes = 0;
+  }
+}
+
+function scriptOf(text: Uint8Array, createSha1: CreateSha1): StoredScript {
+  const { writesNothing, isDeclared } = readScriptOptions(firstLineOf(text));
+  const name = createSha1().update(text).digest('hex');
+  const digest = String.fromCharCode(...fromHex(name));
+  return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing };
+}
+
+/** The first line with its end, as text. */
+function firstLineOf(text: Uint8Array): string {
+  const lineEnd = text.indexOf(10);
+  const end = Math.min(lineEnd < 0 ? text.length : lineEnd + 1, 1024);
+  return String.fromCharCode(...text.subarray(0, end));
+}
+
+function isEqual(text: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
+  if (text.length !== end - start) return false;
+  for (let i = 0; i < text.length; i++) if (text[i] !== bytes[start + i]) return false;
+  return true;
+}
