@@ -4,8 +4,7 @@ import type { StateMachine, StateRehash } from '../ports/index.js';
 import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
 import type { EvictionPolicy, Evictor } from './eviction/evictor.js';
-import type { FeedLimits } from './feed/feed-window.js';
-import type { ChangeFeed } from './feed/feed.js';
+import type { ChangeFeed, FeedLimits } from './feed/feed.js';
 import type { Item } from './table/item.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseFigures } from './state/databases.js';
@@ -134,7 +133,7 @@ export interface Kv extends StateMachine, ValueLengths {
    * always has one.
    */
   hashAt(index: LogIndex): string | null;
-  /** All hashes kept up to this index, in the encoding of state-hash-history.ts. */
+  /** All hashes kept up to this index, in the encoding of state-hash.ts. */
   hashesUpTo(index: LogIndex): Uint8Array;
   /** Begins to hash the present items again. */
   rehash(): StateRehash;

@@ -44,27 +44,39 @@ export {
   type ChangesFilter,
 } from './feed/changes-encoding.js';
 export { EventKind, FeedEvents } from './feed/feed-events.js';
-export type { FeedLimits } from './feed/feed-window.js';
-export { FEED_START, NO_FEED, type ChangeFeed, type FeedAnswer, type FeedPosition } from './feed/feed.js';
+export {
+  FEED_START,
+  NO_FEED,
+  type ChangeFeed,
+  type FeedAnswer,
+  type FeedLimits,
+  type FeedPosition,
+} from './feed/feed.js';
 export { encodeSetRules, needsCommand } from './requests/rule-commands.js';
 export type { RuleOptions } from './rules/rule-encoding.js';
 export type { Rule } from './rules/rule.js';
 export type { ShardRules } from './rules/shard-rules.js';
-export { SESSION_WINDOW } from './sessions/session.js';
-export { SESSION_LIFETIME_MS_MAX } from './sessions.js';
+export { SESSION_LIFETIME_MS_MAX, SESSION_WINDOW } from './sessions.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { databaseOfCursor, type DatabaseFigures } from './state/databases.js';
-export { SnapshotReader, type SnapshotHeader } from './state/snapshot-reader.js';
+export { SnapshotReader, type SnapshotHeader } from './state/snapshot.js';
 export { Item } from './table/item.js';
 export type { ItemRef } from './table/table.js';
-export { KEY_BYTES_SHOWN_MAX, textOfBytes, usesOf } from './usage/hot-keys.js';
-export { KeySampler } from './key-sampler.js';
-export { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from './usage/prefix-usage.js';
-export { LOAD_STEP_MS, SLOTS_PER_RANGE } from './usage/slot-load.js';
+export {
+  KEY_BYTES_SHOWN_MAX,
+  KeySampler,
+  LOAD_STEP_MS,
+  MEMORY_FACTORS,
+  SLOTS_PER_RANGE,
+  sumByPrefix,
+  textOfBytes,
+  usesOf,
+  type PrefixCounts,
+} from './key-sampler.js';
 export { growth, growthOf, limitGrowth, mayMoveValues, versionErrorOf } from './requests/admission.js';
 export * from './resp/error-texts.js';
 export * from './resp/reply-writer.js';
-export { ResultEncoder } from './resp/result-encoder.js';
+export { ResultEncoder } from './resp/reply-writer.js';
 export { CompiledScripts } from './scripts/compiled-scripts.js';
 export { compileScript, runScript, SCRIPT_BYTES_MAX, type CompiledScript } from './scripts/lua/engine.js';
 export type { ScriptObserver } from './scripts/script-host.js';

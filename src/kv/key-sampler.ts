@@ -8,14 +8,61 @@
  *
  * A command that is in neither sample costs a decrement and a few comparisons.
  */
-import type { WallMs } from '../base/index.js';
+import { copyBytes, EMPTY_BYTES, SLOT_COUNT, slotOfKey, type Slot, type WallMs } from '../base/index.js';
 import { chargeOfItem } from './eviction/budget.js';
 import { EventKind } from './feed/feed-events.js';
 import type { Item, StoredItem } from './table/item.js';
-import { HotKeys, type SampledUse } from './usage/hot-keys.js';
-import { KeyFates } from './usage/key-fates.js';
-import { MEMORY_FACTORS, PrefixUsage } from './usage/prefix-usage.js';
-import { SlotLoad } from './usage/slot-load.js';
+
+export interface TimeStep<T> {
+  /** A multiple of the step's length, so that the steps of all nodes agree. */
+  readonly atMs: WallMs;
+  /** When the first thing was counted in it. */
+  readonly firstMs: WallMs;
+  readonly counts: T;
+}
+
+/** Counts of the recent past, in steps of time. A step takes memory only once something is counted in it. */
+class TimeWindows<T> {
+  private kept: TimeStep<T>[] = [];
+  private nowMs: WallMs = 0;
+
+  /** Keeps the present step and `stepCount` steps before it. */
+  constructor(
+    private readonly stepMs: number,
+    private readonly stepCount: number,
+    private readonly create: () => T,
+  ) {}
+
+  /** Oldest first. */
+  get steps(): readonly TimeStep<T>[] {
+    return this.kept;
+  }
+
+  /** The time since the first thing was counted that is still kept. */
+  get spanMs(): number {
+    return Math.max(0, this.nowMs - (this.kept[0]?.firstMs ?? this.nowMs));
+  }
+
+  /** The counts of the present step. */
+  get present(): T {
+    const { nowMs, kept } = this;
+    const atMs = nowMs - (nowMs % this.stepMs);
+    if (kept.at(-1)?.atMs !== atMs) kept.push({ atMs, firstMs: nowMs, counts: this.create() });
+    return (kept.at(-1) as TimeStep<T>).counts;
+  }
+
+  /** If the clock was set back, the steps of its future are dropped. */
+  advance(nowMs: WallMs): void {
+    this.nowMs = nowMs;
+    const oldestMs = nowMs - (nowMs % this.stepMs) - this.stepCount * this.stepMs;
+    const isKept = ({ atMs }: TimeStep<T>): boolean => atMs >= oldestMs && atMs <= nowMs;
+    if (!this.kept.every(isKept)) this.kept = this.kept.filter(isKept);
+  }
+
+  clear(): void {
+    this.kept = [];
+  }
+}
 
 const SAMPLES_PER_ROUND = 24;
 /** At most one key in so many is followed, and about so many of those that exist. */
@@ -159,4 +206,337 @@ export class KeySampler {
 
 function keyOf({ keyBytes, keyStart, keyEnd }: KeyLookup): Uint8Array {
   return keyBytes.subarray(keyStart, keyEnd);
+}
+
+/** A longer key is known by its beginning, its length and its slot. */
+export const KEY_BYTES_SHOWN_MAX = 256;
+const HOT_STEP_MS = 10_000;
+const HOT_STEPS = 6;
+const HOT_KEYS_MAX = 512;
+/** A key that was drawn less often may have been drawn by chance. */
+const SAMPLES_MIN = 10;
+
+/** One use of a key that was drawn for the sample. */
+export interface SampledUse {
+  /** A view of the command's bytes. */
+  readonly key: Uint8Array;
+  readonly database: number;
+  readonly kind: 'hit' | 'miss' | 'write';
+  /** The length of the value that the command found. */
+  readonly valueBytes: number;
+  /** How many uses this one stands for. */
+  readonly weight: number;
+}
+
+export interface KeyCounts {
+  readonly key: Uint8Array;
+  readonly keyBytes: number;
+  readonly database: number;
+  readonly slot: Slot;
+  samples: number;
+  reads: number;
+  misses: number;
+  writes: number;
+  valueBytes: number;
+}
+
+/**
+ * The keys that were used most in the last minute, from a sample of uses. Each step of ten seconds counts a bounded number of
+ * keys. When there are more, it forgets the half that was seen least often (lossy counting).
+ */
+class HotKeys {
+  private readonly windows = new TimeWindows(HOT_STEP_MS, HOT_STEPS, () => ({
+    reads: 0,
+    writes: 0,
+    keys: new Map<string, KeyCounts>(),
+  }));
+
+  advance(nowMs: WallMs): void {
+    this.windows.advance(nowMs);
+  }
+
+  add({ key, database, kind, valueBytes, weight }: SampledUse): void {
+    const step = this.windows.present;
+    const shown = key.subarray(0, KEY_BYTES_SHOWN_MAX);
+    const slot = slotOfKey(key);
+    const name = `${database} ${slot} ${key.length} ${textOfBytes(shown)}`;
+    let counts = step.keys.get(name);
+    if (counts === undefined) {
+      if (step.keys.size === HOT_KEYS_MAX) step.keys = moreFrequentHalf(step.keys);
+      const identity = { key: copyBytes(shown), keyBytes: key.length, database, slot };
+      counts = { samples: 0, reads: 0, misses: 0, writes: 0, valueBytes, ...identity };
+      step.keys.set(name, counts);
+    }
+    const use = kind === 'write' ? 'writes' : 'reads';
+    step[use] += weight;
+    counts[use] += weight;
+    if (kind === 'miss') counts.misses += weight;
+    counts.samples++;
+    counts.valueBytes = valueBytes;
+  }
+
+  /** The uses of all keys, and the `limit` keys with the most. */
+  top(limit: number): { windowMs: number; reads: number; writes: number; keys: KeyCounts[] } {
+    const sums = new Map<string, KeyCounts>();
+    let [reads, writes] = [0, 0];
+    for (const { counts: step } of this.windows.steps) {
+      reads += step.reads;
+      writes += step.writes;
+      for (const [name, counts] of step.keys) {
+        const sum = { ...counts };
+        const before = sums.get(name);
+        for (const field of HOT_KEY_COUNTS) sum[field] += before?.[field] ?? 0;
+        sums.set(name, sum);
+      }
+    }
+    // With little load every use is counted, and then a single one is certain.
+    const isCertain = (sum: KeyCounts): boolean => sum.samples >= Math.min(SAMPLES_MIN, usesOf(sum));
+    const keys = [...sums.values()].filter(isCertain).sort((a, b) => usesOf(b) - usesOf(a));
+    return { windowMs: this.windows.spanMs, reads, writes, keys: keys.slice(0, limit) };
+  }
+
+  clear(): void {
+    this.windows.clear();
+  }
+}
+
+const HOT_KEY_COUNTS = ['samples', 'reads', 'misses', 'writes'] as const;
+
+export function usesOf({ reads, writes }: Pick<KeyCounts, 'reads' | 'writes'>): number {
+  return reads + writes;
+}
+
+/** One character for each byte, as a key of a map. For a few hundred bytes at most. */
+export function textOfBytes(bytes: Uint8Array): string {
+  return String.fromCharCode.apply(null, bytes as unknown as number[]);
+}
+
+/** Of keys that were seen equally often, the newer ones stay. */
+function moreFrequentHalf(keys: ReadonlyMap<string, KeyCounts>): Map<string, KeyCounts> {
+  return new Map([...keys].sort(([, a], [, b]) => a.samples - b.samples).slice(keys.size / 2));
+}
+
+export const LOAD_STEP_MS = 10_000;
+export const SLOTS_PER_RANGE = 128;
+const RANGES = SLOT_COUNT / SLOTS_PER_RANGE;
+const LOAD_STEPS = 360;
+
+/** Reads and writes of the last hour by range of slots, from a sample of uses: the figures of a heat map. */
+class SlotLoad {
+  private readonly windows = new TimeWindows(LOAD_STEP_MS, LOAD_STEPS, () => ({
+    reads: new Uint32Array(RANGES),
+    writes: new Uint32Array(RANGES),
+  }));
+
+  advance(nowMs: WallMs): void {
+    this.windows.advance(nowMs);
+  }
+
+  add({ key, kind, weight }: SampledUse): void {
+    const counts = this.windows.present[kind === 'write' ? 'writes' : 'reads'];
+    const range = Math.floor(slotOfKey(key) / SLOTS_PER_RANGE);
+    counts[range] = (counts[range] as number) + weight;
+  }
+
+  /** The steps with load that end after `sinceMs`, oldest first. */
+  since(sinceMs: WallMs): { atMs: WallMs; reads: number[]; writes: number[] }[] {
+    return this.windows.steps
+      .filter(({ atMs }) => atMs + LOAD_STEP_MS > sinceMs)
+      .map(({ atMs, counts }) => ({ atMs, reads: [...counts.reads], writes: [...counts.writes] }));
+  }
+
+  clear(): void {
+    this.windows.clear();
+  }
+}
+
+/** The sizes of memory, as multiples of the present one, for which saved misses are counted. */
+export const MEMORY_FACTORS: readonly number[] = [1.25, 1.5, 2, 4];
+const PREFIX_STEP_MS = 300_000;
+const PREFIX_STEPS = 3;
+const PREFIXES_MAX = 256;
+/** As long as the prefix of a rule may be. */
+const PREFIX_BYTES_MAX = 58;
+const COLON = 0x3a;
+
+/** All counts are estimates from samples. */
+export interface PrefixCounts {
+  readonly prefix: Uint8Array;
+  reads: number;
+  misses: number;
+  /** Misses of keys that had expired; the sums of their times to live, and of how long ago they had expired. */
+  expiredMisses: number;
+  ttlMsSum: number;
+  lateMsSum: number;
+  evictedKeys: number;
+  evictedBytes: number;
+  /** Misses of keys that were evicted, and for each of `MEMORY_FACTORS` those that would have been hits. */
+  evictedMisses: number;
+  readonly savedMisses: number[];
+}
+
+const NO_COUNTS = {
+  reads: 0,
+  misses: 0,
+  expiredMisses: 0,
+  ttlMsSum: 0,
+  lateMsSum: 0,
+  evictedKeys: 0,
+  evictedBytes: 0,
+  evictedMisses: 0,
+};
+const PREFIX_COUNTS = Object.keys(NO_COUNTS) as (keyof typeof NO_COUNTS)[];
+
+type ReadonlyCounts = Readonly<Omit<PrefixCounts, 'savedMisses'> & { savedMisses: readonly number[] }>;
+
+/**
+ * Reads, misses and evictions of the last quarter of an hour, by the prefix of their keys. A prefix ends with the first colon.
+ * Keys without one count under the empty prefix, and so do those beyond a bounded number of prefixes.
+ */
+class PrefixUsage {
+  private readonly windows = new TimeWindows(
+    PREFIX_STEP_MS,
+    PREFIX_STEPS,
+    () => new Map<string, PrefixCounts>(),
+  );
+
+  get windowMs(): number {
+    return this.windows.spanMs;
+  }
+
+  advance(nowMs: WallMs): void {
+    this.windows.advance(nowMs);
+  }
+
+  /** The present counts of the key's prefix, for the caller to add to. */
+  of(key: Uint8Array): PrefixCounts {
+    const step = this.windows.present;
+    const prefix = key.subarray(0, key.subarray(0, PREFIX_BYTES_MAX).indexOf(COLON) + 1);
+    const name = textOfBytes(prefix);
+    return step.get(name) ?? countsIn(step, step.size < PREFIXES_MAX ? prefix : EMPTY_BYTES);
+  }
+
+  all(): PrefixCounts[] {
+    return sumByPrefix(this.windows.steps.flatMap(({ counts }) => [...counts.values()]));
+  }
+
+  clear(): void {
+    this.windows.clear();
+  }
+}
+
+/** Adds up the rows that have the same prefix. */
+export function sumByPrefix(rows: readonly ReadonlyCounts[]): PrefixCounts[] {
+  const sums = new Map<string, PrefixCounts>();
+  for (const row of rows) {
+    const sum = countsIn(sums, row.prefix.subarray(0, PREFIX_BYTES_MAX));
+    for (const field of PREFIX_COUNTS) sum[field] += row[field];
+    for (const [at, saved] of sum.savedMisses.entries())
+      sum.savedMisses[at] = saved + (row.savedMisses[at] ?? 0);
+  }
+  return [...sums.values()];
+}
+
+function countsIn(rows: Map<string, PrefixCounts>, prefix: Uint8Array): PrefixCounts {
+  const name = textOfBytes(prefix);
+  let counts = rows.get(name);
+  if (counts === undefined) {
+    counts = { ...NO_COUNTS, prefix: copyBytes(prefix), savedMisses: MEMORY_FACTORS.map(() => 0) };
+    rows.set(name, counts);
+  }
+  return counts;
+}
+
+const SLOTS = 16_384;
+/** The ghost list is kept as the sums of blocks of this many evictions. */
+const BLOCK_KEYS = 32;
+const BLOCKS = 512;
+
+const Fate = { unknown: 0, expires: 1, evicted: 2 } as const;
+
+export type MissCause =
+  | { readonly kind: 'expired'; readonly ttlMs: number; readonly lateMs: number }
+  | { readonly kind: 'evicted'; readonly bytesInFront: number };
+
+/**
+ * Remembers of a sample of keys when they expire, or that they were evicted, so that a miss can be explained. Keys are known by
+ * their hashes, in a table of a fixed size where a newer key replaces an older one.
+ *
+ * The evicted keys form a ghost list, which is a cache without values behind the real one. The bytes in front of a key are those
+ * that were evicted after it and not written since. With that much more memory the key would still be there.
+ */
+class KeyFates {
+  private readonly hashes = new Uint32Array(SLOTS);
+  private readonly fates = new Uint8Array(SLOTS);
+  /** The expiry, or the number of the block of its eviction. */
+  private readonly moments = new Float64Array(SLOTS);
+  /** The time to live in milliseconds, or the evicted bytes. */
+  private readonly amounts = new Float32Array(SLOTS);
+  /** A ring: the bytes of each block's keys that were not written again. */
+  private readonly blockBytes = new Float64Array(BLOCKS);
+  private evictions = 0;
+
+  /** The key was written with an expiry. */
+  onExpiring(hash: number, expiryMs: number, ttlMs: number): void {
+    this.put(hash, Fate.expires, expiryMs, ttlMs);
+  }
+
+  onEvicted(hash: number, bytes: number): void {
+    const block = Math.floor(this.evictions / BLOCK_KEYS);
+    if (this.evictions++ % BLOCK_KEYS === 0) this.blockBytes[block % BLOCKS] = 0;
+    this.put(hash, Fate.evicted, block, bytes);
+    this.addToBlock(block, bytes);
+  }
+
+  /** The key was deleted, or written without an expiry. */
+  forget(hash: number): void {
+    const slot = slotOf(hash);
+    if (this.hashes[slot] !== hash) return;
+    if (this.fates[slot] === Fate.evicted)
+      this.addToBlock(this.moments[slot] as number, -(this.amounts[slot] as number));
+    this.fates[slot] = Fate.unknown;
+  }
+
+  /** Why the key is absent; null if that is not known. An expiry explains one miss, since clients may poll a key that is over. */
+  explainMiss(hash: number, nowMs: number): MissCause | null {
+    const slot = slotOf(hash);
+    const fate = this.hashes[slot] === hash ? this.fates[slot] : Fate.unknown;
+    const moment = this.moments[slot] as number;
+    if (fate === Fate.evicted) return { kind: 'evicted', bytesInFront: this.bytesSince(moment) };
+    if (fate !== Fate.expires || moment > nowMs) return null;
+    this.fates[slot] = Fate.unknown;
+    return { kind: 'expired', ttlMs: this.amounts[slot] as number, lateMs: nowMs - moment };
+  }
+
+  private put(hash: number, fate: number, moment: number, amount: number): void {
+    this.forget(hash);
+    const slot = slotOf(hash);
+    this.hashes[slot] = hash;
+    this.fates[slot] = fate;
+    this.moments[slot] = moment;
+    this.amounts[slot] = amount;
+  }
+
+  private get newestBlock(): number {
+    return Math.floor((this.evictions - 1) / BLOCK_KEYS);
+  }
+
+  private addToBlock(block: number, bytes: number): void {
+    if (this.newestBlock - block >= BLOCKS) return;
+    this.blockBytes[block % BLOCKS] = (this.blockBytes[block % BLOCKS] as number) + bytes;
+  }
+
+  /** The key is taken to be in the middle of its block. */
+  private bytesSince(block: number): number {
+    const { newestBlock, blockBytes } = this;
+    if (newestBlock - block >= BLOCKS) return Infinity;
+    let bytes = (blockBytes[block % BLOCKS] as number) / 2;
+    for (let later = block + 1; later <= newestBlock; later++) bytes += blockBytes[later % BLOCKS] as number;
+    return bytes;
+  }
+}
+
+/** The low bits of a hash choose the sample, so they are the same for all keys here. */
+function slotOf(hash: number): number {
+  return Math.imul(hash, 0x9e3779b1) >>> 18;
 }

@@ -4,7 +4,7 @@
  */
 import { copyBytes } from '../../base/index.js';
 import type { Clock } from '../../ports/index.js';
-import type { StreamTurns, TurnTaker } from '../stream-turns.js';
+import type { StreamTurns, TurnTaker } from '../stream-flow-control.js';
 
 /** A request up to this size is cheap, and starts at once. */
 export const SMALL_CALL_BYTES_MAX = 1024;

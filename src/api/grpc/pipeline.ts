@@ -25,8 +25,12 @@ import {
 import type { SessionGrant } from '../../kv/index.js';
 import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
-import { StreamFlowControl, UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
-import type { StreamTurns, TurnTaker } from '../stream-turns.js';
+import {
+  StreamFlowControl,
+  UNSENT_BYTES_PAUSE,
+  type StreamTurns,
+  type TurnTaker,
+} from '../stream-flow-control.js';
 import { deadlineOf, type CallDeps } from './call-deps.js';
 import { MESSAGE_MARGIN_BYTES, RESPONSE_BYTES_FLUSH } from './limits.js';
 import {

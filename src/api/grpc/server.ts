@@ -19,7 +19,7 @@ import {
   type CommandGateway,
   type SessionGrants,
 } from '../../gateway/index.js';
-import { StreamTurns } from '../stream-turns.js';
+import { StreamTurns } from '../stream-flow-control.js';
 import { BatchCall } from './batch-call.js';
 import type { GrpcLimits, SlowOperationLog } from './call-deps.js';
 import { LargeCalls, SMALL_CALL_BYTES_MAX } from './large-calls.js';

@@ -30,7 +30,7 @@ import type { ConnectionLogin } from './command-context.js';
 import type { RespParser } from './parser.js';
 import { bytesOfName } from './pubsub/subscriptions.js';
 import type { AclLog, Denial } from './acl-log.js';
-import { CommandAudit, detailOf, isAdministrative } from './access/command-audit.js';
+import { CommandAudit, detailOf, isAdministrative } from './command-observer.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';

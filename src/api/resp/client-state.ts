@@ -3,10 +3,10 @@
  * set, and that RESET sets back.
  */
 import { DEFAULT_USER, type Principal } from '../../access/index.js';
-import { isMuted, replyForm, versionIn, type ReplyForm } from './protocol/reply-form.js';
-import type { ClientSubscriptions } from './pubsub/subscriptions.js';
-import type { TrackingClient } from './pubsub/tracking-client.js';
+import type { MonoMs, NodeId } from '../../base/index.js';
 import type { RespVersion } from '../../kv/index.js';
+import type { ClientSubscriptions, PushReceiver } from './pubsub/subscriptions.js';
+import type { TrackingClient } from './pubsub/tracking-client.js';
 import { ClientTransaction } from './transactions/client-transaction.js';
 
 /**
@@ -82,4 +82,62 @@ export class ClientState {
     this.transaction.end();
     Object.assign(this, new ClientState());
   }
+}
+
+// How the reply to a command is sent: the version of the protocol, and whether the client wants it at all. One integer.
+
+export type ReplyForm = number;
+
+const VERSION_MASK = 3;
+/** Added to the version: the client doesn't want the reply (CLIENT REPLY). */
+const MUTED = 8;
+
+export function replyForm(version: RespVersion, isWanted: boolean): ReplyForm {
+  return isWanted ? version : version + MUTED;
+}
+
+export function versionIn(form: ReplyForm): RespVersion {
+  return (form & VERSION_MASK) === 3 ? 3 : 2;
+}
+
+export function isMuted(form: ReplyForm): boolean {
+  return form >= MUTED;
+}
+
+// What commands may know of other connections, and the ids by which clients name them.
+
+/** Each node has its own range of client ids. */
+const IDS_PER_NODE = 10_000_000_000;
+
+export function clientIdOf(node: NodeId, streamId: number): number {
+  return (node - 1) * IDS_PER_NODE + (streamId % IDS_PER_NODE);
+}
+
+export function nodeOfClient(id: number): NodeId {
+  return Math.floor(id / IDS_PER_NODE) + 1;
+}
+
+/** A client's connection, for CLIENT LIST and CLIENT KILL. */
+export interface ClientConnection {
+  /** Unique in the cluster. */
+  readonly id: number;
+  readonly remoteAddress: string;
+  readonly localAddress: string;
+  readonly client: ClientState;
+  /** Gets messages that answer no command. */
+  readonly receiver: PushReceiver;
+  readonly connectedMs: MonoMs;
+  /** When bytes of the client were read last. */
+  readonly activeMs: MonoMs;
+  /** Name of the last command; NULL before the first, as in Redis. */
+  readonly lastCommand: string;
+  /** Commands without a reply. */
+  readonly pendingCount: number;
+  /** Bytes that were read and are no whole command yet. */
+  readonly inputBytes: number;
+  readonly unsentBytes: number;
+  /** Whether commands are read from the client at the moment. */
+  readonly isReading: boolean;
+  /** Closes the connection now. */
+  destroy(): void;
 }

@@ -5,15 +5,14 @@
  *   clientsRequest   u32 request | u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
  *   clientsAnswer    u32 request | u8 status | u32 clients that matched | their lines, for a list
  */
-import { ByteReader, ByteWriter, encodeUtf8, type NodeId } from '../../base/index.js';
-import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+import { ByteReader, ByteWriter, encodeUtf8, type MonoMs, type NodeId } from '../../base/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../gateway/index.js';
+import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+import type { ClientConnection } from './client-state.js';
 import { describeClient, matcherOf, type ClientFilter } from './commands/client-list.js';
 import { LISTING_BYTES_MAX } from './limits.js';
-import { JobQueue, type Job } from './pubsub/sliced-work.js';
-import type { ClientConnection } from './dispatch/client-connection.js';
-import type { ClientPause } from './dispatch/client-pause.js';
 import type { Scope } from './listener-routing.js';
+import { JobQueue, type Job } from './pubsub/sliced-work.js';
 
 /** These numbers, and those of `ClientsStatus`, are sent to other nodes. */
 export const ClientsAction = { list: 0, kill: 1, pauseAll: 2, pauseWrites: 3, unpause: 4 } as const;
@@ -201,4 +200,44 @@ function readRequest(r: ByteReader): ClientsRequest {
   const filters: ClientFilter[] = [];
   while (r.remaining > 0) filters.push({ kind: r.u8(), value: r.utf8(r.u32()) });
   return { action, durationMs, filters };
+}
+
+export interface ClientPauseDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  /** Clients whose commands were held may go on. */
+  readonly onEnd: () => void;
+}
+
+/** CLIENT PAUSE: for some time no command of a Redis client of this node runs, or none that writes. */
+export class ClientPause {
+  isActive = false;
+  private holdsAll = false;
+  private endMs: MonoMs = 0;
+  private cancel: CancelTimer = () => undefined;
+
+  constructor(private readonly deps: ClientPauseDeps) {}
+
+  /** Begins a pause, or makes the one that is under way longer, or stricter. */
+  begin(durationMs: number, holdsAll: boolean): void {
+    if (durationMs === 0) return;
+    const endMs = this.deps.clock.monoMs() + durationMs;
+    this.endMs = this.isActive ? Math.max(this.endMs, endMs) : endMs;
+    this.holdsAll = holdsAll || (this.isActive && this.holdsAll);
+    this.isActive = true;
+    this.cancel();
+    this.cancel = this.deps.timers.after(this.endMs - this.deps.clock.monoMs(), () => this.end());
+  }
+
+  end(): void {
+    this.cancel();
+    if (!this.isActive) return;
+    this.isActive = false;
+    this.deps.onEnd();
+  }
+
+  /** Whether the command has to wait for the end of the pause. */
+  holds(isWrite: boolean): boolean {
+    return this.isActive && (this.holdsAll || isWrite);
+  }
 }

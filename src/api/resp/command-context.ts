@@ -25,23 +25,19 @@ import type { Clock, Entropy } from '../../ports/index.js';
 import type { ClusterDirectory, CommandGateway } from '../../gateway/index.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { AclLog } from './acl-log.js';
-import type { KeySplitter } from './multi-shard/key-splitter.js';
+import type { KeySplitter } from './multi-shard/scatter-gather.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
-import type { ScriptStore } from './script-store.js';
-import type { ShardScripts } from './scripts/shard-scripts.js';
-import type { ClientConnection } from './dispatch/client-connection.js';
-import type { ClusterClients } from './cluster-clients.js';
+import type { ScriptStore, ShardScripts } from './script-store.js';
+import type { ClientConnection, ClientState } from './client-state.js';
+import type { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { Redirects } from './pubsub/redirects.js';
-import type { ClientPause } from './dispatch/client-pause.js';
-import type { RuntimeSettings } from './dispatch/runtime-settings.js';
+import type { NodeOperations, RuntimeSettings } from './node-operations.js';
 import type { MonitorFeed } from './monitor-feed.js';
 import type { ServerStatistics } from './statistics.js';
 import type { ClusterMessages } from './pubsub/cluster-messages.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import type { Tracking } from './pubsub/tracking.js';
-import type { ClientState } from './client-state.js';
 import type { ListenerRouting } from './listener-routing.js';
-import type { NodeOperations } from './node-operations.js';
 
 /** Changes the user of a connection. */
 export interface ConnectionLogin {

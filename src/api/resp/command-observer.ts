@@ -1,13 +1,31 @@
-/** Tells of one connection's commands: in the slow log, when they took long, in the audit trail, and to clients that monitor. */
-import type { MonoMs } from '../../base/index.js';
-import { Command } from '../../kv/index.js';
-import type { CommandAudit } from './access/command-audit.js';
+/** Reports a connection's commands: to the slow log, the audit trail, the tracer, and clients that sent MONITOR. */
+import {
+  ADMIN_DETAILS_LENGTH_MAX,
+  auditedRule,
+  type AuditEvent,
+  type AuditTrail,
+  type Login,
+} from '../../access/index.js';
+import { decodeUtf8, type CorrelationIds, type MonoMs } from '../../base/index.js';
+import type { ClusterDirectory } from '../../gateway/index.js';
+import {
+  Command,
+  commandNamed,
+  firstKeyAt,
+  isWord,
+  lastKeyAt,
+  textOf,
+  type Arguments,
+  type ScriptObserver,
+} from '../../kv/index.js';
+import type { AuditFileName, Span, Tracer } from '../../ports/index.js';
 import type { ClientState } from './client-state.js';
 import { CommandSpec, type CommandServer } from './command-context.js';
+import { PARAMETERS } from './commands/server/config-parameters.js';
+import type { MonitorFeed } from './monitor-feed.js';
 import type { RespParser } from './parser.js';
 import type { ReplyListener } from './reply-queue.js';
-import type { RequestSpans } from './statistics/request-spans.js';
-import { quotedArguments, shortArguments } from './statistics/shown-arguments.js';
+import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from './statistics.js';
 
 /** Commands whose arguments are remembered for the slow log. */
 const REMEMBERED_MAX = 1_000;
@@ -76,4 +94,316 @@ export class CommandObserver implements ReplyListener {
     if (flags.includes('admin')) return;
     server.monitors.onCommand(`${client.database} ${source.remoteAddress}`, quotedArguments(args));
   }
+}
+
+/** More than fit into a line, so that the trail says that there are more. */
+const KEYS_MAX = 2049;
+const DETAIL_BYTES_MAX = 256;
+/** A script can reply with any word, also with a value. Other words than these count as ERR. */
+const CODE =
+  /^-(OUTCOMEUNKNOWN|TRYAGAIN|CLUSTERDOWN|OOM|MISCONF|NOPERM|NOSCRIPT|EXECABORT|CROSSSLOT|WRONGTYPE) /;
+/** The start of a channel or pattern that may match keyspace notifications. */
+const KEY_EVENTS = /^(__key|_{0,2}(ke?)?[*?[\\])/;
+const MINUS = 0x2d;
+const CODE_BYTES_MAX = 20;
+
+const ADMINISTRATIVE: ReadonlySet<Command> = new Set(
+  (
+    'acl|setuser acl|deluser config|set config|resetstat client|kill client|pause client|unpause save bgsave bgrewriteaof ' +
+    'monitor script|flush slowlog|reset latency|reset acl|log'
+  )
+    .split(' ')
+    .map(commandNamed),
+);
+
+/** Whether the audit trail always records the command. That includes every write to all keys, such as FLUSHALL. */
+export function isAdministrative(command: Command): boolean {
+  return command.id === 0 ? ADMINISTRATIVE.has(command) : command.isWrite && command.keys.length === 0;
+}
+
+interface OpenEvent extends AuditEvent {
+  readonly file: AuditFileName;
+}
+
+/** Records the commands of one connection in the audit trail, each when its reply is known. */
+export class CommandAudit {
+  private atHand: OpenEvent | null = null;
+  /** Commands without a reply, by sequence. Null until there is one. */
+  private sent: Map<number, OpenEvent> | null = null;
+  /** A queued command was recorded in this file, so the end of its transaction will be, too. */
+  private queuedIn: AuditFileName | null = null;
+
+  constructor(
+    private readonly trail: AuditTrail,
+    private readonly ids: CorrelationIds,
+  ) {}
+
+  get awaitsTransaction(): boolean {
+    return this.queuedIn !== null;
+  }
+
+  /** A command is about to run, or to be queued. */
+  begin({ principal: { name: user }, client }: Login, command: Command, args: Arguments): void {
+    const { name: act } = command;
+    if (isAdministrative(command) && (act !== 'acl|log' || isWord(args, args.count - 1, 'reset'))) {
+      this.atHand = {
+        file: 'admin',
+        user,
+        client,
+        act,
+        details: argumentsOf(act, args),
+        correlationId: this.ids.of(),
+      };
+    } else if (this.queuedIn !== null && (act === 'exec' || act === 'discard' || act === 'reset')) {
+      this.atHand = { file: this.queuedIn, user, client, act, details: [], correlationId: this.ids.of() };
+      this.queuedIn = null;
+    } else if (this.trail.hasRules) {
+      const details = this.sampledKeys(user, command, args);
+      if (details !== null)
+        this.atHand = { file: 'data', user, client, act, details, correlationId: this.ids.of() };
+    }
+  }
+
+  /** The command at hand waits for EXEC. */
+  onQueued(): void {
+    if (this.atHand === null) return;
+    if (this.queuedIn !== 'admin') this.queuedIn = this.atHand.file;
+    this.trail.record(this.atHand.file, this.atHand, 'queued');
+    this.atHand = null;
+  }
+
+  /** The command at hand will be answered later. If it has a span, its line gets the id of that trace. */
+  onSent(sequence: number, span: Span | null): void {
+    if (this.atHand === null) return;
+    const event =
+      span === null ? this.atHand : { ...this.atHand, correlationId: this.ids.of(span.traceParent) };
+    (this.sent ??= new Map()).set(sequence, event);
+    this.atHand = null;
+  }
+
+  /** A reply begins at `start`. `sequence`: null for the command at hand. */
+  onReply(sequence: number | null, bytes: Uint8Array, start: number): void {
+    const event = sequence === null ? this.atHand : this.sent?.get(sequence);
+    if (event === null || event === undefined) return;
+    if (sequence === null) this.atHand = null;
+    else this.sent?.delete(sequence);
+    const text = decodeUtf8(bytes, start, Math.min(bytes.length, start + CODE_BYTES_MAX));
+    // EXEC answers null when a watched key has changed.
+    const success = event.act === 'exec' && /^(\*-1|_)/.test(text) ? 'aborted' : 'ok';
+    this.trail.record(event.file, event, bytes[start] === MINUS ? (CODE.exec(text)?.[1] ?? 'ERR') : success);
+  }
+
+  /** A client can't hide a command by leaving before the reply. */
+  close(): void {
+    for (const event of this.sent?.values() ?? []) this.trail.record(event.file, event, 'OUTCOMEUNKNOWN');
+    this.sent = null;
+  }
+
+  /** Null if the command is not to be recorded. Scripts and scans may touch any key, so they fit every prefix. */
+  private sampledKeys(user: string, command: Command, args: Arguments): string[] | null {
+    const { keys, categories } = command;
+    let sampled: string[] | null = null;
+    const touchesAny = keys.length > 0 ? categories.includes('scripting') : showsAnyKey(command, args);
+    if (touchesAny && !this.trail.samples(user, null)) return null;
+    for (const key of keys) {
+      for (let at = firstKeyAt(key), last = lastKeyAt(key, args); at <= last; at += key.step) {
+        if (!touchesAny && !this.trail.samples(user, args.bytes, args.start(at), args.end(at))) continue;
+        if ((sampled ??= []).push(detailOf(args, at)) === KEYS_MAX) return sampled;
+      }
+    }
+    return sampled ?? (touchesAny ? [] : null);
+  }
+}
+
+/** Whether a command without key arguments may show the names or values of keys. */
+function showsAnyKey({ name, categories }: Command, args: Arguments): boolean {
+  if (categories.includes('read') || name === 'slowlog|get') return true;
+  if (name !== 'client|tracking' && name !== 'subscribe' && name !== 'psubscribe') return false;
+  for (let at = 1; at < args.count; at++) {
+    if (name === 'client|tracking' ? isWord(args, at, 'bcast') : KEY_EVENTS.test(detailOf(args, at, 5)))
+      return true;
+  }
+  return false;
+}
+
+export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MAX): string {
+  return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + bytesMax));
+}
+
+/** The arguments of an administrative command, as many as a line can show. */
+function argumentsOf(act: string, args: Arguments): string[] {
+  const isSecret = secretsOf(args);
+  const details: string[] = [];
+  for (
+    let at = act.includes('|') ? 2 : 1, room = ADMIN_DETAILS_LENGTH_MAX;
+    at < args.count && room >= 0;
+    at++
+  ) {
+    const isRule = act === 'acl|setuser' && at > 2;
+    const text = detailOf(args, at, isRule ? room : DETAIL_BYTES_MAX);
+    const shown = isRule ? auditedRule(text) : isSecret(at) ? '(redacted)' : text;
+    details.push(shown);
+    room -= shown.length + 1;
+  }
+  return details;
+}
+
+const ERROR = '-'.charCodeAt(0);
+/** The word with which an error begins is never longer. */
+const ERROR_WORD_BYTES_MAX = 32;
+
+/** The spans of one connection's commands. Redis' protocol has no place for a client's context, so the node samples them. */
+export class RequestSpans {
+  /** The span of the command that is being sent; null if that is not sampled. */
+  current: Span | null = null;
+  /** By the sequences of the commands. Most connections never have one. */
+  private open: Map<number, Span> | null = null;
+
+  constructor(
+    private readonly tracer: Tracer,
+    private readonly client: string,
+  ) {}
+
+  begin(sequence: number, command: Command | undefined, args: Arguments): void {
+    this.current = this.tracer.beginRequest('resp', command?.name ?? 'NULL', '', this.client);
+    if (this.current === null) return;
+    const keyAt = command?.firstKeyIn(args) ?? 0;
+    if (keyAt > 0) this.current.setKey(args.bytes, args.start(keyAt), args.end(keyAt));
+    (this.open ??= new Map<number, Span>()).set(sequence, this.current);
+  }
+
+  /** The reply begins at `bytes[start]`. Of an error only the first word is recorded, since the rest may name a key. */
+  end(sequence: number, bytes: Uint8Array, start: number): void {
+    const span = this.open?.get(sequence);
+    if (span === undefined) return;
+    this.open?.delete(sequence);
+    if (this.open?.size === 0) this.open = null;
+    if (bytes[start] !== ERROR) return span.endWithReply(null);
+    const text = decodeUtf8(bytes, start + 1, Math.min(bytes.length, start + ERROR_WORD_BYTES_MAX));
+    span.endWithReply(/^[A-Z]+/.exec(text)?.[0] ?? 'ERR');
+  }
+
+  close(): void {
+    for (const span of this.open?.values() ?? []) span.end('CANCELLED');
+    this.open = null;
+  }
+}
+
+// A command's arguments as SLOWLOG and MONITOR show them: without passwords, and in the slow log shortened.
+
+const ARGUMENTS_SHOWN_MAX = 32;
+const LINE_CHARACTERS_MAX = 64 * 1024;
+const HIDDEN = '(redacted)';
+const SECRET_SETTING = /pass|auth/i;
+/** The last argument that is shown, by subcommand of ACL. DRYRUN has a whole command, which may be AUTH. */
+const ACL_LAST_SHOWN: ReadonlyMap<string, number> = new Map([
+  ['dryrun', 1],
+  ['deluser', Infinity],
+  ...['help', 'list', 'load', 'save', 'users', 'whoami'].map((name) => [name, 1] as const),
+  ...['cat', 'genpass', 'getuser', 'log', 'setuser'].map((name) => [name, 2] as const),
+]);
+/** Characters that have an escape of their own between quotes. */
+const ESCAPES: Readonly<Record<string, string>> = {
+  '\\': '\\\\',
+  '"': '\\"',
+  '\n': '\\n',
+  '\r': '\\r',
+  '\t': '\\t',
+  '\x07': '\\a',
+  '\b': '\\b',
+};
+
+/** At most 32 arguments of at most 128 bytes, each byte as one character; the rest is counted. */
+function shortArguments(args: Arguments): string[] {
+  const shown = args.count > ARGUMENTS_SHOWN_MAX ? ARGUMENTS_SHOWN_MAX - 1 : args.count;
+  const isSecret = secretsOf(args);
+  const texts = Array.from({ length: shown }, (_, index) => {
+    if (isSecret(index)) return HIDDEN;
+    return withHiddenBytes(
+      textOf(args, index, ARGUMENT_BYTES_SHOWN_MAX),
+      args.end(index) - args.start(index),
+    );
+  });
+  if (shown < args.count) texts.push(`... (${args.count - shown} more arguments)`);
+  return texts;
+}
+
+/** The arguments between quotes, as a line of MONITOR has them. A very long line is cut off. */
+function quotedArguments(args: Arguments): string {
+  const isSecret = secretsOf(args);
+  let line = '';
+  for (let index = 0; index < args.count; index++) {
+    if (line.length > LINE_CHARACTERS_MAX) return `${line} ... (${args.count - index} more arguments)`;
+    const text = isSecret(index) ? HIDDEN : textOf(args, index, LINE_CHARACTERS_MAX);
+    line += `${index === 0 ? '' : ' '}"${text.replace(/[^ !#-[\]-~]/g, escapeCharacter)}"`;
+  }
+  return line;
+}
+
+function escapeCharacter(character: string): string {
+  return ESCAPES[character] ?? `\\x${character.charCodeAt(0).toString(16).padStart(2, '0')}`;
+}
+
+/**
+ * Returns which arguments may be passwords. A mistyped command can have its password anywhere, so in a command that takes
+ * one, only arguments that are known to be something else are shown.
+ */
+function secretsOf(args: Arguments): (index: number) => boolean {
+  if (isWord(args, 0, 'auth')) return (index) => index > 0;
+  if (isWord(args, 0, 'hello')) return secretsOfHello(args);
+  if (args.count > 1 && isWord(args, 0, 'acl')) return secretsOfAcl(args);
+  if (isWord(args, 0, 'config')) return secretsOfConfig(args);
+  return () => false;
+}
+
+function secretsOfHello(args: Arguments): (index: number) => boolean {
+  const shown = new Set([0]);
+  let at = 1;
+  if (at < args.count && /^\d$/.test(textOf(args, at))) shown.add(at++);
+  while (at < args.count) {
+    const isName = isWord(args, at, 'setname');
+    if (!isName && !isWord(args, at, 'auth')) break;
+    shown.add(at);
+    if (isName) shown.add(at + 1);
+    at += isName ? 2 : 3;
+  }
+  return (index) => !shown.has(index);
+}
+
+function secretsOfAcl(args: Arguments): (index: number) => boolean {
+  const lastShown = ACL_LAST_SHOWN.get(textOf(args, 1).toLowerCase()) ?? 0;
+  return (index) => index > lastShown || (index > 1 && /(^|[ (])[><#!]/.test(textOf(args, index)));
+}
+
+/** From the first name that suggests a password on, only known settings that aren't passwords are shown. */
+function secretsOfConfig(args: Arguments): (index: number) => boolean {
+  let first = 1;
+  while (first < args.count && !SECRET_SETTING.test(textOf(args, first))) first++;
+  const isHarmless = (at: number): boolean =>
+    PARAMETERS.some(({ name }) => isWord(args, at, name) && !SECRET_SETTING.test(name));
+  return (index) => {
+    if (index < first) return false;
+    if (index === first) return !/^[a-z-]*(pass|auth)$/i.test(textOf(args, index));
+    return index === first + 1 || !isHarmless(index - ((index - first) % 2));
+  };
+}
+
+// Shows the commands of scripts to MONITOR.
+
+/** The time that formatting a line takes, in steps of the work budget. */
+const LINE_STEPS = 500;
+const STEPS_PER_CHARACTER = 5;
+
+export function createScriptObserver(monitors: MonitorFeed, directory: ClusterDirectory): ScriptObserver {
+  return (args, database, slot, isReplicated) => {
+    if (!monitors.takesMore) return 0;
+    // Every replica runs a script from the log, and only the leader reports it.
+    if (isReplicated) {
+      const shard = directory.map().shardIdOfSlot(slot);
+      if (shard < 0 || directory.leaderOf(shard) !== directory.nodeId) return 0;
+    }
+    const text = quotedArguments(args);
+    monitors.onCommandInApply(`${database} lua`, text);
+    return LINE_STEPS + STEPS_PER_CHARACTER * text.length;
+  };
 }

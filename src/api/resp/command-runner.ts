@@ -31,28 +31,27 @@ import {
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { ClientAccess } from './client-access.js';
 import { CommandSpec, DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
-import { CommandObserver } from './command-observer.js';
-import { RequestSpans } from './statistics/request-spans.js';
+import { CommandObserver, RequestSpans } from './command-observer.js';
 import { ClientState } from './client-state.js';
 import {
+  dispatch,
+  encodePart,
   notServedYetText,
   refusalOf,
   scriptRefusalOf,
   unknownCommandText,
-} from './dispatch/command-check.js';
+} from './dispatch.js';
 import type { ListenerRouting } from './listener-routing.js';
-import { dispatch, encodePart } from './dispatch.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
 import type { PagedMget } from './multi-shard/paged-mget.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
-import type { ScanQuerySender } from './multi-shard/pending-parts.js';
+import type { ScanQuerySender } from './pending-replies.js';
 import type { RespParser } from './parser.js';
 import { ReplyQueue, type ReadResender, type ReplyQueueDeps } from './reply-queue.js';
 import type { TransactionCaller, TransactionServer } from './transactions/queued-context.js';
-import { TransactionBuilder } from './transactions/transaction-builder.js';
-import type { TransactionPart } from './transactions/transaction-part.js';
+import { TransactionBuilder, type TransactionPart } from './transactions/transaction-builder.js';
 import type { MonitoringClient } from './monitor-feed.js';
-import { WatchedKeys } from './transactions/watched-keys.js';
+import { WatchedKeys } from './transactions/client-transaction.js';
 
 /** Row of a command that is not in the table. */
 const UNKNOWN_ROW = -1;

@@ -10,11 +10,9 @@
  */
 import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../base/index.js';
 import type { ByteStream, StreamHandler } from '../../ports/index.js';
-import { StreamFlowControl, type OutputLimits } from '../stream-flow-control.js';
-import type { TurnTaker } from '../stream-turns.js';
+import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../stream-flow-control.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
-import type { ClientState } from './client-state.js';
-import { clientIdOf, type ClientConnection } from './dispatch/client-connection.js';
+import { clientIdOf, type ClientConnection, type ClientState } from './client-state.js';
 import type { ListenerRouting } from './listener-routing.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import { Parsed, RespParser, type ParserLimits } from './parser.js';

@@ -1,6 +1,6 @@
 /**
- * Runs a command that passed its checks. A data command is sent to the shards that it concerns, as its definition says: the
- * shard of its keys, one part for each shard of its keys, or every shard.
+ * Checks a command, and runs it. A data command is sent to the shards that it concerns, as its definition says: the shard of
+ * its keys, one part for each shard of its keys, or every shard.
  */
 import { slotOfKey, type ByteWriter } from '../../base/index.js';
 import {
@@ -9,10 +9,14 @@ import {
   Command,
   encodeCall,
   firstKeyAt,
+  isRedisCommand,
+  isWord,
   lastKeyAt,
   limitErrorOf,
+  notServedText,
   Outcome,
   putValue,
+  textOf,
   writeInt,
   wrongArityText,
   type Arguments,
@@ -20,8 +24,73 @@ import {
   type Join,
   type KeySpec,
 } from '../../kv/index.js';
-import { KeySplitter } from './multi-shard/key-splitter.js';
-import { CommandSpec, type CommandContext } from './command-context.js';
+import type { ClientState } from './client-state.js';
+import { CommandSpec, ShardAccess, type CommandContext } from './command-context.js';
+import { KeySplitter } from './multi-shard/scatter-gather.js';
+
+// Checks. A command that fails one was not sent to any shard. Most clients send the commands after MULTI without waiting for
+// its reply, so those must not run as if nothing had been asked.
+
+/** Redis treats a client that monitors like one of its replicas. */
+const IS_MONITOR = "ERR Replica can't interact with the keyspace";
+const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
+const SCRIPTS_DISABLED =
+  'ERR scripts are disabled in this cluster; enable them with: quorate config set scripts.enabled true';
+
+/** Redis quotes this much of an unknown command's arguments. */
+const QUOTED_BYTES_MAX = 128;
+
+/** The error for a command that may not run now; '' for one that may. `command` is the row's, or its subcommand. */
+export function refusalOf(spec: CommandSpec, command: Command, args: Arguments, client: ClientState): string {
+  if (client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands) return IS_MONITOR;
+  if (!command.fitsArity(args.count)) return wrongArityText(command.name);
+  if (client.transaction.isOpen && (spec.flags.includes('no_multi') || isLogin(spec, args)))
+    return NOT_IN_TRANSACTION;
+  if (command.subcommands.length > 0 && args.count > 1)
+    return `ERR unknown subcommand '${textOf(args, 1)}'. Try ${spec.name.toUpperCase()} HELP.`;
+  if (command !== spec.command && !spec.subcommands.includes(command)) return notServedText(command.name);
+  return client.subscriptions === null ? '' : subscriberRefusalOf(spec, client);
+}
+
+/** The error for a command that loads or runs a script while the setting `scripts.enabled` is false; else ''. */
+export function scriptRefusalOf(
+  spec: CommandSpec,
+  args: Arguments,
+  server: { scriptsEnabled(): boolean },
+): string {
+  if (spec.docs.group !== 'scripting' || server.scriptsEnabled()) return '';
+  return spec.name !== 'script' || isWord(args, 1, 'load') ? SCRIPTS_DISABLED : '';
+}
+
+/** A subscriber of RESP2 couldn't tell replies from messages, so it may only ask what is answered in their form. */
+function subscriberRefusalOf({ name, node }: CommandSpec, client: ClientState): string {
+  if (node?.runsWhenSubscribed === true || !client.isSubscriber) return '';
+  return (
+    `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET ` +
+    'are allowed in this context'
+  );
+}
+
+/** The commands of a transaction are checked when they are queued, so its user must stay the same. */
+function isLogin({ name }: CommandSpec, args: Arguments): boolean {
+  if (name === 'hello') for (let at = 2; at < args.count; at++) if (isWord(args, at, 'auth')) return true;
+  return name === 'auth';
+}
+
+/** For a command that the cluster has only once its upgrade is finished. */
+export function notServedYetText(name: string): string {
+  return `ERR '${name}' is served once the upgrade of the cluster is finished (quorate upgrade finish)`;
+}
+
+export function unknownCommandText(args: Arguments): string {
+  const name = textOf(args, 0);
+  if (isRedisCommand(name.toLowerCase())) return notServedText(name.toLowerCase());
+  let quoted = '';
+  for (let i = 1; i < args.count && quoted.length < QUOTED_BYTES_MAX; i++) {
+    quoted += `'${textOf(args, i, QUOTED_BYTES_MAX - quoted.length)}' `;
+  }
+  return `ERR unknown command '${name}', with args beginning with: ${quoted}`;
+}
 
 const SEVERAL_SHARDS =
   'CROSSSLOT the keys of this command are in several shards; nothing was applied. Give them a common hash tag, ' +

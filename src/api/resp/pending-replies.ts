@@ -16,15 +16,17 @@
  *   postponed <--a read before it is postponed
  *
  * Sequences wrap around at 2^29. So the JavaScript engine stores them as small integers, and none of them equals the
- * token of a part of a command that uses several shards (pending-parts.ts has these tokens, from 2^29 on).
+ * token of a part of a command that uses several shards (`PendingParts`).
  */
-import { assert, ByteWriter, type Slot } from '../../base/index.js';
-import { IDLE_BUFFER_BYTES_MAX } from './limits.js';
-import { FIRST_PART_TOKEN } from './multi-shard/pending-parts.js';
-import { isMuted, versionIn, type ReplyForm } from './protocol/reply-form.js';
+import { assert, ByteWriter, type ByteReader, type Slot } from '../../base/index.js';
 import type { RespVersion } from '../../kv/index.js';
-import { ResendBuffer } from './resend-buffer.js';
+import { isMuted, versionIn, type ReplyForm } from './client-state.js';
+import { IDLE_BUFFER_BYTES_MAX } from './limits.js';
+import type { MultiShardCommand, PartedCommand } from './multi-shard/multi-shard-command.js';
+import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
 
+/** Tokens from here on stand for parts; those below are the sequences of commands with one result. */
+export const FIRST_PART_TOKEN = 2 ** 29;
 const SEQUENCE_MASK = FIRST_PART_TOKEN - 1;
 
 const CAPACITY_INITIAL = 16;
@@ -420,5 +422,142 @@ class Slots {
     this.commandBytes[to] = from.commandBytes[at] as number;
     this.keySlot[to] = from.keySlot[at] as number;
     this.resent[to] = from.resent[at] as number;
+  }
+}
+
+const BYTES_INITIAL = 64;
+
+/**
+ * The encoded reads of one connection that may have to be sent again, first in, first out. They share one array of
+ * bytes, so that a command costs a copy of its key and no object.
+ *
+ * A position counts bytes since the beginning. So it stays valid when the bytes of dropped commands are used again.
+ */
+class ResendBuffer {
+  private writer = new ByteWriter(BYTES_INITIAL);
+  /** Position of the writer's first byte. */
+  private base = 0;
+  /** Everything before this position was dropped. */
+  private firstKept = 0;
+
+  get bytes(): Uint8Array {
+    return this.writer.buffer;
+  }
+
+  /** Where the command at `position` begins in `bytes`. Valid until the next `add`. */
+  offsetOf(position: number): number {
+    assert(position >= this.firstKept, 'a command that was dropped');
+    return position - this.base;
+  }
+
+  /** Copies a command; returns its position. */
+  add(source: Uint8Array, start: number, end: number): number {
+    const { writer } = this;
+    const droppedBytes = this.firstKept - this.base;
+    // At least as many bytes were dropped as are moved.
+    if (droppedBytes > writer.length / 2 && writer.length + end - start > writer.buffer.length) {
+      writer.buffer.copyWithin(0, droppedBytes, writer.length);
+      writer.length -= droppedBytes;
+      this.base = this.firstKept;
+    }
+    const position = this.base + writer.length;
+    writer.bytes(source, start, end);
+    return position;
+  }
+
+  dropBefore(position: number): void {
+    this.firstKept = position;
+    if (position - this.base < this.writer.length) return;
+    this.base = position;
+    if (this.writer.buffer.length > IDLE_BUFFER_BYTES_MAX) this.writer = new ByteWriter(BYTES_INITIAL);
+    else this.writer.reset();
+  }
+}
+
+/** Sends the next query of a scan's cursor; the result comes with `token`. */
+export interface ScanQuerySender {
+  sendScanQuery(scan: MultiShardScan, cursor: number, token: number): void;
+}
+
+/**
+ * The commands of one connection that need results of several shards, or several results of one. Each query to a shard is a
+ * part, and has a small number in its token, which is used again after the result.
+ */
+export class PendingParts {
+  /** Parts without a result. */
+  count = 0;
+  /** Bytes of results that wait for other parts of their command. */
+  keptBytes = 0;
+  private readonly commands: (MultiShardCommand | null)[] = [];
+  private readonly parts: number[] = [];
+  private readonly free: number[] = [];
+  /** The command whose parts are being submitted. */
+  private parted: PartedCommand | null = null;
+  private scan: MultiShardScan | null = null;
+  /** The command behind which all others have to wait. */
+  private blocking: MultiShardCommand | null = null;
+  /** Cursors of the scan whose next query is to be sent. */
+  private cursorsToQuery: number[] = [];
+
+  /**
+   * Whether a command is not complete behind which all others have to wait. That is a scan, because a shard that it reads
+   * last must not have applied them before; or a transaction that decides what later commands mean.
+   */
+  get isBlocked(): boolean {
+    return this.blocking !== null;
+  }
+
+  beginScan(scan: MultiShardScan): void {
+    assert(this.scan === null, 'a scan began before the last one was complete');
+    this.scan = this.blocking = scan;
+    for (let cursor = 0; cursor < scan.cursorCount; cursor++) this.cursorsToQuery.push(cursor);
+  }
+
+  sendScanQueries(sender: ScanQuerySender): void {
+    const { scan, cursorsToQuery } = this;
+    if (scan === null || cursorsToQuery.length === 0) return;
+    this.cursorsToQuery = [];
+    for (const cursor of cursorsToQuery) sender.sendScanQuery(scan, cursor, this.add(scan, cursor));
+  }
+
+  /** `isBlocking`: the commands behind it have to wait. */
+  beginParts(command: PartedCommand, isBlocking = false): void {
+    this.parted = command;
+    if (isBlocking) this.blocking = command;
+  }
+
+  /** The token of the next part of the command that began last. */
+  addPart(): number {
+    const command = this.parted;
+    assert(command, 'a part without a command');
+    return this.add(command, command.nextPart());
+  }
+
+  private add(command: MultiShardCommand, part: number): number {
+    const index = this.free.pop() ?? this.commands.length;
+    this.commands[index] = command;
+    this.parts[index] = part;
+    this.count++;
+    return FIRST_PART_TOKEN + index;
+  }
+
+  commandOf(token: number): MultiShardCommand {
+    const command = this.commands[token - FIRST_PART_TOKEN];
+    assert(command, `part ${token} has no command, or had its result before`);
+    return command;
+  }
+
+  /** Gives the result of a part to its command; `isComplete` of the command says whether it was the last one. */
+  takeResult(token: number, reader: ByteReader, bytesMax: number): void {
+    const command = this.commandOf(token);
+    const index = token - FIRST_PART_TOKEN;
+    const part = this.parts[index] as number;
+    this.commands[index] = null;
+    this.free.push(index);
+    this.count--;
+    this.keptBytes -= command.keptBytes;
+    if (command.takeResult(part, reader, bytesMax)) this.cursorsToQuery.push(part);
+    if (!command.isComplete) this.keptBytes += command.keptBytes;
+    else if (command === this.blocking) this.blocking = this.scan = null;
   }
 }

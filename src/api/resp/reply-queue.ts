@@ -10,9 +10,9 @@
 import {
   assert,
   ByteReader,
+  ByteWriter,
   EMPTY_BYTES,
   reasonFromNumber,
-  type ByteWriter,
   type ErrorReason,
   type MonoMs,
   type Slot,
@@ -29,21 +29,32 @@ import {
   type RespVersion,
   type ResultEncoder,
 } from '../../kv/index.js';
+import { COPIED_WRITE_BYTES } from '../../ports/index.js';
+import { UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
+import { isMuted, type ReplyForm } from './client-state.js';
 import { CommandSpec, ShardAccess } from './command-context.js';
-import { PAGE_BYTES } from './limits.js';
+import {
+  ASSUMED_VALUE_BYTES,
+  KEPT_REPLIES_SHARE,
+  OUTPUT_PIECE_BYTES,
+  PAGE_BYTES,
+  SINGLE_REPLY_SHARE,
+} from './limits.js';
 import type { RespMetrics } from './metrics.js';
 import type { MultiShardCommand } from './multi-shard/multi-shard-command.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
 import { PagedMget, PageResult } from './multi-shard/paged-mget.js';
-import { FIRST_PART_TOKEN, PendingParts, type ScanQuerySender } from './multi-shard/pending-parts.js';
 import { ScatterGather } from './multi-shard/scatter-gather.js';
-import { PendingReplies, type CommandResender } from './pending-replies.js';
-import { isMuted, type ReplyForm } from './protocol/reply-form.js';
-import { ReplyBudget } from './reply-budget.js';
-import { ReplyOutput } from './reply-output.js';
-import { TransactionReply } from './transactions/transaction-reply.js';
-import type { RuntimeSettings } from './dispatch/runtime-settings.js';
+import type { RuntimeSettings } from './node-operations.js';
+import {
+  FIRST_PART_TOKEN,
+  PendingParts,
+  PendingReplies,
+  type CommandResender,
+  type ScanQuerySender,
+} from './pending-replies.js';
 import type { ServerStatistics } from './statistics.js';
+import { TransactionReply } from './transactions/transaction-reply.js';
 
 const NOT_WRITING = -1;
 /** Stands for the size of a result that the shard refused to make because it was too large. */
@@ -448,5 +459,91 @@ export class ReplyQueue {
 
   private spec(row: number): CommandSpec {
     return this.deps.commands[row] as CommandSpec;
+  }
+}
+
+/** With each value that is smaller than the estimate, the estimate falls by this part of the difference. */
+const ESTIMATE_DECAY = 1 / 16;
+
+/**
+ * Decides how many replies may be kept for one client, as parts of `limits.outputBytesMax`, and how many values may be
+ * read for it at a time.
+ *
+ * The size of a reply is known only when the shard has sent it. So the size of the next values is estimated from the
+ * values that the client read and wrote lately.
+ */
+class ReplyBudget {
+  /** All replies that are kept. */
+  readonly keptBytesMax: number;
+  /** A single reply. */
+  readonly replyBytesMax: number;
+  /** With fewer bytes than this ready to be sent, the client soon needs more. */
+  readonly readyBytesEnough: number;
+  private valueBytes = 0;
+
+  constructor(readonly outputBytesMax: number) {
+    this.keptBytesMax = outputBytesMax * KEPT_REPLIES_SHARE;
+    this.replyBytesMax = outputBytesMax * SINGLE_REPLY_SHARE;
+    this.readyBytesEnough = Math.min(UNSENT_BYTES_PAUSE, this.keptBytesMax / 2);
+  }
+
+  /** `keys` values were read, with `bytes` bytes in all. */
+  onRead(bytes: number, keys: number): void {
+    const each = bytes / keys;
+    if (each > this.valueBytes) this.valueBytes = each;
+    else this.valueBytes -= (this.valueBytes - each) * ESTIMATE_DECAY;
+  }
+
+  /** A value of `bytes` bytes was written: the client may soon read it many times. */
+  onWritten(bytes: number): void {
+    if (bytes > this.valueBytes) this.valueBytes = bytes;
+  }
+
+  /** Whether `valueCount` values, which are being read, are probably more than may be kept. */
+  isExceededBy(valueCount: number): boolean {
+    return valueCount * this.valueBytes > this.keptBytesMax;
+  }
+
+  /** Whether `valueCount` values may be more than may be kept. Then some are read again, and no write may come between. */
+  mayBeExceededBy(valueCount: number): boolean {
+    return valueCount * ASSUMED_VALUE_BYTES > this.keptBytesMax;
+  }
+}
+
+const BYTES_INITIAL = 128;
+
+/**
+ * The replies whose turn has come, as bytes for the stream. They are handed out in pieces, the next one when the client
+ * has read the one before.
+ */
+class ReplyOutput {
+  /** Where the next replies are written. */
+  writer = new ByteWriter(BYTES_INITIAL);
+  /** Replies that are being handed out, and how many bytes of them were handed out already. */
+  private sending: Uint8Array = EMPTY_BYTES;
+  private sentBytes = 0;
+
+  get length(): number {
+    return this.writer.length + this.sending.length - this.sentBytes;
+  }
+
+  /** The next piece. It must be written to the stream at once: the next reply overwrites a short one, which the stream copies. */
+  take(): Uint8Array {
+    if (this.sending.length === 0) {
+      if (this.writer.length < COPIED_WRITE_BYTES) {
+        const piece = this.writer.view();
+        this.writer.reset();
+        return piece;
+      }
+      this.sending = this.writer.view();
+      this.writer = new ByteWriter(BYTES_INITIAL);
+    }
+    const piece = this.sending.subarray(this.sentBytes, this.sentBytes + OUTPUT_PIECE_BYTES);
+    this.sentBytes += piece.length;
+    if (this.sentBytes === this.sending.length) {
+      this.sending = EMPTY_BYTES;
+      this.sentBytes = 0;
+    }
+    return piece;
   }
 }

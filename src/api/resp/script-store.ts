@@ -1,16 +1,42 @@
 /**
  * The scripts that clients may name by their SHA-1 digest (EVALSHA), at this node. Shards have their own copies
- * (shard-scripts.ts), so no shard depends on this.
+ * (`ShardScripts`), so no shard depends on this.
  *
  * A script that was loaded or run at one node is known to the others soon: it is sent over the cluster bus. Messages there
  * may be lost, or come later than a client does. So before a client is told that a script is unknown, the other nodes are
  * asked.
  */
-import { copyBytes, EMPTY_BYTES, encodeUtf8, fromHex, hashBytes, type NodeId } from '../../base/index.js';
-import { SCRIPT_BYTES_MAX, type CompiledScripts, type Script } from '../../kv/index.js';
-import type { CancelTimer, CreateSha1, Timers } from '../../ports/index.js';
-import { BusTopic, type BusListener, type MessageBus } from '../../gateway/index.js';
-import { readScriptOptions } from './scripts/shebang.js';
+import {
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  EMPTY_BYTES,
+  encodeUtf8,
+  fromHex,
+  hashBytes,
+  type GroupId,
+  type MonoMs,
+  type NodeId,
+  type Slot,
+  type Term,
+} from '../../base/index.js';
+import {
+  BusTopic,
+  PendingCounts,
+  type BusListener,
+  type ClusterDirectory,
+  type CommandGateway,
+  type MessageBus,
+} from '../../gateway/index.js';
+import {
+  encodeStoreScript,
+  SCRIPT_BYTES_MAX,
+  SCRIPT_KEPT_MS,
+  Tag,
+  type CompiledScripts,
+  type Script,
+} from '../../kv/index.js';
+import type { CancelTimer, Clock, CreateSha1, Timers } from '../../ports/index.js';
 
 /** Scripts beyond these limits are forgotten, the one that was used longest ago first. */
 const SCRIPTS_MAX = 10_000;
@@ -199,4 +225,119 @@ function isEqual(text: Uint8Array, bytes: Uint8Array, start: number, end: number
   if (text.length !== end - start) return false;
   for (let i = 0; i < text.length; i++) if (text[i] !== bytes[start + i]) return false;
   return true;
+}
+
+// The first line of a script may say how it is to be run: `#!lua flags=no-writes`.
+
+/** Redis' flags. Only `no-writes` makes a difference here, and `no-cluster` for clients that use Redis Cluster. */
+const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];
+
+export interface ScriptOptions {
+  /** Empty if the options are valid. */
+  readonly error: string;
+  /** There is such a line. */
+  readonly isDeclared: boolean;
+  readonly writesNothing: boolean;
+}
+
+const NONE: ScriptOptions = { error: '', isDeclared: false, writesNothing: false };
+
+function readScriptOptions(text: string): ScriptOptions {
+  if (!text.startsWith('#!')) return NONE;
+  const lineEnd = text.indexOf('\n');
+  if (lineEnd < 0) return refuse('ERR Invalid script shebang');
+  const [engine = '', ...options] = text
+    .slice(0, lineEnd)
+    .split(' ')
+    .filter((word) => word !== '');
+  if (engine !== '#!lua') return refuse(`ERR Unexpected engine in script shebang: ${engine}`);
+  let writesNothing = false;
+  for (const option of options) {
+    if (!option.startsWith('flags=')) return refuse(`ERR Unknown lua shebang option: ${option}`);
+    for (const flag of option.slice('flags='.length).split(',')) {
+      if (!FLAGS.includes(flag)) return refuse(`ERR Unexpected flag in script shebang: ${flag}`);
+      writesNothing ||= flag === 'no-writes';
+    }
+  }
+  return { error: '', isDeclared: true, writesNothing };
+}
+
+function refuse(error: string): ScriptOptions {
+  return { ...NONE, error };
+}
+
+/** How long a confirmation is trusted. The rest of `SCRIPT_KEPT_MS` covers delays and differences between clocks. */
+const TRUSTED_MS = SCRIPT_KEPT_MS / 5;
+const RENEW_MS = TRUSTED_MS / 2;
+/** After a shard had no room for a script, or did not answer. */
+const RETRY_MS = 5000;
+const DEADLINE_MS = 5000;
+
+export interface ShardScriptsDeps {
+  readonly gateway: CommandGateway;
+  readonly directory: Pick<ClusterDirectory, 'leaderTermOf'>;
+  readonly clock: Clock;
+}
+
+interface Lease {
+  /** The shard has the script until then. */
+  trustedUntilMs: MonoMs;
+  /** The next use from then on sends `storeScript`. */
+  storeAtMs: MonoMs;
+  /** The term of the shard's leader at that time. Another leader may have lost it, after a recovery from a lost majority. */
+  readonly term: Term;
+}
+
+/**
+ * Tracks which shards store which scripts, so that commands can carry a digest instead of the text
+ * (docs/decisions/0041-scripts.md).
+ *
+ * When a script is used on a shard for the second time, this node asks the shard to store it. Once the shard has confirmed,
+ * the node leaves the text out, for a fraction of the time that the shard keeps it, and renews the script while it is in use.
+ * No client waits for any of this: until the confirmation, and whenever in doubt, commands carry the text.
+ */
+export class ShardScripts {
+  private leases = new WeakMap<Script, Map<GroupId, Lease>>();
+
+  constructor(private readonly deps: ShardScriptsDeps) {}
+
+  /** Notes a use of the script on the shard of `slot`. Returns whether that shard has it. */
+  use(script: Script, slot: Slot, nowMs: MonoMs): boolean {
+    const { gateway, directory } = this.deps;
+    const shard = gateway.shardOf(slot);
+    if (shard < 0) return false;
+    let leases = this.leases.get(script);
+    if (leases === undefined) this.leases.set(script, (leases = new Map<GroupId, Lease>()));
+    const lease = leases.get(shard);
+    const term = directory.leaderTermOf(shard);
+    if (lease?.term !== term) {
+      leases.set(shard, { trustedUntilMs: 0, storeAtMs: 0, term });
+      return false;
+    }
+    const isStored = nowMs < lease.trustedUntilMs;
+    if (nowMs >= lease.storeAtMs) this.store(script, slot, lease, isStored);
+    return isStored;
+  }
+
+  /** A shard lacked a script that it had confirmed, as after a large jump of its clock. */
+  forgetAll(): void {
+    this.leases = new WeakMap();
+  }
+
+  private store(script: Script, slot: Slot, lease: Lease, isRenewal: boolean): void {
+    const { gateway, clock } = this.deps;
+    const sentMs = clock.monoMs();
+    lease.storeAtMs = sentMs + RETRY_MS;
+    const onResult = (_token: number, bytes: Uint8Array, start: number, end: number): void => {
+      const result = new ByteReader(bytes, start, end);
+      if (result.u8() !== Tag.int) return;
+      const isStored = result.u64() === 1;
+      lease.trustedUntilMs = isStored ? sentMs + TRUSTED_MS : 0;
+      if (isStored) lease.storeAtMs = sentMs + RENEW_MS;
+    };
+    const command = new ByteWriter(64);
+    encodeStoreScript(command, script, !isRenewal);
+    const sink = { unanswered: new PendingCounts(), onResult };
+    gateway.submit(slot, command.buffer, 0, command.length, sentMs + DEADLINE_MS, sink, 0);
+  }
 }

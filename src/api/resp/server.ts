@@ -18,27 +18,23 @@ import {
   type KeyChanges,
   type MessageBus,
 } from '../../gateway/index.js';
-import { StreamTurns } from '../stream-turns.js';
+import { StreamTurns } from '../stream-flow-control.js';
 import { AclLog } from './acl-log.js';
 import { clientTypeOf } from './commands/client-list.js';
 import { COMMAND_TABLE } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection.js';
-import { ClientPause } from './dispatch/client-pause.js';
-import type { ClientConnection } from './dispatch/client-connection.js';
-import { ClusterClients } from './cluster-clients.js';
+import { ClientPause, ClusterClients } from './cluster-clients.js';
+import type { ClientConnection } from './client-state.js';
 import { ListenerRouting } from './listener-routing.js';
-import type { NodeOperations } from './node-operations.js';
+import { RuntimeSettings, type NodeOperations } from './node-operations.js';
 import { RespMetrics } from './metrics.js';
-import { KeySplitter } from './multi-shard/key-splitter.js';
+import { KeySplitter } from './multi-shard/scatter-gather.js';
 import { ResultEncoder, type ScriptObserver } from '../../kv/index.js';
-import { createScriptObserver } from './scripts/script-observer.js';
-import type { ScriptStore } from './script-store.js';
-import { ShardScripts } from './scripts/shard-scripts.js';
+import { createScriptObserver } from './command-observer.js';
+import { ShardScripts, type ScriptStore } from './script-store.js';
 import { TransactionBuilder } from './transactions/transaction-builder.js';
-import { RuntimeSettings } from './dispatch/runtime-settings.js';
 import { MonitorFeed } from './monitor-feed.js';
-import { ServerStatistics, type Totals } from './statistics.js';
-import type { TrafficTotals } from './statistics/traffic-rates.js';
+import { ServerStatistics, type Totals, type TrafficTotals } from './statistics.js';
 import { ClusterMessages } from './pubsub/cluster-messages.js';
 import { KeyspaceNotifications } from './pubsub/keyspace-notifications.js';
 import { Redirects } from './pubsub/redirects.js';

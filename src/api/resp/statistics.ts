@@ -1,17 +1,10 @@
 /** All that a server counts about its clients' commands, for INFO, SLOWLOG and LATENCY; and CONFIG RESETSTAT. */
-import type { MonoMs } from '../../base/index.js';
+import { TokenBucket, type Login } from '../../access/index.js';
+import { LATENCY_BUCKETS_SECONDS, type MonoMs, type WallMs } from '../../base/index.js';
+import { textOfBytes } from '../../kv/index.js';
 import type { Clock } from '../../ports/index.js';
-import type { Login } from '../../access/index.js';
-import type { RuntimeSettings } from './dispatch/runtime-settings.js';
-import {
-  CommandStatistics,
-  type CommandCounters,
-  type CountedCommand,
-} from './statistics/command-statistics.js';
-import { ErrorCounts } from './statistics/error-counts.js';
-import { LatencyEvents } from './statistics/latency-events.js';
-import { shortArgument, SlowLog, type SlowCommandSender } from './statistics/slow-log.js';
-import { TrafficRates, type TrafficTotals } from './statistics/traffic-rates.js';
+import type { OperationTotals } from '../front-end-metrics.js';
+import type { RuntimeSettings } from './node-operations.js';
 
 /** Counters that go up while the server runs. */
 export interface Totals extends TrafficTotals {
@@ -109,5 +102,352 @@ export class ServerStatistics {
     this.baseline = this.sinceStart.all();
     this.commands.reset();
     this.errors.reset();
+  }
+}
+
+const MICROSECONDS_A_SECOND = 1e6;
+
+/** Upper bounds of `CommandFigures.counts`. A last element counts what took longer. */
+export const BOUNDS_MICROS: readonly number[] = LATENCY_BUCKETS_SECONDS.map((seconds) =>
+  Math.round(seconds * MICROSECONDS_A_SECOND),
+);
+
+/** The part of a row of the command table that is used here. */
+export interface CountedCommand {
+  readonly name: string;
+  readonly flags: readonly string[];
+}
+
+/** Where commands are counted, by row of the table. */
+export interface CommandCounters {
+  /** Null when no command of this row was answered. */
+  totalsOfCommand(row: number): OperationTotals | null;
+}
+
+export interface CommandFigures {
+  readonly name: string;
+  /** Commands that ran, those that failed included. */
+  readonly calls: number;
+  /** From reading the command to its answer, over all calls. */
+  readonly micros: number;
+  /** Commands that were refused before they ran: for their number of arguments, say. */
+  readonly rejected: number;
+  readonly failed: number;
+  /** How many calls took how long. */
+  readonly counts: Float64Array;
+}
+
+/**
+ * What INFO and LATENCY tell about each command. The front end's metrics count it anyway; here it is only read. CONFIG
+ * RESETSTAT can't set metrics back, so the figures at that moment are kept, and subtracted from then on.
+ */
+class CommandStatistics {
+  /** By row of the table. */
+  private readonly rejections: Float64Array;
+  private baseline = new Map<string, CommandFigures>();
+  /** All commands that were refused before they ran. */
+  rejectedCount = 0;
+
+  constructor(
+    private readonly rows: readonly CountedCommand[],
+    private readonly metrics: CommandCounters,
+  ) {
+    this.rejections = new Float64Array(rows.length);
+  }
+
+  /** A command was refused before it ran. `row`: -1 when it is not in the table. */
+  onRejected(row: number): void {
+    this.rejectedCount++;
+    if (row >= 0) this.rejections[row] = (this.rejections[row] as number) + 1;
+  }
+
+  /** Every command that was sent at least once since the last reset. */
+  all(): CommandFigures[] {
+    return this.totals()
+      .map((total) => subtract(total, this.baseline.get(total.name)))
+      .filter(({ calls, rejected }) => calls + rejected > 0);
+  }
+
+  reset(): void {
+    this.baseline = new Map(this.totals().map((total) => [total.name, total]));
+  }
+
+  private totals(): CommandFigures[] {
+    return this.rows.flatMap(({ name }, row) => {
+      const totals = this.metrics.totalsOfCommand(row);
+      if (totals === null) return [];
+      const { durations, failures } = totals;
+      const rejected = this.rejections[row] as number;
+      const counts = durations.counts.slice();
+      // A refusal is the fastest answer.
+      counts[0] = Math.max(0, (counts[0] as number) - rejected);
+      return {
+        name,
+        calls: durations.count - rejected,
+        micros: Math.round(durations.sum * MICROSECONDS_A_SECOND),
+        rejected,
+        failed: failures - rejected,
+        counts,
+      };
+    });
+  }
+}
+
+function subtract(total: CommandFigures, from: CommandFigures | undefined): CommandFigures {
+  if (from === undefined) return total;
+  return {
+    name: total.name,
+    calls: total.calls - from.calls,
+    micros: total.micros - from.micros,
+    rejected: total.rejected - from.rejected,
+    failed: total.failed - from.failed,
+    counts: total.counts.map((count, at) => count - (from.counts[at] as number)),
+  };
+}
+
+/** The time within which this part of the calls was answered, interpolated within its bucket. `part` is between 0 and 1. */
+export function percentileMicros({ counts }: CommandFigures, part: number): number {
+  const total = counts.reduce((sum, count) => sum + count, 0);
+  let left = total * part;
+  for (const [at, count] of counts.entries()) {
+    const lower = BOUNDS_MICROS[at - 1] ?? 0;
+    const upper = BOUNDS_MICROS[at] ?? lower;
+    if (count > 0 && left <= count) return lower + ((upper - lower) * left) / count;
+    left -= count;
+  }
+  return 0;
+}
+
+/** How long arguments are remembered after a slow command. */
+const REMEMBERING_MS = 10_000;
+/** Commands that are listed, or remembered, at once and after that. */
+const BURST = 1_000;
+const PER_SECOND = 20;
+const OUTLIER_RATIO = 2;
+const SECOND_MS = 1_000;
+export const ARGUMENT_BYTES_SHOWN_MAX = 128;
+const NOT_KEPT = '(arguments not kept)';
+
+export interface SlowCommandSender {
+  readonly protocol: string;
+  readonly user: string;
+  readonly address: string;
+  readonly clientName: string;
+}
+
+export interface SlowCommand extends SlowCommandSender {
+  readonly id: number;
+  readonly atMs: WallMs;
+  readonly micros: number;
+  /** With one character for each byte. */
+  readonly args: readonly string[];
+}
+
+/**
+ * The commands that took longest to answer, newest first, for SLOWLOG. A node has one such log for all protocols.
+ *
+ * To keep the arguments of every command until it is answered would slow all of them down. Those of the command that a
+ * client sent last are still in its parser. For clients that send several at once, arguments are remembered only while
+ * slow commands occur.
+ *
+ * On a node that is overloaded nearly every command is slow, and to list them all would make that worse. So after a burst only
+ * some commands each second are remembered and listed, and those that took far longer than the one before.
+ */
+class SlowLog {
+  private entries: SlowCommand[] = [];
+  private nextId = 0;
+  private rememberUntilMs: MonoMs = -Infinity;
+  private readonly remembering = newAllowance();
+  private listing = newAllowance();
+  private lastWithoutArgumentsMs: MonoMs = -Infinity;
+
+  /** `entriesMax` may change at any time. */
+  constructor(private readonly entriesMax: () => number) {}
+
+  get length(): number {
+    return this.entries.length;
+  }
+
+  /** Whether the arguments of a command that is being sent should be remembered. */
+  remembers(nowMs: MonoMs): boolean {
+    if (nowMs > this.rememberUntilMs || this.remembering.isEmpty(nowMs)) return false;
+    this.remembering.take(1);
+    return true;
+  }
+
+  /** A command was slow. Returns whether to `add` it. */
+  onSlow(durationMs: number, nowMs: MonoMs): boolean {
+    this.rememberUntilMs = nowMs + REMEMBERING_MS;
+    return !this.listing.isEmpty(nowMs) || durationMs * 1000 > OUTLIER_RATIO * (this.entries[0]?.micros ?? 0);
+  }
+
+  /** `args` is null when they were not kept. Of such commands one a second is listed, by its name alone. */
+  add(
+    command: Omit<SlowCommand, 'id' | 'args'>,
+    name: string,
+    args: readonly string[] | null,
+    nowMs: MonoMs,
+  ): void {
+    if (args === null) {
+      if (nowMs - this.lastWithoutArgumentsMs < SECOND_MS) return;
+      this.lastWithoutArgumentsMs = nowMs;
+    }
+    this.listing.take(1);
+    this.entries.unshift({ id: this.nextId++, ...command, args: args ?? [name, NOT_KEPT] });
+    if (this.entries.length > this.entriesMax()) this.entries.length = this.entriesMax();
+  }
+
+  /** The newest entries, at most `count`. */
+  newest(count: number): readonly SlowCommand[] {
+    return this.entries.slice(0, count);
+  }
+
+  reset(): void {
+    this.entries = [];
+    this.listing = newAllowance();
+  }
+}
+
+/** An argument as the log keeps it: its beginning, with one character for each byte. */
+function shortArgument(bytes: Uint8Array): string {
+  return withHiddenBytes(textOfBytes(bytes.subarray(0, ARGUMENT_BYTES_SHOWN_MAX)), bytes.length);
+}
+
+export function withHiddenBytes(shown: string, length: number): string {
+  return length > shown.length ? `${shown}... (${length - shown.length} more bytes)` : shown;
+}
+
+function newAllowance(): TokenBucket {
+  const bucket = new TokenBucket(BURST / PER_SECOND);
+  bucket.setRate(PER_SECOND);
+  return bucket;
+}
+
+/** Redis stops to count further words at this number, since scripts can make them up. */
+const WORDS_MAX = 128;
+const WORD_BYTES_MAX = 64;
+const MINUS = 45;
+const BLANK = 32;
+const CR = 13;
+
+/** Counts the errors that clients got, by their first word, for INFO errorstats. */
+class ErrorCounts {
+  private readonly byWord = new Map<string, number>();
+  total = 0;
+
+  /** Counts the reply that begins at `at`, if it is an error. */
+  count(bytes: Uint8Array, at: number): void {
+    if (bytes[at] !== MINUS) return;
+    let word = '';
+    for (let i = at + 1; i <= at + WORD_BYTES_MAX; i++) {
+      const character = bytes[i];
+      if (character === undefined || character === BLANK || character === CR) break;
+      word += String.fromCharCode(character);
+    }
+    this.total++;
+    const before = this.byWord.get(word) ?? 0;
+    if (before > 0 || this.byWord.size < WORDS_MAX) this.byWord.set(word, before + 1);
+  }
+
+  all(): readonly (readonly [word: string, count: number])[] {
+    return [...this.byWord].sort(([a], [b]) => (a < b ? -1 : 1));
+  }
+
+  reset(): void {
+    this.byWord.clear();
+    this.total = 0;
+  }
+}
+
+const RATE_SAMPLES_MAX = 4;
+
+export interface TrafficTotals {
+  readonly commands: number;
+  readonly bytesIn: number;
+  readonly bytesOut: number;
+}
+
+/**
+ * Commands and bytes per second, for INFO stats: the average over the last seconds. It is sampled by a timer, so that it
+ * is right however often somebody asks.
+ */
+class TrafficRates {
+  private samples: { readonly atMs: MonoMs; readonly totals: TrafficTotals }[] = [];
+
+  /** To be called about once a second, with the totals since the start. */
+  sample(atMs: MonoMs, totals: TrafficTotals): void {
+    this.samples.push({ atMs, totals });
+    if (this.samples.length > RATE_SAMPLES_MAX) this.samples.shift();
+  }
+
+  /** Totals per second. */
+  get perSecond(): TrafficTotals {
+    const first = this.samples[0];
+    const last = this.samples.at(-1);
+    if (first === undefined || last === undefined || last.atMs <= first.atMs) {
+      return { commands: 0, bytesIn: 0, bytesOut: 0 };
+    }
+    const seconds = (last.atMs - first.atMs) / 1000;
+    const rate = (name: keyof TrafficTotals): number => (last.totals[name] - first.totals[name]) / seconds;
+    return { commands: rate('commands'), bytesIn: rate('bytesIn'), bytesOut: rate('bytesOut') };
+  }
+
+  reset(): void {
+    this.samples = [];
+  }
+}
+
+const LATENCY_SAMPLES_MAX = 160;
+
+/** Commands whose row has the flag `fast`, and all others. */
+export type LatencyEvent = 'command' | 'fast-command';
+
+export interface LatencySample {
+  readonly atSeconds: number;
+  readonly ms: number;
+}
+
+export interface LatencySeries {
+  readonly event: string;
+  /** The oldest first; never empty. */
+  readonly samples: readonly LatencySample[];
+  /** The longest time since the last reset, also of samples that are gone. */
+  readonly msMax: number;
+}
+
+/**
+ * The times that were longer than `latency-monitor-threshold`, by what took them, for LATENCY. Each event keeps its last
+ * 160 samples, at most one for each second, as in Redis.
+ */
+class LatencyEvents {
+  private readonly series = new Map<string, { event: string; samples: LatencySample[]; msMax: number }>();
+
+  add(event: LatencyEvent, atSeconds: number, ms: number): void {
+    let series = this.series.get(event);
+    if (series === undefined) {
+      series = { event, samples: [], msMax: 0 };
+      this.series.set(event, series);
+    }
+    series.msMax = Math.max(series.msMax, ms);
+    const last = series.samples.at(-1);
+    if (last?.atSeconds === atSeconds) {
+      if (ms > last.ms) series.samples[series.samples.length - 1] = { atSeconds, ms };
+      return;
+    }
+    series.samples.push({ atSeconds, ms });
+    if (series.samples.length > LATENCY_SAMPLES_MAX) series.samples.shift();
+  }
+
+  all(): readonly LatencySeries[] {
+    return [...this.series.values()];
+  }
+
+  of(event: string): LatencySeries | null {
+    return this.series.get(event) ?? null;
+  }
+
+  /** Forgets an event; false when there was none. */
+  forget(event: string): boolean {
+    return this.series.delete(event);
   }
 }

@@ -22,8 +22,14 @@ import { chargeLimit } from '../eviction/budget.js';
 import { EventKind } from '../feed/feed-events.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';
-import { stepsForBytes, stepsForKey, stepsForLoad, stepsForLookup } from '../work/command-costs.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import {
+  stepsForBytes,
+  stepsForKey,
+  stepsForLoad,
+  stepsForLookup,
+  type Pausable,
+  type RestOfWork,
+} from '../work-budget.js';
 
 /** A larger scratch buffer isn't kept between commands, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;

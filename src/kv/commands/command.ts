@@ -187,14 +187,14 @@ function categoriesOf(flags: readonly string[], others: readonly string[]): stri
 /** Arguments of a command on keys or channels, or of a script. */
 export const DATA_ARGUMENTS_MAX = 256 * 1024;
 /** The same where each one goes into a table or to other nodes: PUBSUB, SCRIPT, and reads under CLIENT TRACKING. */
-export const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
+const LOOKUP_ARGUMENTS_MAX = 16 * 1024;
 /** Arguments of any other command. Each one may cost a search or a long reply, as in CONFIG GET or COMMAND INFO. */
-export const OTHER_ARGUMENTS_MAX = 1024;
+const OTHER_ARGUMENTS_MAX = 1024;
 /** Keys or channels of one command, and their total size. Unlike values, they are hashed and matched byte by byte. */
 export const NAMES_MAX = 128 * 1024;
-export const NAMES_BYTES_MAX = 4 * 1024 * 1024;
+const NAMES_BYTES_MAX = 4 * 1024 * 1024;
 /** The total size where `LOOKUP_ARGUMENTS_MAX` applies. */
-export const LOOKUP_BYTES_MAX = 1024 * 1024;
+const LOOKUP_BYTES_MAX = 1024 * 1024;
 const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'];
 
 /** One row of the registry: a data command, a command that a node answers itself, or a container of subcommands. */

@@ -8,8 +8,7 @@ import { chargeOf, chargeOfItem } from '../eviction/budget.js';
 import { comparePrefix } from '../rules/rule-encoding.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import type { ReplicatedRule, ReplicatedState } from '../state/replicated-state.js';
-import { stepsForLookup } from '../work/command-costs.js';
-import type { Pausable } from '../work-budget.js';
+import { stepsForLookup, type Pausable } from '../work-budget.js';
 import { KEY_TOO_LONG, valueTooLongText } from './command-context.js';
 import { firstKeyAt, lastKeyAt, type Command, type Growth, type KeySpec } from './command.js';
 

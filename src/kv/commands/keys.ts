@@ -26,7 +26,7 @@ import {
 } from '../encoding/result.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import { Item } from '../table/item.js';
-import { stepsForWrite } from '../work/command-costs.js';
+import { stepsForWrite } from '../work-budget.js';
 import { EXPIRY_MS_MAX, invalidExpireText, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 

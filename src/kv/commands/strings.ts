@@ -30,8 +30,7 @@ import {
   RESULT_BYTES_MAX,
 } from '../encoding/result.js';
 import { STRING_TOO_LONG } from '../resp/error-texts.js';
-import { stepsForBytes } from '../work/command-costs.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import { stepsForBytes, type Pausable, type RestOfWork } from '../work-budget.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,

@@ -7,8 +7,7 @@
  */
 import { ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
 import { WrongShardError, type CommandContext } from '../commands/command-context.js';
-import { readCall } from '../commands/registry.js';
-import { runCommand } from '../commands/run-command.js';
+import { readCall, runCommand } from '../commands/registry.js';
 import { ArgumentError } from '../encoding/arguments.js';
 import {
   COMMAND_HEADER_BYTES,
@@ -26,8 +25,13 @@ import { KvError, putArray, putError, putErrorText, putFailed, putInt, Tag } fro
 import { PREFIX_FULL } from '../rules/shard-rules.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
 import type { ShardState } from '../state/shard-state.js';
-import { stepsForBytes } from '../work/command-costs.js';
-import { BudgetExceededError, type Pausable, type RestOfWork, type WorkDebt } from '../work-budget.js';
+import {
+  BudgetExceededError,
+  stepsForBytes,
+  type Pausable,
+  type RestOfWork,
+  type WorkDebt,
+} from '../work-budget.js';
 import { runChanges } from './changes-command.js';
 import {
   runMark,

@@ -9,8 +9,7 @@
 import { readU32, type ByteReader } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { PrefixPlan } from '../commands/growth.js';
-import { readCall } from '../commands/registry.js';
-import { beginNested, checkKeys, runCommand, runNested } from '../commands/run-command.js';
+import { beginNested, checkKeys, readCall, runCommand, runNested } from '../commands/registry.js';
 import {
   DATABASE_COUNT,
   databaseOf,
@@ -27,8 +26,7 @@ import {
 } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError, putNil, RESULT_BYTES_MAX } from '../encoding/result.js';
 import { runEval, TransactionScripts, type ScriptRunner } from '../scripts/script-runner.js';
-import { ARGUMENT_STEPS } from '../work/command-costs.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import { ARGUMENT_STEPS, type Pausable, type RestOfWork } from '../work-budget.js';
 
 const ABSENT = 0;
 /** Reading the head of a nested command. */

@@ -1,23 +1,36 @@
 /**
- * Writes replies in RESP2 and RESP3. Every function appends one reply, or the header of one, to a writer. Only texts,
- * which errors and rare commands have, allocate memory.
+ * Writes replies in RESP2 and RESP3, and encodes the state machine's results as such replies. Every `write…` function appends
+ * one reply, or the header of one, to a writer. Only texts, which errors and rare commands have, allocate memory.
  */
-import type { ByteWriter } from '../../base/index.js';
+import {
+  assert,
+  ByteReader,
+  EMPTY_BYTES,
+  reasonFromNumber,
+  type ByteWriter,
+  type ErrorReason,
+} from '../../base/index.js';
+import { KvError, Outcome, outcomeOf, readErrorText, readMessages, Tag } from '../encoding/result.js';
+import { failureText, kvErrorText } from './error-texts.js';
 
 /** The version of the protocol: 2 until `HELLO 3`. */
 export type RespVersion = 2 | 3;
 
-const PLUS = 43;
+const ARRAY = 42; // *
+const BIG_NUMBER = 40; // (
+const BULK = 36; // $
+const DOUBLE = 44; // ,
+const ERROR = 45; // -
+const INTEGER = 58; // :
+const MAP = 37; // %
+const NULL = 95; // _
+const PUSH = 62; // >
+const SET = 126; // ~
+const STATUS = 43; // +
+const TRUE = 116; // t
+const TRUTH = 35; // #
+const VERBATIM = 61; // =
 const MINUS = 45;
-const COLON = 58;
-const DOLLAR = 36;
-const STAR = 42;
-const PERCENT = 37;
-const EQUALS = 61;
-const GREATER = 62;
-const UNDERSCORE = 95;
-const TILDE = 126;
-const COMMA = 44;
 const CR = 13;
 const LF = 10;
 const DIGIT_0 = 48;
@@ -29,7 +42,7 @@ function crlf(w: ByteWriter): void {
 }
 
 /** A safe integer in decimal. */
-export function writeDecimal(w: ByteWriter, value: number): void {
+function writeDecimal(w: ByteWriter, value: number): void {
   w.reserve(DIGITS_MAX);
   const out = w.buffer;
   let rest = value;
@@ -56,14 +69,14 @@ function writeHeader(w: ByteWriter, kind: number, value: number): void {
 
 /** `text` is ASCII without line ends. */
 export function writeSimple(w: ByteWriter, text: string): void {
-  w.u8(PLUS);
+  w.u8(STATUS);
   writeLatin1(w, text);
   crlf(w);
 }
 
 /** `text` begins with the error's code word. Line ends in it are replaced by blanks, since they would end the reply. */
 export function writeError(w: ByteWriter, text: string): void {
-  w.u8(MINUS);
+  w.u8(ERROR);
   w.utf8(oneLine(text));
   crlf(w);
 }
@@ -75,34 +88,34 @@ function oneLine(text: string): string {
 
 /** As `writeError`, for texts that quote a client's bytes: each character is one byte. */
 export function writeErrorBytes(w: ByteWriter, text: string): void {
-  w.u8(MINUS);
+  w.u8(ERROR);
   writeLatin1(w, oneLine(text));
   crlf(w);
 }
 
 export function writeInt(w: ByteWriter, value: number): void {
-  writeHeader(w, COLON, value);
+  writeHeader(w, INTEGER, value);
 }
 
-export function writeBigInt(w: ByteWriter, value: bigint): void {
-  w.u8(COLON);
+function writeBigInt(w: ByteWriter, value: bigint): void {
+  w.u8(INTEGER);
   writeLatin1(w, value.toString());
   crlf(w);
 }
 
 export function writeBulk(w: ByteWriter, source: Uint8Array, start: number, end: number): void {
-  writeHeader(w, DOLLAR, end - start);
+  writeHeader(w, BULK, end - start);
   w.bytes(source, start, end);
   crlf(w);
 }
 
 export function writeBulkText(w: ByteWriter, text: string): void {
-  writeBulkOf(w, DOLLAR, '', text);
+  writeBulkOf(w, BULK, '', text);
 }
 
 /** A bulk string; each character of `text` is one byte. */
 export function writeBulkBytes(w: ByteWriter, text: string): void {
-  writeHeader(w, DOLLAR, text.length);
+  writeHeader(w, BULK, text.length);
   writeLatin1(w, text);
   crlf(w);
 }
@@ -110,15 +123,15 @@ export function writeBulkBytes(w: ByteWriter, text: string): void {
 /** A number with a fraction: a double in RESP3, and a bulk string in RESP2. */
 export function writeDouble(w: ByteWriter, version: RespVersion, value: number | string): void {
   if (version === 2) return writeBulkText(w, String(value));
-  w.u8(COMMA);
+  w.u8(DOUBLE);
   writeLatin1(w, String(value));
   crlf(w);
 }
 
 /** Text for people to read: a bulk string in RESP2, a verbatim string in RESP3. */
 export function writeVerbatim(w: ByteWriter, version: RespVersion, text: string): void {
-  if (version === 3) writeBulkOf(w, EQUALS, 'txt:', text);
-  else writeBulkOf(w, DOLLAR, '', text);
+  if (version === 3) writeBulkOf(w, VERBATIM, 'txt:', text);
+  else writeBulkOf(w, BULK, '', text);
 }
 
 /** The same for a long text that is encoded already, in pieces. */
@@ -130,7 +143,7 @@ export function writeVerbatimPieces(
   const prefix = version === 3 ? 'txt:' : '';
   writeHeader(
     w,
-    version === 3 ? EQUALS : DOLLAR,
+    version === 3 ? VERBATIM : BULK,
     pieces.reduce((sum, { length }) => sum + length, prefix.length),
   );
   writeLatin1(w, prefix);
@@ -154,9 +167,9 @@ function utf8Length(codePoint: number): number {
 
 export function writeNull(w: ByteWriter, version: RespVersion): void {
   if (version === 3) {
-    w.u8(UNDERSCORE);
+    w.u8(NULL);
   } else {
-    w.u8(DOLLAR);
+    w.u8(BULK);
     w.u8(MINUS);
     w.u8(DIGIT_0 + 1);
   }
@@ -166,7 +179,7 @@ export function writeNull(w: ByteWriter, version: RespVersion): void {
 /** Stands for an array that isn't there, as the reply to an EXEC that was aborted because of a watched key. */
 export function writeNullArray(w: ByteWriter, version: RespVersion): void {
   if (version === 3) return writeNull(w, version);
-  w.u8(STAR);
+  w.u8(ARRAY);
   w.u8(MINUS);
   w.u8(DIGIT_0 + 1);
   crlf(w);
@@ -174,28 +187,28 @@ export function writeNullArray(w: ByteWriter, version: RespVersion): void {
 
 /** A message that answers no command: `bytes[0, end)`, encoded as an array. In RESP3 it has a type of its own. */
 export function writePush(w: ByteWriter, version: RespVersion, bytes: Uint8Array, end: number): void {
-  w.u8(version === 3 ? GREATER : STAR);
+  w.u8(version === 3 ? PUSH : ARRAY);
   w.bytes(bytes, 1, end);
 }
 
 /** Header of a push of `count` elements; an array in RESP2. */
 export function writePushHeader(w: ByteWriter, version: RespVersion, count: number): void {
-  writeHeader(w, version === 3 ? GREATER : STAR, count);
+  writeHeader(w, version === 3 ? PUSH : ARRAY, count);
 }
 
 export function writeArray(w: ByteWriter, count: number): void {
-  writeHeader(w, STAR, count);
+  writeHeader(w, ARRAY, count);
 }
 
 /** Header of a map of `pairs` keys and values; an array of twice as many in RESP2. */
 export function writeMap(w: ByteWriter, version: RespVersion, pairs: number): void {
-  if (version === 3) writeHeader(w, PERCENT, pairs);
-  else writeHeader(w, STAR, 2 * pairs);
+  if (version === 3) writeHeader(w, MAP, pairs);
+  else writeHeader(w, ARRAY, 2 * pairs);
 }
 
 /** Header of a set of `count` members; an array in RESP2. */
 export function writeSet(w: ByteWriter, version: RespVersion, count: number): void {
-  writeHeader(w, version === 3 ? TILDE : STAR, count);
+  writeHeader(w, version === 3 ? SET : ARRAY, count);
 }
 
 function writeLatin1(w: ByteWriter, text: string): void {
@@ -204,4 +217,202 @@ function writeLatin1(w: ByteWriter, text: string): void {
   let at = w.length;
   for (let i = 0; i < text.length; i++) out[at++] = text.charCodeAt(i);
   w.length = at;
+}
+
+// Encodes the state machine's results (encoding/result.ts) as RESP replies, for clients and for scripts.
+
+type Publish = (toShardChannel: boolean, channel: Uint8Array, message: Uint8Array) => void;
+
+/** One encoder serves all connections of a server. Its fields describe the result that was encoded last. */
+export class ResultEncoder {
+  private readonly reader = new ByteReader(EMPTY_BYTES);
+  /** Why the command failed; only valid after the outcomes `failed` and `unknown`. */
+  reason: ErrorReason = 'INTERNAL';
+  /** Gets what a script published. It is called while a reply is being written, so it must not write itself. */
+  publish: Publish = () => undefined;
+  /** A shard lacked a script that was sent without its text. */
+  onScriptMissing = (): void => undefined;
+  /** Values and nulls in the result: the hits and misses of a read. */
+  values = 0;
+  nulls = 0;
+
+  /** Appends the reply for the result `bytes[start, end)` of the command `name`. */
+  encode(
+    w: ByteWriter,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    version: RespVersion,
+    name: string,
+  ): Outcome {
+    const reader = this.reader.reset(bytes, start, end);
+    this.values = this.nulls = 0;
+    const outcome = this.encodeOne(w, reader, version, name);
+    if (reader.remaining !== 0) assert(false, `result of ${name} has ${reader.remaining} bytes left over`);
+    return outcome;
+  }
+
+  /** Appends the reply for the result at the reader, and moves the reader past it. */
+  encodeOne(w: ByteWriter, reader: ByteReader, version: RespVersion, name: string): Outcome {
+    const tag = reader.u8();
+    switch (tag) {
+      case Tag.ok:
+        writeSimple(w, 'OK');
+        return Outcome.ok;
+      case Tag.nil:
+        writeNull(w, version);
+        this.nulls++;
+        return Outcome.ok;
+      case Tag.int: {
+        const value = reader.safeI64();
+        if (typeof value === 'bigint') writeBigInt(w, value);
+        else writeInt(w, value);
+        return Outcome.ok;
+      }
+      case Tag.bytes: {
+        const length = reader.u32();
+        reader.skip(length);
+        writeBulk(w, reader.buffer, reader.position - length, reader.position);
+        this.values++;
+        return Outcome.ok;
+      }
+      case Tag.array:
+      case Tag.set:
+      case Tag.map: {
+        const count = reader.u32();
+        if (tag === Tag.array) writeArray(w, count);
+        else if (tag === Tag.set) writeSet(w, version, count);
+        else writeMap(w, version, count);
+        for (let left = tag === Tag.map ? 2 * count : count; left > 0; left--)
+          this.encodeOne(w, reader, version, name);
+        return Outcome.ok;
+      }
+      case Tag.nullArray:
+        writeNullArray(w, version);
+        return Outcome.ok;
+      case Tag.text:
+        writeSimple(w, reader.utf8(reader.u8()));
+        return Outcome.ok;
+      case Tag.double:
+        writeDouble(w, version, reader.utf8(reader.u8()));
+        return Outcome.ok;
+      case Tag.reply: {
+        const length = reader.u32();
+        reader.skip(length);
+        const isError = writeScriptReply(
+          w,
+          reader.buffer,
+          reader.position - length,
+          reader.position,
+          version,
+        );
+        return isError ? Outcome.error : Outcome.ok;
+      }
+      case Tag.messages:
+        readMessages(reader, this.publish);
+        return this.encodeOne(w, reader, version, name);
+      case Tag.error: {
+        const error = reader.u8();
+        if (error !== KvError.other) return this.encodeError(w, error, name);
+        writeErrorBytes(w, readErrorText(reader));
+        return Outcome.error;
+      }
+      default:
+        assert(tag === Tag.failed, `unknown result tag ${tag} for ${name}`);
+        return this.encodeFailure(w, reader);
+    }
+  }
+
+  /** Appends the reply for a `KvError` without a text of its own. */
+  encodeError(w: ByteWriter, error: number, name: string): Outcome {
+    if (error === KvError.scriptMissing) this.onScriptMissing();
+    writeError(w, kvErrorText(error, name));
+    return Outcome.error;
+  }
+
+  private encodeFailure(w: ByteWriter, reader: ByteReader): Outcome {
+    this.reason = reasonFromNumber(reader.u8());
+    const detail = reader.string16();
+    reader.skip(4); // the leader's node: only for gRPC clients
+    writeError(w, failureText(this.reason, detail));
+    return outcomeOf(this.reason);
+  }
+}
+
+// The state machine keeps a script's reply in RESP3. A RESP2 client gets it as Redis would send it: null as a null bulk
+// string, maps and sets as arrays, booleans as 1 or 0, and the other new types as bulk strings.
+
+/** Of a verbatim string: three characters and a colon. */
+const FORMAT_BYTES = 4;
+
+/** Appends the RESP3 reply `bytes[start, end)` in the client's version. Returns whether it is an error. */
+function writeScriptReply(
+  w: ByteWriter,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  version: RespVersion,
+): boolean {
+  if (version === 3) w.bytes(bytes, start, end);
+  else writeAsResp2(w, bytes, start, end);
+  return bytes[start] === ERROR;
+}
+
+/**
+ * The elements of an aggregate simply follow its header, so nesting needs no stack. Elements that are the same in both
+ * versions are copied together, since a reply may have millions of them.
+ */
+function writeAsResp2(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
+  let copiedTo = start;
+  for (let at = start; at < end;) {
+    const type = bytes[at];
+    let lineEnd = at + 1;
+    while (lineEnd < end && bytes[lineEnd] !== CR) lineEnd++;
+    if (type === BULK) {
+      at = lineEnd + 2 + lengthAt(bytes, at + 1, lineEnd) + 2;
+    } else if (type === INTEGER || type === ARRAY || type === STATUS || type === ERROR) {
+      at = lineEnd + 2;
+    } else {
+      w.bytes(bytes, copiedTo, at);
+      at = copiedTo = writeConverted(w, bytes, at, lineEnd);
+    }
+  }
+  w.bytes(bytes, copiedTo, end);
+}
+
+/** Appends the element at `at`, whose type RESP2 doesn't have, and returns the position after it. */
+function writeConverted(w: ByteWriter, bytes: Uint8Array, at: number, lineEnd: number): number {
+  const next = lineEnd + 2;
+  switch (bytes[at]) {
+    case NULL:
+      writeNull(w, 2);
+      return next;
+    case TRUTH:
+      writeInt(w, bytes[at + 1] === TRUE ? 1 : 0);
+      return next;
+    case MAP:
+      writeArray(w, 2 * lengthAt(bytes, at + 1, lineEnd));
+      return next;
+    case SET:
+      writeArray(w, lengthAt(bytes, at + 1, lineEnd));
+      return next;
+    case DOUBLE:
+    case BIG_NUMBER:
+      writeBulk(w, bytes, at + 1, lineEnd);
+      return next;
+    case VERBATIM: {
+      const stringEnd = next + lengthAt(bytes, at + 1, lineEnd);
+      writeBulk(w, bytes, next + FORMAT_BYTES, stringEnd);
+      return stringEnd + 2;
+    }
+    default:
+      w.bytes(bytes, at, next);
+      return next;
+  }
+}
+
+function lengthAt(bytes: Uint8Array, from: number, to: number): number {
+  let length = 0;
+  for (let i = from; i < to; i++) length = length * 10 + (bytes[i] as number) - DIGIT_0;
+  return length;
 }

@@ -12,8 +12,7 @@ import { Verdict, type Command } from '../commands/command.js';
 import { GrowthEstimate } from '../commands/growth.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
 import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-names.js';
-import { COMMANDS, findRow } from '../commands/registry.js';
-import { beginNested, runCommand, runNested } from '../commands/run-command.js';
+import { beginNested, COMMANDS, findRow, runCommand, runNested } from '../commands/registry.js';
 import { hasWord, lengthOf, reject, textOf, wrongArityText, type Arguments } from '../encoding/arguments.js';
 import {
   beginReply,
@@ -29,10 +28,8 @@ import {
   putText,
 } from '../encoding/result.js';
 import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
-import { writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
-import { ResultEncoder } from '../resp/result-encoder.js';
-import { stepsForBytes } from '../work/command-costs.js';
-import type { Pausable, RestOfWork } from '../work-budget.js';
+import { ResultEncoder, writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
+import { stepsForBytes, type Pausable, type RestOfWork } from '../work-budget.js';
 import type { ScriptHost } from './lua/host.js';
 
 /** The total size of the messages that a script publishes. They travel with its reply. */

@@ -14,8 +14,7 @@ import type { SweepSource } from '../eviction/evictor.js';
 import { CompactTable } from '../table/compact-table.js';
 import { Digest, type KeyHasher } from '../table/hashing.js';
 import type { Item } from '../table/item.js';
-import type { ItemRef, Table } from '../table/table.js';
-import { FrozenDatabases, type FrozenPart } from './frozen-databases.js';
+import type { FrozenItems, ItemRef, Table } from '../table/table.js';
 
 /** Cursors of a sweep: database * this + cursor in its table. */
 const HASH_COUNT = 2 ** 32;
@@ -330,4 +329,54 @@ function sourceOf(countItems: () => number, sweep: SweepSource['sweep']): SweepS
     },
     sweep,
   };
+}
+
+/** The items of one database in one tier. */
+export interface FrozenPart {
+  readonly database: number;
+  readonly isCold: boolean;
+  readonly items: FrozenItems;
+  readonly itemCount: number;
+}
+
+/**
+ * A view of all databases of a shard as they were at one moment, one after the other. Of the items in memory those of database 0
+ * are the last. A replica that loads a snapshot then knows how many they are: the header has only the number for all databases.
+ * Cold items follow, because they take long to read, and their view keeps no memory meanwhile.
+ */
+export class FrozenDatabases implements FrozenItems {
+  private index = 0;
+
+  constructor(private readonly parts: readonly FrozenPart[]) {}
+
+  /** The part whose items `next` returns; undefined behind the last. */
+  get part(): FrozenPart | undefined {
+    return this.parts[this.index];
+  }
+
+  next(into: Item): boolean {
+    for (; this.part !== undefined; this.nextPart()) {
+      if (this.part.items.next(into)) return true;
+      if (this.isCutOff) return false;
+    }
+    return false;
+  }
+
+  nextPart(): void {
+    this.index++;
+  }
+
+  get isCutOff(): boolean {
+    return this.parts.some(({ items }) => items.isCutOff);
+  }
+
+  get garbageShare(): number {
+    let share = 0;
+    for (const { items } of this.parts) share = Math.max(share, items.garbageShare);
+    return share;
+  }
+
+  release(): void {
+    for (const { items } of this.parts) items.release();
+  }
 }

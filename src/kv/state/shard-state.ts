@@ -38,8 +38,11 @@ import {
   stepsForRemoval,
   stepsForScannedItem,
   stepsForWrite,
-} from '../work/command-costs.js';
-import { WORK_LIMITS, WorkBudget, WorkDebt, type Pausable } from '../work-budget.js';
+  WORK_LIMITS,
+  WorkBudget,
+  WorkDebt,
+  type Pausable,
+} from '../work-budget.js';
 import { UndoJournal } from './undo-journal.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';

@@ -1,5 +1,5 @@
 /**
- * Encodes a shard's state as chunks, and loads it from them.
+ * Encodes a shard's state as chunks, and loads or reads it from them.
  *
  *   first chunk:  u8 1 (header) | u8 layout (4) | u32 clusterVersion | u64 hashSeed | u16 firstSlot | u16 lastSlot
  *                 | u64 timestampMs | u64 lastVersion | u64 itemCount | u32 sum a | u32 sum b
@@ -10,7 +10,7 @@
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
- *   if any:       u8 3 (sessions), see session-chunks.ts; before the items
+ *   if any:       u8 3 (sessions), see sessions.ts; before the items
  *   each other:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
  *   before them:  u8 4 (items of another database than 0) | u8 database | u64 items in it | items as above
  *   behind them:  u8 5 (cold items) | u8 database | items as above
@@ -23,6 +23,7 @@ import {
   ByteReader,
   ByteWriter,
   concatBytes,
+  KNOWN_VERSIONS,
   knowsVersion,
   SLOT_COUNT,
   UnknownSnapshotFormat,
@@ -33,12 +34,12 @@ import type { SnapshotLoader, SnapshotSource } from '../../ports/index.js';
 import type { ColdTierDeps } from '../cold/cold-tier.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import { ShardRules } from '../rules/shard-rules.js';
+import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions.js';
 import { Digest } from '../table/hashing.js';
 import { Item } from '../table/item.js';
-import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions/session-chunks.js';
+import type { FrozenDatabases, FrozenPart } from './databases.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
-import type { FrozenDatabases, FrozenPart } from './frozen-databases.js';
 
 const CHUNK_HEADER = 1;
 const CHUNK_ITEMS = 2;
@@ -292,7 +293,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
   }
 
   /**
-   * Every item of a snapshot must pass here: backups are read by a subclass (snapshot-reader.ts). The header has the usage of the
+   * Every item of a snapshot must pass here: backups are read by a subclass (`SnapshotReader`). The header has the usage of the
    * rules without the part that is on disk, which is counted here.
    */
   protected addItem(state: ShardState, item: Item): void {
@@ -376,4 +377,49 @@ function encodeItem(w: ByteWriter, item: Item): void {
 
 function refuseIf(condition: boolean, what: string): void {
   if (condition) throw new RangeError(`snapshot: ${what}`);
+}
+
+export interface SnapshotHeader {
+  readonly timestampMs: number;
+  readonly lastVersion: number;
+  /** Including items that have expired and are not reaped yet. */
+  readonly itemCount: number;
+}
+
+/** Reads the items of a snapshot without keeping them, for backups. The loader does the decoding. */
+export class SnapshotReader extends KvSnapshotLoader {
+  private itemsRead = 0;
+
+  /** The item is valid during the call. */
+  constructor(private readonly onItem: (database: number, item: Item) => void) {
+    super(KNOWN_VERSIONS, () => undefined);
+  }
+
+  /** Known once the first chunk was pushed. */
+  get header(): SnapshotHeader {
+    if (this.state === null) throw new RangeError('snapshot: empty');
+    const { timestampMs, lastVersion } = this.state;
+    return { timestampMs, lastVersion, itemCount: this.expected.itemCount };
+  }
+
+  /** Throws a `RangeError` if items are missing. */
+  override finish(): void {
+    const { itemCount } = this.header;
+    this.drop();
+    if (this.itemsRead !== itemCount)
+      throw new RangeError(`snapshot: ${this.itemsRead} items instead of ${itemCount}`);
+  }
+
+  protected override prepareTable(): void {
+    // No item is stored.
+  }
+
+  protected override prepareTier(): void {
+    // Nor is a cold one.
+  }
+
+  protected override addItem(state: ShardState, item: Item): void {
+    this.itemsRead++;
+    this.onItem(state.database, item);
+  }
 }

@@ -1,5 +1,9 @@
-/** The hash of a shard's whole state, by which replicas are compared. Parts that a shard never had don't count. */
-import type { Digest } from '../table/hashing.js';
+/** The hash of a shard's whole state, by which replicas are compared: computing it, its recent history, and verifying it. */
+import { ByteWriter, type LogIndex } from '../../base/index.js';
+import type { StateRehash } from '../../ports/index.js';
+import { Digest } from '../table/hashing.js';
+import { Item } from '../table/item.js';
+import type { FrozenItems } from '../table/table.js';
 import type { ShardState } from './shard-state.js';
 
 /** Leaves the hash in the digest's two lanes. It takes constant time: the digests of items and sessions are kept as sums. */
@@ -25,4 +29,166 @@ export function hashState(state: ShardState, digest: Digest): void {
   digest.a = (digest.a + state.sessions.sumA + state.scripts.sumA) | 0;
   digest.b = (digest.b + state.sessions.sumB + state.scripts.sumB) | 0;
   state.databases.addDigests(digest);
+}
+
+const NOTES_MAX = 1000;
+const NOTES_MIN = 8;
+
+/**
+ * The hash of the state after each of the last 1,000 entries, so that replicas can compare their states at one index
+ * although each has applied a different number of entries. It is a ring that grows as it is used, since there may be
+ * thousands of shards. Indexes must be recorded in ascending order.
+ */
+export class StateHashHistory {
+  private indexes = new Float64Array(0);
+  private a = new Uint32Array(0);
+  private b = new Uint32Array(0);
+  /** Number of hashes recorded since the last `clear`; the newest is at `(made - 1) % capacity`. */
+  private made = 0;
+
+  record(index: LogIndex, a: number, b: number): void {
+    if (this.made === this.indexes.length && this.made < NOTES_MAX) this.grow();
+    const at = this.made++ % this.indexes.length;
+    this.indexes[at] = index;
+    this.a[at] = a;
+    this.b[at] = b;
+  }
+
+  /** Returns the hash of the state at this index; null when it was not kept. */
+  hashAt(index: LogIndex): string | null {
+    const capacity = this.indexes.length;
+    // Searches from the newest hash, since callers mostly ask for recent entries.
+    for (let back = 1; back <= Math.min(this.made, capacity); back++) {
+      const at = (this.made - back) % capacity;
+      const noted = this.indexes[at] as number;
+      if (noted < index) return null;
+      if (noted === index) return hashText(this.a[at] as number, this.b[at] as number);
+    }
+    return null;
+  }
+
+  /** All hashes up to this index, oldest first: u64 index | u32 a | u32 b each. */
+  upTo(index: LogIndex): Uint8Array {
+    const capacity = this.indexes.length;
+    const count = Math.min(this.made, capacity);
+    const w = new ByteWriter(16 * count);
+    for (let back = count; back >= 1; back--) {
+      const at = (this.made - back) % capacity;
+      if ((this.indexes[at] as number) > index) break;
+      w.u64(this.indexes[at] as number);
+      w.u32(this.a[at] as number);
+      w.u32(this.b[at] as number);
+    }
+    return w.take();
+  }
+
+  /** A snapshot replaced the state. */
+  clear(): void {
+    this.made = 0;
+  }
+
+  private grow(): void {
+    const capacity = Math.min(NOTES_MAX, Math.max(NOTES_MIN, this.indexes.length * 2));
+    const { indexes, a, b } = this;
+    this.indexes = new Float64Array(capacity);
+    this.a = new Uint32Array(capacity);
+    this.b = new Uint32Array(capacity);
+    this.indexes.set(indexes);
+    this.a.set(a);
+    this.b.set(b);
+  }
+}
+
+/** Both lanes as 16 hex digits. */
+export function hashText(a: number, b: number): string {
+  return hex32(a) + hex32(b);
+}
+
+function hex32(value: number): string {
+  return (value >>> 0).toString(16).padStart(8, '0');
+}
+
+/** Bounds of one step: some tenths of a millisecond. A multiple of four, since values are hashed in words. */
+const STEP_BYTES_MAX = 64 * 1024;
+const STEP_ITEMS_MAX = 256;
+
+/**
+ * Hashes all items again from their bytes in memory, to find bit rot. The digest sum that the table keeps was
+ * computed when items were written, so it doesn't show bytes that changed in memory since.
+ *
+ * One step is bounded in bytes and items, and a large value is hashed over several steps, so that the caller can let
+ * other work run in between.
+ */
+export class KvRehash implements StateRehash {
+  items = 0;
+  private readonly expectedItems: number;
+  private readonly expectedA: number;
+  private readonly expectedB: number;
+  private sumA = 0;
+  private sumB = 0;
+  private frozen: FrozenItems | null;
+  private readonly item = new Item();
+  private readonly digest = new Digest();
+  /** Where hashing of the present item's value goes on, while `isInValue`. */
+  private valueAt = 0;
+  private isInValue = false;
+
+  constructor({ databases }: ShardState) {
+    this.expectedItems = databases.itemCount;
+    this.expectedA = databases.sumA;
+    this.expectedB = databases.sumB;
+    this.frozen = databases.freeze();
+  }
+
+  get isRotten(): boolean {
+    return this.items !== this.expectedItems || this.sumA !== this.expectedA || this.sumB !== this.expectedB;
+  }
+
+  get garbageShare(): number {
+    return this.frozen?.garbageShare ?? 0;
+  }
+
+  drop(): void {
+    this.frozen?.release();
+    this.frozen = null;
+  }
+
+  step(): boolean {
+    const { frozen, item } = this;
+    if (frozen === null) return false;
+    let bytesLeft = STEP_BYTES_MAX;
+    for (let left = STEP_ITEMS_MAX; left > 0 && bytesLeft > 0; left--) {
+      if (!this.isInValue) {
+        if (!frozen.next(item)) {
+          if (frozen.isCutOff) return true; // the caller gives up in time
+          this.drop();
+          return false;
+        }
+        bytesLeft -= item.keyEnd - item.keyStart;
+        this.digest.beginItem(item);
+        this.valueAt = item.valueStart;
+      }
+      bytesLeft -= this.valuePart();
+    }
+    return true;
+  }
+
+  /** Hashes as much of the value as fits into a step; returns the number of bytes. */
+  private valuePart(): number {
+    const { item, digest } = this;
+    const from = this.valueAt;
+    const wordsEnd = item.valueEnd - ((item.valueEnd - item.valueStart) & 3);
+    const to = Math.min(wordsEnd, from + STEP_BYTES_MAX);
+    this.isInValue = to < wordsEnd;
+    this.valueAt = to;
+    digest.wholeWords(item.valueBytes, from, to);
+    if (!this.isInValue) {
+      digest.tail(item.valueBytes, wordsEnd, item.valueEnd);
+      digest.end();
+      this.sumA = (this.sumA + digest.a) >>> 0;
+      this.sumB = (this.sumB + digest.b) >>> 0;
+      this.items++;
+    }
+    return to - from;
+  }
 }

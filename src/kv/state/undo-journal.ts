@@ -15,8 +15,7 @@ import type { ShardRules } from '../rules/shard-rules.js';
 import { Item } from '../table/item.js';
 import { SMALL_BYTES_MAX } from '../table/segment-store.js';
 import type { Table } from '../table/table.js';
-import { stepsForBytes, stepsForWrite } from '../work/command-costs.js';
-import { BYTES_PER_STEP, type WorkBudget } from '../work-budget.js';
+import { BYTES_PER_STEP, stepsForBytes, stepsForWrite, type WorkBudget } from '../work-budget.js';
 
 /** Records are kept in pages, since doubling one large buffer would stall the node. A record begins below this offset. */
 const PAGE_BYTES = 512 * 1024;

@@ -4,9 +4,9 @@ import {
   PENDING_BYTES_MAX,
   PENDING_COMMANDS_MAX,
   StreamFlowControl,
+  StreamTurns,
   UNSENT_BYTES_PAUSE,
 } from '../../../src/api/stream-flow-control.js';
-import { StreamTurns } from '../../../src/api/stream-turns.js';
 import { KvGateway } from './resp/kv-gateway.js';
 import { FakeStream, ManualTime } from './resp/resp-harness.js';
 

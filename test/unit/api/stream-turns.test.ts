@@ -1,6 +1,6 @@
 /** Goal: every stream gets its turn, and one turn only. Method: turns by hand. */
 import { describe, expect, it } from 'vitest';
-import { StreamTurns, type TurnTaker } from '../../../src/api/stream-turns.js';
+import { StreamTurns, type TurnTaker } from '../../../src/api/stream-flow-control.js';
 import { KvGateway } from './resp/kv-gateway.js';
 import { ManualTime } from './resp/resp-harness.js';
 

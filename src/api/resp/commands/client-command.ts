@@ -1,4 +1,5 @@
 /** CLIENT: what a connection tells of itself, and the connections of all Redis clients. */
+import type { ByteWriter } from '../../../base/index.js';
 import {
   isWord,
   NOT_AN_INTEGER,
@@ -7,24 +8,125 @@ import {
   SYNTAX_ERROR,
   textOf,
   writeBulkText,
+  writeError,
   writeInt,
   writeNull,
   writeSimple,
   writeVerbatim,
   writeVerbatimPieces,
 } from '../../../kv/index.js';
-import { replyForClients } from '../dispatch/clients-reply.js';
-import { ClientsAction } from '../cluster-clients.js';
+import { ClientsAction, ClientsStatus, type ClientsRequest, type ClientsResult } from '../cluster-clients.js';
 import {
   helpSubcommand,
   type CommandContext,
   type NodeCommand,
   type Subcommand,
 } from '../command-context.js';
-import { runKill } from './client-kill.js';
-import { CLIENT_TYPES, describeClient, FilterKind, type ClientFilter } from './client-list.js';
+import { LISTING_BYTES_MAX } from '../limits.js';
+import { CLIENT_TYPES, describeClient, FilterKind, matcherOf, type ClientFilter } from './client-list.js';
 import { isPrintable, replySetName } from './connection-commands.js';
 import { findRedirect, TRACKING_SUBCOMMANDS } from './tracking-commands.js';
+
+// Runs a subcommand of CLIENT on the nodes that the listener covers, and replies when all of them have answered.
+
+/** `write` writes the reply, unless a node has failed. It returns an outcome if that isn't `ok`. */
+function replyForClients(
+  c: CommandContext,
+  request: ClientsRequest,
+  write: (w: ByteWriter, result: ClientsResult) => Outcome | void,
+): void {
+  const finish = (w: ByteWriter, result: ClientsResult): Outcome => {
+    const error = errorOf(request.action, result.status);
+    if (error === '') return write(w, result) ?? Outcome.ok;
+    writeError(w, error);
+    return Outcome.error;
+  };
+  let isDone = false;
+  let reply: ReturnType<CommandContext['replyOnceDone']> | null = null;
+  c.server.clusterClients.run(request, c.routing.scope, c.id, (result) => {
+    isDone = true;
+    if (reply === null) c.endReply(finish(c.beginReply(), result));
+    else reply((w) => finish(w, result));
+  });
+  if (!isDone) reply = c.replyOnceDone();
+}
+
+function errorOf(action: number, status: number): string {
+  if (status === ClientsStatus.ok) return '';
+  if (action !== ClientsAction.list)
+    return 'OUTCOMEUNKNOWN a node did not confirm the command, so its clients may be unaffected';
+  if (status === ClientsStatus.tooLarge)
+    return `ERR the list of clients takes more than ${LISTING_BYTES_MAX} bytes; use TYPE or ID`;
+  // A node that doesn't answer is left out, like one that is down.
+  return status === ClientsStatus.overloaded ? 'TRYAGAIN too many lists of clients are being made' : '';
+}
+
+// CLIENT KILL: disconnects clients, by their address or by filters that must all fit.
+
+const NO_SUCH_CLIENT = 'ERR No such client';
+const BAD_ID = 'ERR client-id should be greater than 0';
+const ADDRESS_BYTES_MAX = 512;
+
+function runKill(c: CommandContext): void {
+  const { args } = c;
+  if (args.count === 3) return killByAddress(c);
+  if (args.count % 2 !== 0) return c.replyError(SYNTAX_ERROR);
+  const filters: ClientFilter[] = [];
+  let sparesCaller = true;
+  for (let at = 2; at < args.count; at += 2) {
+    if (isWord(args, at, 'skipme')) {
+      const isYes = isWord(args, at + 1, 'yes');
+      if (!isYes && !isWord(args, at + 1, 'no')) return c.replyError(SYNTAX_ERROR);
+      sparesCaller = isYes;
+      continue;
+    }
+    const filter = readFilter(c, at);
+    if (typeof filter === 'string') return c.replyErrorBytes(filter);
+    filters.push(filter);
+  }
+  const own = sparesCaller ? 0 : killCaller(c, filters);
+  replyForClients(c, { action: ClientsAction.kill, filters }, (w, { count }) => writeInt(w, count + own));
+}
+
+/** The old form. It also disconnects the caller. */
+function killByAddress(c: CommandContext): void {
+  const filters = [{ kind: FilterKind.address, value: textOf(c.args, 2, ADDRESS_BYTES_MAX) }];
+  const own = killCaller(c, filters);
+  replyForClients(c, { action: ClientsAction.kill, filters }, (w, { count }) => {
+    if (count + own > 0) return writeSimple(w, 'OK');
+    writeError(w, NO_SUCH_CLIENT);
+    return Outcome.error;
+  });
+}
+
+/** Returns 1 if the caller matches. It still gets the reply. */
+function killCaller(c: CommandContext, filters: readonly ClientFilter[]): number {
+  const caller = c.server.client(c.id);
+  if (caller === undefined || !matcherOf(filters, c.nowMs)(caller)) return 0;
+  c.quit();
+  return 1;
+}
+
+/** The filter at argument `at`, or the text of an error. */
+function readFilter(c: CommandContext, at: number): ClientFilter | string {
+  const { args } = c;
+  const value = textOf(args, at + 1, ADDRESS_BYTES_MAX);
+  const isPositive = parseInteger(args.bytes, args.start(at + 1), args.end(at + 1)) > 0;
+  if (isWord(args, at, 'id')) return isPositive ? { kind: FilterKind.ids, value } : BAD_ID;
+  if (isWord(args, at, 'addr')) return { kind: FilterKind.address, value };
+  if (isWord(args, at, 'laddr')) return { kind: FilterKind.localAddress, value };
+  if (isWord(args, at, 'maxage'))
+    return isPositive ? { kind: FilterKind.minAgeSeconds, value } : SYNTAX_ERROR;
+  if (isWord(args, at, 'user')) {
+    const isUser = c.server.access.principal(value) !== undefined;
+    return isUser ? { kind: FilterKind.user, value } : `ERR No such user '${value}'`;
+  }
+  if (!isWord(args, at, 'type')) return SYNTAX_ERROR;
+  const type = value.toLowerCase();
+  return CLIENT_TYPES.has(type)
+    ? { kind: FilterKind.type, value: type }
+    : `ERR Unknown client type '${value}'`;
+}
 
 function runId(c: CommandContext): void {
   writeInt(c.beginReply(), c.id);

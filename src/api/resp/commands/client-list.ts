@@ -1,7 +1,6 @@
 /** The connections that CLIENT LIST, INFO and KILL are about: how they are shown, and which ones a filter means. */
 import type { MonoMs } from '../../../base/index.js';
-import type { ClientConnection } from '../dispatch/client-connection.js';
-import type { ClientState } from '../client-state.js';
+import type { ClientConnection, ClientState } from '../client-state.js';
 
 /** Redis' types of clients. Replicas and masters are no clients here. */
 export const CLIENT_TYPES: ReadonlySet<string> = new Set(['normal', 'master', 'replica', 'slave', 'pubsub']);

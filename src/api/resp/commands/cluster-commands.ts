@@ -16,7 +16,7 @@ import {
 } from '../../../kv/index.js';
 import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
 import { SLOT_DOWN_TEXT } from '../listener-routing.js';
-import { KeyScan } from '../multi-shard/key-scan.js';
+import { KeyScan } from '../multi-shard/multi-shard-scan.js';
 import {
   clusterNodeId,
   clusterTopologyOf,

@@ -12,7 +12,7 @@
 import { ByteReader, ByteWriter, type NodeId } from '../../../base/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
 import { BusTopic, type BusListener, type MessageBus } from '../../../gateway/index.js';
-import { nodeOfClient, type ClientConnection } from '../dispatch/client-connection.js';
+import { nodeOfClient, type ClientConnection } from '../client-state.js';
 import { pushInvalidation, type Redirect } from './tracking-client.js';
 
 const ANSWER_MS_MAX = 2_000;

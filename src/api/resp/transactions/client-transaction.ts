@@ -5,11 +5,9 @@
  *   none --WATCH--> watching --MULTI--> open --EXEC, DISCARD, RESET--> none
  *                                        \--a command is refused--> failed --EXEC (aborted), DISCARD, RESET--> none
  */
-import { SMALL_INPUT_BYTES, type InputBudget } from '../../../base/index.js';
-import type { Arguments } from '../../../kv/index.js';
+import { ByteWriter, readU32, SMALL_INPUT_BYTES, type InputBudget, type Slot } from '../../../base/index.js';
+import { putWatchedKey, type Arguments } from '../../../kv/index.js';
 import { IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
-import { QueuedCommands } from './queued-commands.js';
-import type { WatchedKeys } from './watched-keys.js';
 
 const TOO_MANY = `ERR a transaction has at most ${QUEUED_COMMANDS_MAX} commands; send more as several transactions`;
 const TOO_LONG =
@@ -88,5 +86,126 @@ export class ClientTransaction {
     this.input?.give(this.heldBytes);
     this.heldBytes = 0;
     this.input = null;
+  }
+}
+
+const QUEUE_BYTES_INITIAL = 128;
+const COUNT_AT = 2;
+const ENDS_AT = 6;
+
+/**
+ * The commands that a client sent since MULTI, one behind the other in one buffer. They stay as they came: their
+ * functions run at EXEC, since a SELECT or HELLO among them changes what the later ones mean.
+ *
+ *   (u16 row | u32 count | u32 end of each argument, from the first byte of all | bytes of all arguments)…
+ *
+ * One command at a time is current, and can be read as the arguments of a function.
+ */
+export class QueuedCommands implements Arguments {
+  /** Number of commands. */
+  length = 0;
+  private w = new ByteWriter(QUEUE_BYTES_INITIAL);
+  /** Position of the current command, for `moveTo`. */
+  position = 0;
+  /** Number of its arguments. */
+  count = 0;
+  private argumentsAt = 0;
+  /** Position of the next command. */
+  private next = 0;
+
+  get bytes(): Uint8Array {
+    return this.w.buffer;
+  }
+
+  /** Bytes of all commands. */
+  get size(): number {
+    return this.w.length;
+  }
+
+  /** Memory that the queue takes. */
+  get capacity(): number {
+    return this.w.buffer.length;
+  }
+
+  start(index: number): number {
+    return index === 0 ? this.argumentsAt : this.end(index - 1);
+  }
+
+  end(index: number): number {
+    return this.argumentsAt + readU32(this.w.buffer, this.position + ENDS_AT + 4 * index);
+  }
+
+  /** Adds a command; `row` is its row in the command table. */
+  add(row: number, args: Arguments): void {
+    const { w } = this;
+    const { count } = args;
+    w.u16(row);
+    w.u32(count);
+    let end = 0;
+    for (let i = 0; i < count; i++) {
+      end += args.end(i) - args.start(i);
+      w.u32(end);
+    }
+    for (let i = 0; i < count; i++) w.bytes(args.bytes, args.start(i), args.end(i));
+    this.length++;
+  }
+
+  /** Makes the first command the next one. */
+  rewind(): void {
+    this.next = 0;
+  }
+
+  /** Moves to the next command; returns its row. */
+  moveToNext(): number {
+    return this.moveTo(this.next);
+  }
+
+  /** Moves to the command at a position; returns its row. */
+  moveTo(position: number): number {
+    const { buffer } = this.w;
+    this.position = position;
+    this.count = readU32(buffer, position + COUNT_AT);
+    this.argumentsAt = position + ENDS_AT + 4 * this.count;
+    this.next = this.end(this.count - 1);
+    return ((buffer[position] as number) << 8) | (buffer[position + 1] as number);
+  }
+
+  /** Forgets all commands. A buffer of more than `bytesKeptMax` is given back. */
+  clear(bytesKeptMax: number): void {
+    this.length = 0;
+    if (this.w.buffer.length > bytesKeptMax) this.w = new ByteWriter(QUEUE_BYTES_INITIAL);
+    else this.w.reset();
+  }
+}
+
+const WATCHED_BYTES_INITIAL = 64;
+
+/** The keys that a connection watches, with the versions that they had, as a transaction names them. */
+export class WatchedKeys {
+  /** A slot for each key. */
+  readonly slots: Slot[] = [];
+  /** A WATCH failed, so the versions of its keys are not known. Then the next EXEC runs nothing. */
+  isBroken = false;
+  private readonly encoded = new ByteWriter(WATCHED_BYTES_INITIAL);
+
+  /** Bytes of all keys. */
+  get size(): number {
+    return this.encoded.length;
+  }
+
+  /** Has the next EXEC run nothing. */
+  break(): void {
+    this.isBroken = true;
+  }
+
+  /** `version` is 0 for an absent key. */
+  add(slot: Slot, database: number, version: number, key: Uint8Array): void {
+    this.slots.push(slot);
+    putWatchedKey(this.encoded, database, version, key);
+  }
+
+  /** Appends all keys to a transaction that has just begun. */
+  writeTo(w: ByteWriter): void {
+    w.bytes(this.encoded.buffer, 0, this.encoded.length);
   }
 }

@@ -10,8 +10,7 @@ import { dispatch } from '../dispatch.js';
 import { SINGLE_REPLY_SHARE } from '../limits.js';
 import { Command, Outcome, Verdict, type RespVersion } from '../../../kv/index.js';
 import { QueuedContext, type TransactionCaller, type TransactionServer } from './queued-context.js';
-import type { TransactionReply } from './transaction-reply.js';
-import { FinishedReply } from './transaction-steps.js';
+import { FinishedReply, type TransactionReply } from './transaction-reply.js';
 
 const NO_LONGER_ALLOWED =
   "NOPERM the user's permissions changed during EXEC, and no longer allow this command";

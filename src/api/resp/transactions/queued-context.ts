@@ -3,7 +3,7 @@
  * the queue. Direct replies are kept as parts of the reply to EXEC.
  */
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
-import type { StreamTurns } from '../../stream-turns.js';
+import type { StreamTurns } from '../../stream-flow-control.js';
 import type { ClientState } from '../client-state.js';
 import {
   DirectReplies,
@@ -14,8 +14,8 @@ import {
 import type { ListenerRouting } from '../listener-routing.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
 import type { ResultEncoder } from '../../../kv/index.js';
-import type { QueuedCommands } from './queued-commands.js';
-import { FinishedReply } from './transaction-steps.js';
+import type { QueuedCommands } from './client-transaction.js';
+import { FinishedReply } from './transaction-reply.js';
 
 /** What transactions need of their server. */
 export interface TransactionServer extends CommandServer {

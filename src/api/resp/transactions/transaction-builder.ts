@@ -3,23 +3,30 @@
  * results. One builder serves all connections: it holds the transaction that was built last. A transaction that takes
  * more than one turn keeps its builder, and the server gets a new one.
  *
- * Data commands are encoded from the registry, as outside a transaction, and become parts of it. Commands that need no shard run when the shards have answered (late-commands.ts). So a message
- * is published only if the transaction took effect, and after that. SELECT and SCRIPT run at once, because they decide
- * what the later commands mean.
+ * Data commands are encoded from the registry, as outside a transaction, and become parts of it. Commands that need no shard
+ * run when the shards have answered (late-commands.ts), so a message is published only after the transaction took effect.
+ * SELECT and SCRIPT run at once, because they decide what the later commands mean.
  */
-import type { Slot } from '../../../base/index.js';
-import { failureText, putDatabase, type Join, type Script } from '../../../kv/index.js';
-import { scriptRefusalOf } from '../dispatch/command-check.js';
+import { appendCommand, ByteWriter, type Slot } from '../../../base/index.js';
+import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
+import {
+  beginNestedCommands,
+  beginTransaction,
+  failureText,
+  finishTransaction,
+  isWriteOp,
+  putDatabase,
+  type Join,
+  type Script,
+} from '../../../kv/index.js';
 import { CommandSpec, ShardAccess, type CommandContext } from '../command-context.js';
-import { dispatch } from '../dispatch.js';
+import { dispatch, scriptRefusalOf } from '../dispatch.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
 import { ScatterGather } from '../multi-shard/scatter-gather.js';
+import type { WatchedKeys } from './client-transaction.js';
 import { LateCommands } from './late-commands.js';
 import { QueuedContext, type TransactionCaller } from './queued-context.js';
-import { TransactionPart } from './transaction-part.js';
-import { TransactionReply } from './transaction-reply.js';
-import { JoinedReply } from './transaction-steps.js';
-import type { WatchedKeys } from './watched-keys.js';
+import { JoinedReply, TransactionReply } from './transaction-reply.js';
 
 const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
 const SEVERAL_SHARDS =
@@ -228,5 +235,47 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const part = (parts[partCount] ??= new TransactionPart());
     part.begin(shard, slot, watched);
     return this.partCount++;
+  }
+}
+
+const BUFFER_INITIAL = 256;
+
+/** The commands of a transaction for one shard, as the transaction that this shard gets. */
+export class TransactionPart {
+  /** A slot of the shard. */
+  slot: Slot = 0;
+  shard = 0;
+  /** Whether a command of it may change something. */
+  isWrite = false;
+  encoded = new ByteWriter(BUFFER_INITIAL);
+  /** The scripts whose text is in it. */
+  readonly scripts = new Set<Script>();
+  private commandsAt = 0;
+  private count = 0;
+
+  begin(shard: number, slot: Slot, watched: WatchedKeys | null): void {
+    this.shard = shard;
+    this.slot = slot;
+    this.isWrite = false;
+    this.count = 0;
+    this.encoded.reset();
+    beginTransaction(this.encoded, watched === null ? 0 : watched.slots.length);
+    watched?.writeTo(this.encoded);
+    this.commandsAt = beginNestedCommands(this.encoded);
+  }
+
+  add({ buffer, length }: ByteWriter): void {
+    appendCommand(this.encoded, buffer, 0, length);
+    this.count++;
+    this.isWrite ||= isWriteOp(buffer[0] as number);
+  }
+
+  finish(): void {
+    if (this.scripts.size > 0) this.scripts.clear();
+    finishTransaction(this.encoded, 0, this.commandsAt, this.count, !this.isWrite);
+  }
+
+  shrink(): void {
+    if (this.encoded.buffer.length > SCRATCH_BYTES_KEPT_MAX) this.encoded = new ByteWriter(BUFFER_INITIAL);
   }
 }

@@ -19,6 +19,7 @@ import {
   Outcome,
   outcomeOf,
   PARTLY_APPLIED_TEXT,
+  skipResult,
   Tag,
   worseFailure,
   writeArray,
@@ -27,10 +28,9 @@ import {
   type RespVersion,
   type ResultEncoder,
 } from '../../../kv/index.js';
-import type { StreamTurns } from '../../stream-turns.js';
+import type { StreamTurns } from '../../stream-flow-control.js';
 import { CommandSpec } from '../command-context.js';
 import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
-import { FinishedReply, type TransactionStep } from './transaction-steps.js';
 
 /** Behind tag and count of an array. */
 const RESULTS_AT = 5;
@@ -231,4 +231,53 @@ function encodePartly(w: ByteWriter, encoder: ResultEncoder, why: string): Outco
   encoder.reason = 'OUTCOME_UNKNOWN';
   writeError(w, `${PARTLY_APPLIED_TEXT}: ${why.replace('; nothing was applied', '')}`);
   return Outcome.unknown;
+}
+
+// How the reply to a queued command is made, if not from a single result of a shard. Most commands need no such object:
+// their results are encoded one after the other.
+
+export interface TransactionStep {
+  /** Appends the reply. `results` has a reader for each part of the transaction, at its next result. */
+  write(w: ByteWriter, version: RespVersion, results: readonly ByteReader[], encoder: ResultEncoder): void;
+}
+
+/** The command needed no shard, or was refused before it was sent to one. */
+export class FinishedReply implements TransactionStep {
+  constructor(
+    readonly bytes: Uint8Array,
+    /** HELLO changes it for the replies that follow. */
+    readonly versionAfter: RespVersion,
+  ) {}
+
+  write(w: ByteWriter): void {
+    w.bytes(this.bytes);
+  }
+}
+
+/** The command has results of several shards, or is a scan. */
+export class JoinedReply implements TransactionStep {
+  /** The part of the transaction that has the command's next result. */
+  readonly partOfResult: number[] = [];
+
+  constructor(
+    private readonly command: MultiShardCommand,
+    private readonly spec: CommandSpec,
+  ) {}
+
+  write(w: ByteWriter, version: RespVersion, results: readonly ByteReader[], encoder: ResultEncoder): void {
+    const { command, spec } = this;
+    let needsMore = false;
+    this.partOfResult.forEach((part, index) => {
+      const reader = results[part] as ByteReader;
+      const start = reader.position;
+      skipResult(reader);
+      const result = new ByteReader(reader.buffer, start, reader.position);
+      needsMore = command.takeResult(index, result, Infinity) || needsMore;
+    });
+    if (needsMore) {
+      writeError(w, `ERR '${spec.name}' found more than one step of a transaction can read; run it outside`);
+    } else {
+      command.encode(w, version, spec.name, encoder);
+    }
+  }
 }

@@ -27,7 +27,7 @@ import {
   type RespLimits,
   type RespServer,
 } from '../../../../src/api/resp/index.js';
-import { clientIdOf } from '../../../../src/api/resp/dispatch/client-connection.js';
+import { clientIdOf } from '../../../../src/api/resp/client-state.js';
 import { Interests, KeyChanges, KeyChangeStreams } from '../../../../src/gateway/index.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { compiledScripts } from '../../../support/script-engine.js';

@@ -1,7 +1,7 @@
 /**
  * What CONFIG SET can change, by Redis' names:
  *
- * - settings of this node's front end, until its next start (runtime-settings.ts)
+ * - settings of this node's front end, until its next start (node-operations.ts)
  * - settings of the cluster, for all nodes and for good
  * - settings that mean nothing here, but that programs set: they are remembered, and have no effect
  *

@@ -1,9 +1,304 @@
 /** INFO: figures of this node, in sections with Redis' names, and one section of Quorate's own. */
 import type { ByteWriter } from '../../../../base/index.js';
-import { Outcome, textOf, writeVerbatim } from '../../../../kv/index.js';
+import { Outcome, REDIS_VERSION, textOf, writeVerbatim } from '../../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../../command-context.js';
-import type { DatabaseFacts, InfoRow } from '../../node-operations.js';
-import { describeServer, INFO_SECTIONS } from './info-sections.js';
+import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
+import { percentileMicros, type Totals } from '../../statistics.js';
+
+// The sections of INFO. Rows have Redis' names where the node has a figure that means the same; rows about forks, Redis'
+// allocator and replication between single servers are left out, or show what a Redis without them shows.
+//
+// `used_memory` is the memory of the tables, which `maxmemory` limits. The process takes more: see `used_memory_rss`.
+
+const SECONDS_A_DAY = 86_400;
+const KIB = 1024;
+const SIZE_UNITS = ['K', 'M', 'G', 'T'];
+const PERCENTILES = [50, 99, 99.9];
+/** Redis identifies a run and a history by 40 hexadecimal digits. */
+const ID_DIGITS = 40;
+const NO_ID = '0'.repeat(ID_DIGITS);
+
+export interface InfoSource {
+  readonly c: CommandContext;
+  readonly facts: NodeFacts;
+  readonly totals: Totals;
+  /** Of the whole cluster. */
+  readonly databases: readonly DatabaseFacts[];
+}
+
+export interface InfoSectionSpec {
+  readonly name: string;
+  /** Also without an argument. */
+  readonly isShownByDefault: boolean;
+  readonly rows: (source: InfoSource) => readonly InfoRow[];
+}
+
+function describeServer(c: CommandContext, databases: readonly DatabaseFacts[]): InfoSource {
+  return { c, facts: c.server.node.facts(), totals: c.server.statistics.totals(), databases };
+}
+
+const INFO_SECTIONS: readonly InfoSectionSpec[] = [
+  { name: 'Server', isShownByDefault: true, rows: serverRows },
+  { name: 'Clients', isShownByDefault: true, rows: clientRows },
+  { name: 'Memory', isShownByDefault: true, rows: memoryRows },
+  { name: 'Persistence', isShownByDefault: true, rows: persistenceRows },
+  { name: 'Stats', isShownByDefault: true, rows: statsRows },
+  { name: 'Replication', isShownByDefault: true, rows: replicationRows },
+  { name: 'CPU', isShownByDefault: true, rows: cpuRows },
+  { name: 'Modules', isShownByDefault: true, rows: () => [] },
+  { name: 'Commandstats', isShownByDefault: false, rows: commandRows },
+  { name: 'Errorstats', isShownByDefault: true, rows: errorRows },
+  { name: 'Latencystats', isShownByDefault: false, rows: latencyRows },
+  { name: 'Cluster', isShownByDefault: true, rows: clusterRows },
+  { name: 'Keyspace', isShownByDefault: true, rows: keyspaceRows },
+];
+
+function serverRows({ c, facts }: InfoSource): readonly InfoRow[] {
+  const { clock, runId } = c.server;
+  return [
+    ['redis_version', REDIS_VERSION],
+    ['redis_git_sha1', '00000000'],
+    ['redis_git_dirty', 0],
+    ['redis_build_id', '0000000000000000'],
+    ['redis_mode', c.routing.mode === 'moved' ? 'cluster' : 'standalone'],
+    ['quorate_version', facts.version],
+    ['quorate_node_id', facts.nodeId],
+    ['quorate_cluster_id', facts.clusterId],
+    ['os', facts.processFigures.operatingSystem],
+    ['arch_bits', 64],
+    ['process_id', facts.processFigures.processId],
+    ['run_id', runId],
+    ['tcp_port', portOf(c)],
+    ['server_time_usec', Math.floor(clock.wallMs() * 1000)],
+    ['uptime_in_seconds', Math.floor(facts.uptimeSeconds)],
+    ['uptime_in_days', Math.floor(facts.uptimeSeconds / SECONDS_A_DAY)],
+    ['hz', 10],
+    ['configured_hz', 10],
+    ['config_file', ''],
+  ];
+}
+
+/** The port that the client connected to. */
+function portOf(c: CommandContext): string {
+  const address = c.server.client(c.id)?.localAddress ?? '0';
+  return address.slice(address.lastIndexOf(':') + 1);
+}
+
+function clientRows({ c }: InfoSource): readonly InfoRow[] {
+  let inputBytesMax = 0;
+  let unsentBytesMax = 0;
+  for (const { inputBytes, unsentBytes } of c.server.clients()) {
+    inputBytesMax = Math.max(inputBytesMax, inputBytes);
+    unsentBytesMax = Math.max(unsentBytesMax, unsentBytes);
+  }
+  return [
+    ['connected_clients', c.server.clientCount],
+    ['cluster_connections', 0],
+    ['maxclients', c.server.settings.connectionsMax],
+    ['client_recent_max_input_buffer', inputBytesMax],
+    ['client_recent_max_output_buffer', unsentBytesMax],
+    ['blocked_clients', 0],
+    ['tracking_clients', c.server.tracking.counts.clients],
+    ['clients_in_timeout_table', 0],
+  ];
+}
+
+function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
+  const { processFigures: figures, memory } = facts;
+  const { tableBytes, tableBytesMax, dataBytes } = memory;
+  const scripts = c.server.scripts.figures;
+  const fragmentation = figures.residentBytes / Math.max(1, figures.allocatedBytes);
+  let clientBytes = 0;
+  for (const { inputBytes, unsentBytes } of c.server.clients()) clientBytes += inputBytes + unsentBytes;
+  return [
+    ['used_memory', tableBytes],
+    ['used_memory_human', describeBytes(tableBytes)],
+    ['used_memory_rss', figures.residentBytes],
+    ['used_memory_rss_human', describeBytes(figures.residentBytes)],
+    ['used_memory_peak', tableBytesMax],
+    ['used_memory_peak_human', describeBytes(tableBytesMax)],
+    ['used_memory_peak_perc', percent(tableBytes, tableBytesMax)],
+    ['used_memory_overhead', tableBytes - dataBytes],
+    ['used_memory_startup', 0],
+    ['used_memory_dataset', dataBytes],
+    ['used_memory_dataset_perc', percent(dataBytes, tableBytes)],
+    ['allocator_allocated', figures.allocatedBytes],
+    ['allocator_active', figures.allocatedBytes],
+    ['allocator_resident', figures.residentBytes],
+    ['total_system_memory', figures.machineMemoryBytes],
+    ['total_system_memory_human', describeBytes(figures.machineMemoryBytes)],
+    ['used_memory_scripts_eval', scripts.bytes],
+    ['number_of_cached_scripts', scripts.count],
+    ['number_of_functions', 0],
+    ['number_of_libraries', 0],
+    ['used_memory_scripts', scripts.bytes],
+    ['used_memory_scripts_human', describeBytes(scripts.bytes)],
+    ['maxmemory', memory.bytesMax],
+    ['maxmemory_human', describeBytes(memory.bytesMax)],
+    ['maxmemory_policy', memory.policy],
+    ['mem_fragmentation_ratio', fragmentation.toFixed(2)],
+    ['mem_fragmentation_bytes', figures.residentBytes - figures.allocatedBytes],
+    ['mem_not_counted_for_evict', 0],
+    ['mem_replication_backlog', 0],
+    ['mem_clients_slaves', 0],
+    ['mem_clients_normal', clientBytes],
+    ['mem_aof_buffer', 0],
+    ['mem_allocator', 'v8'],
+    ['active_defrag_running', 0],
+    ['lazyfree_pending_objects', 0],
+    ['lazyfreed_objects', 0],
+  ];
+}
+
+/** Writes are on disk before they are acknowledged, as with Redis' `appendfsync always`. Checkpoints stand for saved files. */
+function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
+  const { isLoading, isWriting, written, lastAtMs, newerEntries } = facts.checkpoints;
+  return [
+    ['loading', isLoading ? 1 : 0],
+    ['async_loading', 0],
+    ['rdb_changes_since_last_save', newerEntries],
+    ['rdb_bgsave_in_progress', isWriting ? 1 : 0],
+    ['rdb_last_save_time', Math.floor(lastAtMs / 1000)],
+    ['rdb_last_bgsave_status', 'ok'],
+    ['rdb_last_bgsave_time_sec', -1],
+    ['rdb_current_bgsave_time_sec', -1],
+    ['rdb_saves', written],
+    ['aof_enabled', facts.isInMemory === true ? 0 : 1],
+    ['aof_rewrite_in_progress', 0],
+    ['aof_rewrite_scheduled', 0],
+    ['aof_last_rewrite_time_sec', -1],
+    ['aof_current_rewrite_time_sec', -1],
+    ['aof_last_bgrewrite_status', 'ok'],
+    ['aof_last_write_status', 'ok'],
+  ];
+}
+
+function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
+  const { rates, errors } = c.server.statistics;
+  const { subscriptions } = c.server.messages;
+  const tracking = c.server.tracking.counts;
+  const { commands, bytesIn, bytesOut } = rates.perSecond;
+  return [
+    ['total_connections_received', totals.connections],
+    ['total_commands_processed', totals.commands],
+    ['instantaneous_ops_per_sec', Math.round(commands)],
+    ['total_net_input_bytes', totals.bytesIn],
+    ['total_net_output_bytes', totals.bytesOut],
+    ['total_net_repl_input_bytes', 0],
+    ['total_net_repl_output_bytes', 0],
+    ['instantaneous_input_kbps', (bytesIn / KIB).toFixed(2)],
+    ['instantaneous_output_kbps', (bytesOut / KIB).toFixed(2)],
+    ['instantaneous_input_repl_kbps', '0.00'],
+    ['instantaneous_output_repl_kbps', '0.00'],
+    ['rejected_connections', totals.rejectedConnections],
+    ['sync_full', 0],
+    ['sync_partial_ok', 0],
+    ['sync_partial_err', 0],
+    ['expired_keys', totals.expiredKeys],
+    ['evicted_keys', totals.evictedKeys],
+    ['evicted_clients', 0],
+    ['keyspace_hits', totals.hits],
+    ['keyspace_misses', totals.misses],
+    ['pubsub_channels', countOf(subscriptions.names('channel'))],
+    ['pubsub_patterns', countOf(subscriptions.names('pattern'))],
+    ['pubsubshard_channels', countOf(subscriptions.names('shardChannel'))],
+    ['latest_fork_usec', 0],
+    ['total_forks', 0],
+    ['migrate_cached_sockets', 0],
+    ['tracking_total_keys', tracking.keys],
+    ['tracking_total_items', tracking.pairs],
+    ['tracking_total_prefixes', tracking.prefixes],
+    ['unexpected_error_replies', 0],
+    ['total_error_replies', errors.total],
+  ];
+}
+
+/** Clients look for a master to send writes to, and every node takes writes. */
+function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
+  return [
+    ['role', 'master'],
+    ['connected_slaves', 0],
+    ['master_failover_state', 'no-failover'],
+    ['master_replid', hexadecimalId(facts.clusterId)],
+    ['master_replid2', NO_ID],
+    ['master_repl_offset', 0],
+    ['second_repl_offset', -1],
+    ['repl_backlog_active', 0],
+    ['repl_backlog_size', 0],
+    ['repl_backlog_first_byte_offset', 0],
+    ['repl_backlog_histlen', 0],
+  ];
+}
+
+function cpuRows({ facts }: InfoSource): readonly InfoRow[] {
+  const { systemCpuSeconds, userCpuSeconds } = facts.processFigures;
+  return [
+    ['used_cpu_sys', systemCpuSeconds.toFixed(6)],
+    ['used_cpu_user', userCpuSeconds.toFixed(6)],
+    ['used_cpu_sys_children', '0.000000'],
+    ['used_cpu_user_children', '0.000000'],
+  ];
+}
+
+function commandRows({ c }: InfoSource): readonly InfoRow[] {
+  return c.server.statistics.commands.all().map(({ name, calls, micros, rejected, failed }) => {
+    const perCall = (calls === 0 ? 0 : micros / calls).toFixed(2);
+    const counts = `rejected_calls=${rejected},failed_calls=${failed}`;
+    return [`cmdstat_${name}`, `calls=${calls},usec=${micros},usec_per_call=${perCall},${counts}`];
+  });
+}
+
+function errorRows({ c }: InfoSource): readonly InfoRow[] {
+  return c.server.statistics.errors.all().map(([word, count]) => [`errorstat_${word}`, `count=${count}`]);
+}
+
+function latencyRows({ c }: InfoSource): readonly InfoRow[] {
+  return c.server.statistics.commands
+    .all()
+    .filter(({ calls }) => calls > 0)
+    .map((figures) => {
+      const times = PERCENTILES.map((p) => `p${p}=${percentileMicros(figures, p / 100).toFixed(3)}`);
+      return [`latency_percentiles_usec_${figures.name}`, times.join(',')];
+    });
+}
+
+function clusterRows({ c }: InfoSource): readonly InfoRow[] {
+  return [['cluster_enabled', c.routing.mode === 'moved' ? 1 : 0]];
+}
+
+function keyspaceRows({ databases }: InfoSource): readonly InfoRow[] {
+  return databases.map(({ database, keys, expires, averageTtlMs }) => [
+    `db${database}`,
+    `keys=${keys},expires=${expires},avg_ttl=${Math.round(averageTtlMs)}`,
+  ]);
+}
+
+/** A size as Redis shows it to people. */
+export function describeBytes(bytes: number): string {
+  if (bytes < KIB) return `${bytes}B`;
+  let value = bytes / KIB;
+  let unit = 0;
+  while (value >= KIB && unit < SIZE_UNITS.length - 1) {
+    value /= KIB;
+    unit++;
+  }
+  return `${value.toFixed(2)}${SIZE_UNITS[unit] as string}`;
+}
+
+function countOf(names: Iterable<string>): number {
+  return [...names].length;
+}
+
+function percent(part: number, whole: number): string {
+  return `${((whole === 0 ? 0 : part / whole) * 100).toFixed(2)}%`;
+}
+
+function hexadecimalId(text: string): string {
+  return text
+    .replace(/[^0-9a-f]/g, '')
+    .padEnd(ID_DIGITS, '0')
+    .slice(0, ID_DIGITS);
+}
 
 /** Arguments that ask for all sections that INFO shows by itself. */
 const DEFAULT = 'default';

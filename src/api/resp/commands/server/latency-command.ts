@@ -1,4 +1,4 @@
-/** LATENCY: long times that were noted (statistics/latency-events.ts), and how long commands take by name. */
+/** LATENCY: long times that were noted (api/resp/statistics.ts), and how long commands take by name. */
 import {
   Outcome,
   textOf,
@@ -14,8 +14,7 @@ import {
   type NodeCommand,
   type Subcommand,
 } from '../../command-context.js';
-import { BOUNDS_MICROS, type CommandFigures } from '../../statistics/command-statistics.js';
-import type { LatencySeries } from '../../statistics/latency-events.js';
+import { BOUNDS_MICROS, type CommandFigures, type LatencySeries } from '../../statistics.js';
 
 /** Stands for the bound of calls that took longer than the last one. */
 const BEYOND_MICROS = 10 * (BOUNDS_MICROS.at(-1) as number);

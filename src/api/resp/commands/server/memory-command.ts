@@ -15,7 +15,7 @@ import {
   writeMap,
   writeVerbatim,
 } from '../../../../kv/index.js';
-import { describeBytes } from './info-sections.js';
+import { describeBytes } from './info-command.js';
 
 /** Tables that take more than this part of `maxmemory` are worth a word. */
 const NEARLY_FULL = 0.9;

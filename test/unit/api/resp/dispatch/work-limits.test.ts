@@ -1,6 +1,6 @@
 /** No command, and no pipeline of commands, does unbounded work in one turn. */
 import { describe, expect, it } from 'vitest';
-import { TURN_WORK_MS } from '../../../../../src/api/stream-turns.js';
+import { TURN_WORK_MS } from '../../../../../src/api/stream-flow-control.js';
 import { COMMANDS, DATA_ARGUMENTS_MAX, NAMES_MAX } from '../../../../../src/kv/index.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 

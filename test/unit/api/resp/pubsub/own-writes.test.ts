@@ -1,6 +1,6 @@
 /** Which changes are taken for a client's own, whatever comes first: the change, or the reply to the write. */
 import { expect, it } from 'vitest';
-import { OwnWrites } from '../../../../../src/api/resp/pubsub/own-writes.js';
+import { OwnWrites } from '../../../../../src/api/resp/pubsub/tracking-client.js';
 import { Tag } from '../../../../../src/kv/index.js';
 
 it('a change is the own one of a write that succeeds, whichever comes first', () => {
