@@ -41,7 +41,7 @@ const ONLY = {
 };
 
 /** npm packages outside adapters/: who may use which. */
-const PACKAGES = { settings: ['zod', 'yaml'], cli: ['commander'] };
+const PACKAGES = { settings: ['zod', 'yaml'], api: ['zod'], cli: ['commander'] };
 
 /** Entries besides a folder's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =

@@ -10,25 +10,19 @@ export function parseStatus({ json }: StatusResponse): Record<string, unknown> {
   return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
 }
 
-/**
- * How often the node's disk failed its checks within a week (storage/disk-failures.ts); 0 for older builds,
- * which don't report it.
- */
+/** How often the node's disk failed its checks within a week (storage/disk-failures.ts). */
 export function diskFailuresOf(status: StatusResponse): number {
   const { diskFailures } = parseStatus(status);
   return typeof diskFailures === 'number' ? diskFailures : 0;
 }
 
-/**
- * Addresses that don't lead where they should (node/cluster/addresses.ts); none for older builds, which
- * don't report them.
- */
+/** Addresses that don't lead where they should (node/cluster/addresses.ts). */
 export function addressProblemsOf(status: StatusResponse): readonly string[] {
   const { addressProblems } = parseStatus(status);
   return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];
 }
 
-/** Problems with the cluster secret or the join token; none for older builds. */
+/** Problems with the cluster secret or the join token. */
 export function secretProblemsOf(status: StatusResponse): readonly string[] {
   const { secretProblems } = parseStatus(status);
   return Array.isArray(secretProblems) ? secretProblems.filter(isText) : [];
@@ -38,7 +32,7 @@ export function isText(value: unknown): value is string {
   return typeof value === 'string' && value !== '';
 }
 
-/** The reports of all nodes that answered. Older builds send none. */
+/** The reports of all nodes that answered. */
 export function ruleReportsOf(statuses: readonly (StatusResponse | null)[]): RuleReport[] {
   return statuses.flatMap((status) =>
     status === null ? [] : ((parseStatus(status) as { rules?: RuleReport[] }).rules ?? []),

@@ -14,7 +14,7 @@ import type { LoadSample, NodeLoadResponse } from '../../ports/index.js';
 import type { HttpApiDeps } from './deps.js';
 import { callControl } from './node-calls.js';
 import { orFailure } from './responses.js';
-import { figure, integer, list, nullable, object, text } from './route.js';
+import { figure, integer, list, object, text } from './route.js';
 
 export const LOAD_SAMPLE_MS = 2_000;
 export const LOAD_SAMPLES_MAX = 150;
@@ -24,48 +24,49 @@ const CLUSTER_SAMPLES_MAX = 15_000;
 const INTERVAL_MS_FOR_EACH_NODE = 10;
 
 const latency = (share: string) =>
-  nullable(figure(`${share} of the requests took no longer; null without requests.`));
-const RATES = {
+  figure(`${share} of the requests took no longer; null without requests.`).nullable();
+const rateFields = () => ({
   requestsPerSecond: figure('Commands and operations of clients.'),
   errorsPerSecond: figure('Those that failed.'),
   readsPerSecond: figure('Keys read.'),
   writesPerSecond: figure('Keys written.'),
   evictedPerSecond: figure('Keys dropped to free memory.'),
-  hitRatio: nullable(figure('The share of the keys read that were there; null without reads.')),
+  hitRatio: figure('The share of the keys read that were there; null without reads.').nullable(),
   p50Ms: latency('Half'),
   p90Ms: latency('90 %'),
   p99Ms: latency('99 %'),
   p999Ms: latency('99.9 %'),
   memoryBytes: integer('The memory of all replicas.'),
-};
-
-export const LOAD_SCHEMA = object({
-  samples: list(
-    'The nodes that answer, together. The oldest sample is first.',
-    object({ atMs: integer('Since 1970.'), ...RATES }),
-  ),
-  nodes: list(
-    'The newest sample of each node that answers.',
-    object({
-      id: integer('The node.'),
-      ...RATES,
-      memoryLimitBytes: integer('0: there is no limit.'),
-      diskFreeBytes: integer('On the disk of its data directory.'),
-      logBytes: integer('The logs of its replicas.'),
-      connections: integer('Open connections of clients.'),
-      lagEntries: integer('How far the slowest replica is behind a leader on this node.'),
-    }),
-  ),
-  silent: list('Nodes that did not answer.', object({ id: integer('The node.'), message: text('Why.') })),
-  shards: list(
-    'The shards whose leaders answer.',
-    object({
-      shard: integer('The shard.'),
-      items: integer('Its keys.'),
-      bytes: integer('Its keys and values.'),
-    }),
-  ),
 });
+
+export const loadSchema = () =>
+  object({
+    samples: list(
+      'The nodes that answer, together. The oldest sample is first.',
+      object({ atMs: integer('Since 1970.'), ...rateFields() }),
+    ),
+    nodes: list(
+      'The newest sample of each node that answers.',
+      object({
+        id: integer('The node.'),
+        ...rateFields(),
+        memoryLimitBytes: integer('0: there is no limit.'),
+        diskFreeBytes: integer('On the disk of its data directory.'),
+        logBytes: integer('The logs of its replicas.'),
+        connections: integer('Open connections of clients.'),
+        lagEntries: integer('How far the slowest replica is behind a leader on this node.'),
+      }),
+    ),
+    silent: list('Nodes that did not answer.', object({ id: integer('The node.'), message: text('Why.') })),
+    shards: list(
+      'The shards whose leaders answer.',
+      object({
+        shard: integer('The shard.'),
+        items: integer('Its keys.'),
+        bytes: integer('Its keys and values.'),
+      }),
+    ),
+  });
 
 type Answer = NodeLoadResponse | QuorateError;
 export type Load = ReturnType<typeof loadOf>;
@@ -124,7 +125,7 @@ function loadOf(members: readonly NodeId[], answers: readonly Answer[], nowMs: n
   };
 }
 
-function ratesOf(samples: readonly LoadSample[]): Record<keyof typeof RATES, number | null> {
+function ratesOf(samples: readonly LoadSample[]): Record<keyof ReturnType<typeof rateFields>, number | null> {
   const sum = (read: (sample: LoadSample) => number): number =>
     samples.reduce((total, sample) => total + read(sample), 0);
   const rate = (name: 'requests' | 'errors' | 'reads' | 'writes' | 'evicted'): number =>

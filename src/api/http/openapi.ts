@@ -1,6 +1,8 @@
 /** Writes the OpenAPI document from the descriptions of the routes. */
+import * as z from 'zod';
+
 import type { JsonSchema } from '../../base/protobuf/index.js';
-import { FAILURE_SCHEMA } from './responses.js';
+import { failureSchema } from './responses.js';
 import { FILE_TYPES, type ResponseDescription, type Route } from './route.js';
 
 const DESCRIPTION =
@@ -32,7 +34,7 @@ export function openApiDocument(routes: readonly Route[]): object {
         token: { type: 'http', scheme: 'bearer' },
         password: { type: 'http', scheme: 'basic' },
       },
-      schemas: { Failure: published(FAILURE_SCHEMA) },
+      schemas: { Failure: published(failureSchema()) },
       responses: { Failure: { description: 'The request has failed.', content: failure } },
     },
   };
@@ -49,14 +51,15 @@ function operationOf({
   body,
   responses,
 }: Route): object {
+  const { properties = {}, required = [] } = query === undefined ? {} : published(query);
   const parameters = [
     ...(path.endsWith('{key}') ? [KEY_PARAMETER] : []),
-    ...Object.entries(query?.properties ?? {}).map(([name, { description, ...schema }]) => ({
+    ...Object.entries(properties).map(([name, { description, ...schema }]) => ({
       name,
       in: 'query',
-      required: query?.required?.includes(name) ?? false,
+      required: required.includes(name),
       description,
-      schema: published(schema),
+      schema,
     })),
     ...Object.entries(headers).map(([name, description]) => ({
       name,
@@ -89,21 +92,23 @@ function responseOf({ description, body, headers = {} }: ResponseDescription): o
   return { description, headers: Object.fromEntries(described) as object, content: body && contentOf(body) };
 }
 
-function contentOf(body: JsonSchema | keyof typeof FILE_TYPES): object {
+function contentOf(body: z.ZodType | JsonSchema | keyof typeof FILE_TYPES): object {
   if (typeof body !== 'string') return { 'application/json': { schema: published(body) } };
   return {
     [FILE_TYPES[body]]: { schema: { type: 'string', ...(body !== 'events' && { format: 'binary' }) } },
   };
 }
 
-/** OpenAPI 3.0 forbids an empty `required`. And inside a schema, `binary` would make generated clients ask for a file. */
-function published({ required = [], properties, items, format, ...rest }: JsonSchema): object {
-  const inner = Object.entries(properties ?? {}).map(([name, schema]) => [name, published(schema)]);
-  return {
-    ...rest,
-    ...(format !== 'binary' && { format }),
-    ...(items && { items: published(items) }),
-    ...(properties && { properties: Object.fromEntries(inner) as object }),
-    ...(required.length > 0 && { required }),
-  };
+function published(schema: z.ZodType | JsonSchema): JsonSchema {
+  const json =
+    schema instanceof z.ZodType
+      ? z.toJSONSchema(schema, { target: 'openapi-3.0', io: 'input', unrepresentable: 'any' })
+      : schema;
+  // Responses may get more fields later, and OpenAPI 3.0 forbids an empty `required`.
+  const isDropped = (name: string, value: unknown): boolean =>
+    (name === 'additionalProperties' && value === false) ||
+    (name === 'required' && Array.isArray(value) && value.length === 0);
+  return JSON.parse(
+    JSON.stringify(json, (name, value: unknown) => (isDropped(name, value) ? undefined : value)),
+  ) as JsonSchema;
 }

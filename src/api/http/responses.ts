@@ -32,24 +32,25 @@ export interface ApiFailure {
   readonly details?: QuorateError['details'];
 }
 
-export const ERROR_SCHEMA = object(
-  {
-    code: text(
-      `A reason as in gRPC and the SDK, such as QUOTA_EXCEEDED, or one of ${Object.keys(OWN_STATUSES).join(', ')}.`,
-    ),
-    message: text('For people. It may change from release to release.'),
-    retry: oneOf(
-      '`backoff`: it had no effect, and may be repeated. `unknown_outcome`: it may have taken effect.',
-      ['never', 'backoff', 'unknown_outcome'],
-    ),
-  },
-  {
-    next: text(
-      'What to do, in the words of the command line: `--to-database` is the parameter `toDatabase`.',
-    ),
-  },
-);
-export const FAILURE_SCHEMA = object({ error: ERROR_SCHEMA });
+export const errorSchema = () =>
+  object(
+    {
+      code: text(
+        `A reason as in gRPC and the SDK, such as QUOTA_EXCEEDED, or one of ${Object.keys(OWN_STATUSES).join(', ')}.`,
+      ),
+      message: text('For people. It may change from release to release.'),
+      retry: oneOf(
+        '`backoff`: it had no effect, and may be repeated. `unknown_outcome`: it may have taken effect.',
+        ['never', 'backoff', 'unknown_outcome'],
+      ),
+    },
+    {
+      next: text(
+        'What to do, in the words of the command line: `--to-database` is the parameter `toDatabase`.',
+      ),
+    },
+  );
+export const failureSchema = () => object({ error: errorSchema() });
 
 /** Bytes become Base64. */
 export function toJson(value: unknown): string {

@@ -1,6 +1,9 @@
-/** A route of the HTTP API. One description serves to check its requests and to write the OpenAPI document. */
+/** A route of the HTTP API. Its zod schemas both validate requests and generate the OpenAPI document. */
+import * as z from 'zod';
+
 import type { JsonSchema } from '../../base/protobuf/index.js';
 import type { HttpRequest, HttpResponse, Span } from '../../ports/index.js';
+import { fromBase64 } from './bytes-text.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 
 /** The content types of bodies that are no JSON. */
@@ -23,11 +26,11 @@ export interface Route {
   readonly summary: string;
   readonly description?: string;
   /** An object with a property for each parameter. */
-  readonly query?: JsonSchema;
+  readonly query?: z.ZodObject;
   /** The descriptions of the request's headers, by their names. */
   readonly headers?: Readonly<Record<string, string>>;
   /** `bytes`: a value of a key, whatever its content type. `file`: the route reads it, piece by piece. */
-  readonly body?: JsonSchema | 'bytes' | 'file';
+  readonly body?: z.ZodType | 'bytes' | 'file';
   readonly responses: Readonly<Record<number, ResponseDescription>>;
   /** Resolves to null if it has answered with a stream. Rejects with a `QuorateError`. */
   serve(call: RouteCall): Promise<HttpResponse | null>;
@@ -35,50 +38,81 @@ export interface Route {
 
 export interface ResponseDescription {
   readonly description: string;
-  /** Absent: the response has no body. */
-  readonly body?: JsonSchema | Exclude<keyof typeof FILE_TYPES, 'file'>;
+  /** Absent: the response has no body. Messages of proto/ bring their own `JsonSchema`. */
+  readonly body?: z.ZodType | JsonSchema | Exclude<keyof typeof FILE_TYPES, 'file'>;
   readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** `query` and `body` have been checked against the route's schemas. */
-export interface RouteCall {
+export interface RouteCall<Query = unknown, Body = unknown> {
   readonly deps: HttpApiDeps;
   readonly request: HttpRequest;
   readonly session: ApiSession;
   /** Null if the request is not traced. */
   readonly span: Span | null;
   readonly key: Uint8Array;
-  readonly query: object;
-  readonly body: object;
+  readonly query: Query;
+  readonly body: Body;
   /** Resolves in a later turn of the event loop. A route waits for it between the steps of long work. */
   readonly nextTurn: () => Promise<void>;
 }
 
-export const text = (description: string): JsonSchema => ({ type: 'string', description });
-export const flag = (description: string): JsonSchema => ({ type: 'boolean', description });
-export const figure = (description: string): JsonSchema => ({ type: 'number', description });
-export const base64 = (description: string): JsonSchema => ({ type: 'string', format: 'byte', description });
-export const binary = (description: string): JsonSchema => ({
-  type: 'string',
-  format: 'binary',
-  description,
-});
-export const nullable = (schema: JsonSchema): JsonSchema => ({ ...schema, nullable: true });
-
-export function integer(description: string, minimum = 0, maximum = Number.MAX_SAFE_INTEGER): JsonSchema {
-  return { type: 'integer', format: 'int64', description, minimum, maximum };
+/** Infers the types of `query` and `body` from the route's schemas. */
+export function defineRoute<Query extends z.ZodObject, Body extends z.ZodType>(
+  route: Omit<Route, 'query' | 'body' | 'serve'> & {
+    readonly query?: Query;
+    readonly body?: Body | 'bytes';
+    readonly serve: (call: RouteCall<z.output<Query>, z.output<Body>>) => Promise<HttpResponse | null>;
+  },
+): Route {
+  return route as Route;
 }
 
-export function oneOf(description: string, words: readonly string[]): JsonSchema {
-  return { type: 'string', description, enum: words };
+// Building a zod schema takes time, so routes and their schemas are functions that run at the first request.
+export const text = (description: string) => z.string().describe(description);
+export const flag = (description: string) => z.boolean().describe(description);
+export const figure = (description: string) => z.number().describe(description);
+export const oneOf = <const Word extends string>(description: string, words: readonly Word[]) =>
+  z.enum(words).describe(description);
+export const list = <Item extends z.ZodType>(description: string, item: Item) =>
+  z.array(item).describe(description);
+/** Bytes as they are, percent-encoded in a query. */
+export const binary = (description: string) => z.instanceof(Uint8Array).meta({ type: 'string', description });
+
+export function integer(description?: string, minimum = 0, maximum = Number.MAX_SAFE_INTEGER) {
+  return z
+    .int({ error: `expected a whole number from ${minimum} to ${maximum}` })
+    .min(minimum, { abort: true })
+    .max(maximum, { abort: true })
+    .meta({ format: 'int64', description });
 }
 
-export function list(description: string, items: JsonSchema): JsonSchema {
-  return { type: 'array', description, items };
+/** Parses to bytes. */
+export function base64(description?: string) {
+  return z
+    .string()
+    .transform(fromBase64)
+    .pipe(z.instanceof(Uint8Array, { error: 'expected Base64' }))
+    .meta({ format: 'byte', description });
 }
 
-type Properties = Readonly<Record<string, JsonSchema>>;
+type Shape = Record<string, z.ZodType>;
 
-export function object(required: Properties, optional: Properties = {}): JsonSchema {
-  return { type: 'object', properties: { ...required, ...optional }, required: Object.keys(required) };
+/** An unknown field is refused: with a misspelled `dryRun`, the request would be carried out. */
+export function object<Required extends Shape, Optional extends Shape = Record<never, never>>(
+  required: Required,
+  optional = {} as Optional,
+) {
+  const others = Object.fromEntries(
+    Object.entries(optional).map(([name, schema]) => [name, schema.optional()]),
+  );
+  const shape = { ...required, ...(others as { [Name in keyof Optional]: z.ZodOptional<Optional[Name]> }) };
+  return z.strictObject(shape, {
+    error: (issue) =>
+      issue.code === 'unrecognized_keys' ? unknownField(issue.keys[0] ?? '', shape) : undefined,
+  });
+}
+
+export function unknownField(name: string, shape: object): string {
+  return `${name.slice(0, 100)} is unknown; known: ${Object.keys(shape).join(', ') || 'none'}`;
 }

@@ -19,19 +19,19 @@ import { object, type Route } from './route.js';
 import { adminRoutes } from './routes/admin-routes.js';
 import { clusterRoutes } from './routes/cluster-routes.js';
 import { dataRoutes } from './routes/data-routes.js';
-import { EXPLAIN_ROUTE } from './routes/explain-route.js';
-import { BATCH_ROUTE, KEY_ROUTES, SCAN_ROUTE } from './routes/key-routes.js';
-import { WATCH_ROUTE } from './routes/watch-route.js';
+import { explainRoute } from './routes/explain-route.js';
+import { batchRoute, scanRoute, singleKeyRoutes } from './routes/key-routes.js';
+import { watchRoute } from './routes/watch-route.js';
 
 const KEY = '{key}';
-const NO_QUERY = object({});
 /** The JSON of a request that has no values of keys. */
 const SMALL_BODY_BYTES_MAX = 64 * 1024;
 const NO_SUCH_PATH =
   'there are the console at /, the API that /v1/openapi.json describes, /healthz, /readyz and /metrics';
 
 export class HttpApi {
-  private readonly routes: readonly Route[];
+  private builtRoutes: readonly Route[] | undefined;
+  private noQuery: Route['query'];
   private readonly console: ConsolePages;
   private readonly requestLog: Logger;
   private document: HttpResponse | undefined;
@@ -41,19 +41,15 @@ export class HttpApi {
     (this.lastTurn = this.lastTurn.then(() => new Promise((resolve) => this.deps.timers.soon(resolve))));
 
   constructor(private readonly deps: HttpApiDeps) {
-    const admin = adminRoutes(deps);
-    this.routes = [
-      ...KEY_ROUTES,
-      SCAN_ROUTE,
-      BATCH_ROUTE,
-      WATCH_ROUTE,
-      EXPLAIN_ROUTE,
-      ...clusterRoutes(deps, admin),
-      ...admin,
-      ...dataRoutes(),
-    ];
     this.requestLog = deps.logger.child({ component: 'request' });
     this.console = new ConsolePages(deps.http);
+  }
+
+  private get routes(): readonly Route[] {
+    if (this.builtRoutes !== undefined) return this.builtRoutes;
+    const admin = adminRoutes(this.deps);
+    const keys = [...singleKeyRoutes(), scanRoute(), batchRoute(), watchRoute(), explainRoute()];
+    return (this.builtRoutes = [...keys, ...clusterRoutes(this.deps, admin), ...admin, ...dataRoutes()]);
   }
 
   serve(request: HttpRequest, answer: (response: HttpResponse) => void): void {
@@ -144,7 +140,7 @@ export class HttpApi {
     span: Span | null,
   ): Promise<HttpResponse | null> {
     const { deps } = this;
-    const query = readQuery(route.query ?? NO_QUERY, request.query);
+    const query = readQuery(route.query ?? (this.noQuery ??= object({})), request.query);
     const key = keyOf(route, request.path, query);
     const body = await this.bodyOf(route, request);
     return route.serve({ deps, request, session, span, key, query, body, nextTurn: this.nextTurn });
@@ -167,7 +163,7 @@ export class HttpApi {
     // No form can send this type, and a script of another origin has to ask first.
     if (!/^application\/json\s*(;|$)/i.test(request.header('content-type')))
       throw invalidArgument('expected the header Content-Type: application/json');
-    const bytes = await (route === BATCH_ROUTE
+    const bytes = await (route.id === 'batch'
       ? readBody(request, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
       : readBody(request, SMALL_BODY_BYTES_MAX, 'the limit of this route'));
     return bytes.length <= SMALL_BODY_BYTES_MAX

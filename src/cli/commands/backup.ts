@@ -28,7 +28,7 @@ import { readSecret } from '../runtime/secrets.js';
 const TARGET_HELP = 'a folder, or s3://BUCKET/PATH';
 
 /** Traits of the commands that work on a cluster for a long time. */
-export const PERSISTENT = {
+const PERSISTENT = {
   timeoutMs: TIMEOUTS_MS.backup,
   timeoutHelp: 'how long to keep trying while a shard does not answer',
 } as const;
@@ -154,7 +154,7 @@ const MAKE_KEY = 'name a file with a random key in one line; `openssl rand -hex 
 const SECRET_LENGTH_MIN = 16;
 
 /** The secret in the file of `--key-file`; null without one. */
-export function readKeyFile(file: string | undefined): string | null {
+function readKeyFile(file: string | undefined): string | null {
   if (file === undefined) return null;
   let secret: string;
   try {

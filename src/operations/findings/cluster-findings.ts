@@ -93,7 +93,7 @@ type Settings = Readonly<Record<string, string | number>>;
 
 /**
  * Settings of the nodes themselves that differ although they must not: with leases on, a leader may then answer
- * reads from an outdated state (docs/decisions/0007-reads.md). Nodes of older builds don't report theirs.
+ * reads from an outdated state (docs/decisions/0007-reads.md).
  */
 export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
   const reports = nodes.flatMap(({ id, status }) => {
@@ -134,7 +134,7 @@ export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   const reportedBy = new Map<NodeId, NodeId[]>();
   for (const { id, status } of nodes) {
     if (status?.clusterId !== clusterId) continue;
-    // Older builds don't report it, and a node that has just started doesn't know yet.
+    // A node that has just started doesn't know yet.
     const { coordinator } = parseStatus(status);
     if (typeof coordinator !== 'number' || coordinator === 0) continue;
     reportedBy.set(coordinator, [...(reportedBy.get(coordinator) ?? []), id]);

@@ -29,7 +29,6 @@ export interface Facts {
   readonly nodes: readonly NodeFacts[];
   /** Settings of the cluster by name; none without a coordinator. */
   readonly settings: ReadonlyMap<string, string>;
-  /** None from a node of an older build. */
   readonly advice: readonly Advice[];
 }
 

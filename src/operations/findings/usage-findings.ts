@@ -5,7 +5,7 @@ import { bytesText, count, durationText, shellWord } from '../text.js';
 import { nodesText, type Facts, type NodeFacts } from './facts.js';
 import { FINDING_KINDS, notice, wrong, type Finding } from './finding.js';
 
-/** `AccessStatus` of node/access/node-access.ts. Older builds don't report it. */
+/** `AccessStatus` of node/access/node-access.ts. */
 interface Reported {
   readonly hasUsers: boolean;
   readonly isOpen: boolean;

@@ -2,7 +2,10 @@
  * The administrative routes. They follow from the control calls in proto/: a call that is added there appears
  * here, with its schemas and its right. A call with an `action` gets a route for each action. Calls that change nothing are GET.
  */
-import { MalformedMessage, type JsonSchema, type JsonMessageType } from '../../../base/protobuf/index.js';
+import * as z from 'zod';
+
+import type { Act } from '../../../access/index.js';
+import { MalformedMessage, type JsonMessageType, type JsonSchema } from '../../../base/protobuf/index.js';
 import {
   BACKUP_METHODS,
   CONTROL_CALLS,
@@ -10,21 +13,18 @@ import {
   type ControlMethod,
   type ControlMethods,
 } from '../../../ports/index.js';
-import type { Act } from '../../../access/index.js';
 import type { HttpApiDeps } from '../deps.js';
 import { callControl, type Caller } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import { jsonResponse } from '../responses.js';
-import { integer, type Route } from '../route.js';
+import { base64, integer, object, type Route } from '../route.js';
 import { ADMIN_SUMMARIES, FIELD_DESCRIPTIONS } from './admin-texts.js';
 
 export const ADMIN_PATH = '/v1/admin/';
 
 /** Calls that each node answers for itself. The parameter `atNode` says which one is asked. */
 const OF_ONE_NODE: readonly ControlMethod[] = ['status', 'traceKey'];
-const AT_NODE = {
-  atNode: integer('The node that is asked; by default the one that gets the request.', 1, 0xffff_ffff),
-};
+const AT_NODE = 'The node that is asked; by default the one that gets the request.';
 
 type Fields = Record<string, unknown>;
 type Request = ControlMethods[ControlMethod]['request'];
@@ -38,7 +38,7 @@ interface AdminCall {
 
 export interface AdminRoute extends Route {
   /** Makes the call with these checked fields, and resolves to its response for JSON. */
-  run(caller: Caller, fields: object): Promise<object>;
+  run(caller: Caller, fields: unknown): Promise<object>;
 }
 
 export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
@@ -83,13 +83,14 @@ function routeOf(
     const description = FIELD_DESCRIPTIONS[`${method}.${field}`] ?? FIELD_DESCRIPTIONS[field];
     return [field, { ...schema, ...(description !== undefined && { description }) }] as const;
   });
-  const fields = {
-    ...own,
-    properties: { ...Object.fromEntries(described), ...(OF_ONE_NODE.includes(method) && AT_NODE) },
-  };
+  const properties = Object.fromEntries(described);
+  const fields = zodObjectOf(
+    { ...own, properties },
+    OF_ONE_NODE.includes(method) ? { atNode: integer(AT_NODE, 1, 0xffff_ffff) } : {},
+  );
   const isGet =
     !isChange && described.every(([, { type, items }]) => type !== 'object' && items?.type !== 'object');
-  const run = (caller: Caller, given: object): Promise<object> =>
+  const run = (caller: Caller, given: unknown): Promise<object> =>
     runCall(caller, call, given as Fields, isGet);
   return {
     method: isGet ? 'GET' : 'POST',
@@ -146,4 +147,26 @@ function without({ properties = {}, required = [] }: JsonSchema, names: readonly
     properties: Object.fromEntries(Object.entries(properties).filter(([name]) => !names.includes(name))),
     required: required.filter((name) => !names.includes(name)),
   };
+}
+
+/** Generated messages describe themselves in JSON Schema, so that the SDK doesn't depend on zod. */
+function zodOf(schema: JsonSchema): z.ZodType {
+  const { type, format, description, enum: words, items = {}, maxItems = Infinity } = schema;
+  if (type === 'integer') return integer(description, schema.minimum, schema.maximum);
+  if (format === 'byte') return base64(description);
+  let value: z.ZodType = words === undefined ? z.string() : z.enum(words);
+  if (type === 'boolean') value = z.boolean();
+  else if (type === 'array') value = z.array(zodOf(items)).max(maxItems);
+  else if (type === 'object') value = zodObjectOf(schema);
+  return (schema.nullable === true ? value.nullable() : value).meta({ description });
+}
+
+function zodObjectOf(
+  { properties = {}, required = [] }: JsonSchema,
+  more: Record<string, z.ZodType> = {},
+): z.ZodObject {
+  const fields = Object.entries(properties).map(([name, schema]) => [name, zodOf(schema)] as const);
+  const those = (isRequired: boolean) =>
+    Object.fromEntries(fields.filter(([name]) => required.includes(name) === isRequired));
+  return object(those(true), { ...those(false), ...more });
 }

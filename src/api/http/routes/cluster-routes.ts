@@ -5,7 +5,7 @@
 import { ACTS, type Permissions } from '../../../access/index.js';
 import { QuorateError, type MonoMs } from '../../../base/index.js';
 import type { FactSources } from '../../../operations/doctor.js';
-import { ClusterLoad, LOAD_SCHEMA } from '../cluster-load.js';
+import { ClusterLoad, loadSchema } from '../cluster-load.js';
 import type { HttpApiDeps } from '../deps.js';
 import { callControl, demand, type Caller } from '../node-calls.js';
 import { invalidArgument, readQuery } from '../request-values.js';
@@ -17,11 +17,11 @@ const FOLLOWED_MAX = 8;
 /** These are repeated only in one of so many rounds. */
 const COSTLY = /^(doctor|advice|slot-load)/;
 const COSTLY_ROUNDS = 5;
-const HISTORY = {
+const historyField = () => ({
   history: flag('Begin with the samples of the last five minutes, and not only the newest.'),
-};
+});
 
-const WHOAMI_ROUTE: Route = {
+const whoamiRoute = (): Route => ({
   method: 'GET',
   path: '/v1/whoami',
   id: 'whoami',
@@ -44,7 +44,7 @@ const WHOAMI_ROUTE: Route = {
       jsonResponse({ user: name, rights: rights.map((act) => act.name), node: deps.nodeId() }),
     );
   },
-};
+});
 
 export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): Route[] {
   const load = new ClusterLoad(deps);
@@ -53,9 +53,9 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
     demand(session, ACTS.metrics);
     return load.read(withHistory);
   };
-  const wantsHistory = ({ query }: RouteCall): boolean => 'history' in query && query.history === true;
+  const wantsHistory = ({ query }: RouteCall): boolean => (query as { history?: boolean }).history === true;
   return [
-    WHOAMI_ROUTE,
+    whoamiRoute(),
     doctorRoute(findings),
     {
       method: 'GET',
@@ -64,8 +64,8 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       tag: 'Cluster',
       summary: 'Read rates, latencies, memory and disk of all nodes',
       description: `It needs the right +${ACTS.metrics.name}. A sample covers two seconds.`,
-      query: object({}, HISTORY),
-      responses: { 200: { description: 'The load of the cluster.', body: LOAD_SCHEMA } },
+      query: object({}, historyField()),
+      responses: { 200: { description: 'The load of the cluster.', body: loadSchema() } },
       serve: async (call) => jsonResponse(await readLoad(call, wantsHistory(call))),
     },
     {
@@ -80,17 +80,14 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
         'as its data. Each one needs its right, and counts for the quota. The stream ends with its login.',
       query: object(
         {
-          follow: {
-            ...list(
-              'What is to be followed.',
-              text(
-                '`load`, `doctor`, or a GET behind /v1/admin/ with its query, such as `cluster` or `config/list`.',
-              ),
+          follow: list(
+            'What is to be followed.',
+            text(
+              '`load`, `doctor`, or a GET behind /v1/admin/ with its query, such as `cluster` or `config/list`.',
             ),
-            maxItems: FOLLOWED_MAX,
-          },
+          ).max(FOLLOWED_MAX),
         },
-        HISTORY,
+        historyField(),
       ),
       responses: { 200: { description: 'Events, until the client leaves.', body: 'events' } },
       serve(call) {
@@ -157,13 +154,14 @@ function repeat(
 /** Findings are given to further callers for this long. */
 export const FINDINGS_KEPT_MS = 2_000;
 
-const FINDING = object({
-  kind: text('A name for programs, such as node_away.'),
-  severity: oneOf('`wrong` needs an administrator; `notice` is worth knowing.', ['wrong', 'notice']),
-  what: text('What was found.'),
-  next: text('What to do about it.'),
-  commands: list('Commands to run for that, in this order.', text('A command.')),
-});
+const findingSchema = () =>
+  object({
+    kind: text('A name for programs, such as node_away.'),
+    severity: oneOf('`wrong` needs an administrator; `notice` is worth knowing.', ['wrong', 'notice']),
+    what: text('What was found.'),
+    next: text('What to do about it.'),
+    commands: list('Commands to run for that, in this order.', text('A command.')),
+  });
 
 function doctorRoute(findings: RecentFindings): Route {
   return {
@@ -174,7 +172,10 @@ function doctorRoute(findings: RecentFindings): Route {
     summary: 'Find what is wrong, and the commands that fix it',
     description: `It needs the rights +${ACTS.status.name} and +${ACTS.metrics.name}. It reads the status and all metrics of every node, and keeps the findings for two seconds.`,
     responses: {
-      200: { description: 'The findings.', body: object({ findings: list('The worst first.', FINDING) }) },
+      200: {
+        description: 'The findings.',
+        body: object({ findings: list('The worst first.', findingSchema()) }),
+      },
     },
     serve: async (call) => jsonResponse(await findings.read(call)),
   };

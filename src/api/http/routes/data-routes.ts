@@ -10,18 +10,7 @@ import type { DATA_JOBS } from '../data-jobs.js';
 import { JobRunner, type JobKind } from '../jobs.js';
 import { callControl } from '../node-calls.js';
 import { jsonResponse } from '../responses.js';
-import {
-  binary,
-  FILE_TYPES,
-  flag,
-  integer,
-  list,
-  nullable,
-  object,
-  oneOf,
-  text,
-  type Route,
-} from '../route.js';
+import { binary, FILE_TYPES, flag, integer, list, object, oneOf, text, type Route } from '../route.js';
 import { ADMIN_PATH } from './admin-routes.js';
 
 const ONE_AT_A_TIME =
@@ -30,53 +19,56 @@ const CUT_OFF = 'After a failure the connection is closed before the end of the 
 const STORED = 'The node stores the body on its disk, and checks all of it before it writes a key.';
 const PROMOTION_MS_MAX = 3_600_000;
 
-const DRY_RUN = flag('Only tell what would be done.');
+const dryRunFlag = () => flag('Only tell what would be done.');
 const database = (description: string) => integer(description, 0, DATABASE_COUNT - 1);
 const rate = (fallback: string) =>
   integer(`At most so many bytes of keys and values a second; 0: no limit. The default is ${fallback}.`);
-const SETTING = object({ name: text('A setting, or a rule.'), value: text('Its value in the backup.') });
+const settingSchema = () =>
+  object({ name: text('A setting, or a rule.'), value: text('Its value in the backup.') });
 
-const RESTORED = object({
-  backup: text('The id of the backup.'),
-  clusterId: text('The cluster that got it.'),
-  dryRun: flag('Nothing was changed.'),
-  keys: integer('Keys that this request has written.'),
-  bytes: integer('The size of the keys and values that were chosen.'),
-  existingKeys: integer('Keys that existed, and stayed.'),
-  expiredKeys: integer('Keys that had expired.'),
-  settings: list('Settings and rules that were restored.', SETTING),
-  settingsLeftOut: list('Those for which the cluster keeps its own.', SETTING),
-  users: flag('Users and roles were added.'),
-});
+const restoredSchema = () =>
+  object({
+    backup: text('The id of the backup.'),
+    clusterId: text('The cluster that got it.'),
+    dryRun: flag('Nothing was changed.'),
+    keys: integer('Keys that this request has written.'),
+    bytes: integer('The size of the keys and values that were chosen.'),
+    existingKeys: integer('Keys that existed, and stayed.'),
+    expiredKeys: integer('Keys that had expired.'),
+    settings: list('Settings and rules that were restored.', settingSchema()),
+    settingsLeftOut: list('Those for which the cluster keeps its own.', settingSchema()),
+    users: flag('Users and roles were added.'),
+  });
 
-const IMPORTED = object(
-  {
-    source: text('What messages call the body.'),
-    keys: integer('Keys that were written.'),
-    bytes: integer('The size of these keys and their values.'),
-    deleted: integer('Keys that were deleted.'),
-    expired: integer('Keys that had expired.'),
-    skipped: list(
-      'Keys that were left out, by the reason.',
-      object({
-        reason: text('Their type, or what is wrong with them.'),
-        rejected: flag('They are strings, which the cluster would normally hold.'),
-        keys: integer('How many they are.'),
-        examples: list('Some of them.', text('A key.')),
-      }),
-    ),
-    doubts: list('Other reasons why data may be missing.', text('A reason.')),
-  },
-  {
-    durationMs: integer('How long the writing took.'),
-    dryRun: flag('Nothing was changed. Only then are there the fields below.'),
-    memoryBytes: integer('The memory that each replica of the data would need.'),
-    readMs: integer('How long the reading took.'),
-    estimatedMs: integer('How long an import might take.'),
-  },
-);
+const importedSchema = () =>
+  object(
+    {
+      source: text('What messages call the body.'),
+      keys: integer('Keys that were written.'),
+      bytes: integer('The size of these keys and their values.'),
+      deleted: integer('Keys that were deleted.'),
+      expired: integer('Keys that had expired.'),
+      skipped: list(
+        'Keys that were left out, by the reason.',
+        object({
+          reason: text('Their type, or what is wrong with them.'),
+          rejected: flag('They are strings, which the cluster would normally hold.'),
+          keys: integer('How many they are.'),
+          examples: list('Some of them.', text('A key.')),
+        }),
+      ),
+      doubts: list('Other reasons why data may be missing.', text('A reason.')),
+    },
+    {
+      durationMs: integer('How long the writing took.'),
+      dryRun: flag('Nothing was changed. Only then are there the fields below.'),
+      memoryBytes: integer('The memory that each replica of the data would need.'),
+      readMs: integer('How long the reading took.'),
+      estimatedMs: integer('How long an import might take.'),
+    },
+  );
 
-const LAST_BACKUP_ROUTE: Route = {
+const lastBackupRoute = (): Route => ({
   method: 'GET',
   path: `${ADMIN_PATH}backup/last`,
   id: 'lastBackup',
@@ -90,7 +82,7 @@ const LAST_BACKUP_ROUTE: Route = {
     const { backup } = await callControl(deps.timers, session.control(0), 'cluster', { forwarded: false });
     return jsonResponse(backup ?? BACKUP_STATUS.create());
   },
-};
+});
 
 export function dataRoutes(): Route[] {
   const runner = new JobRunner();
@@ -115,7 +107,11 @@ export function dataRoutes(): Route[] {
             import('../data-jobs.js'),
             must(call.deps.loadJobAdapters, 'the runner checks it')(),
           ]);
-          return jobs.DATA_JOBS[name](job, { ...call.query, ...call.body } as never, adapters);
+          return jobs.DATA_JOBS[name](
+            job,
+            { ...(call.query as object), ...(call.body as object) } as never,
+            adapters,
+          );
         }),
     };
   };
@@ -136,7 +132,7 @@ export function dataRoutes(): Route[] {
         responses: { 200: { description: 'A tar archive, with the manifest last.', body: 'archive' } },
       },
     ),
-    LAST_BACKUP_ROUTE,
+    lastBackupRoute(),
     routeOf(
       { name: 'restore', rights: [ACTS.restore, ACTS.status] },
       {
@@ -160,11 +156,11 @@ export function dataRoutes(): Route[] {
             settings: flag('False: leave out the settings and rules.'),
             users: flag('False: leave out the users and roles.'),
             bytesPerSecond: rate('0'),
-            dryRun: DRY_RUN,
+            dryRun: dryRunFlag(),
           },
         ),
         body: 'file',
-        responses: { 200: { description: 'The restore has finished.', body: RESTORED } },
+        responses: { 200: { description: 'The restore has finished.', body: restoredSchema() } },
       },
     ),
     routeOf(
@@ -175,11 +171,11 @@ export function dataRoutes(): Route[] {
         summary: 'Give up an unfinished restore',
         description:
           'A new cluster is emptied, and serves again. Keys that were restored `into` a prefix stay.',
-        body: object({}, { dryRun: DRY_RUN }),
+        body: object({}, { dryRun: dryRunFlag() }),
         responses: {
           200: {
             description: 'What was done.',
-            body: object({ aborted: nullable(text('The backup whose restore was given up.')) }),
+            body: object({ aborted: text('The backup whose restore was given up.').nullable() }),
           },
         },
       },
@@ -221,14 +217,14 @@ export function dataRoutes(): Route[] {
             replace: flag('Delete the keys that the cluster has, and the file has not.'),
             database: integer('Only this database of the file. The default is all.', 0, 2 ** 31),
             toDatabase: database('Put its keys into this database.'),
-            dryRun: DRY_RUN,
+            dryRun: dryRunFlag(),
           },
         ),
         body: 'file',
         responses: {
           200: {
             description: 'The import has finished. It is complete if `skipped` and `doubts` are empty.',
-            body: IMPORTED,
+            body: importedSchema(),
           },
         },
       },
@@ -252,10 +248,10 @@ export function dataRoutes(): Route[] {
             description: 'The cluster is writable.',
             body: object({
               promoted: flag('False if it was writable before.'),
-              copiedUpTo: nullable(
-                text('The changes of its source were copied up to this time, in ISO 8601.'),
-              ),
-              problems: nullable(text('What the copy lacks, or what could not be verified.')),
+              copiedUpTo: text(
+                'The changes of its source were copied up to this time, in ISO 8601.',
+              ).nullable(),
+              problems: text('What the copy lacks, or what could not be verified.').nullable(),
             }),
           },
         },

@@ -4,35 +4,36 @@ import type { Explanation } from '../../../operations/explain.js';
 import { describeRule } from '../../../settings/rules/index.js';
 import { HttpJob, requireMember } from '../jobs.js';
 import { jsonResponse } from '../responses.js';
-import { integer, list, nullable, object, oneOf, text, type Route } from '../route.js';
-import { KEY_ENCODING } from './key-routes.js';
+import { integer, list, object, oneOf, text, type Route } from '../route.js';
+import { keyEncodingField } from './key-routes.js';
 
-const GONE = object({
-  cause: oneOf(
-    "`no_trace`: the shard's last changes have nothing of the key. `unknown`: they have a gap, or the key is just changing.",
-    ['deleted', 'expired', 'evicted', 'cleared', 'no_trace', 'unknown'],
-  ),
-  version: nullable(integer('The version of that change.')),
-  requests: list(
-    'Recent requests to delete it, the newest first. It needs the right quorate|trace.',
-    object({
-      node: integer('The node that got the request.'),
-      user: text('Its user.'),
-      address: text('The address of its client.'),
-      protocol: text('resp, grpc or http.'),
-      command: text('The Redis command, or the one that does the same.'),
-      ageMs: integer('How long ago it was.'),
-    }),
-  ),
-});
+const goneSchema = () =>
+  object({
+    cause: oneOf(
+      "`no_trace`: the shard's last changes have nothing of the key. `unknown`: they have a gap, or the key is just changing.",
+      ['deleted', 'expired', 'evicted', 'cleared', 'no_trace', 'unknown'],
+    ),
+    version: integer('The version of that change.').nullable(),
+    requests: list(
+      'Recent requests to delete it, the newest first. It needs the right quorate|trace.',
+      object({
+        node: integer('The node that got the request.'),
+        user: text('Its user.'),
+        address: text('The address of its client.'),
+        protocol: text('resp, grpc or http.'),
+        command: text('The Redis command, or the one that does the same.'),
+        ageMs: integer('How long ago it was.'),
+      }),
+    ),
+  });
 
-export const EXPLAIN_ROUTE: Route = {
+export const explainRoute = (): Route => ({
   method: 'GET',
   path: '/v1/explain/{key}',
   id: 'explainKey',
   tag: 'Keys',
   summary: 'Tell where a key lives, or why it is gone',
-  query: object({}, KEY_ENCODING),
+  query: object({}, keyEncodingField()),
   responses: {
     200: {
       description: 'What is known of the key.',
@@ -41,14 +42,12 @@ export const EXPLAIN_ROUTE: Route = {
         shard: integer('The shard that has the slot.'),
         leader: integer('The node that leads the shard; 0 if that is not known.'),
         replicas: list('The nodes that have the shard.', integer('A node.')),
-        stored: nullable(
-          object({
-            version: integer('Its version.'),
-            bytes: integer('The size of its value.'),
-            ttlMs: nullable(integer('The time to live that is left.')),
-          }),
-        ),
-        gone: nullable(GONE),
+        stored: object({
+          version: integer('Its version.'),
+          bytes: integer('The size of its value.'),
+          ttlMs: integer('The time to live that is left.').nullable(),
+        }).nullable(),
+        gone: goneSchema().nullable(),
         rules: list(
           'The rules whose prefix the key has.',
           object({ pattern: text('The prefix.'), rule: text('What holds for it.') }),
@@ -68,7 +67,7 @@ export const EXPLAIN_ROUTE: Route = {
     const explaining = explain(job, { key, withEntry: false, nodes: deps.members(), lacks });
     return jsonResponse(responseOf(await explaining.finally(() => job.close())));
   },
-};
+});
 
 function responseOf({
   slot,

@@ -1,4 +1,6 @@
 /** Routes for keys: one key as a resource, whose ETag is its version; scans; and batches. */
+import * as z from 'zod';
+
 import { EMPTY_BYTES, encodeUtf8 } from '../../../base/index.js';
 import {
   CacheExpiryKind,
@@ -16,20 +18,20 @@ import { bytesField } from '../bytes-text.js';
 import { runOperation, runOperations, shardMap, type Caller, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import {
-  ERROR_SCHEMA,
   errorOf,
-  FAILURE_SCHEMA,
+  errorSchema,
   failureResponse,
+  failureSchema,
   jsonResponse,
   SlicedBody,
 } from '../responses.js';
 import {
   base64,
   binary,
+  defineRoute,
   flag,
   integer,
   list,
-  nullable,
   object,
   oneOf,
   text,
@@ -38,33 +40,33 @@ import {
 } from '../route.js';
 import { hasKey } from './watch-route.js';
 
-export const KEY_ENCODING = {
+export const keyEncodingField = () => ({
   keyEncoding: oneOf('`base64url` is for keys that clients would change in a path, such as `..`.', [
     'percent',
     'base64url',
   ]),
-};
+});
 
-const KEY_FIELDS = {
+const keyFields = () => ({
   key: text('The key, if it is UTF-8.'),
   keyBase64: base64('In the place of `key`, for any bytes.'),
-};
+});
 
 const PATH = '/v1/keys/{key}';
 const ABSENT = failureResponse({ code: 'NOT_FOUND', message: 'there is no such key' });
 const DONE: HttpResponse = { status: 204, contentType: '', body: EMPTY_BYTES };
-const IS_ABSENT = { description: 'There is no such key.', body: FAILURE_SCHEMA };
-const HAS_FAILED = {
+const absentResponse = () => ({ description: 'There is no such key.', body: failureSchema() });
+const failedResponse = () => ({
   description: 'The condition does not hold, and nothing was changed.',
-  body: FAILURE_SCHEMA,
-};
+  body: failureSchema(),
+});
 const ETAG = { ETag: 'The version of the key, in double quotes.' };
 const OF_VALUE = {
   ...ETAG,
   'Quorate-Ttl-Ms': 'The time to live that is left. Absent if the key does not expire.',
 };
 
-export const KEY_ROUTES: readonly Route[] = [
+export const singleKeyRoutes = (): readonly Route[] => [
   {
     method: 'GET',
     path: PATH,
@@ -72,7 +74,7 @@ export const KEY_ROUTES: readonly Route[] = [
     tag: 'Keys',
     summary: 'Read the value of a key',
     description: 'The read is linearizable. HEAD returns the headers alone.',
-    query: object({}, KEY_ENCODING),
+    query: object({}, keyEncodingField()),
     headers: {
       'If-None-Match': 'An ETag: the answer is 304 if the key still has it.',
       Range: 'One range of the value, such as `bytes=0-1023`.',
@@ -85,7 +87,7 @@ export const KEY_ROUTES: readonly Route[] = [
         headers: { ...OF_VALUE, 'Content-Range': 'The part, and the whole size.' },
       },
       304: { description: 'The key has not changed.', headers: OF_VALUE },
-      404: IS_ABSENT,
+      404: absentResponse(),
     },
     serve: getKey,
   },
@@ -100,7 +102,7 @@ export const KEY_ROUTES: readonly Route[] = [
       {
         ttlMs: integer('The time to live. Without it the key does not expire.', 1),
         keepTtl: flag('Keep the time to live that the key has.'),
-        ...KEY_ENCODING,
+        ...keyEncodingField(),
       },
     ),
     headers: {
@@ -114,7 +116,7 @@ export const KEY_ROUTES: readonly Route[] = [
         body: object({ version: integer('The new version.') }),
         headers: ETAG,
       },
-      412: HAS_FAILED,
+      412: failedResponse(),
     },
     serve: putKey,
   },
@@ -124,9 +126,9 @@ export const KEY_ROUTES: readonly Route[] = [
     id: 'setTtl',
     tag: 'Keys',
     summary: 'Change the time to live of a key',
-    query: object({}, KEY_ENCODING),
-    body: object({ ttlMs: nullable(integer('From now on; null: the key does not expire.', 1)) }),
-    responses: { 204: { description: 'The change is committed.' }, 404: IS_ABSENT },
+    query: object({}, keyEncodingField()),
+    body: object({ ttlMs: integer('From now on; null: the key does not expire.', 1).nullable() }),
+    responses: { 204: { description: 'The change is committed.' }, 404: absentResponse() },
     serve: setTtl,
   },
   {
@@ -135,18 +137,15 @@ export const KEY_ROUTES: readonly Route[] = [
     id: 'deleteKey',
     tag: 'Keys',
     summary: 'Delete a key',
-    query: object({}, KEY_ENCODING),
+    query: object({}, keyEncodingField()),
     headers: { 'If-Match': 'Delete only if the key has this ETag.' },
-    responses: { 204: { description: 'The key is deleted.' }, 404: IS_ABSENT, 412: HAS_FAILED },
+    responses: { 204: { description: 'The key is deleted.' }, 404: absentResponse(), 412: failedResponse() },
     serve: deleteKey,
   },
 ];
 
 /** Runs the one operation that `write` gives to the writer. */
-export function runOne(
-  caller: Caller,
-  write: (writer: PipelineRequestWriter) => void,
-): Promise<OperationResult> {
+function runOne(caller: Caller, write: (writer: PipelineRequestWriter) => void): Promise<OperationResult> {
   const writer = new PipelineRequestWriter();
   writer.begin({});
   write(writer);
@@ -242,65 +241,62 @@ const PAGES_MAX = 32;
 const KEY_BYTES_ENOUGH = 256 * 1024;
 const COUNT_DEFAULT = 100;
 
-export const SCAN_ROUTE: Route = {
-  method: 'GET',
-  path: '/v1/keys',
-  id: 'scanKeys',
-  tag: 'Keys',
-  summary: 'List keys by their prefix',
-  description:
-    'Repeat the request with the cursor of each page, until that is null. Every key that exists from the first page to the last ' +
-    'is in one of them, in no useful order. A page may be empty although more follow.',
-  query: object(
-    {},
-    {
-      prefix: binary('What the keys begin with.'),
-      cursor: text('The cursor of the page before.'),
-      count: integer(
-        `About how many keys a page should have; ${COUNT_DEFAULT} if it is left out.`,
-        1,
-        SCAN_COUNT_MAX,
-      ),
+export const scanRoute = (): Route =>
+  defineRoute({
+    method: 'GET',
+    path: '/v1/keys',
+    id: 'scanKeys',
+    tag: 'Keys',
+    summary: 'List keys by their prefix',
+    description:
+      'Repeat the request with the cursor of each page, until that is null. Every key that exists from the first page to the last ' +
+      'is in one of them, in no useful order. A page may be empty although more follow.',
+    query: object(
+      {},
+      {
+        prefix: binary('What the keys begin with.'),
+        cursor: text('The cursor of the page before.'),
+        count: integer(
+          `About how many keys a page should have; ${COUNT_DEFAULT} if it is left out.`,
+          1,
+          SCAN_COUNT_MAX,
+        ),
+      },
+    ),
+    responses: {
+      200: {
+        description: 'A page of keys.',
+        body: object({
+          keys: list('The keys.', object({}, keyFields())),
+          cursor: text('Where to go on; null after the last page.').nullable(),
+        }),
+      },
     },
-  ),
-  responses: {
-    200: {
-      description: 'A page of keys.',
-      body: object({
-        keys: list('The keys.', object({}, KEY_FIELDS)),
-        cursor: nullable(text('Where to go on; null after the last page.')),
-      }),
+    async serve(call) {
+      const { prefix = EMPTY_BYTES, cursor: from = '0.0', count = COUNT_DEFAULT } = call.query;
+      const { shards } = await shardMap(call);
+      let [place = NaN, cursor = NaN] = /^\d{1,5}\.\d{1,10}$/.test(from) ? from.split('.').map(Number) : [];
+      if (!(place < shards.length && cursor <= 0xffff_ffff))
+        throw invalidArgument('cursor: expected that of the page before');
+      const keys: object[] = [];
+      let keyBytes = 0;
+      let lookedAt = count;
+      for (let pages = 0; pages < PAGES_MAX && keys.length < count && keyBytes < KEY_BYTES_ENOUGH; pages++) {
+        const shard = shards[place];
+        if (shard === undefined) break;
+        const body = SCAN_OPERATION.encode({ prefix, cursor, count: lookedAt });
+        const { value } = await runOne(call, (w) => w.ofShard(0, keyIn(shard), OperationKind.scan, body));
+        const page = SCAN_PAGE.decode(value);
+        for (const key of page.keys) keys.push(bytesField('key', key));
+        keyBytes += value.length;
+        // A prefix that few keys have needs larger steps.
+        if (!page.isLast && page.keys.length < count / 4) lookedAt = Math.min(lookedAt * 4, SCAN_COUNT_MAX);
+        cursor = page.cursor;
+        if (page.isLast) place++;
+      }
+      return jsonResponse({ keys, cursor: place < shards.length ? `${place}.${cursor}` : null });
     },
-  },
-  async serve(call) {
-    const {
-      prefix = EMPTY_BYTES,
-      cursor: from = '0.0',
-      count = COUNT_DEFAULT,
-    } = call.query as { prefix?: Uint8Array; cursor?: string; count?: number };
-    const { shards } = await shardMap(call);
-    let [place = NaN, cursor = NaN] = /^\d{1,5}\.\d{1,10}$/.test(from) ? from.split('.').map(Number) : [];
-    if (!(place < shards.length && cursor <= 0xffff_ffff))
-      throw invalidArgument('cursor: expected that of the page before');
-    const keys: object[] = [];
-    let keyBytes = 0;
-    let lookedAt = count;
-    for (let pages = 0; pages < PAGES_MAX && keys.length < count && keyBytes < KEY_BYTES_ENOUGH; pages++) {
-      const shard = shards[place];
-      if (shard === undefined) break;
-      const body = SCAN_OPERATION.encode({ prefix, cursor, count: lookedAt });
-      const { value } = await runOne(call, (w) => w.ofShard(0, keyIn(shard), OperationKind.scan, body));
-      const page = SCAN_PAGE.decode(value);
-      for (const key of page.keys) keys.push(bytesField('key', key));
-      keyBytes += value.length;
-      // A prefix that few keys have needs larger steps.
-      if (!page.isLast && page.keys.length < count / 4) lookedAt = Math.min(lookedAt * 4, SCAN_COUNT_MAX);
-      cursor = page.cursor;
-      if (page.isLast) place++;
-    }
-    return jsonResponse({ keys, cursor: place < shards.length ? `${place}.${cursor}` : null });
-  },
-};
+  });
 
 /** An operation on a whole shard names any key of it. */
 function keyIn(shard: MapShardMessage): Uint8Array {
@@ -326,81 +322,80 @@ const RESPONSE_TOO_LARGE = {
   error: errorOf({ code: 'TOO_LARGE', message: 'the values are too large as JSON: ask for fewer' }),
 };
 
-interface Operation {
-  readonly op: keyof typeof FIELDS;
-  readonly key?: string;
-  readonly keyBase64?: Uint8Array;
-  readonly value?: string;
-  readonly valueBase64?: Uint8Array;
-  readonly ttlMs?: number;
-  readonly keepTtl?: boolean;
-  readonly ifVersion?: number;
-  readonly delta?: number;
-}
-
-const VALUE_FIELDS = {
+const valueFields = () => ({
   value: text('The value, if it is UTF-8.'),
   valueBase64: base64('In the place of `value`, for any bytes.'),
-};
+});
 
-const OPERATION = object(
-  { op: oneOf('`touch` sets the time to live, and `persist` takes it away.', Object.keys(FIELDS)) },
-  {
-    ...KEY_FIELDS,
-    ...VALUE_FIELDS,
-    ttlMs: integer('The time to live, for `set` and `touch`.', 1),
-    keepTtl: flag('For `set`: keep the time to live that the key has.'),
-    ifVersion: integer('For `set` and `delete`: the version that the key must have; 0: it must be absent.'),
-    delta: integer('For `increment`; 1 if it is left out.', Number.MIN_SAFE_INTEGER),
-  },
-);
-
-const RESULT = object(
-  {},
-  {
-    error: ERROR_SCHEMA,
-    found: flag('The key was there. For `get`, `delete`, `touch` and `persist`.'),
-    applied: flag('The write took effect.'),
-    ...VALUE_FIELDS,
-    version: integer('The version of the key after the operation, where it is known.'),
-    ttlMs: integer('For `get`: the time to live that is left. Absent if the key does not expire.'),
-  },
-);
-
-export const BATCH_ROUTE: Route = {
-  method: 'POST',
-  path: '/v1/batch',
-  id: 'batch',
-  tag: 'Keys',
-  summary: 'Read and write many keys',
-  description:
-    'Operations take effect in their order for each shard. A batch is not atomic. The `value` of an increment is the new number, in decimal digits.',
-  body: object({ operations: { ...list('What is to be done.', OPERATION), maxItems: BATCH_OPERATIONS_MAX } }),
-  responses: {
-    200: {
-      description: 'Each operation has a result, or an error.',
-      body: object({ results: list('In the order of the operations.', RESULT) }),
+const operationSchema = () =>
+  object(
+    {
+      op: oneOf(
+        '`touch` sets the time to live, and `persist` takes it away.',
+        Object.keys(FIELDS) as (keyof typeof FIELDS)[],
+      ),
     },
-  },
-  async serve(call) {
-    const { operations } = call.body as { operations: readonly Operation[] };
-    const writer = new PipelineRequestWriter();
-    writer.begin({});
-    operations.forEach((operation, id) => writeOperation(writer, id, operation));
-    const results = await runOperations(call, writer);
-    const body = new SlicedBody(call.nextTurn, RESPONSE_RATIO_MAX * call.deps.limits.outputBytesMax);
-    body.add('{"results":[');
-    for (const [id, { op }] of operations.entries()) {
-      const result = results[id] as OperationResult;
-      const fields = resultOf(op, result);
-      if (id > 0) body.add(',');
-      if (op !== 'get' || result.error !== null || !result.found) body.add(JSON.stringify(fields));
-      else if (!(await body.addWithValue(fields, result.value))) body.add(JSON.stringify(RESPONSE_TOO_LARGE));
-    }
-    body.add(']}\n');
-    return { status: 200, contentType: 'application/json', body: await body.finish() };
-  },
-};
+    {
+      ...keyFields(),
+      ...valueFields(),
+      ttlMs: integer('The time to live, for `set` and `touch`.', 1),
+      keepTtl: flag('For `set`: keep the time to live that the key has.'),
+      ifVersion: integer('For `set` and `delete`: the version that the key must have; 0: it must be absent.'),
+      delta: integer('For `increment`; 1 if it is left out.', Number.MIN_SAFE_INTEGER),
+    },
+  );
+
+type Operation = z.output<ReturnType<typeof operationSchema>>;
+
+const resultSchema = () =>
+  object(
+    {},
+    {
+      error: errorSchema(),
+      found: flag('The key was there. For `get`, `delete`, `touch` and `persist`.'),
+      applied: flag('The write took effect.'),
+      ...valueFields(),
+      version: integer('The version of the key after the operation, where it is known.'),
+      ttlMs: integer('For `get`: the time to live that is left. Absent if the key does not expire.'),
+    },
+  );
+
+export const batchRoute = (): Route =>
+  defineRoute({
+    method: 'POST',
+    path: '/v1/batch',
+    id: 'batch',
+    tag: 'Keys',
+    summary: 'Read and write many keys',
+    description:
+      'Operations take effect in their order for each shard. A batch is not atomic. The `value` of an increment is the new number, in decimal digits.',
+    body: object({ operations: list('What is to be done.', operationSchema()).max(BATCH_OPERATIONS_MAX) }),
+    responses: {
+      200: {
+        description: 'Each operation has a result, or an error.',
+        body: object({ results: list('In the order of the operations.', resultSchema()) }),
+      },
+    },
+    async serve(call) {
+      const { operations } = call.body;
+      const writer = new PipelineRequestWriter();
+      writer.begin({});
+      operations.forEach((operation, id) => writeOperation(writer, id, operation));
+      const results = await runOperations(call, writer);
+      const body = new SlicedBody(call.nextTurn, RESPONSE_RATIO_MAX * call.deps.limits.outputBytesMax);
+      body.add('{"results":[');
+      for (const [id, { op }] of operations.entries()) {
+        const result = results[id] as OperationResult;
+        const fields = resultOf(op, result);
+        if (id > 0) body.add(',');
+        if (op !== 'get' || result.error !== null || !result.found) body.add(JSON.stringify(fields));
+        else if (!(await body.addWithValue(fields, result.value)))
+          body.add(JSON.stringify(RESPONSE_TOO_LARGE));
+      }
+      body.add(']}\n');
+      return { status: 200, contentType: 'application/json', body: await body.finish() };
+    },
+  });
 
 function writeOperation(w: PipelineRequestWriter, id: number, operation: Operation): void {
   const { op, ttlMs = 0, keepTtl = false, ifVersion, delta = 1 } = operation;

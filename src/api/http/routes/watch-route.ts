@@ -17,14 +17,12 @@ import { CacheStream, shardMap } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import { binary, flag, list, object, text, type Route, type RouteCall } from '../route.js';
 
-export const EVENT_NAMES = new Map<number, string>(
-  Object.entries(EventType).map(([name, type]) => [type, name]),
-);
+const EVENT_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, type]) => [type, name]));
 
 /** Each shard returns it once the client has all changes from before the request. */
 const PROBE = 1;
 
-export const WATCH_ROUTE: Route = {
+export const watchRoute = (): Route => ({
   method: 'GET',
   path: '/v1/watch',
   id: 'watchKeys',
@@ -38,14 +36,11 @@ export const WATCH_ROUTE: Route = {
   query: object(
     {},
     {
-      prefix: {
-        ...list(
-          'Keys that begin with this. Without any prefix or key, all keys are watched.',
-          binary('A prefix.'),
-        ),
-        maxItems: CHANGES_FILTERS_MAX,
-      },
-      key: { ...list('Single keys.', binary('A key.')), maxItems: CHANGES_FILTERS_MAX },
+      prefix: list(
+        'Keys that begin with this. Without any prefix or key, all keys are watched.',
+        binary('A prefix.'),
+      ).max(CHANGES_FILTERS_MAX),
+      key: list('Single keys.', binary('A key.')).max(CHANGES_FILTERS_MAX),
       values: flag('Send the new values, too.'),
       from: text('`now` (the default), `oldest`, or the id of an event.'),
     },
@@ -53,7 +48,7 @@ export const WATCH_ROUTE: Route = {
   headers: { 'Last-Event-ID': 'In the place of `from`. Browsers send it when they connect again.' },
   responses: { 200: { description: 'Events, until the client leaves.', body: 'events' } },
   serve: watch,
-};
+});
 
 async function watch(call: RouteCall): Promise<null> {
   const { request, deps } = call;

@@ -1,13 +1,15 @@
 /** Which requests reach the HTTP API, how it writes bytes, and what it makes of the samples of many nodes. */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import * as z from 'zod';
 
 import type { Login } from '../../../../src/access/index.js';
 import { fromBase64, fromPercentEncoding, toBase64 } from '../../../../src/api/http/bytes-text.js';
 import { ClusterLoad } from '../../../../src/api/http/cluster-load.js';
 import type { ApiExposure, HttpApiDeps } from '../../../../src/api/http/index.js';
 import { refusalOfClient, refusalOfHost, refusalOfOrigin } from '../../../../src/api/http/request-guard.js';
-import { readJson } from '../../../../src/api/http/request-values.js';
+import { readJson, readQuery } from '../../../../src/api/http/request-values.js';
+import { base64, binary, flag, integer, list, object } from '../../../../src/api/http/route.js';
 import { adminRoutes } from '../../../../src/api/http/routes/admin-routes.js';
 import { FINDINGS_KEPT_MS, RecentFindings } from '../../../../src/api/http/routes/cluster-routes.js';
 import type { Caller } from '../../../../src/api/http/node-calls.js';
@@ -103,10 +105,48 @@ it('writes and reads Base64 as Node.js does', () => {
 });
 
 it('refuses JSON of too many values before it parses it, and counts none inside strings', () => {
-  const read = (value: unknown): object =>
-    readJson({ type: 'array', items: { type: 'string' } }, Buffer.from(JSON.stringify(value)));
+  const read = (value: unknown): object => readJson(z.array(z.string()), Buffer.from(JSON.stringify(value)));
   expect(() => read(Array<string>(100_001).fill(''))).toThrow('more than 100000 values');
   expect(read(['"[,'.repeat(100_001)])).toHaveLength(1);
+});
+
+it('names the field of a request that is wrong', () => {
+  const schema = object(
+    { rows: list('', object({ n: integer('', 1, 9) }, { data: base64() })) },
+    { dryRun: flag('') },
+  );
+  const read = (value: unknown): object => readJson(schema, Buffer.from(JSON.stringify(value)));
+  expect(read({ rows: [{ n: 1, data: 'AQ==' }] })).toEqual({ rows: [{ n: 1, data: Uint8Array.of(1) }] });
+  expect(() => read({ rows: [{ n: 10 }] })).toThrow('rows[0].n: expected a whole number from 1 to 9');
+  expect(() => read({ rows: [{ n: 1, data: '?' }] })).toThrow('rows[0].data: expected Base64');
+  expect(() => read({ rows: [], dryrun: true })).toThrow('dryrun is unknown; known: rows, dryRun');
+  expect(() => read({})).toThrow('rows: expected array');
+});
+
+it('stops validating a list at its first wrong item', () => {
+  let checked = 0;
+  const item = z.preprocess(
+    (value) => {
+      checked++;
+      return value;
+    },
+    integer('', 1, 9),
+  );
+  expect(() => readJson(list('', item), Buffer.from('[1, 10, 10, 10]'))).toThrow(
+    '[1]: expected a whole number',
+  );
+  expect(checked).toBe(2);
+});
+
+it('reads the parameters of a query as their schemas say', () => {
+  const schema = object({}, { n: integer(), on: flag(''), key: list('', binary('')) });
+  expect(readQuery(schema, 'n=7&on=true&key=%ff&key=1')).toEqual({
+    n: 7,
+    on: true,
+    key: [Uint8Array.of(255), Uint8Array.of(49)],
+  });
+  for (const query of ['n=1.5', 'n=1&n=2', 'on=1', 'constructor=1', 'key=%f'])
+    expect(() => readQuery(schema, query)).toThrow();
 });
 
 it('asks a thousand nodes once for all clients, a few at a time, and names the one that is silent', async () => {
