@@ -1,5 +1,5 @@
 /** Routes for keys: one key as a resource, whose ETag is its version; scans; and batches. */
-import * as z from 'zod';
+import type * as z from 'zod';
 
 import { EMPTY_BYTES, encodeUtf8 } from '../../../base/index.js';
 import {
