@@ -6,7 +6,6 @@ import { expect, onTestFinished, test } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/disk/crc32.js';
 import { decodeManifest, encodeManifest } from '../../../src/operations/backups/manifest.js';
-import { createNode } from '../../../src/node/index.js';
 import type { ControlMethods, RestoreState } from '../../../src/ports/index.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 
