@@ -1,6 +1,6 @@
 /**
- * Four projects that run one after the other, two files at a time: quick tests, the simulator, real processes, and the libraries
- * that use Redis. A path on the command line picks files from all of them. scripts/test.mjs overlaps the simulator with the others.
+ * Five projects that run one after the other, two files at a time. A path on the command line picks files from all of them.
+ * scripts/test.mjs runs the two that only compute, `quick` and `sim`, beside the others.
  */
 import v8 from 'node:v8';
 import { defineConfig } from 'vitest/config';
@@ -21,6 +21,34 @@ v8.setFlagsFromString(
 );
 v8.setFlagsFromString('--max-semi-space-size=64');
 
+/** Unit tests that use real sockets, timers or child processes, and so must not be starved of CPU time. */
+const IO_TESTS = [
+  'test/conformance/**/*.test.ts',
+  'test/unit/{adapters,bench,chaos,cli,operations}/**/*.test.ts',
+  'test/unit/storage/log/level-faults.test.ts',
+  'test/unit/setup-script.test.ts',
+];
+
+/** Files share a worker's modules, since loading and optimizing them again costs more than the tests. No test may leave state in a module. */
+const IN_THREADS = {
+  pool: 'threads',
+  isolate: false,
+  maxWorkers: 2,
+  testTimeout: COMPUTING_MS_MAX,
+  hookTimeout: COMPUTING_MS_MAX,
+  expect: { poll: { timeout: 90_000 } },
+};
+
+const IN_PROCESSES = {
+  pool: 'forks',
+  maxWorkers: 2,
+  testTimeout: 240_000,
+  hookTimeout: 240_000,
+  expect: { poll: { timeout: 90_000 } },
+};
+
+const BUILD_FIRST = 'test/support/runner/build-first.ts';
+
 export default defineConfig({
   test: {
     reporters: [new SummaryReporter()],
@@ -29,58 +57,46 @@ export default defineConfig({
       {
         plugins: [bundledTests()],
         test: {
+          ...IN_THREADS,
           name: 'quick',
           include: ['test/**/*.test.ts'],
-          exclude: ['test/sim/**', 'test/integration/**', 'test/structure/breaking/**', '**/node_modules/**'],
-          pool: 'threads',
-          // Files share a worker's modules: to load them anew for each file, and to compile them again once they are hot,
-          // costs more than the tests. No test may leave something behind in a module.
-          isolate: false,
-          maxWorkers: 2,
-          testTimeout: COMPUTING_MS_MAX,
-          expect: { poll: { timeout: 90_000 } },
+          exclude: [...IO_TESTS, 'test/{sim,integration,structure/breaking}/**', '**/node_modules/**'],
           sequence: { groupOrder: 0 },
         },
       },
       {
         plugins: [bundledTests()],
+        test: { ...IN_THREADS, name: 'io', include: IO_TESTS, sequence: { groupOrder: 1 } },
+      },
+      {
+        plugins: [bundledTests()],
         test: {
-          name: 'sim',
-          include: SIM_TESTS,
-          pool: 'threads',
-          isolate: false,
-          // Each worker spends many seconds on optimizing the same code.
-          maxWorkers: IS_SHORT ? 1 : 2,
-          testTimeout: COMPUTING_MS_MAX,
-          hookTimeout: COMPUTING_MS_MAX,
-          sequence: { groupOrder: 1 },
+          ...IN_PROCESSES,
+          name: 'integration',
+          include: INTEGRATION_TESTS,
+          globalSetup: [BUILD_FIRST],
+          sequence: { groupOrder: 2 },
         },
       },
       {
         plugins: [bundledTests()],
         test: {
-          name: 'integration',
-          include: INTEGRATION_TESTS,
-          globalSetup: ['test/support/runner/build-first.ts'],
-          pool: 'forks',
-          maxWorkers: 2,
-          testTimeout: 240_000,
-          hookTimeout: 240_000,
-          expect: { poll: { timeout: 90_000 } },
-          sequence: { groupOrder: 2 },
+          ...IN_THREADS,
+          name: 'sim',
+          include: SIM_TESTS,
+          // Each worker spends many seconds on optimizing the same code.
+          maxWorkers: IS_SHORT ? 1 : 2,
+          sequence: { groupOrder: 3 },
         },
       },
       {
+        // The libraries that use Redis share one cluster.
         test: {
+          ...IN_PROCESSES,
           name: 'libraries',
           include: [...LIBRARY_TESTS],
-          globalSetup: ['test/support/runner/build-first.ts', 'test/libraries/cluster.ts'],
-          pool: 'forks',
-          maxWorkers: 2,
-          testTimeout: 240_000,
-          hookTimeout: 240_000,
-          expect: { poll: { timeout: 90_000 } },
-          sequence: { groupOrder: 3 },
+          globalSetup: [BUILD_FIRST, 'test/libraries/cluster.ts'],
+          sequence: { groupOrder: 4 },
         },
       },
     ],

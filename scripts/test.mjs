@@ -5,8 +5,8 @@
  * Without `--all` it leaves out most tests of whole nodes (test/support/runner/run-length.ts) and all static checks but the
  * first, unless further words pick tests by path. `npm run check` has all static checks.
  *
- * Tests with real processes often wait, and need a processor at once when they don't. The static checks and the simulator only
- * compute, so they run at the same time at a low priority, and use whatever the other tests leave.
+ * Tests with real processes and sockets often wait, and need a processor at once when they don't. The static checks, the other unit
+ * tests and the simulator only compute, so they run at the same time at a low priority, and use whatever CPU time is left.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -74,17 +74,22 @@ async function runTests(options, prefix = []) {
   for (const kind of Object.keys(total)) total[kind] += result[kind];
 }
 
+const projects = (...names) => names.flatMap((name) => ['--project', name]);
+
 async function runForeground() {
   if (picked.length > 0) return runTests(picked);
-  await runTests(['--project', 'quick', '--project', 'integration']);
+  // A short run has so few real processes that this lane would otherwise end long before the other.
+  if (isShort) return runTests(projects('io', 'integration', 'sim'));
+  await runTests(projects('io', 'integration'));
   // The libraries that use Redis share a cluster, which would be in the way of the other tests.
-  if (!isShort) await runTests(['--project', 'libraries']);
+  await runTests(projects('libraries'));
 }
 
 async function runBackground() {
   for (const [name, command] of isShort ? checks.slice(0, 1) : checks)
     await runStep(name, [...LOW_PRIORITY, ...command]);
-  if (picked.length === 0) await runTests(['--project', 'sim'], LOW_PRIORITY);
+  if (picked.length === 0)
+    await runTests(isShort ? projects('quick') : projects('quick', 'sim'), LOW_PRIORITY);
 }
 
 await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs')]);

@@ -112,7 +112,11 @@ async function listTests(only: readonly number[] | null): Promise<RunRecord> {
  * processes build on each other (one founds the cluster): the files that have the numbers are run whole.
  */
 async function runTests(only: readonly number[] | null): Promise<RunRecord> {
-  const alone = await runOnce(['--project', 'quick', '--project', 'sim', '-t', namePattern(only)]);
+  const alone = await runOnce([
+    ...['quick', 'io', 'sim'].flatMap((name) => ['--project', name]),
+    '-t',
+    namePattern(only),
+  ]);
   const files = integrationFiles(only);
   if (files.length === 0) return alone;
   const whole = await runOnce(['--project', 'integration', ...files]);

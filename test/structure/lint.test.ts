@@ -59,7 +59,7 @@ beforeAll(() => {
   });
   report = stdout + stderr;
   rmSync(tree, { recursive: true });
-}, 240_000);
+});
 
 it.each(Object.keys(VIOLATIONS))('the linter enforces %s', (rule) => {
   expect(report).toMatch(new RegExp(`/${rule}\\.ts:.*\\[Error/\\w+\\(${rule}\\)\\]`));

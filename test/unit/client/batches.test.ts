@@ -32,7 +32,7 @@ describe('a call for many keys', () => {
     const after = outcomeOf(client.set('after', 'v'));
     await world.run(20);
     expect(after.state).toBe('ok');
-  }, 60_000);
+  });
 
   it('E163 takes effect before later calls on its keys', async () => {
     const { world, client } = await oneShard();
