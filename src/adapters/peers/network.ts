@@ -1,0 +1,790 @@
+/**
+ * The peer network over TCP (`node:net`). See codec/peer/framing.ts for frames, and codec/peer/handshake.ts for the
+ * handshake. This file accepts connections of other nodes, keeps the links, sends
+ * keep-alives, and closes connections that are silent or whose handshake does not come.
+ *
+ * There is one write per turn and connection: frames sent during one callback of the event loop are collected,
+ * and written when it returns.
+ */
+import type { Socket } from 'node:net';
+import {
+  assert,
+  FENCED_HELP,
+  KNOWN_VERSIONS,
+  MetricsRegistry,
+  must,
+  type Counter,
+  type MonoMs,
+  type NodeId,
+  type VersionRange,
+} from '../../base/index.js';
+import {
+  decodeHello,
+  decodeWelcome,
+  FRAME_BYTES_MAX,
+  framedBytes,
+  HandshakeGuard,
+  MalformedFrame,
+} from '../../codec/index.js';
+import {
+  PEER_CHANNELS,
+  type CancelTimer,
+  type Clock,
+  type CloseListener,
+  type Crc32,
+  type Entropy,
+  type Logger,
+  type PeerChannel,
+  type PeerHandlers,
+  type PeerIdentity,
+  type PeerNetwork,
+  type PeerStart,
+  type Timers,
+} from '../../ports/index.js';
+import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
+import { parseAddress } from '../tcp/address.js';
+import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
+import { PeerConnection, SegmentPool, type ConnectionDeps } from './connection.js';
+import { NodePort } from './node-port.js';
+
+/** Interval of the checks: a quarter of a keep-alive. */
+const HOUSEKEEPING_MS = 250;
+/** If a check is later than this, this process was stalled. */
+const STALL_MS = 1000;
+/**
+ * Idle time after which a keep-alive is sent. It detects dead connections; whether a node is alive is judged by
+ * its Raft frames.
+ */
+const KEEP_ALIVE_MS = 1000;
+/** A node that was heard within this time is still running: longer than a keep-alive. */
+const SPEAKING_MS = 1500;
+/** A connection that was silent for this long is dead. */
+const IDLE_MS = 5000;
+const HANDSHAKE_MS = 2000;
+/** Accepted connections without a hello; more are closed at once. */
+const UNIDENTIFIED_MAX = 256;
+/** Refusals and malformed bytes are logged once in this time for each peer and reason. */
+const WARN_EVERY_MS = 60_000;
+const WARNED_KEYS_MAX = 1000;
+
+export interface TcpPeersOptions {
+  readonly crc32: Crc32;
+  readonly logger: Logger;
+  readonly timers: Timers;
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly metrics?: MetricsRegistry;
+  readonly frameBytesMax?: number;
+  /** Shared with the control calls of other nodes; undefined: a port of its own. */
+  readonly port?: NodePort;
+  /** Undefined: links are not encrypted. */
+  readonly tls?: PeerTls | null;
+  /** The one that `port` has; undefined: nothing is proven. */
+  readonly authenticator?: SocketAuthenticator;
+}
+
+export function createTcpPeers(options: TcpPeersOptions): PeerNetwork {
+  return new TcpPeers(options);
+}
+
+class TcpPeers implements PeerNetwork, LinkDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly entropy: Entropy;
+  readonly connectionDeps: ConnectionDeps;
+  readonly tls: PeerTls | null;
+  readonly authenticator: SocketAuthenticator | null;
+  private readonly logger: Logger;
+  private readonly port: NodePort;
+  private closePort: CloseListener | null = null;
+  private started: { guard: HandshakeGuard; handlers: PeerHandlers } | null = null;
+  private stopped = false;
+  private versions = { known: KNOWN_VERSIONS, inForce: KNOWN_VERSIONS.min };
+  private readonly links = new Map<NodeId, Record<PeerChannel, PeerLink>>();
+  private readonly addresses = new Map<NodeId, string>();
+  /** Every connection, for the periodic checks. */
+  private readonly connections = new Set<PeerConnection>();
+  /** Accepted connections without a hello. */
+  private readonly unidentified = new Set<PeerConnection>();
+  private dirty: PeerConnection[] = [];
+  private readonly flushDirty = (): void => this.flush();
+  private cancelHousekeeping: CancelTimer | null = null;
+  private lastHousekeepingMs: MonoMs = 0;
+  private readonly warnedAtMs = new Map<string, MonoMs>();
+  private readonly counts: PeerCounters;
+
+  constructor(options: TcpPeersOptions) {
+    this.clock = options.clock;
+    this.timers = options.timers;
+    this.entropy = options.entropy;
+    this.logger = options.logger;
+    this.port = options.port ?? new NodePort();
+    this.tls = options.tls ?? null;
+    this.authenticator = options.authenticator ?? null;
+    this.counts = new PeerCounters(options.metrics, () => this.queuedBytes());
+    this.connectionDeps = {
+      crc32: options.crc32,
+      clock: options.clock,
+      pool: new SegmentPool(),
+      frameBytesMax: options.frameBytesMax ?? FRAME_BYTES_MAX,
+      bytesIn: this.counts.bytesIn,
+    };
+  }
+
+  get guard(): HandshakeGuard {
+    return must(this.started, 'identity: start comes first').guard;
+  }
+
+  get handlers(): PeerHandlers {
+    return must(this.started, 'handlers: start comes first').handlers;
+  }
+
+  setVersions(known: VersionRange, inForce: number): void {
+    this.versions = { known, inForce };
+    this.started?.guard.raise(inForce);
+  }
+
+  start(
+    listen: string,
+    identity: PeerIdentity,
+    handlers: PeerHandlers,
+    done: (error: Error | null, bound: string) => void,
+  ): void {
+    assert(this.started === null, 'started twice');
+    const { known, inForce } = this.versions;
+    const guard = new HandshakeGuard(identity, known, inForce, (node) => this.isSpeaking(node));
+    this.started = { guard, handlers };
+    const accept = (socket: Socket): void => this.onAccept(socket);
+    this.port.listen('links', listen, accept, (error, bound, close) => {
+      if (error !== null) {
+        done(error, '');
+        return;
+      }
+      if (this.stopped) {
+        close(() => done(null, bound));
+        return;
+      }
+      this.closePort = close;
+      this.lastHousekeepingMs = this.clock.monoMs();
+      this.scheduleHousekeeping();
+      done(null, bound);
+    });
+  }
+
+  setLastStart(node: NodeId, start: PeerStart | 'removed'): void {
+    if (this.guard.setRegisteredStart(node, start)) this.onRestart(node, null);
+  }
+
+  setAddress(node: NodeId, address: string): void {
+    if (address !== '') parseAddress(address); // a malformed address fails here, and not when it is used
+    this.addresses.set(node, address);
+    const links = this.links.get(node);
+    if (links) for (const channel of PEER_CHANNELS) links[channel].setAddress(address);
+  }
+
+  send(to: NodeId, channel: PeerChannel, frame: Uint8Array): boolean {
+    if (this.stopped) return false;
+    const sent = this.link(to, channel).send(frame);
+    if (sent) this.counts.sent[channel].inc();
+    else this.counts.dropped[channel].inc();
+    return sent;
+  }
+
+  sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean {
+    if (this.stopped) return false;
+    const sent = this.link(to, 'raft').send(head, body);
+    (sent ? this.counts.sent : this.counts.dropped).raft.inc();
+    return sent;
+  }
+
+  largeFramesQueued(to: NodeId): number {
+    return this.links.get(to)?.raft.largeFramesQueued ?? 0;
+  }
+
+  stop(done: () => void): void {
+    this.stopped = true;
+    this.cancelHousekeeping?.();
+    for (const links of this.links.values()) for (const channel of PEER_CHANNELS) links[channel].close();
+    for (const connection of this.connections) connection.close();
+    this.connections.clear();
+    this.unidentified.clear();
+    if (this.closePort === null) this.timers.soon(done);
+    else this.closePort(done);
+    this.closePort = null;
+  }
+
+  // --- for the links ---
+
+  markDirty(connection: PeerConnection): void {
+    // Runs when the current callback of the event loop returns, so that everything it sends is one write.
+    if (this.dirty.length === 0) process.nextTick(this.flushDirty);
+    if (this.dirty[this.dirty.length - 1] !== connection) this.dirty.push(connection);
+  }
+
+  track(connection: PeerConnection): void {
+    this.connections.add(connection);
+  }
+
+  untrack(connection: PeerConnection): void {
+    this.connections.delete(connection);
+  }
+
+  refused(link: PeerLink, reason: string, text: string): void {
+    this.counts.refused(reason);
+    this.warnLimited(`${link.node} ${reason}`, 'peer refused the handshake', {
+      peer: link.node,
+      channel: link.channel,
+      reason,
+      text,
+    });
+    this.handlers.onRefused?.(link.node, reason);
+  }
+
+  tooLarge(link: PeerLink, bytes: number): void {
+    this.warnLimited(`large ${link.node}`, 'peer frame too large to send', {
+      peer: link.node,
+      channel: link.channel,
+      bytes,
+    });
+  }
+
+  malformed(from: string, text: string): void {
+    this.counts.malformed.inc();
+    this.warnLimited(`malformed ${from}`, 'peer connection closed: malformed bytes', { from, text });
+  }
+
+  untrusted({ node, channel }: PeerLink, address: string, text: string): void {
+    this.warnLimited(`tls ${node}`, 'no link to a node, since TLS fails', {
+      peer: node,
+      channel,
+      address,
+      text,
+    });
+  }
+
+  onRestart(node: NodeId, except: PeerLink | null): void {
+    const links = this.links.get(node);
+    if (!links) return;
+    for (const channel of PEER_CHANNELS) if (links[channel] !== except) links[channel].onRestart();
+  }
+
+  // --- incoming connections ---
+
+  private onAccept(socket: Socket): void {
+    if (this.stopped || this.unidentified.size >= UNIDENTIFIED_MAX) {
+      socket.destroy();
+      return;
+    }
+    // Set by the hello; until then the peer is unknown.
+    let link: PeerLink | null = null;
+    const accepted = new PeerConnection(socket, false, false, this.connectionDeps, {
+      onHandshake: (connection, payload) => {
+        link = this.onHello(connection, payload);
+      },
+      onPiece: () => {
+        if (link) this.handlers.onHeard(link.node);
+      },
+      onFrame: (_, frame) => {
+        if (!link) return;
+        this.counts.received[link.channel].inc();
+        this.handlers.onFrame(link.node, link.channel, frame);
+      },
+      onProgress: () => undefined,
+      onClosed: (connection, malformed) => {
+        this.unidentified.delete(connection);
+        if (link) link.onClosed(connection, malformed);
+        else this.onUnidentifiedClosed(connection, malformed);
+      },
+    });
+    this.unidentified.add(accepted);
+    this.track(accepted);
+    accepted.release();
+  }
+
+  /** Returns the link to the node that sent the hello; null if that node was refused. */
+  private onHello(connection: PeerConnection, payload: Uint8Array): PeerLink | null {
+    if (connection.open) throw new MalformedFrame('a second hello');
+    const hello = decodeHello(payload);
+    const verdict = this.guard.checkHello(hello);
+    connection.sendWelcome(this.guard.welcome(verdict));
+    const { nodeId } = hello.identity;
+    if (verdict.kind === 'refused') {
+      this.counts.refused(verdict.reason);
+      this.warnLimited(`in ${nodeId} ${verdict.reason}`, 'peer refused', {
+        peer: nodeId,
+        from: connection.remoteAddress,
+        reason: verdict.reason,
+        text: verdict.text,
+      });
+      connection.endAfterFlush();
+      return null;
+    }
+    if (verdict.isNewStart) this.onRestart(nodeId, null);
+    connection.accept();
+    this.unidentified.delete(connection);
+    const link = this.link(nodeId, hello.channel);
+    link.adopt(connection);
+    return link;
+  }
+
+  private onUnidentifiedClosed(connection: PeerConnection, malformed: string | null): void {
+    this.untrack(connection);
+    if (malformed !== null) this.malformed(connection.remoteAddress, malformed);
+  }
+
+  // --- periodic checks ---
+
+  private scheduleHousekeeping(): void {
+    this.cancelHousekeeping = this.timers.after(HOUSEKEEPING_MS, () => {
+      this.housekeeping();
+      if (!this.stopped) this.scheduleHousekeeping();
+    });
+  }
+
+  private housekeeping(): void {
+    const now = this.clock.monoMs();
+    // After a stall of this process, what the others sent is still in the sockets. So silence is judged at the
+    // next check.
+    const stalled = now - this.lastHousekeepingMs > STALL_MS;
+    this.lastHousekeepingMs = now;
+    for (const connection of this.connections) {
+      if (connection.open) {
+        if (!stalled && now - connection.lastReceivedMs >= IDLE_MS) connection.fail(null);
+        else if (now - connection.lastSentMs >= KEEP_ALIVE_MS && connection.outbox.bytes === 0) {
+          connection.keepAlive();
+        }
+      } else if (!stalled && now - connection.sinceMs >= HANDSHAKE_MS) connection.fail(null);
+    }
+  }
+
+  private flush(): void {
+    const { dirty } = this;
+    this.dirty = [];
+    for (const connection of dirty) connection.flush();
+  }
+
+  private link(node: NodeId, channel: PeerChannel): PeerLink {
+    let links = this.links.get(node);
+    if (links === undefined) {
+      assert(node !== this.guard.self.nodeId, 'a node needs no link to itself');
+      links = {
+        raft: new PeerLink(this, node, 'raft'),
+        forward: new PeerLink(this, node, 'forward'),
+        bulk: new PeerLink(this, node, 'bulk'),
+      };
+      this.links.set(node, links);
+      const address = this.addresses.get(node) ?? '';
+      for (const each of PEER_CHANNELS) links[each].setAddress(address);
+    }
+    return links[channel];
+  }
+
+  private isSpeaking(node: NodeId): boolean {
+    const links = this.links.get(node);
+    if (links === undefined) return false;
+    const sinceMs = this.clock.monoMs() - SPEAKING_MS;
+    return PEER_CHANNELS.some((channel) => links[channel].heardAtMs > sinceMs);
+  }
+
+  private queuedBytes(): number {
+    let bytes = 0;
+    for (const links of this.links.values()) {
+      for (const channel of PEER_CHANNELS) bytes += links[channel].queuedBytes;
+    }
+    return bytes;
+  }
+
+  private warnLimited(key: string, event: string, fields: Record<string, unknown>): void {
+    const now = this.clock.monoMs();
+    const last = this.warnedAtMs.get(key);
+    if (last !== undefined && now - last < WARN_EVERY_MS) return;
+    if (this.warnedAtMs.size >= WARNED_KEYS_MAX) this.warnedAtMs.clear();
+    this.warnedAtMs.set(key, now);
+    this.logger.warn(event, fields);
+  }
+}
+
+/** Refusals that fence off a node which must not take part; the others are disagreements. */
+const FENCED_KINDS: ReadonlyMap<string, string> = new Map([
+  ['WRONG_CLUSTER', 'wrong_cluster'],
+  ['OLD_DATA_DIRECTORY', 'old_data_directory'],
+  ['NODE_REMOVED', 'node_removed'],
+]);
+
+/** Counters per channel. */
+class PeerCounters {
+  readonly sent: Record<PeerChannel, Counter>;
+  readonly received: Record<PeerChannel, Counter>;
+  readonly dropped: Record<PeerChannel, Counter>;
+  readonly malformed: Counter;
+  readonly bytesIn: Counter;
+  private readonly registry: MetricsRegistry;
+
+  constructor(registry: MetricsRegistry | undefined, queuedBytes: () => number) {
+    this.registry = registry ?? new MetricsRegistry();
+    const perChannel = (name: string, help: string): Record<PeerChannel, Counter> => ({
+      raft: this.registry.counter(name, help, { channel: 'raft' }),
+      forward: this.registry.counter(name, help, { channel: 'forward' }),
+      bulk: this.registry.counter(name, help, { channel: 'bulk' }),
+    });
+    this.sent = perChannel('peer_frames_sent_total', 'Frames queued for peers.');
+    this.received = perChannel('peer_frames_received_total', 'Whole frames that came from peers.');
+    this.dropped = perChannel('peer_frames_dropped_total', 'Frames refused: link down or its queue full.');
+    this.malformed = this.registry.counter(
+      'peer_malformed_total',
+      'Peer connections closed for malformed bytes.',
+    );
+    this.bytesIn = this.registry.counter('peer_bytes_in_total', 'Bytes that came on peer connections.');
+    this.registry.gaugeValue('peer_queue_bytes', 'Bytes that wait to be sent to peers.', queuedBytes);
+  }
+
+  refused(reason: string): void {
+    this.registry
+      .counter('peer_handshakes_refused_total', 'Handshakes refused, by either side.', { reason })
+      .inc();
+    const kind = FENCED_KINDS.get(reason);
+    if (kind === undefined) return;
+    this.registry.counter('fenced_total', FENCED_HELP, { kind }).inc();
+  }
+}
+
+const MIB = 1024 * 1024;
+/** Bytes that may wait for one link. A single larger frame is accepted by an empty queue. */
+const QUEUE_BYTES_MAX: Record<PeerChannel, number> = { raft: 32 * MIB, forward: 16 * MIB, bulk: 4 * MIB };
+/** Frames with a body have a limit of their own, so that they never take the place of a heartbeat. */
+const BODIES_BYTES_MAX = 64 * MIB;
+const BACKOFF_MS_MIN = 50;
+const BACKOFF_MS_MAX = 1000;
+/**
+ * The longer a node has been absent, the longer the pause between two attempts: this share of its absence, up
+ * to a limit. So dead members cost little. A node that starts again connects by itself, and is then connected
+ * to at once.
+ */
+const ABSENT_BACKOFF_RATIO = 1 / 10;
+const ABSENT_BACKOFF_MS_MAX = 10_000;
+/** After a link that was up for this long the backoff starts over. */
+const STABLE_MS = 1000;
+
+/** Collaborators that all links share. */
+export interface LinkDeps {
+  readonly connectionDeps: ConnectionDeps;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly entropy: Entropy;
+  readonly guard: HandshakeGuard;
+  readonly handlers: PeerHandlers;
+  /** Null: without TLS. */
+  readonly tls: PeerTls | null;
+  readonly authenticator: SocketAuthenticator | null;
+  /** Flushes the connection at the end of this turn. */
+  markDirty(connection: PeerConnection): void;
+  track(connection: PeerConnection): void;
+  untrack(connection: PeerConnection): void;
+  refused(link: PeerLink, reason: string, text: string): void;
+  /** A frame above the limit was dropped: the other side would close the connection. */
+  tooLarge(link: PeerLink, bytes: number): void;
+  malformed(from: string, text: string): void;
+  /** There is no link, since one of the two nodes refuses the other's certificate. */
+  untrusted(link: PeerLink, address: string, text: string): void;
+  /** The node has restarted, so its other connections are void. */
+  onRestart(node: NodeId, except: PeerLink): void;
+}
+
+/**
+ * One channel between this node and another one. It has two connections: this node opens the outgoing one and
+ * sends its frames on it; the other node opens the incoming one. They are closed together, so that both sides
+ * know when frames were lost:
+ *
+ *   up      the other node accepted the outgoing connection
+ *   broken  one of the two was closed, or the other node opened a new one, because it had lost the old one. Both
+ *           are closed, and each node opens its own again. Neither side keeps an old connection, so they can't
+ *           break each other's again and again.
+ *
+ *   1. A and B are linked by A's connection a1 and B's b1. b1 breaks, and B does not notice.
+ *   2. A notices: it closes a1 and b1, and opens a2.
+ *   3. B accepts a2 while it still has a1: it closes a1 and b1, reports the link down, and opens b2.
+ *   4. A accepts b2. It has no older one, so nothing breaks.
+ *
+ * If the outgoing connection can't be opened, the incoming one stays. While there is an incoming one, frames
+ * are queued before the outgoing one is open: the answer to a first request is ready before that.
+ */
+class PeerLink {
+  private out: PeerConnection | null = null;
+  private incoming: PeerConnection | null = null;
+  /** `out` was accepted, and `onLinkUp` called. */
+  private up = false;
+  private upSinceMs = 0;
+  /** There was something to send, or the other side connected: a broken connection is opened again. */
+  private isKeptOpen = false;
+  /** Frames were queued before the outgoing connection was accepted. */
+  private hasEarlyFrames = false;
+  /** A frame was refused because the queue was full, so `onDrain` has to follow. */
+  private isDrainPending = false;
+  private attempts = 0;
+  /** `onEnded` was called, and there was no connection since. */
+  private hasReportedEnd = false;
+  /** The last attempt reached another node, which has the address now. */
+  private foundOtherNode = false;
+  /**
+   * Since when every attempt to connect has found no process, or another node. Null when the last attempt found
+   * the node.
+   */
+  private absentSinceMs: MonoMs | null = null;
+  private cancelRetry: CancelTimer | null = null;
+  private address = '';
+  private readonly dialer: PeerDialer;
+
+  constructor(
+    private readonly deps: LinkDeps,
+    readonly node: NodeId,
+    readonly channel: PeerChannel,
+  ) {
+    this.dialer = new PeerDialer(deps.tls);
+  }
+
+  /** Bytes waiting to be sent. */
+  get queuedBytes(): number {
+    return this.out?.outbox.bytes ?? 0;
+  }
+
+  get largeFramesQueued(): number {
+    return this.out?.outbox.largeFrames ?? 0;
+  }
+
+  /** When something was received last; 0 without a connection. */
+  get heardAtMs(): MonoMs {
+    const { out, incoming, up } = this;
+    return Math.max(up && out !== null ? out.lastReceivedMs : 0, incoming?.lastReceivedMs ?? 0);
+  }
+
+  setAddress(address: string): void {
+    if (address === this.address) return;
+    this.address = address;
+    this.attempts = 0;
+    this.absentSinceMs = null;
+    if (address === '') this.isKeptOpen = false;
+    this.clearRetry();
+    if (this.up) this.breakLink();
+    else this.dropDial();
+    if (this.isKeptOpen && this.out === null) this.scheduleDial(0);
+  }
+
+  /** With `body` as `PeerNetwork.sendLarge`. */
+  send(frame: Uint8Array, body: Uint8Array | null = null): boolean {
+    const { out } = this;
+    if (out === null || !(this.up || this.incoming !== null)) {
+      this.keepOpen();
+      return false;
+    }
+    const { outbox } = out;
+    const frameBytes = frame.length + (body?.length ?? 0);
+    if (frameBytes > this.deps.connectionDeps.frameBytesMax) {
+      this.deps.tooLarge(this, frameBytes);
+      return false;
+    }
+    const queuedBytes = body === null ? outbox.bytes - outbox.bodyBytes : outbox.bodyBytes;
+    const bytesMax = body === null ? QUEUE_BYTES_MAX[this.channel] : BODIES_BYTES_MAX;
+    if (queuedBytes > 0 && queuedBytes + framedBytes(frameBytes) > bytesMax) {
+      this.isDrainPending = true;
+      return false;
+    }
+    if (body === null) outbox.add(frame);
+    else outbox.addWithBody(frame, body);
+    if (this.up) this.deps.markDirty(out);
+    else this.hasEarlyFrames = true;
+    return true;
+  }
+
+  /** Takes over the incoming connection, which was accepted. */
+  adopt(connection: PeerConnection): void {
+    if (this.incoming !== null) this.breakLink();
+    this.incoming = connection;
+    this.hasReportedEnd = false;
+    this.absentSinceMs = null;
+    if (this.out === null) {
+      // The node is there, so connect at once: the answer to its first request needs the outgoing connection.
+      this.clearRetry();
+      this.attempts = 0;
+    }
+    this.keepOpen();
+  }
+
+  /** The node has restarted: closes the connections to its previous process. */
+  onRestart(): void {
+    if (this.up || this.incoming !== null) this.breakLink();
+    else if (this.cancelRetry !== null) {
+      // It was absent, and is there again.
+      this.attempts = 0;
+      this.absentSinceMs = null;
+      this.scheduleDial(0);
+    }
+  }
+
+  /** The other node answered the handshake of the outgoing connection. */
+  onWelcome(connection: PeerConnection, payload: Uint8Array): void {
+    if (connection !== this.out) return;
+    const { guard, handlers } = this.deps;
+    const welcome = decodeWelcome(payload);
+    const verdict = guard.checkWelcome(this.node, welcome);
+    if (verdict.kind === 'refused') {
+      this.foundOtherNode = verdict.reason === 'WRONG_NODE';
+      if (guard.isOtherNode(this.node, welcome)) handlers.onOtherNode?.(welcome.identity, this.address);
+      this.deps.refused(this, verdict.reason, verdict.text);
+      connection.fail(null);
+      return;
+    }
+    if (verdict.isNewStart) {
+      this.dropIncoming();
+      this.deps.onRestart(this.node, this);
+    }
+    connection.accept();
+    this.up = true;
+    this.hasReportedEnd = false;
+    this.absentSinceMs = null;
+    this.hasEarlyFrames = false;
+    this.upSinceMs = this.deps.clock.monoMs();
+    this.deps.markDirty(connection);
+    this.deps.handlers.onLinkUp(this.node, this.channel);
+  }
+
+  onProgress(connection: PeerConnection): void {
+    if (!this.isDrainPending || connection !== this.out) return;
+    if (connection.outbox.bytes > QUEUE_BYTES_MAX[this.channel] / 2) return;
+    this.isDrainPending = false;
+    this.deps.handlers.onDrain(this.node, this.channel);
+  }
+
+  onClosed(connection: PeerConnection, malformed: string | null): void {
+    if (malformed !== null) this.deps.malformed(`node ${this.node}`, malformed);
+    this.deps.untrack(connection);
+    if (connection === this.incoming) {
+      this.incoming = null;
+      if (this.up) this.breakLink();
+    } else if (connection === this.out) {
+      if (connection.tlsProblem !== '') this.deps.untrusted(this, this.address, connection.tlsProblem);
+      if (this.up) this.breakLink();
+      else this.dialFailed(connection.wasRefused);
+    }
+  }
+
+  /** Closes both connections, without calling a handler. */
+  close(): void {
+    this.isKeptOpen = false;
+    this.clearRetry();
+    this.dropOut();
+    this.dropIncoming();
+    this.up = false;
+  }
+
+  private keepOpen(): void {
+    this.isKeptOpen = true;
+    if (this.out === null && this.cancelRetry === null) this.dial();
+  }
+
+  private dial(): void {
+    if (this.address === '') return;
+    this.attempts++;
+    const { deps } = this;
+    const { socket, isSecure } = this.dialer.dial(parseAddress(this.address));
+    const connection = new PeerConnection(socket, true, this.channel === 'raft', deps.connectionDeps, {
+      onHandshake: (c, payload) => this.onWelcome(c, payload),
+      onPiece: () => deps.handlers.onHeard(this.node),
+      onFrame: () => {
+        throw new MalformedFrame('a frame from the node that accepted the connection');
+      },
+      onProgress: (c) => this.onProgress(c),
+      onClosed: (c, malformed) => this.onClosed(c, malformed),
+    });
+    this.out = connection;
+    deps.track(connection);
+    socket.once(isSecure ? 'secureConnect' : 'connect', () => {
+      if (deps.authenticator === null) connection.release();
+      else
+        deps.authenticator.prove(socket, this.address, (problem) => {
+          if (problem === null) connection.release();
+        });
+    });
+    connection.sendHello(deps.guard.hello(this.channel, this.node));
+  }
+
+  private dialFailed(wasRefused: boolean): void {
+    const lostFrames = this.hasEarlyFrames;
+    this.out = null;
+    this.hasEarlyFrames = false;
+    this.isDrainPending = false;
+    const isAbsent = wasRefused || this.foundOtherNode;
+    this.foundOtherNode = false;
+    this.absentSinceMs = isAbsent ? (this.absentSinceMs ?? this.deps.clock.monoMs()) : null;
+    this.scheduleDial(this.backoffMs());
+    if (lostFrames) this.deps.handlers.onLinkDown(this.node, this.channel);
+    // With an incoming connection the node is alive, whatever is wrong with its address.
+    if (!wasRefused || this.incoming !== null || this.channel !== 'raft' || this.hasReportedEnd) return;
+    this.hasReportedEnd = true;
+    this.deps.handlers.onEnded?.(this.node);
+  }
+
+  /** Closes both connections, and opens the outgoing one again. If that is not accepted yet, it stays. */
+  private breakLink(): void {
+    const wasUp = this.up;
+    this.up = false;
+    this.dropIncoming();
+    if (!wasUp) return;
+    if (this.deps.clock.monoMs() - this.upSinceMs >= STABLE_MS) this.attempts = 0;
+    this.isDrainPending = false;
+    this.dropOut();
+    this.scheduleDial(this.backoffMs());
+    this.deps.handlers.onLinkDown(this.node, this.channel);
+  }
+
+  /** Closes an outgoing connection that was not accepted yet: it leads to an old address. */
+  private dropDial(): void {
+    if (this.out === null) return;
+    this.dropOut();
+    if (this.hasEarlyFrames) this.deps.handlers.onLinkDown(this.node, this.channel);
+    this.hasEarlyFrames = false;
+  }
+
+  private dropOut(): void {
+    const { out } = this;
+    this.out = null;
+    if (out === null) return;
+    this.deps.untrack(out);
+    out.close();
+  }
+
+  private dropIncoming(): void {
+    const { incoming } = this;
+    this.incoming = null;
+    if (incoming === null) return;
+    this.deps.untrack(incoming);
+    incoming.close();
+  }
+
+  private scheduleDial(delayMs: number): void {
+    if (!this.isKeptOpen) return;
+    this.clearRetry();
+    this.cancelRetry = this.deps.timers.after(delayMs, () => {
+      this.cancelRetry = null;
+      if (this.isKeptOpen && this.out === null) this.dial();
+    });
+  }
+
+  private clearRetry(): void {
+    this.cancelRetry?.();
+    this.cancelRetry = null;
+  }
+
+  /**
+   * 50 ms, doubled with every failure up to 1 s, or more for a node that has been absent for long. Up to a half
+   * is subtracted at random, so that nodes don't connect in step.
+   */
+  private backoffMs(): number {
+    const absentMs = this.absentSinceMs === null ? 0 : this.deps.clock.monoMs() - this.absentSinceMs;
+    const longest = Math.max(
+      BACKOFF_MS_MAX,
+      Math.min(ABSENT_BACKOFF_MS_MAX, absentMs * ABSENT_BACKOFF_RATIO),
+    );
+    const full = Math.min(longest, BACKOFF_MS_MIN * 2 ** Math.min(10, Math.max(0, this.attempts - 1)));
+    return full / 2 + this.deps.entropy.below(Math.ceil(full / 2) + 1);
+  }
+}

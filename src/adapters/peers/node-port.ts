@@ -1,0 +1,139 @@
+/**
+ * The port for other nodes. It serves two protocols: the frames of the peer links (peers.ts), and gRPC for the
+ * control calls that nodes send each other (grpc/listeners.ts). The first four bytes of a connection tell
+ * them apart: HTTP/2 begins with `PRI `, and a frame can't, since that would be a length of 1.3 GB.
+ *
+ * Each protocol has its own listener. The address stays open while there is at least one, and connections of a
+ * protocol without a listener are closed. With TLS, which nodes speak at this port if they have certificates, these are the first
+ * bytes inside it.
+ *
+ * Before either protocol, the other side proves that it is a node (node-auth/handshake.ts).
+ *
+ * Invariant: at most `UNIDENTIFIED_MAX` connections have not reached a listener yet, and each step on the way has a time limit.
+ */
+import { createServer, type Server, type Socket } from 'node:net';
+import { equalBytes } from '../../base/index.js';
+import { OFFER_MAGIC } from '../../codec/index.js';
+import type { CloseListener } from '../../ports/index.js';
+import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
+import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
+import { closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from '../tcp/listen.js';
+
+/** All other nodes may connect at once. */
+const BACKLOG = 512;
+const UNIDENTIFIED_MAX = 256;
+const UNIDENTIFIED_MS = 2000;
+const HTTP2 = new TextEncoder().encode('PRI ');
+
+export type NodeProtocol = 'links' | 'grpc';
+type Accept = (socket: Socket) => void;
+type ListenDone = (error: Error | null, bound: string, close: CloseListener) => void;
+
+interface OpenAddress {
+  readonly server: Server;
+  readonly listeners: Partial<Record<NodeProtocol, Accept>>;
+  /** By the address of the other side, which is the same for a TCP connection and the TLS inside it. */
+  readonly unidentified: Map<string, Socket>;
+  /** The outcome of listening, once it is known, and the callbacks that wait for it. */
+  outcome: { readonly error: Error | null; readonly bound: string } | null;
+  readonly waiting: (() => void)[];
+}
+
+export class NodePort {
+  private readonly open = new Map<string, OpenAddress>();
+
+  constructor(
+    private readonly protect: Protect | null = null,
+    private readonly admit: Admit = () => true,
+    private readonly authenticator: SocketAuthenticator | null = null,
+  ) {}
+
+  /** `done` gets the bound address. Closing ends no connection that was accepted. */
+  listen(protocol: NodeProtocol, address: string, accept: Accept, done: ListenDone): void {
+    const at = this.open.get(address) ?? this.openAddress(address);
+    at.listeners[protocol] = accept;
+    const report = (): void => {
+      const { error = null, bound = '' } = at.outcome ?? {};
+      done(error, bound, (closed) => this.close(protocol, address, at, closed));
+    };
+    if (at.outcome === null) at.waiting.push(report);
+    else process.nextTick(report);
+  }
+
+  private openAddress(address: string): OpenAddress {
+    const asked = parseAddress(address);
+    const identify = (socket: Socket): void => this.authenticate(socket, () => this.identify(at, socket));
+    const begin = this.protect?.(identify) ?? identify;
+    const server = createServer({ noDelay: true }, (socket) => this.accept(at, socket, begin));
+    const at: OpenAddress = { server, listeners: {}, unidentified: new Map(), outcome: null, waiting: [] };
+    this.open.set(address, at);
+    listenOn(server, { ...asked, backlog: BACKLOG }, address, (error) => {
+      if (error !== null) this.open.delete(address);
+      at.outcome = { error, bound: error === null ? boundAddress(asked, server.address()) : '' };
+      for (const report of at.waiting.splice(0)) report();
+    });
+    return at;
+  }
+
+  private accept(at: OpenAddress, socket: Socket, begin: Accept): void {
+    // Every error is followed by 'close', which is handled.
+    socket.on('error', () => undefined);
+    if (!this.admit(socket, false)) return;
+    if (at.unidentified.size >= UNIDENTIFIED_MAX) closeOneOf(at.unidentified);
+    const from = addressOf(socket);
+    at.unidentified.set(from, socket);
+    socket.once('close', () => {
+      if (at.unidentified.get(from) === socket) at.unidentified.delete(from);
+    });
+    begin(socket);
+  }
+
+  private authenticate(socket: Socket, accepted: () => void): void {
+    const { authenticator } = this;
+    if (authenticator === null) return accepted();
+    peekFirstBytes(socket, OFFER_MAGIC.length, UNIDENTIFIED_MS, (bytes) => {
+      if (bytes === null) socket.destroy();
+      else if (equalBytes(bytes, OFFER_MAGIC)) authenticator.check(socket, accepted);
+      else authenticator.refuseUnproven(socket);
+    });
+  }
+
+  private identify(at: OpenAddress, socket: Socket): void {
+    peekFirstBytes(socket, HTTP2.length, UNIDENTIFIED_MS, (bytes) => {
+      at.unidentified.delete(addressOf(socket));
+      const protocol = bytes !== null && equalBytes(bytes, HTTP2) ? 'grpc' : 'links';
+      const accept = bytes === null ? undefined : at.listeners[protocol];
+      if (accept === undefined) socket.destroy();
+      else accept(socket);
+    });
+  }
+
+  private close(protocol: NodeProtocol, address: string, at: OpenAddress, closed: () => void): void {
+    delete at.listeners[protocol];
+    if (Object.keys(at.listeners).length > 0) {
+      process.nextTick(closed);
+      return;
+    }
+    if (this.open.get(address) === at) this.open.delete(address);
+    for (const socket of at.unidentified.values()) socket.destroy();
+    closeServer(at.server, closed);
+  }
+}
+
+/** Closes the oldest connection of the host that has the most, so that a flood from one host keeps no node out. */
+function closeOneOf(unidentified: Map<string, Socket>): void {
+  const counts = new Map<string | undefined, number>();
+  for (const { remoteAddress } of unidentified.values())
+    counts.set(remoteAddress, (counts.get(remoteAddress) ?? 0) + 1);
+  const most = Math.max(...counts.values());
+  for (const [from, socket] of unidentified) {
+    if (counts.get(socket.remoteAddress) !== most) continue;
+    unidentified.delete(from);
+    socket.destroy();
+    return;
+  }
+}
+
+function addressOf(socket: Socket): string {
+  return formatAddress(socket.remoteAddress, socket.remotePort);
+}

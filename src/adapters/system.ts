@@ -1,0 +1,61 @@
+/** The system's clocks, timers and random numbers. */
+import { randomFillSync } from 'node:crypto';
+import { performance } from 'node:perf_hooks';
+import { assert } from '../base/index.js';
+import type { Clock, Entropy, Timers } from '../ports/index.js';
+
+/** The machine's clocks. The monotonic one has fractions of a millisecond. */
+export const systemClock: Clock = {
+  wallMs: () => Date.now(),
+  monoMs: () => performance.now(),
+};
+
+/** Node fires a longer timer at once, so delays are limited to this (24 days). */
+const DELAY_MS_MAX = 2 ** 31 - 1;
+
+/** Node's event loop as the `Timers` port. `soon` is `setImmediate`, which runs after the sockets were polled. */
+export const systemTimers: Timers = {
+  after(delayMs, run) {
+    const timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(delayMs)), DELAY_MS_MAX));
+    return () => clearTimeout(timer);
+  },
+  soon(run) {
+    setImmediate(run);
+  },
+};
+
+const BLOCK_WORDS = 256;
+const U32_VALUES = 2 ** 32;
+
+/**
+ * Unpredictable numbers from the operating system. They are read in blocks, since a system call for four bytes
+ * is expensive.
+ */
+export function createSystemEntropy(): Entropy {
+  const block = new Uint32Array(BLOCK_WORDS);
+  let used = BLOCK_WORDS;
+  const u32 = (): number => {
+    if (used === BLOCK_WORDS) {
+      randomFillSync(block);
+      used = 0;
+    }
+    const word = block[used] as number;
+    block[used++] = 0; // each word is used once, and not left in memory
+    return word;
+  };
+  return {
+    u32,
+    below(limit) {
+      assert(Number.isInteger(limit) && limit > 0 && limit <= U32_VALUES, `entropy: limit ${limit}`);
+      // Words above the largest multiple of the limit would favour small results, so they are skipped.
+      const usable = U32_VALUES - (U32_VALUES % limit);
+      for (;;) {
+        const word = u32();
+        if (word < usable) return word % limit;
+      }
+    },
+    bytes(count) {
+      return randomFillSync(new Uint8Array(count));
+    },
+  };
+}
