@@ -1,5 +1,5 @@
 /** The interface of a node: what it is created from, and what its owner can ask of it. */
-import type { JobAdapters } from '../api/index.js';
+import type { HttpApiDeps } from '../api/index.js';
 import type {
   Fatal,
   GroupId,
@@ -77,7 +77,7 @@ export interface NodePorts {
   readonly readProcess: ReadProcess;
 
   /** Backups, restores, exports and imports for the HTTP API. Only a server has them. */
-  readonly loadJobAdapters?: () => Promise<JobAdapters>;
+  readonly loadJobAdapters?: NonNullable<HttpApiDeps['loadJobAdapters']>;
   /** With `--processes`: whether another process of the server has not been ready yet. */
   readonly isServerStarting?: () => boolean;
   /** Only a server has it. */
