@@ -10,17 +10,13 @@ export function parseStatus({ json }: StatusResponse): Record<string, unknown> {
   return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {};
 }
 
-/**
- * How often the node's disk failed its checks within a week (storage/disk-failures.ts).
- */
+/** How often the node's disk failed its checks within a week (storage/disk-failures.ts). */
 export function diskFailuresOf(status: StatusResponse): number {
   const { diskFailures } = parseStatus(status);
   return typeof diskFailures === 'number' ? diskFailures : 0;
 }
 
-/**
- * Addresses that don't lead where they should (node/cluster/addresses.ts).
- */
+/** Addresses that don't lead where they should (node/cluster/addresses.ts). */
 export function addressProblemsOf(status: StatusResponse): readonly string[] {
   const { addressProblems } = parseStatus(status);
   return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];
