@@ -267,7 +267,7 @@ function tooLarge(message: string): Refusal | null {
 
 function notCallableText({ name, id, categories }: Command): string {
   const alternative =
-    id !== 0
+    id !== 0 && !name.includes('|')
       ? 'use the scan or clear operation, or a Redis client'
       : categories.includes('transaction')
         ? 'use the transaction operation, or a Redis client'
@@ -287,7 +287,7 @@ function errorTextOf(r: ByteReader): string {
   return error === KvError.other ? fromByteText(readErrorText(r)) : kvErrorText(error, '');
 }
 
-/** Redis' error texts quote arguments with one character per byte, and protobuf strings are UTF-8. */
+/** Error texts quote arguments with one character per byte, and protobuf strings are UTF-8. Like Redis, it drops line breaks. */
 function fromByteText(text: string): string {
-  return decodeUtf8(Uint8Array.from(text, (character) => character.charCodeAt(0)));
+  return decodeUtf8(Uint8Array.from(text, (character) => character.charCodeAt(0))).replace(/[\r\n]/g, ' ');
 }

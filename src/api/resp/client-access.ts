@@ -22,7 +22,7 @@ import type { ClientState } from './client-state.js';
 import type { ConnectionLogin } from './command-context.js';
 import type { RespParser } from './parser.js';
 import { bytesOfName } from './pubsub/subscriptions.js';
-import { CommandAudit, isAdministrative } from './access/command-audit.js';
+import { CommandAudit, isAdministrative } from './command-observer.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';

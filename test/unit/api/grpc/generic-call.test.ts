@@ -104,14 +104,16 @@ describe('every command with keys', () => {
     const command = kv.COMMANDS[kv.findRow(args)]?.resolve(args);
     return COMMANDS.find((each) => each === command);
   };
-  /** The recordings in which no command changes the state of its connection, except for SELECT. */
-  const scripts = loadRecordings()
-    .filter(({ exchanges }) =>
-      exchanges.every(
-        ({ line }) => !/^(>>|> (multi|hello|.?subscribe|client|reset|quit|monitor|auth)\b)/i.test(line),
-      ),
-    )
-    .map(({ exchanges }) => exchanges.map(({ line, reply }) => ({ line: words(line.slice(2)), reply })));
+  /** Raw bytes, and the commands other than SELECT that change the state of a connection, are left out. */
+  const SKIPPED = /^(>>|> (multi|hello|.?subscribe|client|reset|quit|monitor|auth)\b)/i;
+  /** For commands that the recorded Redis doesn't have. */
+  const UNRECORDED = ['SET k v', 'DIGEST k', 'DELEX k IFEQ w', 'DELIFEQ k v'];
+  const scripts = [
+    ...loadRecordings().map(({ exchanges }) =>
+      exchanges.filter(({ line }) => !SKIPPED.test(line)).map(({ line, reply }) => ({ line: words(line.slice(2)), reply })),
+    ),
+    UNRECORDED.map((line) => ({ line: words(line), reply: '' })),
+  ];
   const examples = new Map<kv.Command | undefined, string[]>();
   for (const { line, reply } of scripts.flat()) {
     const command = commandOf(line);
@@ -290,10 +292,10 @@ it('is audited, counted, listed as slow, and known to `quorate explain`', () => 
   harness.settle();
   const { data, access } = harness.auditFiles.lines;
   expect([...data, ...access.slice(-1)]).toMatchObject([
-    { act: 'mset', details: 'pay1 pay2', outcome: 'ok' },
-    { act: 'mget', details: 'pay3', outcome: 'ok' },
-    { act: 'incr', details: 'pay1', outcome: 'INVALID_ARGUMENT' },
-    { act: 'rename', details: 'secret', outcome: 'PERMISSION_DENIED' },
+    { act: 'mset', details: ['pay1', 'pay2'], result: 'ok' },
+    { act: 'mget', details: ['pay3'], result: 'ok' },
+    { act: 'incr', details: ['pay1'], result: 'INVALID_ARGUMENT' },
+    { act: 'rename', details: ['secret'], result: 'PERMISSION_DENIED' },
   ]);
   expect(harness.slowOperations.slice(0, 4)).toEqual([
     'mset pay1',
