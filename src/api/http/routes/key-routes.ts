@@ -145,7 +145,10 @@ export const singleKeyRoutes = (): readonly Route[] => [
 ];
 
 /** Runs the one operation that `write` gives to the writer. */
-function runOne(caller: Caller, write: (writer: PipelineRequestWriter) => void): Promise<OperationResult> {
+export function runOne(
+  caller: Caller,
+  write: (writer: PipelineRequestWriter) => void,
+): Promise<OperationResult> {
   const writer = new PipelineRequestWriter();
   writer.begin({});
   write(writer);

@@ -106,11 +106,13 @@ describe('every command with keys', () => {
   };
   /** Raw bytes, and the commands other than SELECT that change the state of a connection, are left out. */
   const SKIPPED = /^(>>|> (multi|hello|.?subscribe|client|reset|quit|monitor|auth)\b)/i;
-  /** For commands that the recorded Redis doesn't have. */
-  const UNRECORDED = ['SET k v', 'DIGEST k', 'DELEX k IFEQ w', 'DELIFEQ k v'];
+  /** For commands without a recording. */
+  const UNRECORDED = ['SET k v', 'DIGEST k', 'DELEX k IFEQ w', 'MOVE k 1', 'DELIFEQ k v'];
   const scripts = [
     ...loadRecordings().map(({ exchanges }) =>
-      exchanges.filter(({ line }) => !SKIPPED.test(line)).map(({ line, reply }) => ({ line: words(line.slice(2)), reply })),
+      exchanges
+        .filter(({ line }) => !SKIPPED.test(line))
+        .map(({ line, reply }) => ({ line: words(line.slice(2)), reply })),
     ),
     UNRECORDED.map((line) => ({ line: words(line), reply: '' })),
   ];
