@@ -24,8 +24,7 @@ import {
 } from '../../codec/cache/index.js';
 import { beginCall, commandNamed, KEY_BYTES_MAX, putValue, skipResult, Tag } from '../../kv/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
-import { deadlineOf, type CallDeps } from './call-deps.js';
-import { BATCH_OPERATIONS_MAX, MESSAGE_MARGIN_BYTES } from './limits.js';
+import { BATCH_OPERATIONS_MAX, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
 import {
   encodeWithSession,
   KEY_TOO_LARGE,
@@ -37,7 +36,7 @@ import {
   resultFlags,
   type Refusal,
 } from './operation.js';
-import { NO_SHARD } from './outcome-encoder.js';
+import { NO_SHARD } from './operation-outcome.js';
 import type { Answer } from './single-call.js';
 import type { OperationGuard } from './operation-guard.js';
 

@@ -1,17 +1,17 @@
-/**
- * Reads the result of an operation from the bytes that the state machine made (kv/encoding/result.ts). One object serves all
- * calls of a server: it holds the outcome that was read last, and the value as a position in the result's bytes.
- */
+/** The outcome of an operation: how it is read from the state machine's result, and how clients get it. */
 import {
   assert,
   ByteReader,
   EMPTY_BYTES,
+  ERROR_REASONS,
   reasonFromNumber,
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
-import { OperationKind } from '../../codec/cache/index.js';
+import { encodeError, OperationKind, type PipelineResponseWriter } from '../../codec/cache/index.js';
+import type { ClusterDirectory } from '../../gateway/index.js';
 import { KvError, readErrorText, Tag } from '../../kv/index.js';
+import type { CacheFailure } from '../../ports/index.js';
 import { invalid, ResultFlag, type Refusal } from './operation.js';
 
 /** Errors of the state machine as clients get them. */
@@ -109,6 +109,10 @@ const TTL_OF_ABSENT = -2;
 /** The result is not that of this kind of operation. */
 export class UnexpectedResult extends Error {}
 
+/**
+ * Reads the result of an operation from the bytes that the state machine made (kv/encoding/result.ts). One object serves all
+ * calls of a server: it holds the outcome that was read last, and the value as a position in the result's bytes.
+ */
 export class OperationOutcome {
   /** Null when the operation succeeded. Then the fields below are valid, except `message` and `suggestedLeader`. */
   failure: ErrorReason | null = null;
@@ -283,4 +287,86 @@ function expectSafeInt(tag: number, reader: ByteReader, min: number): number {
   const value = Number(expectInt(tag, reader));
   if (!Number.isSafeInteger(value) || value < min) throw new UnexpectedResult(`${value} is out of range`);
   return value;
+}
+
+/** Where waiting helps, but the usual time would be too short. */
+const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
+  OUT_OF_MEMORY: 200,
+  PREFIX_FULL: 200,
+  DISK_FULL: 1000,
+  RESTORING: 1000,
+  NOT_INITIALISED: 500,
+  SHARD_LEADER_UNKNOWN: 100,
+};
+const RETRY_AFTER_MS = 50;
+
+/** How long a client should wait before it tries again; 0 when waiting does not help. */
+function retryAfterMs(reason: ErrorReason): number {
+  if (ERROR_REASONS[reason].retry !== 'backoff') return 0;
+  return RETRY_AFTER[reason] ?? RETRY_AFTER_MS;
+}
+
+/** Stands for the shard of an operation that was not submitted, or for which the shard map was not known. */
+export const NO_SHARD = -1;
+
+/**
+ * Encodes outcomes and failures for clients. A failure says why, which node leads the shard, and how
+ * long to wait before the next attempt; it is the same in the result of an operation and in the status of a call.
+ */
+export class OutcomeEncoder {
+  /** `directory` is null while the node is not a member of a cluster. */
+  constructor(private readonly directory: ClusterDirectory | null) {}
+
+  /** Adds the result of operation `id` to a response. `shard` may be `NO_SHARD`. */
+  writeOutcome(w: PipelineResponseWriter, id: number, outcome: OperationOutcome, shard: number): void {
+    const { found, applied, bytes, valueStart, valueEnd, version, number, ttlMs, failure } = outcome;
+    if (failure === null) {
+      return w.result(id, found, applied, bytes, valueStart, valueEnd, version, number, ttlMs);
+    }
+    const leader = this.leaderOf(shard, outcome.suggestedLeader);
+    w.error(
+      id,
+      ERROR_REASONS[failure].number,
+      outcome.message,
+      Math.max(0, shard),
+      leader,
+      this.addressOf(leader),
+      this.mapVersion,
+      retryAfterMs(failure),
+    );
+  }
+
+  /** The status of a call that failed as a whole. */
+  callFailure(
+    code: ErrorReason,
+    message: string,
+    shard = NO_SHARD,
+    suggestedLeader: NodeId = 0,
+  ): CacheFailure {
+    const leaderNode = this.leaderOf(shard, suggestedLeader);
+    const details = encodeError({
+      reason: ERROR_REASONS[code].number,
+      message,
+      shard: Math.max(0, shard),
+      leaderNode,
+      leaderAddress: this.addressOf(leaderNode),
+      mapVersion: this.mapVersion,
+      retryAfterMs: retryAfterMs(code),
+    });
+    return { code, message, details };
+  }
+
+  private get mapVersion(): number {
+    return this.directory?.map().version ?? 0;
+  }
+
+  private leaderOf(shard: number, suggested: NodeId): NodeId {
+    if (suggested !== 0 || shard < 0) return suggested;
+    return this.directory?.leaderOf(shard) ?? 0;
+  }
+
+  private addressOf(node: NodeId): string {
+    if (node === 0) return '';
+    return this.directory?.map().node(node)?.addresses.grpc ?? '';
+  }
 }

@@ -28,7 +28,7 @@ import {
   type SessionFieldsSlot,
 } from '../../kv/index.js';
 import { SESSION_LIFETIME_MS, type ClusterDirectory } from '../../gateway/index.js';
-import { STALENESS_MS_DEFAULT } from './limits.js';
+import { STALENESS_MS_DEFAULT } from './call-deps.js';
 
 /** One operation. Its key and value are positions in bytes that the caller has; `PipelineRequestReader` has this form. */
 export interface OperationFields {

@@ -18,22 +18,25 @@ import { assert, copyBytes, slotOfKey, type ErrorReason, type MonoMs } from '../
 import {
   isShardKind,
   MalformedMessage,
+  OperationKind,
   PipelineRequestReader,
   PipelineResponseWriter,
-  OperationKind,
 } from '../../codec/cache/index.js';
+import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import type { SessionGrant } from '../../kv/index.js';
 import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
-import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import {
+  PENDING_COMMANDS_MAX,
   StreamFlowControl,
   UNSENT_BYTES_PAUSE,
   type StreamTurns,
   type TurnTaker,
 } from '../stream-flow-control.js';
-import { deadlineOf, type CallDeps } from './call-deps.js';
+import { deadlineOf, MESSAGE_MARGIN_BYTES, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
 import { CommandCall } from './command-call.js';
-import { MESSAGE_MARGIN_BYTES, RESPONSE_BYTES_FLUSH } from './limits.js';
+import { OPERATION_NAMES } from './metrics.js';
+import type { OperationGuard } from './operation-guard.js';
+import { NO_SHARD } from './operation-outcome.js';
 import {
   encodeWithSession,
   readFlagsOf,
@@ -43,11 +46,7 @@ import {
   resultFlags,
   type Refusal,
 } from './operation.js';
-import { NO_SHARD } from './outcome-encoder.js';
-import { PendingOperations } from './pending-operations.js';
 import { ShardOperation } from './shard-operations.js';
-import { OPERATION_NAMES } from './metrics.js';
-import type { OperationGuard } from './operation-guard.js';
 
 const CALL = 'Pipeline';
 const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is stopping' };
@@ -479,4 +478,87 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.forwardedShards.clear();
     this.responses.begin();
   }
+}
+
+const CAPACITY_INITIAL = 16;
+
+/**
+ * The operations of one stream that have no result yet, in parallel arrays, so that an operation costs no object. A
+ * token is an index in them; it is used again after its operation was answered.
+ */
+class PendingOperations {
+  private capacity = 0;
+  private ids = new Uint32Array(0);
+  private kinds = new Uint8Array(0);
+  private flags = new Uint8Array(0);
+  private shards = new Int32Array(0);
+  private sizes = new Float64Array(0);
+  private startedMs = new Float64Array(0);
+  private free = new Int32Array(0);
+  private freeCount = 0;
+  /** Operations without a result, and the bytes of their commands. */
+  count = 0;
+  bytes = 0;
+
+  add(id: number, kind: OperationKind, flags: number, shard: number, bytes: number, nowMs: MonoMs): number {
+    if (this.freeCount === 0) this.grow();
+    const token = this.free[--this.freeCount] as number;
+    this.ids[token] = id;
+    this.kinds[token] = kind;
+    this.flags[token] = flags;
+    this.shards[token] = shard;
+    this.sizes[token] = bytes;
+    this.startedMs[token] = nowMs;
+    this.count++;
+    this.bytes += bytes;
+    return token;
+  }
+
+  remove(token: number): void {
+    this.count--;
+    this.bytes -= this.sizes[token] as number;
+    this.free[this.freeCount++] = token;
+  }
+
+  idOf(token: number): number {
+    return this.ids[token] as number;
+  }
+
+  kindOf(token: number): OperationKind {
+    return this.kinds[token] as OperationKind;
+  }
+
+  flagsOf(token: number): number {
+    return this.flags[token] as number;
+  }
+
+  /** `NO_SHARD` when the shard map was not known. */
+  shardOf(token: number): number {
+    return this.shards[token] as number;
+  }
+
+  startedMsOf(token: number): MonoMs {
+    return this.startedMs[token] as number;
+  }
+
+  private grow(): void {
+    const from = this.capacity;
+    assert(from < PENDING_COMMANDS_MAX, 'a stream has too many operations');
+    const to = Math.min(Math.max(CAPACITY_INITIAL, from * 2), PENDING_COMMANDS_MAX);
+    this.ids = grown(new Uint32Array(to), this.ids);
+    this.kinds = grown(new Uint8Array(to), this.kinds);
+    this.flags = grown(new Uint8Array(to), this.flags);
+    this.shards = grown(new Int32Array(to), this.shards);
+    this.sizes = grown(new Float64Array(to), this.sizes);
+    this.startedMs = grown(new Float64Array(to), this.startedMs);
+    this.free = new Int32Array(to);
+    this.freeCount = 0;
+    for (let token = to - 1; token >= from; token--) this.free[this.freeCount++] = token;
+    this.capacity = to;
+  }
+}
+
+function grown<T extends { set(from: T): void }>(to: T, from: T): T {
+  to.set(from);
+  return to;
 }

@@ -1,6 +1,12 @@
 /** The gRPC front end of a node: creates a handler for each call and stream, and holds what they share. */
-import { assert, ByteWriter, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
+import { assert, ByteWriter, copyBytes, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
 import { MalformedMessage, UNARY_RESPONSES } from '../../codec/cache/index.js';
+import {
+  SCRATCH_BYTES_KEPT_MAX,
+  type ClusterDirectory,
+  type CommandGateway,
+  type SessionGrants,
+} from '../../gateway/index.js';
 import { SessionFieldsSlot, type SessionGrant } from '../../kv/index.js';
 import type {
   CacheFailure,
@@ -13,24 +19,16 @@ import type {
   Timers,
   Tracer,
 } from '../../ports/index.js';
-import {
-  SCRATCH_BYTES_KEPT_MAX,
-  type ClusterDirectory,
-  type CommandGateway,
-  type SessionGrants,
-} from '../../gateway/index.js';
-import { StreamTurns } from '../stream-flow-control.js';
+import { StreamTurns, type TurnTaker } from '../stream-flow-control.js';
 import { BatchCall } from './batch-call.js';
 import type { GrpcLimits, SlowOperationLog } from './call-deps.js';
-import { LargeCalls, SMALL_CALL_BYTES_MAX } from './large-calls.js';
 import { GrpcMetrics } from './metrics.js';
-import { OperationOutcome } from './operation-outcome.js';
-import { OutcomeEncoder } from './outcome-encoder.js';
+import type { OperationGuard } from './operation-guard.js';
+import { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
+import type { Refusal } from './operation.js';
 import { Pipeline, type PipelineDeps } from './pipeline.js';
 import { ShardMapCalls } from './shard-map-calls.js';
 import { SingleCall, type Answer } from './single-call.js';
-import type { OperationGuard } from './operation-guard.js';
-import type { Refusal } from './operation.js';
 import { Watches, type WatchesDeps } from './watches.js';
 
 export interface CacheServerDeps {
@@ -319,4 +317,69 @@ export function refuseCalls(failure: CacheFailure): CacheHandler {
     watch: refuse,
     watchShardMap: (_request, stream) => refuse(stream),
   };
+}
+
+/** A request up to this size is cheap, and starts at once. */
+const SMALL_CALL_BYTES_MAX = 1024;
+/** Memory for waiting requests. A single request may be larger. */
+const WAITING_BYTES_MAX = 64 * 1024 * 1024;
+
+type Cancel = () => void;
+/** Starts the call, which has waited for `waitedMs`. */
+type Start = (request: Uint8Array, waitedMs: number) => Cancel;
+
+interface WaitingCall {
+  readonly bytes: number;
+  readonly start: () => void;
+}
+
+/**
+ * Starts large unary calls, such as batches, within the work allowance of a turn. Calls that exceed it wait for the next
+ * turns, in order.
+ */
+class LargeCalls implements TurnTaker {
+  isTurnScheduled = false;
+  private readonly waiting = new Set<WaitingCall>();
+  private waitingBytes = 0;
+
+  constructor(
+    private readonly turns: StreamTurns,
+    private readonly clock: Clock,
+  ) {}
+
+  /** Starts the call now or later. Returns null if there is no memory for it to wait. */
+  add(request: Uint8Array, start: Start): Cancel | null {
+    if (this.waiting.size === 0 && !this.turns.isWorkDone) return this.run(request, start, 0);
+    if (this.waiting.size > 0 && this.waitingBytes + request.length > WAITING_BYTES_MAX) return null;
+    const copy = copyBytes(request);
+    const sinceMs = this.clock.monoMs();
+    let cancel: Cancel = () => this.remove(call);
+    const call: WaitingCall = {
+      bytes: copy.length,
+      start: () => void (cancel = this.run(copy, start, this.clock.monoMs() - sinceMs)),
+    };
+    this.waiting.add(call);
+    this.waitingBytes += call.bytes;
+    this.turns.schedule(this);
+    return () => cancel();
+  }
+
+  turn(): void {
+    for (const call of this.waiting) {
+      if (this.turns.isWorkDone) return this.turns.schedule(this);
+      this.remove(call);
+      call.start();
+    }
+  }
+
+  private remove(call: WaitingCall): void {
+    if (this.waiting.delete(call)) this.waitingBytes -= call.bytes;
+  }
+
+  private run(request: Uint8Array, start: Start, waitedMs: number): Cancel {
+    this.turns.startTiming();
+    const cancel = start(request, waitedMs);
+    this.turns.addStep(request.length);
+    return cancel;
+  }
 }

@@ -7,8 +7,8 @@
 import { encodeMapMessage, MalformedMessage, UNARY_REQUESTS } from '../../codec/cache/index.js';
 import type { CacheFailure, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
 import type { ClusterDirectory } from '../../gateway/index.js';
-import { MAP_CHANGE_DELAY_MS, MAP_RETRY_MS } from './limits.js';
-import type { OutcomeEncoder } from './outcome-encoder.js';
+import { MAP_CHANGE_DELAY_MS, MAP_RETRY_MS } from './call-deps.js';
+import type { OutcomeEncoder } from './operation-outcome.js';
 
 /** The map for clients: nodes that were not removed, and shards in the order of slots with the leaders that are known. */
 export function encodeDirectory(directory: ClusterDirectory): Uint8Array {

@@ -36,7 +36,13 @@ import {
 } from '../../kv/index.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
-import { KV_REFUSALS, OperationOutcome, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
+import {
+  KV_REFUSALS,
+  NO_SHARD,
+  OperationOutcome,
+  SEQUENCE_REUSED,
+  UnexpectedResult,
+} from './operation-outcome.js';
 import {
   beginKeyCall,
   encodeOperation,
@@ -47,7 +53,6 @@ import {
   resultFlags,
   type Refusal,
 } from './operation.js';
-import { NO_SHARD } from './outcome-encoder.js';
 
 const SCAN = commandNamed('scan');
 const FLUSHDB = commandNamed('flushdb');

@@ -26,11 +26,10 @@ import {
 import { hasSession, HeaderFlag, putSessionFields } from '../../kv/index.js';
 import type { CacheFailure, CacheUnaryMethod, Span } from '../../ports/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
-import { deadlineOf, type CallDeps } from './call-deps.js';
+import { deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
 import { CommandCall } from './command-call.js';
-import { MESSAGE_MARGIN_BYTES } from './limits.js';
 import { OPERATION_NAMES } from './metrics.js';
-import type { OperationOutcome } from './operation-outcome.js';
+import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
 import {
   encodeOperation,
   readFlagsOf,
@@ -41,7 +40,6 @@ import {
   type OperationFields,
   type Refusal,
 } from './operation.js';
-import { NO_SHARD } from './outcome-encoder.js';
 import type { OperationGuard } from './operation-guard.js';
 
 export type Answer = (failure: CacheFailure | null, response: Uint8Array | null) => void;

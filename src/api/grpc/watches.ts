@@ -1,15 +1,47 @@
-/**
- * All watches of a node. Tells each when a shard is worth reading: when a key has changed that may be one of its own, and
- * whenever such news may have been lost (docs/decisions/0048-watch.md). A needless read costs time, and is never wrong.
- */
-import type { GroupId, MetricsRegistry, Term } from '../../base/index.js';
-import { EventKind } from '../../kv/index.js';
-import type { CancelTimer, MessageStream, Timers } from '../../ports/index.js';
-import type { KeyChangeListener, KeyChanges } from '../../gateway/index.js';
+/** The `Watch` call: when to read a shard's change feed, and how its changes reach the client (docs/decisions/0048-watch.md). */
+import { KeyUse } from '../../access/index.js';
+import {
+  ByteWriter,
+  copyBytes,
+  ShortBytesError,
+  slotOfKey,
+  type GroupId,
+  type MetricsRegistry,
+  type Slot,
+  type Term,
+} from '../../base/index.js';
+import {
+  EventType,
+  MalformedMessage,
+  WATCH_REQUEST,
+  WATCH_RESPONSE,
+  type EventMessage,
+  type ShardChangesMessage,
+  type WatchRequest,
+} from '../../codec/cache/index.js';
+import {
+  PendingCounts,
+  type KeyChangeListener,
+  type KeyChanges,
+  type ResultSink,
+} from '../../gateway/index.js';
+import {
+  CHANGES_FILTERS_MAX,
+  ChangesStatus,
+  commandNamed,
+  decodeChanges,
+  encodeChanges,
+  EventKind,
+  Tag,
+  type Change,
+  type Changes,
+  type ChangesFilter,
+  type FeedPosition,
+} from '../../kv/index.js';
+import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
-import type { Refusal } from './operation.js';
-import { WatchCall, type WatchCallOwner } from './watch-call.js';
+import { invalid, readOf, refusalOfCluster, type Refusal } from './operation.js';
 
 const WATCHES_MAX = 4096;
 /** After so many changes of a shard all watches read it, so that their positions stay inside the feed's window. */
@@ -28,6 +60,10 @@ export interface WatchesDeps {
   readonly metrics: MetricsRegistry;
 }
 
+/**
+ * All watches of a node. Tells each when a shard is worth reading: when a key has changed that may be one of its own, and
+ * whenever such news may have been lost. A needless read costs time, and is never wrong.
+ */
 export class Watches implements WatchCallOwner, KeyChangeListener {
   private readonly calls = new Set<WatchCall>();
   /** The calls by the hashes of their prefixes and keys. */
@@ -150,4 +186,288 @@ function hashedOf({ filter }: WatchCall): Uint8Array[] {
 /** The result stays a small integer, which a `Map` finds without allocating. */
 function mix(hash: number, byte: number): number {
   return (Math.imul(hash, 0x01000193) + byte + 1) & 0x3fffffff;
+}
+
+const READS_MAX = 64;
+/** A read that takes longer is made again. */
+const READ_MS_MAX = 1000;
+/** The wait after a read that failed, or for which the gateway or the user's quota had no room. */
+const RETRY_MS = 100;
+const FILTER_BYTES_MAX = 65_535;
+/** A response that has become this large is sent at once. */
+const RESPONSE_BYTES_FLUSH = 64 * 1024;
+
+/** For the audit trail. The right that a watch needs is that to `get` its keys. */
+const WATCH = { name: 'watch', categories: [] };
+const NO_FILTER = invalid('a watch needs a prefix or a key; the empty prefix stands for all keys');
+const FILTER_TOO_LARGE: Refusal = {
+  reason: 'TOO_LARGE',
+  message: `a watch has at most ${CHANGES_FILTERS_MAX} prefixes and keys, of ${FILTER_BYTES_MAX} bytes together`,
+};
+
+interface WatchCallOwner {
+  /** The call knows its keys now. */
+  onStarted(call: WatchCall): void;
+  onEnded(call: WatchCall): void;
+}
+
+interface WatchedShard {
+  readonly id: GroupId;
+  readonly slot: Slot;
+  position: FeedPosition | 'newest' | 'oldest';
+  /** The client has a position of this shard from this call. */
+  isAnnounced: boolean;
+  /** The probe to return with the next read that reaches the end; 0: none. */
+  probe: number;
+  /** The probe that the read under way may return; null without such a read. */
+  probeOfRead: number | null;
+}
+
+/**
+ * One call of `Watch`: keeps a position in each shard's change feed, reads what has come behind it, and sends that to the
+ * client. `Watches` says when a shard is worth reading.
+ *
+ * Invariants. A shard has one read under way at most, so its events leave in their order. A probe is returned only with a
+ * read that was submitted after the probe came. Nothing is read while the client leaves responses unread.
+ */
+class WatchCall implements MessageStreamHandler, ResultSink {
+  readonly unanswered = new PendingCounts();
+  /** Null until the first message has come. */
+  filter: ChangesFilter | null = null;
+
+  private readonly shards = new Map<GroupId, WatchedShard>();
+  /** Shards that are to be read, in the order in which they became due. */
+  private readonly due = new Set<WatchedShard>();
+  private readCount = 0;
+  private response: ShardChangesMessage[] = [];
+  private responseBytes = 0;
+  private isFull = false;
+  private isOver = false;
+  readonly correlationId: string;
+  private isTurnScheduled = false;
+  private cancelRetry: CancelTimer | null = null;
+  private readonly retries = new Set<WatchedShard>();
+
+  constructor(
+    private readonly stream: MessageStream,
+    private readonly deps: CallDeps,
+    private readonly timers: Timers,
+    private readonly guard: OperationGuard,
+    private readonly owner: WatchCallOwner,
+  ) {
+    guard.streams.add(this.end);
+    this.correlationId = stream.correlationId ?? guard.correlationIdOf(stream.traceParent ?? '');
+  }
+
+  /** The shard may have changes behind the position. */
+  wake(id: GroupId): void {
+    const shard = this.shards.get(id);
+    if (shard === undefined) return;
+    this.due.add(shard);
+    this.scheduleTurn();
+  }
+
+  wakeAll(): void {
+    for (const id of this.shards.keys()) this.wake(id);
+  }
+
+  /** Ends the call with this status. */
+  readonly end = ({ reason, message }: Refusal): void => {
+    if (this.isOver) return;
+    this.onClose();
+    this.stream.end(this.deps.encoder.callFailure(reason, message));
+  };
+
+  // Events of the stream.
+
+  onMessage(bytes: Uint8Array): void {
+    if (this.isOver) return;
+    this.deps.metrics.bytesIn.inc(bytes.length);
+    let request: WatchRequest;
+    try {
+      request = WATCH_REQUEST.decode(bytes);
+    } catch (error) {
+      if (!(error instanceof MalformedMessage)) throw error;
+      return this.end(invalid(`malformed request: ${error.message}`));
+    }
+    const refusal =
+      this.filter === null
+        ? (refusalOfCluster(request.clusterId, this.deps.directory) ?? this.start(request))
+        : null;
+    if (refusal !== null) return this.end(refusal);
+    if (request.probe === 0) return;
+    for (const id of request.probeShards.length > 0 ? request.probeShards : this.shards.keys()) {
+      const shard = this.shards.get(id);
+      if (shard !== undefined) shard.probe = request.probe;
+      this.wake(id);
+    }
+  }
+
+  onDrain(): void {
+    this.isFull = false;
+    this.scheduleTurn();
+  }
+
+  onHalfClose(): void {
+    if (this.filter === null) this.end(NO_FILTER);
+  }
+
+  onClose(): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.cancelRetry?.();
+    this.guard.streams.delete(this.end);
+    this.deps.gateway.forget(this);
+    this.response = [];
+    this.owner.onEnded(this);
+  }
+
+  private start({
+    prefixes,
+    keys,
+    withValues,
+    allDatabases,
+    from,
+    fromOldest,
+  }: WatchRequest): Refusal | null {
+    const { gateway } = this.deps;
+    const all = [...prefixes, ...keys];
+    if (all.length === 0) return NO_FILTER;
+    const filterBytes = all.reduce((sum, { length }) => sum + length, 0);
+    if (all.length > CHANGES_FILTERS_MAX || filterBytes > FILTER_BYTES_MAX) return FILTER_TOO_LARGE;
+    if (gateway.shards().length === 0) return { reason: 'UNAVAILABLE', message: 'the node is starting' };
+
+    // Copies, because views would keep the whole request in memory.
+    const copies = (list: readonly Uint8Array[]): Uint8Array[] => list.map((bytes) => copyBytes(bytes));
+    const filter = { prefixes: copies(prefixes), keys: copies(keys), withValues, allDatabases };
+    const refusal = this.refusalOf(filter);
+    if (refusal !== null) return refusal;
+    for (const prefix of prefixes) this.guard.record(this.guard.samplePrefix(this, WATCH, prefix), null);
+    for (const key of keys) this.guard.record(this.guard.sampleKey(this, WATCH, key), null);
+
+    const positions = new Map(from.map(({ shard, position }) => [shard, position]));
+    const ofKeys = new Set(keys.map((key) => gateway.shardOf(slotOfKey(key))));
+    for (const { shard: id, firstSlot: slot } of gateway.shards()) {
+      if (prefixes.length === 0 && !ofKeys.has(id)) continue;
+      const position = positions.get(id) ?? (fromOldest ? 'oldest' : 'newest');
+      this.shards.set(id, { id, slot, position, isAnnounced: false, probe: 0, probeOfRead: null });
+    }
+    this.filter = filter;
+    this.owner.onStarted(this);
+    this.wakeAll();
+    return null;
+  }
+
+  private refusalOf({ prefixes, keys, allDatabases }: ChangesFilter): Refusal | null {
+    this.guard.beginChecks();
+    let refusal =
+      this.guard.ended ?? (allDatabases === true ? this.guard.checkAct(this, commandNamed('select')) : null);
+    for (const prefix of prefixes)
+      refusal ??= this.guard.checkPrefix(this, commandNamed('get'), KeyUse.read, prefix);
+    for (const key of keys) refusal ??= this.guard.check(this, readOf(key), key);
+    return refusal;
+  }
+
+  // Reads.
+
+  private scheduleTurn(): void {
+    if (this.isTurnScheduled || this.isOver) return;
+    this.isTurnScheduled = true;
+    this.timers.soon(() => {
+      this.isTurnScheduled = false;
+      this.flush();
+      this.readDue();
+    });
+  }
+
+  private readDue(): void {
+    const { filter, deps } = this;
+    if (this.isOver || this.isFull || filter === null || this.due.size === 0) return;
+    const refusal = this.refusalOf(filter);
+    if (refusal !== null) return this.end(refusal);
+    const nowMs = deps.clock.monoMs();
+    const mayRead = deps.gateway.hasRoom && this.guard.charge(0, nowMs) === null;
+    const command = new ByteWriter(256);
+    for (const shard of this.due) {
+      if (this.readCount === READS_MAX) return;
+      if (shard.probeOfRead !== null) continue;
+      this.due.delete(shard);
+      if (!mayRead) {
+        this.retryLater(shard);
+        continue;
+      }
+      shard.probeOfRead = shard.probe;
+      this.readCount++;
+      command.reset();
+      encodeChanges(command, shard.position, filter);
+      deps.gateway.submit(shard.slot, command.buffer, 0, command.length, nowMs + READ_MS_MAX, this, shard.id);
+    }
+  }
+
+  onResult(id: GroupId, bytes: Uint8Array, start: number, end: number): void {
+    const shard = this.shards.get(id);
+    if (this.isOver || shard === undefined) return;
+    const probe = shard.probeOfRead ?? 0;
+    shard.probeOfRead = null;
+    this.readCount--;
+    this.scheduleTurn();
+    const result = changesIn(bytes, start, end, this.filter?.allDatabases === true);
+    if (result === null) return this.retryLater(shard);
+    this.guard.chargeReply(end - start);
+
+    const { status, position, changes } = result;
+    const isAtEnd = status === ChangesStatus.end;
+    const resync = status === ChangesStatus.resync;
+    const hasMoved = typeof shard.position === 'string' || shard.position.index !== position.index;
+    const isNews = !shard.isAnnounced || hasMoved || resync || changes.length > 0 || (isAtEnd && probe !== 0);
+    shard.position = position;
+    shard.isAnnounced = true;
+    if (!isAtEnd) this.due.add(shard);
+    else if (shard.probe === probe) shard.probe = 0;
+    if (!isNews) return;
+    this.response.push({
+      shard: id,
+      events: changes.map(eventOf),
+      position,
+      resync,
+      probe: isAtEnd ? probe : 0,
+    });
+    this.responseBytes += end - start;
+    if (this.responseBytes > RESPONSE_BYTES_FLUSH) this.flush();
+  }
+
+  private retryLater(shard: WatchedShard): void {
+    this.retries.add(shard);
+    this.cancelRetry ??= this.timers.after(RETRY_MS, () => {
+      this.cancelRetry = null;
+      for (const { id } of this.retries) this.wake(id);
+      this.retries.clear();
+    });
+  }
+
+  private flush(): void {
+    if (this.response.length === 0) return;
+    const bytes = WATCH_RESPONSE.encode({ shards: this.response });
+    this.response = [];
+    this.responseBytes = 0;
+    this.deps.metrics.bytesOut.inc(bytes.length);
+    this.isFull = !this.stream.write(bytes);
+  }
+}
+
+/** Null if the read has failed, or another node has sent a result that is cut off. */
+function changesIn(bytes: Uint8Array, start: number, end: number, allDatabases: boolean): Changes | null {
+  if (bytes[start] !== Tag.bytes) return null;
+  try {
+    return decodeChanges(copyBytes(bytes, start, end), 0, end - start, allDatabases);
+  } catch (error) {
+    if (error instanceof ShortBytesError) return null;
+    throw error;
+  }
+}
+
+/** The protocol has the numbers of the feed, except that clients of one database need only one kind of clearing. */
+function eventOf({ kind, database, key, position, value }: Change): EventMessage {
+  const type = kind === EventKind.allFlushed ? EventType.cleared : kind;
+  return { type, database, key, position, hasValue: value !== null, value: value ?? key.subarray(0, 0) };
 }
