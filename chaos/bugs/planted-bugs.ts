@@ -130,7 +130,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a node returns the probe of a watch only after it has read the shard',
     edits: [
       {
-        file: 'api/grpc/watch-call.js',
+        file: 'api/grpc/watches.js',
         from: 'this.wake(id);\n        }\n    }\n    onDrain() {',
         to: `this.wake(id);
             if (shard?.isAnnounced)
@@ -146,7 +146,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
   },
   'position-ignored': {
     rule: 'a watch that is opened again goes on at its positions',
-    edits: [{ file: 'api/grpc/watch-call.js', from: 'positions.get(id) ?? ', to: '' }],
+    edits: [{ file: 'api/grpc/watches.js', from: 'positions.get(id) ?? ', to: '' }],
     faults: ['kill', 'partition'],
     workloads: ['register'],
     seenBy: ['watch'],

@@ -174,7 +174,7 @@ function Property({
   schema: JsonSchema;
   notes: readonly string[];
 }): VNode {
-  const typeOf = ({ type, format, enum: words, items }: JsonSchema): string =>
+  const typeOf = ({ type = 'object', format, enum: words, items }: JsonSchema): string =>
     items
       ? `list of ${typeOf(items)}`
       : (words?.join(' | ') ?? (format === 'byte' ? 'Base64' : (type ?? 'any')));

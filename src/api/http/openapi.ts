@@ -4,6 +4,7 @@ import * as z from 'zod';
 import type { JsonSchema } from '../../base/protobuf/index.js';
 import { failureSchema } from './responses.js';
 import { FILE_TYPES, type ResponseDescription, type Route } from './route.js';
+import { replySchema } from './routes/call-route.js';
 
 const DESCRIPTION =
   'Keys and administration of a Quorate cluster. Any node serves the whole cluster. Where the cluster has users, each request ' +
@@ -34,7 +35,7 @@ export function openApiDocument(routes: readonly Route[]): object {
         token: { type: 'http', scheme: 'bearer' },
         password: { type: 'http', scheme: 'basic' },
       },
-      schemas: { Failure: published(failureSchema()) },
+      schemas: { Failure: published(failureSchema()), Reply: published(replySchema()) },
       responses: { Failure: { description: 'The request has failed.', content: failure } },
     },
   };

@@ -201,6 +201,11 @@ const MESSAGES: readonly [
     UNARY_REQUESTS.BatchGet,
     fc.record({ header, keys: fc.array(bytes, { maxLength: 8 }), withMeta: flag }),
   ),
+  request_(
+    'Call',
+    UNARY_REQUESTS.Call,
+    fc.record({ header, command: fc.string(), args: fc.array(bytes, FEW), database: uint32 }),
+  ),
   request_('OpenSession', UNARY_REQUESTS.OpenSession, fc.record({ header })),
   request_('GetShardMap', UNARY_REQUESTS.GetShardMap, fc.record({ header })),
   request_('WatchShardMap', UNARY_REQUESTS.GetShardMap, fc.record({ header })),
@@ -261,13 +266,14 @@ function response_<T extends object>(
 }
 
 describe('the message table', () => {
-  it('has the request and the response of every method, except those of batches, which have readers of their own', () => {
+  it('has the request and the response of every method, except those that have readers of their own', () => {
     const served = [
       'PipelineRequest',
       'PipelineResponse',
       'BatchWriteRequest',
       'BatchGetResponse',
       'BatchWriteResponse',
+      'CallResponse',
     ];
     const all = Object.keys(theirs).flatMap((name) => [`${name}Request`, `${name}Response`]);
     expect([...MESSAGES.map(([name]) => name), ...served].sort()).toEqual(all.sort());

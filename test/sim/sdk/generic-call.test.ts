@@ -44,30 +44,30 @@ test(
   'applies each write once while leaders die and answers get lost',
   playing(async (cache, world) => {
     const tags = ['{a}', '{b}', '{c}', '{d}'];
-    const counts = tags.map(() => 0);
     const options = { deadline: 60_000 };
-    let isOver = false;
-    // The first argument of BITOP is no key. Applying either write twice would show in the next reply.
-    const writers = tags.map(async (tag, i) => {
-      await cache.set(`${tag}bits`, Uint8Array.of(0));
-      for (let count = 1; !isOver; counts[i] = count++) {
-        expect(await cache.call('APPEND', `${tag}log`, 'x', options)).toBe(count);
-        await cache.call('BITOP', 'NOT', `${tag}bits`, `${tag}bits`, options);
-        expect(await cache.call('GETBIT', `${tag}bits`, 0, options)).toBe(count % 2);
-      }
-    });
-    const done = Promise.all(writers);
-    for (const tag of [...tags, ...tags]) {
-      await world.sleep(100 + world.prng.below(20));
-      const leader = world.leaderOf(world.shardOfKey(`${tag}log`));
+    // The first argument of BITOP is not a key. Applying either write twice would show in a reply.
+    const append = async (tag: string, count: number): Promise<void> =>
+      expect(await cache.call('APPEND', `${tag}log`, 'x', options)).toBe(count);
+    const flip = async (tag: string, count: number): Promise<void> => {
+      await cache.call('BITOP', 'NOT', `${tag}bits`, `${tag}bits`, options);
+      expect(await cache.call('GETBIT', `${tag}bits`, 0, options)).toBe(count % 2);
+    };
+    for (const tag of tags) await cache.set(`${tag}bits`, Uint8Array.of(0));
+    let count = 0;
+    for (const victim of [...tags, ...tags]) {
+      const done = (async () => {
+        for (let round = 0; round < 5; round++) {
+          count++;
+          await Promise.all(tags.flatMap((tag) => [append(tag, count), flip(tag, count)]));
+        }
+      })();
+      await world.sleep(1 + world.prng.below(15));
+      const leader = world.leaderOf(world.shardOfKey(victim));
       world.cluster.crash(leader, 'kill');
-      await Promise.race([done, world.sleep(3000)]);
+      await done;
       world.cluster.start(leader);
-      await world.sleep(1000);
+      await world.sleep(2000);
     }
-    isOver = true;
-    await done;
-    expect(Math.min(...counts)).toBeGreaterThan(10);
   }),
 );
 

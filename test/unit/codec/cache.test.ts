@@ -220,7 +220,7 @@ describe('unusual messages, according to proto3', () => {
 
   it('an operation without a kind, or with an unknown one, has none', () => {
     expect(first(operation()).kind).toBe(OperationKind.none);
-    expect(first(operation(bytes(0x82, 0x01, 2, 8, 1))).kind).toBe(OperationKind.none);
+    expect(first(operation(bytes(0x8a, 0x01, 2, 8, 1))).kind).toBe(OperationKind.none);
   });
 
   it('unknown enum values are kept', () => {

@@ -13,7 +13,17 @@ import {
 import { DATABASE_COUNT } from '../../../kv/index.js';
 import { invalidArgument } from '../request-values.js';
 import { SlicedBody } from '../responses.js';
-import { base64, defineRoute, integer, list, object, oneOf, text, type Route, type RouteCall } from '../route.js';
+import {
+  base64,
+  defineRoute,
+  integer,
+  list,
+  object,
+  oneOf,
+  text,
+  type Route,
+  type RouteCall,
+} from '../route.js';
 import { RESPONSE_RATIO_MAX, runOne } from './key-routes.js';
 
 const UTF8 = new TextEncoder();
@@ -22,7 +32,8 @@ const ITEMS_PER_TURN = 2048;
 
 const REPLY_TYPES = ['nil', 'status', 'integer', 'double', 'string', 'array', 'set', 'map', 'error'];
 
-const replySchema = () =>
+/** It contains itself, so the OpenAPI document also has it as a component. */
+export const replySchema = () =>
   object(
     { type: oneOf('The type, as in RESP3.', REPLY_TYPES) },
     {
@@ -31,7 +42,10 @@ const replySchema = () =>
           'rounds them; a double may also be `inf`, `-inf` or `nan`.',
       ),
       valueBase64: base64('Instead of `value`, for a string that is not UTF-8.'),
-      items: list('The replies in an array or a set. For a map: its keys and values in turn.', z.looseObject({})),
+      items: list(
+        'The replies in an array or a set. For a map: its keys and values in turn.',
+        z.unknown().meta({ $ref: '#/components/schemas/Reply' }),
+      ),
     },
   );
 
@@ -62,12 +76,20 @@ export const callRoute = (): Route =>
       const result = await runOne(call, (w) => w.ofShard(0, EMPTY_BYTES, OperationKind.call, operation));
       const reply = decodeReply(result.value);
       if (reply.type === 'error') throw errorOfReply(reply.text);
-      return { status: 200, contentType: 'application/json', body: await toJson(call, reply, result.applied) };
+      return {
+        status: 200,
+        contentType: 'application/json',
+        body: await toJson(call, reply, result.applied),
+      };
     },
   });
 
 /** Encodes the reply over several turns of the event loop. */
-async function toJson({ deps, nextTurn }: RouteCall, reply: DecodedReply, isApplied: boolean): Promise<Uint8Array> {
+async function toJson(
+  { deps, nextTurn }: RouteCall,
+  reply: DecodedReply,
+  isApplied: boolean,
+): Promise<Uint8Array> {
   const body = new SlicedBody(nextTurn, RESPONSE_RATIO_MAX * deps.limits.outputBytesMax);
   let count = 0;
   const add = async (item: DecodedReply): Promise<void> => {
