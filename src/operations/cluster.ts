@@ -169,15 +169,10 @@ export class AdminClient {
   }
 
   private async probe(address: string): Promise<{ status: StatusResponse | null; isRefused: boolean }> {
-    try {
-      return {
-        status: await callControl(this.ports.control, address, 'status', {}, PROBE_MS),
-        isRefused: false,
-      };
-    } catch (error) {
-      if (QuorateError.is(error)) return { status: null, isRefused: isAccessError(error) };
-      throw error;
-    }
+    const status = await orFailure(callControl(this.ports.control, address, 'status', {}, PROBE_MS));
+    return QuorateError.is(status)
+      ? { status: null, isRefused: isAccessError(status) }
+      : { status, isRefused: false };
   }
 }
 
@@ -227,6 +222,16 @@ export function usageError(message: string, next = SEE_HELP): QuorateError {
 /** Whether a node has refused the user, and not the request. */
 export function isAccessError({ code }: QuorateError): boolean {
   return code === 'UNAUTHENTICATED' || code === 'PERMISSION_DENIED' || code === 'QUOTA_EXCEEDED';
+}
+
+/** Resolves to the `QuorateError` in the place of rejecting with it. */
+export async function orFailure<T>(work: Promise<T>): Promise<T | QuorateError> {
+  try {
+    return await work;
+  } catch (error) {
+    if (QuorateError.is(error)) return error;
+    throw error;
+  }
 }
 
 /** Asks many nodes, a few at a time. The results are in the order of the nodes. */

@@ -7,7 +7,7 @@ import type { NodeId } from '../base/index.js';
 import { inspectKey, type InspectedEntry, type Removal } from '../client/index.js';
 import type { DeletionRequest } from '../ports/index.js';
 import { RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
-import { askInTurns, withCache, type AdminClient } from './cluster.js';
+import { askInTurns, orFailure, withCache, type AdminClient } from './cluster.js';
 import { membersOf, type Member } from './node-status.js';
 
 const REQUESTS_SHOWN_MAX = 5;
@@ -196,12 +196,9 @@ class OptionalCalls {
   }
 
   private async orNote<T>(call: Promise<T>, what: string): Promise<T | null> {
-    try {
-      return await call;
-    } catch (error) {
-      if (!QuorateError.is(error)) throw error;
-      this.notes.add(`${what}: ${error.message}`);
-      return null;
-    }
+    const answer = await orFailure(call);
+    if (!QuorateError.is(answer)) return answer;
+    this.notes.add(`${what}: ${answer.message}`);
+    return null;
   }
 }

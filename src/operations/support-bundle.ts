@@ -1,6 +1,6 @@
 /** Collects a support bundle: everything that is needed to troubleshoot a cluster remotely, and no values or secrets. */
 import { QuorateError, VERSION } from '../base/index.js';
-import type { AdminClient } from './cluster.js';
+import { orFailure, type AdminClient } from './cluster.js';
 import { examineCluster, factSourcesOf } from './doctor.js';
 import type { FactSources } from './findings/facts.js';
 import { askEach, membersFor, parseStatus, type Member } from './node-status.js';
@@ -15,12 +15,9 @@ class Bundle {
   readonly missing: { readonly name: string; readonly problem: string }[] = [];
 
   async addJson(name: string, collect: () => Promise<unknown>): Promise<void> {
-    try {
-      this.files.set(name, `${JSON.stringify(await collect(), null, 2)}\n`);
-    } catch (error) {
-      if (!QuorateError.is(error)) throw error;
-      this.missing.push({ name, problem: error.message });
-    }
+    const data = await orFailure(collect());
+    if (QuorateError.is(data)) this.missing.push({ name, problem: data.message });
+    else this.files.set(name, `${JSON.stringify(data, null, 2)}\n`);
   }
 }
 

@@ -9,11 +9,10 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import { askInTurns } from '../../operations/cluster.js';
+import { askInTurns, orFailure } from '../../operations/cluster.js';
 import type { LoadSample, NodeLoadResponse } from '../../ports/index.js';
 import type { HttpApiDeps } from './deps.js';
 import { callControl } from './node-calls.js';
-import { orFailure } from './responses.js';
 import { figure, integer, list, object, text } from './route.js';
 
 export const LOAD_SAMPLE_MS = 2_000;

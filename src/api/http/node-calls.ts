@@ -165,10 +165,3 @@ export function runOperations(caller: Caller, writer: PipelineRequestWriter): Pr
     });
   });
 }
-
-/** Runs the writer's only operation, and rejects with its error. */
-export async function runOperation(caller: Caller, writer: PipelineRequestWriter): Promise<OperationResult> {
-  const result = (await runOperations(caller, writer))[0] as OperationResult;
-  if (result.error !== null) throw result.error;
-  return result;
-}

@@ -2,7 +2,7 @@
  * Responses: JSON, failures with the nearest HTTP status, server-sent events, and large bodies that are built over
  * several turns.
  */
-import { ERROR_REASONS, isBytes, QuorateError, type ErrorReason } from '../../base/index.js';
+import { ERROR_REASONS, isBytes, type ErrorReason, type QuorateError } from '../../base/index.js';
 import type { CancelTimer, HttpRequest, HttpResponse, HttpStream, Timers } from '../../ports/index.js';
 import { textOf, toBase64 } from './bytes-text.js';
 import { object, oneOf, text } from './route.js';
@@ -94,16 +94,6 @@ export function failureResponse(
     ...(status === 401 && { 'www-authenticate': 'Bearer realm="quorate"' }),
   };
   return { ...jsonResponse({ error }, { ...advice, ...headers }), status };
-}
-
-/** Resolves to the `QuorateError` in the place of rejecting with it. */
-export async function orFailure<T>(work: Promise<T>): Promise<T | QuorateError> {
-  try {
-    return await work;
-  } catch (error) {
-    if (QuorateError.is(error)) return error;
-    throw error;
-  }
 }
 
 function isReason(code: string): code is ErrorReason {

@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
+import { orFailure } from '../../operations/cluster.js';
 import { ruleArguments, ruleReportsOf, usageOf } from '../../operations/node-status.js';
 import { bytesText, count } from '../../operations/text.js';
 import type { StatusResponse } from '../../ports/index.js';
@@ -146,13 +147,10 @@ async function list(run: CommandRun): Promise<void> {
 }
 
 async function statusOf(run: CommandRun, id: number, address: string): Promise<StatusResponse | null> {
-  try {
-    return await run.statusOfNode(id, address);
-  } catch (error) {
-    if (!QuorateError.is(error)) throw error;
-    run.printNote(`the shards that node ${id} leads are not counted: ${error.message}`);
-    return null;
-  }
+  const status = await orFailure(run.statusOfNode(id, address));
+  if (!QuorateError.is(status)) return status;
+  run.printNote(`the shards that node ${id} leads are not counted: ${status.message}`);
+  return null;
 }
 
 function rowOf(rule: RuleReport, shards: number, hasTier: boolean): string[] {

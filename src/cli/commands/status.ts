@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { isInMemory } from '../../base/index.js';
-import { isAccessError } from '../../operations/cluster.js';
+import { isAccessError, orFailure } from '../../operations/cluster.js';
 import { outageOf, outageOfCluster, problemsOf } from '../../operations/health.js';
 import { membersKnownTo, parseStatus } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
@@ -95,12 +95,8 @@ async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Pro
 }
 
 async function answers(run: CommandRun, id: number, address: string): Promise<boolean> {
-  try {
-    return (await run.at(address).call('status', {}, PROBE_MS)).nodeId === id;
-  } catch (error) {
-    if (!QuorateError.is(error)) throw error;
-    return isAccessError(error);
-  }
+  const status = await orFailure(run.at(address).call('status', {}, PROBE_MS));
+  return QuorateError.is(status) ? isAccessError(status) : status.nodeId === id;
 }
 
 function summary({

@@ -57,36 +57,35 @@ function judgeVersions({ nodes, clusterVersion }: ClusterResponse): Finding[] {
   return [notice('upgrade_unfinished', what, next, 'quorate upgrade status')];
 }
 
-function judgeSettings({ nodes, replicas }: ClusterResponse, settings: Facts['settings']): Finding[] {
+function* judgeSettings(
+  { nodes, replicas }: ClusterResponse,
+  settings: Facts['settings'],
+): Iterable<Finding> {
   const members = nodes.filter(({ state }) => state === 'up').length;
-  const found: Finding[] = [];
   if (members < replicas) {
     const next = 'start more nodes with --join';
     const what = `${count(replicas, 'replica')} of each shard are wanted, on ${count(members, 'node')}`;
-    found.push(notice('nodes_few', what, next));
+    yield notice('nodes_few', what, next);
   }
   if (replicas < SAFE_REPLICAS) {
     const next =
       members < SAFE_REPLICAS ? 'start more nodes with --join; with three' : 'there are nodes enough';
     const what = `${count(replicas, 'replica')} of each shard: no failure of a node is survived`;
-    found.push(notice('replicas_few', what, next, `quorate config set replicas ${SAFE_REPLICAS}`));
+    yield notice('replicas_few', what, next, `quorate config set replicas ${SAFE_REPLICAS}`);
   }
   if (settings.get('repair.afterMs') === 'off') {
     const what = 'replicas of a node that stays down are not rebuilt elsewhere';
-    found.push(notice('repair_off', what, 'unless that is intended', 'quorate config reset repair.afterMs'));
+    yield notice('repair_off', what, 'unless that is intended', 'quorate config reset repair.afterMs');
   }
   if (settings.get('rebalance') === 'manual') {
     const next = 'after nodes were added or removed';
-    found.push(
-      notice(
-        'rebalance_manual',
-        'replicas are not moved by themselves to even out the nodes',
-        next,
-        'quorate rebalance',
-      ),
+    yield notice(
+      'rebalance_manual',
+      'replicas are not moved by themselves to even out the nodes',
+      next,
+      'quorate rebalance',
     );
   }
-  return found;
 }
 
 type Settings = Readonly<Record<string, string | number>>;

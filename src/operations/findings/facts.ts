@@ -1,7 +1,7 @@
 /** Collects the facts that the doctor judges: the coordinator's answer, and every node's status and metrics. */
 import { QuorateError, type NodeId } from '../../base/index.js';
 import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
-import type { AdminClient } from '../cluster.js';
+import { orFailure, type AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
 import {
   addressProblemsOf,
@@ -70,12 +70,8 @@ async function askNode(sources: FactSources, member: Member): Promise<NodeFacts>
 }
 
 async function orNull<T>(answer: Promise<T>): Promise<T | null> {
-  try {
-    return await answer;
-  } catch (error) {
-    if (QuorateError.is(error)) return null;
-    throw error;
-  }
+  const result = await orFailure(answer);
+  return QuorateError.is(result) ? null : result;
 }
 
 export interface ReportedReplica {

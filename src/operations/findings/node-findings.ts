@@ -124,79 +124,64 @@ function judgeClock(id: number, metrics: MetricsPage): Finding[] {
 }
 
 /** What the checks that replicas make of each other have found. */
-function judgeChecks(id: number, metrics: MetricsPage): Finding[] {
-  const found: Finding[] = [];
+function* judgeChecks(id: number, metrics: MetricsPage): Iterable<Finding> {
   const inconsistent = metrics.sum('shard_inconsistent');
   if (inconsistent > 0) {
-    found.push(
-      wrong(
-        'shards_inconsistent',
-        `node ${id} found a damaged or different replica in ${count(inconsistent, 'shard')}`,
-        'it is rebuilt by itself if the other replicas are a majority. If this stays, start the nodes that are down, ' +
-          'and restart the node of the odd replica, which then loads its state from disk again',
-        'quorate shard verify all',
-      ),
+    yield wrong(
+      'shards_inconsistent',
+      `node ${id} found a damaged or different replica in ${count(inconsistent, 'shard')}`,
+      'it is rebuilt by itself if the other replicas are a majority. If this stays, start the nodes that are down, ' +
+        'and restart the node of the odd replica, which then loads its state from disk again',
+      'quorate shard verify all',
     );
   }
   const stopped = metrics.sum('shard_fencing_stopped');
   if (stopped > 0) {
-    found.push(
-      wrong(
-        'fencing_stopped',
-        `node ${id}: ${count(stopped, 'replica')} failed again after repeated rebuilds, so rebuilding has stopped`,
-        'test the memory of its machine, check that it runs the same build as the others, and restart it',
-      ),
+    yield wrong(
+      'fencing_stopped',
+      `node ${id}: ${count(stopped, 'replica')} failed again after repeated rebuilds, so rebuilding has stopped`,
+      'test the memory of its machine, check that it runs the same build as the others, and restart it',
     );
   }
   const fenced = metrics.sum('replicas_fenced_total');
   if (fenced > 0) {
-    found.push(
-      notice(
-        'replicas_fenced',
-        `node ${id}: ${count(fenced, 'replica')} had a damaged or different state since its start, and had to be rebuilt`,
-        'test the memory of its machine; if that is sound, report the lines of its log that say "suspect"',
-      ),
+    yield notice(
+      'replicas_fenced',
+      `node ${id}: ${count(fenced, 'replica')} had a damaged or different state since its start, and had to be rebuilt`,
+      'test the memory of its machine; if that is sound, report the lines of its log that say "suspect"',
     );
   }
-  return found;
 }
 
 /** `isNodeDown`: a node is down. Its replicas are behind, too, but there is a finding about the node already. */
-function judgeReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Finding[] {
-  const found = judgeChecks(id, metrics);
+function* judgeReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Iterable<Finding> {
+  yield* judgeChecks(id, metrics);
   const suspect = metrics.sum('suspect_replicas');
   if (suspect > 0) {
     const next = 'they are replaced by themselves while their shards have a majority';
-    found.push(
-      wrong(
-        'replicas_suspect',
-        `node ${id}: ${count(suspect, 'replica')} may have lost what they acknowledged`,
-        next,
-        'quorate shard list',
-      ),
+    yield wrong(
+      'replicas_suspect',
+      `node ${id}: ${count(suspect, 'replica')} may have lost what they acknowledged`,
+      next,
+      'quorate shard list',
     );
   }
   if (!isNodeDown && metrics.max('replication_lag_seconds') > LAG_SECONDS_MAX) {
     const next = 'look at the disk and the load of the nodes that have them';
-    found.push(
-      wrong(
-        'replicas_behind',
-        `node ${id} leads shards of which a replica is more than ${LAG_SECONDS_MAX} s behind`,
-        next,
-        `quorate node show ${id}`,
-      ),
+    yield wrong(
+      'replicas_behind',
+      `node ${id} leads shards of which a replica is more than ${LAG_SECONDS_MAX} s behind`,
+      next,
+      `quorate node show ${id}`,
     );
   }
   if (metrics.max('event_loop_delay_seconds', 'quantile="0.99"') > LOOP_SECONDS_MAX) {
-    found.push(
-      notice(
-        'loop_slow',
-        `node ${id}: the process is late by more than 200 ms`,
-        'give it more processor, or the cluster more nodes',
-      ),
+    yield notice(
+      'loop_slow',
+      `node ${id}: the process is late by more than 200 ms`,
+      'give it more processor, or the cluster more nodes',
     );
   }
-  return found;
 }
 
 const LOG_WRITE_SECONDS_MAX = 0.1;
@@ -238,13 +223,12 @@ function isNeeded({ nodes, replicas }: ClusterResponse, id: NodeInfo['id']): boo
 }
 
 /** `isFailing`: there is a finding of `judgeFailures` already. */
-function judgeDisk(
+function* judgeDisk(
   id: number,
   metrics: MetricsPage,
   cluster: ClusterResponse | null,
   isFailing: boolean,
-): Finding[] {
-  const found: Finding[] = [];
+): Iterable<Finding> {
   const look = 'look for what else uses the disk; if it is going, empty the node';
   const drain = `quorate node drain ${id}`;
   const free = metrics.sum('disk_free_bytes');
@@ -252,79 +236,64 @@ function judgeDisk(
   const space = `${bytesText(free)} of its disk are free`;
   const more = 'free or add space; it takes writes again by itself';
   if (free < reserve)
-    found.push(
-      wrong(
-        'disk_full',
-        `node ${id} refuses writes: ${space}, and ${bytesText(reserve)} are its reserve`,
-        more,
-      ),
+    yield wrong(
+      'disk_full',
+      `node ${id} refuses writes: ${space}, and ${bytesText(reserve)} are its reserve`,
+      more,
     );
   else if (free < 2 * reserve) {
-    found.push(
-      wrong(
-        'disk_nearly_full',
-        `node ${id}: ${space}; it refuses writes below ${bytesText(reserve)}`,
-        'free or add space',
-      ),
+    yield wrong(
+      'disk_nearly_full',
+      `node ${id}: ${space}; it refuses writes below ${bytesText(reserve)}`,
+      'free or add space',
     );
   }
   if (metrics.sum('log_corrupt_records_total') > 0 && !isFailing) {
-    found.push(
-      wrong(
-        'log_damaged',
-        `node ${id}: its disk returned other data than was written`,
-        `its replicas are replaced by themselves. If it happens again, ${howToEmpty(id, cluster)}`,
-        drain,
-      ),
+    yield wrong(
+      'log_damaged',
+      `node ${id}: its disk returned other data than was written`,
+      `its replicas are replaced by themselves. If it happens again, ${howToEmpty(id, cluster)}`,
+      drain,
     );
   }
   if (metrics.sum('log_write_stalled') > 0)
-    found.push(wrong('log_stalled', `node ${id}: its disk does not respond`, look, drain));
+    yield wrong('log_stalled', `node ${id}: its disk does not respond`, look, drain);
   else if (metrics.quantile('log_fsync_seconds', 0.99) > LOG_WRITE_SECONDS_MAX) {
-    found.push(
-      notice(
-        'log_slow',
-        `node ${id}: since its start one log write in a hundred took longer than 100 ms`,
-        'look for what else uses its disk, and whether it is still so',
-        'quorate top',
-      ),
+    yield notice(
+      'log_slow',
+      `node ${id}: since its start one log write in a hundred took longer than 100 ms`,
+      'look for what else uses its disk, and whether it is still so',
+      'quorate top',
     );
   }
   if (metrics.sum('snapshots_failed_total') > 0) {
-    found.push(
-      notice(
-        'checkpoints_failed',
-        `node ${id}: checkpoints failed since its start`,
-        'its log names the reason; try again',
-        'quorate shard checkpoint all',
-      ),
+    yield notice(
+      'checkpoints_failed',
+      `node ${id}: checkpoints failed since its start`,
+      'its log names the reason; try again',
+      'quorate shard checkpoint all',
     );
   }
   if (metrics.sum('storage_in_memory') > 0) {
-    found.push(
-      notice(
-        'storage_in_memory',
-        `node ${id}: \`storage\` is memory, so keys, users and settings are lost when most nodes restart`,
-        'to keep them, start a new cluster without --storage memory',
-      ),
+    yield notice(
+      'storage_in_memory',
+      `node ${id}: \`storage\` is memory, so keys, users and settings are lost when most nodes restart`,
+      'to keep them, start a new cluster without --storage memory',
     );
   } else if (metrics.sum('log_sync_disabled') > 0) {
-    found.push(
-      notice(
-        'log_not_synced',
-        `node ${id}: \`log.sync\` is false, and acknowledged writes die with the power`,
-        'start it with --log-sync true',
-      ),
+    yield notice(
+      'log_not_synced',
+      `node ${id}: \`log.sync\` is false, and acknowledged writes die with the power`,
+      'start it with --log-sync true',
     );
   }
-  return found;
 }
 
 /** Settings of the cluster that lower the limits of the nodes; the value `node` means that they don't. */
 const LIMITS = ['memory.max', 'memory.maxItems'] as const;
 
 /** Full memory: writes are refused, or keys evicted. The eviction policy decides which of the two. */
-function judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['settings']): Finding[] {
+function* judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['settings']): Iterable<Finding> {
   const full = metrics.sum('shards_out_of_memory');
   const evicted = metrics.sum('cache_evicted_total');
   const resets = LIMITS.filter((name) => (settings.get(name) ?? 'node') !== 'node').map(
@@ -334,21 +303,19 @@ function judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['settings
     resets.length > 0
       ? 'let the nodes give their tables more memory'
       : 'start the nodes with a higher --memory-max, or more nodes with --join';
-  const found: Finding[] = [];
   if (full > 0) {
     const what = `node ${id} refuses writes: memory is full for ${count(full, 'shard')} that it leads`;
-    if (resets.length > 0) found.push(wrong('memory_full', what, more, ...resets));
+    if (resets.length > 0) yield wrong('memory_full', what, more, ...resets);
     else {
       const next = `${more}. Only if keys may be evicted`;
-      found.push(wrong('memory_full', what, next, 'quorate config set eviction.policy lru'));
+      yield wrong('memory_full', what, next, 'quorate config set eviction.policy lru');
     }
   }
   if (evicted > 0) {
     const what = `node ${id}: ${count(evicted, 'key')} went before their time since its start, to make room`;
     const next = `if every key has to stay, ${more}. To refuse writes instead`;
-    found.push(notice('keys_evicted', what, next, 'quorate config set eviction.policy none'));
+    yield notice('keys_evicted', what, next, 'quorate config set eviction.policy none');
   }
-  return found;
 }
 
 const DAY_SECONDS = 86_400;

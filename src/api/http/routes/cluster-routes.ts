@@ -4,12 +4,13 @@
  */
 import { ACTS, type Permissions } from '../../../access/index.js';
 import { QuorateError, type MonoMs } from '../../../base/index.js';
+import { orFailure } from '../../../operations/cluster.js';
 import type { FactSources } from '../../../operations/doctor.js';
 import { ClusterLoad, loadSchema } from '../cluster-load.js';
 import type { HttpApiDeps } from '../deps.js';
 import { callControl, demand, type Caller } from '../node-calls.js';
 import { invalidArgument, readQuery } from '../request-values.js';
-import { errorOf, EventStream, jsonResponse, orFailure, toJson } from '../responses.js';
+import { errorOf, EventStream, jsonResponse, toJson } from '../responses.js';
 import { flag, integer, list, object, oneOf, text, type Route, type RouteCall } from '../route.js';
 import { ADMIN_PATH, type AdminRoute } from './admin-routes.js';
 

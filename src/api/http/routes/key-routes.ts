@@ -15,7 +15,7 @@ import { SCAN_COUNT_MAX } from '../../../kv/index.js';
 import type { HttpRequest, HttpResponse } from '../../../ports/index.js';
 import { BATCH_OPERATIONS_MAX } from '../../grpc/limits.js';
 import { bytesField } from '../bytes-text.js';
-import { runOperation, runOperations, shardMap, type Caller, type OperationResult } from '../node-calls.js';
+import { runOperations, shardMap, type Caller, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import {
   errorOf,
@@ -144,12 +144,17 @@ export const singleKeyRoutes = (): readonly Route[] => [
   },
 ];
 
-/** Runs the one operation that `write` gives to the writer. */
-function runOne(caller: Caller, write: (writer: PipelineRequestWriter) => void): Promise<OperationResult> {
+/** Runs the one operation that `write` gives to the writer, and rejects with its error. */
+async function runOne(
+  caller: Caller,
+  write: (writer: PipelineRequestWriter) => void,
+): Promise<OperationResult> {
   const writer = new PipelineRequestWriter();
   writer.begin({});
   write(writer);
-  return runOperation(caller, writer);
+  const result = (await runOperations(caller, writer))[0] as OperationResult;
+  if (result.error !== null) throw result.error;
+  return result;
 }
 
 async function getKey(call: RouteCall): Promise<HttpResponse> {
