@@ -44,7 +44,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a leader answers reads only once a quorum says that it still leads',
     edits: [
       {
-        file: 'raft/reads/read-index.js',
+        file: 'raft/read-index.js',
         from: 'state.reads.add(context);',
         to: "state.outbox.reads.push({ kind: 'confirmed', context, index: state.log.commit });",
       },
@@ -59,7 +59,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a write that comes again in its session is applied once',
     edits: [
       {
-        file: 'kv/request-runner.js',
+        file: 'kv/requests/request-runner.js',
         from: 'context.isWrite && hasSession(bytes, start)',
         to: 'false',
       },
@@ -111,7 +111,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'an eviction drops the version of an item that the leader chose, and no other item',
     edits: [
       {
-        file: 'kv/commands/internal-commands.js',
+        file: 'kv/requests/internal-commands.js',
         from: 'if (!state.findVersion(hash, version))',
         to: `let isThere = false;
         state.table.scan(hash, found, () => {

@@ -9,7 +9,7 @@ import type { Eviction } from '../history/evictions.js';
 
 /** Has a server tell what it is about to evict. */
 export const TELL_EVICTIONS: Edit = {
-  file: 'kv/commands/internal-commands.js',
+  file: 'kv/requests/internal-commands.js',
   from: 'let removed = 0;',
   to: "let removed = 0;\n    if (kind === 'evict') globalThis.noteEvictions(context, count);",
 };

@@ -166,5 +166,6 @@ function isTooNew(bytes: Uint8Array, start: number, end: number, clusterVersion:
   if (end - start < COMMAND_HEADER_BYTES) return false;
   const op = bytes[start] as number;
   if (!isCall(op)) return !KNOWN_OPS.has(op);
+  if (operandsAt(bytes, start) + 2 > end) return false;
   return (commandOfCall(bytes, start, end)?.clusterVersion ?? Infinity) > clusterVersion;
 }

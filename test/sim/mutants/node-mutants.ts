@@ -100,8 +100,8 @@ const STATE_MUTANTS: readonly Mutant[] = [
     rule: 'a comparison by version holds only for that version',
     arena: ANY,
     file: 'src/kv/commands/strings.ts',
-    find: '  if (version !== expectedVersion) return putCompared(context, false, version);\n  const stored',
-    replace: '  if (version < expectedVersion) return putCompared(context, false, version);\n  const stored',
+    find: '  if (version !== expected) return putCompared(c, false, version);\n  putCompared',
+    replace: '  if (version < expected) return putCompared(c, false, version);\n  putCompared',
   },
   {
     name: 'version-starts-again',

@@ -84,7 +84,7 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     name: 'cold-compile-is-charged',
     rule: "a request's cost doesn't depend on the replica's caches",
     arena: hostile('crash'),
-    file: 'src/api/resp/scripts/script-runner.ts',
+    file: 'src/kv/scripts/script-runner.ts',
     find: 'budget.shortenSlice(COMPILE_STEPS_PER_BYTE',
     replace: 'budget.spend(COMPILE_STEPS_PER_BYTE',
   },

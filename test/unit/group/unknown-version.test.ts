@@ -6,20 +6,20 @@ import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { cmd } from '../kv/kv-driver.js';
 
 function older(): Kv {
-  const versions = { min: 1, max: 1 };
+  const versions = { min: 7, max: 7 };
   return createKv({
     hashSeed: 7,
     valueBytesMax: 1024,
     firstSlot: 0,
     lastSlot: 16_383,
-    initialClusterVersion: 1,
+    initialClusterVersion: 7,
     versions,
   });
 }
 
 function raise(): Uint8Array {
   const w = new ByteWriter();
-  encodeRaiseVersion(w, 2);
+  encodeRaiseVersion(w, 8);
   return w.take();
 }
 
@@ -36,7 +36,7 @@ it('E125 the node ends at the raise, and no entry behind it is applied', () => {
   const { appliedIndex } = under.replica;
   write(raise());
   expect(() => under.settle()).toThrow(
-    `fatal refused: group 1, entry ${appliedIndex + 1}: the log of a shard is of cluster version 2, and this build knows 1`,
+    `fatal refused: group 1, entry ${appliedIndex + 1}: the log of a shard is of cluster version 8, and this build knows 7`,
   );
   write(cmd.set('a', 'after'));
   under.settle();

@@ -88,10 +88,10 @@ describe('values that grow', () => {
       ['PSETEX', 'k', '10', value],
       ['GETSET', 'k', value],
       ['APPEND', 'k', value],
-      ['SETRANGE', 'k', '0', value],
     ]) {
       expect(harness.ask(client, multibulk(...command))).toBe('-ERR value is longer than 10 bytes\r\n');
     }
+    expect(harness.ask(client, multibulk('SETRANGE', 'k', '0', value))).toBe(TOO_LONG);
     for (const command of [
       ['SETNX', key, 'v'],
       ['SETEX', key, '10', 'v'],

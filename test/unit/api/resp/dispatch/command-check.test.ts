@@ -1,8 +1,9 @@
 /**
- * Goal: nothing runs that was meant for another user, a transaction, or a database that the cluster doesn't have yet.
+ * Goal: nothing runs that was meant for another user, or for a transaction.
  * Method: pipelines as clients send them.
  */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { commandNamed } from '../../../../../src/kv/index.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 const NOT_RUN =
@@ -10,13 +11,18 @@ const NOT_RUN =
 const ABORTED = '-EXECABORT Transaction discarded because of previous errors.\r\n';
 
 describe('E134 of a transaction that is refused nothing is applied, and each command has one reply', () => {
-  it('while nodes of the cluster are too old for transactions', () => {
+  it('with a command that is newer than the cluster version', () => {
     const { harness, client } = connected();
-    harness.clusterVersion = 5;
+    const incr = commandNamed('incr');
+    const { clusterVersion } = incr;
+    Object.assign(incr, { clusterVersion: harness.clusterVersion + 1 });
+    onTestFinished(() => void Object.assign(incr, { clusterVersion }));
     const sent = multibulk('MULTI') + multibulk('INCR', 'n') + multibulk('EXEC') + multibulk('GET', 'n');
     expect(harness.ask(client, sent)).toBe(`+OK\r\n${NOT_RUN}${ABORTED}$-1\r\n`);
     expect(harness.gateway.submitted).toBe(1);
-    expect(harness.ask(client, multibulk('WATCH', 'n'))).toMatch(/^-ERR 'watch' is served once the upgrade/);
+    expect(harness.ask(client, multibulk('EVAL', "return redis.call('incr', 'n')", '0'))).toMatch(
+      /^-ERR command 'incr' is known to Redis but not served/,
+    );
   });
 
   it.each([['NOSUCH'], ['GET'], ['HSET', 'h', 'f', 'v']])('with the command %s', (...words) => {

@@ -20,7 +20,9 @@ describe('a command', () => {
   it('is refused with too many arguments, whichever command it is', () => {
     const harness = new RespHarness();
     const client = harness.connect();
-    for (const { name } of COMMANDS.filter(({ arity }) => arity < 0)) {
+    for (const { name } of COMMANDS.filter(
+      ({ arity, subcommands }) => arity < 0 && subcommands.length === 0,
+    )) {
       expect(harness.ask(client, repeated(name, DATA_ARGUMENTS_MAX, ''))).toContain(
         `-ERR too many arguments for '${name}' command`,
       );

@@ -1,7 +1,5 @@
 /** EXEC builds a large transaction, runs its late commands and encodes its reply over many turns. */
 import { describe, expect, it } from 'vitest';
-import { ByteWriter } from '../../../../../src/base/index.js';
-import { putLength, StringEncoding, writeCrc64 } from '../../../../../src/base/rdb/index.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 
@@ -18,20 +16,6 @@ function countTurns({ time }: RespHarness): number {
   let turns = 0;
   while (time.runTurn()) turns++;
   return turns;
-}
-
-/** A payload of 3 KB for a value of 264,001 bytes. */
-function compressedDump(): Uint8Array {
-  const w = new ByteWriter();
-  w.u8(0);
-  w.u8(StringEncoding.lzf);
-  putLength(w, 2 + 3 * 1000);
-  putLength(w, 1 + 264 * 1000);
-  w.bytes(Uint8Array.of(0, 97));
-  for (let i = 0; i < 1000; i++) w.bytes(Uint8Array.of(0xe0, 255, 0));
-  w.bytes(Uint8Array.of(10, 0, 0, 0, 0, 0, 0, 0, 0, 0));
-  writeCrc64(w.buffer, 0, w.length - 8, w.buffer, w.length - 8);
-  return w.take();
 }
 
 describe('a large transaction', () => {
@@ -118,12 +102,17 @@ describe('a large transaction', () => {
 
   it('is refused, and applies nothing, if it grows too large when it is encoded', () => {
     const harness = new RespHarness({ commandBytesMax: 1024 * 1024 });
-    const restore = multibulk('RESTORE', 'a', '0', compressedDump(), 'REPLACE');
-    expect(harness.ask(queued(harness, restore.repeat(5)), 'EXEC\r\nPING\r\n')).toMatch(
+    // A transaction carries the text of each script that it names by digest.
+    const [first = '', second = ''] = ['1', '2'].map((number) => {
+      const text = `return ${number} --${'x'.repeat(600_000)}`;
+      const digest = harness.ask(harness.connect(), multibulk('SCRIPT', 'LOAD', text)).split('\r\n')[1];
+      return multibulk('EVALSHA', digest ?? '', '1', 'k');
+    });
+    expect(harness.ask(queued(harness, first + second), 'EXEC\r\nPING\r\n')).toMatch(
       /^-ERR the command is too large; nothing was applied \(.*commandBytesMax\)\r\n\+PONG\r\n$/,
     );
     expect(harness.gateway.submitted).toBe(0);
-    expect(harness.ask(queued(harness, restore.repeat(2)), 'EXEC\r\n')).toBe('*2\r\n+OK\r\n+OK\r\n');
+    expect(harness.ask(queued(harness, first + first), 'EXEC\r\n')).toBe('*2\r\n:1\r\n:1\r\n');
   });
 
   it('keeps a bounded size of replies to commands that need no shard, and still runs them all', () => {
