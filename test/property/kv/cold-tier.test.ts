@@ -4,13 +4,12 @@
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, copyBytes, must, Prng } from '../../../src/base/index.js';
-import { decodeChanges, encodeChanges, encodePromote, Op, type FeedPosition } from '../../../src/kv/index.js';
+import { decodeChanges, encodeChanges, encodePromote, type FeedPosition } from '../../../src/kv/index.js';
 import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
 import { CountingStore } from '../../unit/kv/cold/counting-store.js';
-import { cmd, DEFAULTS, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';
+import { call, cmd, DEFAULTS, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';
 import { encoded, RuleDriver } from '../../unit/kv/rules/rule-driver.js';
-import { stringCmd } from '../../unit/kv/string-cmd.js';
 import { scriptRunner } from '../../support/script-engine.js';
 
 const STEPS = 1000;
@@ -46,29 +45,30 @@ function drawCommand(prng: Prng, versionOf: (key: string) => number): Uint8Array
   const command = prng.pick<() => Uint8Array>([
     () => cmd.set(key, value),
     () => cmd.set(key, value, { px }),
-    () => cmd.set(key, value, { flags: prng.pick([SetFlag.ifAbsent, SetFlag.returnOld, SetFlag.keepTtl]) }),
+    () => cmd.set(key, value, { flags: prng.pick(['nx', 'get', 'keepttl']) }),
     () =>
       cmd.mset([
         [key, value],
         [other, value],
       ]),
-    () => stringCmd.msetnx([[key, value]]),
+    () => call('msetnx', key, value),
     () => cmd.versioned(cmd.incrby(key, 3n)),
     () => cmd.incrByFloat(key, '0.5'),
     () => cmd.cas(key, versionOf(key), value),
     () => cmd.cad(key, versionOf(key)),
     () => cmd.append(key, value.slice(0, 30)),
     () => cmd.setRange(key, prng.below(2100), 'range'),
-    () => stringCmd.setBit(key, prng.below(900), 1),
-    () => stringCmd.bitOp(1, [key, other, prng.pick(KEYS)]),
-    () => stringCmd.copy(key, other, prng.pick([0, CopyFlag.replace, CopyFlag.replace | CopyFlag.move])),
-    () => stringCmd.lcs(key, 'k0'),
-    () => stringCmd.digest(key),
+    () => call('setbit', key, prng.below(900), 1),
+    () => call('bitop', 'or', key, other, prng.pick(KEYS)),
+    () =>
+      prng.pick([call('copy', key, other), call('copy', key, other, 'replace'), call('rename', key, other)]),
+    () => call('lcs', key, 'k0'),
+    () => call('digest', key),
     () => cmd.expire(key, { px }),
     () => cmd.persist(key),
     () => cmd.getEx(key, { px }),
     () => cmd.getDel(key),
-    () => cmd.many(prng.pick([Op.del, Op.exists, Op.mget]), [key, other]),
+    () => cmd.many(prng.pick(['del', 'exists', 'mget']), [key, other]),
     () => cmd.getMeta(key),
     () => cmd.scan(prng.u32(), 1 + prng.below(12)),
     () => cmd.randomKey(prng.u32()),

@@ -1,50 +1,130 @@
 /**
- * Goal: whatever bytes a command on bits, copies or comparisons has, it has one result, and all replicas agree on it. Method:
- * pinned samples with some bytes changed, applied to two state machines, one of which is loaded from a snapshot in between.
+ * Goal: whatever arguments or bytes a command of the registry gets, it has one result, all replicas agree on it, an error changes
+ * nothing, and it adds no more than it declared. Method: recorded calls with random and hostile changes, applied to two state
+ * machines. One of them pauses at every chance, and is restored from a checkpoint again and again.
  */
-import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { ByteReader, ENTRY_HEADER_BYTES, Prng } from '../../../src/base/index.js';
-import { growth, growthOf } from '../../../src/kv/index.js';
-import { chunksOf, cmd, encodeEntry, KvDriver, loadedFrom } from '../../unit/kv/kv-driver.js';
+import { ByteWriter, Prng } from '../../../src/base/index.js';
+import {
+  DATA_COMMAND_LIST,
+  growth,
+  growthOf,
+  KvError,
+  Tag,
+  versionErrorOf,
+  type Command,
+  type Kv,
+} from '../../../src/kv/index.js';
+import { EXAMPLES, GARBAGE, requestOf } from '../../unit/api/resp/recorded-calls.js';
+import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';
+import { setRules } from '../../unit/kv/rules/rule-driver.js';
 
-const LIMITS = { valueBytesMax: 4096 };
-
-const golden = JSON.parse(readFileSync(new URL('../../golden/kv-bits-v1.json', import.meta.url), 'utf8')) as {
-  readonly 'kv entries': readonly string[];
-};
-
-const SAMPLES = golden['kv entries'].flatMap((text) => {
-  const entry = Uint8Array.from(Buffer.from(text, 'hex'));
-  const reader = new ByteReader(entry, ENTRY_HEADER_BYTES - 4);
-  return Array.from({ length: reader.u32() }, () => reader.bytes(reader.u32()));
+const OPTIONS = { valueBytesMax: 4096 };
+const PAUSING = { ...OPTIONS, sliceSteps: 1 };
+const ROUNDS = 100;
+const RULES = setRules(1, {
+  'limited:': { bytesMax: 40 },
+  'cold:': { bytesMax: 20, diskBytesMax: 1 << 20, ttlMs: 9000 },
 });
+const KEYS = ['k', 'a', 'limited:a', 'limited:b', 'cold:a', 'cold:b'];
+const HOSTILE = [
+  ...GARBAGE,
+  '32767',
+  '32768',
+  '#4095',
+  '2147483648',
+  '9007199254740993',
+  '*[^\\',
+  'v'.repeat(4097),
+  'k'.repeat(65_536),
+];
+const WORDS = [...new Set(EXAMPLES.flatMap(({ words }) => words.slice(1)))];
+const EXAMPLES_OF = new Map(
+  DATA_COMMAND_LIST.map((command) => [command, EXAMPLES.filter((each) => each.command === command)]),
+);
 
-function damaged(prng: Prng): Uint8Array {
-  const bytes = prng.pick(SAMPLES).slice();
-  for (let left = prng.below(4); left > 0; left--) {
-    // The op and the flags stay, so that most changes are to operands.
-    bytes[prng.between(2, bytes.length - 1)] = prng.pick([0, 1, 2, 127, 128, 255, prng.below(256)]);
+function damagedCall(prng: Prng, command: Command): Uint8Array {
+  const examples = EXAMPLES_OF.get(command) ?? [];
+  const example = (): readonly string[] => prng.pick(examples).words;
+  const word = (): string => prng.pick(prng.pick([HOSTILE, WORDS, KEYS, example()]));
+  const words = [...example()];
+  for (const { firstAt, isCounted } of command.keys) {
+    if (!isCounted && firstAt < words.length && prng.chance(0.7)) words[firstAt] = prng.pick(KEYS);
   }
-  return prng.chance(0.1) ? bytes.slice(0, prng.between(4, bytes.length)) : bytes;
+  for (let left = prng.below(3); left > 0; left--)
+    words.splice(
+      prng.between(1, words.length),
+      prng.below(2),
+      ...Array.from({ length: prng.pick([0, 1, 1, 1, 2, 20]) }, word),
+    );
+  const bytes = requestOf({ command, database: prng.pick([0, 0, 0, 1]), words });
+  if (prng.chance(0.05)) bytes[prng.between(2, bytes.length - 1)] = prng.pick([0, 1, 127, 255]);
+  if (prng.chance(0.03)) return bytes.slice(0, prng.between(4, bytes.length));
+  return prng.chance(0.1) ? cmd.versioned(bytes) : bytes;
 }
 
-test('damaged commands have a result, and the same one on every replica', () => {
-  const prng = new Prng(77);
-  const d = new KvDriver(LIMITS);
-  const twin = new KvDriver(LIMITS);
-  for (let round = 0; round < 4000; round++) {
-    const commands = Array.from({ length: prng.between(1, 5) }, () => damaged(prng));
-    if (prng.chance(0.1))
-      commands.push(cmd.append(prng.pick(['a', 'b', 'bits']), 'x'.repeat(prng.below(3000))));
-    for (const command of commands) {
-      growthOf(command, 0, command.length, d.kv);
-      expect(Number.isFinite(growth.bytes) && growth.bytes >= 0).toBe(true);
+function resultOf(kv: Kv, index: number, entry: Uint8Array): string {
+  const results: string[] = [];
+  kv.apply(index, 1, entry, {
+    onResult: (_position, bytes, start, end) => results.push(latin1(bytes.subarray(start, end))),
+  });
+  while (kv.isPaused) kv.continueApply();
+  if (results.length !== 1) throw new Error(`${results.length} results`);
+  return results[0] as string;
+}
+
+test.each([1, 2])(
+  'damaged calls of every command have a result, and the same one on every replica (seed %i)',
+  (seed) => {
+    const prng = new Prng(seed);
+    const leader = new KvDriver(OPTIONS);
+    leader.run(RULES);
+    const { kv } = leader;
+    let twin = loadedFrom(chunksOf(kv), PAUSING);
+    let index = 1;
+    const errors = new Set<number>();
+    const writers = new Set<Command>();
+    for (let round = 0; round < ROUNDS; round++) {
+      for (const command of DATA_COMMAND_LIST) {
+        // Commands that delete everything would leave the others little to work on.
+        if (command.isWrite && command.keys.length === 0 && prng.chance(0.8)) continue;
+        const call = damagedCall(prng, command);
+        const request = prng.chance(0.2) ? cmd.transaction([call]) : call;
+        const { charge, itemCount, lastVersion } = kv;
+        const { coldItems } = kv.figures();
+        // What a leader does before it appends a request.
+        versionErrorOf(request, 0, request.length, kv.clusterVersion);
+        growthOf(request, 0, request.length, kv);
+        const { bytes, items } = growth;
+        kv.read(request, 0, request.length, leader.nowMs, new ByteWriter());
+
+        const entry = encodeEntry((leader.nowMs += prng.below(20)), [request]);
+        const result = resultOf(kv, ++index, entry);
+        const resultAt = request !== call && result.charCodeAt(0) === Tag.array ? 5 : 0;
+        const isError = result.charCodeAt(resultAt) === Tag.error;
+        if (isError) errors.add(result.charCodeAt(resultAt + 1));
+        if (kv.lastVersion !== lastVersion) writers.add(command);
+        // A value that comes back from disk isn't declared. The shard checks its memory when it applies the command.
+        const isDeclared = kv.figures().coldItems >= coldItems;
+        const problem =
+          (resultOf(twin, index, entry) !== result && 'the results differ') ||
+          (twin.stateHash() !== kv.stateHash() && 'the states differ') ||
+          (isError && kv.lastVersion !== lastVersion && 'an error changed the state') ||
+          (!(Number.isSafeInteger(bytes) && bytes >= 0) && `its growth is ${bytes}`) ||
+          (isDeclared &&
+            (kv.charge - charge > bytes || kv.itemCount - itemCount > items) &&
+            'it added more than it declared');
+        if (problem)
+          expect.fail(`${command.name}: ${problem}: ${JSON.stringify(latin1(request.subarray(0, 300)))}`);
+      }
+      const restored = loadedFrom(chunksOf(twin), PAUSING);
+      twin.close();
+      twin = restored;
     }
-    const entry = encodeEntry((d.nowMs += prng.below(50)), commands);
-    expect(twin.applyEntry(entry)).toEqual(d.applyEntry(entry));
-    if (round % 500 === 0) twin.kv = loadedFrom(chunksOf(twin.kv), LIMITS);
-  }
-  expect(twin.kv.stateHash()).toBe(d.kv.stateHash());
-  expect(d.kv.itemCount).toBeGreaterThan(3);
-});
+    // The damage leaves enough calls intact.
+    expect(writers.size).toBeGreaterThan(0.8 * DATA_COMMAND_LIST.filter(({ isWrite }) => isWrite).length);
+    expect([...errors]).toEqual(
+      expect.arrayContaining([KvError.other, KvError.malformed, KvError.prefixFull]),
+    );
+  },
+);

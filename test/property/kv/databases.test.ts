@@ -4,9 +4,9 @@
  * snapshot.
  */
 import { expect, test } from 'vitest';
-import { ByteWriter, Prng } from '../../../src/base/index.js';
-import { DATABASE_COUNT, putKey } from '../../../src/kv/index.js';
-import { chunksOf, cmd, KvDriver, loadedFrom, toBytes, type Shown } from '../../unit/kv/kv-driver.js';
+import { Prng } from '../../../src/base/index.js';
+import { DATABASE_COUNT } from '../../../src/kv/index.js';
+import { call, chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../../unit/kv/kv-driver.js';
 
 const KEYS = ['a', 'b', 'c', 'd'];
 
@@ -26,14 +26,6 @@ class Model {
   get itemCount(): number {
     return this.databases.reduce((sum, { size }) => sum + size, 0);
   }
-}
-
-function copy(flags: number, target: number, from: string, to: string): Uint8Array {
-  const w = new ByteWriter();
-  beginCopy(w, flags, target);
-  putKey(w, toBytes(from));
-  putKey(w, toBytes(to));
-  return w.take();
 }
 
 function stepOf(prng: Prng, model: Model, count: number): Step {
@@ -62,11 +54,12 @@ function stepOf(prng: Prng, model: Model, count: number): Step {
     case 4: {
       const target = prng.pick([0, 1, 2, 15].filter((each) => each !== database));
       const value = map.get(key);
-      if (value === undefined || model.at(target).has(other))
-        return here(copy(CopyFlag.move, target, key, other), 0n);
+      const isMove = key === other;
+      const command = isMove ? call('move', key, target) : call('copy', key, other, 'db', target);
+      if (value === undefined || model.at(target).has(other)) return here(command, 0n);
       model.at(target).set(other, value);
-      map.delete(key);
-      return here(copy(CopyFlag.move, target, key, other), 1n);
+      if (isMove) map.delete(key);
+      return here(command, 1n);
     }
     case 5:
     case 6:

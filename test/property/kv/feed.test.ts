@@ -18,7 +18,7 @@ import {
   type Kv,
 } from '../../../src/kv/index.js';
 import { FeedCopy, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
-import { chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, Op } from '../../unit/kv/kv-driver.js';
+import { chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from '../../unit/kv/kv-driver.js';
 
 interface LoggedEntry {
   readonly term: number;

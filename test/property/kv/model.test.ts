@@ -4,8 +4,8 @@
  * clock in between, through a snapshot and its tail, and with bytes changed.
  */
 import { expect, test } from 'vitest';
-import { ByteWriter, Prng } from '../../../src/base/index.js';
-import { createKv } from '../../../src/kv/index.js';
+import { ByteReader, ByteWriter, Prng } from '../../../src/base/index.js';
+import { COMMAND_HEADER_BYTES, createKv, DATA_COMMAND_LIST } from '../../../src/kv/index.js';
 import {
   applyTo,
   chunksOf,
@@ -15,15 +15,15 @@ import {
   KvDriver,
   latin1,
   loadedFrom,
-  Op,
   type SetOptions,
   type Shown,
 } from '../../unit/kv/kv-driver.js';
 
 const VALUE_BYTES_MAX = 64;
 const START_MS = 1_000_000;
-/** Commands that the test draws for any number of keys, or none. */
-const NOT_OF_ONE_KEY = new Set<number>([Op.del, Op.exists, Op.mget, Op.mset, Op.flush]);
+const TOO_LONG = `-ERR value is longer than ${VALUE_BYTES_MAX} bytes`;
+/** The ids of the commands that can return their key's version. */
+const OF_ONE_KEY = new Set(DATA_COMMAND_LIST.filter(({ onlyKeyAt }) => onlyKeyAt !== 0).map(({ id }) => id));
 const INT64 = (value: bigint): boolean => value >= -(2n ** 63n) && value < 2n ** 63n;
 
 interface Cell {
@@ -72,12 +72,12 @@ class Model {
     return 'OK';
   }
 
-  set(key: string, value: string, flags: number, expiryMs: number): Shown {
-    if (value.length > VALUE_BYTES_MAX) return '-tooLarge';
+  set(key: string, value: string, flags: string, expiryMs: number): Shown {
+    if (value.length > VALUE_BYTES_MAX) return TOO_LONG;
     const old = this.live(key);
-    const holds = !((flags & SetFlag.ifAbsent && old) || (flags & SetFlag.ifPresent && !old));
-    const answer = flags & SetFlag.returnOld ? this.get(key) : holds ? 'OK' : null;
-    if (holds) this.store(key, value, flags & SetFlag.keepTtl ? (old?.expiryMs ?? Infinity) : expiryMs);
+    const holds = !((flags.includes('nx') && old) || (flags.includes('xx') && !old));
+    const answer = flags.includes('get') ? this.get(key) : holds ? 'OK' : null;
+    if (holds) this.store(key, value, flags.includes('keepttl') ? (old?.expiryMs ?? Infinity) : expiryMs);
     return answer;
   }
 
@@ -91,13 +91,13 @@ class Model {
     return sum;
   }
 
-  expire(key: string, flags: number, expiryMs: number): Shown {
+  expire(key: string, flags: string, expiryMs: number): Shown {
     const old = this.live(key);
     if (old === undefined) return 0n;
-    if (flags & ExpireFlag.ifNone && old.expiryMs !== Infinity) return 0n;
-    if (flags & ExpireFlag.ifSome && old.expiryMs === Infinity) return 0n;
-    if (flags & ExpireFlag.ifGreater && !(expiryMs > old.expiryMs)) return 0n;
-    if (flags & ExpireFlag.ifLess && !(expiryMs < old.expiryMs)) return 0n;
+    if (flags.includes('nx') && old.expiryMs !== Infinity) return 0n;
+    if (flags.includes('xx') && old.expiryMs === Infinity) return 0n;
+    if (flags.includes('gt') && !(expiryMs > old.expiryMs)) return 0n;
+    if (flags.includes('lt') && !(expiryMs < old.expiryMs)) return 0n;
     this.store(key, old.value, expiryMs);
     return 1n;
   }
@@ -138,8 +138,8 @@ class Model {
     return '$' + value.slice(place(first), place(last) + 1);
   }
 
-  cas(key: string, expected: bigint, value: string, flags: number, expiryMs: number): Shown {
-    if (value.length > VALUE_BYTES_MAX) return '-tooLarge';
+  cas(key: string, expected: bigint, value: string, flags: string, expiryMs: number): Shown {
+    if (value.length > VALUE_BYTES_MAX) return TOO_LONG;
     if (this.version(key) !== expected) return [0n, this.version(key)];
     this.set(key, value, flags, expiryMs);
     return [1n, this.version(key)];
@@ -156,7 +156,7 @@ class Model {
     const value = old?.value ?? '';
     if (offset !== 'end' && part === '') return BigInt(value.length);
     const from = offset === 'end' ? value.length : offset;
-    if (from + part.length > VALUE_BYTES_MAX) return '-tooLarge';
+    if (from + part.length > VALUE_BYTES_MAX) return '-stringTooLong';
     const spliced = value.slice(0, from).padEnd(from, '\0') + part + value.slice(from + part.length);
     this.store(key, spliced, old?.expiryMs ?? Infinity);
     return BigInt(spliced.length);
@@ -207,7 +207,8 @@ class Commands {
   next(): [Uint8Array, () => Shown] {
     const key = this.key();
     const [command, answer] = this.prng.chance(0.4) ? this.nextEdit(key) : this.nextPlain(key);
-    if (NOT_OF_ONE_KEY.has(command[0] as number) || !this.prng.chance(0.3)) return [command, answer];
+    const id = new ByteReader(command, COMMAND_HEADER_BYTES).u16();
+    if (!OF_ONE_KEY.has(id) || !this.prng.chance(0.3)) return [command, answer];
     return [
       cmd.versioned(command),
       () => {
@@ -265,7 +266,7 @@ class Commands {
   private getEx(key: Uint8Array, name: string): [Uint8Array, () => Shown] {
     const { prng, model } = this;
     if (prng.chance(0.3)) return [cmd.getEx(key), () => model.getEx(name, 0)];
-    if (prng.chance(0.3)) return [cmd.getEx(key, { persist: true }), () => model.getEx(name, Infinity)];
+    if (prng.chance(0.3)) return [cmd.getEx(key, { flags: 'persist' }), () => model.getEx(name, Infinity)];
     const [options, expiryMs] = this.expiry(1);
     return [cmd.getEx(key, options), () => model.getEx(name, expiryMs)];
   }
@@ -277,10 +278,10 @@ class Commands {
     let options: SetOptions = {};
     let expiryMs = Infinity;
     if (prng.chance(0.5)) [options, expiryMs] = this.expiry(1);
-    else if (prng.chance(0.5)) options = { flags: SetFlag.keepTtl };
+    else if (prng.chance(0.5)) options = { flags: 'keepttl' };
     return [
       cmd.cas(key, expected, value, options),
-      () => model.cas(name, BigInt(expected), latin1(value), options.flags ?? 0, expiryMs),
+      () => model.cas(name, BigInt(expected), latin1(value), options.flags ?? '', expiryMs),
     ];
   }
 
@@ -338,12 +339,12 @@ class Commands {
   private set(key: Uint8Array, name: string): [Uint8Array, () => Shown] {
     const { prng, model } = this;
     const value = this.value();
-    let flags = prng.chance(0.3) ? prng.pick([SetFlag.ifAbsent, SetFlag.ifPresent]) : 0;
-    if (prng.chance(0.3)) flags |= SetFlag.returnOld;
+    let flags = prng.chance(0.3) ? prng.pick(['nx', 'xx']) : '';
+    if (prng.chance(0.3)) flags += ' get';
     let options: SetOptions = {};
     let expiryMs = Infinity;
     if (prng.chance(0.5)) [options, expiryMs] = this.expiry(1);
-    else if (prng.chance(0.5)) flags |= SetFlag.keepTtl;
+    else if (prng.chance(0.5)) flags += ' keepttl';
     return [
       cmd.set(key, value, { ...options, flags }),
       () => model.set(name, latin1(value), flags, expiryMs),
@@ -351,17 +352,7 @@ class Commands {
   }
 
   private expire(key: Uint8Array, name: string): [Uint8Array, () => Shown] {
-    const { ifNone, ifSome, ifGreater, ifLess } = ExpireFlag;
-    const flags = this.prng.pick([
-      0,
-      0,
-      ifNone,
-      ifSome,
-      ifGreater,
-      ifLess,
-      ifSome | ifGreater,
-      ifSome | ifLess,
-    ]);
+    const flags = this.prng.pick(['', '', 'nx', 'xx', 'gt', 'lt', 'xx gt', 'xx lt']);
     const [options, expiryMs] = this.expiry(0);
     return [cmd.expire(key, { ...options, flags }), () => this.model.expire(name, flags, expiryMs)];
   }
@@ -373,14 +364,14 @@ class Commands {
 
   private many(): [Uint8Array, () => Shown] {
     const { model } = this;
-    const keys = Array.from({ length: this.prng.below(5) }, () => this.key());
+    const keys = Array.from({ length: this.prng.between(1, 4) }, () => this.key());
     const names = keys.map(latin1);
-    const op = this.prng.pick([Op.del, Op.exists, Op.mget]);
+    const op = this.prng.pick(['del', 'exists', 'mget']);
     return [
       cmd.many(op, keys),
       () => {
-        if (op === Op.del) return model.del(names);
-        if (op === Op.mget) return names.map((name) => model.get(name));
+        if (op === 'del') return model.del(names);
+        if (op === 'mget') return names.map((name) => model.get(name));
         return BigInt(names.filter((name) => model.live(name)).length);
       },
     ];
@@ -388,11 +379,11 @@ class Commands {
 
   private mset(): [Uint8Array, () => Shown] {
     const { model } = this;
-    const pairs = Array.from({ length: this.prng.below(4) }, () => [this.key(), this.value()] as const);
+    const pairs = Array.from({ length: this.prng.between(1, 3) }, () => [this.key(), this.value()] as const);
     return [
       cmd.mset(pairs),
       () => {
-        if (pairs.some(([, value]) => value.length > VALUE_BYTES_MAX)) return '-tooLarge';
+        if (pairs.some(([, value]) => value.length > VALUE_BYTES_MAX)) return TOO_LONG;
         for (const [key, value] of pairs) model.store(latin1(key), latin1(value), Infinity);
         return 'OK';
       },

@@ -4,11 +4,10 @@
  */
 import { expect, test } from 'vitest';
 import { ByteWriter, encodeUtf8, Prng } from '../../../src/base/index.js';
-import { createKv, Item, Op, type Kv } from '../../../src/kv/index.js';
+import { createKv, Item, type Kv } from '../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../support/script-engine.js';
-import { chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, restOf } from '../../unit/kv/kv-driver.js';
+import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom, restOf } from '../../unit/kv/kv-driver.js';
 import { setRules } from '../../unit/kv/rules/rule-driver.js';
-import { stringCmd } from '../../unit/kv/string-cmd.js';
 
 const OPTIONS = { ...DEFAULTS, valueBytesMax: 1 << 22, scripts: scriptRunner };
 const NOW_MS = 1_000_000;
@@ -31,14 +30,14 @@ function randomCommand(prng: Prng): Uint8Array {
     () => cmd.set(key(), value(), { px: prng.between(1, 50) }),
     () => cmd.append(key(), value()),
     () => cmd.setRange(key(), prng.pick([0, 7, 8990, 30_000]), value()),
-    () => stringCmd.setBit(key(), prng.below(100_000), 1),
+    () => call('setbit', key(), prng.below(100_000), 1),
     () => cmd.expire(key(), { px: prng.between(1, 100) }),
     () => cmd.persist(key()),
     () => cmd.incrby(key(), 1n),
-    () => cmd.many(prng.pick([Op.del, Op.exists, Op.mget]), keys()),
+    () => cmd.many(prng.pick(['del', 'exists', 'mget']), keys()),
     () => cmd.mset(keys().map((each) => [each, 'v'])),
-    () => stringCmd.copy(key(), key(), prng.pick([CopyFlag.replace, CopyFlag.replace | CopyFlag.move])),
-    () => stringCmd.bitOp(BitOperation.and, [key(), key(), key()]),
+    () => prng.pick([call('copy', key(), key(), 'replace'), call('rename', key(), key())]),
+    () => call('bitop', 'and', key(), key(), key()),
     () => cmd.scan(0, 100),
     () => prng.pick([cmd.flush(), cmd.flushAll(), cmd.swapDatabases(0, 1), cmd.swapDatabases(1, 2)]),
     () => evalCommand(`${edits} return redis.call('KEYS', '*')`, [key(), key()]),

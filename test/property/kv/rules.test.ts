@@ -2,9 +2,8 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { checkRuleUsage } from '../../sim/checks/rule-usage.js';
-import { chunksOf, cmd, loadedFrom } from '../../unit/kv/kv-driver.js';
+import { call, chunksOf, cmd, loadedFrom } from '../../unit/kv/kv-driver.js';
 import { RuleDriver, SCAN_FOR_RULES, type Rules } from '../../unit/kv/rules/rule-driver.js';
-import { stringCmd } from '../../unit/kv/string-cmd.js';
 
 const KEYS = ['a', 'a1', 'ab', 'ab1', 'abc', 'ac', 'b', 'b1', 'c'];
 const KINDS = [
@@ -15,6 +14,7 @@ const KINDS = [
   'del',
   'copy',
   'rename',
+  'move',
   'expire',
   'persist',
   'flush',
@@ -95,11 +95,15 @@ class Model {
     if (kind === 'expire') return [...others, { ...old, ttlMs: 100 }];
     if (kind === 'persist' && this.ttlMsMax(key) === Infinity)
       return [...others, { ...old, ttlMs: Infinity }];
-    if (kind !== 'copy' && kind !== 'rename') return items;
-    const kept = (kind === 'copy' ? items : others).filter(
-      (item) => item.database !== 0 || item.key !== target,
-    );
-    return [...kept, { ...old, database: 0, key: target }];
+    const isAt = (item: ModelItem, inDatabase: number, name: string): boolean =>
+      item.database === inDatabase && item.key === name;
+    if (kind === 'copy')
+      return [...items.filter((item) => !isAt(item, 0, target)), { ...old, database: 0, key: target }];
+    if (kind === 'rename')
+      return [...others.filter((item) => !isAt(item, database, target)), { ...old, key: target }];
+    if (kind === 'move' && !items.some((item) => isAt(item, 1 - database, key)))
+      return [...others, { ...old, database: 1 - database }];
+    return items;
   }
 }
 
@@ -118,8 +122,9 @@ function play(shard: RuleDriver, { kind, database, key, target, length, ttlMs, r
       set: cmd.set(key, value, ttlMs === Infinity ? {} : { px: ttlMs }),
       append: cmd.append(key, value),
       del: cmd.many('del', [key]),
-      copy: stringCmd.copy(key, target, CopyFlag.replace),
-      rename: stringCmd.copy(key, target, CopyFlag.replace | CopyFlag.move),
+      copy: call('copy', key, target, 'replace', 'db', 0),
+      move: call('move', key, 1 - database),
+      rename: call('rename', key, target),
       expire: cmd.expire(key, { px: 100 }),
       persist: cmd.persist(key),
       flush: cmd.flush(),

@@ -5,7 +5,7 @@
  */
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { chunksOf, cmd, KvDriver, loadedFrom, Op, type Shown } from '../../unit/kv/kv-driver.js';
+import { chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../../unit/kv/kv-driver.js';
 
 const END = 2 ** 32;
 

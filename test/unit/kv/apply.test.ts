@@ -1,8 +1,7 @@
 import { describe, expect, test } from 'vitest';
-import { ByteWriter } from '../../../src/base/index.js';
-import { encodeReap } from '../../../src/kv/index.js';
-import { applyTo, cmd, DEFAULTS, encodeEntry, KvDriver, Op } from './kv-driver.js';
-import { createKv } from '../../../src/kv/index.js';
+import { ByteWriter, readU32 } from '../../../src/base/index.js';
+import { COMMAND_HEADER_BYTES, createKv, encodeReap, isCall } from '../../../src/kv/index.js';
+import { applyTo, call, cmd, DEFAULTS, encodeEntry, KvDriver, Op } from './kv-driver.js';
 
 describe('entries', () => {
   test('every command has one result, in order, also a read inside an entry', () => {
@@ -40,7 +39,13 @@ describe('entries', () => {
 });
 
 describe('malformed bytes', () => {
-  test('every command that is cut short is malformed and changes nothing', () => {
+  function isWholeCall(bytes: Uint8Array): boolean {
+    let at = COMMAND_HEADER_BYTES + 2;
+    while (at + 4 <= bytes.length) at += 4 + readU32(bytes, at);
+    return isCall(bytes[0] as number) && at === bytes.length;
+  }
+
+  test('a command that is cut short is malformed and changes nothing', () => {
     const d = new KvDriver();
     d.apply(cmd.set('k', '5', { px: 50 }), cmd.set('l', '6'));
     const reap = new ByteWriter();
@@ -51,29 +56,15 @@ describe('malformed bytes', () => {
       cmd.many('del', ['k', 'l']),
       cmd.many('mget', ['k', 'l']),
       cmd.mset([['k', '1'], ['m', '2']]), // prettier-ignore
-      cmd.incrby('k', 1n),
-      cmd.expire('k', { px: 5 }),
-      cmd.persist('k'),
       cmd.flush(),
-      cmd.dbsize(),
       reap.take(),
-      cmd.getMeta('k'),
-      cmd.strlen('k'),
-      cmd.expireTime('k'),
-      cmd.getRange('k', 0n, -1n),
-      cmd.scan(0, 10, 'k*'),
-      cmd.randomKey(7),
-      cmd.cas('k', 1, 'w'),
-      cmd.cad('k', 1),
-      cmd.append('k', 'w'),
-      cmd.setRange('k', 1, 'w'),
-      cmd.getDel('k'),
-      cmd.getEx('k', { px: 5 }),
     ];
     const before = d.kv.stateHash();
     for (const command of commands) {
       for (let length = 0; length < command.length; length++) {
-        expect(d.run(command.slice(0, length))).toBe('-malformed');
+        // A call that ends between two arguments is another call. The frame around it has the length.
+        if (!isWholeCall(command.slice(0, length)))
+          expect(d.run(command.slice(0, length))).toBe('-malformed');
       }
       expect(d.run(Uint8Array.from([...command, 0]))).toBe('-malformed');
       for (const [at, value] of [
@@ -100,11 +91,25 @@ describe('malformed bytes', () => {
     expect(d.kv.itemCount).toBe(0);
   });
 
+  test('a write with the op of a read is malformed, and so is the reverse', () => {
+    const d = new KvDriver();
+    const set = Uint8Array.of(Op.callRead, ...cmd.set('k', 'v').subarray(1));
+    const get = Uint8Array.of(Op.call, ...cmd.get('k').subarray(1));
+    expect([d.read(set), ...d.apply(set, get)]).toEqual(['-malformed', '-malformed', '-malformed']);
+    expect(d.run(cmd.transaction([cmd.set('a', 'v'), set]))).toBe('-malformed');
+    expect(d.kv.itemCount).toBe(0);
+  });
+
+  test('a command that this build does not have is not served yet', () => {
+    const d = new KvDriver();
+    const unknown = Uint8Array.of(Op.call, 0, 0, 0, 255, 255);
+    expect(d.apply(unknown, cmd.transaction([unknown]))).toEqual(['-notServedYet', ['-notServedYet']]);
+  });
+
   test('a count larger than the command costs neither time nor memory', () => {
     const d = new KvDriver();
-    for (const op of [Op.del, Op.mget, Op.mset, Op.reap]) {
-      expect(d.run(Uint8Array.from([op, 0, 0, 0, 255, 255, 255, 255, 0, 0]))).toBe('-malformed');
-    }
+    for (const head of [call('del'), [Op.transaction, 0, 0, 0], [Op.reap, 0, 0, 0]])
+      expect(d.run(Uint8Array.from([...head, 255, 255, 255, 255, 0, 0]))).toBe('-malformed');
   });
 
   test('a reap with versions above 2^53 is refused before any item is removed', () => {

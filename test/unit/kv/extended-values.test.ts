@@ -2,8 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/base/index.js';
-import { chunksOf, cmd, KvDriver, loadedFrom, restOf } from './kv-driver.js';
-import { stringCmd } from './string-cmd.js';
+import { call, chunksOf, cmd, KvDriver, loadedFrom, restOf } from './kv-driver.js';
 
 const MIB = 1024 * 1024;
 const LIMITS = { valueBytesMax: 64 * MIB };
@@ -31,8 +30,8 @@ test('E152 the state with extended values is the same on a replica that computes
       : prng.pick([
           () => cmd.set(key, part, { px: 1 + prng.below(100_000) }),
           () => cmd.setRange(key, prng.below(50_000), part),
-          () => stringCmd.setBit(key, prng.below(400_000), prng.below(2)),
-          () => stringCmd.bitField(key, [[2, 0, 33, prng.below(400_000), 77_777n]]),
+          () => call('setbit', key, prng.below(400_000), prng.below(2)),
+          () => call('bitfield', key, 'incrby', 'u33', prng.below(400_000), 77_777),
           () => cmd.getDel(key),
         ])();
     expect(lazy.run(command)).toEqual(eager.run(command));
@@ -55,12 +54,12 @@ test('E152 setting bits of a large value costs no pass over it either, except fo
   const d = new KvDriver(LIMITS);
   d.run(cmd.set('k', new Uint8Array(32 * MIB)));
   const snapshot = d.kv.snapshot();
-  for (let i = 0; i < 20_000; i++) expect(d.run(stringCmd.setBit('k', i * 13_000, 1))).toBe(0n);
-  expect(d.read(stringCmd.bitCount('k'))).toBe(20_000n);
+  for (let i = 0; i < 20_000; i++) expect(d.run(call('setbit', 'k', i * 13_000, 1))).toBe(0n);
+  expect(d.read(call('bitcount', 'k'))).toBe(20_000n);
   const before = loadedFrom(restOf(snapshot, MIB), LIMITS);
   const copy = new KvDriver(LIMITS);
   copy.kv = before;
-  expect(copy.read(stringCmd.bitCount('k'))).toBe(0n);
+  expect(copy.read(call('bitcount', 'k'))).toBe(0n);
   expect(loadedFrom(chunksOf(d.kv), LIMITS).stateHash()).toBe(d.kv.stateHash());
 });
 

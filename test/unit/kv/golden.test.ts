@@ -1,117 +1,260 @@
 /**
- * Bytes of the commands of strings, versions and pages of keys, and their results, pinned: what this program writes must
- * be what is in test/golden/kv-strings-v1.json, and what is there must give the same results and state for ever. The
- * other commands of a shard are in state-v1.json.
+ * The bytes of a shard's requests, results and snapshots, pinned in test/golden/kv-v1.json. This build must write exactly
+ * these entries, and applying them must give the same results and state. Those of memory budgets, the cold tier and the change
+ * feed are pinned next to their tests.
+ *
+ * A new command needs no sample here: all commands share one encoding, and its recording in test/data/resp pins its replies.
  */
-import { readFileSync } from 'node:fs';
-import { describe, expect, it } from 'vitest';
-import { createKv, type Kv } from '../../../src/kv/index.js';
-import { cmd, encodeEntry, Op } from './kv-driver.js';
+import { readdirSync, readFileSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
+import { ByteReader, ENTRY_HEADER_BYTES, toHex, withWallClock } from '../../../src/base/index.js';
+import {
+  createKv,
+  DATA_COMMAND_LIST,
+  encodeRaiseVersion,
+  encodeSetReadOnly,
+  encodeStoreScript,
+  isCall,
+  Op,
+  operandsAt,
+  putValue,
+  type Kv,
+} from '../../../src/kv/index.js';
+import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine.js';
+import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from './kv-driver.js';
+import { encoded, RuleDriver, SCAN_FOR_RULES } from './rules/rule-driver.js';
 
 const NOW_MS = 1_700_000_000_000;
+const NOW_S = NOW_MS / 1000;
+const OPTIONS = {
+  ...DEFAULTS,
+  initialClusterVersion: 7,
+  versions: { min: 7, max: 8 },
+  scripts: scriptRunner,
+};
+const FOLDER = new URL('../../golden/', import.meta.url);
 
-interface Golden {
-  readonly 'kv entries': readonly string[];
-  readonly 'kv results': readonly string[];
-  readonly 'kv state hash': string;
+const fromHex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
+
+/** Calls that are separated by commas, with blanks between their words. */
+function calls(text: string): Uint8Array[] {
+  return text.split(',').map((line) => call(...(line.trim().split(' ') as [string])));
 }
 
-const golden = JSON.parse(
-  readFileSync(new URL('../../golden/kv-strings-v1.json', import.meta.url), 'utf8'),
-) as Golden;
-
-const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
-
-function makeKv(): Kv {
-  return createKv({
-    hashSeed: 2 ** 45 + 99,
-    valueBytesMax: 1024,
-    firstSlot: 100,
-    lastSlot: 200,
-    initialClusterVersion: 2,
-  });
-}
-
-/** A command of every op that state-v1.json lacks, most of them plain and with a version. */
-function makeEntries(): Uint8Array[] {
-  const first = [
-    cmd.versioned(cmd.set('a', 'value', { px: 5000 })),
-    cmd.cas('a', 1, 'other', { flags: 'keepttl' }),
-    cmd.cas('a', 2 ** 40, 'never', { pxAt: NOW_MS + 9000 }),
-    cmd.versioned(cmd.cas('b', 0, '17', { px: 70_000 })),
-    cmd.append('a', '-and-more'),
-    cmd.versioned(cmd.append('c', '')),
-    cmd.setRange('a', 20, 'end'),
-    cmd.setRange('d', 0, ''),
-    cmd.getEx('a', { px: 2000 }),
-    cmd.getEx('b', { persist: true }),
-    cmd.versioned(cmd.getEx('a')),
-    cmd.getDel('c'),
-    cmd.versioned(cmd.getDel('missing')),
-    cmd.cad('b', 2 ** 33),
-    cmd.versioned(cmd.incrby('b', 1n)),
-    cmd.versioned(cmd.incrby('a', 1n)),
-    cmd.versioned(cmd.many('del', ['a', 'b'])),
+function commands(): Uint8Array[] {
+  const strings = calls(`set gone x, flushall, set gone x, flushdb async,
+    set a ohmytext px 5000, set a other nx get, setnx b mynewtext, setex c 60 x, psetex d 70000 y, getset d z,
+    mset e 1 f 2, msetnx f 3 g 4, msetnx g 4 h 5, getdel h, getex c pxat ${NOW_MS + 9000}, getex c persist,
+    append d -and-more, setrange d 20 end, incr e, decr e, incrby e 9223372036854775806, incr e, decrby f 7, incr a,
+    incrbyfloat x 0.1, incrbyfloat x +2e-1, set y 12345678901234567, incrbyfloat y .5, set z 1e300, incrbyfloat z -1e-17,
+    incrbyfloat a 1, incrbyfloat x 1e309, incrbyfloat x -0.30000000000000001,
+    set g 6 ifeq 4 get, set g never ifdeq 0000000000000000, delex y ifne 1, delifeq g 6, set a v nx xx,
+    compare-and-set i v 0 px 70000, compare-and-set i never 1099511627776, compare-and-delete i 1, compare-and-delete i 33`);
+  const bits = calls(`setbit bits 300 1, bitop xor xor a b absent, bitop not not a,
+    bitfield bits set i64 3 -5 get u63 0 overflow sat incrby u8 400 300 overflow fail incrby u8 400 1`);
+  const keys =
+    calls(`copy a copy, copy a copy db 2, rename c renamed, renamenx renamed a, rename absent c, move z 3,
+    expire b 100 nx, pexpire b 90000 lt, expireat d ${NOW_S + 50}, pexpireat e ${NOW_MS + 40_000}, persist e,
+    del xor absent, unlink not, swapdb 3 4`);
+  const restore = call('restore', 'restored', 8000, fromHex('00c00c0a003c2af8515c04bcd5'));
+  const versioned = calls('set v 1, incr v, incr a, get v, getdel v').map(cmd.versioned);
+  const reads =
+    calls(`get a, mget a absent, strlen d, getrange d -3 -1, substr a 0 4611686018427387904, digest a,
+    get-with-meta a, key-version b, lcs a b, lcs a b len, lcs a b idx minmatchlen 3 withmatchlen,
+    getbit bits 300, bitcount bits 2 -3 bit, bitpos bits 1 1 40 bit, bitfield_ro bits get u5 301,
+    exists a absent, touch a, ttl b, pttl b, expiretime d, pexpiretime d, type a, dump a,
+    object|encoding encoding a, object|freq freq a, object|idletime idletime a, object|refcount refcount a, object|help help,
+    memory|usage usage a, dbsize, keys [a-c]*, scan 0 count 3, randomkey, scan-page 0 1, scan-page 0 100 [a-c]*,
+    key-after 4294967295`);
+  const byWallClock = calls(`set w v pxat ${NOW_MS}, pexpiretime w, pttl w`);
+  return [
+    encodeEntry(NOW_MS, [...strings, ...bits, ...keys, restore, ...versioned, cmd.mark()]),
+    encodeEntry(NOW_MS + 1000, reads),
+    withWallClock(encodeEntry(NOW_MS + 2000, byWallClock), 60_000),
   ];
-  const second = [
-    cmd.getMeta('a'),
-    cmd.versioned(cmd.get('b')),
-    cmd.getMeta('missing'),
-    cmd.strlen('a'),
-    cmd.getRange('a', -3n, -1n),
-    cmd.getRange('a', 0n, 2n ** 62n),
-    cmd.expireTime('a'),
-    cmd.expireTime('b'),
-    cmd.scan(0, 1),
-    cmd.scan(0, 100, '[a-c]*'),
-    cmd.scan(2 ** 31, 100, null),
-    cmd.randomKey(2 ** 32 - 1),
-    cmd.cad('b', 7),
-    cmd.cad('b', 0),
-  ];
-  return [encodeEntry(NOW_MS, first), encodeEntry(NOW_MS + 1000, second)];
 }
 
-function resultsOf(kv: Kv, entries: readonly Uint8Array[]): string[] {
-  const results: string[] = [];
-  entries.forEach((entry, i) =>
-    kv.apply(i + 1, 1, entry, {
-      onResult: (_position, bytes, start, end) => void results.push(hex(bytes.slice(start, end))),
-    }),
+function transactions(): Uint8Array[] {
+  const writes = cmd.transaction(calls('set a 1 px 9000, incrby a 2, get a'));
+  const changed = cmd.transaction([cmd.set('a', '0')], [['a', 1]]);
+  const unchanged = cmd.transaction(
+    [...calls('set t text, incr t, incrby t x'), cmd.versioned(cmd.get('t'))],
+    [
+      ['a', 2],
+      ['absent', 0],
+    ],
   );
-  return results;
+  const reads = cmd.transaction(calls('get a, dbsize, set a 0'), [['a', 2]], true);
+  const inSession = cmd.inSession(cmd.transaction(calls('incr n')), { sequence: 1, grantedMs: NOW_MS });
+  return [
+    encodeEntry(NOW_MS, [writes, changed, unchanged, reads]),
+    encodeEntry(NOW_MS + 9000, [changed, inSession]),
+  ];
 }
 
-describe('bytes of the commands of strings, versions and pages of keys, version 1', () => {
-  it('are what this program writes', () => {
-    expect(makeEntries().map(hex)).toEqual(golden['kv entries']);
+const LIMITER = `
+local count = redis.call('INCR', KEYS[1])
+if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
+return {count, redis.call('PTTL', KEYS[1])}`;
+
+/** The replies to many more scripts are in test/data/resp/scripts.txt. */
+function scripts(): Uint8Array[] {
+  const limiter = evalCommand(LIMITER, ['limit'], ['5000']);
+  const byDigest = evalCommand(LIMITER, ['limit'], ['5000'], { withText: false });
+  const withRules = (rules: string): Uint8Array =>
+    encoded((w) => {
+      w.bytes(limiter);
+      putValue(w, Buffer.from(rules));
+    });
+  return [
+    encodeEntry(NOW_MS, [
+      limiter,
+      evalCommand("redis.call('SET', KEYS[1], 'gone') error('failed')", ['limit']),
+      evalCommand("return redis.call('GET', KEYS[1])", ['limit'], [], { isRead: true }),
+      evalCommand("redis.call('SET', KEYS[1], 1)", ['limit'], [], { isRead: true }),
+      evalCommand("return {redis.call('TIME'), math.random(1000), tostring({}), {double = 0.5}, false}"),
+    ]),
+    encodeEntry(NOW_MS + 1000, [
+      ...['+@all ~l*', '+@all %R~l*', '+@all -pttl ~*', '+@write ~limit\n+@read %R~*'].map(withRules),
+      evalCommand(
+        "redis.call('SELECT', 3) return redis.call('SET', KEYS[1], cjson.encode({a = 1, b = {2}}))",
+        ['json'],
+      ),
+      evalCommand("return string.rep('x', 2^40)"),
+      cmd.inSession(evalCommand(LIMITER, ['other'], ['1']), { sequence: 1, grantedMs: NOW_MS }),
+    ]),
+    encodeEntry(NOW_MS + 2000, [
+      evalCommand(
+        "redis.call('PUBLISH', 'c', 'm') return redis.call('SPUBLISH', KEYS[1], ARGV[1])",
+        ['s'],
+        ['n'],
+      ),
+      byDigest,
+      encoded((w) => encodeStoreScript(w, scriptOf(LIMITER), true)),
+      byDigest,
+      // Its steps beyond the free ones become work debt, so the state hash pins what instructions cost.
+      evalCommand('local t = {} for i = 1, 20000 do t[i % 100 .. ""] = i end return #t'),
+    ]),
+  ];
+}
+
+/** A raise, and then writes: kept, repeated, long, below the lowest, malformed, a read, and one of an ended session. */
+function sessions(): Uint8Array[] {
+  const grant = { session: 2 ** 52 + 3, grantedMs: NOW_MS - 5, lifetimeMs: 600_000 };
+  const inSession = (sequence: number, lowestUnanswered: number, command: Uint8Array): Uint8Array =>
+    cmd.inSession(command, { ...grant, sequence, lowestUnanswered });
+  const increment = call('incr', 'n');
+  const raise = encoded((w) => encodeRaiseVersion(w, 8));
+  return [
+    encodeEntry(NOW_MS, [raise, raise]),
+    encodeEntry(NOW_MS + 1000, [
+      inSession(1, 1, increment),
+      inSession(1, 1, increment),
+      inSession(2, 1, cmd.set('a', 'a value of more than thirty-one bytes')),
+      cmd.versioned(inSession(2 ** 40, 2, increment)),
+      inSession(5, 2, cmd.getDel('a')),
+      inSession(1, 1, increment),
+      inSession(3, 9, increment),
+      inSession(7, 2, cmd.get('n')),
+      cmd.inSession(increment, { ...grant, session: 9, lifetimeMs: 1, sequence: 1 }),
+    ]),
+  ];
+}
+
+function rules(): Uint8Array[] {
+  const shard = new RuleDriver({}, OPTIONS);
+  shard.apply(cmd.set('a:1', 'one'), cmd.inDatabase(2, cmd.set('a:b:2', 'two')));
+  shard.setRules({ 'a:': { bytesMax: 30, eviction: 'lru' }, 'a:b:': { ttlMs: 5000, eviction: 'never' } });
+  shard.apply(SCAN_FOR_RULES, cmd.set('a:3', 'refused'));
+  shard.settle();
+  return shard.log;
+}
+
+function readOnly(): Uint8Array[] {
+  const mode = (version: number, isOn: boolean, writer: number): Uint8Array =>
+    encoded((w) => encodeSetReadOnly(w, { version, isOn, writer }));
+  const asWriter = (value: string): Uint8Array => cmd.transaction([cmd.set('a', value)], [['', 7, 255]]);
+  return [
+    encodeEntry(NOW_MS, [mode(5, true, 7), cmd.set('a', '1'), asWriter('2')]),
+    encodeEntry(NOW_MS + 1000, [mode(6, false, 0), asWriter('3'), cmd.get('a')]),
+  ];
+}
+
+const LOGS = { commands, transactions, scripts, sessions, rules, 'read-only': readOnly };
+
+interface Sample {
+  readonly entries: readonly string[];
+  readonly results: readonly string[];
+  readonly snapshot: readonly string[];
+  readonly hash: string;
+}
+
+type Golden = Record<keyof typeof LOGS, Sample> & { readonly ids: Readonly<Record<string, number>> };
+
+const readGolden = (file: string): unknown => JSON.parse(readFileSync(new URL(file, FOLDER), 'utf8'));
+const golden = readGolden('kv-v1.json') as Golden;
+
+function sampleOf(entries: readonly Uint8Array[]): Sample {
+  const kv = createKv(OPTIONS);
+  const results: string[] = [];
+  const onResult = (_position: number, bytes: Uint8Array, start: number, end: number): void =>
+    void results.push(toHex(bytes.subarray(start, end)));
+  entries.forEach((entry, i) => kv.apply(i + 1, 1, entry, { onResult }));
+  return {
+    entries: entries.map((entry) => toHex(entry)),
+    results,
+    snapshot: snapshotOf(kv),
+    hash: kv.stateHash(),
+  };
+}
+
+function snapshotOf(kv: Kv): string[] {
+  return chunksOf(kv).map((chunk) => toHex(chunk));
+}
+
+function requestsOf(entry: string): Uint8Array[] {
+  const reader = new ByteReader(fromHex(entry), ENTRY_HEADER_BYTES - 4);
+  return Array.from({ length: reader.u32() }, () => reader.bytes(reader.u32()));
+}
+
+describe.each(Object.keys(LOGS) as (keyof typeof LOGS)[])('%s', (name) => {
+  test('E93 this build writes the pinned entries, and they give the pinned results and state', () => {
+    expect(sampleOf(LOGS[name]())).toEqual(golden[name]);
   });
 
-  it('are readable: they give the same results and state', () => {
-    const kv = makeKv();
-    const entries = golden['kv entries'].map((entry) => Uint8Array.from(Buffer.from(entry, 'hex')));
-    expect(resultsOf(kv, entries)).toEqual(golden['kv results']);
-    expect(kv.stateHash()).toBe(golden['kv state hash']);
+  test('E93 the pinned snapshot gives the same state', () => {
+    expect(loadedFrom(golden[name].snapshot.map(fromHex), OPTIONS).stateHash()).toBe(golden[name].hash);
   });
 });
 
-// Layout by hand, so that a sample made by the code under test is not the only witness.
-describe('the layout of a command', () => {
-  it('is op, flags, namespace and type, then the operands in the documented order', () => {
-    expect(hex(cmd.versioned(cmd.cas('k', 5, 'vv', { px: 9 })))).toBe(
-      '47020000' + '0000000000000005' + '00' + '01' + '0000000000000009' + '00016b' + '000000027676',
-    );
-    expect(hex(cmd.cad('k', 5))).toBe('48000000' + '0000000000000005' + '00016b');
-    expect(hex(cmd.append('k', 'v'))).toBe('49000000' + '00016b' + '0000000176');
-    expect(hex(cmd.setRange('k', 258, 'v'))).toBe('4a000000' + '00000102' + '00016b' + '0000000176');
-    expect(hex(cmd.getDel('k'))).toBe('4b000000' + '00016b');
-    expect(hex(cmd.getEx('k', { persist: true }))).toBe('4c000000' + '00' + '0'.repeat(16) + '01' + '00016b');
-    expect(hex(cmd.getMeta('k'))).toBe('07000000' + '00016b');
-    expect(hex(cmd.strlen('k'))).toBe('08000000' + '00016b');
-    expect(hex(cmd.getRange('k', 1n, -1n))).toBe('09000000' + '0000000000000001' + 'f'.repeat(16) + '00016b');
-    expect(hex(cmd.expireTime('k'))).toBe('0a000000' + '00016b');
-    expect(hex(cmd.scan(2 ** 31, 10, 'k*'))).toBe('0b000000' + '80000000' + '0000000a' + '01' + '00026b2a');
-    expect(hex(cmd.scan(1, 2))).toBe('0b000000' + '00000001' + '00000002' + '00' + '0000');
-    expect(hex(cmd.randomKey(7))).toBe('0c000000' + '00000007');
-  });
+test('a command keeps its id, and the pinned log calls every pinned id', () => {
+  expect(Object.fromEntries(DATA_COMMAND_LIST.map(({ name, id }) => [name, id]))).toMatchObject(golden.ids);
+  const called = golden.commands.entries
+    .flatMap(requestsOf)
+    .filter((request) => isCall(request[0] as number))
+    .map((request) => new ByteReader(request, operandsAt(request, 0)).u16());
+  expect(new Set(called)).toEqual(new Set(Object.values(golden.ids)));
+});
+
+test('the golden files have a request of every op', () => {
+  const others = readdirSync(FOLDER).flatMap(
+    (file) => (readGolden(file) as { 'kv entries'?: string[] })['kv entries'] ?? [],
+  );
+  const own = Object.keys(LOGS).flatMap((name) => golden[name as keyof typeof LOGS].entries);
+  // `changes` is never in an entry.
+  const changes = fromHex((readGolden('kv-changes-v1.json') as { command: string }).command);
+  const ops = [...[...own, ...others].flatMap(requestsOf), changes].map(([op]) => op);
+  expect(new Set(ops)).toEqual(new Set(Object.values(Op)));
+});
+
+// Written by hand, so that the code under test isn't the only witness.
+test('calls and entries have the documented layout', () => {
+  const hex = (text: string): string => text.replaceAll(' ', '');
+  expect(toHex(cmd.get('k'))).toBe(hex('01 00 00 00 0001 00000001 6b'));
+  expect(toHex(cmd.versioned(cmd.inDatabase(3, cmd.set('k', '', { px: 9 }))))).toBe(
+    hex('40 02 03 00 0002 00000001 6b 00000000 00000002 7078 00000001 39'),
+  );
+  expect(toHex(withWallClock(encodeEntry(258, [cmd.dbsize()]), 7))).toBe(
+    hex('01 0000000000000102 00000001 00000006 01000000 0099 0000000000000007'),
+  );
 });

@@ -270,4 +270,4 @@ export function loadedFrom(chunks: readonly Uint8Array[], options: Partial<KvOpt
   return kv;
 }
 
-export { call, decodeUtf8, Op };
+export { call, decodeUtf8, Op, type Argument };

@@ -2,7 +2,6 @@
 import { expect, test } from 'vitest';
 
 import { slotOfKey } from '../../../src/base/index.js';
-import { Op } from '../../../src/kv/index.js';
 import { cmd, KvDriver, toBytes } from './kv-driver.js';
 
 const LAST_SLOT = 8191;
@@ -41,9 +40,4 @@ test('E83 a shard refuses a read of such a key too, since its absence here means
   expect(d.read(cmd.get(own))).toBe(null);
   for (const command of [cmd.get(strange), cmd.many('mget', [own, strange]), cmd.many('exists', [strange])])
     expect(d.read(command)).toBe(REFUSED);
-});
-
-test('below cluster version 4 keys are not checked, so that older and newer builds apply the same', () => {
-  const d = new KvDriver({ firstSlot: 0, lastSlot: LAST_SLOT, initialClusterVersion: 3 });
-  expect(d.run(cmd.set(strange, 'taken'))).toBe('OK');
 });

@@ -6,6 +6,8 @@ export interface Exchange {
   /** As in the file, for messages. */
   readonly line: string;
   readonly request: string;
+  /** The request's arguments, a character for each byte; none if it is given as raw bytes. */
+  readonly words: readonly string[];
   readonly reply: string;
   /** The connection ended behind the reply. */
   readonly closes: boolean;
@@ -34,8 +36,12 @@ function parse(text: string): Recording[] {
     if (!line.startsWith('>')) continue;
     const reply = lines[++i] as string;
     const closes = lines[i + 1] === 'closed';
-    const request = line.startsWith('>> ') ? unescapeText(line.slice(3)) : multibulk(...words(line.slice(2)));
-    recordings.at(-1)?.exchanges.push({ line, request, reply: unescapeText(reply.slice(2)), closes });
+    const isRaw = line.startsWith('>> ');
+    const args = isRaw ? [] : words(line.slice(2));
+    const request = isRaw ? unescapeText(line.slice(3)) : multibulk(...args);
+    recordings
+      .at(-1)
+      ?.exchanges.push({ line, request, words: args, reply: unescapeText(reply.slice(2)), closes });
   }
   return recordings;
 }

@@ -3,7 +3,14 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8, must } from '../../../../src/base/index.js';
 import { encodeDemote } from '../../../../src/kv/requests/internal-commands.js';
-import { encodeEvict, encodePromote, encodeSetBudget, Op, type ItemRef } from '../../../../src/kv/index.js';
+import {
+  encodeEvict,
+  encodePromote,
+  encodeSetBudget,
+  growthOf,
+  Op,
+  type ItemRef,
+} from '../../../../src/kv/index.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { chunksOf, cmd, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver, type Rules } from '../rules/rule-driver.js';
@@ -123,7 +130,8 @@ describe('limits', () => {
   test('writes go straight to disk once the shard is a sixteenth above its budget, as long as their filter fits', () => {
     const shard = new TierDriver({ 'k:': { diskBytesMax: 50_000 } });
     shard.setBudget(1600);
-    const mayGo = (command: Uint8Array): boolean => shard.kv.mayWriteToDisk(command, 0, command.length);
+    const mayGo = (command: Uint8Array): boolean =>
+      growthOf(command, 0, command.length) && shard.kv.mayWriteToDisk();
     const pair = cmd.mset([
       ['k:a', ''],
       ['b', ''],

@@ -26,8 +26,8 @@ describe('append', () => {
     const d = new KvDriver({ valueBytesMax: 8 });
     d.run(cmd.set('k', '12345'));
     const before = d.kv.stateHash();
-    expect(d.run(cmd.append('k', '6789'))).toBe('-tooLarge');
-    expect(d.run(cmd.append('x', '123456789'))).toBe('-tooLarge');
+    expect(d.run(cmd.append('k', '6789'))).toBe('-stringTooLong');
+    expect(d.run(cmd.append('x', '123456789'))).toBe('-stringTooLong');
     expect(d.kv.stateHash()).toBe(before);
     expect(d.run(cmd.append('k', '678'))).toBe(8n);
   });
@@ -80,15 +80,15 @@ describe('setRange', () => {
     const d = new KvDriver({ valueBytesMax: 8 });
     d.run(cmd.set('k', '12345678'));
     const before = d.kv.stateHash();
-    expect(d.run(cmd.setRange('k', 8, '9'))).toBe('-tooLarge');
-    expect(d.run(cmd.setRange('n', 0xffff_ffff, '9'))).toBe('-tooLarge');
+    expect(d.run(cmd.setRange('k', 8, '9'))).toBe('-stringTooLong');
+    expect(d.run(cmd.setRange('n', 0xffff_ffff, '9'))).toBe('-stringTooLong');
     expect(d.kv.stateHash()).toBe(before);
     expect(d.run(cmd.setRange('k', 7, '9'))).toBe(8n);
   });
 
   test('the longest value that a short command can make still fits into a message between nodes', () => {
     const d = new KvDriver({ valueBytesMax: APPLY_VALUE_BYTES_MAX });
-    expect(d.run(cmd.setRange('k', GROWN_VALUE_BYTES_MAX, 'x'))).toBe('-tooLarge');
+    expect(d.run(cmd.setRange('k', GROWN_VALUE_BYTES_MAX, 'x'))).toBe('-stringTooLong');
     expect(d.kv.itemCount).toBe(0);
   });
 });

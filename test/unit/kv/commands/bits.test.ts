@@ -5,8 +5,7 @@
 import { describe, expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import { GROWN_VALUE_BYTES_MAX } from '../../../../src/kv/index.js';
-import { cmd, KvDriver, latin1 } from '../kv-driver.js';
-import { stringCmd, type FieldAction } from '../string-cmd.js';
+import { call, cmd, KvDriver, latin1 } from '../kv-driver.js';
 
 function bitsOf(value: string): string {
   return [...value].map((c) => c.charCodeAt(0).toString(2).padStart(8, '0')).join('');
@@ -35,16 +34,14 @@ test('counting and finding bits agrees with a text of zeros and ones, in any ran
     const place = (index: number): number => Math.max(0, index < 0 ? count + index : index);
     const part = bits.slice(place(first) * unit, (Math.min(place(last), count - 1) + 1) * unit);
     const isBackwards = first < 0 && last < 0 && first > last;
-    const flags = inBits ? RangeFlag.inBits : 0;
+    const range = [first, last, inBits ? 'bit' : 'byte'];
     const note = `${bits} ${first} ${last} ${inBits ? 'bits' : 'bytes'}`;
     const ones = isBackwards ? 0 : part.replaceAll('0', '').length;
-    expect(d.read(stringCmd.bitCount('k', BigInt(first), BigInt(last), flags)), note).toBe(BigInt(ones));
+    expect(d.read(call('bitcount', 'k', ...range)), note).toBe(BigInt(ones));
     for (const bit of [0, 1]) {
       const at = part.indexOf(String(bit));
       const expected = at < 0 ? -1 : place(first) * unit + at;
-      const found = d.read(
-        stringCmd.bitPos('k', bit, BigInt(first), BigInt(last), flags | RangeFlag.hasLast),
-      );
+      const found = d.read(call('bitpos', 'k', bit, ...range));
       expect(found, `${bit} in ${note}`).toBe(BigInt(expected));
     }
   }
@@ -53,46 +50,47 @@ test('counting and finding bits agrees with a text of zeros and ones, in any ran
 test('without an end the first clear bit of a value of ones is behind it', () => {
   const d = new KvDriver();
   d.apply(cmd.set('k', Uint8Array.of(255, 255)), cmd.set('empty', ''));
-  expect(d.read(stringCmd.bitPos('k', 0))).toBe(16n);
-  expect(d.read(stringCmd.bitPos('k', 0, 0n, -1n, RangeFlag.hasLast))).toBe(-1n);
-  expect([0, 1].map((bit) => d.read(stringCmd.bitPos('absent', bit)))).toEqual([0n, -1n]);
-  expect(d.read(stringCmd.bitPos('empty', 0))).toBe(-1n);
+  expect(d.read(call('bitpos', 'k', 0))).toBe(16n);
+  expect(d.read(call('bitpos', 'k', 0, 0, -1))).toBe(-1n);
+  expect([0, 1].map((bit) => d.read(call('bitpos', 'absent', bit)))).toEqual([0n, -1n]);
+  expect(d.read(call('bitpos', 'empty', 0))).toBe(-1n);
 });
 
 describe('setBit', () => {
   test('sets and clears, makes the value longer, keeps the expiry, and returns the bit as it was', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'a', { px: 500 }));
-    expect(d.apply(stringCmd.setBit('k', 6, 1), stringCmd.setBit('k', 23, 1))).toEqual([0n, 0n]);
+    expect(d.apply(call('setbit', 'k', 6, 1), call('setbit', 'k', 23, 1))).toEqual([0n, 0n]);
     expect(d.read(cmd.get('k'))).toBe('$c\0\x01');
     expect(d.read(cmd.ttl('k'))).toBe(500n);
-    expect(d.read(stringCmd.getBit('k', 23))).toBe(1n);
-    expect(d.read(stringCmd.getBit('k', 24))).toBe(0n);
-    expect(d.run(stringCmd.setBit('k', 6, 0))).toBe(1n);
+    expect(d.read(call('getbit', 'k', 23))).toBe(1n);
+    expect(d.read(call('getbit', 'k', 24))).toBe(0n);
+    expect(d.run(call('setbit', 'k', 6, 0))).toBe(1n);
     expect(d.read(cmd.get('k'))).toBe('$a\0\x01');
   });
 
   test('a bit that is there already changes nothing, not even the version', () => {
     const d = new KvDriver();
-    d.run(stringCmd.setBit('k', 9, 1));
+    d.run(call('setbit', 'k', 9, 1));
     const before = d.kv.stateHash();
-    expect(d.apply(stringCmd.setBit('k', 9, 1), stringCmd.setBit('k', 3, 0))).toEqual([1n, 0n]);
+    expect(d.apply(call('setbit', 'k', 9, 1), call('setbit', 'k', 3, 0))).toEqual([1n, 0n]);
     expect(d.kv.stateHash()).toBe(before);
   });
 
   test('a clear bit beyond the end makes the value longer all the same', () => {
     const d = new KvDriver();
-    expect(d.run(stringCmd.setBit('k', 8, 0))).toBe(0n);
+    expect(d.run(call('setbit', 'k', 8, 0))).toBe(0n);
     expect(d.read(cmd.get('k'))).toBe('$\0\0');
   });
 
   test('a value that would be too long is refused', () => {
+    const badOffset = '-ERR bit offset is not an integer or out of range';
     const d = new KvDriver({ valueBytesMax: 8 });
-    expect(d.run(stringCmd.setBit('k', 64, 1))).toBe('-tooLarge');
-    expect(d.run(stringCmd.setBit('k', 63, 1))).toBe(0n);
+    expect(d.run(call('setbit', 'k', 64, 1))).toBe(badOffset);
+    expect(d.run(call('setbit', 'k', 63, 1))).toBe(0n);
     const large = new KvDriver({ valueBytesMax: 2 ** 29 });
-    expect(large.run(stringCmd.setBit('k', GROWN_VALUE_BYTES_MAX * 8, 1))).toBe('-tooLarge');
-    expect(large.run(stringCmd.bitField('k', [[1, 0, 8, 2 ** 32 - 1, 1n]]))).toBe('-tooLarge');
+    expect(large.run(call('setbit', 'k', GROWN_VALUE_BYTES_MAX * 8, 1))).toBe(badOffset);
+    expect(large.run(call('bitfield', 'k', 'set', 'u8', 2 ** 32 - 1, 1))).toBe(badOffset);
     expect(large.kv.itemCount).toBe(0);
   });
 });
@@ -100,9 +98,9 @@ describe('setBit', () => {
 test('bitOp agrees with the operators on texts of zeros and ones', () => {
   const prng = new Prng(8);
   const combine = {
-    [BitOperation.and]: (a: string, b: string) => (a === '1' && b === '1' ? '1' : '0'),
-    [BitOperation.or]: (a: string, b: string) => (a === '1' || b === '1' ? '1' : '0'),
-    [BitOperation.xor]: (a: string, b: string) => (a === b ? '0' : '1'),
+    and: (a: string, b: string) => (a === '1' && b === '1' ? '1' : '0'),
+    or: (a: string, b: string) => (a === '1' || b === '1' ? '1' : '0'),
+    xor: (a: string, b: string) => (a === b ? '0' : '1'),
   };
   for (let round = 0; round < 500; round++) {
     const d = new KvDriver();
@@ -111,13 +109,13 @@ test('bitOp agrees with the operators on texts of zeros and ones', () => {
     const texts = values.map(([, value]) => bitsOf(latin1(value)));
     const length = Math.max(...texts.map((text) => text.length));
     const padded = texts.map((text) => text.padEnd(length, '0'));
-    const operation = prng.pick([BitOperation.and, BitOperation.or, BitOperation.xor]);
+    const operation = prng.pick(['and', 'or', 'xor'] as const);
     const expected = padded.reduce((a, b) =>
       [...a].map((bit, i) => combine[operation](bit, b[i] ?? '')).join(''),
     );
     // The target may be one of the sources.
     const target = prng.pick(['a', 'x']);
-    expect(d.run(stringCmd.bitOp(operation, [target, 'a', 'b', 'c']))).toBe(BigInt(length / 8));
+    expect(d.run(call('bitop', operation, target, 'a', 'b', 'c'))).toBe(BigInt(length / 8));
     expect(d.read(cmd.get(target))).toBe(length === 0 ? null : `$${valueOf(expected)}`);
     expect(d.read(cmd.ttl(target))).toBe(length === 0 ? -2n : -1n);
   }
@@ -126,9 +124,9 @@ test('bitOp agrees with the operators on texts of zeros and ones', () => {
 test('NOT turns every bit round, and an empty result deletes the target', () => {
   const d = new KvDriver();
   d.apply(cmd.set('k', Uint8Array.of(0, 255, 0x0f)), cmd.set('old', 'x'));
-  expect(d.run(stringCmd.bitOp(BitOperation.not, ['n', 'k']))).toBe(3n);
+  expect(d.run(call('bitop', 'not', 'n', 'k'))).toBe(3n);
   expect(d.read(cmd.get('n'))).toBe('$\xff\x00\xf0');
-  expect(d.run(stringCmd.bitOp(BitOperation.not, ['old', 'absent']))).toBe(0n);
+  expect(d.run(call('bitop', 'not', 'old', 'absent'))).toBe(0n);
   expect(d.read(cmd.get('old'))).toBeNull();
 });
 
@@ -142,15 +140,9 @@ test('integers of any number of bits are read, set and added as by a text of zer
     const isSigned = prng.chance(0.5);
     const width = prng.between(1, isSigned ? 64 : 63);
     const offset = prng.between(0, 90);
-    const overflow = prng.pick([BitOverflow.wrap, BitOverflow.saturate, BitOverflow.fail]);
+    const overflow = prng.pick(['wrap', 'sat', 'fail']);
     const amount = BigInt(prng.between(-300, 300)) * prng.pick([1n, 2n ** 20n, 2n ** 54n]);
-    const action: FieldAction = [
-      BitFieldAction.incrby,
-      overflow,
-      isSigned ? SIGNED_FIELD + width : width,
-      offset,
-      amount,
-    ];
+    const type = `${isSigned ? 'i' : 'u'}${width}`;
 
     bits = bits.padEnd(Math.ceil((offset + width) / 8) * 8, '0');
     const raw = BigInt(`0b${bits.slice(offset, offset + width)}`);
@@ -161,14 +153,15 @@ test('integers of any number of bits are read, set and added as by a text of zer
     const isIn = sum >= low && sum <= high;
     const wrapped = isSigned ? BigInt.asIntN(width, sum) : BigInt.asUintN(width, sum);
     const limit = sum < low ? low : high;
-    const fitting = isIn ? sum : overflow === BitOverflow.saturate ? limit : wrapped;
-    const isWritten = isIn || overflow !== BitOverflow.fail;
+    const fitting = isIn ? sum : overflow === 'sat' ? limit : wrapped;
+    const isWritten = isIn || overflow !== 'fail';
     const written = BigInt.asUintN(width, fitting).toString(2).padStart(width, '0');
     const after = isWritten ? bits.slice(0, offset) + written + bits.slice(offset + width) : bits;
 
-    expect(d.run(stringCmd.bitField('k', [action]))).toEqual([isWritten ? fitting : null]);
+    expect(d.run(call('bitfield', 'k', 'overflow', overflow, 'incrby', type, offset, amount))).toEqual([
+      isWritten ? fitting : null,
+    ]);
     expect(d.read(cmd.get('k'))).toBe(`$${valueOf(after)}`);
-    const read: FieldAction = [BitFieldAction.get, 0, action[2], offset, 0n];
-    expect(d.read(stringCmd.bitField('k', [read]))).toEqual([isWritten ? fitting : old]);
+    expect(d.read(call('bitfield_ro', 'k', 'get', type, offset))).toEqual([isWritten ? fitting : old]);
   }
 });

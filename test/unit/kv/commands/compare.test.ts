@@ -1,11 +1,6 @@
 /** SET and DELEX with conditions on the present value, and its digest. The digests were made with another implementation. */
 import { describe, expect, test } from 'vitest';
-import { cmd, KvDriver } from '../kv-driver.js';
-import { stringCmd } from '../string-cmd.js';
-
-const { equal, unequal, digestEqual, digestUnequal } = ValueCondition;
-
-const fromHex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
+import { call, cmd, KvDriver } from '../kv-driver.js';
 
 /** The bytes 0, 1, 2 and so on. */
 const counting = (length: number): Uint8Array => Uint8Array.from({ length }, (_, i) => i);
@@ -23,44 +18,44 @@ test.each([
 ])('the digest of %i bytes is that of XXH3', (length, digest) => {
   const d = new KvDriver({ valueBytesMax: 10_000 });
   d.run(cmd.set('k', counting(length)));
-  expect(d.read(stringCmd.digest('k'))).toBe(`$${digest}`);
-  expect(d.run(stringCmd.delIf('k', digestUnequal, fromHex(digest)))).toBe(0n);
-  expect(d.run(stringCmd.delIf('k', digestEqual, fromHex(digest)))).toBe(1n);
+  expect(d.read(call('digest', 'k'))).toBe(`$${digest}`);
+  expect(d.run(call('delex', 'k', 'ifdne', digest))).toBe(0n);
+  expect(d.run(call('delex', 'k', 'ifdeq', digest))).toBe(1n);
 });
 
 describe('a condition on the present value', () => {
   test('decides whether the new one is set', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'old', { px: 500 }));
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'other'))).toBeNull();
-    expect(d.run(stringCmd.setIf('k', 'new', unequal, 'old'))).toBeNull();
+    expect(d.run(call('set', 'k', 'new', 'ifeq', 'other'))).toBeNull();
+    expect(d.run(call('set', 'k', 'new', 'ifne', 'old'))).toBeNull();
     expect(d.read(cmd.ttl('k'))).toBe(500n);
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'old'))).toBe('OK');
+    expect(d.run(call('set', 'k', 'new', 'ifeq', 'old'))).toBe('OK');
     expect(d.read(cmd.getMeta('k'))).toEqual(['$new', 2n, -1n]);
   });
 
   test('an absent key is equal to nothing', () => {
     const d = new KvDriver();
-    expect(d.run(stringCmd.setIf('k', 'v', equal, ''))).toBeNull();
-    expect(d.run(stringCmd.setIf('k', 'v', digestEqual, new Uint8Array(8)))).toBeNull();
-    expect(d.run(stringCmd.delIf('k', unequal, 'x'))).toBe(0n);
+    expect(d.run(call('set', 'k', 'v', 'ifeq', ''))).toBeNull();
+    expect(d.run(call('set', 'k', 'v', 'ifdeq', '0'.repeat(16)))).toBeNull();
+    expect(d.run(call('delex', 'k', 'ifne', 'x'))).toBe(0n);
     expect(d.kv.itemCount).toBe(0);
-    expect(d.run(stringCmd.setIf('k', 'v', unequal, 'x'))).toBe('OK');
+    expect(d.run(call('set', 'k', 'v', 'ifne', 'x'))).toBe('OK');
   });
 
   test('the old value is returned whether or not the new one is set', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'old'));
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'x', 'get'))).toBe('$old');
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'old', 'get'))).toBe('$old');
+    expect(d.run(call('set', 'k', 'new', 'ifeq', 'x', 'get'))).toBe('$old');
+    expect(d.run(call('set', 'k', 'new', 'ifeq', 'old', 'get'))).toBe('$old');
     expect(d.read(cmd.get('k'))).toBe('$new');
   });
 
   test('an absolute expiry of the past deletes the key; SET has no other flags beside a condition', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'old'));
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'old', 'xx'))).toBe('-malformed');
-    expect(d.run(stringCmd.setIf('k', 'new', equal, 'old', 0, 5))).toBe('OK');
+    expect(d.run(call('set', 'k', 'new', 'ifeq', 'old', 'xx'))).toBe('-ERR syntax error');
+    expect(d.run(call('set', 'k', 'new', 'ifeq', 'old', 'pxat', 5))).toBe('OK');
     expect(d.read(cmd.get('k'))).toBeNull();
   });
 });

@@ -2,10 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { encodeSetBudget, growth, growthOf } from '../../../../src/kv/index.js';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { cmd, KvDriver } from '../kv-driver.js';
-import { stringCmd } from '../string-cmd.js';
-
-const RENAME = CopyFlag.move | CopyFlag.replace | CopyFlag.sourceRequired;
+import { call, cmd, KvDriver } from '../kv-driver.js';
 
 function budget(bytesMax: number): Uint8Array {
   const w = new ByteWriter();
@@ -17,7 +14,7 @@ describe('copy', () => {
   test('takes value and expiry, under a new version, and leaves the source as it is', () => {
     const d = new KvDriver();
     d.run(cmd.set('a', 'value', { px: 700 }));
-    expect(d.run(stringCmd.copy('a', 'b'))).toBe(1n);
+    expect(d.run(call('copy', 'a', 'b'))).toBe(1n);
     expect(d.read(cmd.getMeta('a'))).toEqual(['$value', 1n, 700n]);
     expect(d.read(cmd.getMeta('b'))).toEqual(['$value', 2n, 700n]);
   });
@@ -25,16 +22,16 @@ describe('copy', () => {
   test('an existing target stays, unless it is to be replaced', () => {
     const d = new KvDriver();
     d.apply(cmd.set('a', 'new'), cmd.set('b', 'old', { px: 9 }));
-    expect(d.run(stringCmd.copy('a', 'b'))).toBe(0n);
+    expect(d.run(call('copy', 'a', 'b'))).toBe(0n);
     expect(d.read(cmd.get('b'))).toBe('$old');
-    expect(d.run(stringCmd.copy('a', 'b', CopyFlag.replace))).toBe(1n);
+    expect(d.run(call('copy', 'a', 'b', 'replace'))).toBe(1n);
     expect(d.read(cmd.getMeta('b'))).toEqual(['$new', 3n, -1n]);
   });
 
   test('a move removes the source', () => {
     const d = new KvDriver();
     d.apply(cmd.set('a', 'x'.repeat(900), { px: 700 }), cmd.set('b', 'old'));
-    expect(d.run(stringCmd.copy('a', 'b', RENAME))).toBe(1n);
+    expect(d.run(call('rename', 'a', 'b'))).toBe('OK');
     expect(d.read(cmd.get('a'))).toBeNull();
     expect(d.read(cmd.getMeta('b'))).toEqual(['$' + 'x'.repeat(900), 3n, 700n]);
     expect(d.kv.itemCount).toBe(1);
@@ -44,8 +41,8 @@ describe('copy', () => {
     const d = new KvDriver();
     d.run(cmd.set('a', 'x', { px: 700 }));
     const before = d.kv.stateHash();
-    expect(d.run(stringCmd.copy('a', 'a', RENAME))).toBe(1n);
-    expect(d.run(stringCmd.copy('a', 'a', CopyFlag.move))).toBe(0n);
+    expect(d.run(call('rename', 'a', 'a'))).toBe('OK');
+    expect(d.run(call('renamenx', 'a', 'a'))).toBe(0n);
     expect(d.kv.stateHash()).toBe(before);
   });
 
@@ -53,10 +50,7 @@ describe('copy', () => {
     const d = new KvDriver();
     d.run(cmd.set('dead', 'x', { px: 1 }));
     d.nowMs += 1;
-    expect(d.apply(stringCmd.copy('dead', 'b', RENAME), stringCmd.copy('absent', 'b'))).toEqual([
-      '-noSuchKey',
-      0n,
-    ]);
+    expect(d.apply(call('rename', 'dead', 'b'), call('copy', 'absent', 'b'))).toEqual(['-noSuchKey', 0n]);
     expect(d.read(cmd.get('b'))).toBeNull();
   });
 
@@ -67,14 +61,7 @@ describe('copy', () => {
     const before = d.kv.stateHash();
     const wrong = '!STALE_MAP 0';
     expect(
-      d.apply(
-        stringCmd.copy('a', 'b', RENAME),
-        stringCmd.msetnx([
-          ['a', '1'],
-          ['b', '2'],
-        ]),
-        stringCmd.bitOp(BitOperation.not, ['b', 'a']),
-      ),
+      d.apply(call('rename', 'a', 'b'), call('msetnx', 'a', '1', 'b', '2'), call('bitop', 'not', 'b', 'a')),
     ).toEqual([wrong, wrong, wrong]);
     expect(d.kv.stateHash()).toBe(before);
   });
@@ -84,10 +71,10 @@ describe('memory for copies', () => {
   test('a shard refuses copies that exceed its budget by more than a sixteenth; a move needs nothing', () => {
     const d = new KvDriver();
     d.apply(budget(3200), cmd.set('a', 'x'.repeat(1000)));
-    expect(d.apply(stringCmd.copy('a', 'b'), stringCmd.copy('a', 'c'))).toEqual([1n, 1n]);
-    expect(d.run(stringCmd.copy('a', 'd'))).toBe('-outOfMemory');
-    expect(d.run(stringCmd.bitOp(BitOperation.not, ['d', 'a']))).toBe('-outOfMemory');
-    expect(d.run(stringCmd.copy('a', 'd', RENAME))).toBe(1n);
+    expect(d.apply(call('copy', 'a', 'b'), call('copy', 'a', 'c'))).toEqual([1n, 1n]);
+    expect(d.run(call('copy', 'a', 'd'))).toBe('-outOfMemory');
+    expect(d.run(call('bitop', 'not', 'd', 'a'))).toBe('-outOfMemory');
+    expect(d.run(call('rename', 'a', 'd'))).toBe('OK');
   });
 
   test('the leader asks for as much as the copied values have now', () => {
@@ -95,30 +82,23 @@ describe('memory for copies', () => {
     d.apply(cmd.set('a', 'x'.repeat(1000)), cmd.set('b', 'y'.repeat(10)));
     const grows = (command: Uint8Array): number =>
       growthOf(command, 0, command.length, d.kv) ? growth.bytes : 0;
-    const charge = 16 + 2 + 'key'.length;
-    expect(grows(stringCmd.copy('a', 'key'))).toBe(1000 + charge);
-    expect(grows(stringCmd.copy('absent', 'key'))).toBe(charge);
-    expect(grows(stringCmd.copy('a', 'key', RENAME))).toBe(charge);
-    expect(grows(stringCmd.bitOp(BitOperation.or, ['key', 'b', 'a', 'absent']))).toBe(1000 + charge);
-    expect(grows(stringCmd.setBit('key', 8000, 1))).toBe(1001 + charge - 2);
-    expect(grows(stringCmd.bitField('key', [[1, 0, 8, 8000, 1n]]))).toBeGreaterThanOrEqual(1001 + charge - 2);
-    expect(grows(stringCmd.bitField('key', [[0, 0, 8, 8000, 0n]]))).toBe(0);
+    const charge = 16 + 'key'.length;
+    expect(grows(call('copy', 'a', 'key'))).toBe(1000 + charge);
+    expect(grows(call('copy', 'absent', 'key'))).toBe(charge);
+    expect(grows(call('rename', 'a', 'key'))).toBe(charge);
+    expect(grows(call('bitop', 'or', 'key', 'b', 'a', 'absent'))).toBe(1000 + charge);
+    expect(grows(call('setbit', 'key', 8000, 1))).toBe(1001 + charge);
+    expect(grows(call('bitfield', 'key', 'set', 'u8', 8000, 1))).toBe(1001 + charge);
+    expect(grows(call('bitfield', 'key', 'get', 'u8', 8000))).toBe(0);
   });
 });
 
 test('MSETNX sets all keys or none', () => {
   const d = new KvDriver();
-  const first = stringCmd.msetnx([
-    ['a', '1'],
-    ['b', '2'],
-    ['a', '3'],
-  ]);
+  const first = call('msetnx', 'a', '1', 'b', '2', 'a', '3');
   expect(d.apply(first, first)).toEqual([1n, 0n]);
   expect(d.read(cmd.get('a'))).toBe('$3');
-  const second = stringCmd.msetnx([
-    ['c', '1'],
-    ['b', '9'],
-  ]);
+  const second = call('msetnx', 'c', '1', 'b', '9');
   expect(d.run(second)).toBe(0n);
   expect(d.read(cmd.get('c'))).toBeNull();
 });

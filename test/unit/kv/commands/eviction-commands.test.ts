@@ -9,7 +9,6 @@ import {
   encodeSetBudget,
   growth,
   growthOf,
-  Op,
   type Budget,
   type ItemRef,
   type Kv,
@@ -200,7 +199,7 @@ describe('the most memory that a command may add', () => {
     expect(growthIn(cmd.append('key', 'value'))).toEqual(one);
     expect(growthIn(cmd.setRange('key', 100, 'value'))).toEqual({ bytes: one.bytes + 100, items: 1 });
     expect(growthIn(cmd.incrby('key', 1n))).toEqual({ bytes: chargeOf(3, 20), items: 1 });
-    expect(growthIn(cmd.incrByFloat('key', '.5'))).toEqual({ bytes: chargeOf(3, 2 + 310), items: 1 });
+    expect(growthIn(cmd.incrByFloat('key', '.5'))).toEqual({ bytes: chargeOf(3, 310), items: 1 });
     const pairs: [string, string][] = [
       ['a', ''],
       ['bb', 'x'],

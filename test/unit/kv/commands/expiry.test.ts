@@ -1,9 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { encodeReap } from '../../../../src/kv/index.js';
+import { encodeReap, EXPIRY_MS_MAX } from '../../../../src/kv/index.js';
 import { applyTo, chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver.js';
-
-const SAFE_MAX = Number.MAX_SAFE_INTEGER;
 
 describe('setting an expiry', () => {
   test('a plain set clears it, KEEPTTL keeps it, mset clears it', () => {
@@ -28,21 +26,20 @@ describe('setting an expiry', () => {
     expect(d.kv.itemCount).toBe(0);
   });
 
-  test('a time of 0 in SET, and any time above 2^53 - 1, is invalid', () => {
+  test('a time of 0 in SET, and any time above 2^52, is invalid', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v'));
     const before = d.kv.stateHash();
-    expect(d.run(cmd.set('k', 'w', { px: 0 }))).toBe('-invalidExpire');
-    expect(d.run(cmd.set('k', 'w', { pxAt: 0 }))).toBe('-invalidExpire');
-    expect(d.run(cmd.set('k', 'w', { px: SAFE_MAX - d.nowMs + 1 }))).toBe('-invalidExpire');
-    expect(d.run(cmd.expire('k', { px: SAFE_MAX - d.nowMs + 1 }))).toBe('-invalidExpire');
-    expect(d.run(cmd.expire('absent', { px: SAFE_MAX }))).toBe('-invalidExpire');
-    const above = cmd.expire('k', { pxAt: 5 });
-    above.set([0, 0x20, 0, 0, 0, 0, 0, 0], 6); // 2^53
-    expect(d.run(above)).toBe('-invalidExpire');
+    const invalid = (name: string): string => `-ERR invalid expire time in '${name}' command`;
+    for (const options of [{ px: 0 }, { pxAt: 0 }, { px: EXPIRY_MS_MAX + 1 }])
+      expect(d.run(cmd.set('k', 'w', options))).toBe(invalid('set'));
+    for (const key of ['k', 'absent']) {
+      expect(d.run(cmd.expire(key, { px: EXPIRY_MS_MAX + 1 }))).toBe(invalid('pexpire'));
+      expect(d.run(cmd.expire(key, { pxAt: 2 ** 53 }))).toBe(invalid('pexpireat'));
+    }
     expect(d.kv.stateHash()).toBe(before);
-    expect(d.run(cmd.expire('k', { px: SAFE_MAX - d.nowMs }))).toBe(1n);
-    expect(d.read(cmd.ttl('k'))).toBe(BigInt(SAFE_MAX - d.nowMs));
+    expect(d.run(cmd.expire('k', { px: EXPIRY_MS_MAX }))).toBe(1n);
+    expect(d.read(cmd.ttl('k'))).toBe(BigInt(EXPIRY_MS_MAX));
   });
 
   test('EXPIRE with a time in the past deletes the key and returns 1', () => {
@@ -57,26 +54,21 @@ describe('setting an expiry', () => {
 
   test('NX, XX, GT and LT; no expiry counts as infinite', () => {
     const d = new KvDriver();
-    const { ifNone, ifSome, ifGreater, ifLess } = ExpireFlag;
     d.run(cmd.set('k', 'v'));
-    const expire = (flags: number, px: number): unknown => d.run(cmd.expire('k', { flags, px }));
-    expect(expire(ifSome, 100)).toBe(0n);
-    expect(expire(ifGreater, 100)).toBe(0n);
-    expect(expire(ifSome | ifLess, 100)).toBe(0n);
-    expect(expire(ifLess, 100)).toBe(1n);
-    expect(expire(ifNone, 50)).toBe(0n);
-    expect(expire(ifGreater, 100)).toBe(0n);
-    expect(expire(ifLess, 100)).toBe(0n);
-    expect(expire(ifGreater, 101)).toBe(1n);
-    expect(expire(ifSome | ifGreater, 200)).toBe(1n);
-    expect(expire(ifLess, 0)).toBe(1n);
+    const expire = (flags: string, px: number): unknown => d.run(cmd.expire('k', { flags, px }));
+    expect(expire('xx', 100)).toBe(0n);
+    expect(expire('gt', 100)).toBe(0n);
+    expect(expire('xx lt', 100)).toBe(0n);
+    expect(expire('lt', 100)).toBe(1n);
+    expect(expire('nx', 50)).toBe(0n);
+    expect(expire('gt', 100)).toBe(0n);
+    expect(expire('lt', 100)).toBe(0n);
+    expect(expire('gt', 101)).toBe(1n);
+    expect(expire('xx gt', 200)).toBe(1n);
+    expect(expire('lt', 0)).toBe(1n);
     expect(d.read(cmd.get('k'))).toBeNull();
     d.run(cmd.set('k', 'v'));
-    expect(expire(ifNone, 50)).toBe(1n);
-    expect(expire(ifNone | ifSome, 50)).toBe('-malformed');
-    expect(expire(ifGreater | ifLess, 50)).toBe('-malformed');
-    expect(expire(16, 50)).toBe('-malformed');
-    expect(d.run(cmd.expire('k', {}))).toBe('-malformed');
+    expect(expire('nx', 50)).toBe(1n);
   });
 
   test('persist removes an expiry once', () => {

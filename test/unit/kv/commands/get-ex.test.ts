@@ -13,7 +13,7 @@ describe('getEx', () => {
     const before = d.kv.stateHash();
     expect(d.run(cmd.getEx('k'))).toBe('$v');
     expect(d.kv.stateHash()).toBe(before);
-    expect(d.run(cmd.getEx('k', { persist: true }))).toBe('$v');
+    expect(d.run(cmd.getEx('k', { flags: 'persist' }))).toBe('$v');
     expect(d.read(cmd.ttl('k'))).toBe(-1n);
   });
 
@@ -21,7 +21,7 @@ describe('getEx', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v'));
     const before = d.kv.stateHash();
-    expect(d.run(cmd.getEx('k', { persist: true }))).toBe('$v');
+    expect(d.run(cmd.getEx('k', { flags: 'persist' }))).toBe('$v');
     expect(d.kv.stateHash()).toBe(before);
   });
 
@@ -40,21 +40,20 @@ describe('getEx', () => {
     const before = d.kv.stateHash();
     for (const key of ['absent', 'dead']) {
       expect(d.apply(cmd.getEx(key, { px: 5 }), cmd.getEx(key, { pxAt: 1 }))).toEqual([null, null]);
-      expect(d.apply(cmd.getEx(key, { px: 0 }), cmd.getEx(key, { persist: true }))).toEqual([null, null]);
+      expect(d.apply(cmd.getEx(key), cmd.getEx(key, { flags: 'persist' }))).toEqual([null, null]);
     }
     expect(d.kv.stateHash()).toBe(before);
   });
 
-  test('an impossible time is refused, and PERSIST together with a time is malformed', () => {
+  test('an impossible time is refused, and PERSIST together with a time is a syntax error', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v'));
     const before = d.kv.stateHash();
-    expect(d.run(cmd.getEx('k', { px: 0 }))).toBe('-invalidExpire');
-    expect(d.run(cmd.getEx('k', { px: Number.MAX_SAFE_INTEGER }))).toBe('-invalidExpire');
-    expect(d.run(cmd.getEx('k', { px: 5, persist: true }))).toBe('-malformed');
-    const otherFlag = cmd.getEx('k', { persist: true });
-    otherFlag[13] = 2;
-    expect(d.run(otherFlag)).toBe('-malformed');
+    expect(d.run(cmd.getEx('k', { px: 0 }))).toBe("-ERR invalid expire time in 'getex' command");
+    expect(d.run(cmd.getEx('k', { px: Number.MAX_SAFE_INTEGER }))).toBe(
+      "-ERR invalid expire time in 'getex' command",
+    );
+    expect(d.run(cmd.getEx('k', { px: 5, flags: 'persist' }))).toBe('-ERR syntax error');
     expect(d.kv.stateHash()).toBe(before);
   });
 });

@@ -8,16 +8,15 @@ import { CompactTable } from '../../../../src/kv/table/compact-table.js';
 import { Item } from '../../../../src/kv/table/item.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { CountingStore } from '../cold/counting-store.js';
-import { cmd, KvDriver } from '../kv-driver.js';
+import { call, cmd, KvDriver } from '../kv-driver.js';
 import { RuleDriver } from '../rules/rule-driver.js';
-import { stringCmd } from '../string-cmd.js';
 
 const MIB = 1024 * 1024;
 const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner };
 const times = (count: number, ...commands: Uint8Array[]): Uint8Array[] =>
   Array.from({ length: count }, () => commands).flat();
 /** Each is charged a hundredth of a budget, and takes no time. */
-const searches = (count: number): Uint8Array[] => times(count, stringCmd.bitPos('long', 0));
+const searches = (count: number): Uint8Array[] => times(count, call('bitpos', 'long', 0));
 const EXHAUST_DEBT = times(4, cmd.transaction(searches(100)));
 
 function withLongValue(d = new KvDriver(OPTIONS)): KvDriver {
@@ -45,9 +44,7 @@ describe('cold values are read only when they are paid for', () => {
 
   test('not to plan a transaction', () => {
     const { d, store } = withColdValues();
-    expect(d.run(cmd.transaction([stringCmd.copy('c1', 'c3'), stringCmd.copy('c2', 'c3')]))).toBe(
-      '-prefixFull',
-    );
+    expect(d.run(cmd.transaction([call('copy', 'c1', 'c3'), call('copy', 'c2', 'c3')]))).toBe('-prefixFull');
     expect(store.readBytes).toBeLessThan(1000);
   });
 
@@ -70,7 +67,7 @@ describe('a rollback does not make work free', () => {
     ["redis.call('DEL', 'b')"],
   ])('%s', (script) => {
     const d = withLongValue();
-    d.apply(stringCmd.copy('long', 'b'), stringCmd.copy('long', 'c'));
+    d.apply(call('copy', 'long', 'b'), call('copy', 'long', 'c'));
     const failing = evalCommand(`${script} error('undo')`);
     expect(d.run(cmd.transaction([...searches(97), ...times(20, failing)]))).toBe('-tooMuchWork');
   });
@@ -84,8 +81,8 @@ test('tables that a transaction flushes count as memory', () => {
 test('LCS of a long value and a very short one is bounded', () => {
   const d = withLongValue();
   d.run(cmd.set('short', 'x'));
-  expect(d.run(stringCmd.lcs('long', 'short', LcsFlag.length))).toBe('-valueTooLong');
-  expect(d.run(stringCmd.lcs('long', 'absent', LcsFlag.length))).toBe(0n);
+  expect(d.run(call('lcs', 'long', 'short', 'len'))).toBe('-valueTooLong');
+  expect(d.run(call('lcs', 'long', 'absent', 'len'))).toBe(0n);
 });
 
 test('scans hash a long key only once', () => {
@@ -112,9 +109,12 @@ describe('commands of a script', () => {
     const d = new KvDriver(OPTIONS);
     const restore = "redis.pcall('RESTORE', 'k', 0, redis.call('GET', 'payload'))";
     d.run(cmd.set('payload', payloadOf(16 * MIB)));
-    expect(d.run(evalCommand(`for i = 1, 30 do ${restore} end`))).toBe('-tooMuchWork');
-    d.run(cmd.set('payload', payloadOf(17 * MIB)));
-    expect(d.run(evalCommand(`return ${restore}`))).toContain('at most 16777216 bytes');
+    const loop = evalCommand(`for i = 1, 30 do ${restore} end`);
+    expect(d.run(loop)).toBe('-tooMuchMemory');
+    const roomy = new KvDriver({ ...OPTIONS, limits: { requestMemoryBytesMax: 2 ** 40 } });
+    expect(roomy.apply(cmd.set('payload', payloadOf(16 * MIB)), loop)).toEqual(['OK', '-tooMuchWork']);
+    d.run(cmd.set('payload', payloadOf(64 * MIB + 1)));
+    expect(d.run(evalCommand(`return ${restore}`))).toContain('longer than 67108864 bytes');
   });
 
   test('nothing is allocated for a length that the compressed bytes cannot reach', () => {

@@ -2,8 +2,7 @@
 import { expect, test } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeSetBudget } from '../../../../src/kv/index.js';
-import { cmd, KvDriver } from '../kv-driver.js';
-import { stringCmd } from '../string-cmd.js';
+import { call, cmd, KvDriver } from '../kv-driver.js';
 
 function withBudget(): KvDriver {
   const d = new KvDriver();
@@ -25,20 +24,20 @@ test('the encoding is that of a value that Redis has just stored', () => {
   ] as const;
   for (const [value, encoding] of rows) {
     d.run(cmd.set('k', value));
-    expect(d.read(stringCmd.itemProperty('k', ItemProperty.encoding)), value).toBe(`$${encoding}`);
+    expect(d.read(call('object|encoding', 'encoding', 'k')), value).toBe(`$${encoding}`);
   }
-  expect(d.read(stringCmd.itemProperty('absent', ItemProperty.encoding))).toBeNull();
+  expect(d.read(call('object|encoding', 'encoding', 'absent'))).toBeNull();
 });
 
 test('the charge is what the item counts in the budget', () => {
   const d = new KvDriver();
   d.run(cmd.set('key', 'value'));
-  expect(d.read(stringCmd.itemProperty('key', ItemProperty.charge))).toBe(BigInt(d.kv.charge));
+  expect(d.read(call('memory|usage', 'usage', 'key'))).toBe(BigInt(d.kv.charge));
 });
 
 test('how often a key is used is known with the policy lfu, and asking is no use', () => {
   const d = withBudget();
-  const frequency = stringCmd.itemProperty('k', ItemProperty.frequency);
+  const frequency = call('object|freq', 'freq', 'k');
   expect(d.read(frequency)).toBe('-frequencyNotCounted');
   d.kv.setEviction('lru', 1);
   expect(d.read(frequency)).toBe('-frequencyNotCounted');
@@ -54,12 +53,12 @@ test('with the policy lfu the number is 0 while the shard has no budget, and evi
   d.run(cmd.set('k', 'v'));
   d.kv.setEviction('lfu', 1);
   expect(d.kv.evictor).toBeNull();
-  expect(d.read(stringCmd.itemProperty('k', ItemProperty.frequency))).toBe(0n);
+  expect(d.read(call('object|freq', 'freq', 'k'))).toBe(0n);
 });
 
 test('a transaction that writes never sees how often a key is used, since replicas know different numbers', () => {
   const d = withBudget();
   d.kv.setEviction('lfu', 1);
-  const frequency = stringCmd.itemProperty('k', ItemProperty.frequency);
+  const frequency = call('object|freq', 'freq', 'k');
   expect(d.run(cmd.transaction([frequency, cmd.set('other', '1')]))).toEqual(['-frequencyNotCounted', 'OK']);
 });

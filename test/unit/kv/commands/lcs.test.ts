@@ -1,8 +1,7 @@
 /** The longest common subsequence, compared with the table that the textbook fills in. */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
-import { cmd, KvDriver } from '../kv-driver.js';
-import { stringCmd } from '../string-cmd.js';
+import { call, cmd, KvDriver } from '../kv-driver.js';
 
 /** As Redis chooses among several: the way back through the table drops from `a` only if that is the better choice. */
 function textbook(a: string, b: string): string {
@@ -37,8 +36,8 @@ test('text and length are those of the textbook, whatever the lengths are', () =
     const d = new KvDriver();
     d.apply(cmd.set('a', a), cmd.set('b', b));
     const expected = textbook(a, b);
-    expect(d.read(stringCmd.lcs('a', 'b')), `${a} ${b}`).toBe(`$${expected}`);
-    expect(d.read(stringCmd.lcs('a', 'b', LcsFlag.length))).toBe(BigInt(expected.length));
+    expect(d.read(call('lcs', 'a', 'b')), `${a} ${b}`).toBe(`$${expected}`);
+    expect(d.read(call('lcs', 'a', 'b', 'len'))).toBe(BigInt(expected.length));
   }
 });
 
@@ -47,14 +46,19 @@ test('places are those of the parts that are consecutive in both values, from th
   d.apply(cmd.set('a', 'ohmytext'), cmd.set('b', 'mynewtext'));
   const text = [[4n, 7n], [5n, 8n], 4n];
   const my = [[2n, 3n], [0n, 1n], 2n];
-  expect(d.read(stringCmd.lcs('a', 'b', LcsFlag.placesWithLengths))).toEqual([[text, my], 6n]);
-  expect(d.read(stringCmd.lcs('a', 'b', LcsFlag.places, 3))).toEqual([[text.slice(0, 2)], 6n]);
+  expect(d.read(call('lcs', 'a', 'b', 'idx', 'withmatchlen'))).toEqual(['$matches', [text, my], '$len', 6n]);
+  expect(d.read(call('lcs', 'a', 'b', 'idx', 'minmatchlen', 3))).toEqual([
+    '$matches',
+    [text.slice(0, 2)],
+    '$len',
+    6n,
+  ]);
 });
 
 test('an absent value is an empty one; values that are too long together are refused', () => {
   const d = new KvDriver({ valueBytesMax: 2 ** 20 });
   d.apply(cmd.set('long', new Uint8Array(2 ** 14)), cmd.set('longer', new Uint8Array(2 ** 12 + 1)));
-  expect(d.read(stringCmd.lcs('long', 'absent'))).toBe('$');
-  expect(d.read(stringCmd.lcs('absent', 'long', LcsFlag.places))).toEqual([[], 0n]);
-  expect(d.read(stringCmd.lcs('long', 'longer', LcsFlag.length))).toBe('-valueTooLong');
+  expect(d.read(call('lcs', 'long', 'absent'))).toBe('$');
+  expect(d.read(call('lcs', 'absent', 'long', 'idx'))).toEqual(['$matches', [], '$len', 0n]);
+  expect(d.read(call('lcs', 'long', 'longer', 'len'))).toBe('-valueTooLong');
 });

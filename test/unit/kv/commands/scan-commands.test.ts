@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { KeyHasher } from '../../../../src/kv/table/hashing.js';
 import { SCAN_COUNT_MAX } from '../../../../src/kv/index.js';
-import { chunksOf, cmd, DEFAULTS, KvDriver, loadedFrom, Op, toBytes, type Bytes } from '../kv-driver.js';
+import { chunksOf, cmd, DEFAULTS, KvDriver, loadedFrom, toBytes, type Bytes } from '../kv-driver.js';
 
 const END = 2 ** 32;
 
@@ -113,18 +113,14 @@ describe('a page of keys', () => {
 
   test('a pattern over 1024 bytes is refused', () => {
     const d = filled(3);
-    expect(d.read(cmd.scan(0, 10, 'x'.repeat(1025)))).toBe('-tooLarge');
+    expect(d.read(cmd.scan(0, 10, 'x'.repeat(1025)))).toBe('-ERR pattern is longer than 1024 bytes');
     expect(page(d, 0, 10, '*'.repeat(1024)).keys).toHaveLength(3);
   });
 
-  test('a count of 0 and a missing pattern are malformed', () => {
+  test('a count of 0, and a hash that is out of range, are refused', () => {
     const d = filled(3);
-    expect(d.read(cmd.scan(0, 0))).toBe('-malformed');
-    const contradicting = cmd.scan(0, 10, '*');
-    contradicting[12] = 0;
-    expect(d.read(contradicting)).toBe('-malformed');
-    contradicting[12] = 2;
-    expect(d.read(contradicting)).toBe('-malformed');
+    for (const command of [cmd.scan(0, 0), cmd.scan(END, 1), cmd.scan(-1, 1), cmd.randomKey(END)])
+      expect(d.read(command)).toBe('-ERR syntax error');
   });
 
   test('E91: expired keys are not listed, and a key that is expired by the clock alone asks for a later applied time', () => {

@@ -38,11 +38,10 @@ describe('set and get', () => {
 
   test('SET with GET returns the old value, whether the condition held or not', () => {
     const d = new KvDriver();
-    const { ifAbsent, ifPresent, returnOld } = SetFlag;
-    expect(d.run(cmd.set('k', '1', { flags: returnOld | ifPresent }))).toBeNull();
-    expect(d.run(cmd.set('k', '2', { flags: returnOld | ifAbsent }))).toBeNull();
-    expect(d.run(cmd.set('k', '3', { flags: returnOld | ifAbsent }))).toBe('$2');
-    expect(d.run(cmd.set('k', '4', { flags: returnOld }))).toBe('$2');
+    expect(d.run(cmd.set('k', '1', { flags: 'get xx' }))).toBeNull();
+    expect(d.run(cmd.set('k', '2', { flags: 'get nx' }))).toBeNull();
+    expect(d.run(cmd.set('k', '3', { flags: 'get nx' }))).toBe('$2');
+    expect(d.run(cmd.set('k', '4', { flags: 'get' }))).toBe('$2');
     expect(d.read(cmd.get('k'))).toBe('$4');
   });
 
@@ -50,18 +49,10 @@ describe('set and get', () => {
     const d = new KvDriver({ valueBytesMax: 8 });
     d.run(cmd.set('k', '12345678'));
     const before = d.kv.stateHash();
-    expect(d.apply(cmd.set('k', '123456789'), cmd.set('n', '123456789'))).toEqual(['-tooLarge', '-tooLarge']);
-    expect(d.run(cmd.mset([['a', 'x'], ['b', '123456789']]))).toBe('-tooLarge'); // prettier-ignore
+    const tooLong = '-ERR value is longer than 8 bytes';
+    expect(d.apply(cmd.set('k', '123456789'), cmd.set('n', '123456789'))).toEqual([tooLong, tooLong]);
+    expect(d.run(cmd.mset([['a', 'x'], ['b', '123456789']]))).toBe(tooLong); // prettier-ignore
     expect(d.kv.stateHash()).toBe(before);
-  });
-
-  test('contradicting or unknown flags are malformed', () => {
-    const d = new KvDriver();
-    const { ifAbsent, ifPresent, keepTtl } = SetFlag;
-    expect(d.run(cmd.set('k', 'v', { flags: ifAbsent | ifPresent }))).toBe('-malformed');
-    expect(d.run(cmd.set('k', 'v', { flags: keepTtl, px: 5 }))).toBe('-malformed');
-    expect(d.run(cmd.set('k', 'v', { flags: 16 }))).toBe('-malformed');
-    expect(d.kv.itemCount).toBe(0);
   });
 });
 

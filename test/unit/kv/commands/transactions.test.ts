@@ -81,9 +81,10 @@ describe('transaction', () => {
   it('refuses a version flag, a session or another transaction inside, and internal commands', () => {
     const driver = new KvDriver();
     const set = cmd.set('a', '1');
-    const nested = [cmd.versioned(set), cmd.inSession(set, { sequence: 1 }), cmd.transaction([set])];
+    const nested = [cmd.versioned(set), cmd.inSession(set, { sequence: 1 })];
     for (const command of nested) expect(driver.run(cmd.transaction([command]))).toEqual(['-malformed']);
-    expect(driver.run(cmd.transaction([set, cmd.mark()]))).toBe('-malformed');
+    for (const request of [cmd.transaction([set]), cmd.mark()])
+      expect(driver.run(cmd.transaction([set, request]))).toBe('-malformed');
     expect(driver.run(cmd.get('a'))).toBeNull();
   });
 
@@ -95,12 +96,6 @@ describe('transaction', () => {
       [1n, 2n],
     ]);
     expect(driver.run(cmd.get('n'))).toBe('$2');
-  });
-
-  it('is not served while the log is of an older cluster version', () => {
-    const driver = new KvDriver({ initialClusterVersion: 5 });
-    expect(driver.run(cmd.transaction([cmd.set('a', '1')]))).toBe('-notServedYet');
-    expect(driver.run(cmd.get('a'))).toBeNull();
   });
 
   it('applies all writes, but returns no more results, once these are longer than a result may be', () => {
@@ -150,20 +145,8 @@ describe('before it is proposed', () => {
     const commands = [cmd.set('a', '12345'), cmd.get('a'), cmd.mset([['b', '1']]), cmd.many('del', ['a'])];
     const transaction = cmd.transaction(commands, [['watched', 7]]);
     expect(growthOf(transaction, 0, transaction.length)).toBe(true);
-    expect(growth).toEqual({ bytes: 6 + 2 + 2 * ITEM_CHARGE_BYTES, items: 2, isEstimate: false });
+    expect(growth).toMatchObject({ bytes: 6 + 2 + 2 * ITEM_CHARGE_BYTES, items: 2, isEstimate: false });
     const removal = cmd.transaction([cmd.get('a'), cmd.many('del', ['a'])]);
     expect(growthOf(removal, 0, removal.length)).toBe(false);
-  });
-
-  it('E127 absolute expiries of its commands become relative ones, and it gets the wall clock', () => {
-    const wallMs = 1_700_000_000_000;
-    const entryWith = (expiry: { px: number } | { pxAt: number }, clockMs = 0): Uint8Array => {
-      const nested = cmd.transaction([cmd.get('a'), cmd.set('a', '1', expiry)], [['watched', 7]]);
-      new DataView(nested.buffer).setBigUint64(4, BigInt(clockMs));
-      return encodeEntry(wallMs + 1e9, [cmd.inSession(nested, { sequence: 1 }), cmd.expire('b', expiry)]);
-    };
-    const entry = entryWith({ pxAt: wallMs + 5000 });
-    makeExpiriesRelative(entry, wallMs);
-    expect(entry).toEqual(entryWith({ px: 5000 }, wallMs));
   });
 });

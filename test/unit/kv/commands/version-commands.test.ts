@@ -1,7 +1,7 @@
 /** Versions: compare and set, compare and delete, getMeta, and results wrapped with the key's version. */
 import { describe, expect, test } from 'vitest';
-import { chunksOf, cmd, KvDriver, loadedFrom, Op, type Shown } from '../kv-driver.js';
-import { stringCmd } from '../string-cmd.js';
+import { describeCommand } from '../../../support/loop/commands.js';
+import { call, chunksOf, cmd, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
 
 /** The version that the driver's key has now. */
 function versionOf(d: KvDriver, key: string): number {
@@ -68,16 +68,18 @@ describe('cas', () => {
     expect(d.run(cmd.cas('k', version, 'b'))).toEqual([0n, BigInt(versionOf(d, 'k'))]);
   });
 
-  test('too large values and impossible times are refused, other flags malformed', () => {
+  test('too large values and impossible times are refused, and so are other options of SET', () => {
     const d = new KvDriver({ valueBytesMax: 4 });
     d.apply();
     const before = d.kv.stateHash();
-    expect(d.run(cmd.cas('k', 0, '12345'))).toBe('-tooLarge');
-    expect(d.run(cmd.cas('k', 0, 'v', { px: 0 }))).toBe('-invalidExpire');
-    for (const flags of ['nx', 'xx', 'get', 16]) {
-      expect(d.run(cmd.cas('k', 0, 'v', { flags }))).toBe('-malformed');
+    expect(d.run(cmd.cas('k', 0, '12345'))).toBe('-ERR value is longer than 4 bytes');
+    expect(d.run(cmd.cas('k', 0, 'v', { px: 0 }))).toBe(
+      "-ERR invalid expire time in 'compare-and-set' command",
+    );
+    for (const flags of ['nx', 'xx', 'get', 'other']) {
+      expect(d.run(cmd.cas('k', 0, 'v', { flags }))).toBe('-ERR syntax error');
     }
-    expect(d.run(cmd.cas('k', 0, 'v', { flags: 'keepttl', px: 5 }))).toBe('-malformed');
+    expect(d.run(cmd.cas('k', 0, 'v', { flags: 'keepttl', px: 5 }))).toBe('-ERR syntax error');
     expect(d.kv.stateHash()).toBe(before);
   });
 });
@@ -125,7 +127,7 @@ test('every change gives a version that was never used, also after a snapshot', 
     cmd.incrby('k', 1n),
     cmd.expire('k', { px: 500 }),
     cmd.getEx('k', { px: 500 }),
-    cmd.getEx('k', { persist: true }),
+    cmd.getEx('k', { flags: 'persist' }),
     cmd.expire('k', { px: 500 }),
     cmd.persist('k'),
     cmd.mset([['k', '5']]),
@@ -162,65 +164,29 @@ describe('a result wrapped with its key’s version', () => {
       [cmd.append('k', '2'), 2n, 3n],
       [cmd.setRange('k', 0, ''), 1n, 2n],
       [cmd.getDel('k'), '$1', 0n],
-      [cmd.getEx('k', { persist: true }), '$1', 3n],
+      [cmd.getEx('k', { flags: 'persist' }), '$1', 3n],
       [cmd.cas('k', 2, 'x'), [1n, 3n], 3n],
       [cmd.cad('k', 1), [0n, 2n], 2n],
-      [cmd.many('del', ['k']), 1n, 0n],
-      [cmd.many('exists', ['k']), 1n, 2n],
-      [cmd.many('mget', ['k']), ['$1'], 2n],
-      [cmd.mset([['k', 'x']]), 'OK', 3n],
-      [stringCmd.getBit('k', 7), 1n, 2n],
-      [stringCmd.bitCount('k'), 3n, 2n],
-      [stringCmd.bitPos('k', 1), 2n, 2n],
-      [stringCmd.bitField('k', [[0, 0, 8, 0, 0n]]), [49n], 2n],
-      [stringCmd.bitField('k', [[2, 0, 8, 0, 1n]]), [50n], 3n],
-      [stringCmd.setBit('k', 7, 0), 1n, 3n],
-      [stringCmd.itemProperty('k', 0), '$int', 2n],
-      [stringCmd.digest('k'), '$65cd25028f98f158', 2n],
-      [stringCmd.setIf('k', 'x', 0, '1'), 'OK', 3n],
-      [stringCmd.delIf('k', 0, '1'), 1n, 0n],
+      [call('getbit', 'k', 7), 1n, 2n],
+      [call('bitcount', 'k'), 3n, 2n],
+      [call('bitpos', 'k', 1), 2n, 2n],
+      [call('bitfield_ro', 'k', 'get', 'u8', 0), [49n], 2n],
+      [call('bitfield', 'k', 'incrby', 'u8', 0, 1), [50n], 3n],
+      [call('setbit', 'k', 7, 0), 1n, 3n],
+      [call('object|encoding', 'encoding', 'k'), '$int', 2n],
+      [call('digest', 'k'), '$65cd25028f98f158', 2n],
+      [call('set', 'k', 'x', 'ifeq', '1'), 'OK', 3n],
+      [call('delex', 'k', 'ifeq', '1'), 1n, 0n],
     ];
     for (const [command, result, version] of rows) {
       const d = new KvDriver();
       d.apply(cmd.set('other', 'o'), cmd.set('k', '1', { px: 50 }));
       const twin = new KvDriver();
       twin.apply(cmd.set('other', 'o'), cmd.set('k', '1', { px: 50 }));
-      expect(twin.run(command), `op ${command[0]}`).toEqual(result);
-      expect(d.run(cmd.versioned(command)), `op ${command[0]}`).toEqual([result, version]);
-      expect(d.kv.stateHash(), `op ${command[0]}`).toBe(twin.kv.stateHash());
+      expect(twin.run(command), describeCommand(command)).toEqual(result);
+      expect(d.run(cmd.versioned(command)), describeCommand(command)).toEqual([result, version]);
+      expect(d.kv.stateHash(), describeCommand(command)).toBe(twin.kv.stateHash());
     }
-    const wrapped = new Set(rows.map(([command]) => command[0]));
-    const without = Object.values(Op).filter((op) => !wrapped.has(op));
-    expect(without).toEqual([
-      Op.dbsize,
-      Op.scan,
-      Op.randomKey,
-      Op.lcs,
-      Op.readTransaction,
-      Op.evalRead,
-      Op.changes,
-      Op.flush,
-      Op.transaction,
-      Op.eval,
-      Op.copy,
-      Op.msetnx,
-      Op.bitOp,
-      Op.flushAll,
-      Op.swapDatabases,
-      Op.storeScript,
-      Op.reap,
-      Op.evict,
-      Op.setBudget,
-      Op.mark,
-      Op.raiseVersion,
-      Op.recovered,
-      Op.setRules,
-      Op.scanForRules,
-      Op.evictForRules,
-      Op.demote,
-      Op.promote,
-      Op.setReadOnly,
-    ]);
   });
 
   test('an error is not wrapped', () => {
@@ -228,12 +194,13 @@ describe('a result wrapped with its key’s version', () => {
     d.run(cmd.set('k', 'text'));
     const before = d.kv.stateHash();
     expect(d.run(cmd.versioned(cmd.incrby('k', 1n)))).toBe('-notInteger');
-    expect(d.run(cmd.versioned(cmd.append('k', '!')))).toBe('-tooLarge');
+    expect(d.run(cmd.versioned(cmd.append('k', '!')))).toBe('-stringTooLong');
+    expect(d.run(cmd.versioned(cmd.set('k', 'v', { flags: 'nx xx' })))).toBe('-ERR syntax error');
     expect(d.run(cmd.versioned(cmd.get('k').slice(0, -1)))).toBe('-malformed');
     expect(d.kv.stateHash()).toBe(before);
   });
 
-  test('a command that names no key, or several, is malformed and changes nothing', () => {
+  test('a command that takes no key, or several, is malformed and changes nothing', () => {
     const d = new KvDriver();
     d.apply(cmd.set('a', '1'), cmd.set('b', '2'));
     const before = d.kv.stateHash();
@@ -242,8 +209,9 @@ describe('a result wrapped with its key’s version', () => {
       cmd.flush(),
       cmd.scan(0, 10),
       cmd.randomKey(0),
-      cmd.many(Op.reap, []),
-      cmd.many('del', []),
+      cmd.mark(),
+      cmd.transaction([cmd.set('a', '3')]),
+      cmd.many('del', ['a']),
       cmd.many('del', ['a', 'b']),
       cmd.many('exists', ['a', 'a']),
       cmd.many('mget', ['a', 'b']),
@@ -251,7 +219,7 @@ describe('a result wrapped with its key’s version', () => {
       cmd.many('del', ['a']).slice(0, 6),
     ];
     for (const command of commands) {
-      expect(d.run(cmd.versioned(command)), `op ${command[0]}`).toBe('-malformed');
+      expect(d.run(cmd.versioned(command)), describeCommand(command)).toBe('-malformed');
     }
     expect(d.kv.stateHash()).toBe(before);
   });

@@ -6,7 +6,6 @@ import { cmd, encodeEntry } from '../kv-driver.js';
 
 const NOW_MS = 1_700_000_000_000;
 const OPTIONS = { hashSeed: 5, valueBytesMax: 1024, firstSlot: 0, lastSlot: 16_383 };
-const SESSION = { session: 9, grantedMs: NOW_MS, lifetimeMs: 600_000 };
 
 function raise(to: number): Uint8Array {
   const w = new ByteWriter();
@@ -14,16 +13,12 @@ function raise(to: number): Uint8Array {
   return w.take();
 }
 
-function inSession(sequence: number, command: Uint8Array): Uint8Array {
-  return cmd.inSession(command, { ...SESSION, sequence, lowestUnanswered: sequence });
+function older(born = 7): Kv {
+  return createKv({ ...OPTIONS, initialClusterVersion: born, versions: { min: 7, max: 7 } });
 }
 
-function older(born = 1): Kv {
-  return createKv({ ...OPTIONS, initialClusterVersion: born, versions: { min: 1, max: 1 } });
-}
-
-function newer(born = 1): Kv {
-  return createKv({ ...OPTIONS, initialClusterVersion: born, versions: { min: 1, max: 2 } });
+function newer(born = 7): Kv {
+  return createKv({ ...OPTIONS, initialClusterVersion: born, versions: { min: 7, max: 8 } });
 }
 
 /** What was answered, as hex. */
@@ -36,7 +31,6 @@ function apply(kv: Kv, index: number, ...commands: Uint8Array[]): string[] {
   return results;
 }
 
-const OK = '00';
 const int = (n: number): string => `02${n.toString(16).padStart(16, '0')}`;
 
 function copyOf(kv: Kv, into: Kv): Kv {
@@ -51,43 +45,43 @@ describe('raiseVersion', () => {
   it('E125 stops a build that does not know the version, before anything of it is applied', () => {
     const kv = older();
     apply(kv, 1, cmd.set('a', '1'));
-    expect(() => apply(kv, 2, raise(2), cmd.set('a', '2'))).toThrow(UnknownVersionError);
-    expect(() => apply(older(), 1, raise(2))).toThrow(
-      /of cluster version 2, and this build knows 1: start a newer one/,
+    expect(() => apply(kv, 2, raise(8), cmd.set('a', '2'))).toThrow(UnknownVersionError);
+    expect(() => apply(older(), 1, raise(8))).toThrow(
+      /of cluster version 8, and this build knows 7: start a newer one/,
     );
-    expect([kv.clusterVersion, kv.lastVersion]).toEqual([1, 1]);
+    expect([kv.clusterVersion, kv.lastVersion]).toEqual([7, 1]);
   });
 
   it('raises the version once and never lowers it; the version is part of the state hash', () => {
     const [a, b] = [newer(), newer()];
-    expect(apply(a, 1, raise(2))).toEqual([int(2)]);
+    expect(apply(a, 1, raise(8))).toEqual([int(8)]);
     expect(apply(b, 1, cmd.mark())).toHaveLength(1);
     expect(a.stateHash()).not.toBe(b.stateHash());
-    expect(apply(a, 2, raise(1), raise(2))).toEqual([int(2), int(2)]);
-    expect(a.clusterVersion).toBe(2);
+    expect(apply(a, 2, raise(7), raise(8))).toEqual([int(8), int(8)]);
+    expect(a.clusterVersion).toBe(8);
   });
 
   it('E125 is part of snapshots; a build that does not know the version refuses the snapshot and keeps its state', () => {
     const kv = newer();
-    apply(kv, 1, raise(2), cmd.set('a', '1'));
+    apply(kv, 1, raise(8), cmd.set('a', '1'));
     const copy = copyOf(kv, newer());
-    expect([copy.clusterVersion, copy.stateHash()]).toEqual([2, kv.stateHash()]);
+    expect([copy.clusterVersion, copy.stateHash()]).toEqual([8, kv.stateHash()]);
     const old = older();
     apply(old, 1, cmd.set('b', '1'));
     const hash = old.stateHash();
     expect(() => copyOf(kv, old)).toThrow(UnknownVersionError);
     expect(old.stateHash()).toBe(hash);
     // One of the older version is read by both.
-    expect(copyOf(old, newer(2)).clusterVersion).toBe(1);
+    expect(copyOf(old, newer(8)).clusterVersion).toBe(7);
   });
 
   it('is malformed with missing or additional bytes', () => {
     const kv = newer();
     const malformed = '0604';
-    expect(apply(kv, 1, raise(2).subarray(0, 7), Uint8Array.of(...raise(2), 0))).toEqual([
+    expect(apply(kv, 1, raise(8).subarray(0, 7), Uint8Array.of(...raise(8), 0))).toEqual([
       malformed,
       malformed,
     ]);
-    expect(kv.clusterVersion).toBe(1);
+    expect(kv.clusterVersion).toBe(7);
   });
 });

@@ -1,15 +1,14 @@
 /** One budget covers a whole request with the commands that it runs, and a debt bounds what requests do together. */
 import { describe, expect, test } from 'vitest';
-import { ByteWriter } from '../../../../src/base/index.js';
+import { ByteWriter, withWallClock } from '../../../../src/base/index.js';
 import { createKv } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
-import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
-import { stringCmd } from '../string-cmd.js';
+import { applyTo, call, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
 
 const MIB = 1024 * 1024;
 const OPTIONS = { valueBytesMax: 64 * MIB, scripts: scriptRunner };
 /** Uses a whole budget in no time: it is charged for a range that BITPOS leaves at its first bit. */
-const SEARCH = stringCmd.bitPos('long', 0);
+const SEARCH = call('bitpos', 'long', 0);
 const times = (count: number, ...commands: Uint8Array[]): Uint8Array[] =>
   Array.from({ length: count }, () => commands).flat();
 
@@ -21,11 +20,11 @@ function withValues(): KvDriver {
 
 describe('a request that exceeds its budget is rolled back', () => {
   test.each([
-    ['BITCOUNT', [stringCmd.bitCount('long')]],
-    ['BITOP', [stringCmd.bitOp(BitOperation.or, ['x', 'long', 'long'])]],
-    ['COPY', [stringCmd.copy('long', 'x', CopyFlag.replace)]],
-    ['DIGEST', [stringCmd.digest('long')]],
-    ['LCS', [stringCmd.lcs('a', 'a', LcsFlag.length)]],
+    ['BITCOUNT', [call('bitcount', 'long')]],
+    ['BITOP', [call('bitop', 'or', 'x', 'long', 'long')]],
+    ['COPY', [call('copy', 'long', 'x', 'replace')]],
+    ['DIGEST', [call('digest', 'long')]],
+    ['LCS', [call('lcs', 'a', 'a', 'len')]],
     ['EXPIRE and APPEND', [cmd.expire('long', { px: 9999 }), cmd.append('long', 'x')]],
     ['SETRANGE and DEL', [cmd.setRange('x', 8 * MIB, 'x'), cmd.many('del', ['x'])]],
     ['GET', [evalCommand("redis.call('GET', 'long')")]],
@@ -45,7 +44,7 @@ describe('a request that exceeds its budget is rolled back', () => {
 
   test('edits that alternate between large values pay for hashing them again', () => {
     const d = withValues();
-    d.apply(stringCmd.copy('long', 'b'), stringCmd.copy('long', 'c'));
+    d.apply(call('copy', 'long', 'b'), call('copy', 'long', 'c'));
     const appends = ['long', 'b', 'c'].map((key) => cmd.append(key, 'x'));
     expect(d.run(cmd.transaction([...times(85, SEARCH), ...times(20, ...appends)]))).toBe('-tooMuchWork');
   });
@@ -93,7 +92,7 @@ describe('real programs fit into the budget', () => {
     const d = new KvDriver(OPTIONS);
     d.apply(cmd.set('a', new Uint8Array(4 * MIB)), cmd.set('b', new Uint8Array(4 * MIB)));
     const bits = Array.from({ length: 20_000 }, (_, i) =>
-      stringCmd.setBit(i % 2 === 0 ? 'a' : 'b', i * 1000, 1),
+      call('setbit', i % 2 === 0 ? 'a' : 'b', i * 1000, 1),
     );
     expect(d.run(cmd.transaction(bits))).toHaveLength(20_000);
   });
@@ -162,7 +161,7 @@ test('replicas with different clock offsets and statistics keep the same replies
   const request = cmd.transaction([
     cmd.incrby('n', 1n),
     cmd.expireTime('k'),
-    stringCmd.itemProperty('k', ItemProperty.frequency),
+    call('object|freq', 'freq', 'k'),
   ]);
   const hashes = [0, 60_000].map((aheadMs) => {
     const d = new KvDriver(OPTIONS);
@@ -171,8 +170,9 @@ test('replicas with different clock offsets and statistics keep the same replies
     d.kv.setEviction(aheadMs === 0 ? 'lfu' : 'lru', 1);
     const entry = encodeEntry(d.nowMs, [cmd.inSession(request, { sequence: 1 })]);
     // The leader's clock is a minute behind the shard's time.
-    d.kv.makeExpiriesRelative(entry, d.nowMs - 60_000);
-    expect(d.applyEntry(entry)).toEqual([[1n, BigInt(d.nowMs + 3_540_000), '-frequencyNotCounted']]);
+    expect(d.applyEntry(withWallClock(entry, 60_000))).toEqual([
+      [1n, BigInt(d.nowMs + 3_540_000), '-frequencyNotCounted'],
+    ]);
     return d.kv.stateHash();
   });
   expect(hashes[1]).toBe(hashes[0]);

@@ -12,11 +12,10 @@ import {
   encodeChanges,
   finishEntry,
   KvError,
-  putKey,
-  putValue,
   Tag,
   type Kv,
 } from '../../../../src/kv/index.js';
+import { call } from '../kv-driver.js';
 
 const FILTER = { prefixes: [encodeUtf8('a')], keys: [encodeUtf8('b')], withValues: true };
 
@@ -41,10 +40,7 @@ function apply(kv: Kv, command: Uint8Array): Uint8Array {
 function shardWith(...keys: string[]): Kv {
   const kv = createKv({ hashSeed: 1, valueBytesMax: 1000, firstSlot: 0, lastSlot: 16_383 });
   for (const key of keys.map(encodeUtf8)) {
-    apply(
-      kv,
-      bytesOf((w) => [beginSet(w, 0, 0, 0), putKey(w, key), putValue(w, key)]),
-    );
+    apply(kv, call('set', key, key));
   }
   return kv;
 }

@@ -13,7 +13,7 @@ import {
   type FeedPosition,
   type Kv,
 } from '../../../../src/kv/index.js';
-import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom, Op } from '../kv-driver.js';
+import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom } from '../kv-driver.js';
 
 const KIND_NAMES = Object.fromEntries(Object.entries(EventKind).map(([name, kind]) => [kind, name]));
 const FEED: FeedLimits = { bytesMax: 64 * 1024, eventsMax: 1000 };

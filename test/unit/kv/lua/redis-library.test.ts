@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { createSha1 } from '../../../../src/adapters/hashes.js';
+import { beginReply, endReply, ResultEncoder } from '../../../../src/kv/index.js';
 import type { ScriptHost } from '../../../../src/kv/scripts/lua/host.js';
 import { DIGEST, evalLua, runLua, startLua } from './run-lua.js';
 
@@ -11,7 +12,11 @@ const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`;
 
 function toResp2(reply: string): string {
   const out = new ByteWriter();
-  writeScriptReply(out, Buffer.from(`??${reply}??`, 'latin1'), 2, 2 + reply.length, 2);
+  const result = new ByteWriter();
+  const begunAt = beginReply(result);
+  result.bytes(Buffer.from(reply, 'latin1'));
+  endReply(result, begunAt);
+  new ResultEncoder().encode(out, result.buffer, 0, result.length, 2, 'eval');
   return Buffer.from(out.view()).toString('latin1');
 }
 

@@ -81,7 +81,7 @@ test('two databases can be exchanged, also with an empty one and with itself', (
   d.run(cmd.swapDatabases(0, 7));
   expect(sizes()).toEqual([0n, 0n, 101n, 100n]);
   expect(runIn(d, 7, cmd.get('key-1'))).toBe('$value-15');
-  expect(d.run(cmd.swapDatabases(0, 16))).toBe('-malformed');
+  expect(d.run(cmd.swapDatabases(0, 16))).toBe('-ERR DB index is out of range');
 });
 
 test('items of all databases expire, and can be evicted', () => {
@@ -213,13 +213,4 @@ test('work on idle databases comes to an end, however much memory the tables of 
   let steps = 0;
   while (d.kv.maintain(100)) expect(++steps).toBeLessThan(10_000);
   others.kv.close();
-});
-
-test(`below cluster version ${TRANSACTIONS_SINCE} there is only database 0`, () => {
-  const d = new KvDriver({ initialClusterVersion: TRANSACTIONS_SINCE - 1 });
-  d.apply();
-  const before = d.kv.stateHash();
-  for (const command of [cmd.set('k', 'v'), cmd.flush(), cmd.get('k')])
-    expect(runIn(d, 1, command)).toBe('-notServedYet');
-  expect(d.kv.stateHash()).toBe(before);
 });

@@ -1,9 +1,8 @@
-/** A read-only shard: who may write, and that the mode is part of the state. Its bytes are pinned in test/golden. */
+/** A read-only shard: who may write, and that the mode is part of the state. */
 import { expect, it } from 'vitest';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { encodeSetReadOnly } from '../../../../src/kv/index.js';
-import { holdEntries } from '../golden-entries.js';
-import { chunksOf, cmd, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
+import { chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver.js';
 
 function setMode(version: number, isOn: boolean, writer = 0): Uint8Array {
   const w = new ByteWriter();
@@ -53,16 +52,3 @@ it('the mode is in snapshots and in the state hash', () => {
   expect([loaded.readOnly, loaded.stateHash()]).toEqual([shard.kv.readOnly, shard.kv.stateHash()]);
   expect(other.kv.stateHash()).not.toBe(shard.kv.stateHash());
 });
-
-it('a shard of cluster version 5 does not know the command', () => {
-  expect(new KvDriver({ initialClusterVersion: 5 }).run(setMode(5, true))).toBe('-notServedYet');
-});
-
-holdEntries(
-  'kv-read-only-v1.json',
-  () => [
-    encodeEntry(1_700_000_000_000, [setMode(5, true, 7), cmd.set('a', '1'), asWriter(7, '2')]),
-    encodeEntry(1_700_000_001_000, [setMode(6, false), asWriter(7, '3'), cmd.get('a')]),
-  ],
-  { initialClusterVersion: 6 },
-);

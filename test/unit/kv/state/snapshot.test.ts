@@ -6,17 +6,7 @@ import { Item } from '../../../../src/kv/table/item.js';
 import { SEGMENT_BYTES, SegmentArenas, SHARED_ARENAS } from '../../../../src/kv/table/arenas.js';
 import { KvSnapshotLoader, KvSnapshotSource } from '../../../../src/kv/state/snapshot.js';
 import { ShardState } from '../../../../src/kv/state/shard-state.js';
-import {
-  applyTo,
-  chunksOf,
-  cmd,
-  DEFAULTS,
-  encodeEntry,
-  KvDriver,
-  loadedFrom,
-  Op,
-  restOf,
-} from '../kv-driver.js';
+import { applyTo, chunksOf, cmd, DEFAULTS, encodeEntry, KvDriver, loadedFrom, restOf } from '../kv-driver.js';
 
 /** Bytes of the index and of the pages of due items. */
 function besidesItems(table: CompactTable): number {

@@ -4,7 +4,7 @@ import { ByteReader } from '../../../../src/base/index.js';
 import type { StateRehash } from '../../../../src/ports/index.js';
 import { createKv, type Kv } from '../../../../src/kv/index.js';
 import { flipValueBit } from '../../../support/memory-rot.js';
-import { applyTo, chunksOf, cmd, DEFAULTS, KvDriver, loadedFrom, Op } from '../kv-driver.js';
+import { applyTo, chunksOf, cmd, DEFAULTS, KvDriver, loadedFrom } from '../kv-driver.js';
 
 function finished(rehash: StateRehash): { isRotten: boolean; items: number; steps: number } {
   let steps = 1;

@@ -2,8 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../../src/base/index.js';
-import { chunksOf, cmd, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
-import { stringCmd } from '../string-cmd.js';
+import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom } from '../kv-driver.js';
 
 const KIB = 1024;
 const LIMITS = { valueBytesMax: 16 * KIB * KIB };
@@ -59,8 +58,8 @@ test('commands that meet a borrowed value do what they do to a copied one, and c
     () => cmd.expire(key(), { px: 1000 + prng.below(1000) }),
     () => cmd.append(key(), 'more'),
     () => cmd.setRange(key(), prng.below(1000), 'over'),
-    () => stringCmd.copy(key(), key(), 1),
-    () => stringCmd.bitCount(key()),
+    () => call('copy', key(), key(), 'replace'),
+    () => call('bitcount', key()),
     () => cmd.swapDatabases(0, 1),
     () => prng.pick([cmd.flush, cmd.dbsize])(),
   ];

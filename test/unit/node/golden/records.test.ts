@@ -6,7 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { ByteReader } from '../../../../src/base/index.js';
-import { Op, skipResult } from '../../../../src/kv/index.js';
+import { skipResult } from '../../../../src/kv/index.js';
 import type { StateMachine } from '../../../../src/ports/index.js';
 import {
   decodeMembership,
@@ -60,39 +60,9 @@ function load(machine: StateMachine, name: string, from = golden): void {
   loader.finish();
 }
 
-function opsOf(entry: Uint8Array): number[] {
-  const reader = new ByteReader(entry, 9, entry.length);
-  return Array.from({ length: reader.u32() }, () => readHeader(new ByteReader(reader.bytes(reader.u32()))));
-}
-
 describe('bytes of state machines and nodes, version 1', () => {
   it('are what this program writes', () => {
     expect(makeSamples()).toEqual(golden);
-  });
-
-  it('hold, with the other files of shards, a command of every op', () => {
-    const others = [
-      'kv-strings-v1.json',
-      'kv-numbers-v1.json',
-      'kv-transactions-v1.json',
-      'kv-scripts-v1.json',
-      'kv-bits-v1.json',
-      'kv-rules-v1.json',
-      'kv-cold-v1.json',
-      'kv-read-only-v1.json',
-      'kv-databases-v1.json',
-      'kv-budget-v1.json',
-      'kv-sessions-v1.json',
-      'lost-majority-v1.json',
-    ].map(readGolden);
-    const entries = [golden, ...others].flatMap((from) => [
-      ...bytesOf('kv entries', from),
-      ...bytesOf('kv entry', from),
-    ]);
-    // `changes` is never in an entry.
-    const [changes] = bytesOf('command', readGolden('kv-changes-v1.json'));
-    const ops = new Set([...entries.flatMap(opsOf), changes?.[0] ?? 0]);
-    expect([...ops].sort((a, b) => a - b)).toEqual(Object.values(Op).sort((a, b) => a - b));
   });
 
   it('are readable: entries of a shard give the same results and state', () => {

@@ -4,16 +4,20 @@
  */
 import { ByteWriter, QuorateError } from '../../../../src/base/index.js';
 import {
-  beginCommand,
   createKv,
   encodeReap,
   KvError,
-  Op,
   putArray,
   putBytes,
+  putDouble,
   putError,
+  putErrorText,
   putFailed,
   putInt,
+  putMap,
+  putNullArray,
+  putOk,
+  putSet,
   putText,
   type Kv,
 } from '../../../../src/kv/index.js';
@@ -58,8 +62,8 @@ const LATER_MS = FIRST_MS + 5000;
 const OPTIONS = {
   hashSeed: 2 ** 45 + 99,
   valueBytesMax: 1024,
-  firstSlot: 100,
-  lastSlot: 200,
+  firstSlot: 1,
+  lastSlot: 16_382,
   initialClusterVersion: 7,
 };
 
@@ -109,20 +113,20 @@ function written(write: (w: ByteWriter) => void): Uint8Array {
   return w.take();
 }
 
-/** Two entries with a command of every op; the second one reaps. */
+/** Two entries; the second one reaps. */
 function kvEntries(): [Uint8Array, Uint8Array] {
   const keys = ['a', 'missing'];
   const first = encodeEntry(FIRST_MS, [
     cmd.set('a', 'old'),
     cmd.flush(),
-    cmd.set('a', '5', { flags: 5, pxAt: FIRST_MS + 60_000 }),
+    cmd.set('a', '5', { flags: 'nx get', pxAt: FIRST_MS + 60_000 }),
     cmd.mset([
       ['b', 'bee'],
       ['c', ''],
     ]),
     cmd.set('due', 'soon gone', { px: 1000 }),
     cmd.incrby('a', -7n),
-    cmd.expire('b', { flags: 1, px: 90_000 }),
+    cmd.expire('b', { flags: 'nx', px: 90_000 }),
     cmd.expire('a', { pxAt: FIRST_MS + 70_000 }),
     cmd.persist('a'),
     cmd.many('del', ['c', 'missing']),
@@ -132,7 +136,7 @@ function kvEntries(): [Uint8Array, Uint8Array] {
     cmd.ttl('b'),
     cmd.type('a'),
     cmd.incrby('b', 1n),
-    written((w) => beginCommand(w, Op.dbsize)),
+    cmd.dbsize(),
   ]);
   const kv = makeKv();
   kv.apply(1, 1, first, null);
@@ -169,9 +173,15 @@ export function snapshotOf(machine: StateMachine): string[] {
 
 function otherResults(): Uint8Array {
   return written((w) => {
-    putArray(w, 5);
+    putArray(w, 9);
+    putMap(w, 1);
+    putDouble(w, 0.1);
+    putSet(w, 0);
+    putNullArray(w);
+    putErrorText(w, 'ERR syntax error');
+    putOk(w);
     putInt(w, 2 ** 40);
-    putBigInt(w, -(2n ** 63n));
+    putInt(w, -(2n ** 63n));
     putBytes(w, Uint8Array.of(1, 2));
     putText(w, 'none');
     putError(w, KvError.wrongType);

@@ -1,0 +1,76 @@
+/**
+ * Example calls of every command in the registry, for tests that walk it. They come from the recordings in test/data/resp, so a
+ * new command gets these tests by being recorded.
+ */
+import { DATA_COMMAND_LIST, type Command } from '../../../../src/kv/index.js';
+import { callWith } from '../../../support/loop/commands.js';
+import { cmd } from '../../kv/kv-driver.js';
+import { loadRecordings } from './recordings.js';
+
+export interface Call {
+  readonly command: Command;
+  readonly database: number;
+  /** The name and the arguments, a character for each byte. */
+  readonly words: readonly string[];
+}
+
+export interface Example extends Call {
+  /** The writes that came before it in its recording. */
+  readonly setup: readonly Call[];
+  /** Whether Redis' reply was not an error. */
+  readonly succeeds: boolean;
+}
+
+/** Redis doesn't have these commands. Each script starts with an empty shard, so the first write gets version 1. */
+const INTERNAL_SCRIPTS = [
+  'set k v, get-with-meta k, get-with-meta absent, key-version k, scan-page 0 10, scan-page 0 10 k*, key-after 0',
+  'compare-and-set k v 0, compare-and-set k longer 1 px 100, compare-and-set k v 9, compare-and-delete k 9, compare-and-delete k 2',
+];
+
+function commandOf(words: readonly string[]): Command | undefined {
+  const names = [words[0], `${words[0]}|${words[1]}`].map((name) => name?.toLowerCase());
+  return DATA_COMMAND_LIST.find(({ name }) => names.includes(name));
+}
+
+function examplesIn(exchanges: readonly { words: readonly string[]; reply: string }[]): Example[] {
+  const examples: Example[] = [];
+  let database = 0;
+  for (const { words, reply } of exchanges) {
+    const succeeds = !reply.startsWith('-');
+    if (succeeds && words[0]?.toLowerCase() === 'select') database = Number(words[1]);
+    const command = commandOf(words);
+    if (command === undefined) continue;
+    const setup = examples.filter((earlier) => earlier.succeeds && earlier.command.isWrite);
+    examples.push({ command, database, words, setup, succeeds });
+  }
+  return examples;
+}
+
+export const EXAMPLES: readonly Example[] = [
+  ...loadRecordings().map(({ exchanges }) => exchanges),
+  ...INTERNAL_SCRIPTS.map((script) =>
+    script.split(', ').map((line) => ({ words: line.split(' '), reply: '' })),
+  ),
+].flatMap(examplesIn);
+
+/** Arguments that commands have to reject or survive: no numbers, the limits of number types, and bytes that aren't text. */
+export const GARBAGE: readonly string[] = [
+  '',
+  'garbage',
+  '\xff\0\r\n',
+  '0',
+  '-1',
+  '1.5e400',
+  '4294967296',
+  '9223372036854775807',
+  '-9223372036854775808',
+];
+
+export function latin1Bytes(word: string): Uint8Array {
+  return Buffer.from(word, 'latin1');
+}
+
+/** The call as a request for the state machine. */
+export function requestOf({ command, database, words }: Call): Uint8Array {
+  return cmd.inDatabase(database, callWith(command.name, words.slice(1).map(latin1Bytes)));
+}

@@ -1,0 +1,55 @@
+/** Times of day in commands, while the shard's time is ahead of the wall clock. The entry says by how much. */
+import { expect, test } from 'vitest';
+import { withWallClock } from '../../../../src/base/index.js';
+import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
+import { call, cmd, encodeEntry, KvDriver, type Shown } from '../kv-driver.js';
+
+const WALL_MS = 1_700_000_000_000;
+const AHEAD_MS = 86_400_000;
+const AT_MS = WALL_MS + 5000;
+/** DUMP of the number 12. */
+const PAYLOAD = Buffer.from('00c00c0a003c2af8515c04bcd5', 'hex');
+
+function shard(): KvDriver {
+  const d = new KvDriver({ scripts: scriptRunner }, WALL_MS + AHEAD_MS);
+  d.run(cmd.set('k', 'old'));
+  return d;
+}
+
+function applyAhead(d: KvDriver, ...commands: Uint8Array[]): Shown[] {
+  return d.applyEntry(withWallClock(encodeEntry(d.nowMs, commands), AHEAD_MS));
+}
+
+test.each(
+  Object.entries({
+    SET: cmd.set('k', 'v', { pxAt: AT_MS }),
+    PEXPIREAT: cmd.expire('k', { pxAt: AT_MS }),
+    EXPIREAT: call('expireat', 'k', AT_MS / 1000),
+    GETEX: cmd.getEx('k', { pxAt: AT_MS }),
+    RESTORE: call('restore', 'k', AT_MS, PAYLOAD, 'absttl', 'replace'),
+    'compare-and-set': cmd.cas('k', 1, 'v', { pxAt: AT_MS }),
+    'a session': cmd.inSession(cmd.set('k', 'v', { pxAt: AT_MS }), {
+      sequence: 3,
+      grantedMs: WALL_MS + AHEAD_MS,
+    }),
+    'a transaction': cmd.transaction([cmd.get('k'), cmd.set('k', 'v', { pxAt: AT_MS })], [['k', 1]]),
+    'a script': evalCommand(`redis.call('PEXPIREAT', 'k', '${AT_MS}')`),
+  }),
+)('E127 an absolute expiry counts by the wall clock in %s', (_name, command) => {
+  const d = shard();
+  applyAhead(d, command);
+  expect(d.read(cmd.ttl('k'))).toBe(5000n);
+});
+
+test('an expiry in the past deletes the key, and a relative one is not shifted', () => {
+  const d = shard();
+  applyAhead(d, cmd.set('k', 'v', { pxAt: WALL_MS }), cmd.set('r', 'v', { px: 100 }));
+  expect(d.apply(cmd.ttl('k'), cmd.ttl('r'))).toEqual([-2n, 100n]);
+});
+
+test('a script gets the wall clock from TIME, but only in an entry that has it', () => {
+  const d = shard();
+  const time = evalCommand("return tonumber(redis.call('TIME')[1])");
+  expect(applyAhead(d, time)).toEqual([`=:${WALL_MS / 1000}\r\n`]);
+  expect(d.run(time)).toBe(`=:${d.nowMs / 1000}\r\n`);
+});
