@@ -146,6 +146,10 @@ export class KvGateway implements CommandGateway {
     return (this.machines[shard - 1] as Kv).stateHash();
   }
 
+  lastVersion(shard: number): number {
+    return (this.machines[shard - 1] as Kv).lastVersion;
+  }
+
   /** Another replica takes over: it has the shard's state from a snapshot, in tables of its own making. */
   changeLeader(shard: number): void {
     const { firstSlot, lastSlot } = this.ranges[shard - 1] as ShardRange;
