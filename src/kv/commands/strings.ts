@@ -38,9 +38,9 @@ import {
   NO_EXPIRY,
   type CommandContext,
 } from './command-context.js';
-import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
+import { countedKeys, key, keysFrom, type CommandDefinition, type Growth } from './command.js';
 import { addDecimals, parseDecimal, SUM_TEXT_BYTES_MAX, TEXT_BYTES_MAX, type Decimal } from './decimal.js';
-import { expireFound, persistFound, ttlMsOfFound } from './keys.js';
+import { expireFound, int32At, persistFound, ttlMsOfFound } from './keys.js';
 import { xxh3 } from './xxh3.js';
 
 // Options of SET and its relatives.
@@ -721,5 +721,24 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     arity: 3,
     summary: 'KEY VERSION: [1 if the key had that version and is gone, else 0; its version now]',
     run: runCompareAndDelete,
+  },
+  {
+    ...MSET,
+    id: 29,
+    name: 'msetex',
+    arity: -4,
+    flags: ['write', 'denyoom', 'movablekeys'],
+    keys: [countedKeys(1, 'OW update', 2)],
+    tips: ['request_policy:multi_shard', 'response_policy:all_succeeded'],
+    since: '8.4.0',
+    summary: 'Set several keys of one shard, with a common expiry or condition',
+    run(c) {
+      const count = int32At(c.args, 1, 'ERR invalid numkeys value');
+      if (count <= 0) reject('ERR invalid numkeys value');
+      const end = 2 + 2 * count;
+      if (end > c.args.count) reject('ERR wrong number of key-value pairs');
+      const { condition, expiryMs } = readOptions(c, end, ['nx', 'xx', ...EXPIRY_OPTIONS]);
+      return setAll(c, 2, end, condition, expiryMs);
+    },
   },
 ];
