@@ -20,8 +20,6 @@ export const MESSAGE_MARGIN_BYTES = 1024;
 export const MAP_CHANGE_DELAY_MS = 50;
 /** When a watcher has not read the map before, the new one is tried again after this time. */
 export const MAP_RETRY_MS = 500;
-/** The age of a read with `stale` consistency that gives no bound. */
-export const STALENESS_MS_DEFAULT = 10_000;
 
 export interface GrpcLimits {
   readonly valueBytesMax: number;

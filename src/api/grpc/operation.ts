@@ -28,7 +28,6 @@ import {
   type SessionFieldsSlot,
 } from '../../kv/index.js';
 import { SESSION_LIFETIME_MS, type ClusterDirectory } from '../../gateway/index.js';
-import { STALENESS_MS_DEFAULT } from './call-deps.js';
 
 /** One operation. Its key and value are positions in bytes that the caller has; `PipelineRequestReader` has this form. */
 export interface OperationFields {
@@ -64,6 +63,9 @@ export interface Refusal {
 export function invalid(message: string): Refusal {
   return { reason: 'INVALID_ARGUMENT', message };
 }
+
+/** The age of a read with `stale` consistency that gives no bound. */
+const STALENESS_MS_DEFAULT = 10_000;
 
 const GET = commandNamed('get');
 const GET_WITH_META = commandNamed('get-with-meta');
