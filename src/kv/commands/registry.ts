@@ -55,10 +55,8 @@ for (const command of [...DATA_COMMAND_LIST, ...NODE_COMMANDS.map((facts) => new
   byName.set(command.name, command);
 }
 for (const command of DATA_COMMAND_LIST) {
-  assert(
-    command.id > 0 && command.id <= 0xffff && byId[command.id] === undefined,
-    `the id of ${command.name}`,
-  );
+  assert(command.id > 0 && command.id <= 0xffff, `the id of ${command.name} is out of range`);
+  assert(byId[command.id] === undefined, `${command.name} and ${byId[command.id]?.name} have the same id`);
   byId[command.id] = command;
 }
 for (const command of byName.values()) {

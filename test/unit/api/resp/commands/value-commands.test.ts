@@ -17,6 +17,7 @@ it('commands whose keys are in several shards say so, and change nothing', () =>
     ['RENAMENX', 'a', 'b'],
     ['COPY', 'a', 'b', 'REPLACE'],
     ['MSETNX', 'x', '1', 'y', '2'],
+    ['MSETEX', '2', 'x', '1', 'y', '2', 'EX', '9'],
     ['BITOP', 'OR', 'a', 'b'],
     ['LCS', 'a', 'b'],
   ];
