@@ -145,7 +145,7 @@ export const singleKeyRoutes = (): readonly Route[] => [
 ];
 
 /** Runs the one operation that `write` gives to the writer, and rejects with its error. */
-async function runOne(
+export async function runOne(
   caller: Caller,
   write: (writer: PipelineRequestWriter) => void,
 ): Promise<OperationResult> {
