@@ -10,6 +10,7 @@ import { CompactTable } from '../../../src/kv/table/compact-table.js';
 import { Item } from '../../../src/kv/table/item.js';
 import { KeyHasher } from '../../../src/kv/table/hashing.js';
 import type { FrozenItems } from '../../../src/kv/table/table.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 
 /** What one write may move at most: the bound of `compact-table.ts`. */
 const STEP_ITEMS_MAX = 64;
@@ -195,11 +196,11 @@ function exercise(seed: number, keyCount: number, steps: number): void {
 }
 
 describe('the compact table agrees with a simple model', () => {
-  it.each([11, 12, 13, 14])('in operations of few keys, seed %i', (seed) => {
+  it.each([11, 12, 13, 14].slice(0, seedsToPlay(4)))('in operations of few keys, seed %i', (seed) => {
     exercise(seed, seed % 2 === 0 ? 300 : 2000, 250_000);
   });
 
-  it.each([21, 22, 23, 24])('in operations of many keys, seed %i', (seed) => {
+  it.each([21, 22, 23, 24].slice(0, seedsToPlay(4)))('in operations of many keys, seed %i', (seed) => {
     exercise(seed, seed % 2 === 0 ? 20_000 : 80_000, 250_000);
   });
 
