@@ -34,12 +34,7 @@ import { ClientAccess } from './client-access.js';
 import { CommandSpec, DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
 import { ClientState } from './client-state.js';
-import {
-  dispatch,
-  encodePart,
-  refusalOf,
-  scriptRefusalOf,
-} from './dispatch.js';
+import { dispatch, encodePart, refusalOf, scriptRefusalOf } from './dispatch.js';
 import type { ListenerRouting } from './listener-routing.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
 import type { PagedMget } from './multi-shard/paged-mget.js';
