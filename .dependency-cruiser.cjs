@@ -122,7 +122,10 @@ module.exports = {
       name: 'through-the-index',
       severity: 'error',
       from: { path: '^src/([^/]+)/' },
-      to: { path: '^src/[^/]+/.', pathNot: ['^src/$1/', '^src/[^/]+/index\\.ts$', SECOND_ENTRIES, OPERATIONS] },
+      to: {
+        path: '^src/[^/]+/.',
+        pathNot: ['^src/$1/', '^src/[^/]+/index\\.ts$', SECOND_ENTRIES, OPERATIONS],
+      },
     },
     {
       name: 'through-the-index-from-roots',

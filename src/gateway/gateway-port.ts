@@ -1,6 +1,5 @@
 /** What the front ends (RESP and gRPC) know of the gateway and the cluster, and their common limits. */
 import type { GroupId, MonoMs, NodeId, Slot, Term } from '../base/index.js';
-import { CommandFlag, hasFlag, withFlag } from '../group/index.js';
 import type { Span } from '../ports/index.js';
 import type { ShardMap } from '../topology/index.js';
 import type { ResultSink } from './pending-commands.js';

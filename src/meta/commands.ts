@@ -23,12 +23,10 @@ import {
   META_GROUP,
   type GroupId,
   type MapVersion,
-  type NodeAddresses,
-  type VersionRange,
   type WallMs,
 } from '../base/index.js';
 import { applyAdmit, applyForget, applyRegister } from './node-commands.js';
-import { isAsReported, joinRefusal, raiseRefusal, readRaise, refusalOfReplicas } from './node-states.js';
+import { raiseRefusal, readRaise, refusalOfReplicas } from './node-states.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
 import { applyRecovered, REPLICA_ID_GAP, VERSION_GAP } from './recoveries.js';
@@ -40,23 +38,18 @@ import {
   type NewShare,
 } from './settings-and-shares.js';
 import {
-  decodeAddresses,
   decodeMembers,
   decodeMetaState,
   decodeSkipped,
   decodeUsers,
-  decodeVersions,
-  encodeAddresses,
   encodeMembers,
   encodeMetaState,
   encodeSkipped,
   encodeUsers,
-  encodeVersions,
   isSkipped,
   membersOf,
   SKIPPED_REQUESTS_MAX,
   type GroupMembers,
-  type MetaNode,
   type MetaState,
   type SkippedRequest,
   type StoredUsers,

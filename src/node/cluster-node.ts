@@ -27,7 +27,8 @@ import {
 } from '../gateway/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import { Host } from '../host/index.js';
-import { CompiledScripts, ScriptRunner, type ColdTierDeps, type createKv } from '../kv/index.js';
+import type { CompiledScripts, ScriptRunner } from '../kv/index.js';
+import { type ColdTierDeps, type createKv } from '../kv/index.js';
 import type { GroupMembers, MetaState } from '../meta/index.js';
 import type { ByteStream, Instance } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';

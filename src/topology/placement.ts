@@ -31,7 +31,11 @@ export interface PlacedShard {
 }
 
 export type RelocationReason =
-  'node leaves' | 'too few replicas' | 'too many replicas' | 'two replicas in one failure domain' | 'balance';
+  | 'node leaves'
+  | 'too few replicas'
+  | 'too many replicas'
+  | 'two replicas in one failure domain'
+  | 'balance';
 
 /** A joint change of one shard's members: adds a replica on each node of `add`, and removes those on `drop`. */
 export interface Relocation {

@@ -4,9 +4,9 @@
  * Method: random commands, each repeated now and then, on one machine; a twin restored from a snapshot on the way.
  */
 import { expect, test } from 'vitest';
-import { ByteReader, KNOWN_VERSIONS, Prng } from '../../src/base/index.js';
+import { ByteReader, Prng } from '../../src/base/index.js';
 import { encodeBootstrap, MetaMachine } from '../../src/meta/index.js';
-import { makeAddresses, makeMetaEntry, makeRegistration, makeState } from '../support/loop/meta.js';
+import { makeMetaEntry, makeRegistration, makeState } from '../support/loop/meta.js';
 
 function restored(from: MetaMachine): MetaMachine {
   const twin = new MetaMachine(() => undefined);

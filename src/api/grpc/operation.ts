@@ -13,9 +13,9 @@ import {
   type RequestHeader,
 } from '../../codec/cache/index.js';
 import { readFlags } from '../../group/index.js';
+import type { Command } from '../../kv/index.js';
 import {
   beginCall,
-  Command,
   commandNamed,
   EXPIRY_MS_MAX,
   hasSession,

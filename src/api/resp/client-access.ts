@@ -16,7 +16,8 @@ import {
   type Principal,
 } from '../../access/index.js';
 import { MatchBudget, type MonoMs } from '../../base/index.js';
-import { Command, commandNamed, textOf, Verdict, type Arguments } from '../../kv/index.js';
+import type { Command } from '../../kv/index.js';
+import { commandNamed, textOf, Verdict, type Arguments } from '../../kv/index.js';
 import { ACL_TOO_MUCH_WORK, detailOf, noPermissionText, noteDeletion } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
 import type { ConnectionLogin } from './command-context.js';

@@ -7,8 +7,8 @@
  */
 import type { AccessControl, Credentials } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../base/index.js';
+import type { Command } from '../../kv/index.js';
 import {
-  Command,
   failureText,
   Outcome,
   outcomeOf,

@@ -8,18 +8,13 @@ import {
 } from '../../access/index.js';
 import { decodeUtf8, type CorrelationIds, type MonoMs } from '../../base/index.js';
 import type { ClusterDirectory } from '../../gateway/index.js';
-import {
-  Command,
-  commandNamed,
-  isWord,
-  textOf,
-  type Arguments,
-  type ScriptObserver,
-} from '../../kv/index.js';
+import type { Command } from '../../kv/index.js';
+import { commandNamed, isWord, textOf, type Arguments, type ScriptObserver } from '../../kv/index.js';
 import { detailOf, sampledKeysOf } from '../command-checks.js';
 import type { AuditFileName, Span, Tracer } from '../../ports/index.js';
 import type { ClientState } from './client-state.js';
-import { CommandSpec, type CommandServer } from './command-context.js';
+import type { CommandSpec } from './command-context.js';
+import { type CommandServer } from './command-context.js';
 import { PARAMETERS } from './commands/server/config-parameters.js';
 import type { MonitorFeed } from './monitor-feed.js';
 import type { RespParser } from './parser.js';

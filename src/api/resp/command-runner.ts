@@ -17,8 +17,8 @@ import {
   type Slot,
 } from '../../base/index.js';
 import { readFlags } from '../../group/index.js';
+import type { Command } from '../../kv/index.js';
 import {
-  Command,
   findRow,
   isWord,
   Outcome,
@@ -31,7 +31,8 @@ import {
 import { notServedYetText, unknownCommandText } from '../command-checks.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { ClientAccess } from './client-access.js';
-import { CommandSpec, DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
+import type { CommandSpec } from './command-context.js';
+import { DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
 import { CommandObserver, RequestSpans } from './command-observer.js';
 import { ClientState } from './client-state.js';
 import { dispatch, encodePart, refusalOf, scriptRefusalOf } from './dispatch.js';

@@ -3,10 +3,10 @@
  * its keys, one part for each shard of its keys, or every shard.
  */
 import type { ByteWriter } from '../../base/index.js';
+import type { Command } from '../../kv/index.js';
 import {
   ArgumentError,
   beginCall,
-  Command,
   encodeCall,
   isWord,
   limitErrorOf,
@@ -22,8 +22,9 @@ import {
 } from '../../kv/index.js';
 import { countKeysInShard, SEVERAL_SHARDS, slotAt, unknownSubcommandText } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
-import { CommandSpec, ShardAccess, type CommandContext } from './command-context.js';
-import { KeySplitter } from './multi-shard/scatter-gather.js';
+import type { CommandSpec } from './command-context.js';
+import { ShardAccess, type CommandContext } from './command-context.js';
+import type { KeySplitter } from './multi-shard/scatter-gather.js';
 
 // Checks. A command that fails one was not sent to any shard. Most clients send the commands after MULTI without waiting for
 // its reply, so those must not run as if nothing had been asked.

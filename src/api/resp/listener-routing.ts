@@ -9,7 +9,8 @@
  * to their caller. Here the command is taken, and waits for the leader as it would on a `forward` listener.
  */
 import { slotOfKey, type NodeId } from '../../base/index.js';
-import { Command, firstKeyAt, lastKeyAt, type Arguments } from '../../kv/index.js';
+import type { Command } from '../../kv/index.js';
+import { firstKeyAt, lastKeyAt, type Arguments } from '../../kv/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../settings/index.js';
 import type { ClusterDirectory, CommandGateway, ShardRange } from '../../gateway/index.js';
 

@@ -4,8 +4,9 @@
  */
 import type { Counter, MetricsRegistry } from '../../base/index.js';
 import { FrontEndMetrics, type OperationTotals } from '../front-end-metrics.js';
-import { Outcome, type ResultEncoder } from '../../kv/index.js';
-import { CommandSpec } from './command-context.js';
+import type { Outcome } from '../../kv/index.js';
+import { type ResultEncoder } from '../../kv/index.js';
+import type { CommandSpec } from './command-context.js';
 
 const PROTOCOL = 'resp';
 

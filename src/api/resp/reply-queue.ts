@@ -17,8 +17,8 @@ import {
   type MonoMs,
   type Slot,
 } from '../../base/index.js';
+import type { Command } from '../../kv/index.js';
 import {
-  Command,
   KvError,
   kvErrorText,
   Outcome,
@@ -32,7 +32,8 @@ import {
 import { COPIED_WRITE_BYTES } from '../../ports/index.js';
 import { UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
 import { isMuted, type ReplyForm } from './client-state.js';
-import { CommandSpec, ShardAccess } from './command-context.js';
+import type { CommandSpec } from './command-context.js';
+import { ShardAccess } from './command-context.js';
 import {
   ASSUMED_VALUE_BYTES,
   KEPT_REPLIES_SHARE,

@@ -4,7 +4,8 @@
 import { copyBytes, equalBytes, toHex } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
 import type { Script } from '../encoding/command-encoding.js';
-import { CompiledScript, compileScript } from './lua/engine.js';
+import type { CompiledScript } from './lua/engine.js';
+import { compileScript } from './lua/engine.js';
 
 const CACHE_BYTES_MAX = 64 * 1024 * 1024;
 /** What an entry takes besides its text and its code. */

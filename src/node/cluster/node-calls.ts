@@ -9,10 +9,8 @@ import {
   isAddress,
   META_GROUP,
   type GroupId,
-  type NodeAddresses,
   type NodeId,
   type ReplicaId,
-  type VersionRange,
 } from '../../base/index.js';
 import type { ReplicaReport, ReportOf } from '../../coordinator/index.js';
 import type { Host } from '../../host/index.js';

@@ -18,7 +18,7 @@ import {
   type MemoryRow,
 } from '../../codec/index.js';
 import { nextShares, shardsByMachine, type NodeLimits, type ShardUse } from '../../coordinator/index.js';
-import { NO_ANSWER, CommandFlag, type CommandSink, type Replica } from '../../group/index.js';
+import { NO_ANSWER, CommandFlag, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { encodeSetBudget } from '../../kv/index.js';
 import type { MemoryShare, MetaState, NewShare } from '../../meta/index.js';

@@ -4,7 +4,6 @@ import {
   type ByteWriter,
   type Fatal,
   type GroupId,
-  type NodeId,
   type VersionRange,
 } from '../../base/index.js';
 import type { Halt, Machine } from '../../group/index.js';

@@ -11,7 +11,7 @@ import {
   type MetricsRegistry,
   type MonoMs,
 } from '../../base/index.js';
-import { NO_ANSWER, CommandFlag, type CommandSink, type Replica } from '../../group/index.js';
+import { NO_ANSWER, CommandFlag, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
   encodeRaiseVersion,

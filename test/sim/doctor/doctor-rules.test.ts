@@ -1,6 +1,5 @@
 /** `quorate rules` against a simulated cluster, and what `quorate doctor` says of a full prefix. */
 import { expect, test } from 'vitest';
-import { createNode } from '../../../src/node/index.js';
 import type { RuleReport } from '../../../src/settings/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 

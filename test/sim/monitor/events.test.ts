@@ -1,7 +1,6 @@
 /** The cluster's events in a simulated cluster: what is recorded, that it is recorded once, and what it costs. */
 import { afterEach, expect, test, vi } from 'vitest';
 import { META_GROUP } from '../../../src/base/index.js';
-import { createNode } from '../../../src/node/index.js';
 import type { ClusterEvent, EventsResponse } from '../../../src/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';

@@ -5,7 +5,6 @@ import {
   SPANS_OF_REQUEST_MAX,
   type EndedSpan,
 } from '../../../src/adapters/telemetry/tracer.js';
-import { createNode } from '../../../src/node/index.js';
 import { drawTree } from '../../support/clients/otlp-receiver.js';
 import { askRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';

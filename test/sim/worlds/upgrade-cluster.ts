@@ -4,7 +4,7 @@
  */
 import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import { createKv, type Kv } from '../../../src/kv/index.js';
-import { createNode, type NodePorts } from '../../../src/node/index.js';
+import { createNode } from '../../../src/node/index.js';
 import { createRaft } from '../../../src/raft/index.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 import { runSimulation, type RunOptions } from '../random-runs/run.js';

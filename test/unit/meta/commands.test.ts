@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { KNOWN_VERSIONS } from '../../../src/base/index.js';
 import {
   applyMetaCommand,
   decodeMetaState,

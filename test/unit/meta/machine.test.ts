@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { ByteReader, KNOWN_VERSIONS } from '../../../src/base/index.js';
+import { ByteReader } from '../../../src/base/index.js';
 import { decodeMetaState, encodeBootstrap, MetaMachine, type MetaState } from '../../../src/meta/index.js';
-import { makeAddresses, makeMetaEntry, makeRegistration, makeState } from '../../support/loop/meta.js';
+import { makeMetaEntry, makeRegistration, makeState } from '../../support/loop/meta.js';
 
 interface Told {
   readonly position: number;

@@ -6,13 +6,12 @@ import {
   decodeMetaState,
   encodeMetaState,
   encodeRaise,
-  encodeSetting,
   MetaMachine,
   upgradeTarget,
   type MetaOutcome,
   type MetaState,
 } from '../../../src/meta/index.js';
-import { makeAddresses, makeMetaEntry, makeRegistration, makeState } from '../../support/loop/meta.js';
+import { makeMetaEntry, makeRegistration, makeState } from '../../support/loop/meta.js';
 
 const OLD: VersionRange = { min: 1, max: 1 };
 const BOTH: VersionRange = { min: 1, max: 2 };

@@ -1,5 +1,6 @@
 import type { ByteReader, ByteWriter } from '../../../base/index.js';
-import { Outcome, type RespVersion, type ResultEncoder } from '../../../kv/index.js';
+import type { Outcome } from '../../../kv/index.js';
+import { type RespVersion, type ResultEncoder } from '../../../kv/index.js';
 
 /**
  * A command whose reply is made of several results: from several shards (scatter-gather.ts) or one after the other

@@ -7,8 +7,8 @@
  * has begun, a failure can't be reported except by closing the connection. So a page that fails is read again first.
  */
 import { copyBytes, type ByteWriter, type MonoMs } from '../../../base/index.js';
+import type { Command } from '../../../kv/index.js';
 import {
-  Command,
   COMMAND_HEADER_BYTES,
   databaseOf,
   EncodedArguments,

@@ -5,10 +5,12 @@
  * The reply to EXEC is encoded after them. Both take as many turns as they need.
  */
 import { ByteWriter } from '../../../base/index.js';
-import { CommandSpec, type CommandContext } from '../command-context.js';
+import type { CommandSpec } from '../command-context.js';
+import { type CommandContext } from '../command-context.js';
 import { dispatch } from '../dispatch.js';
 import { SINGLE_REPLY_SHARE } from '../limits.js';
-import { Command, Outcome, Verdict, type RespVersion } from '../../../kv/index.js';
+import type { Command } from '../../../kv/index.js';
+import { Outcome, Verdict, type RespVersion } from '../../../kv/index.js';
 import { QueuedContext, type TransactionCaller, type TransactionServer } from './queued-context.js';
 import { FinishedReply, type TransactionReply } from './transaction-reply.js';
 

@@ -19,7 +19,8 @@ import {
   type Join,
   type Script,
 } from '../../../kv/index.js';
-import { CommandSpec, ShardAccess, type CommandContext } from '../command-context.js';
+import type { CommandSpec } from '../command-context.js';
+import { ShardAccess, type CommandContext } from '../command-context.js';
 import { dispatch, scriptRefusalOf } from '../dispatch.js';
 import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
 import { ScatterGather } from '../multi-shard/scatter-gather.js';

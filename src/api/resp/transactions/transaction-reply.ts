@@ -29,7 +29,7 @@ import {
   type ResultEncoder,
 } from '../../../kv/index.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
-import { CommandSpec } from '../command-context.js';
+import type { CommandSpec } from '../command-context.js';
 import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
 
 /** Behind tag and count of an array. */

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { KNOWN_VERSIONS, META_GROUP } from '../../../../src/base/index.js';
+import { META_GROUP } from '../../../../src/base/index.js';
 import { applyMetaCommand, type MetaState } from '../../../../src/meta/index.js';
 import { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
-import { makeAddresses, makeRegistration, makeState } from '../../../support/loop/meta.js';
+import { makeRegistration, makeState } from '../../../support/loop/meta.js';
 import { makeMessage } from '../../../support/raft/builders.js';
 
 function viewOf(state: MetaState): { view: ClusterView; changes: number[] } {

@@ -12,7 +12,6 @@ import { decodeUtf8, toHex, type ByteWriter, type QuorateError } from '../../../
 import {
   argumentsFrom,
   CATEGORIES,
-  Command,
   COMMANDS,
   findRow,
   isWord,

@@ -1,8 +1,8 @@
 /** COMMAND: describes the commands served here, for clients that ask before they send. */
 import type { ByteWriter } from '../../../../base/index.js';
+import type { Command } from '../../../../kv/index.js';
 import {
   argumentsFrom,
-  Command,
   COMMANDS,
   findRow,
   firstKeyAt,
@@ -24,8 +24,8 @@ import {
   type KeySpec,
   type RespVersion,
 } from '../../../../kv/index.js';
+import type { CommandSpec } from '../../command-context.js';
 import {
-  CommandSpec,
   helpSubcommand,
   type CommandContext,
   type NodeCommand,
