@@ -4,6 +4,7 @@
  */
 import { ACTS, type Permissions } from '../../../access/index.js';
 import { QuorateError, type MonoMs } from '../../../base/index.js';
+import { COMMANDS } from '../../../kv/index.js';
 import { orFailure } from '../../../operations/cluster.js';
 import type { FactSources } from '../../../operations/doctor.js';
 import { ClusterLoad, loadSchema } from '../cluster-load.js';
@@ -33,14 +34,15 @@ const whoamiRoute = (): Route => ({
       description: 'The login is accepted.',
       body: object({
         user: text('The user.'),
-        rights: list('The acts of this API that it may do, on some keys at least.', text('A right.')),
+        rights: list('The rights and data commands that it may use, on some keys at least.', text('A right.')),
         node: integer('The node that answers; 0 while it belongs to no cluster.'),
       }),
     },
   },
   serve({ deps, session }) {
     const { name, permissions } = session.login.principal;
-    const rights = Object.values(ACTS).filter((act) => permissions.allows(act));
+    const acts = [...Object.values(ACTS), ...COMMANDS.filter(({ id }) => id !== 0)];
+    const rights = acts.filter((act) => permissions.allows(act));
     return Promise.resolve(
       jsonResponse({ user: name, rights: rights.map((act) => act.name), node: deps.nodeId() }),
     );
