@@ -27,6 +27,8 @@ import { ServerCall, type CallConnection, type Method } from './server-call.js';
 
 const KIB = 1024;
 const HEADER_BYTES_MAX = 32 * KIB;
+/** Longer than any method's path. grpc-js repeats an unknown path in its response, which no budget counts. */
+const PATH_LENGTH_MAX = 128;
 /** What RFC 9113 adds to the size of each header field. */
 const FIELD_BYTES = 32;
 /** Large, since it is the windows of the streams that hold a client back. */
@@ -103,6 +105,9 @@ export class GrpcServer {
       const headerBytes = sizeOf(headers);
       // Node.js enforces the setting only after the client has acknowledged it.
       if (headerBytes > HEADER_BYTES_MAX) return connection.cutOff('protocol');
+      // grpc-js ignores the method, and a call with HEAD could never be answered.
+      if (headers[':method'] !== 'POST')
+        return stream.respond({ ':status': 405, allow: 'POST' }, { endStream: true });
       this.newStream = [connection, stream, headers, headerBytes];
       handleStream(stream, headersForLibrary(headers));
       this.newStream = undefined;
@@ -238,7 +243,7 @@ function sizeOf(headers: IncomingHttpHeaders): number {
 /** grpc-js gets only the headers that it acts on. It would make a buffer for every comma in a binary header. */
 function headersForLibrary(headers: IncomingHttpHeaders): IncomingHttpHeaders {
   const { ':path': path, 'content-type': type, 'grpc-timeout': timeout } = headers;
-  const needed = { ':path': path, 'content-type': type };
+  const needed = { ':path': path?.slice(0, PATH_LENGTH_MAX), 'content-type': type };
   if (typeof timeout !== 'string') return needed;
   const isTooLong = parseInt(timeout, 10) * (MS_OF_UNIT[timeout.slice(-1)] ?? 0) > TIMEOUT_MS_MAX;
   return isTooLong ? needed : { ...needed, 'grpc-timeout': timeout };

@@ -371,3 +371,20 @@ describe('L12 calls without a login', () => {
     await until(() => modest.came.has(FrameType.data));
   });
 });
+
+describe('requests that no method serves', () => {
+  it('get a short response, however long their path is', async () => {
+    const world = await World.start();
+    const { stream } = world.call({ ':path': `/${'x'.repeat(16 * KIB)}` });
+    const [headers] = (await once(stream, 'response')) as [http2.IncomingHttpHeaders];
+    expect(headers['grpc-status']).toBe('12');
+    expect(headers['grpc-message']?.length).toBeLessThan(KIB);
+  });
+
+  it.each(['HEAD', 'GET'])('get status 405 if they use %s', async (method) => {
+    const world = await World.start();
+    const { stream } = world.call({ ':method': method });
+    expect(await once(stream, 'response')).toContainEqual(expect.objectContaining({ ':status': 405 }));
+    expect(world.calls).toEqual([]);
+  });
+});
