@@ -1,6 +1,6 @@
 /**
- * Questions about nodes in the meta group's state: whether a node is registered as it reports itself, and whether the
- * cluster can do without it.
+ * Questions about nodes in the meta group's state: whether a node is registered as it reports itself, whether the
+ * cluster can do without it, and which cluster versions the nodes allow.
  */
 import {
   describeVersions,

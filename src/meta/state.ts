@@ -3,7 +3,7 @@
  * group's members, for which the group's own configuration counts.
  *
  * Encoded: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
- * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans (coordination.ts)
+ * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans
  * | u8 has users | [users] | skipped requests
  */
 import {

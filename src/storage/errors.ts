@@ -3,7 +3,7 @@ import { isError } from '../base/index.js';
 export type StorageErrorCode =
   /** The folder was written by a newer version of the program. */
   | 'NEWER_FORMAT'
-  /** The folder was written before format 1 was declared. */
+  /** The folder has an older format, which this build doesn't read. */
   | 'OLD_FORMAT'
   /** The folder's FORMAT file is not one of Quorate. */
   | 'UNKNOWN_FORMAT'

@@ -1,5 +1,5 @@
 /**
- * The port for other nodes. It serves two protocols: the frames of the peer links (peers.ts), and gRPC for the
+ * The port for other nodes. It serves two protocols: the frames of the peer links (network.ts), and gRPC for the
  * control calls that nodes send each other (grpc/listeners.ts). The first four bytes of a connection tell
  * them apart: HTTP/2 begins with `PRI `, and a frame can't, since that would be a length of 1.3 GB.
  *

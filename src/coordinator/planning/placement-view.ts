@@ -1,6 +1,6 @@
 /**
  * Translates between the state of the meta group and the placement planner (topology/placement.ts): nodes and shards as
- * its input, its relocations as moves of a plan. Pure.
+ * its input, its relocations as moves of a plan. Also chooses the meta group's voters. Pure.
  */
 import { META_GROUP, must, type GroupId, type NodeId } from '../../base/index.js';
 import {

@@ -1,4 +1,4 @@
-/** Loads the replicas that the log store recovered, each with the state machine of its group. */
+/** Loads the replicas that the log store recovered, each with its group's state machine and the node's cold tier. */
 import {
   META_GROUP,
   type ByteWriter,

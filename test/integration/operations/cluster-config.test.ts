@@ -57,7 +57,7 @@ describe('quorate config', () => {
     expect((await config(0, 'list')).out).toContain('eviction.policy = none (default)');
   });
 
-  it('takes the former name of a policy, and shows the present one', async () => {
+  it('accepts a policy in upper case, and shows it in lower case', async () => {
     expect((await config(0, 'set', 'eviction.policy', 'LFU')).out).toBe('eviction.policy = lfu\n');
     for (const client of clients) {
       await until(async () => (await policyOf(client)).includes('allkeys-lfu'), 'the node has the policy');

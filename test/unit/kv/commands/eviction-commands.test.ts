@@ -161,7 +161,7 @@ describe('the budget', () => {
   });
 });
 
-describe('encoding of the budget’s commands and of a snapshot of format 2', () => {
+describe('encoding of the budget’s commands and of a snapshot', () => {
   const golden = JSON.parse(
     readFileSync(new URL('../../../golden/kv-budget-v1.json', import.meta.url), 'utf8'),
   ) as Record<string, string | string[]>;

@@ -82,7 +82,7 @@ it('a value that a transaction edits many times counts once, and so do edits in 
   expect(shard.apply(cmd.append('a', 'xyz'), cmd.append('a', 'x'))).toEqual([100_003n, '-prefixFull']);
 });
 
-it('older rules change nothing, and a shard of cluster version 5 takes none', () => {
+it('older rules change nothing', () => {
   const shard = new RuleDriver();
   expect(shard.apply(setRules(7, {}), setRules(6, { a: { bytesMax: 1 } }), set100('a'))).toEqual([
     7n,

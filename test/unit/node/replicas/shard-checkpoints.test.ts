@@ -1,4 +1,4 @@
-/** Checkpoints by request, by age and by gain, on whole hosts. For the command line see unit/cli/commands/checkpoint-command. */
+/** Checkpoints by request, by age and by gain, on whole hosts. For the command line see unit/cli/commands/shard/checkpoint. */
 import { describe, expect, it } from 'vitest';
 import type { ClusterView } from '../../../../src/node/cluster/cluster-view.js';
 import type { Answered, NodeCalls } from '../../../../src/node/cluster/node-calls.js';
