@@ -22,6 +22,25 @@ export function detachStreamHandler(server: Server): { http2: Http2Server; handl
   return { http2, handleStream };
 }
 
+const ORDINARY_HEADER_BYTES = 1024;
+const BALLAST_BYTES = 8 * 1024 * 1024;
+let uncountedBytes = 0;
+let ballast: WeakRef<Buffer>[] = [];
+
+/**
+ * Node.js keeps long header values outside the heap until the next full garbage collection, and V8 doesn't count them when
+ * it schedules one. So a flood of large headers would pile up. This allocates as much memory of a kind that V8 does count.
+ * Its pages are never touched, and only a full collection clears a `WeakRef`.
+ */
+export function countHeaderGarbage(bytes: number): void {
+  if (bytes <= ORDINARY_HEADER_BYTES) return;
+  uncountedBytes += bytes;
+  if (uncountedBytes < BALLAST_BYTES) return;
+  uncountedBytes = 0;
+  // No `deref`, which would keep the buffers alive. V8 collects long before there are this many.
+  ballast = [...ballast.slice(-31), new WeakRef(Buffer.allocUnsafeSlow(BALLAST_BYTES))];
+}
+
 /**
  * Takes a request's bytes as they arrive, in place of grpc-js. They bypass the stream's own buffer, where every one-byte
  * frame of a paused call would be an object that keeps a whole socket read in memory.

@@ -22,7 +22,7 @@ import {
 import { must, type InputBudget } from '../../base/index.js';
 import type { Caller } from '../../ports/index.js';
 import { asIs, toBuffer } from '../tcp/buffers.js';
-import { detachStreamHandler } from './internals.js';
+import { countHeaderGarbage, detachStreamHandler } from './internals.js';
 import { ServerCall, type CallConnection, type Method } from './server-call.js';
 
 const KIB = 1024;
@@ -98,11 +98,13 @@ export class GrpcServer {
     http2.on('session', (session) => (this.newSession = session));
     http2.on('stream', (stream, headers) => {
       stream.on('error', ignore); // 'close' follows
+      stream.on('trailers', countTrailers);
+      const headerBytes = sizeOf(headers);
+      countHeaderGarbage(headerBytes);
       const connection = this.connections.get(stream.session as ServerHttp2Session);
       if (connection === undefined || connection.isCutOff) return void stream.resume();
       // grpc-js would answer an unknown method on a stream that was reset, which throws where nothing can catch it.
       if (stream.closed || stream.destroyed) return void stream.destroy();
-      const headerBytes = sizeOf(headers);
       // Node.js enforces the setting only after the client has acknowledged it.
       if (headerBytes > HEADER_BYTES_MAX) return connection.cutOff('protocol');
       // grpc-js ignores the method, and a call with HEAD could never be answered.
@@ -238,6 +240,10 @@ function sizeOf(headers: IncomingHttpHeaders): number {
   let bytes = 0;
   for (const name in headers) bytes += name.length + String(headers[name]).length + FIELD_BYTES;
   return bytes;
+}
+
+function countTrailers(trailers: IncomingHttpHeaders): void {
+  countHeaderGarbage(sizeOf(trailers));
 }
 
 /** grpc-js gets only the headers that it acts on. It would make a buffer for every comma in a binary header. */

@@ -2,10 +2,15 @@
 import { once } from 'node:events';
 import http2 from 'node:http2';
 import net from 'node:net';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Server, ServerCredentials, ServerInterceptingCall, type ServerInterceptor } from '@grpc/grpc-js';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { detachStreamHandler, RequestReader } from '../../../../src/adapters/grpc/internals.js';
+import {
+  countHeaderGarbage,
+  detachStreamHandler,
+  RequestReader,
+} from '../../../../src/adapters/grpc/internals.js';
 import { asIs } from '../../../../src/adapters/tcp/buffers.js';
 import { grpcHeaders } from '../../../support/clients/raw-http2.js';
 
@@ -50,4 +55,15 @@ it('streams reach us before grpc-js, and their bytes bypass it with flow control
   reader.setPaused(false);
   await once(stream, 'end');
   expect([receivedBytes, stream.headersSent]).toEqual([1_000_000, false]);
+});
+
+it('many large headers cause a full garbage collection', async () => {
+  let isCollected = false;
+  const registry = new FinalizationRegistry(() => (isCollected = true));
+  registry.register({}, null);
+  for (let i = 0; i < 200 && !isCollected; i++) {
+    countHeaderGarbage(8 * 1024 * 1024);
+    await nextTurn();
+  }
+  expect({ isCollected, registry }).toMatchObject({ isCollected: true });
 });
