@@ -2,6 +2,7 @@
  * The three uses of what a command declares about its growth (`CommandDefinition.growth`): an estimate for the shard's memory
  * budget, a plan that is checked against the limits of key prefixes, and a node's limit on the size of values.
  */
+import { equalBytes } from '../../base/index.js';
 import { ArgumentError, lengthOf, type Arguments } from '../encoding/arguments.js';
 import { KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import { chargeOf, chargeOfItem } from '../eviction/budget.js';
@@ -124,8 +125,11 @@ export class GrowthEstimate implements Growth {
  */
 export class PrefixPlan implements Growth {
   private readonly addedBytesOf = new Map<ReplicatedRule, number>();
-  /** The charges that keys will have at most, by database and hash: many commands may edit the same value. */
-  private readonly plannedCharges = new Map<number, number>();
+  /**
+   * The charges that keys will have at most, by database and hash: many commands may edit the same value. A key replaces
+   * another with the same hash, which can only make the plan larger.
+   */
+  private readonly planned = new Map<number, { readonly key: Uint8Array; readonly charge: number }>();
   private args!: Arguments;
   private database = 0;
 
@@ -191,14 +195,17 @@ export class PrefixPlan implements Growth {
   }
 
   private addWrite(keyAt: number, valueBytes: number, isAppended: boolean): void {
-    const { args, state, plannedCharges, database } = this;
+    const { args, state, planned, database } = this;
     const longest = this.ruleOf(keyAt);
     if (longest === null) return;
-    const key = database * END_OF_HASHES + state.hash(args.bytes, args.start(keyAt), args.end(keyAt));
-    const charge = chargeOf(lengthOf(args, keyAt), valueBytes);
-    const before = plannedCharges.get(key) ?? this.countedCharge(longest, database, keyAt);
+    const key = args.bytes.subarray(args.start(keyAt), args.end(keyAt));
+    const place = database * END_OF_HASHES + state.hash(key, 0, key.length);
+    const charge = chargeOf(key.length, valueBytes);
+    const earlier = planned.get(place);
+    const isPlanned = earlier !== undefined && equalBytes(earlier.key, key);
+    const before = isPlanned ? earlier.charge : this.countedCharge(longest, database, keyAt);
     const after = isAppended ? before + charge : Math.max(before, charge);
-    plannedCharges.set(key, after);
+    planned.set(place, { key, charge: after });
     for (let rule: ReplicatedRule | null = longest; rule !== null; rule = rule.parent)
       this.addToRule(rule, after - before);
   }

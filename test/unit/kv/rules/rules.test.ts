@@ -1,6 +1,8 @@
 /** Rules by key prefix in one shard's state machine: limits, times to live and eviction. */
 import { describe, expect, it } from 'vitest';
+import { encodeUtf8 } from '../../../../src/base/index.js';
 import { encodeEvict, encodeSetBudget, type ItemRef } from '../../../../src/kv/index.js';
+import { KeyHasher } from '../../../../src/kv/table/hashing.js';
 import { call, cmd } from '../kv-driver.js';
 import { encoded, RuleDriver, setRules, type Rules } from './rule-driver.js';
 
@@ -11,6 +13,18 @@ const fill = (shard: RuleDriver, names: string[], options = {}): unknown =>
   shard.apply(...names.map((key) => set100(key, options)));
 const existing = (shard: RuleDriver, names: string[]): number =>
   Number(shard.read(cmd.many('exists', names)));
+
+function keysWithSameHash(prefix: string, hashSeed: number): [string, string] {
+  const hasher = new KeyHasher(hashSeed);
+  const keyOfHash = new Map<number, string>();
+  for (let i = 0; ; i++) {
+    const key = prefix + i;
+    const hash = hasher.hash(encodeUtf8(key), 0, key.length);
+    const other = keyOfHash.get(hash);
+    if (other !== undefined) return [other, key];
+    keyOfHash.set(hash, key);
+  }
+}
 
 describe('a full prefix', () => {
   function full(): RuleDriver {
@@ -45,6 +59,14 @@ describe('a full prefix', () => {
     const shard = full();
     const hash = shard.kv.stateHash();
     expect([shard.run(command), shard.kv.stateHash()]).toEqual(['-prefixFull', hash]);
+  });
+
+  it('refuses all of several writes when only one of two keys with the same hash fits', () => {
+    const shard = new RuleDriver({ 'a:': { bytesMax: 150 } });
+    const names = keysWithSameHash('a:', shard.kv.hashSeed);
+    const mset = call('mset', ...names.flatMap((key) => [key, '1'.repeat(84 - key.length)]));
+    for (const command of [mset, cmd.transaction(names.map((key) => set100(key)))])
+      expect([shard.run(command), existing(shard, names)]).toEqual(['-prefixFull', 0]);
   });
 
   it('takes writes that need no more memory, and those of other prefixes', () => {
