@@ -426,7 +426,10 @@ function putCompared({ out }: CommandContext, isEqual: boolean, versionNow: numb
 
 /** The growth of a command that stores the argument `offset` places after the key. */
 function storesValue(offset: number): CommandDefinition['growth'] & {} {
-  return (growth, args, keyAt) => growth.replace(keyAt, lengthOf(args, keyAt + offset));
+  return (growth, args, keyAt) => {
+    // A wrong number of keys can leave the last one without a value.
+    if (keyAt + offset < args.count) growth.replace(keyAt, lengthOf(args, keyAt + offset));
+  };
 }
 
 const STRING = { group: 'string', since: '1.0.0' } as const;
