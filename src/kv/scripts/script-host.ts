@@ -13,7 +13,15 @@ import { GrowthEstimate } from '../commands/growth.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
 import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-names.js';
 import { beginNested, COMMANDS, findRow, runCommand, runNested } from '../commands/registry.js';
-import { hasWord, lengthOf, reject, textOf, wrongArityText, type Arguments } from '../encoding/arguments.js';
+import {
+  hasWord,
+  lengthOf,
+  PATTERN_BYTES_MAX,
+  reject,
+  textOf,
+  wrongArityText,
+  type Arguments,
+} from '../encoding/arguments.js';
 import {
   beginReply,
   endReply,
@@ -162,6 +170,8 @@ export class ShardScriptHost implements ScriptHost {
     if (keys.length > 0 || !flags.includes('readonly') || lastSlot - firstSlot + 1 === SLOT_COUNT)
       return false;
     const at = definition?.patternAt?.(args) ?? 0;
+    // The command rejects such a pattern. Searching it here could block the node for a second.
+    if (at !== 0 && lengthOf(args, at) > PATTERN_BYTES_MAX) return false;
     const slot = at === 0 ? ANY_SLOT : slotOfPattern(args.bytes.subarray(args.start(at), args.end(at)));
     return slot < firstSlot || slot > lastSlot;
   }

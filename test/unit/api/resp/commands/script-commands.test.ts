@@ -98,6 +98,12 @@ describe('the shard of a script', () => {
     expect(call(words)).toMatch(/^-ERR '\w+' in a script would miss the keys of other shards.*--shards 1/);
   });
 
+  it.each(["'KEYS'", "'SCAN', 0, 'MATCH'"])('is not chosen by a pattern that is too long: %s', (words) => {
+    expect(evaluate(`return redis.pcall(${words}, string.rep('?', 1025))`, 'a')).toBe(
+      '-ERR pattern is longer than 1024 bytes\r\n',
+    );
+  });
+
   it('can be searched for keys that no other shard can have', () => {
     ask('MSET', 'a', '1', 'user:{a}:name', '2');
     expect(call('KEYS a')).toBe('*1\r\n$1\r\na\r\n');
