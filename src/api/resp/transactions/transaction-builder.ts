@@ -60,7 +60,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private slot = NO_SLOT;
   /** The client's database before EXEC. */
   private database = 0;
-  /** Bytes of all parts. A command may grow when it is encoded, as a compressed RESTORE does. */
+  /** Bytes of all parts. A command may grow when it is encoded, as an EVALSHA that needs its script's text does. */
   private encodedBytes = 0;
   private replyElements = 0;
   private commandsLeft = 0;
