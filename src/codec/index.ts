@@ -3,6 +3,8 @@ export * from './backup-records.js';
 export * from './configuration.js';
 export { MalformedFrame } from './malformed.js';
 export * from './disk/checkpoint-file.js';
+export * from './disk/entry-pack.js';
+export * from './disk/journal.js';
 export * from './disk/records.js';
 export * from './disk/watermark-slot.js';
 export * from './peer/bulk-frame.js';

@@ -2,12 +2,15 @@
 
 export type Done = (error: Error | null) => void;
 
-/**
- * Maximum size of a write buffer. A store keeps its newest batches in such a buffer and its log file, before it
- * moves them to tables; it has two buffers. A damaged log file can't affect batches that were moved, or were
- * there before the store was opened.
- */
-export const STORE_BUFFER_BYTES = 64 * 1024 * 1024;
+/** The sizes of the log's parts (docs/decisions/0098-journal-and-generations.md). */
+export interface LogSizes {
+  /** The journal file. An existing one keeps its size and its sectors. */
+  readonly journalBytes: number;
+  /** The unit that a power loss may tear. At least 64, and it divides `journalBytes`. */
+  readonly sectorBytes: number;
+  /** A generation is closed once it has this many bytes of entries. */
+  readonly generationBytes: number;
+}
 
 export interface StoreBatch {
   /** Copies key and value, so the caller may reuse its buffers. */
@@ -26,8 +29,6 @@ export interface StoreRange {
   readonly countMax?: number;
   /** Stops once the values have this many bytes; returns at least one record. */
   readonly bytesMax?: number;
-  /** Scans from the end to the start. */
-  readonly reverse?: boolean;
 }
 
 export interface StoreRecord {
@@ -51,14 +52,14 @@ export interface OrderedStore {
   close(done: Done): void;
 }
 
-/** Opens a store. If another process has it open, the error has `code: 'LOCKED'`. */
+/** Opens a store in a folder, or creates an empty one. If another process has it open, the error has `code: 'LOCKED'`. Here and in a scan, the code for damaged files is `CORRUPT`. */
 export type OpenOrderedStore = (
   path: string,
   done: (error: Error | null, store: OrderedStore | null) => void,
 ) => void;
 
 /**
- * The file operations that checkpoints and the watermark need. Paths are joined with '/'. After `sync` a file's
+ * The file operations that the journal, checkpoints and the watermark need. Paths are joined with '/'. After `sync` a file's
  * bytes survive a power loss; after `syncFolder` so do the names in the folder (create, rename, remove).
  */
 export interface OpenFile {
@@ -77,11 +78,12 @@ export interface OpenFile {
 export interface Files {
   /**
    * `read`: the file must exist. `create`: an empty file, which replaces an existing one. `update`: an existing
-   * file, or else a new one. `private`: as `create`, and a new file can be read by its owner alone.
+   * file, or else a new one. `private`: as `create`, and a new file can be read by its owner alone. `synced`: as `update`,
+   * and each write is durable when it is done (`O_DSYNC`).
    */
   open(
     path: string,
-    mode: 'read' | 'create' | 'update' | 'private',
+    mode: 'read' | 'create' | 'update' | 'private' | 'synced',
     done: (error: Error | null, file: OpenFile | null) => void,
   ): void;
   /** A whole small file, or null when there is none. */
@@ -94,6 +96,8 @@ export interface Files {
   rename(from: string, to: string, done: Done): void;
   /** No error if there is no such file. */
   remove(path: string, done: Done): void;
+  /** Removes a folder with all that is in it, such as a closed store. No error if there is none. */
+  removeFolder(folder: string, done: Done): void;
   syncFolder(folder: string, done: Done): void;
   /** Free and total bytes of the disk that holds `path`. */
   space(path: string, done: (error: Error | null, freeBytes: number, totalBytes: number) => void): void;

@@ -1,5 +1,5 @@
 /**
- * The interface of storage: the Raft logs of all groups in one ordered store with group commit, and checkpoint files.
+ * The interface of storage: the Raft logs of all groups with group commit, and checkpoint files.
  * Callbacks come from the event loop, never from inside the call. Any write error is final: the caller ends the
  * process.
  */
@@ -55,25 +55,22 @@ export interface LogStore {
   /** Creates a replica's records: id, first configuration, empty log. */
   createGroup(group: GroupId, replica: ReplicaId, configuration: Configuration): void;
   /**
-   * Deletes the local replica of a group. A tombstone refuses its id for ever. Its entries are deleted in steps later
-   * on.
+   * Deletes the local replica of a group. A tombstone refuses its id for ever.
    */
   removeGroup(group: GroupId): void;
   /**
-   * Replaces the local replica by a new one that keeps its log and state, all of it committed. `termAt` returns the
-   * terms of the log. Returns what a recovery would find; null, and nothing changed, when the replica's state is
+   * Replaces the local replica by a new one that keeps its log and state, all of it committed. Returns what a recovery would find; null, and nothing changed, when the replica's state is
    * incomplete.
    */
-  succeed(group: GroupId, successor: Successor, termAt: (index: LogIndex) => Term): RecoveredGroup | null;
+  succeed(group: GroupId, successor: Successor): RecoveredGroup | null;
   /**
    * For a replica that is reloaded while the node runs: saves its hard state, and returns what a recovery would find
-   * once the open batch is durable. `termAt` returns the terms of the log.
+   * once the open batch is durable.
    */
   reopen(
     group: GroupId,
     hardState: HardState,
     configuration: Configuration,
-    termAt: (index: LogIndex) => Term,
   ): RecoveredGroup;
   /** The highest replica id of the group that was removed here; 0: none. */
   tombstoneOf(group: GroupId): ReplicaId;
@@ -86,8 +83,7 @@ export interface LogStore {
   /** Called when the replica was refused for that reason: from now on only higher ids of the group are accepted. */
   refuseLostReplica(group: GroupId, replica: ReplicaId): void;
   /**
-   * Appends entries. They replace everything from the first one's index on, and what is left of a longer old log is
-   * deleted in the same batch. Their data must not change afterwards.
+   * Appends entries. They replace everything from the first one's index on. Their data must not change afterwards.
    */
   append(group: GroupId, entries: readonly Entry[]): void;
   saveHardState(group: GroupId, hardState: HardState): void;
@@ -102,7 +98,7 @@ export interface LogStore {
   saveCheckpoint(group: GroupId, checkpoint: CheckpointPointer): void;
   /** Removes the record of a checkpoint that was found damaged. */
   dropCheckpoint(group: GroupId, file: string): void;
-  /** Moves the truncation point at once. The entries are deleted in steps with later batches. */
+  /** Moves the truncation point. The disk space is freed later, a generation at a time. */
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void;
   /** Stores a small value of the node (identity, shard map, hints, fences). */
   putNodeValue(name: string, value: Uint8Array): void;
@@ -136,7 +132,7 @@ export interface LogStore {
     bytesMax: number,
     done: (error: Error | null, entries: Entry[] | null) => void,
   ): void;
-  /** Bytes of a group's entries after its truncation point, or after `after` if that is later. */
+  /** Bytes of a group's entries after its truncation point, or after `after` if that is later. An estimate within a run. */
   logBytes(group: GroupId, after?: LogIndex): number;
   close(done: Done): void;
 }

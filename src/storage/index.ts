@@ -1,5 +1,5 @@
 /**
- * Level 3: the Raft logs of all groups in an ordered store, and checkpoint files. docs/formats.md describes the
+ * Level 3: the Raft logs of all groups, and checkpoint files. docs/formats.md describes the
  * bytes.
  */
 export type * from './api.js';
@@ -10,5 +10,5 @@ export { StorageError } from './errors.js';
 export { FolderGuard } from './folder-guard.js';
 export { checkFormat, FORMAT_NUMBER, raiseFormat } from './format-file.js';
 export { powerLossOf } from './log/power-loss.js';
-export { openLogStore } from './log/open-log-store.js';
+export { logSizesFor, openLogStore } from './log/open-log-store.js';
 export { readSecretFile, writeSecretFile } from './secret-file.js';

@@ -1,22 +1,19 @@
 /**
  * The `OpenOrderedStore` port over classic-level (LevelDB). Its promises become callbacks from the event loop.
  *
- * The options were measured. With a write buffer of 64 MiB and files of 64 MiB, compactions are rare. A node
- * with little memory has smaller ones, since two buffers are in memory, and so are the files that a compaction
- * reads. Compression would cost more than it saves, since checkpoints compress the same data again. `sync` is
- * always passed: classic-level's default is no fsync.
+ * Compression would cost more than it saves, since checkpoints compress the same data again. `sync` is always passed:
+ * classic-level's default is no fsync.
  *
  * After a failed write every further call fails. LevelDB itself would continue: it was seen to acknowledge
  * synced writes that were gone when the store was opened again.
  */
 import { ClassicLevel } from 'classic-level';
 import { spawn } from 'node:child_process';
-import { existsSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { assert } from '../../base/index.js';
 import {
-  STORE_BUFFER_BYTES,
   type Done,
   type OpenOrderedStore,
   type OrderedStore,
@@ -39,12 +36,11 @@ const OPEN_FILES_MAX = 1000;
 /** Records per call into LevelDB while scanning. */
 const SCAN_STEP_RECORDS = 1000;
 const SCAN_STEP_BYTES = 1024 * 1024;
-/** Behind every key of the store. */
-const NO_KEY = new Uint8Array(16).fill(0xff);
+/** A batch keeps the memory of its largest write, so one that was larger than this isn't used again. */
+const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Opens stores with a write buffer, and files, of this many bytes. */
 export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_MAX): OpenOrderedStore {
-  assert(writeBufferSize <= STORE_BUFFER_BYTES, `a write buffer of ${writeBufferSize} bytes`);
   const options = { ...OPTIONS, writeBufferSize, maxFileSize: writeBufferSize, maxOpenFiles };
   return (path, done) => {
     const guard = new CrashLoopGuard(path);
@@ -57,7 +53,7 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
       return level;
     };
     open().then(
-      (level) => onNextTurn(() => done(null, new LevelStore(level, guard, writeBufferSize))),
+      (level) => onNextTurn(() => done(null, new LevelStore(level, guard))),
       (error: unknown) => {
         if ((error as Coded).code !== 'LOG_UNUSABLE') guard.end();
         onNextTurn(() => done(describeLevelError(error, `${path} can't be opened`), null));
@@ -65,8 +61,6 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
     );
   };
 }
-
-export const openLevelStore: OpenOrderedStore = levelStores(STORE_BUFFER_BYTES);
 
 /** The methods that classic-level implements for abstract-level. Unlike the public ones they work after a write, too. */
 interface NativeBatch {
@@ -103,13 +97,10 @@ class LevelStore implements OrderedStore {
    * which doesn't know its size, sees no reason for one: new batches would keep every byte of the log for that long.
    */
   private readonly spareBatches: NativeBatch[] = [];
-  private readonly idleFlush = new IdleFlush();
-  private readonly idleTimer = setInterval(() => this.flushIfIdle(), IDLE_CHECK_MS).unref();
 
   constructor(
     private readonly level: Level,
     private readonly guard: CrashLoopGuard,
-    private readonly bufferBytes: number,
   ) {}
 
   batch(): StoreBatch {
@@ -121,7 +112,6 @@ class LevelStore implements OrderedStore {
     assert(!this.writing, 'two writes in flight on one store');
     if (this.failure) return onNextTurn(() => done(this.failure));
     this.writing = true;
-    this.idleFlush.onWrite(batch.valueBytes);
     batch.native._write({ sync }).then(
       () => onNextTurn(() => this.onWritten(batch, null, done)),
       (error: unknown) =>
@@ -140,7 +130,6 @@ class LevelStore implements OrderedStore {
 
   close(done: Done): void {
     this.failure ??= new Error('the store is closed');
-    clearInterval(this.idleTimer);
     this.level.close().then(
       () => {
         this.guard.end();
@@ -150,26 +139,11 @@ class LevelStore implements OrderedStore {
     );
   }
 
-  private flushIfIdle(): void {
-    // If a flush fails, so does the next write.
-    if (!this.writing && this.idleFlush.isDue()) this.flush().catch(() => undefined);
-  }
-
-  /**
-   * To compact a range without keys does nothing but flush the write buffer. It is done twice because of the C library,
-   * which returns memory only from the top of a heap. That is where the first flush puts the next, empty buffer.
-   */
-  private async flush(): Promise<void> {
-    // They are as large as the largest write.
-    for (const batch of this.spareBatches.splice(0)) await batch.close();
-    if (!mayFlush(this.level.location, this.bufferBytes)) return;
-    for (let i = 0; i < 2 && this.failure === null; i++) await this.level.compactRange(NO_KEY, NO_KEY);
-  }
-
-  private onWritten({ native }: LevelBatch, error: Error | null, done: Done): void {
+  private onWritten({ native, valueBytes }: LevelBatch, error: Error | null, done: Done): void {
     this.writing = false;
     native._clear();
-    this.spareBatches.push(native);
+    if (valueBytes <= REUSED_BATCH_BYTES_MAX) this.spareBatches.push(native);
+    else native.close().catch(() => undefined);
     if (error) this.failure = error;
     done(error);
   }
@@ -180,7 +154,6 @@ class LevelStore implements OrderedStore {
     const iterator = this.level.iterator({
       gte: range.gte,
       lt: range.lt,
-      reverse: range.reverse ?? false,
       limit: countMax === Infinity ? -1 : countMax,
       fillCache: false,
       highWaterMarkBytes: Math.min(bytesMax, SCAN_STEP_BYTES),
@@ -229,49 +202,12 @@ export function describeLevelError(thrown: unknown, what: string): Error & { cod
 function codeOf(cause: unknown, text: string): string | null {
   const code = (cause as Coded).code;
   if (code === 'LEVEL_LOCKED') return 'LOCKED';
+  if (code === 'LEVEL_CORRUPTION') return 'CORRUPT';
   if (text.includes('No space left on device')) return 'ENOSPC';
   if (text.includes('Input/output error')) return 'EIO';
   if (text.includes('Permission denied')) return 'EACCES';
   if (text.includes('Too many open files')) return 'EMFILE';
   return typeof code === 'string' ? code : null;
-}
-
-const IDLE_CHECK_MS = 1000;
-/** A smaller buffer isn't worth a file of its own, which later has to be merged. */
-const FLUSHED_BYTES_MIN = 8 * 1024 * 1024;
-/** With fewer bytes between two checks the store is idle. */
-const IDLE_BYTES_MAX = 32 * 1024;
-/** A flush that finds the disk full would end the node. */
-const FREE_BYTES_MIN = 256 * 1024 * 1024;
-
-/**
- * Frees the write buffer of the log's store when writes have ended. LevelDB keeps it, up to 64 MiB, until it is full,
- * which on a node that is only read from is never. A flush writes it to a table, as a full buffer would.
- */
-export class IdleFlush {
-  private sinceFlushBytes = 0;
-  private sinceCheckBytes = 0;
-
-  onWrite(bytes: number): void {
-    this.sinceFlushBytes += bytes;
-    this.sinceCheckBytes += bytes;
-  }
-
-  /** Called every `IDLE_CHECK_MS`. True once after each burst of writes. */
-  isDue(): boolean {
-    const isIdle = this.sinceCheckBytes < IDLE_BYTES_MAX;
-    this.sinceCheckBytes = 0;
-    if (!isIdle || this.sinceFlushBytes < FLUSHED_BYTES_MIN) return false;
-    this.sinceFlushBytes = 0;
-    return true;
-  }
-}
-
-/** Whether the write buffer of the store at `path` is large enough to be flushed, and its disk has room. */
-function mayFlush(path: string, bufferBytes: number): boolean {
-  if (bufferBytes <= FLUSHED_BYTES_MIN) return false;
-  const { bavail, bsize } = statfsSync(path);
-  return bavail * bsize >= FREE_BYTES_MIN;
 }
 
 // Keeps a damaged store from crashing the node at every start. LevelDB doesn't verify checksums when it merges

@@ -7,6 +7,7 @@ import type {
   Done,
   Files,
   Logger,
+  LogSizes,
   OpenColdDisk,
   OpenFile,
   OpenOrderedStore,
@@ -19,14 +20,14 @@ import type {
 export function createMemoryStorage(): {
   readonly files: Files;
   readonly openStore: OpenOrderedStore;
+  readonly logSizes: LogSizes;
   readonly openColdDisk: OpenColdDisk;
 } {
-  const files = new MemoryFiles();
-  const open = memoryStores();
-  // A store makes its folder, in which the node keeps a file of its own.
+  const stores = new Map<string, MemoryStore>();
   return {
-    files,
-    openStore: (path, done) => files.makeFolder(path, () => open(path, done)),
+    files: new MemoryFiles((folder) => stores.delete(folder)),
+    openStore: memoryStores(stores),
+    logSizes: { journalBytes: 1024 * 1024, sectorBytes: 64, generationBytes: 4 * 1024 * 1024 },
     openColdDisk: createMemoryColdDisk,
   };
 }
@@ -48,10 +49,9 @@ const RUN_RECORDS_MAX = 256;
  * An ordered store in the memory of the process, for `--storage memory`. The records stand in sorted runs of limited length, so
  * that a write moves few of them wherever its key belongs.
  *
- * Stores keep their records, also while they are closed, for as long as the returned function is kept.
+ * Stores keep their records, also while they are closed, until they are deleted from `stores`.
  */
-export function memoryStores(): OpenOrderedStore {
-  const stores = new Map<string, MemoryStore>();
+export function memoryStores(stores = new Map<string, MemoryStore>()): OpenOrderedStore {
   return (path, done) => {
     const before = stores.get(path);
     if (before?.isOpen === true) {
@@ -111,7 +111,7 @@ class MemoryStore implements OrderedStore {
     const { countMax = Infinity, bytesMax = Infinity } = range;
     const found: StoreRecord[] = [];
     let bytes = 0;
-    for (const { key, value } of this.records.between(textOf(range.gte), textOf(range.lt), range.reverse)) {
+    for (const { key, value } of this.records.between(textOf(range.gte), textOf(range.lt))) {
       found.push({ key: new Uint8Array(Buffer.from(key, 'latin1')), value: value.slice() });
       bytes += value.length;
       if (found.length >= countMax || bytes >= bytesMax) break;
@@ -151,12 +151,9 @@ class SortedRecords {
   }
 
   /** From `first` up to `end`, which is excluded. */
-  *between(first: string, end: string, isReverse = false): Generator<KeptRecord> {
-    const runs = this.runs.slice(this.runOf(first), this.runOf(end) + 1);
-    for (const run of isReverse ? runs.reverse() : runs) {
-      const part = run.slice(placeOf(run, first), placeOf(run, end));
-      yield* isReverse ? part.reverse() : part;
-    }
+  *between(first: string, end: string): Generator<KeptRecord> {
+    for (const run of this.runs.slice(this.runOf(first), this.runOf(end) + 1))
+      yield* run.slice(placeOf(run, first), placeOf(run, end));
   }
 
   /** The last run that begins at or before the key, or else the first one. */
@@ -201,8 +198,10 @@ export class MemoryFiles implements Files {
   /** The names in each folder. */
   private readonly folders = new Map<string, Set<string>>();
 
+  constructor(private readonly onFolderRemoved: (folder: string) => void = () => undefined) {}
+
   open(...[path, mode, done]: Parameters<Files['open']>): void {
-    const known = mode === 'read' || mode === 'update' ? this.files.get(posix.normalize(path)) : undefined;
+    const known = mode === 'create' || mode === 'private' ? undefined : this.files.get(posix.normalize(path));
     const file = known ?? new MemoryFile();
     if (known !== undefined || (mode !== 'read' && this.link(path, file))) setImmediate(done, null, file);
     else setImmediate(done, missing(path), null);
@@ -232,6 +231,15 @@ export class MemoryFiles implements Files {
   remove(path: string, done: Done): void {
     const normal = posix.normalize(path);
     if (this.files.delete(normal)) this.folders.get(posix.dirname(normal))?.delete(posix.basename(normal));
+    setImmediate(done, null);
+  }
+
+  removeFolder(folder: string, done: Done): void {
+    const normal = posix.join(folder, '.');
+    for (const paths of [this.files, this.folders])
+      for (const path of paths.keys()) if (`${path}/`.startsWith(`${normal}/`)) paths.delete(path);
+    this.folders.get(posix.dirname(normal))?.delete(posix.basename(normal));
+    this.onFolderRemoved(folder);
     setImmediate(done, null);
   }
 

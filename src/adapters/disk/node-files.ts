@@ -10,6 +10,7 @@ const FLAGS = {
   create: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_TRUNC,
   private: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_TRUNC,
   update: fs.constants.O_RDWR | fs.constants.O_CREAT,
+  synced: fs.constants.O_RDWR | fs.constants.O_CREAT | fs.constants.O_DSYNC,
 } as const;
 const NOTHING = new Uint8Array(0);
 
@@ -46,6 +47,10 @@ export const nodeFiles: Files = {
 
   remove(path, done) {
     fs.unlink(path, (error) => done(error?.code === 'ENOENT' ? null : error));
+  },
+
+  removeFolder(folder, done) {
+    fs.rm(folder, { recursive: true, force: true }, (error) => done(error));
   },
 
   syncFolder(folder, done) {

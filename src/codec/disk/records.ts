@@ -1,22 +1,15 @@
 /**
- * Records of the node's ordered store. docs/formats.md has them as tables.
+ * Records of the log's state: all but the entries themselves. docs/formats.md has them as tables.
  *
  *   key    u32 group | u8 kind | u64 index          (a node value: u32 group | u8 kind | name)
  *   value  u8 version | u32 crc | fields
  *
- * The CRC-32 covers the fields and then the key, so a record under a wrong key is detected like one with a flipped bit.
- *
- * Every batch of records contains a batch number, one higher than the last. A gap shows that the store has lost a batch.
- * The low mark is the number from which on there must be no gap (storage/log/watermark.ts).
- *
- * Kinds are ordered so that a scan reads the records that describe a group before its entries, and the low mark before
- * the batch numbers. Numbers of kinds must never be reused.
+ * The CRC-32 covers the fields and then the key, so a record under a wrong key is detected like one with a flipped bit. Numbers
+ * of kinds must never be reused.
  */
 import {
   ByteReader,
   ByteWriter,
-  concatBytes,
-  equalBytes,
   readU32,
   type BatchNumber,
   type GroupId,
@@ -24,12 +17,12 @@ import {
   type ReplicaId,
   type Term,
 } from '../../base/index.js';
-import type { Crc32, StoreRecord } from '../../ports/index.js';
-import type { Configuration, Entry, EntryKind, HardState } from '../../raft/index.js';
+import type { Crc32 } from '../../ports/index.js';
+import type { Configuration, HardState } from '../../raft/index.js';
 import { putConfiguration, readConfiguration } from '../configuration.js';
 import { expectEnd, putId, putSafe, resetWriter } from '../malformed.js';
 
-export const RECORD_VERSION = 1;
+const RECORD_VERSION = 1;
 /** The node's own records have this group number, which no group has. It is the last one in the order of keys. */
 export const NODE_GROUP: GroupId = 0xffffffff;
 
@@ -41,22 +34,17 @@ export const RecordKind = {
   checkpoint: 5,
   tombstone: 6,
   suspect: 7,
-  entry: 16,
+  run: 17,
   nodeValue: 32,
-  lowMark: 33,
-  batchNumber: 48,
+  drainMark: 34,
 } as const;
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind];
 
-export const KEY_BYTES = 13;
+const KEY_BYTES = 13;
 /** Length of version and CRC, which come before the fields. */
-export const VALUE_HEADER_BYTES = 5;
-/** Offset of an entry's data, after term and kind. */
-const ENTRY_DATA_OFFSET = VALUE_HEADER_BYTES + 9;
+const VALUE_HEADER_BYTES = 5;
 /** Offset of a node value's name in its key. */
 const NAME_OFFSET = 5;
-/** Bytes of an entry's record without its data: key, header, term, kind. */
-export const ENTRY_RECORD_OVERHEAD_BYTES = KEY_BYTES + ENTRY_DATA_OFFSET;
 const NAME_BYTES_MAX = 255;
 
 /** A decoded key. */
@@ -70,6 +58,24 @@ export interface CheckpointFields {
   readonly index: LogIndex;
   readonly term: Term;
   readonly file: string;
+}
+
+/** A group's consecutive entries of one term, and where they are. The key has the index of the first. */
+export interface RunFields {
+  readonly count: number;
+  readonly term: Term;
+  readonly bytes: number;
+  readonly generation: number;
+  /** Identifies the run in its generation. */
+  readonly number: number;
+}
+
+/** Written with every drain. */
+export interface DrainMark {
+  /** The last batch whose changes the state has. */
+  readonly batch: BatchNumber;
+  /** The sum of `recordDigest` over all other records, modulo 2^32. */
+  readonly checksum: number;
 }
 
 /**
@@ -90,12 +96,14 @@ export class RecordWriter {
     this.key = this.w.view();
   }
 
-  entry(group: GroupId, entry: Entry): void {
+  run(group: GroupId, firstIndex: LogIndex, run: RunFields): void {
     this.begin();
-    putSafe(this.w, entry.term);
-    this.w.u8(entry.kind);
-    this.w.bytes(entry.data);
-    this.end(group, RecordKind.entry, entry.index);
+    this.w.u32(run.count);
+    putSafe(this.w, run.term);
+    putSafe(this.w, run.bytes);
+    putId(this.w, run.generation);
+    putId(this.w, run.number);
+    this.end(group, RecordKind.run, firstIndex);
   }
 
   replica(group: GroupId, replica: ReplicaId): void {
@@ -157,15 +165,11 @@ export class RecordWriter {
     this.seal(nameStart);
   }
 
-  lowMark(batch: BatchNumber): void {
+  drainMark({ batch, checksum }: DrainMark): void {
     this.begin();
     putSafe(this.w, batch);
-    this.end(NODE_GROUP, RecordKind.lowMark, 0);
-  }
-
-  batchNumber(batch: BatchNumber): void {
-    this.begin();
-    this.end(NODE_GROUP, RecordKind.batchNumber, batch);
+    this.w.u32(checksum);
+    this.end(NODE_GROUP, RecordKind.drainMark, 0);
   }
 
   private idRecord(group: GroupId, kind: RecordKind, replica: ReplicaId): void {
@@ -201,7 +205,15 @@ export class RecordWriter {
   }
 }
 
-/** Encodes a key as a copy, for the bounds of a scan. */
+/**
+ * What a record adds to `DrainMark.checksum`. It takes the CRC that the value claims, so damage to the fields doesn't change it:
+ * that is a matter of this record alone. A changed key does, since the record is then missing somewhere else.
+ */
+export function recordDigest(key: Uint8Array, value: Uint8Array, crc32: Crc32): number {
+  return (crc32(key) + (value.length < VALUE_HEADER_BYTES ? 0 : readU32(value, 1))) >>> 0;
+}
+
+/** Encodes a key as a copy. */
 export function recordKey(group: GroupId, kind: number, index: number): Uint8Array {
   const w = new ByteWriter(KEY_BYTES);
   putId(w, group);
@@ -236,13 +248,14 @@ export class RecordReader {
     return this.crc32(key, this.crc32(value.subarray(VALUE_HEADER_BYTES))) === readU32(value, 1);
   }
 
-  /** The data is a view of `value`. */
-  entry(key: Uint8Array, value: Uint8Array, index: LogIndex): Entry | null {
-    if (value.length < ENTRY_DATA_OFFSET || !this.isWhole(key, value)) return null;
-    const term = readU32(value, VALUE_HEADER_BYTES) * 4294967296 + readU32(value, VALUE_HEADER_BYTES + 4);
-    const kind = value[ENTRY_DATA_OFFSET - 1] as number;
-    if (!Number.isSafeInteger(term) || kind > 2) return null;
-    return { index, term, kind: kind as EntryKind, data: value.subarray(ENTRY_DATA_OFFSET) };
+  run(key: Uint8Array, value: Uint8Array): RunFields | null {
+    return this.decode(key, value, (r) => ({
+      count: r.u32(),
+      term: r.u64(),
+      bytes: r.u64(),
+      generation: r.u32(),
+      number: r.u32(),
+    }));
   }
 
   replica(key: Uint8Array, value: Uint8Array): ReplicaId | null {
@@ -276,8 +289,8 @@ export class RecordReader {
     return this.decode(key, value, (r) => r.string16());
   }
 
-  lowMark(key: Uint8Array, value: Uint8Array): BatchNumber | null {
-    return this.decode(key, value, (r) => r.u64());
+  drainMark(key: Uint8Array, value: Uint8Array): DrainMark | null {
+    return this.decode(key, value, (r) => ({ batch: r.u64(), checksum: r.u32() }));
   }
 
   nodeValue(key: Uint8Array, value: Uint8Array): { name: string; bytes: Uint8Array } | null {
@@ -297,109 +310,5 @@ export class RecordReader {
     } catch {
       return null; // treated like a wrong CRC
     }
-  }
-}
-
-// ---- entry pieces -----------------------------------------------------------------------------------------------
-//
-// A large log entry as several records (docs/formats.md), so that it can be checksummed and handed to the store a piece at a
-// time. The entry's own record has no data, and the pieces follow it in the order of keys:
-//
-//   key of the entry               u8 version | u32 crc | u64 term | u8 kind
-//   key of the entry | u16 1       the first ENTRY_PIECE_BYTES of the data
-//   key of the entry | u16 2       …
-//
-// The values, joined, are the value of an ordinary entry record. So its CRC finds a piece that is damaged, missing
-// or out of place.
-
-/** Readers accept pieces of any size. */
-export const ENTRY_PIECE_BYTES = 256 * 1024;
-const PIECE_KEY_BYTES = KEY_BYTES + 2;
-
-/** Encodes one entry as records: first its pieces, and last its own record, which needs the CRC of them all. */
-export class EntryPieces {
-  readonly key: Uint8Array;
-  readonly pieceKeys: readonly Uint8Array[];
-  private readonly header = new ByteWriter(16);
-  private crc: number;
-  private encodedCount = 0;
-
-  constructor(
-    group: GroupId,
-    readonly entry: Entry,
-    private readonly crc32: Crc32,
-    private readonly pieceBytes = ENTRY_PIECE_BYTES,
-  ) {
-    this.key = recordKey(group, RecordKind.entry, entry.index);
-    const length = Math.ceil(entry.data.length / pieceBytes);
-    this.pieceKeys = Array.from({ length }, (_, i) => pieceKey(this.key, i + 1));
-    this.header.u8(RECORD_VERSION);
-    this.header.u32(0);
-    putSafe(this.header, entry.term);
-    this.header.u8(entry.kind);
-    this.crc = crc32(this.header.view().subarray(VALUE_HEADER_BYTES));
-  }
-
-  get hasNext(): boolean {
-    return this.encodedCount <= this.pieceKeys.length;
-  }
-
-  /** The value of a piece is a view of the entry's data. */
-  next(): StoreRecord {
-    const key = this.pieceKeys[this.encodedCount];
-    const start = this.encodedCount++ * this.pieceBytes;
-    if (key === undefined) {
-      this.header.putU32(1, this.crc32(this.key, this.crc));
-      return { key: this.key, value: this.header.view() };
-    }
-    const value = this.entry.data.subarray(start, start + this.pieceBytes);
-    this.crc = this.crc32(value, this.crc);
-    return { key, value };
-  }
-}
-
-function pieceKey(entryKey: Uint8Array, number: number): Uint8Array {
-  const w = new ByteWriter(PIECE_KEY_BYTES);
-  w.bytes(entryKey);
-  w.u16(number);
-  return w.take();
-}
-
-/** `pieceKeys` are the keys of the pieces that went into the value; most records have none. */
-export type JoinedRecordVisitor = (
-  key: Uint8Array,
-  value: Uint8Array,
-  pieceKeys: readonly Uint8Array[],
-) => void;
-
-/**
- * Takes records in the order of their keys, and passes them on with the pieces of each entry joined. Pieces without their
- * entry's record are passed on under its key, too, where they are a damaged record.
- */
-export class PieceJoiner {
-  private key: Uint8Array | null = null;
-  private values: Uint8Array[] = [];
-  private pieceKeys: Uint8Array[] = [];
-
-  constructor(private readonly visit: JoinedRecordVisitor) {}
-
-  push({ key, value }: StoreRecord): void {
-    // The key of a node value has any length.
-    const isPiece = key.length === PIECE_KEY_BYTES && readU32(key, 0) !== NODE_GROUP;
-    const entryKey = isPiece ? key.subarray(0, KEY_BYTES) : key;
-    if (!isPiece || this.key === null || !equalBytes(this.key, entryKey)) this.end();
-    this.key = entryKey;
-    this.values.push(value);
-    if (isPiece) this.pieceKeys.push(key);
-  }
-
-  /** Passes on the last record. */
-  end(): void {
-    const { key, values, pieceKeys } = this;
-    if (key === null) return;
-    this.key = null;
-    this.values = [];
-    this.pieceKeys = [];
-    this.visit(key, values.length === 1 ? (values[0] as Uint8Array) : concatBytes(values), pieceKeys);
   }
 }

@@ -214,6 +214,7 @@ function guardFiles(files: Files, life: Lifetime): Files {
     makeFolder: (folder, done) => life.work(done, (then) => files.makeFolder(folder, then)),
     rename: (from, to, done) => life.work(done, (then) => files.rename(from, to, then)),
     remove: (path, done) => life.work(done, (then) => files.remove(path, then)),
+    removeFolder: (folder, done) => life.work(done, (then) => files.removeFolder(folder, then)),
     syncFolder: (folder, done) => life.work(done, (then) => files.syncFolder(folder, then)),
     space: (path, done) => life.work(done, (then) => files.space(path, then)),
   };

@@ -2,48 +2,46 @@
  * Opens a node's log. The process may crash after any of these steps:
  *
  *   1 FORMAT is read: another format is refused before anything is touched
- *   2 the store is opened (its lock keeps a second process out)
+ *   2 the state's store is opened (its lock keeps a second process out)
  *   3 FORMAT is written if there is none
- *   4 watermark and the whole store are read and checked (recovery.ts)
- *   5 the first batch is written: low mark, suspect replicas, deletes of entries after a cut. It is durable before anything
+ *   4 state, watermark and journal are read, the journal is replayed, and all entries are verified (recovery.ts)
+ *   5 the journal file is created if it is missing
+ *   6 the first batch is written, as a drain: what the journal had, suspect replicas, and cuts. It is durable before anything
  *     acts on it. After a crash the suspects are found again, by these records or by the same damage
- *   6 the watermark file is created. Not earlier, since that would hide that it was missing
+ *   7 the watermark file is created. Not earlier, since that would hide that it was missing
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../base/index.js';
-import { PieceJoiner } from '../../codec/index.js';
 import type {
   Clock,
   Crc32,
   Done,
+  Entropy,
   Files,
   Logger,
+  LogSizes,
   OpenOrderedStore,
-  OrderedStore,
-  StoreRecord,
   Timers,
 } from '../../ports/index.js';
 import type { LogStore } from '../api.js';
+import { runSteps, type Step } from '../atomic-file.js';
 import { checkFormat, writeFormat } from '../format-file.js';
-import { LevelLogStore } from './log-store.js';
+import { Generations } from './generations.js';
+import { Journal, readJournal, type JournalFound } from './journal.js';
+import { NodeLogStore } from './log-store.js';
 import { readBootId } from './power-loss.js';
-import { RecoveryScan, type Recovery } from './recovery.js';
+import { LogRecovery, type Recovery } from './recovery.js';
+import { RunTable } from './run-table.js';
+import { StateStore, type StateFound } from './state-store.js';
 import { readWatermark, Watermark, type WatermarkFound } from './watermark.js';
-import { runSteps } from '../atomic-file.js';
-
-/** Limits of one page of the scan. */
-const PAGE_RECORDS = 2048;
-const PAGE_BYTES = 4 * 1024 * 1024;
-/** Above every key: the node's group number, and a kind that no record has. */
-const END_OF_KEYS = Uint8Array.of(0xff, 0xff, 0xff, 0xff, 0xff);
 
 export interface LogStoreDeps {
-  /** The data folder, with FORMAT and WATERMARK. */
+  /** The data folder, with FORMAT, WATERMARK and `log/`. */
   readonly folder: string;
-  /** The folder of the ordered store, usually `${folder}/log`. */
-  readonly storePath: string;
   readonly openStore: OpenOrderedStore;
+  readonly logSizes: LogSizes;
   readonly files: Files;
   readonly crc32: Crc32;
+  readonly entropy: Entropy;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -54,107 +52,136 @@ export interface LogStoreDeps {
   readonly versions?: VersionRange;
 }
 
-export function openLogStore(
-  deps: LogStoreDeps,
-  done: (error: Error | null, store: LogStore | null) => void,
-): void {
-  const fail = (error: Error | null): void => done(error ?? new Error('no error, and nothing opened'), null);
-  const { versions = KNOWN_VERSIONS } = deps;
-  checkFormat(deps.files, deps.folder, versions, (formatError, present) => {
-    if (formatError) return fail(formatError);
-    makeFolder(deps.files, deps.folder, present, (folderError) => {
-      if (folderError) return fail(folderError);
-      deps.openStore(deps.storePath, (storeError, store) => {
-        if (storeError || !store) return fail(storeError);
-        const finish = (error: Error | null, log: LogStore | null): void => {
-          if (error) store.close(() => fail(error));
-          else done(null, log);
-        };
-        if (present) return recover(deps, store, finish);
-        writeFormat(deps.files, deps.folder, versions.min, (error) => {
-          if (error) finish(error, null);
-          else recover(deps, store, finish);
-        });
+/** The sizes for a log on disk. A generation stays below the 100 MiB at which LevelDB begins to move its tables. */
+export function logSizesFor(journalBytes: number): LogSizes {
+  return { journalBytes, sectorBytes: 4096, generationBytes: 6 * journalBytes };
+}
+
+export function openLogStore(deps: LogStoreDeps, done: (error: Error | null, store: LogStore | null) => void): void {
+  new Opening(deps).run(done);
+}
+
+class Opening {
+  private readonly deps: LogStoreDeps & { readonly logFolder: string };
+  private readonly generations: Generations;
+  /** What was opened so far. No closure may refer to this object, which has the content of the journal. */
+  private readonly closers: Step[] = [];
+  // The steps set these.
+  private hasFormat = false;
+  private state!: StateStore;
+  private stateFound!: StateFound;
+  private journalFound!: JournalFound;
+  private watermarkFound!: WatermarkFound;
+  private bootId = '';
+  private runs!: RunTable;
+  private recovery!: Recovery;
+  private log!: NodeLogStore;
+
+  constructor(deps: LogStoreDeps) {
+    this.deps = { ...deps, logFolder: `${deps.folder}/log` };
+    this.generations = new Generations(this.deps);
+  }
+
+  run(done: (error: Error | null, store: LogStore | null) => void): void {
+    const { deps } = this;
+    const { files, folder, logFolder, versions = KNOWN_VERSIONS } = deps;
+    const slash = folder.lastIndexOf('/');
+    const parent = slash < 0 ? '.' : slash === 0 ? '/' : folder.slice(0, slash);
+    // The name of a new folder must be durable, too, or a loss of power may lose the folder.
+    const makeFolders: Step[] = [
+      (next) => files.makeFolder(`${logFolder}/state`, next),
+      (next) => files.syncFolder(logFolder, next),
+      (next) => files.syncFolder(folder, next),
+      (next) => files.syncFolder(parent, next),
+    ];
+    const steps: Step[] = [
+      (next) => checkFormat(files, folder, versions, keeping((present) => (this.hasFormat = present), next)),
+      (next) => runSteps(this.hasFormat ? [] : makeFolders, next),
+      (next) => this.openState(next),
+      (next) => (this.hasFormat ? next(null) : writeFormat(files, folder, versions.min, next)),
+      (next) => this.state.load(keeping((found) => (this.stateFound = found), next)),
+      (next) => readWatermark(deps, keeping((found) => (this.watermarkFound = found), next)),
+      (next) => readJournal(deps, this.stateFound.drained, keeping((found) => (this.journalFound = found), next)),
+      (next) => this.generations.load(next),
+      (next) => this.recover(next),
+      // They may have been removed from a folder that has a FORMAT.
+      (next) => runSteps(this.hasFormat && this.stateFound.isEmpty ? makeFolders : [], next),
+      (next) => this.openJournal(next),
+      (next) => this.log.start(next),
+      (next) => this.openWatermark(next),
+    ];
+    runSteps(steps, (error) => (error ? closeAll(this.closers, () => done(error, null)) : done(null, this.log)));
+  }
+
+  private openState(done: Done): void {
+    this.deps.openStore(`${this.deps.logFolder}/state`, (error, store) => {
+      if (store !== null) {
+        this.state = new StateStore(store, this.deps.crc32);
+        this.closers.push(store.close.bind(store), this.generations.close.bind(this.generations));
+      }
+      done(error);
+    });
+  }
+
+  private recover(done: Done): void {
+    const { crc32, logSizes, logger, sync, files } = this.deps;
+    const found = { state: this.stateFound, journal: this.journalFound, watermark: this.watermarkFound };
+    this.runs = new RunTable(this.state, this.generations, crc32, logSizes.journalBytes / 2);
+    const recovery = new LogRecovery(found, this.state, this.runs, crc32);
+    const { refusal } = recovery;
+    if (refusal !== null) return done(refusal);
+    const finish = (bootId: string): void =>
+      this.generations.verify((error, damaged) => {
+        if (error) return done(error);
+        this.bootId = bootId;
+        this.recovery = recovery.finish(damaged, bootId);
+        report(logger, this.recovery);
+        done(null);
       });
-    });
-  });
-}
+    if (sync && !recovery.hasUnsynced) finish('');
+    else readBootId(files, finish);
+  }
 
-/** The entry of a new folder in its parent must be durable, too, or a loss of power may lose the folder. */
-function makeFolder(files: Files, folder: string, present: boolean, done: Done): void {
-  if (present) return done(null);
-  const slash = folder.lastIndexOf('/');
-  const parent = slash < 0 ? '.' : slash === 0 ? '/' : folder.slice(0, slash);
-  runSteps([(next) => files.makeFolder(folder, next), (next) => files.syncFolder(parent, next)], done);
-}
-
-type Opened = (error: Error | null, store: LogStore | null) => void;
-
-function recover(deps: LogStoreDeps, store: OrderedStore, done: Opened): void {
-  readWatermark(deps, (watermarkError, watermark) => {
-    if (watermarkError) return done(watermarkError, null);
-    const scan = new RecoveryScan(deps.crc32);
-    scanAll(store, scan, (scanError) => {
-      if (scanError) return done(scanError, null);
-      const judge = (bootId: string): void => {
-        const result = scan.finish(watermark, bootId);
-        if (result.error) return done(result.error, null);
-        report(deps.logger, result.recovery);
-        open(deps, store, result.recovery, watermark, bootId, done);
-      };
-      if (deps.sync && !scan.hasUnsynced) judge('');
-      else readBootId(deps.files, judge);
-    });
-  });
-}
-
-function scanAll(store: OrderedStore, scan: RecoveryScan, done: Done): void {
-  const joiner = new PieceJoiner((key, value, pieceKeys) => scan.onRecord(key, value, pieceKeys));
-  const page = (gte: Uint8Array): void => {
-    store.scan({ gte, lt: END_OF_KEYS, countMax: PAGE_RECORDS, bytesMax: PAGE_BYTES }, (error, records) => {
-      if (error) return done(error);
-      for (const record of records) joiner.push(record);
-      const last = records[records.length - 1];
-      if (last) return page(keyAfter(last));
-      joiner.end();
+  private openJournal(done: Done): void {
+    const { deps, state, generations, runs, recovery, bootId, closers } = this;
+    Journal.open(deps, this.journalFound.header, (error, journal) => {
+      if (journal === null) return done(error);
+      const close = closeAll.bind(null, closers);
+      const log = new NodeLogStore({ ...deps, journal, state, generations, runs, bootId, close }, recovery);
+      closers.push(journal.close.bind(journal), log.stopWriting.bind(log));
+      this.log = log;
       done(null);
     });
-  };
-  page(new Uint8Array(0));
-}
+  }
 
-/** The smallest key after this record's. */
-function keyAfter(record: StoreRecord): Uint8Array {
-  const key = new Uint8Array(record.key.length + 1);
-  key.set(record.key);
-  return key;
-}
-
-function open(
-  deps: LogStoreDeps,
-  store: OrderedStore,
-  recovery: Recovery,
-  found: WatermarkFound,
-  bootId: string,
-  done: Opened,
-): void {
-  const log = new LevelLogStore({ ...deps, store, recovery, bootId });
-  log.openingBatch();
-  log.flush((error) => {
-    if (error) return done(error, null);
-    Watermark.open(deps, found, recovery.next, (watermarkError, watermark) => {
-      if (watermarkError || !watermark) return done(watermarkError, null);
-      log.attachWatermark(watermark);
-      if (found.kind === 'batch') watermark.advance(recovery.next);
-      done(null, log);
+  private openWatermark(done: Done): void {
+    const opening = this.recovery.lastBatch + 1;
+    Watermark.open(this.deps, this.watermarkFound, opening, (error, watermark) => {
+      if (watermark === null) return done(error);
+      this.log.attachWatermark(watermark);
+      watermark.advance(opening);
+      done(null);
     });
-  });
+  }
+}
+
+/** A callback that keeps its value, and passes its error on. */
+function keeping<T>(keep: (value: T) => unknown, done: Done): (error: Error | null, value: T) => void {
+  return (error, value) => {
+    keep(value);
+    done(error);
+  };
+}
+
+/** Runs all steps from the last to the first, whatever fails, and passes on the first error. */
+function closeAll(closers: readonly Step[], done: Done, firstError: Error | null = null): void {
+  const last = closers.at(-1);
+  if (last === undefined) done(firstError);
+  else last((error) => closeAll(closers.slice(0, -1), done, firstError ?? error));
 }
 
 function report(logger: Logger, recovery: Recovery): void {
-  if (recovery.damagedRecords > 0) {
-    logger.error('damaged log records', { count: recovery.damagedRecords });
-  }
+  if (recovery.damagedRecords > 0) logger.error('damaged log records', { count: recovery.damagedRecords });
   for (const { group, replica, suspect } of recovery.node.groups) {
     if (suspect !== null) logger.error('replica is suspect', { group, replica, reason: suspect });
   }

@@ -1,0 +1,162 @@
+/**
+ * Log entries in a generation's store (docs/formats.md). A pack has consecutive entries of one run:
+ *
+ *   key    u32 run | u32 group | u64 index of the last entry
+ *   value  u32 crc | u64 term | u32 count | (u8 kind | u32 length | data)…
+ *
+ * The CRC-32 covers the rest of the value, and then the key. A large entry is a pack by itself, and its data follows in pieces,
+ * under the pack's key plus a u16 number from 1. So it can be checksummed and handed to the store over several turns. The values,
+ * joined, are an ordinary pack.
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  concatBytes,
+  copyBytes,
+  equalBytes,
+  readU32,
+  type GroupId,
+  type LogIndex,
+  type Term,
+} from '../../base/index.js';
+import type { Crc32, StoreRecord } from '../../ports/index.js';
+import type { Entry, EntryKind } from '../../raft/index.js';
+
+/** A pack is full at this size. An entry of this size is large. */
+export const PACK_BYTES = 64 * 1024;
+/** What an entry takes besides its data. */
+export const PACKED_ENTRY_OVERHEAD_BYTES = 5;
+const PIECE_BYTES = 256 * 1024;
+const KEY_BYTES = 16;
+const HEADER_BYTES = 16;
+const CRC_BYTES = 4;
+const COUNT_AT = 12;
+
+export function packKey(run: number, group: GroupId, lastIndex: LogIndex): Uint8Array {
+  const w = new ByteWriter(KEY_BYTES);
+  w.u32(run);
+  w.u32(group);
+  w.u64(lastIndex);
+  return w.buffer;
+}
+
+/** The number of the run in a pack's key; -1 for a key that no pack has. */
+export function runOfPackKey(key: Uint8Array): number {
+  return key.length === KEY_BYTES ? readU32(key, 0) : -1;
+}
+
+/** A pack in memory. */
+export class EntryPack {
+  count = 0;
+  /** The data of a large entry, which is not copied. */
+  private large: Uint8Array | null = null;
+
+  /** Overwrites what is in `w`. */
+  constructor(
+    readonly firstIndex: LogIndex,
+    private readonly term: Term,
+    readonly w: ByteWriter,
+  ) {
+    w.reset();
+    w.u32(0);
+    w.u64(term);
+    w.u32(0);
+  }
+
+  get endIndex(): LogIndex {
+    return this.firstIndex + this.count;
+  }
+
+  hasRoomFor({ data }: Entry): boolean {
+    return this.large === null && this.w.length + PACKED_ENTRY_OVERHEAD_BYTES + data.length <= PACK_BYTES;
+  }
+
+  /** The pack must be empty or have room. A large entry's data must not change afterwards. */
+  add(entry: Entry): void {
+    const isLarge = !this.hasRoomFor(entry);
+    this.w.u8(entry.kind);
+    this.w.u32(entry.data.length);
+    if (isLarge) this.large = entry.data;
+    else this.w.bytes(entry.data);
+    this.count++;
+  }
+
+  /** All entries. They stay valid when the pack's buffer is used again. */
+  entries(): Entry[] {
+    const { firstIndex, term, count, large, w } = this;
+    if (large === null) return readEntries(copyBytes(w.buffer, 0, w.length), firstIndex, term, count);
+    return [{ index: firstIndex, term, kind: w.buffer[HEADER_BYTES] as EntryKind, data: large }];
+  }
+
+  /** Encodes the pack: first its pieces, if it has any, and last its own record, which needs the CRC of them all. */
+  *records(run: number, group: GroupId, crc32: Crc32): Generator<StoreRecord> {
+    const { w, large } = this;
+    const key = packKey(run, group, this.endIndex - 1);
+    w.putU32(COUNT_AT, this.count);
+    let crc = crc32(w.buffer.subarray(CRC_BYTES, w.length));
+    for (let start = 0, number = 1; large !== null && start < large.length; start += PIECE_BYTES, number++) {
+      const value = large.subarray(start, start + PIECE_BYTES);
+      crc = crc32(value, crc);
+      yield { key: Uint8Array.of(...key, number >>> 8, number), value };
+    }
+    w.putU32(0, crc32(key, crc));
+    yield { key, value: w.view() };
+  }
+}
+
+function readEntries(value: Uint8Array, firstIndex: LogIndex, term: Term, count: number): Entry[] {
+  const r = new ByteReader(value, HEADER_BYTES);
+  const entries: Entry[] = [];
+  for (let index = firstIndex; index < firstIndex + count; index++)
+    entries.push({ index, term, kind: r.u8() as EntryKind, data: r.view(r.u32()) });
+  return entries;
+}
+
+/** A pack as it was read from a store. Nothing in it can be trusted before `verify`. */
+export class StoredPack {
+  firstIndex: LogIndex = 0;
+  endIndex: LogIndex = 0;
+  /** The pack's own value, and then its pieces. */
+  private readonly values: Uint8Array[];
+
+  constructor(
+    readonly key: Uint8Array,
+    value: Uint8Array,
+  ) {
+    this.values = [value];
+  }
+
+  /** Takes the next record of the store if it is a piece of this pack. */
+  join({ key, value }: StoreRecord): boolean {
+    const isPiece = key.length === KEY_BYTES + 2 && equalBytes(key, this.key, 0, KEY_BYTES);
+    if (isPiece) this.values.push(value);
+    return isPiece;
+  }
+
+  /** Whether more pieces should follow. */
+  get lacksPieces(): boolean {
+    const [head] = this.values as [Uint8Array];
+    if (head.length !== HEADER_BYTES + PACKED_ENTRY_OVERHEAD_BYTES) return false;
+    const bytes = this.values.reduce((sum, value) => sum + value.length, 0);
+    return bytes - head.length < readU32(head, HEADER_BYTES + 1);
+  }
+
+  /** Whether this is an undamaged pack of the group and term. If so, it sets the indexes. */
+  verify(group: GroupId, term: Term, crc32: Crc32): boolean {
+    const { key } = this;
+    const [head, ...pieces] = this.values as [Uint8Array, ...Uint8Array[]];
+    if (key.length !== KEY_BYTES || head.length < HEADER_BYTES) return false;
+    const crc = pieces.reduce((seed, piece) => crc32(piece, seed), crc32(head.subarray(CRC_BYTES)));
+    if (crc32(key, crc) !== readU32(head, 0)) return false;
+    this.endIndex = new ByteReader(key, 8).u64() + 1;
+    this.firstIndex = this.endIndex - readU32(head, COUNT_AT);
+    return readU32(key, 4) === group && new ByteReader(head, CRC_BYTES).u64() === term;
+  }
+
+  /** The entries of a verified pack. Their data are views of what was read. */
+  entries(): Entry[] {
+    const { values, firstIndex, endIndex } = this;
+    const value = values.length === 1 ? (values[0] as Uint8Array) : concatBytes(values);
+    return readEntries(value, firstIndex, new ByteReader(value, CRC_BYTES).u64(), endIndex - firstIndex);
+  }
+}

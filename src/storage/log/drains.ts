@@ -1,0 +1,173 @@
+/**
+ * Moves the log from memory to its stores, which frees the journal, and frees the space of old generations
+ * (docs/decisions/0098-journal-and-generations.md). A drain takes these steps, and the process may crash after each:
+ *
+ *   1 the entries are written to the current generation, and synced
+ *   2 the state, which names them, is written and synced
+ *   3 the journal's segment may be used again
+ *   4 the generations that this state doesn't name are removed
+ *
+ * Invariants: a drain has all changes up to the end of one batch, and none of the next. Drains run in order. An error is final.
+ */
+import type { BatchNumber, Counter, LogIndex, MetricsRegistry } from '../../base/index.js';
+import type { EntryPack } from '../../codec/index.js';
+import type { CancelTimer, Done, Logger, Timers } from '../../ports/index.js';
+import { runSteps, type Step } from '../atomic-file.js';
+import { StorageError } from '../errors.js';
+import { RELOCATION_DELAY_MS, type Generation, type Generations } from './generations.js';
+import type { Journal } from './journal.js';
+import type { RunTable } from './run-table.js';
+import type { Run } from './run.js';
+import type { StateStore } from './state-store.js';
+
+const RELOCATED_PAGE_BYTES = 512 * 1024;
+
+export interface DrainsDeps {
+  readonly journal: Journal;
+  readonly state: StateStore;
+  readonly generations: Generations;
+  readonly runs: RunTable;
+  readonly timers: Timers;
+  readonly logger: Logger;
+  readonly metrics: MetricsRegistry;
+}
+
+export class Drains {
+  /** The first error. */
+  failure: Error | null = null;
+  /** The drain that is running, and those behind it. */
+  private readonly queue: (() => void)[] = [];
+  private removalsInFlight = 0;
+  /** From the first read of a relocation until a drain has taken its runs. */
+  private relocation: 'none' | 'reading' | 'read' = 'none';
+  private cancelRelocationTimer: CancelTimer | null = null;
+  private onStopped: (() => void) | null = null;
+  private isStopped = false;
+  private readonly relocatedBytes: Counter;
+
+  /** `onIdle` is called when the last drain has ended, and when `isWanted` becomes true. */
+  constructor(
+    private readonly deps: DrainsDeps,
+    private readonly onIdle: () => void,
+  ) {
+    const { metrics, generations } = deps;
+    metrics.gaugeValue('log_generations', "Generations of the log's entries on disk.", () => generations.count);
+    this.relocatedBytes = metrics.counter(
+      'log_relocated_bytes_total',
+      'Bytes of log entries that were written again to free an old generation.',
+    );
+  }
+
+  get isBusy(): boolean {
+    return this.queue.length > 0;
+  }
+
+  /** Whether relocated runs wait for a drain. */
+  get isWanted(): boolean {
+    return this.relocation === 'read';
+  }
+
+  /** Takes all changes so far, which must end with `batch`. `done` is called once they are durable. */
+  start(batch: BatchNumber, done: Done): void {
+    const { journal, state, generations, runs } = this.deps;
+    const placed = runs.placeAll();
+    const changes = state.takeChanges();
+    const unused = generations.findUnused();
+    const { position } = journal;
+    if (this.relocation === 'read') this.relocation = 'none';
+    const steps: Step[] = [
+      (next) => next(this.failure),
+      (next) => generations.write(placed, next),
+      (next) => state.write(changes, batch, next),
+    ];
+    const onWritten: Done = (error) => {
+      this.failure ??= error;
+      if (!error) {
+        for (const run of placed) runs.freePacks(run);
+        journal.onDrained(position);
+        for (const generation of unused) this.remove(generation);
+      }
+      this.queue.shift();
+      this.queue[0]?.();
+      done(error);
+      this.proceed();
+    };
+    this.queue.push(() => runSteps(steps, onWritten));
+    if (this.queue.length === 1) this.queue[0]?.();
+  }
+
+  /** Calls back once nothing is in flight. Starts no more relocations. */
+  stop(done: () => void): void {
+    this.isStopped = true;
+    this.onStopped = done;
+    this.proceed();
+  }
+
+  private remove(generation: Generation): void {
+    this.removalsInFlight++;
+    this.deps.generations.remove(generation, (error) => {
+      this.removalsInFlight--;
+      // The next start tries again.
+      if (error) this.deps.logger.warn('removing an old generation of the log failed', { error: String(error) });
+      if (this.isStopped) this.proceed();
+    });
+  }
+
+  private proceed(): void {
+    this.cancelRelocationTimer?.();
+    this.cancelRelocationTimer = null;
+    if (this.isBusy) return;
+    if (this.isStopped) {
+      if (this.removalsInFlight > 0 || this.relocation === 'reading') return;
+      const { onStopped } = this;
+      this.onStopped = null;
+      return onStopped?.();
+    }
+    if (this.failure !== null) return;
+    if (this.relocation === 'none') this.relocateIfSparse();
+    this.onIdle();
+  }
+
+  // ---- relocation ------------------------------------------------------------------------------------------------
+
+  /** Reads about a segment of runs back into memory. The drain after that continues with the next ones. */
+  private relocateIfSparse(): void {
+    const { generations, journal, timers } = this.deps;
+    const sparse = generations.findSparse();
+    if (sparse === 'later') this.cancelRelocationTimer = timers.after(RELOCATION_DELAY_MS, () => this.proceed());
+    if (sparse === 'later' || sparse === null) return;
+    const steps: Step[] = [];
+    let bytes = 0;
+    for (const run of sparse.runs) {
+      steps.push((next) => timers.soon(() => this.relocate(run, [], run.firstIndex, next)));
+      if ((bytes += run.bytes) >= journal.segmentBytes) break;
+    }
+    this.relocation = 'reading';
+    runSteps(steps, (error) => {
+      this.relocation = 'read';
+      if (error instanceof StorageError) {
+        // The replica becomes suspect when it needs the entry, or at the next start.
+        sparse.isDamaged = true;
+        this.deps.logger.error('damaged log records', { error: error.message });
+      } else this.failure ??= error;
+      this.proceed();
+    });
+  }
+
+  /** `packs` have the run's entries before `from`. The run may be trimmed or dropped between two reads. */
+  private relocate(run: Run, packs: EntryPack[], from: LogIndex, done: Done): void {
+    const { generations, runs } = this.deps;
+    if (run.count === 0 || this.isStopped) return done(null);
+    if (from < run.firstIndex) return this.relocate(run, [], run.firstIndex, done);
+    if (from >= run.endIndex) {
+      this.relocatedBytes.inc(run.bytes);
+      runs.relocate(run, packs);
+      return done(null);
+    }
+    generations.read(run, from, run.endIndex, RELOCATED_PAGE_BYTES, (error, entries) => {
+      if (entries === null) return done(error);
+      for (const entry of entries) runs.pack(packs, entry);
+      this.relocate(run, packs, from + entries.length, done);
+    });
+  }
+}

@@ -1,0 +1,407 @@
+/**
+ * The stores with the log's entries (docs/decisions/0098-journal-and-generations.md). Only the current generation is written,
+ * under ascending keys. The others are opened when they are read, and deleted whole. Damage is an error, and is never returned
+ * as an entry.
+ */
+import { assert, must, type LogIndex, type MonoMs } from '../../base/index.js';
+import { packKey, runOfPackKey, StoredPack } from '../../codec/index.js';
+import type {
+  CancelTimer,
+  Clock,
+  Crc32,
+  Done,
+  Files,
+  LogSizes,
+  OpenOrderedStore,
+  OrderedStore,
+  StoreRecord,
+  Timers,
+} from '../../ports/index.js';
+import type { Entry } from '../../raft/index.js';
+import { runSteps, type Step } from '../atomic-file.js';
+import { StorageError } from '../errors.js';
+import type { Run } from './run.js';
+
+const FOLDER_NAME = /^entries-(\d+)$/;
+/** Checksumming and copying this much takes about half a millisecond. */
+const WRITTEN_BYTES_PER_TURN = 512 * 1024;
+const VERIFIED_PAGE_BYTES = 4 * 1024 * 1024;
+/** A closed generation's store stays open for more reads for this long, unless too many are open. */
+const IDLE_MS = 2_000;
+const OPEN_STORES_MAX = 16;
+/** Under load most runs are truncated soon after their generation was closed, so relocating them would be wasted. */
+export const RELOCATION_DELAY_MS = 60_000;
+
+export interface GenerationsDeps {
+  readonly logFolder: string;
+  readonly openStore: OpenOrderedStore;
+  readonly files: Files;
+  readonly crc32: Crc32;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly logSizes: LogSizes;
+}
+
+export class Generation {
+  /** The runs that are still in some group's log, and their size. */
+  readonly runs = new Set<Run>();
+  liveBytes = 0;
+  /** What was placed in it while it was the current one. */
+  placedBytes = 0;
+  placedRuns = 0;
+  /** An entry could not be read, so its runs stay where they are. */
+  isDamaged = false;
+
+  constructor(
+    readonly number: number,
+    readonly store: LazyStore,
+  ) {}
+}
+
+export class Generations {
+  private readonly all = new Map<number, Generation>();
+  /** Null until the first drain with entries. A generation of an earlier start may have packs that no run names. */
+  private current: Generation | null = null;
+  private lastClosed: { readonly generation: Generation; readonly atMs: MonoMs } | null = null;
+  private lastNumber = 0;
+  private readonly openStores = new Set<LazyStore>();
+
+  constructor(private readonly deps: GenerationsDeps) {}
+
+  get count(): number {
+    return this.all.size;
+  }
+
+  /** Finds the generations on disk. */
+  load(done: Done): void {
+    this.deps.files.list(this.deps.logFolder, (error, names) => {
+      for (const name of names) {
+        const number = FOLDER_NAME.exec(name)?.[1];
+        if (number !== undefined) this.generationOf(Number(number));
+      }
+      done(error);
+    });
+  }
+
+  hold(run: Run): void {
+    const generation = this.generationOf(run.generation);
+    generation.runs.add(run);
+    generation.liveBytes += run.bytes;
+  }
+
+  release(run: Run): void {
+    const generation = this.generationOf(run.generation);
+    generation.runs.delete(run);
+    generation.liveBytes -= run.bytes;
+  }
+
+  // ---- writing ---------------------------------------------------------------------------------------------------
+
+  /** Numbers the runs of a drain in the current generation. If that is full, a new one begins. */
+  place(runs: readonly Run[]): void {
+    if (runs.length === 0) return;
+    if (this.current !== null && this.current.placedBytes >= this.deps.logSizes.generationBytes) {
+      this.current.store.keepOpen(false);
+      this.lastClosed = { generation: this.current, atMs: this.deps.clock.monoMs() };
+      this.current = null;
+    }
+    const generation = (this.current ??= this.generationOf(this.lastNumber + 1));
+    generation.store.keepOpen(true);
+    for (const run of runs) {
+      run.generation = generation.number;
+      run.number = ++generation.placedRuns;
+      generation.placedBytes += run.bytes;
+    }
+  }
+
+  /** Writes and syncs runs that were placed together. The batch is filled over several turns. */
+  write(runs: readonly Run[], done: Done): void {
+    const [first] = runs;
+    if (first === undefined) return done(null);
+    const { crc32, timers, files, logFolder } = this.deps;
+    const { store: lazy } = this.generationOf(first.generation);
+    // Runs may be trimmed meanwhile, but the state of this drain names all that they have now.
+    const packs = runs.flatMap(({ packs, number, group }) =>
+      must(packs, 'packs of a placed run').map((pack) => pack.records(number, group, crc32)),
+    );
+    const fillAndWrite = (store: OrderedStore, written: Done): void => {
+      const batch = store.batch();
+      let at = 0;
+      const fill = (): void => {
+        for (let bytes = 0; at < packs.length; ) {
+          if (bytes >= WRITTEN_BYTES_PER_TURN) return timers.soon(fill);
+          const next = (packs[at] as Generator<StoreRecord>).next();
+          if (next.done) at++;
+          else batch.put(next.value.key, next.value.value);
+          bytes += next.done ? 0 : next.value.value.length;
+        }
+        store.write(batch, true, written);
+      };
+      fill();
+    };
+    const create: Step[] = [(next) => files.makeFolder(lazy.path, next), (next) => files.syncFolder(logFolder, next)];
+    runSteps([...(first.number === 1 ? create : []), (next) => lazy.use(fillAndWrite, next)], done);
+  }
+
+  // ---- freeing space ---------------------------------------------------------------------------------------------
+
+  /** The closed generations without runs. They may be removed once the present state is durable. */
+  findUnused(): Generation[] {
+    return [...this.all.values()].filter((each) => each !== this.current && each.runs.size === 0);
+  }
+
+  remove(generation: Generation, done: Done): void {
+    if (!this.all.delete(generation.number)) return done(null);
+    const { store } = generation;
+    runSteps([(next) => store.close(next), (next) => this.deps.files.removeFolder(store.path, next)], done);
+  }
+
+  /**
+   * The generation whose runs should be relocated: the emptiest, if the closed ones are less than half full on average.
+   * `later` if that depends on the one that was closed last.
+   */
+  findSparse(): Generation | 'later' | null {
+    const { lastClosed } = this;
+    const isRecent = lastClosed !== null && this.deps.clock.monoMs() < lastClosed.atMs + RELOCATION_DELAY_MS;
+    const recent = isRecent && lastClosed.generation.runs.size > 0 ? lastClosed.generation : null;
+    const closed = [...this.all.values()].filter(
+      (each) => each !== this.current && each !== recent && each.runs.size > 0 && !each.isDamaged,
+    );
+    const liveBytes = closed.reduce((sum, each) => sum + each.liveBytes, 0);
+    if (2 * liveBytes >= closed.length * this.deps.logSizes.generationBytes) return recent && 'later';
+    return closed.reduce((a, b) => (b.liveBytes < a.liveBytes ? b : a));
+  }
+
+  // ---- reading ---------------------------------------------------------------------------------------------------
+
+  /**
+   * Reads a run's entries from `lo` on and below `hi`, from memory or from its generation: at least one, and about `bytesMax`
+   * at most. Damage is a `StorageError`.
+   */
+  read(
+    run: Run,
+    lo: LogIndex,
+    hi: LogIndex,
+    bytesMax: number,
+    done: (error: Error | null, entries: Entry[] | null) => void,
+  ): void {
+    const { group, term, number, packs } = run;
+    const end = Math.min(hi, run.endIndex);
+    assert(run.firstIndex <= lo && lo < end, `group ${group}: read [${lo}, ${hi}) outside of its run`);
+    const found = new FoundEntries(lo, end, bytesMax);
+    if (packs !== null) {
+      for (const pack of packs) if (pack.endIndex > lo && !found.isComplete) found.add(pack.entries());
+      return this.deps.timers.soon(() => done(null, found.entries));
+    }
+    const pageBytes = Math.min(bytesMax, run.bytesBetween(lo, end));
+    const scan = (store: OrderedStore, scanned: Done): void =>
+      scanPacks(store, packKey(number, group, lo), packKey(number, group + 1, 0), pageBytes, (error, page) => {
+        for (const pack of page) {
+          if (found.isComplete || !pack.verify(group, term, this.deps.crc32) || pack.firstIndex > found.next) break;
+          found.add(pack.entries());
+        }
+        scanned(error);
+      });
+    // Entries before a damaged pack are returned. The next read then fails.
+    this.generationOf(run.generation).store.use(scan, (error) => {
+      if (error && !isCorruption(error)) return done(error, null);
+      if (found.entries.length > 0) return done(null, found.entries);
+      const what = `group ${group}: log entry ${lo} is missing or damaged`;
+      done(new StorageError('DAMAGED_ENTRY', what, { cause: error }), null);
+    });
+  }
+
+  /** Checks all entries of all runs. `done` gets the runs with a missing or damaged entry, and the index of the first. */
+  verify(done: (error: Error | null, damaged: ReadonlyMap<Run, LogIndex>) => void): void {
+    const damaged = new Map<Run, LogIndex>();
+    const steps = [...this.all.values()].map(({ runs, store }): Step => (next) => {
+      if (runs.size === 0) return next(null);
+      for (const run of runs) damaged.set(run, run.firstIndex);
+      store.use(
+        (opened, scanned) => this.verifyRuns(opened, [...runs], damaged, scanned),
+        (error) => next(error && isCorruption(error) ? null : error),
+      );
+    });
+    runSteps(steps, (error) => done(error, damaged));
+  }
+
+  /** Advances each run's index in `unverified` past its intact packs, and deletes the run at its end. */
+  private verifyRuns(store: OrderedStore, runs: Run[], unverified: Map<Run, LogIndex>, done: Done): void {
+    runs.sort((a, b) => a.number - b.number);
+    const byNumber = new Map(runs.map((run) => [run.number, run]));
+    const end = packKey((runs.at(-1) as Run).number + 1, 0, 0);
+    // Each page begins at the first entry that is still to be verified, which skips what was truncated.
+    const verifyFrom = (position: number): void => {
+      while (position < runs.length && !unverified.has(runs[position] as Run)) position++;
+      const first = runs[position];
+      if (first === undefined) return done(null);
+      const from = unverified.get(first) as LogIndex;
+      scanPacks(store, packKey(first.number, first.group, from), end, VERIFIED_PAGE_BYTES, (error, page) => {
+        if (error) return done(error);
+        for (const pack of page) {
+          const run = byNumber.get(runOfPackKey(pack.key));
+          const next = run && unverified.get(run);
+          if (run === undefined || next === undefined || !pack.verify(run.group, run.term, this.deps.crc32)) continue;
+          if (pack.firstIndex > next || pack.endIndex <= next) continue;
+          if (pack.endIndex >= run.endIndex) unverified.delete(run);
+          else unverified.set(run, pack.endIndex);
+        }
+        verifyFrom(unverified.get(first) === from ? position + 1 : position);
+      });
+    };
+    verifyFrom(0);
+  }
+
+  /** Waits for reads in flight. */
+  close(done: Done): void {
+    runSteps(
+      [...this.all.values()].map(({ store }): Step => (next) => store.close(next)),
+      done,
+    );
+  }
+
+  /** A generation whose folder is missing is opened as an empty store, so its entries are found missing. */
+  private generationOf(number: number): Generation {
+    let generation = this.all.get(number);
+    if (generation === undefined) {
+      const path = `${this.deps.logFolder}/entries-${String(number).padStart(6, '0')}`;
+      generation = new Generation(number, new LazyStore(this.deps, path, this.openStores));
+      this.all.set(number, generation);
+      this.lastNumber = Math.max(this.lastNumber, number);
+    }
+    return generation;
+  }
+}
+
+function isCorruption(error: Error): boolean {
+  const { code } = error as { code?: unknown };
+  return code === 'CORRUPT' || code === 'LOG_UNUSABLE';
+}
+
+/** Collects the consecutive entries that a read wants. */
+class FoundEntries {
+  readonly entries: Entry[] = [];
+
+  constructor(
+    public next: LogIndex,
+    private readonly end: LogIndex,
+    private bytesLeft: number,
+  ) {}
+
+  get isComplete(): boolean {
+    return this.next === this.end || (this.bytesLeft <= 0 && this.entries.length > 0);
+  }
+
+  add(entries: readonly Entry[]): void {
+    for (const entry of entries) {
+      if (entry.index !== this.next || this.isComplete) continue;
+      this.entries.push(entry);
+      this.bytesLeft -= entry.data.length;
+      this.next++;
+    }
+  }
+}
+
+/** Reads about `bytesMax` of packs, each with all its pieces. */
+function scanPacks(
+  store: OrderedStore,
+  gte: Uint8Array,
+  lt: Uint8Array,
+  bytesMax: number,
+  done: (error: Error | null, packs: StoredPack[]) => void,
+): void {
+  store.scan({ gte, lt, bytesMax }, (error, records) => {
+    const packs: StoredPack[] = [];
+    for (const record of records) if (!packs.at(-1)?.join(record)) packs.push(new StoredPack(record.key, record.value));
+    const last = packs.at(-1);
+    if (error || !last?.lacksPieces) return done(error, packs);
+    const rest = { gte: Uint8Array.of(...(records.at(-1) as StoreRecord).key, 0), lt: Uint8Array.of(...last.key, 0xff, 0xff, 0) };
+    store.scan(rest, (restError, pieces) => {
+      for (const piece of pieces) last.join(piece);
+      done(restError, packs);
+    });
+  });
+}
+
+/** A store that is open only while it is used. An open one takes files, and the memory of its last writes. */
+class LazyStore {
+  private store: OrderedStore | null = null;
+  /** It is being opened or closed. */
+  private isChanging = false;
+  private isKeptOpen = false;
+  private users = 0;
+  private waiting: ((error: Error | null) => void)[] = [];
+  private onClosed: Done[] = [];
+  private cancelIdle: CancelTimer | null = null;
+
+  constructor(
+    private readonly deps: GenerationsDeps,
+    readonly path: string,
+    private readonly openStores: Set<LazyStore>,
+  ) {}
+
+  keepOpen(isKeptOpen: boolean): void {
+    this.isKeptOpen = isKeptOpen;
+    this.proceed();
+  }
+
+  /** Runs `work` with the open store. `done` gets its error, or that of opening the store. */
+  use(work: (store: OrderedStore, done: Done) => void, done: Done): void {
+    this.waiting.push((openError) => {
+      if (openError) return done(openError);
+      this.users++;
+      work(this.store as OrderedStore, (error) => {
+        this.users--;
+        this.proceed();
+        done(error);
+      });
+    });
+    this.proceed();
+  }
+
+  /** Closes the store once it is not in use. */
+  close(done: Done): void {
+    this.onClosed.push(done);
+    this.proceed();
+  }
+
+  private proceed(): void {
+    this.cancelIdle?.();
+    this.cancelIdle = null;
+    if (this.isChanging) return;
+    if (this.waiting.length > 0) return this.store === null ? this.openNow() : this.runWaiting(null);
+    if (this.users > 0) return;
+    if (this.store === null) for (const done of this.onClosed.splice(0)) done(null);
+    else if (this.onClosed.length > 0) this.closeNow();
+    else if (!this.isKeptOpen) {
+      const idleMs = this.openStores.size > OPEN_STORES_MAX ? 0 : IDLE_MS;
+      this.cancelIdle = this.deps.timers.after(idleMs, () => this.closeNow());
+    }
+  }
+
+  private runWaiting(openError: Error | null): void {
+    for (const run of this.waiting.splice(0)) run(openError);
+  }
+
+  private openNow(): void {
+    this.isChanging = true;
+    this.deps.openStore(this.path, (error, store) => {
+      this.isChanging = false;
+      this.store = store;
+      if (store !== null) this.openStores.add(this);
+      this.runWaiting(error);
+      this.proceed();
+    });
+  }
+
+  /** All writes were synced, so an error loses nothing. If it lasts, the next opening fails. */
+  private closeNow(): void {
+    this.isChanging = true;
+    (this.store as OrderedStore).close(() => {
+      this.isChanging = false;
+      this.store = null;
+      this.openStores.delete(this);
+      this.proceed();
+    });
+  }
+}

@@ -1,0 +1,117 @@
+/** What the log store keeps in memory about one group: the range of its log, its checkpoints, and where its entries are. */
+import type { GroupId, LogIndex, ReplicaId, Term } from '../../base/index.js';
+import type { Entry, HardState, TermRun } from '../../raft/index.js';
+import type { CheckpointPointer } from '../api.js';
+import type { RunTable } from './run-table.js';
+import type { Run } from './run.js';
+
+/**
+ * Invariant: `runs` cover the entries after `truncatedIndex` up to `lastIndex`, in order. During recovery they may have gaps,
+ * until it cuts the log before the first one.
+ */
+export class GroupLog implements HardState {
+  replica: ReplicaId = 0;
+  truncatedIndex: LogIndex = 0;
+  truncatedTerm: Term = 0;
+  /** The hard state that was saved last since the start; zeros before that. */
+  term: Term = 0;
+  vote: ReplicaId = 0;
+  commit: LogIndex = 0;
+  /** The records of the two newest checkpoints, in no order. */
+  readonly checkpoints: (CheckpointPointer | null)[] = [null, null];
+  readonly runs: Run[] = [];
+
+  constructor(
+    readonly group: GroupId,
+    private readonly table: RunTable,
+  ) {}
+
+  get lastIndex(): LogIndex {
+    const { runs } = this;
+    return runs.length === 0 ? this.truncatedIndex : (runs[runs.length - 1] as Run).endIndex - 1;
+  }
+
+  /** Adds an entry, which replaces all from its index on. */
+  append(entry: Entry): void {
+    const { runs, table } = this;
+    if (entry.index <= this.lastIndex) this.dropFrom(entry.index);
+    let run = runs.at(-1);
+    if (run === undefined || !run.isOpen || run.term !== entry.term || run.endIndex !== entry.index)
+      runs.push((run = table.begin(this.group, entry.index, entry.term)));
+    table.append(run, entry);
+  }
+
+  /** Drops the entries from `index` on. */
+  dropFrom(index: LogIndex): void {
+    const { runs, table } = this;
+    for (let run = runs.at(-1); run !== undefined && run.endIndex > index; run = runs.at(-1)) {
+      if (run.firstIndex < index) return table.trim(run, run.firstIndex, index);
+      table.drop(run);
+      runs.pop();
+    }
+  }
+
+  /** Drops the entries up to and including `index`. */
+  truncate(index: LogIndex, term: Term): void {
+    const { runs, table } = this;
+    for (const run of runs.splice(0, this.positionOf(index + 1))) table.drop(run);
+    const [first] = runs;
+    if (first !== undefined && first.firstIndex <= index) table.trim(first, index + 1, first.endIndex);
+    this.truncatedIndex = index;
+    this.truncatedTerm = term;
+  }
+
+  /** The run with this entry, which must be in the log. */
+  runOf(index: LogIndex): Run {
+    return this.runs[this.positionOf(index)] as Run;
+  }
+
+  /** Bytes of the entries after `index`. Within a run all entries count as equally large. */
+  bytesAfter(index: LogIndex): number {
+    let bytes = 0;
+    for (const run of this.runs) bytes += run.bytesBetween(index + 1, run.endIndex);
+    return bytes;
+  }
+
+  termRuns(): TermRun[] {
+    return this.runs
+      .filter((run, i) => run.term !== this.runs[i - 1]?.term)
+      .map(({ firstIndex, term }) => ({ index: firstIndex, term }));
+  }
+
+  newestCheckpoint(): CheckpointPointer | null {
+    const [a, b] = this.checkpoints;
+    if (!a || !b) return a ?? b ?? null;
+    return a.index > b.index ? a : b;
+  }
+
+  /** Newest first. Without a checkpoint that ends before the log begins: entries after it are missing. */
+  usableCheckpoints(): CheckpointPointer[] {
+    return this.checkpoints
+      .filter((pointer) => pointer !== null)
+      .filter((pointer) => pointer.index >= this.truncatedIndex)
+      .sort((a, b) => b.index - a.index);
+  }
+
+  /** The slot for a new checkpoint: that of the same index, an empty one, or that of the older one. */
+  slotFor(checkpoint: CheckpointPointer): number {
+    const [a, b] = this.checkpoints;
+    if (a?.index === checkpoint.index) return 0;
+    if (b?.index === checkpoint.index) return 1;
+    if (!a) return 0;
+    if (!b) return 1;
+    return a.index < b.index ? 0 : 1;
+  }
+
+  /** The position of the first run that ends after `index`. */
+  private positionOf(index: LogIndex): number {
+    let low = 0;
+    let high = this.runs.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if ((this.runs[middle] as Run).endIndex <= index) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}

@@ -1,0 +1,283 @@
+/**
+ * Group commit: collects the changes of all groups in a batch, and makes one batch after the other durable.
+ *
+ *   change ─► open batch ─ flush ─► one synced write to the journal ─► done ─► watermark
+ *      └────► runs and state in memory ─ a segment is full ─► drain (drains.ts)
+ *
+ * Invariants:
+ * - Only one batch is in flight, so a later one never overtakes an earlier one. Changes go to the next batch meanwhile.
+ * - Every batch has a number, one more than the last.
+ * - Any error is final: every later flush fails with it, and the caller ends the process.
+ */
+import {
+  assert,
+  must,
+  type BatchNumber,
+  type Counter,
+  type GroupId,
+  type Histogram,
+  type MonoMs,
+} from '../../base/index.js';
+import { JournalBatchWriter, RecordWriter, type RecordKind } from '../../codec/index.js';
+import type { CancelTimer, Clock, Crc32, Done } from '../../ports/index.js';
+import type { Entry, HardState } from '../../raft/index.js';
+import { StorageError } from '../errors.js';
+import { Drains, type DrainsDeps } from './drains.js';
+import type { GroupLog } from './group-log.js';
+import { encodeUnsynced, VALUE_UNSYNCED } from './power-loss.js';
+import type { Watermark } from './watermark.js';
+
+/** A node with little traffic drains this long after a change, which frees its memory and the space of truncated logs. */
+const DRAIN_DELAY_MS = 10_000;
+
+const BYTES_BUCKETS: readonly number[] = [
+  256, 1_024, 4_096, 16_384, 65_536, 262_144, 1_048_576, 4_194_304, 16_777_216,
+];
+const COUNT_BUCKETS: readonly number[] = [0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096];
+
+export interface LogWriterDeps extends DrainsDeps {
+  readonly crc32: Crc32;
+  readonly clock: Clock;
+  readonly sync: boolean;
+}
+
+export class LogWriter {
+  /** To add a record, encode it here and call `put`. */
+  readonly records: RecordWriter;
+  /**
+   * The open batch holds more than clients' writes, and must be fsynced even with `log.sync` off
+   * (docs/decisions/0034-without-fsync.md).
+   */
+  mustSync = false;
+  writing = false;
+  /** Null only while the store is being opened: the first batch is durable before the watermark exists. */
+  watermark: Watermark | null = null;
+  private failure: Error | null = null;
+
+  private open: JournalBatchWriter;
+  private openEntries = 0;
+  /** The batch in flight, or the one before. */
+  private spare: JournalBatchWriter;
+  private lastNumber: BatchNumber;
+  private durableNumber: BatchNumber = 0;
+  private inFlightSince: MonoMs = 0;
+  private isInFlightSynced = false;
+  private onFlushed: Done | null = null;
+
+  private readonly drains: Drains;
+  /** Logs whose hard state has changed since the last drain. It changes too often to encode a record each time. */
+  private readonly changedHardStates = new Set<GroupLog>();
+  /** The journal's position when the last drain began. */
+  private drainPosition = 0;
+  private cancelDrainTimer: CancelTimer | null = null;
+  private isDrainOverdue = false;
+
+  private closed = false;
+  private closing: Done | null = null;
+  /** With `log.sync` off: the last batch, which says that all writes are safe, was written. */
+  private isAllSafe = false;
+
+  private readonly fsyncSeconds: Histogram;
+  private readonly batchEntries: Histogram;
+  private readonly batchBytes: Histogram;
+  private readonly bypasses: Counter;
+
+  /** `lastNumber` is at least that of any batch that was ever written. */
+  constructor(
+    private readonly deps: LogWriterDeps,
+    lastNumber: BatchNumber,
+  ) {
+    const { metrics, journal } = deps;
+    this.records = new RecordWriter(deps.crc32);
+    this.open = new JournalBatchWriter(journal.segmentBytes);
+    this.spare = new JournalBatchWriter(journal.segmentBytes);
+    this.lastNumber = lastNumber;
+    this.drains = new Drains(deps, () => this.drainIfDue());
+    metrics.gaugeValue('log_sync_disabled', '1 when the log is not fsynced: power loss takes writes.', () =>
+      deps.sync ? 0 : 1,
+    );
+    this.fsyncSeconds = metrics.histogram('log_fsync_seconds', 'Time to write and fsync one batch of the log.');
+    this.batchEntries = metrics.histogram('log_batch_entries', 'Log entries in a batch.', {}, COUNT_BUCKETS);
+    this.batchBytes = metrics.histogram('log_batch_bytes', 'Bytes in a batch of the log.', {}, BYTES_BUCKETS);
+    this.bypasses = metrics.counter(
+      'log_journal_bypasses_total',
+      'Batches that went straight to LevelDB, because they were large or the journal was full.',
+    );
+  }
+
+  // ---- changes ---------------------------------------------------------------------------------------------------
+
+  get openBytes(): number {
+    return this.open.bytes;
+  }
+
+  append(log: GroupLog, entry: Entry): void {
+    log.append(entry);
+    this.open.entry(log.group, entry);
+    this.openEntries++;
+  }
+
+  /** Drops all entries. */
+  clear(log: GroupLog): void {
+    log.dropFrom(0);
+    this.open.clear(log.group);
+  }
+
+  saveHardState(log: GroupLog, state: HardState): void {
+    // A vote that is lost would be given twice; the commit index may be behind.
+    if (state.term !== log.term || state.vote !== log.vote) this.mustSync = true;
+    log.term = state.term;
+    log.vote = state.vote;
+    log.commit = state.commit;
+    this.open.hardState(log.group, state);
+    this.changedHardStates.add(log);
+  }
+
+  /** The replica is gone: a drain must not write its hard state any more. */
+  forget(log: GroupLog): void {
+    this.changedHardStates.delete(log);
+  }
+
+  /** Adds the record that was encoded last. */
+  put(): void {
+    const { key, value } = this.records;
+    this.open.put(key, value);
+    this.deps.state.put(key, value);
+    this.mustSync = true;
+  }
+
+  delete(group: GroupId, kind: RecordKind, index = 0): void {
+    this.records.keyOf(group, kind, index);
+    this.open.delete(this.records.key);
+    this.deps.state.delete(this.records.key);
+    this.mustSync = true;
+  }
+
+  // ---- batches ---------------------------------------------------------------------------------------------------
+
+  flush(done: Done): void {
+    assert(!this.writing, 'flush while a write is in flight');
+    const failure =
+      this.failure ??
+      this.drains.failure ??
+      this.watermark?.failure ??
+      (this.closed ? new StorageError('CLOSED', 'the log is closed') : null);
+    if (failure === null && this.open.bytes > 0) return this.writeBatch(done);
+    // A write counts as in flight until `done` was called, so that no other can begin before.
+    this.writing = true;
+    this.deps.timers.soon(() => {
+      this.writing = false;
+      done(failure);
+      if (this.closing) this.closeNow(this.closing);
+    });
+  }
+
+  /** Writes the first batch after a start. It is a drain, since the journal's old batches must not be overwritten before. */
+  flushRecovered(done: Done): void {
+    this.endBatch(done);
+    this.isInFlightSynced = true;
+    this.drain(this.onWritten);
+  }
+
+  private writeBatch(done: Done): void {
+    const { journal } = this.deps;
+    const batch = this.endBatch(done);
+    if (!journal.hasRoomFor(batch)) {
+      this.bypasses.inc();
+      this.isInFlightSynced = true;
+      return this.drain(this.onWritten);
+    }
+    journal.write(batch, this.lastNumber, this.durableNumber, this.isInFlightSynced, this.onWritten);
+    this.cancelDrainTimer ??= this.deps.timers.after(DRAIN_DELAY_MS, this.onDrainTimer);
+    this.drainIfDue();
+  }
+
+  /** Puts the open batch in flight, and begins the next one. */
+  private endBatch(done: Done): JournalBatchWriter {
+    const batch = this.open;
+    this.open = this.spare;
+    this.spare = batch;
+    this.open.reset();
+    this.batchEntries.observe(this.openEntries);
+    this.batchBytes.observe(batch.bytes);
+    this.openEntries = 0;
+    this.isInFlightSynced = this.deps.sync || this.mustSync;
+    this.mustSync = false;
+    this.inFlightSince = this.deps.clock.monoMs();
+    this.onFlushed = done;
+    this.writing = true;
+    this.lastNumber++;
+    return batch;
+  }
+
+  private readonly onWritten: Done = (error) => {
+    const done = must(this.onFlushed, 'callback of a flush');
+    this.onFlushed = null;
+    this.writing = false;
+    this.failure ??= error;
+    if (!error) {
+      this.fsyncSeconds.observe((this.deps.clock.monoMs() - this.inFlightSince) / 1000);
+      if (this.isInFlightSynced) this.watermark?.advance(this.lastNumber);
+      if (this.isInFlightSynced) this.durableNumber = this.lastNumber;
+    }
+    done(error);
+    if (this.closing) this.closeNow(this.closing);
+  };
+
+  // ---- drains ----------------------------------------------------------------------------------------------------
+
+  private readonly onDrainTimer = (): void => {
+    this.isDrainOverdue = true;
+    this.drainIfDue();
+  };
+
+  /** A drain can begin only between two batches. If the open one has changes, the next flush tries again. */
+  private drainIfDue(): void {
+    const { drains } = this;
+    const { position, segmentBytes } = this.deps.journal;
+    const isDue = position - this.drainPosition >= segmentBytes || this.isDrainOverdue || drains.isWanted;
+    if (!isDue || drains.isBusy || this.open.bytes > 0) return;
+    if (!this.closed && this.failure === null && drains.failure === null) this.drain(() => undefined);
+  }
+
+  private drain(done: Done): void {
+    const { records, deps } = this;
+    this.cancelDrainTimer?.();
+    this.cancelDrainTimer = null;
+    this.isDrainOverdue = false;
+    this.drainPosition = deps.journal.position;
+    for (const log of this.changedHardStates) {
+      records.hardState(log.group, log);
+      deps.state.put(records.key, records.value);
+    }
+    this.changedHardStates.clear();
+    this.drains.start(this.lastNumber, done);
+  }
+
+  // ---- closing ---------------------------------------------------------------------------------------------------
+
+  /** Calls back once nothing is in flight, and the watermark is up to date. The caller closes the files and stores. */
+  stop(done: Done): void {
+    assert(!this.closed, 'the log is closed already');
+    this.closed = true;
+    if (this.writing) this.closing = done;
+    else this.closeNow(done);
+  }
+
+  private closeNow(done: Done): void {
+    this.closing = null;
+    if (!this.deps.sync && !this.isAllSafe && (this.failure ?? this.drains.failure) === null) {
+      // One fsync at the end makes all earlier writes safe, too.
+      this.isAllSafe = true;
+      this.records.nodeValue(VALUE_UNSYNCED, encodeUnsynced(''));
+      this.put();
+      return this.writeBatch(() => this.closeNow(done));
+    }
+    this.cancelDrainTimer?.();
+    this.drains.stop(() => {
+      const { watermark } = this;
+      if (watermark === null) return done(null);
+      watermark.sync((syncError) => watermark.close((closeError) => done(syncError ?? closeError)));
+    });
+  }
+}

@@ -1,0 +1,131 @@
+/** Changes the runs of all groups, and keeps their records in the state and the generations' counts up to date. */
+import { ByteWriter, type GroupId, type LogIndex, type Term } from '../../base/index.js';
+import {
+  EntryPack,
+  PACK_BYTES,
+  PACKED_ENTRY_OVERHEAD_BYTES,
+  RecordKind,
+  RecordWriter,
+  type RunFields,
+} from '../../codec/index.js';
+import type { Crc32 } from '../../ports/index.js';
+import type { Entry } from '../../raft/index.js';
+import type { Generations } from './generations.js';
+import { Run } from './run.js';
+import type { StateStore } from './state-store.js';
+
+export class RunTable {
+  /** Runs that are only in memory. */
+  private unplaced: Run[] = [];
+  /** The buffers of packs are used again, so that they cause no full garbage collections. */
+  private readonly spareBuffers: ByteWriter[] = [];
+  private spareBytes = 0;
+  private readonly records: RecordWriter;
+
+  constructor(
+    private readonly state: StateStore,
+    private readonly generations: Generations,
+    crc32: Crc32,
+    private readonly spareBytesMax: number,
+  ) {
+    this.records = new RecordWriter(crc32);
+  }
+
+  /** A run that recovery found in the state. */
+  load(group: GroupId, firstIndex: LogIndex, fields: RunFields): Run {
+    const run = Object.assign(new Run(group, firstIndex, fields.term), fields);
+    this.generations.hold(run);
+    return run;
+  }
+
+  begin(group: GroupId, firstIndex: LogIndex, term: Term): Run {
+    const run = new Run(group, firstIndex, term);
+    run.packs = [];
+    run.isOpen = true;
+    this.unplaced.push(run);
+    return run;
+  }
+
+  append(run: Run, entry: Entry): void {
+    this.pack(run.packs as EntryPack[], entry);
+    run.count++;
+    run.bytes += PACKED_ENTRY_OVERHEAD_BYTES + entry.data.length;
+  }
+
+  /** Adds the next entry to a list of packs. */
+  pack(packs: EntryPack[], entry: Entry): void {
+    let pack = packs.at(-1);
+    if (pack === undefined || !pack.hasRoomFor(entry))
+      packs.push((pack = new EntryPack(entry.index, entry.term, this.takeBuffer(entry))));
+    pack.add(entry);
+  }
+
+  /** Keeps only the entries of [firstIndex, endIndex). */
+  trim(run: Run, firstIndex: LogIndex, endIndex: LogIndex): void {
+    this.forget(run);
+    run.isOpen &&= endIndex === run.endIndex;
+    run.bytes = run.bytesBetween(firstIndex, endIndex);
+    run.firstIndex = firstIndex;
+    run.count = endIndex - firstIndex;
+    this.record(run);
+  }
+
+  drop(run: Run): void {
+    this.forget(run);
+    run.count = 0;
+    run.isOpen = false;
+  }
+
+  /** Takes a run out of its generation. `packs` have its entries, and the next drain writes them. */
+  relocate(run: Run, packs: EntryPack[]): void {
+    this.forget(run);
+    run.generation = 0;
+    run.packs = packs;
+    this.unplaced.push(run);
+  }
+
+  /** For a drain: gives all runs that are only in memory a place in the current generation, and returns them in that order. */
+  placeAll(): Run[] {
+    for (const run of this.unplaced) if (run.count === 0) this.freePacks(run);
+    const runs = this.unplaced.filter((run) => run.count > 0);
+    this.unplaced = [];
+    this.generations.place(runs);
+    for (const run of runs) {
+      run.isOpen = false;
+      this.record(run);
+    }
+    return runs;
+  }
+
+  /** The run's entries are in its generation, or not needed any more. */
+  freePacks(run: Run): void {
+    for (const { w } of run.packs ?? []) {
+      if (w.buffer.length < PACK_BYTES / 64 || this.spareBytes > this.spareBytesMax) continue;
+      this.spareBuffers.push(w);
+      this.spareBytes += w.buffer.length;
+    }
+    run.packs = null;
+  }
+
+  private takeBuffer({ data }: Entry): ByteWriter {
+    // The pack of a large entry has only a header.
+    const spare = data.length < PACK_BYTES ? this.spareBuffers.pop() : undefined;
+    this.spareBytes -= spare?.buffer.length ?? 0;
+    return spare ?? new ByteWriter(64);
+  }
+
+  private record(run: Run): void {
+    if (run.generation === 0) return;
+    const { records } = this;
+    records.run(run.group, run.firstIndex, run);
+    this.state.put(records.key, records.value);
+    this.generations.hold(run);
+  }
+
+  private forget(run: Run): void {
+    if (run.generation === 0) return;
+    this.records.keyOf(run.group, RecordKind.run, run.firstIndex);
+    this.state.delete(this.records.key);
+    this.generations.release(run);
+  }
+}
