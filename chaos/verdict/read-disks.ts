@@ -2,9 +2,17 @@
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
-import { crc32, levelStores, nodeFiles, systemClock, systemTimers } from '../../src/adapters/index.js';
+import {
+  crc32,
+  createSystemEntropy,
+  levelLog,
+  nodeFiles,
+  systemClock,
+  systemTimers,
+} from '../../src/adapters/index.js';
 import { MetricsRegistry } from '../../src/base/index.js';
-import { STORE_BUFFER_BYTES, type Logger } from '../../src/ports/index.js';
+import type { Logger } from '../../src/ports/index.js';
+import { memoryPlan } from '../../src/settings/index.js';
 import { openLogStore, type LogStore } from '../../src/storage/index.js';
 import type { DiskContents } from './check-disks.js';
 
@@ -35,8 +43,8 @@ function open(folder: string): Promise<LogStore> {
     openLogStore(
       {
         folder,
-        storePath: path.join(folder, 'log'),
-        openStore: levelStores(STORE_BUFFER_BYTES),
+        ...levelLog(memoryPlan(0).journalBytes),
+        entropy: createSystemEntropy(),
         files: nodeFiles,
         crc32,
         clock: systemClock,

@@ -16,7 +16,7 @@ export {
   limitDeadBuffers,
 } from './process/garbage-collection.js';
 export { levelColdDisks } from './disk/level-cold-disk.js';
-export { levelStores, openLevelStore } from './disk/level-store.js';
+export { levelLog } from './disk/level-store.js';
 export { loadFastCompressor, lz4Compressor } from './disk/lz4.js';
 export { SocketAuthenticator } from './node-auth/socket-authenticator.js';
 export { openTokenSource } from './node-auth/keyring.js';

@@ -27,6 +27,7 @@ import type {
   Files,
   HttpListeners,
   Logger,
+  LogSizes,
   NodeAuthenticator,
   NodeCallServer,
   OpenColdDisk,
@@ -52,6 +53,7 @@ export interface NodePorts {
   /** The memory for requests that have arrived in part. The gRPC server uses the same budget. */
   readonly input: InputBudget;
   readonly openStore: OpenOrderedStore;
+  readonly logSizes: LogSizes;
   readonly openColdDisk: OpenColdDisk;
   /** The node's own storage, which is in memory with `--storage memory`. */
   readonly files: Files;

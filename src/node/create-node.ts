@@ -146,8 +146,9 @@ class QuorateNode implements Node {
     openLogStore(
       {
         folder: settings.data,
-        storePath: `${settings.data}/log`,
         openStore: ports.openStore,
+        logSizes: ports.logSizes,
+        entropy: ports.entropy,
         files: ports.files,
         crc32: ports.crc32,
         clock: ports.clock,

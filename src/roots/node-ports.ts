@@ -18,7 +18,7 @@ import {
   createTcpStreams,
   levelColdDisks,
   createTracer,
-  levelStores,
+  levelLog,
   loadFastCompressor,
   machineMemoryBytes,
   nodeFiles,
@@ -124,7 +124,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     ...(isInMemory
       ? createMemoryStorage()
       : {
-          openStore: levelStores(plan.storeBufferBytes, openFiles.storeFilesMax),
+          ...levelLog(plan.journalBytes, openFiles.storeFilesMax),
           openColdDisk: levelColdDisks(openFiles.storeFilesMax / 2),
           files: nodeFiles,
         }),

@@ -19,7 +19,7 @@ import {
   collectOldGenerationRarely,
   collectWhenIdle,
   keepYoungGenerationSmall,
-  levelStores,
+  levelLog,
   lz4Compressor,
   machineMemoryBytes,
   nodeFiles,
@@ -40,7 +40,7 @@ import type { JobAdapters } from '../api/index.js';
 import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../base/index.js';
 import type { ServerRequest } from '../cli/index.js';
 import { createNode, OTHER_PROCESSES_START, recoverMeta, type MetaRecovery } from '../node/index.js';
-import { STORE_BUFFER_BYTES, type CancelTimer, type Diagnostics } from '../ports/index.js';
+import type { CancelTimer, Diagnostics } from '../ports/index.js';
 import {
   checkMemory,
   describeRespListener,
@@ -303,7 +303,7 @@ export async function recoverMetaIn(folder: string, isDry: boolean): Promise<Met
     entropy: createSystemEntropy(),
     logger,
     metrics,
-    openStore: levelStores(STORE_BUFFER_BYTES),
+    ...levelLog(memoryPlan(0).journalBytes),
     files: nodeFiles,
     crc32,
     compressor: lz4Compressor,

@@ -17,16 +17,13 @@ const FIXED_BYTES = 64 * MIB;
 const GROWING_RATIO = 1 / 16;
 
 /**
- * Write buffer of the log's store, which has two of them. It also merges files of this size, and maps them into
- * the memory of the process meanwhile: usually four, and a dozen or more if writes are faster than merges.
+ * The log's journal. The entries in it are also in memory until they are drained, and LevelDB's buffers grow with it: together
+ * up to twice its size.
  */
-const STORE_BUFFER_BYTES_MIN = 2 * MIB;
-const STORE_BUFFER_BYTES_MAX = 64 * MIB;
-/**
- * Share of the divided memory that a write buffer gets. Each full buffer causes a merge of the whole log, which
- * uses a core for up to a second; larger buffers are full less often.
- */
-const STORE_BUFFER_SHARE = { tight: 1 / 32, ample: 1 / 8 };
+const JOURNAL_BYTES_MIN = 2 * MIB;
+const JOURNAL_BYTES_MAX = 16 * MIB;
+/** Share of the divided memory for the journal. */
+const JOURNAL_SHARE = { tight: 1 / 32, ample: 1 / 8 };
 /** Recent entries of a group's log that are kept in memory, to be sent without reading the disk: at least one entry. */
 const TAIL_BYTES_MIN = MIB / 4;
 const TAIL_BYTES_MAX = 4 * MIB;
@@ -43,8 +40,8 @@ const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
 const FEED_BYTES_MIN = 4 * 1024;
 
 export interface MemoryPlan {
-  /** Write buffer of the log's store. */
-  readonly storeBufferBytes: number;
+  /** The size of the log's journal. */
+  readonly journalBytes: number;
   /** Recent log entries of all groups together; `tailBytesMax` gives the part of each. */
   readonly tailsBytes: number;
   /** Change feeds of all groups together; `feedBytesMax` gives the part of each. */
@@ -62,7 +59,7 @@ export interface MemoryPlan {
 export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
   if (memoryMax === 0 || memoryMax === 'auto')
     return {
-      storeBufferBytes: STORE_BUFFER_BYTES_MAX,
+      journalBytes: JOURNAL_BYTES_MAX,
       tailsBytes: Infinity,
       feedsBytes: Infinity,
       inflightBytesMax: Infinity,
@@ -72,9 +69,9 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
     };
   const divided = FIXED_BYTES + memoryMax * GROWING_RATIO;
   const isTight = memoryMax < GARBAGE_FREE_FROM_BYTES;
-  const share = isTight ? STORE_BUFFER_SHARE.tight : STORE_BUFFER_SHARE.ample;
+  const share = isTight ? JOURNAL_SHARE.tight : JOURNAL_SHARE.ample;
   return {
-    storeBufferBytes: between(STORE_BUFFER_BYTES_MIN, powerBelow(divided * share), STORE_BUFFER_BYTES_MAX),
+    journalBytes: between(JOURNAL_BYTES_MIN, powerBelow(divided * share), JOURNAL_BYTES_MAX),
     tailsBytes: Math.floor(divided / 12),
     feedsBytes: Math.floor(divided / 16),
     inflightBytesMax: Math.max(INFLIGHT_BYTES_MIN, Math.floor(divided / 8)),

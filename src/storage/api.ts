@@ -67,11 +67,7 @@ export interface LogStore {
    * For a replica that is reloaded while the node runs: saves its hard state, and returns what a recovery would find
    * once the open batch is durable.
    */
-  reopen(
-    group: GroupId,
-    hardState: HardState,
-    configuration: Configuration,
-  ): RecoveredGroup;
+  reopen(group: GroupId, hardState: HardState, configuration: Configuration): RecoveredGroup;
   /** The highest replica id of the group that was removed here; 0: none. */
   tombstoneOf(group: GroupId): ReplicaId;
   /** Whether batches of the log were ever lost. Then replicas may have been here of which nothing is left. */

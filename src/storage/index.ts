@@ -10,5 +10,5 @@ export { StorageError } from './errors.js';
 export { FolderGuard } from './folder-guard.js';
 export { checkFormat, FORMAT_NUMBER, raiseFormat } from './format-file.js';
 export { powerLossOf } from './log/power-loss.js';
-export { logSizesFor, openLogStore } from './log/open-log-store.js';
+export { openLogStore } from './log/open-log-store.js';
 export { readSecretFile, writeSecretFile } from './secret-file.js';

@@ -15,6 +15,7 @@ import { createRequire } from 'node:module';
 import { assert } from '../../base/index.js';
 import {
   type Done,
+  type LogSizes,
   type OpenOrderedStore,
   type OrderedStore,
   type StoreBatch,
@@ -39,9 +40,23 @@ const SCAN_STEP_BYTES = 1024 * 1024;
 /** A batch keeps the memory of its largest write, so one that was larger than this isn't used again. */
 const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Opens stores with a write buffer, and files, of this many bytes. */
+/**
+ * The log's ports for a journal of this size. A drain of a quarter of it fills LevelDB's write buffer, and a generation stays
+ * below the 100 MiB at which LevelDB begins to move its tables to another level.
+ */
+export function levelLog(
+  journalBytes: number,
+  openFilesMax = OPEN_FILES_MAX,
+): { openStore: OpenOrderedStore; logSizes: LogSizes } {
+  return {
+    openStore: levelStores(journalBytes / 4, openFilesMax),
+    logSizes: { journalBytes, sectorBytes: 4096, generationBytes: 6 * journalBytes },
+  };
+}
+
+/** Opens stores with a write buffer of this many bytes. */
 export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_MAX): OpenOrderedStore {
-  const options = { ...OPTIONS, writeBufferSize, maxFileSize: writeBufferSize, maxOpenFiles };
+  const options = { ...OPTIONS, writeBufferSize, maxOpenFiles };
   return (path, done) => {
     const guard = new CrashLoopGuard(path);
     const open = async (): Promise<Level> => {

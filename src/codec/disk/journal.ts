@@ -16,7 +16,14 @@
  *   4 put         u16 length | key | u32 length | value                              a record of the state (records.ts)
  *   5 delete      u16 length | key
  */
-import { ByteReader, ByteWriter, equalBytes, readU32, type BatchNumber, type GroupId } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  equalBytes,
+  readU32,
+  type BatchNumber,
+  type GroupId,
+} from '../../base/index.js';
 import type { Crc32 } from '../../ports/index.js';
 import type { Entry, EntryKind, HardState } from '../../raft/index.js';
 
@@ -188,7 +195,12 @@ export function replayJournalBatch({ changes }: JournalBatch, visitor: JournalVi
   while (r.remaining > 0) {
     const change = r.u8();
     if (change === Change.entry)
-      visitor.entry(r.u32(), { index: r.u64(), term: r.u64(), kind: r.u8() as EntryKind, data: r.view(r.u32()) });
+      visitor.entry(r.u32(), {
+        index: r.u64(),
+        term: r.u64(),
+        kind: r.u8() as EntryKind,
+        data: r.view(r.u32()),
+      });
     else if (change === Change.hardState)
       visitor.hardState(r.u32(), { term: r.u64(), vote: r.u32(), commit: r.u64() });
     else if (change === Change.clear) visitor.clear(r.u32());

@@ -264,7 +264,7 @@ export class Lifecycle {
   succeed(replica: Replica, successor: Successor, done: (isMade: boolean) => void): void {
     const { host, store, logger, recover } = this.deps;
     const { group, raft } = replica;
-    const made = this.busy.has(group) ? null : store.succeed(group, successor, (index) => raft.termAt(index));
+    const made = this.busy.has(group) ? null : store.succeed(group, successor);
     if (made === null) return done(false);
     logger.warn('the majority is lost: a replica goes on alone', {
       group,
@@ -309,7 +309,7 @@ export class Lifecycle {
     const { host, store, recover } = this.deps;
     const { group, raft, configuration } = replica;
     const { term, vote, commit } = raft.status();
-    const found = store.reopen(group, { term, vote, commit }, configuration, (index) => raft.termAt(index));
+    const found = store.reopen(group, { term, vote, commit }, configuration);
     this.busy.add(group);
     replica.stop();
     host.onRoleChange(replica, { role: 'follower', term, leader: 0 });

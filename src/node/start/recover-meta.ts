@@ -3,7 +3,7 @@
  * (docs/decisions/0018-lost-majority.md). Without the meta group no node coordinates, so an administrator does this, and it
  * changes the files.
  */
-import { META_GROUP, QuorateError, type LogIndex, type NodeId, type Term } from '../../base/index.js';
+import { META_GROUP, QuorateError, type NodeId } from '../../base/index.js';
 import { lossesOf, quorumOf, type ReplicaReport, type ReportOf } from '../../coordinator/index.js';
 import { encodeMetaRecovered, historyOf, MetaMachine, successorId, VERSION_GAP } from '../../meta/index.js';
 import {
@@ -30,6 +30,7 @@ export type RecoveryPorts = Pick<
   | 'entropy'
   | 'files'
   | 'logger'
+  | 'logSizes'
   | 'metrics'
   | 'openStore'
   | 'timers'
@@ -59,7 +60,7 @@ export function recoverMeta(ports: RecoveryPorts, folder: string, isDry: boolean
   ports.files.readAll(`${folder}/FORMAT`, (formatError, bytes) => {
     if (formatError !== null || bytes === null)
       return done(formatError ?? refusal(`${folder} is no data directory of a node`), null);
-    openLogStore({ ...ports, folder, storePath: `${folder}/log`, sync: true }, (error, store) => {
+    openLogStore({ ...ports, folder, sync: true }, (error, store) => {
       if (store === null) done(error, null);
       else
         recoverIn(ports, folder, store, isDry, (failure, recovery) =>
@@ -194,7 +195,7 @@ function succeed(
   { clock, entropy }: RecoveryPorts,
   store: LogStore,
   { nodeId, state }: Membership,
-  { configuration, hardState, termRuns }: RecoveredGroup,
+  { configuration, hardState }: RecoveredGroup,
   done: (error: Error | null) => void,
 ): void {
   const { highestId, configurationVersion } = state.metaGroup;
@@ -215,8 +216,7 @@ function succeed(
     command: encodeMetaRecovered(state, members),
     stampMs: Math.floor(clock.wallMs()),
   });
-  const termAt = (index: LogIndex): Term => termRuns.findLast((run) => run.index <= index)?.term ?? 0;
-  if (store.succeed(META_GROUP, successor, termAt) === null)
+  if (store.succeed(META_GROUP, successor) === null)
     done(refusal("the copy of the cluster's state here is not whole: take another node"));
   else store.flush(done);
 }

@@ -51,7 +51,11 @@ export class Drains {
     private readonly onIdle: () => void,
   ) {
     const { metrics, generations } = deps;
-    metrics.gaugeValue('log_generations', "Generations of the log's entries on disk.", () => generations.count);
+    metrics.gaugeValue(
+      'log_generations',
+      "Generations of the log's entries on disk.",
+      () => generations.count,
+    );
     this.relocatedBytes = metrics.counter(
       'log_relocated_bytes_total',
       'Bytes of log entries that were written again to free an old generation.',
@@ -108,7 +112,8 @@ export class Drains {
     this.deps.generations.remove(generation, (error) => {
       this.removalsInFlight--;
       // The next start tries again.
-      if (error) this.deps.logger.warn('removing an old generation of the log failed', { error: String(error) });
+      if (error)
+        this.deps.logger.warn('removing an old generation of the log failed', { error: String(error) });
       if (this.isStopped) this.proceed();
     });
   }
@@ -134,7 +139,8 @@ export class Drains {
   private relocateIfSparse(): void {
     const { generations, journal, timers } = this.deps;
     const sparse = generations.findSparse();
-    if (sparse === 'later') this.cancelRelocationTimer = timers.after(RELOCATION_DELAY_MS, () => this.proceed());
+    if (sparse === 'later')
+      this.cancelRelocationTimer = timers.after(RELOCATION_DELAY_MS, () => this.proceed());
     if (sparse === 'later' || sparse === null) return;
     const steps: Step[] = [];
     let bytes = 0;

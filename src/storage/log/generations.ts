@@ -128,7 +128,7 @@ export class Generations {
       const batch = store.batch();
       let at = 0;
       const fill = (): void => {
-        for (let bytes = 0; at < packs.length; ) {
+        for (let bytes = 0; at < packs.length;) {
           if (bytes >= WRITTEN_BYTES_PER_TURN) return timers.soon(fill);
           const next = (packs[at] as Generator<StoreRecord>).next();
           if (next.done) at++;
@@ -139,7 +139,10 @@ export class Generations {
       };
       fill();
     };
-    const create: Step[] = [(next) => files.makeFolder(lazy.path, next), (next) => files.syncFolder(logFolder, next)];
+    const create: Step[] = [
+      (next) => files.makeFolder(lazy.path, next),
+      (next) => files.syncFolder(logFolder, next),
+    ];
     runSteps([...(first.number === 1 ? create : []), (next) => lazy.use(fillAndWrite, next)], done);
   }
 
@@ -195,13 +198,24 @@ export class Generations {
     }
     const pageBytes = Math.min(bytesMax, run.bytesBetween(lo, end));
     const scan = (store: OrderedStore, scanned: Done): void =>
-      scanPacks(store, packKey(number, group, lo), packKey(number, group + 1, 0), pageBytes, (error, page) => {
-        for (const pack of page) {
-          if (found.isComplete || !pack.verify(group, term, this.deps.crc32) || pack.firstIndex > found.next) break;
-          found.add(pack.entries());
-        }
-        scanned(error);
-      });
+      scanPacks(
+        store,
+        packKey(number, group, lo),
+        packKey(number, group + 1, 0),
+        pageBytes,
+        (error, page) => {
+          for (const pack of page) {
+            if (
+              found.isComplete ||
+              !pack.verify(group, term, this.deps.crc32) ||
+              pack.firstIndex > found.next
+            )
+              break;
+            found.add(pack.entries());
+          }
+          scanned(error);
+        },
+      );
     // Entries before a damaged pack are returned. The next read then fails.
     this.generationOf(run.generation).store.use(scan, (error) => {
       if (error && !isCorruption(error)) return done(error, null);
@@ -241,7 +255,8 @@ export class Generations {
         for (const pack of page) {
           const run = byNumber.get(runOfPackKey(pack.key));
           const next = run && unverified.get(run);
-          if (run === undefined || next === undefined || !pack.verify(run.group, run.term, this.deps.crc32)) continue;
+          if (run === undefined || next === undefined || !pack.verify(run.group, run.term, this.deps.crc32))
+            continue;
           if (pack.firstIndex > next || pack.endIndex <= next) continue;
           if (pack.endIndex >= run.endIndex) unverified.delete(run);
           else unverified.set(run, pack.endIndex);
@@ -255,7 +270,11 @@ export class Generations {
   /** Waits for reads in flight. */
   close(done: Done): void {
     runSteps(
-      [...this.all.values()].map(({ store }): Step => (next) => store.close(next)),
+      [...this.all.values()].map(
+        ({ store }): Step =>
+          (next) =>
+            store.close(next),
+      ),
       done,
     );
   }
@@ -312,10 +331,14 @@ function scanPacks(
 ): void {
   store.scan({ gte, lt, bytesMax }, (error, records) => {
     const packs: StoredPack[] = [];
-    for (const record of records) if (!packs.at(-1)?.join(record)) packs.push(new StoredPack(record.key, record.value));
+    for (const record of records)
+      if (!packs.at(-1)?.join(record)) packs.push(new StoredPack(record.key, record.value));
     const last = packs.at(-1);
     if (error || !last?.lacksPieces) return done(error, packs);
-    const rest = { gte: Uint8Array.of(...(records.at(-1) as StoreRecord).key, 0), lt: Uint8Array.of(...last.key, 0xff, 0xff, 0) };
+    const rest = {
+      gte: Uint8Array.of(...(records.at(-1) as StoreRecord).key, 0),
+      lt: Uint8Array.of(...last.key, 0xff, 0xff, 0),
+    };
     store.scan(rest, (restError, pieces) => {
       for (const piece of pieces) last.join(piece);
       done(restError, packs);

@@ -96,7 +96,13 @@ export class Journal {
   }
 
   /** The batch is durable at `done` if `log.sync` is on, or `mustSync` is set. Then so are all earlier ones. */
-  write(batch: JournalBatchWriter, number: BatchNumber, durable: BatchNumber, mustSync: boolean, done: Done): void {
+  write(
+    batch: JournalBatchWriter,
+    number: BatchNumber,
+    durable: BatchNumber,
+    mustSync: boolean,
+    done: Done,
+  ): void {
     assert(this.hasRoomFor(batch), 'the journal is full');
     const { file, header, deps } = this;
     const bytes = batch.finish(header, number, durable, deps.crc32);

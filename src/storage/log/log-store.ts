@@ -166,10 +166,7 @@ export class NodeLogStore implements LogStore {
     this.logs.delete(group);
   }
 
-  succeed(
-    group: GroupId,
-    { replica, configuration, term, entries }: Successor,
-  ): RecoveredGroup | null {
+  succeed(group: GroupId, { replica, configuration, term, entries }: Successor): RecoveredGroup | null {
     const log = this.logOf(group);
     assert(replica > log.replica, `group ${group}: replica ${replica} can't succeed replica ${log.replica}`);
     const { truncatedIndex, truncatedTerm, lastIndex } = log;
@@ -206,11 +203,7 @@ export class NodeLogStore implements LogStore {
     };
   }
 
-  reopen(
-    group: GroupId,
-    hardState: HardState,
-    configuration: Configuration,
-  ): RecoveredGroup {
+  reopen(group: GroupId, hardState: HardState, configuration: Configuration): RecoveredGroup {
     const log = this.logOf(group);
     const { replica, truncatedIndex, truncatedTerm, lastIndex } = log;
     this.saveHardState(group, hardState);
@@ -420,7 +413,8 @@ export class NodeLogStore implements LogStore {
     writer.clear(log);
     writer.forget(log);
     for (const kind of DESCRIBING_KINDS) writer.delete(log.group, kind);
-    for (let slot = 0; slot < log.checkpoints.length; slot++) writer.delete(log.group, RecordKind.checkpoint, slot);
+    for (let slot = 0; slot < log.checkpoints.length; slot++)
+      writer.delete(log.group, RecordKind.checkpoint, slot);
   }
 
   private logOf(group: GroupId): GroupLog {

@@ -96,7 +96,10 @@ export class LogWriter {
     metrics.gaugeValue('log_sync_disabled', '1 when the log is not fsynced: power loss takes writes.', () =>
       deps.sync ? 0 : 1,
     );
-    this.fsyncSeconds = metrics.histogram('log_fsync_seconds', 'Time to write and fsync one batch of the log.');
+    this.fsyncSeconds = metrics.histogram(
+      'log_fsync_seconds',
+      'Time to write and fsync one batch of the log.',
+    );
     this.batchEntries = metrics.histogram('log_batch_entries', 'Log entries in a batch.', {}, COUNT_BUCKETS);
     this.batchBytes = metrics.histogram('log_batch_bytes', 'Bytes in a batch of the log.', {}, BYTES_BUCKETS);
     this.bypasses = metrics.counter(

@@ -52,12 +52,10 @@ export interface LogStoreDeps {
   readonly versions?: VersionRange;
 }
 
-/** The sizes for a log on disk. A generation stays below the 100 MiB at which LevelDB begins to move its tables. */
-export function logSizesFor(journalBytes: number): LogSizes {
-  return { journalBytes, sectorBytes: 4096, generationBytes: 6 * journalBytes };
-}
-
-export function openLogStore(deps: LogStoreDeps, done: (error: Error | null, store: LogStore | null) => void): void {
+export function openLogStore(
+  deps: LogStoreDeps,
+  done: (error: Error | null, store: LogStore | null) => void,
+): void {
   new Opening(deps).run(done);
 }
 
@@ -95,13 +93,28 @@ class Opening {
       (next) => files.syncFolder(parent, next),
     ];
     const steps: Step[] = [
-      (next) => checkFormat(files, folder, versions, keeping((present) => (this.hasFormat = present), next)),
+      (next) =>
+        checkFormat(
+          files,
+          folder,
+          versions,
+          keeping((present) => (this.hasFormat = present), next),
+        ),
       (next) => runSteps(this.hasFormat ? [] : makeFolders, next),
       (next) => this.openState(next),
       (next) => (this.hasFormat ? next(null) : writeFormat(files, folder, versions.min, next)),
       (next) => this.state.load(keeping((found) => (this.stateFound = found), next)),
-      (next) => readWatermark(deps, keeping((found) => (this.watermarkFound = found), next)),
-      (next) => readJournal(deps, this.stateFound.drained, keeping((found) => (this.journalFound = found), next)),
+      (next) =>
+        readWatermark(
+          deps,
+          keeping((found) => (this.watermarkFound = found), next),
+        ),
+      (next) =>
+        readJournal(
+          deps,
+          this.stateFound.drained,
+          keeping((found) => (this.journalFound = found), next),
+        ),
       (next) => this.generations.load(next),
       (next) => this.recover(next),
       // They may have been removed from a folder that has a FORMAT.
@@ -110,7 +123,9 @@ class Opening {
       (next) => this.log.start(next),
       (next) => this.openWatermark(next),
     ];
-    runSteps(steps, (error) => (error ? closeAll(this.closers, () => done(error, null)) : done(null, this.log)));
+    runSteps(steps, (error) =>
+      error ? closeAll(this.closers, () => done(error, null)) : done(null, this.log),
+    );
   }
 
   private openState(done: Done): void {

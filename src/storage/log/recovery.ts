@@ -90,9 +90,15 @@ export class LogRecovery {
   get refusal(): StorageError | null {
     const { state, watermark } = this.found;
     if (state.isEmpty && watermark.kind === 'batch' && watermark.batch > 0)
-      return new StorageError('LOG_MISSING', 'the log is empty although batches were written: it was removed or replaced');
+      return new StorageError(
+        'LOG_MISSING',
+        'the log is empty although batches were written: it was removed or replaced',
+      );
     if (this.damagedNodeRecord === null) return null;
-    return new StorageError('DAMAGED_NODE_RECORD', `the node's record "${this.damagedNodeRecord}" is damaged`);
+    return new StorageError(
+      'DAMAGED_NODE_RECORD',
+      `the node's record "${this.damagedNodeRecord}" is damaged`,
+    );
   }
 
   /** `damaged` has the first bad index of each run that failed its verification. */
@@ -105,14 +111,17 @@ export class LogRecovery {
       if (each.hasReplica) replicas.push(each);
       else each.erase(this.state);
     }
-    const isBlank = replicas.length + tombstones.size === 0 && [...this.values.keys()].every((name) => name === VALUE_UNSYNCED);
+    const isBlank =
+      replicas.length + tombstones.size === 0 &&
+      [...this.values.keys()].every((name) => name === VALUE_UNSYNCED);
     const loss = this.findLoss(isBlank);
     const lostPower = this.hasUnsynced && bootId !== '' && bootId !== this.unsyncedIn;
     const newSuspects: { group: GroupId; reason: string }[] = [];
     const groups = replicas.map((each): RecoveredGroup => {
       const { group, problem } = each.finish(damaged, state.loss === null);
       // Damage inside a group may follow from a loss, so the loss is the reason to show. The meta group is always fsynced.
-      const reason = loss ?? problem ?? (lostPower && group.group !== META_GROUP ? powerLossReason(bootId) : null);
+      const reason =
+        loss ?? problem ?? (lostPower && group.group !== META_GROUP ? powerLossReason(bootId) : null);
       if (group.suspect !== null || reason === null) return group;
       newSuspects.push({ group: group.group, reason });
       return { ...group, suspect: reason };
@@ -213,7 +222,10 @@ export class LogRecovery {
   private groupOf(group: GroupId): GroupRecovery {
     let found = this.groups.get(group);
     if (found === undefined)
-      this.groups.set(group, (found = new GroupRecovery(new GroupLog(group, this.runs), this.runs, this.reader)));
+      this.groups.set(
+        group,
+        (found = new GroupRecovery(new GroupLog(group, this.runs), this.runs, this.reader)),
+      );
     return found;
   }
 }
@@ -270,7 +282,10 @@ class GroupRecovery {
   }
 
   /** Without `isStateWhole` replaced entries may have come back, so none counts as committed. */
-  finish(damaged: ReadonlyMap<Run, LogIndex>, isStateWhole: boolean): { group: RecoveredGroup; problem: string | null } {
+  finish(
+    damaged: ReadonlyMap<Run, LogIndex>,
+    isStateWhole: boolean,
+  ): { group: RecoveredGroup; problem: string | null } {
     const { log } = this;
     this.cutBeforeDamage(damaged);
     const { truncatedIndex, truncatedTerm, lastIndex } = log;
@@ -347,9 +362,12 @@ class GroupRecovery {
     };
     for (const run of log.runs) {
       const damagedIndex = damaged.get(run);
-      if (run.firstIndex !== next) return cut(next, `log entries ${next} to ${run.firstIndex - 1} are missing`);
-      if (run.term < term) return cut(next, `the term falls from ${term} to ${run.term} at log entry ${next}`);
-      if (damagedIndex !== undefined) return cut(damagedIndex, `log entry ${damagedIndex} is missing or damaged`);
+      if (run.firstIndex !== next)
+        return cut(next, `log entries ${next} to ${run.firstIndex - 1} are missing`);
+      if (run.term < term)
+        return cut(next, `the term falls from ${term} to ${run.term} at log entry ${next}`);
+      if (damagedIndex !== undefined)
+        return cut(damagedIndex, `log entry ${damagedIndex} is missing or damaged`);
       next = run.endIndex;
       term = run.term;
     }

@@ -6,7 +6,14 @@
  * shows any loss that a later write has not made good.
  */
 import { copyBytes, type BatchNumber } from '../../base/index.js';
-import { NODE_GROUP, recordDigest, recordKey, RecordKind, RecordReader, RecordWriter } from '../../codec/index.js';
+import {
+  NODE_GROUP,
+  recordDigest,
+  recordKey,
+  RecordKind,
+  RecordReader,
+  RecordWriter,
+} from '../../codec/index.js';
 import type { Crc32, Done, OrderedStore, StoreRecord } from '../../ports/index.js';
 
 /** By `idOf` their keys. A value of null deletes. */

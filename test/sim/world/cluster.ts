@@ -31,7 +31,7 @@ import type {
 import type { Raft } from '../../../src/raft/index.js';
 import { nodeSettingsSchema, type NodeSettings } from '../../../src/settings/index.js';
 import { SimColdDisk } from './cold-disk.js';
-import { SimDisk } from './disk.js';
+import { SIM_LOG_SIZES, SimDisk } from './disk.js';
 import { WORLD, type Owner, type SimLoop } from './loop.js';
 import type { SimNetwork } from './network.js';
 import { KeptLog, NodeClock, NodeTimers, plainCompressor, SeededEntropy } from './ports.js';
@@ -219,6 +219,7 @@ export class SimCluster {
         metrics,
         input: new InputBudget(INPUT_BYTES_MAX, (ms, run) => void timers.after(ms, run)),
         openStore: machine.disk.openStore(owner),
+        logSizes: SIM_LOG_SIZES,
         openColdDisk: () =>
           new SimColdDisk(timers, this.prng.stream(`cold ${machine.name} ${machine.lives}`)),
         files: machine.disk.files(owner),

@@ -60,6 +60,17 @@ export class Inode {
     this.unsynced = [];
   }
 
+  /** `O_DSYNC` makes one write durable, and says nothing about earlier ones, except that it replaces what it covers. */
+  syncLastWrite(): void {
+    const { offset, bytes } = this.unsynced.pop() as { offset: number; bytes: Uint8Array };
+    this.durable.write(offset, bytes);
+    for (const earlier of this.unsynced) {
+      const from = Math.max(offset, earlier.offset);
+      const to = Math.min(offset + bytes.length, earlier.offset + earlier.bytes.length);
+      if (from < to) earlier.bytes.set(bytes.subarray(from - offset, to - offset), from - earlier.offset);
+    }
+  }
+
   losePower(prng: Prng): void {
     for (const { offset, bytes } of this.unsynced) {
       const fate = prng.below(3);

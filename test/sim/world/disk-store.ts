@@ -122,10 +122,9 @@ export class StoreImage {
   scan(range: StoreRange): StoreRecord[] {
     const from = this.position(idOf(range.gte));
     const to = this.position(idOf(range.lt));
-    const step = range.reverse ? -1 : 1;
     const records: StoreRecord[] = [];
     let bytes = 0;
-    for (let i = range.reverse ? to - 1 : from; i >= from && i < to; i += step) {
+    for (let i = from; i < to; i++) {
       const stored = this.index.get(this.ids[i] as string) as Stored;
       records.push({ key: stored.key, value: stored.value });
       bytes += stored.value.length;

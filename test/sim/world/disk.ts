@@ -10,6 +10,7 @@ import { assert, encodeUtf8, type Prng } from '../../../src/base/index.js';
 import type {
   Done,
   Files,
+  LogSizes,
   OpenFile,
   OpenOrderedStore,
   OrderedStore,
@@ -43,6 +44,13 @@ interface InFlight {
   readonly effect: ((completed: boolean) => void) | null;
   cancel: () => void;
 }
+
+/** Small, so that every run drains its journal, closes generations and relocates runs. */
+export const SIM_LOG_SIZES: LogSizes = {
+  journalBytes: 128 * 1024,
+  sectorBytes: 512,
+  generationBytes: 32 * 1024,
+};
 
 const GIB = 1024 ** 3;
 const BOOT_ID_FILE = '/proc/sys/kernel/random/boot_id';
@@ -351,15 +359,15 @@ class SimFiles implements Files {
 
   open(
     path: string,
-    mode: 'read' | 'create' | 'update' | 'private',
+    mode: Parameters<Files['open']>[1],
     done: (error: Error | null, file: OpenFile | null) => void,
   ): void {
     this.disk.submit(this.owner, `open ${path} ${mode}`, 'readMs', null, () => {
       const found = this.tree.get(path);
       if (mode === 'read' && !found) return done(coded('ENOENT', path), null);
       if (!found && !this.tree.hasFolder(folderOf(path))) return done(coded('ENOENT', path), null);
-      const inode = found && (mode === 'read' || mode === 'update') ? found : this.tree.create(path);
-      done(null, new SimFile(this.disk, this.owner, path, inode, this.tree));
+      const inode = found && mode !== 'create' && mode !== 'private' ? found : this.tree.create(path);
+      done(null, new SimFile(this.disk, this.owner, path, inode, this.tree, mode === 'synced'));
     });
   }
 
@@ -396,6 +404,14 @@ class SimFiles implements Files {
     this.change(`remove ${path}`, effect, done);
   }
 
+  removeFolder(folder: string, done: Done): void {
+    const effect = (): void => {
+      for (const path of [...this.tree.filesBelow(folder), folder]) this.tree.remove(path);
+      this.disk.removeStore(folder);
+    };
+    this.change(`remove ${folder}`, effect, done);
+  }
+
   syncFolder(folder: string, done: Done): void {
     const fault = this.disk.takeFault('sync');
     const effect = (): void => {
@@ -425,6 +441,8 @@ class SimFile implements OpenFile {
     private readonly path: string,
     private readonly inode: Inode,
     private readonly tree: FileTree,
+    /** Opened with `O_DSYNC`. */
+    private readonly isSynced: boolean,
   ) {}
 
   read(offset: number, into: Uint8Array, done: (error: Error | null, bytes: Uint8Array) => void): void {
@@ -438,17 +456,26 @@ class SimFile implements OpenFile {
 
   write(offset: number, bytes: Uint8Array, done: Done): void {
     this.use();
-    const fault = this.disk.takeFault('file', bytes.length);
+    // The journal is the log, so it has the faults of the log's stores. It is written in place, and takes no more room.
+    const isJournal = this.path.endsWith('/log/journal');
+    const fault = isJournal ? this.disk.takeFault('store') : this.disk.takeFault('file', bytes.length);
+    if (isJournal) this.disk.storeWrites++;
+    if (this.isSynced) this.disk.syncs++;
     const falseWrite = this.path.includes('/checkpoints/') ? this.disk.takeFalseWrite('file') : null;
-    const effect = (): void => {
+    const effect = (completed: boolean): void => {
       // A full disk takes what fits.
       if (fault && !this.disk.chance()) return;
       if (falseWrite === 'misdirected') this.elsewhere()?.write(offset, bytes.slice());
       if (falseWrite !== null) return;
       this.inode.write(offset, fault ? bytes.slice(0, bytes.length >> 1) : bytes.slice());
+      if (this.isSynced && completed && !fault) this.inode.syncLastWrite();
     };
-    this.disk.submit(this.owner, `write ${this.path} ${offset} ${bytes.length}`, 'writeMs', effect, () =>
-      done(fault),
+    this.disk.submit(
+      this.owner,
+      `write ${this.path} ${offset} ${bytes.length}`,
+      this.isSynced ? 'syncMs' : 'writeMs',
+      effect,
+      () => done(fault),
     );
   }
 

@@ -5,6 +5,7 @@ import { recoverMeta, type MetaRecovery } from '../../../src/node/index.js';
 import { openLogStore } from '../../../src/storage/index.js';
 import type { PlainWorld } from './plain-world.js';
 import type { Machine } from '../world/cluster.js';
+import { SIM_LOG_SIZES } from '../world/disk.js';
 import { NodeTimers, plainCompressor, SeededEntropy } from '../world/ports.js';
 
 /** What `quorate recover-meta` does to the files of a machine that is down. */
@@ -17,6 +18,7 @@ export function recoverMetaOf(world: PlainWorld, machine: Machine, isDry = false
     logger: machine.log.logger(),
     metrics: new MetricsRegistry(),
     openStore: machine.disk.openStore(owner),
+    logSizes: SIM_LOG_SIZES,
     files: machine.disk.files(owner),
     crc32,
     entropy: new SeededEntropy(new Prng(machine.nodeId)),
@@ -42,12 +44,14 @@ export function makeSuspect(world: PlainWorld, machine: Machine, group: number):
     logger: machine.log.logger(),
     metrics: new MetricsRegistry(),
     openStore: machine.disk.openStore(owner),
+    logSizes: SIM_LOG_SIZES,
     files: machine.disk.files(owner),
     crc32,
+    entropy: new SeededEntropy(new Prng(machine.nodeId)),
   };
   const folder = machine.settings.data;
   let isDone = false;
-  openLogStore({ ...ports, folder, storePath: `${folder}/log`, sync: true }, (_, store) => {
+  openLogStore({ ...ports, folder, sync: true }, (_, store) => {
     store?.saveSuspect(group, 'a test says so');
     store?.flush(() => store.close(() => (isDone = true)));
   });

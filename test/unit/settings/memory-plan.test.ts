@@ -10,7 +10,7 @@ it.each(SIZES)(
   (memoryMax) => {
     const plan = memoryPlan(memoryMax);
     const sum =
-      2 * plan.storeBufferBytes +
+      2 * plan.journalBytes +
       Math.min(plan.tailsBytes, 17 * tailBytesMax(plan, 17)) +
       16 * feedBytesMax(plan, 16, MIB) +
       plan.inflightBytesMax;
@@ -21,7 +21,7 @@ it.each(SIZES)(
 test('more memory never gives less of anything', () => {
   for (const [i, size] of SIZES.slice(1).entries()) {
     const [less, more] = [memoryPlan(SIZES[i] as number), memoryPlan(size)];
-    expect(more.storeBufferBytes).toBeGreaterThanOrEqual(less.storeBufferBytes);
+    expect(more.journalBytes).toBeGreaterThanOrEqual(less.journalBytes);
     expect(more.tailsBytes).toBeGreaterThan(less.tailsBytes);
     expect(more.feedsBytes).toBeGreaterThan(less.feedsBytes);
     expect(more.inflightBytesMax).toBeGreaterThanOrEqual(less.inflightBytesMax);
@@ -32,14 +32,14 @@ test('more memory never gives less of anything', () => {
 
 it.each([0, 'auto'] as const)('without a limit (%s) each part is as large as it gets', (memoryMax) => {
   const plan = memoryPlan(memoryMax);
-  expect(plan.storeBufferBytes).toBe(64 * MIB);
+  expect(plan.journalBytes).toBe(64 * MIB);
   expect([tailBytesMax(plan, 17), tailBytesMax(plan, 10_000)]).toEqual([4 * MIB, 4 * MIB]);
   expect([plan.inflightBytesMax, plan.deadBufferBytesMax]).toEqual([Infinity, Infinity]);
   expect(plan.inputBytesMax).toBe(256 * MIB);
 });
 
 test('the store has larger buffers where memory is not tight', () => {
-  const buffers = [1, 2, 4, 7, 16].map((gib) => memoryPlan(gib * 1024 * MIB).storeBufferBytes / MIB);
+  const buffers = [1, 2, 4, 7, 16].map((gib) => memoryPlan(gib * 1024 * MIB).journalBytes / MIB);
   expect(buffers).toEqual([4, 4, 32, 64, 64]);
 });
 

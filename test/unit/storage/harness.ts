@@ -11,11 +11,12 @@ import {
   type LogStore,
   type RecoveredGroup,
 } from '../../../src/storage/index.js';
-import { SimDisk, type SimDiskOptions } from '../../sim/world/disk.js';
+import { SIM_LOG_SIZES, SimDisk, type SimDiskOptions } from '../../sim/world/disk.js';
 import { SimLoop, type Owner } from '../../sim/world/loop.js';
+import { SeededEntropy } from '../../sim/world/ports.js';
 
 export const FOLDER = '/data';
-export const STORE = '/data/log';
+export const STORE = '/data/log/state';
 /** Longer than anything here takes, shorter than a test's patience. */
 const PATIENCE_MS = 120_000;
 
@@ -47,6 +48,8 @@ export class StorageWorld {
   owner: Owner;
   metrics = new MetricsRegistry();
   sync = true;
+  logSizes = SIM_LOG_SIZES;
+  private readonly entropy = new SeededEntropy(new Prng(7));
 
   constructor(seed = 1, options: SimDiskOptions = {}) {
     this.disk = new SimDisk(this.loop, new Prng(seed).stream('disk'), options);
@@ -127,7 +130,10 @@ export class StorageWorld {
 
   startOpen(done: (error: Error | null, log: LogStore | null) => void): void {
     const openStore = this.disk.openStore(this.owner);
-    openLogStore({ ...this.ports, storePath: STORE, openStore, sync: this.sync }, done);
+    openLogStore(
+      { ...this.ports, openStore, logSizes: this.logSizes, entropy: this.entropy, sync: this.sync },
+      done,
+    );
   }
 
   openOutcome() {
