@@ -38,6 +38,8 @@ export const MARKS = [
   'suspect_gave_way',
   'fell_silent',
   'damaged_record',
+  'journal_bypassed',
+  'log_bytes_relocated',
   'checkpoint_fallback',
   'disk_low',
   'ended_for_full_disk',
@@ -74,6 +76,7 @@ const NOT_REQUIRED: ReadonlySet<Mark> = new Set([
   'node_refused_directory',
   'snapshot_refused',
   'fell_silent',
+  'journal_bypassed',
 ]);
 export const REQUIRED_MARKS: readonly Mark[] = MARKS.filter((mark) => !NOT_REQUIRED.has(mark));
 
@@ -94,6 +97,8 @@ const OF_LOG_LINES: Readonly<Record<string, Mark>> = {
     'clock_off',
 };
 const OF_FIGURES: Readonly<Record<string, Mark>> = {
+  log_journal_bypasses_total: 'journal_bypassed',
+  log_relocated_bytes_total: 'log_bytes_relocated',
   raft_reads_in_log_total: 'read_in_log',
   raft_proposals_failed_total: 'proposal_refused',
   forward_failures_total: 'forward_failed',

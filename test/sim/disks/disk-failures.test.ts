@@ -7,6 +7,7 @@ import { META_GROUP, Prng } from '../../../src/base/index.js';
 import type { ReplicaStatus } from '../../../src/node/api.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import { whatIsMissing } from '../checks/converge.js';
+import { LogDamage } from '../faults/log-damage.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { SimCluster, type Machine } from '../world/cluster.js';
@@ -14,7 +15,6 @@ import { SimLoop } from '../world/loop.js';
 import { SimNetwork } from '../world/network.js';
 
 const SHARDS = 2;
-const STORE = '/data/log';
 
 class DiskScene {
   readonly loop = new SimLoop();
@@ -223,7 +223,7 @@ test('E62 E103 batches gone from the middle of a log: all replicas of the node a
     const groups = [META_GROUP, 1, 2];
     const before = groups.map((group) => scene.replica(hurt, group).replica);
     scene.cluster.crash(hurt, 'kill');
-    expect(hurt.disk.flipStoreBit(STORE)).toBe(true);
+    expect(new LogDamage(hurt.disk).loseSomeBatch(new Prng(seed))).toBe(true);
     scene.cluster.start(hurt);
     scene.until(
       () => scene.said(hurt, 'replica is suspect').length >= groups.length,

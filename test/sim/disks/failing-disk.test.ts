@@ -1,10 +1,11 @@
 /** A disk that fails its checks once has its replicas replaced on it; one that fails again is emptied, where others can take them. */
 import { expect, test } from 'vitest';
+import { Prng } from '../../../src/base/index.js';
 import type { ClusterResponse } from '../../../src/ports/index.js';
+import { LogDamage } from '../faults/log-damage.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import type { Machine } from '../world/cluster.js';
 
-const STORE = '/data/log';
 const SHARDS = 4;
 /** What comes sooner is taken for the same failure. */
 const APART_MS = 11 * 60_000;
@@ -13,7 +14,7 @@ const APART_MS = 11 * 60_000;
 function hurt(world: PlainWorld, machine: Machine): void {
   const before = replicasOf(world, machine);
   world.cluster.crash(machine, 'kill');
-  expect(machine.disk.flipStoreBit(STORE, 2, 3)).toBe(true);
+  expect(new LogDamage(machine.disk).loseSomeBatch(new Prng(machine.lives))).toBe(true);
   world.cluster.start(machine);
   world.until('replicas are replaced', 60_000, () => {
     const now = replicasOf(world, machine);

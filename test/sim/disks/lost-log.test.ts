@@ -6,12 +6,12 @@
 import { describe, expect, test } from 'vitest';
 import type { ReplicaStatus } from '../../../src/node/api.js';
 import { whatIsMissing } from '../checks/converge.js';
+import { LogDamage, STATE } from '../faults/log-damage.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
 import { keysOf } from '../clients/shard-keys.js';
 import type { Machine } from '../world/cluster.js';
 
-const STORE = '/data/log';
 const SHARDS = 4;
 const GROUP = 1;
 const [KEY = ''] = keysOf(GROUP, SHARDS, 1);
@@ -38,7 +38,7 @@ function ask(world: PlainWorld, via: Machine, ...args: string[]): RespReply {
 function loseBatches({ cluster }: PlainWorld, machine: Machine, from: number, count = Infinity): void {
   cluster.crash(machine, 'kill');
   machine.isDamaged = true;
-  machine.disk.flipStoreBit(STORE, from, count);
+  new LogDamage(machine.disk).loseBatches(from, count);
 }
 
 test('E167 a node that lost its membership with its log never votes again under the ids of its replicas', () => {
@@ -54,7 +54,7 @@ test('E167 a node that lost its membership with its log never votes again under 
   world.run(1_000);
   expect(ask(world, leader, 'SET', KEY, 'acknowledged')).toMatchObject({ text: 'OK' });
   // The write is on two nodes. One forgets it, with all that came after its first two batches, and the other one goes away.
-  loseBatches(world, second, 2);
+  loseBatches(world, second, 3);
   cluster.crash(leader, 'power');
   cluster.start(second);
   cluster.start(third);
@@ -70,19 +70,19 @@ test('E167 a node that lost its membership with its log never votes again under 
 });
 
 describe('E168 whatever part of its log a node loses, its replicas are replaced, or it is refused by name', () => {
-  /** Batches of a first life: 0 opens the log, 1 has the node's own records, 2 its membership and its first replicas. */
+  /** Batches of a first life: 1 opens the log, 2 has the node's own records, 3 its membership and its first replicas. */
   const losses = [
-    { from: 2, count: 1, what: 'the membership alone' },
-    { from: 2, count: 5, what: 'the membership and what followed' },
-    { from: 2, count: Infinity, what: 'all from the membership on' },
-    { from: 5, count: 3, what: 'the middle' },
-    { from: 9, count: Infinity, what: 'the end' },
-    // Replicas are there, and nobody can say whose.
-    { from: 1, count: 4, what: 'the node id and the membership', refusal: 'DAMAGED_NODE_RECORD' },
-    { from: 0, count: 3, what: 'the beginning', refusal: 'DAMAGED_NODE_RECORD' },
-    { from: 0, count: Infinity, what: 'everything', refusal: 'LOG_MISSING' },
+    { from: 3, count: 1, what: 'the membership alone' },
+    { from: 3, count: 5, what: 'the membership and what followed' },
+    { from: 3, count: Infinity, what: 'all from the membership on' },
+    { from: 6, count: 3, what: 'the middle' },
+    { from: 10, count: Infinity, what: 'the end' },
+    // No replica is recovered from behind a gap, so nothing is left of the node.
+    { from: 2, count: 4, what: 'the node id and the membership', isForgotten: true },
+    { from: 1, count: 3, what: 'the beginning', refusal: 'LOG_MISSING' },
+    { from: 1, count: Infinity, what: 'everything', refusal: 'LOG_MISSING' },
   ];
-  test.for(losses)('$what', ({ from, count, refusal = '' }) => {
+  test.for(losses)('$what', ({ from, count, refusal = '', isForgotten = false }) => {
     const world = new PlainWorld(SHARDS, 5, { nodes: 3 });
     const { cluster } = world;
     const [machine, other] = cluster.machines as [Machine, Machine];
@@ -98,13 +98,30 @@ describe('E168 whatever part of its log a node loses, its replicas are replaced,
     expect(machine.endedBy).toBe(refusal);
     expect(ask(world, other, 'GET', KEY)).toMatchObject({ text: 'kept' });
     if (refusal !== '') return;
-    expect(machine.nodeId).toBe(nodeId);
+    expect(machine.nodeId === nodeId).toBe(!isForgotten);
+    if (isForgotten) return;
     for (const { group, replica } of groups)
       expect(replicaOn(world, machine, group)?.replica).toBeGreaterThan(replica);
   });
 });
 
-test('E168 nor does a node that joined later, and got its replicas from the coordinator', () => {
+test('E168 a node whose state has replicas, but lost the drain that says whose they are, is refused', () => {
+  const world = new PlainWorld(SHARDS, 5, { nodes: 3 });
+  const { cluster } = world;
+  const [machine, other] = cluster.machines as [Machine, Machine];
+  // The opening drain, the one with the node's first batches, and another.
+  while (machine.disk.storeLogLength(STATE) < 3)
+    expect(ask(world, machine, 'SET', KEY, 'kept')).toMatchObject({ text: 'OK' });
+  cluster.crash(machine, 'kill');
+  machine.isDamaged = true;
+  machine.disk.flipStoreBit(STATE, 1, 1);
+  cluster.start(machine);
+  world.until('whole again', 90_000, () => whatIsMissing(cluster));
+  expect(machine.endedBy).toBe('DAMAGED_NODE_RECORD');
+  expect(ask(world, other, 'GET', KEY)).toMatchObject({ text: 'kept' });
+});
+
+test('E168 a node that joined later and lost its log never has replicas under their old ids again', () => {
   const world = new PlainWorld(SHARDS, 5, { nodes: 3 });
   const { cluster } = world;
   const joined = cluster.add();
@@ -112,7 +129,7 @@ test('E168 nor does a node that joined later, and got its replicas from the coor
   world.until('it has replicas', 120_000, () => (held().length > 1 ? null : `${held().length}`));
   world.until('whole', 60_000, () => whatIsMissing(cluster));
   const before = held();
-  loseBatches(world, joined, 2);
+  loseBatches(world, joined, 3);
   cluster.start(joined);
   const bornAgain = ({ group, replica, suspect }: ReplicaStatus): boolean =>
     suspect === null && before.some((old) => old.group === group && old.replica === replica);
@@ -126,7 +143,7 @@ test('E169 a node whose log lost batches founds no cluster: it may belong to one
   const world = new PlainWorld(1, 5, { nodes: 1 });
   const { cluster } = world;
   const [machine] = cluster.machines as [Machine];
-  loseBatches(world, machine, 2, 1);
+  loseBatches(world, machine, 3, 1);
   cluster.start(machine);
   const refusals: string[] = [];
   const request = { shards: 1, replicas: 1, waitMs: 0, allowFewer: true };

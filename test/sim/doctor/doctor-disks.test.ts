@@ -1,10 +1,12 @@
 /** What `quorate doctor` says of disks, clocks and processes, each in the situation that it is about, and what comes of following it. */
 import { expect, test } from 'vitest';
+import { Prng } from '../../../src/base/index.js';
+import { RecordKind } from '../../../src/codec/index.js';
+import { LogDamage, STATE } from '../faults/log-damage.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 import type { Machine } from '../world/cluster.js';
 import { MemoryWorld } from '../worlds/memory-world.js';
 
-const STORE = '/data/log';
 /** Failures of a disk that come sooner are taken for one. */
 const APART_MS = 11 * 60_000;
 
@@ -17,16 +19,16 @@ function work(world: DoctorWorld, ms = 3000): void {
 }
 
 /** What its disk gives back is not what was written. */
-function hurt(world: DoctorWorld, machine: Machine, from: number): void {
+function hurt(world: DoctorWorld, machine: Machine): void {
   world.cluster.crash(machine, 'kill');
-  expect(machine.disk.flipStoreBit(STORE, from, 3)).toBe(true);
+  expect(new LogDamage(machine.disk).loseSomeBatch(new Prng(machine.lives))).toBe(true);
   world.cluster.start(machine);
 }
 
 test('finding replicas_suspect: they are replaced by themselves', async () => {
   const world = await DoctorWorld.settled(4, 21, { nodes: 4 });
   work(world);
-  hurt(world, world.three[1], 100);
+  hurt(world, world.three[1]);
   expect((await world.find('replicas_suspect', 20)).next).toContain('replaced by themselves');
   await world.untilGone();
 });
@@ -36,9 +38,8 @@ test('finding log_damaged: the replicas are replaced by themselves, and the disk
   work(world);
   const [, second] = world.three;
   world.cluster.crash(second, 'kill');
-  const keys = second.disk.storeKeys(STORE);
-  const spoilt = keys[keys.length - 1] as Uint8Array;
-  expect(second.disk.flipStoredValue(STORE, (key) => Buffer.compare(key, spoilt) === 0)).toBe(true);
+  const isReplicaId = (key: Uint8Array): boolean => key[4] === RecordKind.replica;
+  expect(second.disk.flipStoredValue(STATE, isReplicaId)).toBe(true);
   world.cluster.start(second);
   const finding = await world.find('log_damaged');
   expect(finding.next).toMatch(/^its replicas are replaced by themselves\. If it happens again/);
@@ -52,9 +53,9 @@ test('finding disk_failing: another node comes, the one with the disk is emptied
   const world = await DoctorWorld.settled(2, 22);
   work(world);
   const [, second] = world.three;
-  hurt(world, second, 100);
+  hurt(world, second);
   world.run(APART_MS);
-  hurt(world, second, 2);
+  hurt(world, second);
   const finding = await world.find('disk_failing');
   expect(finding.next).toMatch(/^start another node with --join, then empty the node, and replace the disk/);
   world.cluster.add();

@@ -6,13 +6,12 @@
  * noticed: a replica that may have lost what it acknowledged falls silent for good, or its node ends.
  */
 import { assert, type Prng } from '../../../src/base/index.js';
-import { NODE_GROUP, readRecordKey, type RecordKey } from '../../../src/codec/index.js';
 import type { FaultKind } from './fault-plan.js';
 import type { FaultWorld } from './fault-world.js';
+import { LogDamage } from './log-damage.js';
 import type { Machine } from '../world/cluster.js';
 
 const DATA = '/data';
-const STORE = `${DATA}/log`;
 /** A node's own records can't be rebuilt from peers: most flips shall hit a group's. */
 const NODE_RECORD_CHANCE = 0.05;
 
@@ -75,12 +74,13 @@ export class DiskFaults {
     crash: (machine: Machine, downMs: number) => void,
   ): void {
     const { disk } = machine;
+    const log = new LogDamage(disk);
     machine.isDamaged = true;
     const restart = (): void => crash(machine, prng.between(50, 500));
     switch (kind) {
       case 'flip_record':
         // Seen at the next opening, or by a running node that reads the entry for a follower.
-        this.flipRecord(machine, prng);
+        flipRecord(log, prng);
         if (prng.chance(0.6)) restart();
         return;
       case 'flip_checkpoint': {
@@ -89,22 +89,14 @@ export class DiskFaults {
         if (prng.chance(0.6)) restart();
         return;
       }
-      case 'flip_log': {
+      case 'flip_log':
         restart();
-        // The last batch stays: that of a log's end nothing could be told apart from a crash (docs/spec.md).
-        const length = disk.storeLogLength(STORE) - 1;
-        if (length < 1) return;
-        const from = prng.below(length);
-        disk.flipStoreBit(STORE, from, 1 + prng.below(Math.min(100, length - from)));
+        flipLog(log, prng);
         return;
-      }
-      case 'lose_log': {
+      case 'lose_log':
         // From one of its first batches on, which in a first life say who the node is, for some or up to its end.
         restart();
-        const from = prng.below(6);
-        disk.flipStoreBit(STORE, from, prng.chance(0.5) ? Infinity : prng.between(1, 20));
-        return;
-      }
+        return log.loseBatches(prng.between(1, 6), prng.chance(0.5) ? Infinity : prng.between(1, 20));
       case 'lose_folder':
         // While the node runs, or while it is down.
         if (prng.chance(0.5)) restart();
@@ -112,23 +104,31 @@ export class DiskFaults {
         return;
       case 'lost_write':
       case 'misdirected_write': {
-        const target = prng.chance(0.6) ? 'store' : 'file';
-        disk.falsifyNext(target, kind === 'lost_write' ? 'lost' : 'misdirected');
-        return this.later(prng.between(50, 1_500), restart);
+        const target = prng.pick(['journal', 'store', 'file'] as const);
+        const isMisdirected = kind === 'misdirected_write';
+        if (target !== 'journal') disk.falsifyNext(target, isMisdirected ? 'misdirected' : 'lost');
+        return this.later(prng.between(50, 1_500), () => {
+          restart();
+          // Only a start reads the journal, so the write is chosen now, among those that still matter.
+          if (target === 'journal') log.loseJournalWrite(prng, isMisdirected);
+        });
       }
       default:
         assert(false, `${kind} is no damage to a disk`);
     }
   }
+}
 
-  private flipRecord(machine: Machine, prng: Prng): void {
-    const at: RecordKey = { group: 0, kind: 0, index: 0 };
-    const ofNode = prng.chance(NODE_RECORD_CHANCE);
-    const keys = machine.disk.storeKeys(STORE).filter((key) => {
-      return readRecordKey(key, at) && (at.group === NODE_GROUP) === ofNode;
-    });
-    if (keys.length === 0) return;
-    const chosen = Buffer.from(prng.pick(keys));
-    machine.disk.flipStoredValue(STORE, (key) => chosen.equals(key));
-  }
+/** In an entry or a record of the state. Before the first drain, both are in the journal. */
+function flipRecord(log: LogDamage, prng: Prng): boolean {
+  const isFlipped = prng.chance(0.5)
+    ? log.flipEntry(prng)
+    : log.flipStateRecord(prng, prng.chance(NODE_RECORD_CHANCE) ? 'node' : 'group');
+  return isFlipped || log.flipJournalBatch(prng);
+}
+
+/** Whole batches are lost: from the journal, or from LevelDB's own log file of the state or a generation. */
+function flipLog(log: LogDamage, prng: Prng): boolean {
+  if (prng.chance(0.5) && log.flipJournalBatch(prng)) return true;
+  return (prng.chance(0.5) && log.flipGenerationLog(prng)) || log.flipStateLog(prng);
 }

@@ -3,20 +3,19 @@
  * node ends, none is harmed for good, and what the cluster acknowledged stays.
  */
 import { expect, test } from 'vitest';
-import { crc32 } from '../../../src/adapters/hashes.js';
 import { must, Prng } from '../../../src/base/index.js';
-import { RaftFrameWriter, RecordWriter } from '../../../src/codec/index.js';
+import { RaftFrameWriter } from '../../../src/codec/index.js';
 import type { Message } from '../../../src/raft/index.js';
 import { makeMessage } from '../../support/raft/builders.js';
 import { FrameForger } from '../worlds/frame-forger.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
+import { editLog } from '../worlds/offline-edits.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import type { Machine } from '../world/cluster.js';
 import type { SimPeers } from '../world/network-peers.js';
 
 const LAST = Number.MAX_SAFE_INTEGER;
-const STORE = '/data/log';
 
 function peersOf(world: PlainWorld, machine: Machine): SimPeers {
   const owner = must(machine.life, 'life').owner;
@@ -72,20 +71,9 @@ test('E146 a vote in the last term there is: nobody believes it, and every node 
 
 test('E146 a node whose disk has such a term starts, and its replica is replaced', () => {
   const world = new PlainWorld(1, 4);
-  const { cluster, loop } = world;
+  const { cluster } = world;
   const machine = must(cluster.machines[1], 'second machine');
-  cluster.crash(machine, 'kill');
-  const owner = loop.owner();
-  let written = false;
-  machine.disk.openStore(owner)(STORE, (_error, store) => {
-    const batch = must(store, 'store').batch();
-    const record = new RecordWriter(crc32);
-    record.hardState(1, { term: LAST, vote: 0, commit: 0 });
-    batch.put(record.key, record.value);
-    must(store, 'store').write(batch, true, () => must(store, 'store').close(() => (written = true)));
-  });
-  world.until('the term is written', 1000, () => (written ? null : 'not yet'));
-  loop.kill(owner);
+  editLog(world, machine, (store) => store.saveHardState(1, { term: LAST, vote: 0, commit: 0 }));
   cluster.start(machine);
   const replica = (): number =>
     cluster.status(machine)?.replicas.find(({ group }) => group === 1)?.replica ?? 0;

@@ -1,9 +1,11 @@
 /** Large values on whole nodes: stored in pieces, sent from there to a replica that was away, and back after a power loss. */
 import { expect, test } from 'vitest';
 
+import { LogDamage } from '../faults/log-damage.js';
 import { CountingWorld } from '../worlds/counting-world.js';
 
 const SHARD = 1;
+const PIECE_KEY_BYTES = 18;
 const VALUE = 'v'.repeat(3 * 1024 * 1024);
 
 test('E114 replicas agree on large values after one was away, and after all lost their power', () => {
@@ -27,9 +29,9 @@ test('E114 replicas agree on large values after one was away, and after all lost
   world.call('APPEND', 'c', '!');
   cluster.start(away);
   world.until('the third has caught up', 30_000, agree);
-  const pieces = away.disk
-    .storeRecords('/data/log')
-    .filter(({ key }) => key.length === 15 && key[3] === SHARD);
+  const pieces = new LogDamage(away.disk).generations
+    .flatMap((path) => away.disk.storeKeys(path))
+    .filter((key) => key.length === PIECE_KEY_BYTES && key[7] === SHARD);
   expect(pieces).toHaveLength(3 * 13);
 
   for (const machine of cluster.machines) cluster.crash(machine, 'power');

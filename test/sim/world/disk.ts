@@ -40,6 +40,7 @@ export type FalseWrite = 'lost' | 'misdirected';
 
 interface InFlight {
   readonly owner: Owner;
+  readonly what: string;
   /** What the operation does to the disk; `completed` false when a crash cut it short. */
   readonly effect: ((completed: boolean) => void) | null;
   cancel: () => void;
@@ -221,6 +222,24 @@ export class SimDisk {
     return this.image(path).scan({ gte: new Uint8Array(0), lt: new Uint8Array(300).fill(255) });
   }
 
+  /** A copy of a file as processes see it; empty if there is none. */
+  fileBytes(path: string): Uint8Array {
+    return this.tree.get(path)?.seen.read(0, Infinity) ?? new Uint8Array(0);
+  }
+
+  /** Changes a file durably, behind the back of its process. */
+  overwriteFile(path: string, offset: number, bytes: Uint8Array): void {
+    const inode = this.tree.get(path);
+    inode?.write(offset, bytes.slice());
+    inode?.syncLastWrite();
+  }
+
+  /** Whether an operation is in flight whose line in the trace matches. */
+  isBusyWith(what: RegExp): boolean {
+    for (const operation of this.inFlight) if (what.test(operation.what)) return true;
+    return false;
+  }
+
   /** Names in a folder as processes see them. */
   names(folder: string): string[] {
     return this.tree.list(folder);
@@ -241,7 +260,7 @@ export class SimDisk {
     // The slower of the two: together they would keep an fsync for minutes, long after both are over.
     const factor = Math.max(this.slowFactor, latency === 'syncMs' ? this.slowSyncFactor : 1);
     const delayMs = (low + (high - low) * this.prng.unit()) * factor;
-    const operation: InFlight = { owner, effect, cancel: () => undefined };
+    const operation: InFlight = { owner, what, effect, cancel: () => undefined };
     operation.cancel = this.loop.schedule(owner, delayMs, () => {
       this.inFlight.delete(operation);
       this.loop.note(`${this.options.name} ${what}`);

@@ -2,7 +2,7 @@
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { MetricsRegistry, Prng } from '../../../src/base/index.js';
 import { recoverMeta, type MetaRecovery } from '../../../src/node/index.js';
-import { openLogStore } from '../../../src/storage/index.js';
+import { openLogStore, type LogStore } from '../../../src/storage/index.js';
 import type { PlainWorld } from './plain-world.js';
 import type { Machine } from '../world/cluster.js';
 import { SIM_LOG_SIZES } from '../world/disk.js';
@@ -36,6 +36,11 @@ export function recoverMetaOf(world: PlainWorld, machine: Machine, isDry = false
 
 /** As if its disk had lost writes of one group: found out at the next start. */
 export function makeSuspect(world: PlainWorld, machine: Machine, group: number): void {
+  editLog(world, machine, (store) => store.saveSuspect(group, 'a test says so'));
+}
+
+/** Cuts the machine's power, and changes its log. */
+export function editLog(world: PlainWorld, machine: Machine, edit: (store: LogStore) => void): void {
   world.cluster.crash(machine, 'power');
   const owner = world.loop.owner();
   const ports = {
@@ -52,7 +57,7 @@ export function makeSuspect(world: PlainWorld, machine: Machine, group: number):
   const folder = machine.settings.data;
   let isDone = false;
   openLogStore({ ...ports, folder, sync: true }, (_, store) => {
-    store?.saveSuspect(group, 'a test says so');
+    if (store !== null) edit(store);
     store?.flush(() => store.close(() => (isDone = true)));
   });
   world.until('damaged', 5_000, () => (isDone ? null : 'not written'));

@@ -1,0 +1,195 @@
+/**
+ * Damage to the log of a simulated machine: to its journal, its state and its generations.
+ *
+ * The journal's last batches are spared until the watermark or a later batch says that they were durable. Their loss looks
+ * exactly like a crash before their fsync (docs/formats.md, "The last stretch"), so no node can be blamed for missing it.
+ */
+import { crc32 } from '../../../src/adapters/hashes.js';
+import { equalBytes, readU32, type BatchNumber, type Prng } from '../../../src/base/index.js';
+import {
+  decodeJournalHeader,
+  decodeWatermarkSlot,
+  findJournalBatches,
+  NODE_GROUP,
+  RecordKind,
+  RecordReader,
+  WATERMARK_SLOT_BYTES,
+  WATERMARK_SLOT_STRIDE,
+} from '../../../src/codec/index.js';
+import { SIM_LOG_SIZES, type SimDisk } from '../world/disk.js';
+
+const LOG = '/data/log';
+export const JOURNAL = `${LOG}/journal`;
+export const STATE = `${LOG}/state`;
+const WATERMARK = '/data/WATERMARK';
+const BATCH_HEADER_BYTES = 32;
+const JOURNAL_HEADER_BYTES = 21;
+
+/** A batch, and where it is in the journal file. */
+interface PlacedBatch {
+  readonly number: BatchNumber;
+  readonly durable: BatchNumber;
+  readonly offset: number;
+  readonly length: number;
+}
+
+/** Each method returns false if there was nothing to damage. */
+export class LogDamage {
+  private readonly reader = new RecordReader(crc32);
+
+  constructor(private readonly disk: SimDisk) {}
+
+  /** The paths of all generations, oldest first. */
+  get generations(): string[] {
+    const names = this.disk.names(LOG).filter((name) => name.startsWith('entries-'));
+    return names.map((name) => `${LOG}/${name}`);
+  }
+
+  // ---- flipped bits ----------------------------------------------------------------------------------------------
+
+  flipJournalBatch(prng: Prng): boolean {
+    const batches = this.undrainedBatches();
+    if (batches.length === 0) return false;
+    const { offset, length } = prng.pick(batches);
+    return this.disk.corruptFile(JOURNAL, offset + prng.below(length));
+  }
+
+  flipJournalHeader(prng: Prng): boolean {
+    return this.disk.corruptFile(JOURNAL, prng.below(JOURNAL_HEADER_BYTES));
+  }
+
+  /** In a record of the state: one of a group's, one of the node's own, or any. */
+  flipStateRecord(prng: Prng, owner: 'group' | 'node' | 'any'): boolean {
+    const keys = this.disk
+      .storeKeys(STATE)
+      .filter((key) => owner === 'any' || (readU32(key, 0) === NODE_GROUP) === (owner === 'node'));
+    return keys.length > 0 && this.flipValue(STATE, prng.pick(keys));
+  }
+
+  /** In the entries of a run that the state names. */
+  flipEntry(prng: Prng): boolean {
+    const runs = this.runs();
+    if (runs.length === 0) return false;
+    const { path, number } = prng.pick(runs);
+    const keys = this.disk.storeKeys(path).filter((key) => readU32(key, 0) === number);
+    return keys.length > 0 && this.flipValue(path, prng.pick(keys));
+  }
+
+  /** In LevelDB's own log file of the state, which silently drops some drains. */
+  flipStateLog(prng: Prng): boolean {
+    const length = this.droppableDrains();
+    if (length === 0) return false;
+    const from = prng.below(length);
+    return this.disk.flipStoreBit(STATE, from, prng.between(1, length - from));
+  }
+
+  /** The same in a generation that is still needed. */
+  flipGenerationLog(prng: Prng): boolean {
+    const runs = this.runs().filter(({ path }) => this.disk.storeLogLength(path) > 0);
+    return runs.length > 0 && this.disk.flipStoreBit(prng.pick(runs).path);
+  }
+
+  flipWatermark(prng: Prng, slot: number): boolean {
+    return this.disk.corruptFile(WATERMARK, slot * WATERMARK_SLOT_STRIDE + prng.below(WATERMARK_SLOT_BYTES));
+  }
+
+  // ---- lost batches ----------------------------------------------------------------------------------------------
+
+  /** A write to the journal never arrived. If it was misdirected, it landed on another batch. */
+  loseJournalWrite(prng: Prng, isMisdirected: boolean): boolean {
+    const batches = this.undrainedBatches();
+    if (batches.length === 0) return false;
+    const lost = prng.pick(batches);
+    const bytes = this.disk.fileBytes(JOURNAL).subarray(lost.offset, lost.offset + lost.length);
+    // It must not spill over into the last stretch.
+    const victims = batches.filter(({ length }) => sectorsOf(length) >= sectorsOf(lost.length));
+    if (isMisdirected) this.disk.overwriteFile(JOURNAL, prng.pick(victims).offset, bytes);
+    this.erase(lost);
+    return true;
+  }
+
+  /**
+   * The journal loses `count` batches from number `from` on, and the state loses the drains since the node's start. The drain that
+   * opened the log is lost only if `from` is 1, which is its number in a first life.
+   */
+  loseBatches(from: BatchNumber, count: number): void {
+    const first = from > 1 ? 1 : 0;
+    const drains = this.droppableDrains() - first;
+    if (drains > 0) this.disk.flipStoreBit(STATE, first, drains);
+    const batches = this.batchesAfter(from - 1).filter(({ number }) => number < from + count);
+    const [drained, watermark] = [this.drained(), this.watermark()];
+    // Once a batch is missed, the last stretch may be gone as well.
+    const isNoticed = watermark > drained && batches.some(({ number }) => number === watermark);
+    for (const batch of batches) if (isNoticed || batch.number <= watermark) this.erase(batch);
+  }
+
+  /** Makes sure that the next start finds changes missing which may have belonged to any group. */
+  loseSomeBatch(prng: Prng): boolean {
+    return this.flipJournalBatch(prng) || this.flipDrainMark();
+  }
+
+  flipDrainMark(): boolean {
+    return this.disk.flipStoredValue(STATE, isDrainMark);
+  }
+
+  // ---- what is on the disk ---------------------------------------------------------------------------------------
+
+  /** The batches that only the journal has, without the last stretch. */
+  private undrainedBatches(): PlacedBatch[] {
+    const batches = this.batchesAfter(this.drained());
+    const lastDurable = Math.max(this.watermark(), batches.at(-1)?.durable ?? 0);
+    return batches.filter(({ number }) => number <= lastDurable);
+  }
+
+  /** The last drain belongs to the last stretch if it took the place of a journal write. */
+  private droppableDrains(): number {
+    const length = this.disk.storeLogLength(STATE);
+    return this.drained() <= this.watermark() ? length : Math.max(0, length - 1);
+  }
+
+  private batchesAfter(after: BatchNumber): PlacedBatch[] {
+    const file = this.disk.fileBytes(JOURNAL);
+    const header = decodeJournalHeader(file, crc32);
+    if (header === null) return [];
+    return findJournalBatches(file, header, after, crc32).map(({ number, durable, changes }) => ({
+      number,
+      durable,
+      offset: changes.byteOffset - file.byteOffset - BATCH_HEADER_BYTES,
+      length: BATCH_HEADER_BYTES + changes.length,
+    }));
+  }
+
+  private drained(): BatchNumber {
+    const mark = this.disk.storeRecords(STATE).find(({ key }) => isDrainMark(key));
+    return (mark && this.reader.drainMark(mark.key, mark.value))?.batch ?? 0;
+  }
+
+  private watermark(): BatchNumber {
+    const file = this.disk.fileBytes(WATERMARK);
+    return Math.max(...[0, WATERMARK_SLOT_STRIDE].map((at) => decodeWatermarkSlot(file, at, crc32) ?? 0));
+  }
+
+  private runs(): { readonly path: string; readonly number: number }[] {
+    return this.disk.storeRecords(STATE).flatMap(({ key, value }) => {
+      const run = key[4] === RecordKind.run ? this.reader.run(key, value) : null;
+      if (run === null) return [];
+      return [{ path: `${LOG}/entries-${String(run.generation).padStart(6, '0')}`, number: run.number }];
+    });
+  }
+
+  private flipValue(path: string, chosen: Uint8Array): boolean {
+    return this.disk.flipStoredValue(path, (key) => equalBytes(key, chosen));
+  }
+
+  private erase({ offset, length }: PlacedBatch): void {
+    this.disk.overwriteFile(JOURNAL, offset, new Uint8Array(length));
+  }
+}
+
+function isDrainMark(key: Uint8Array): boolean {
+  return readU32(key, 0) === NODE_GROUP && key[4] === RecordKind.drainMark;
+}
+
+function sectorsOf(bytes: number): number {
+  return Math.ceil(bytes / SIM_LOG_SIZES.sectorBytes);
+}
