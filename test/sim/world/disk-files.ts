@@ -1,7 +1,8 @@
 /**
  * What a simulated file system keeps, and what a crash leaves of it. Every file has the bytes that processes see and
- * the bytes that are durable; names likewise. Power loss leaves of each unsynced write all, a part or nothing, and
- * of each unsynced change of a name either all or nothing.
+ * the bytes that are durable; names likewise. A power loss keeps any subset of the sectors of each unsynced write, and
+ * may leave garbage in the others, also in their bytes that the write didn't cover. It keeps or drops each unsynced change
+ * of a name.
  */
 import type { Prng } from '../../../src/base/index.js';
 
@@ -64,21 +65,50 @@ export class Inode {
   syncLastWrite(): void {
     const { offset, bytes } = this.unsynced.pop() as { offset: number; bytes: Uint8Array };
     this.durable.write(offset, bytes);
-    for (const earlier of this.unsynced) {
-      const from = Math.max(offset, earlier.offset);
-      const to = Math.min(offset + bytes.length, earlier.offset + earlier.bytes.length);
-      if (from < to) earlier.bytes.set(bytes.subarray(from - offset, to - offset), from - earlier.offset);
-    }
+    const end = offset + bytes.length;
+    this.unsynced = this.unsynced
+      .flatMap((earlier) => [
+        { offset: earlier.offset, bytes: earlier.bytes.subarray(0, Math.max(0, offset - earlier.offset)) },
+        {
+          offset: Math.max(end, earlier.offset),
+          bytes: earlier.bytes.subarray(Math.max(0, end - earlier.offset)),
+        },
+      ])
+      .filter((rest) => rest.bytes.length > 0);
   }
 
-  losePower(prng: Prng): void {
+  /** Changes durable bytes, as a disk does that wrote the wrong thing. */
+  overwrite(offset: number, bytes: Uint8Array): void {
+    this.seen.write(offset, bytes);
+    this.durable.write(offset, bytes);
+  }
+
+  losePower(prng: Prng, sectorBytes: number): void {
     for (const { offset, bytes } of this.unsynced) {
-      const fate = prng.below(3);
-      if (fate === 0) continue;
-      this.durable.write(offset, fate === 1 ? bytes : bytes.subarray(0, prng.below(bytes.length + 1)));
+      const fate = prng.pick(['lost', 'kept', 'torn'] as const);
+      if (fate === 'kept') this.durable.write(offset, bytes);
+      if (fate === 'torn') this.tear(offset, bytes, prng, sectorBytes);
     }
     this.unsynced = [];
     this.seen = this.durable.copy();
+  }
+
+  private tear(offset: number, bytes: Uint8Array, prng: Prng, sectorBytes: number): void {
+    const end = offset + bytes.length;
+    for (let sector = offset - (offset % sectorBytes); sector < end; sector += sectorBytes) {
+      const from = Math.max(sector, offset);
+      const part = bytes.subarray(from - offset, sector + sectorBytes - offset);
+      const fate = prng.pick(['lost', 'lost', 'kept', 'kept', 'cut', 'garbage'] as const);
+      if (fate === 'kept') this.durable.write(from, part);
+      if (fate === 'cut') this.durable.write(from, part.subarray(0, prng.below(part.length + 1)));
+      if (fate !== 'garbage') continue;
+      const length = Math.min(sectorBytes, Math.max(end, this.durable.length) - sector);
+      const seed = prng.u32();
+      this.durable.write(
+        sector,
+        new Uint8Array(length).map((_, i) => Math.imul(seed + i, 0x9e3779b1) >>> 24),
+      );
+    }
   }
 
   /** Rot: the bit is wrong in the cache and on the platter. */
@@ -174,7 +204,7 @@ export class FileTree {
     });
   }
 
-  losePower(prng: Prng): void {
+  losePower(prng: Prng, sectorBytes: number): void {
     for (const change of this.changes) if (prng.chance(0.5)) play(this.durableNames, change);
     this.changes = [];
     // A name in a folder whose own name did not survive can't be reached.
@@ -183,7 +213,7 @@ export class FileTree {
       if (folder !== '/' && folder !== '.' && !this.durableNames.has(folder)) this.durableNames.delete(path);
     }
     this.names = new Map(this.durableNames);
-    for (const inode of new Set(this.names.values())) inode.losePower(prng);
+    for (const inode of new Set(this.names.values())) inode.losePower(prng, sectorBytes);
   }
 
   private change(change: NameChange): void {

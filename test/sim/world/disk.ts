@@ -29,6 +29,8 @@ export interface SimDiskOptions {
   readonly readMs?: readonly [number, number];
   readonly writeMs?: readonly [number, number];
   readonly syncMs?: readonly [number, number];
+  /** The unit that a power loss tears. */
+  readonly sectorBytes?: number;
   readonly freeBytes?: number;
   readonly totalBytes?: number;
 }
@@ -37,6 +39,8 @@ export type DiskFault = 'ENOSPC' | 'EIO';
 export type DiskTarget = 'store' | 'file' | 'sync';
 /** What a disk does wrong and calls done: nothing, or the right thing in the wrong place. */
 export type FalseWrite = 'lost' | 'misdirected';
+/** Of files only checkpoints count, and the journal only while `log.sync` is on. */
+export type FalseWriteTarget = 'store' | 'file' | 'journal';
 
 interface InFlight {
   readonly owner: Owner;
@@ -69,13 +73,15 @@ export class SimDisk {
   crashes = 0;
   /** Starts of the machine: each has another boot id. */
   boots = 1;
+  /** Called when an operation begins, with its line of the trace. */
+  onSubmit: ((what: string) => void) | null = null;
   private readonly options: Required<SimDiskOptions>;
   private readonly tree = new FileTree();
   private readonly stores = new Map<string, StoreImage>();
   private readonly inFlight = new Set<InFlight>();
   private readonly faults: { target: DiskTarget; code: DiskFault; left: number }[] = [];
   private readonly deadLives = new Set<Owner>();
-  private readonly falseWrites: { target: 'store' | 'file'; kind: FalseWrite }[] = [];
+  private readonly falseWrites: { target: FalseWriteTarget; kind: FalseWrite }[] = [];
 
   constructor(
     private readonly loop: SimLoop,
@@ -87,6 +93,7 @@ export class SimDisk {
       readMs: [0.02, 0.2],
       writeMs: [0.02, 0.1],
       syncMs: [0.1, 1],
+      sectorBytes: SIM_LOG_SIZES.sectorBytes,
       freeBytes: 100 * GIB,
       totalBytes: 200 * GIB,
       ...options,
@@ -99,6 +106,10 @@ export class SimDisk {
     return this.options.name;
   }
 
+  get sectorBytes(): number {
+    return this.options.sectorBytes;
+  }
+
   openStore(owner: Owner): OpenOrderedStore {
     return (path, done) => {
       this.submit(owner, `open ${path}`, 'readMs', null, () => {
@@ -106,6 +117,7 @@ export class SimDisk {
         if (image.lockedBy !== 0 && !this.isOver(image.lockedBy)) {
           return done(coded('LOCKED', `${path} is open in another process`), null);
         }
+        this.tree.makeFolder(path);
         image.lockedBy = owner;
         image.open();
         done(null, new SimStore(this, owner, path, image));
@@ -143,7 +155,8 @@ export class SimDisk {
     this.processCrash();
     this.boots++;
     for (const image of this.stores.values()) image.losePower(this.prng);
-    this.tree.losePower(this.prng);
+    this.tree.losePower(this.prng, this.sectorBytes);
+    for (const path of this.stores.keys()) if (!this.tree.hasFolder(path)) this.stores.delete(path);
   }
 
   // --- Faults -----------------------------------------------------------------------------------------------------
@@ -153,14 +166,20 @@ export class SimDisk {
     this.faults.push({ target, code, left: count });
   }
 
-  /** The next write to the target is acknowledged, and lands nowhere or elsewhere. Of files only checkpoints'. */
-  falsifyNext(target: 'store' | 'file', kind: FalseWrite): void {
+  /** The next write to the target is acknowledged, and lands nowhere or elsewhere. */
+  falsifyNext(target: FalseWriteTarget, kind: FalseWrite): void {
     this.falseWrites.push({ target, kind });
   }
 
   /** Files of a folder and below. */
   filesBelow(folder: string): string[] {
     return this.tree.filesBelow(folder);
+  }
+
+  /** A copy of a file's content as processes see it; null if there is no such file. */
+  fileBytes(path: string): Uint8Array | null {
+    const content = this.tree.get(path)?.seen;
+    return content ? content.read(0, content.length) : null;
   }
 
   /** Keys of a store, as they would be scanned now. */
@@ -237,6 +256,7 @@ export class SimDisk {
     complete: () => void,
   ): void {
     if (this.isOver(owner)) return;
+    this.onSubmit?.(what);
     const [low, high] = this.options[latency];
     // The slower of the two: together they would keep an fsync for minutes, long after both are over.
     const factor = Math.max(this.slowFactor, latency === 'syncMs' ? this.slowSyncFactor : 1);
@@ -268,7 +288,7 @@ export class SimDisk {
   }
 
   /** Whether this write is one that only seems to happen. */
-  takeFalseWrite(target: 'store' | 'file'): FalseWrite | null {
+  takeFalseWrite(target: FalseWriteTarget): FalseWrite | null {
     const at = this.falseWrites.findIndex((write) => write.target === target);
     return this.falseWrites.splice(at, at < 0 ? 0 : 1)[0]?.kind ?? null;
   }
@@ -374,8 +394,7 @@ class SimFiles implements Files {
   readAll(path: string, done: (error: Error | null, bytes: Uint8Array | null) => void): void {
     this.disk.submit(this.owner, `read ${path}`, 'readMs', null, () => {
       if (path === BOOT_ID_FILE) return done(null, encodeUtf8(`${this.disk.name} boot ${this.disk.boots}\n`));
-      const content = this.tree.get(path)?.seen;
-      done(null, content ? content.read(0, content.length) : null);
+      done(null, this.disk.fileBytes(path));
     });
   }
 
@@ -434,6 +453,9 @@ class SimFiles implements Files {
 
 class SimFile implements OpenFile {
   private closed = false;
+  /** The journal's last write, if it is to turn out false. */
+  private falseBatch: { kind: FalseWrite; offset: number; bytes: Uint8Array; before: Uint8Array } | null =
+    null;
 
   constructor(
     private readonly disk: SimDisk,
@@ -467,8 +489,10 @@ class SimFile implements OpenFile {
       if (fault && !this.disk.chance()) return;
       if (falseWrite === 'misdirected') this.elsewhere()?.write(offset, bytes.slice());
       if (falseWrite !== null) return;
-      this.inode.write(offset, fault ? bytes.slice(0, bytes.length >> 1) : bytes.slice());
-      if (this.isSynced && completed && !fault) this.inode.syncLastWrite();
+      const isDurable = this.isSynced && completed && !fault;
+      if (isJournal && isDurable) this.falsifyJournal(offset, bytes);
+      this.inode.write(offset, bytes.slice(0, fault ? bytes.length >> 1 : this.writtenOf(bytes, completed)));
+      if (isDurable) this.inode.syncLastWrite();
     };
     this.disk.submit(
       this.owner,
@@ -500,6 +524,33 @@ class SimFile implements OpenFile {
     this.use();
     this.closed = true;
     this.disk.submit(this.owner, `close ${this.path}`, 'readMs', null, () => done(null));
+  }
+
+  /** A process that is killed during a write may have written only its first sectors. */
+  private writtenOf({ length }: Uint8Array, completed: boolean): number {
+    const { chances, sectorBytes } = this.disk;
+    if (completed || chances.chance(0.7)) return length;
+    return sectorBytes * chances.below(Math.ceil(length / sectorBytes) + 1);
+  }
+
+  /**
+   * Called before each durable write to the journal. A false write takes effect only with the write after it, which it spares.
+   * The loss of the very last batch can't be told from a crash before its write (docs/formats.md, "The last stretch").
+   */
+  private falsifyJournal(offset: number, bytes: Uint8Array): void {
+    const { disk, inode, falseBatch } = this;
+    if (falseBatch) inode.overwrite(falseBatch.offset, falseBatch.before);
+    if (falseBatch?.kind === 'misdirected') {
+      const sectors = Math.floor((inode.seen.length - falseBatch.bytes.length) / disk.sectorBytes);
+      inode.overwrite(disk.sectorBytes * disk.chances.below(sectors + 1), falseBatch.bytes);
+    }
+    const kind = disk.takeFalseWrite('journal');
+    this.falseBatch = kind && {
+      kind,
+      offset,
+      bytes: bytes.slice(),
+      before: inode.seen.read(offset, bytes.length),
+    };
   }
 
   /** Another file of the same folder, where this one's bytes land by mistake. */
