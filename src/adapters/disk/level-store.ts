@@ -229,7 +229,7 @@ function codeOf(cause: unknown, text: string): string | null {
 // tables. A damaged table can make it abort the process, which can't be caught here, and again at each start,
 // since the merge is then continued.
 //
-// So a file beside the store counts attempts to open it, until one has lasted for a while. After two crashes
+// So a file in the folder of the store counts attempts to open it, until one has lasted for a while. After two crashes
 // the next attempt is first made in a process of its own. If that crashes, too, the store is refused.
 
 /** Pending merges start when the store is opened. An attempt that lasts this long has succeeded. */
@@ -245,7 +245,7 @@ export class CrashLoopGuard {
   private readonly file: string;
 
   constructor(private readonly store: string) {
-    this.file = `${store}.openings`;
+    this.file = `${store}/OPENINGS`;
   }
 
   /** To be called before the store is opened. Rejects with `LOG_UNUSABLE` if that would crash the process. */

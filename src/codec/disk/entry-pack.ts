@@ -67,6 +67,11 @@ export class EntryPack {
     return this.firstIndex + this.count;
   }
 
+  /** The size of its entries, each with its overhead. */
+  get bytes(): number {
+    return this.w.length - HEADER_BYTES + (this.large?.length ?? 0);
+  }
+
   hasRoomFor({ data }: Entry): boolean {
     return this.large === null && this.w.length + PACKED_ENTRY_OVERHEAD_BYTES + data.length <= PACK_BYTES;
   }

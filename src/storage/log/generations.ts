@@ -64,6 +64,7 @@ export class Generations {
   private current: Generation | null = null;
   private lastClosed: { readonly generation: Generation; readonly atMs: MonoMs } | null = null;
   private lastNumber = 0;
+  private isClosed = false;
   private readonly openStores = new Set<LazyStore>();
 
   constructor(private readonly deps: GenerationsDeps) {}
@@ -110,7 +111,7 @@ export class Generations {
     for (const run of runs) {
       run.generation = generation.number;
       run.number = ++generation.placedRuns;
-      generation.placedBytes += run.bytes;
+      generation.placedBytes += run.packedBytes;
     }
   }
 
@@ -191,6 +192,8 @@ export class Generations {
     const { group, term, number, packs } = run;
     const end = Math.min(hi, run.endIndex);
     assert(run.firstIndex <= lo && lo < end, `group ${group}: read [${lo}, ${hi}) outside of its run`);
+    // A read would open the store again.
+    if (this.isClosed) return this.deps.timers.soon(() => done(new Error('the log is closed'), null));
     const found = new FoundEntries(lo, end, bytesMax);
     if (packs !== null) {
       for (const pack of packs) if (pack.endIndex > lo && !found.isComplete) found.add(pack.entries());
@@ -269,6 +272,7 @@ export class Generations {
 
   /** Waits for reads in flight. */
   close(done: Done): void {
+    this.isClosed = true;
     runSteps(
       [...this.all.values()].map(
         ({ store }): Step =>

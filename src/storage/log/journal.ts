@@ -6,7 +6,7 @@
  * - A write covers whole sectors, and only those whose batches a drain has made durable elsewhere.
  * - Positions count bytes since the journal was opened, so they only grow. It is opened empty: recovery ends with a drain.
  */
-import { assert, type BatchNumber } from '../../base/index.js';
+import { assert, must, type BatchNumber } from '../../base/index.js';
 import {
   decodeJournalHeader,
   encodeJournalFile,
@@ -58,36 +58,36 @@ export class Journal {
   /** What is before this position may be overwritten. */
   private drainedPosition = 0;
   private readonly ringBytes: number;
+  private readonly header: JournalHeader;
+  private file: OpenFile | null = null;
 
-  private constructor(
+  /** `found` is the header of the existing file. Without one, `open` creates a new file. */
+  constructor(
     private readonly deps: JournalDeps,
-    private readonly file: OpenFile,
-    private readonly header: JournalHeader,
+    private readonly found: JournalHeader | null,
   ) {
-    this.ringBytes = header.fileBytes - header.sectorBytes;
-    this.segmentBytes = header.fileBytes / SEGMENTS;
+    this.header = found ?? {
+      salt: deps.entropy.bytes(JOURNAL_SALT_BYTES),
+      sectorBytes: deps.logSizes.sectorBytes,
+      fileBytes: deps.logSizes.journalBytes,
+    };
+    this.ringBytes = this.header.fileBytes - this.header.sectorBytes;
+    this.segmentBytes = this.header.fileBytes / SEGMENTS;
   }
 
-  /** Opens the file for writing. Without a header it creates a new one first. */
-  static open(
-    deps: JournalDeps,
-    found: JournalHeader | null,
-    done: (error: Error | null, journal: Journal | null) => void,
-  ): void {
-    const { files, logFolder, logSizes } = deps;
-    const header = found ?? {
-      salt: deps.entropy.bytes(JOURNAL_SALT_BYTES),
-      sectorBytes: logSizes.sectorBytes,
-      fileBytes: logSizes.journalBytes,
-    };
+  /** Opens the file for writing. */
+  open(done: Done): void {
+    const { files, logFolder, crc32, sync } = this.deps;
     const open: Done = (createError) => {
-      if (createError) return done(createError, null);
-      files.open(`${logFolder}/${FILE_NAME}`, deps.sync ? 'synced' : 'update', (error, file) =>
-        done(error, file && new Journal(deps, file, header)),
-      );
+      if (createError) return done(createError);
+      files.open(`${logFolder}/${FILE_NAME}`, sync ? 'synced' : 'update', (error, file) => {
+        this.file = file;
+        done(error);
+      });
     };
-    if (found) open(null);
-    else writeAtomically(files, logFolder, FILE_NAME, encodeJournalFile(header, deps.crc32), open, 'private');
+    // If the process that created the file was killed, its name may not be durable yet.
+    if (this.found) files.syncFolder(logFolder, open);
+    else writeAtomically(files, logFolder, FILE_NAME, encodeJournalFile(this.header, crc32), open, 'private');
   }
 
   hasRoomFor(batch: JournalBatchWriter): boolean {
@@ -104,7 +104,8 @@ export class Journal {
     done: Done,
   ): void {
     assert(this.hasRoomFor(batch), 'the journal is full');
-    const { file, header, deps } = this;
+    const { header, deps } = this;
+    const file = must(this.file, 'file of an open journal');
     const bytes = batch.finish(header, number, durable, deps.crc32);
     const start = this.startOf(bytes.length);
     this.position = start + bytes.length;
@@ -119,7 +120,8 @@ export class Journal {
   }
 
   close(done: Done): void {
-    this.file.close(done);
+    if (this.file === null) done(null);
+    else this.file.close(done);
   }
 
   /** A batch that would cross the end of the ring starts the next lap. */

@@ -92,7 +92,11 @@ export class NodeLogStore implements LogStore {
     const { sync, bootId } = this.deps;
     if (!sync || this.recovered.values.has(VALUE_UNSYNCED))
       this.putNodeValue(VALUE_UNSYNCED, encodeUnsynced(sync ? '' : bootId));
-    if (hasNewLoss) this.putNodeValue(VALUE_LOST, this.lost.encode());
+    if (hasNewLoss) {
+      this.putNodeValue(VALUE_LOST, this.lost.encode());
+      // Recovery may have lowered commit indexes, and the next one won't see why.
+      for (const { group, hardState } of this.recovered.groups) this.saveHardState(group, hardState);
+    }
     this.writer.flushRecovered(done);
   }
 

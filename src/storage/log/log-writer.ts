@@ -171,7 +171,7 @@ export class LogWriter {
     this.deps.timers.soon(() => {
       this.writing = false;
       done(failure);
-      if (this.closing) this.closeNow(this.closing);
+      if (this.closing && !this.writing) this.closeNow(this.closing);
     });
   }
 
@@ -224,7 +224,8 @@ export class LogWriter {
       if (this.isInFlightSynced) this.durableNumber = this.lastNumber;
     }
     done(error);
-    if (this.closing) this.closeNow(this.closing);
+    // The callback may have begun another write.
+    if (this.closing && !this.writing) this.closeNow(this.closing);
   };
 
   // ---- drains ----------------------------------------------------------------------------------------------------
@@ -269,7 +270,9 @@ export class LogWriter {
 
   private closeNow(done: Done): void {
     this.closing = null;
-    if (!this.deps.sync && !this.isAllSafe && (this.failure ?? this.drains.failure) === null) {
+    const { watermark } = this;
+    const isHealthy = watermark !== null && (this.failure ?? this.drains.failure) === null;
+    if (!this.deps.sync && !this.isAllSafe && isHealthy) {
       // One fsync at the end makes all earlier writes safe, too.
       this.isAllSafe = true;
       this.records.nodeValue(VALUE_UNSYNCED, encodeUnsynced(''));
@@ -278,7 +281,6 @@ export class LogWriter {
     }
     this.cancelDrainTimer?.();
     this.drains.stop(() => {
-      const { watermark } = this;
       if (watermark === null) return done(null);
       watermark.sync((syncError) => watermark.close((closeError) => done(syncError ?? closeError)));
     });

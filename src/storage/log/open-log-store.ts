@@ -5,10 +5,9 @@
  *   2 the state's store is opened (its lock keeps a second process out)
  *   3 FORMAT is written if there is none
  *   4 state, watermark and journal are read, the journal is replayed, and all entries are verified (recovery.ts)
- *   5 the journal file is created if it is missing
- *   6 the first batch is written, as a drain: what the journal had, suspect replicas, and cuts. It is durable before anything
+ *   5 the first batch is written, as a drain: what the journal had, suspect replicas, and cuts. It is durable before anything
  *     acts on it. After a crash the suspects are found again, by these records or by the same damage
- *   7 the watermark file is created. Not earlier, since that would hide that it was missing
+ *   6 the journal and watermark files are created if necessary. Not earlier, since that would hide that they were missing
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../base/index.js';
 import type {
@@ -73,6 +72,7 @@ class Opening {
   private bootId = '';
   private runs!: RunTable;
   private recovery!: Recovery;
+  private journal!: Journal;
   private log!: NodeLogStore;
 
   constructor(deps: LogStoreDeps) {
@@ -119,8 +119,8 @@ class Opening {
       (next) => this.recover(next),
       // They may have been removed from a folder that has a FORMAT.
       (next) => runSteps(this.hasFormat && this.stateFound.isEmpty ? makeFolders : [], next),
-      (next) => this.openJournal(next),
-      (next) => this.log.start(next),
+      (next) => this.startLog(next),
+      (next) => this.journal.open(next),
       (next) => this.openWatermark(next),
     ];
     runSteps(steps, (error) =>
@@ -157,16 +157,13 @@ class Opening {
     else readBootId(files, finish);
   }
 
-  private openJournal(done: Done): void {
+  private startLog(done: Done): void {
     const { deps, state, generations, runs, recovery, bootId, closers } = this;
-    Journal.open(deps, this.journalFound.header, (error, journal) => {
-      if (journal === null) return done(error);
-      const close = closeAll.bind(null, closers);
-      const log = new NodeLogStore({ ...deps, journal, state, generations, runs, bootId, close }, recovery);
-      closers.push(journal.close.bind(journal), log.stopWriting.bind(log));
-      this.log = log;
-      done(null);
-    });
+    const journal = (this.journal = new Journal(deps, this.journalFound.header));
+    const close = closeAll.bind(null, closers);
+    this.log = new NodeLogStore({ ...deps, journal, state, generations, runs, bootId, close }, recovery);
+    closers.push(journal.close.bind(journal), this.log.stopWriting.bind(this.log));
+    this.log.start(done);
   }
 
   private openWatermark(done: Done): void {

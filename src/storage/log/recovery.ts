@@ -21,6 +21,7 @@ import {
   RecordReader,
   RecordWriter,
   replayJournalBatch,
+  type JournalBatch,
   type JournalVisitor,
   type RecordKey,
 } from '../../codec/index.js';
@@ -189,7 +190,11 @@ export class LogRecovery {
       },
       delete: ignore,
     };
-    for (const batch of this.found.journal.batches) {
+    // Without the state's mark it is unknown which batches are stale. Only the last consecutive ones have no outdated values.
+    const { batches } = this.found.journal;
+    const isAfterGap = ({ number }: JournalBatch, i: number): boolean =>
+      batches[i - 1]?.number !== number - 1;
+    for (const batch of this.lastReplayed > 0 ? batches : batches.slice(batches.findLastIndex(isAfterGap))) {
       if (batch.number === this.lastReplayed + 1) {
         replayJournalBatch(batch, all);
         this.lastReplayed++;

@@ -81,6 +81,8 @@ export class RunTable {
     this.forget(run);
     run.generation = 0;
     run.packs = packs;
+    // Trimming may have left a poor estimate, by which the run's next generation would seem sparse, too.
+    run.bytes = run.packedBytes;
     this.unplaced.push(run);
   }
 
@@ -89,6 +91,10 @@ export class RunTable {
     for (const run of this.unplaced) if (run.count === 0) this.freePacks(run);
     const runs = this.unplaced.filter((run) => run.count > 0);
     this.unplaced = [];
+    for (const run of runs)
+      run.packs = (run.packs as EntryPack[]).filter(
+        (pack) => pack.endIndex > run.firstIndex && pack.firstIndex < run.endIndex,
+      );
     this.generations.place(runs);
     for (const run of runs) {
       run.isOpen = false;

@@ -33,6 +33,11 @@ export class Run implements RunFields {
     return this.firstIndex + this.count;
   }
 
+  /** What a drain writes for it. That is more than `bytes` if it was trimmed inside a pack. */
+  get packedBytes(): number {
+    return (this.packs ?? []).reduce((sum, pack) => sum + pack.bytes, 0);
+  }
+
   /** An estimate for the part of [lo, hi) that is in this run. */
   bytesBetween(lo: LogIndex, hi: LogIndex): number {
     const count = Math.min(hi, this.endIndex) - Math.max(lo, this.firstIndex);

@@ -60,5 +60,5 @@ it('a sound log whose process was killed twice is opened all the same', async ()
   for (let kill = 0; kill < 3; kill++) await new CrashLoopGuard(store).begin();
   const openings = new CrashLoopGuard(store);
   openings.end();
-  expect(existsSync(`${store}.openings`)).toBe(false);
+  expect(existsSync(`${store}/OPENINGS`)).toBe(false);
 });
