@@ -7,7 +7,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 export interface Ailments {
   /** Every write and fsync takes so much longer. */
   readonly slowMs: number;
-  /** An fsync that begins doesn't end any more: what it was for is written, and not durable. Until a power cut. */
+  /** An fsync or `O_DSYNC` write that begins hangs until the power cut: its bytes are written, but not durable. */
   readonly holdsSyncs: boolean;
   /** What is free on the disk; used up by writes, and there anew with each start. Null: as much as there is. */
   readonly roomBytes: number | null;

@@ -1,41 +1,72 @@
 /**
- * One flipped bit in what a node's disk had called safe, while the node is down. In LevelDB's log only in what was there some
- * time before the kill: loss of the last batches can't be told from a crash before their fsync (docs/spec.md, "The last
- * stretch"), and the watermark follows within 20 ms.
+ * Flips one bit of a node's durable data while the node is down. The last batches are spared, because their loss looks like a
+ * crash before their fsync (docs/spec.md, "The last stretch"). So a flip hits only journal batches that the watermark covers,
+ * and only the part of a LevelDB log that was there some time before the kill.
  */
-import { closeSync, existsSync, openSync, readdirSync, readSync, statSync, writeSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';
 
+import { crc32 } from '../../src/adapters/index.js';
 import type { Prng } from '../../src/base/index.js';
-import { storeLogs } from './durable-notes.js';
+import {
+  decodeJournalHeader,
+  decodeWatermarkSlot,
+  findJournalBatches,
+  WATERMARK_SLOT_STRIDE,
+} from '../../src/codec/index.js';
+import { pathsIn, sizeOf, storeFolders, storeLogs } from './durable-notes.js';
 
+/** Older batches have mostly been drained, and are never read again. */
+const NEWEST_BATCHES = 32;
+
+/** A range of a file. */
 export interface Flippable {
   readonly path: string;
-  /** Only bits of the first so many bytes. */
+  readonly offset: number;
   readonly bytes: number;
 }
 
-/** Asked some time before the kill. */
+/** Must be called some time before the kill. */
 export function oldEnoughLogs(data: string): Flippable[] {
-  return storeLogs(data).map((path) => ({ path, bytes: statSync(path).size }));
+  return storeLogs(data).map(wholeFile);
 }
 
-/** LevelDB's tables and the checkpoints: what stands there was fsynced long ago. */
-function tablesAndCheckpoints(data: string): Flippable[][] {
-  const below = (folder: string, ending: string): Flippable[] =>
-    (existsSync(folder) ? readdirSync(folder, { recursive: true, encoding: 'utf8' }) : [])
-      .filter((name) => name.endsWith(ending))
-      .map((name) => ({ path: `${folder}/${name}`, bytes: statSync(`${folder}/${name}`).size }));
-  return [below(`${data}/log`, '.ldb'), below(`${data}/checkpoints`, '.ckpt')];
+function wholeFile(path: string): Flippable {
+  return { path, offset: 0, bytes: sizeOf(path) };
 }
 
-/** Says what was flipped; null when there is nothing to flip. */
+/** Most of the journal is padding or stale, so this returns only the content of its newest batches. */
+function journalBatches(data: string): Flippable[] {
+  const path = `${data}/log/journal`;
+  if (!existsSync(path) || !existsSync(`${data}/WATERMARK`)) return [];
+  const slots = readFileSync(`${data}/WATERMARK`);
+  const watermark = Math.max(
+    ...[0, WATERMARK_SLOT_STRIDE].map((at) => decodeWatermarkSlot(slots, at, crc32) ?? 0),
+  );
+  const file = readFileSync(path);
+  const header = decodeJournalHeader(file, crc32);
+  return (header === null ? [] : findJournalBatches(file, header, 0, crc32))
+    .filter(({ number }) => number <= watermark)
+    .slice(-NEWEST_BATCHES)
+    .map(({ changes }) => ({ path, offset: changes.byteOffset - file.byteOffset, bytes: changes.length }));
+}
+
+/** Hits the journal, the state, a generation or a checkpoint. Returns what it flipped; null if there is nothing to flip. */
 export function flipBit(data: string, logs: readonly Flippable[], prng: Prng): string | null {
-  const kinds = [logs, ...tablesAndCheckpoints(data)]
-    .map((files) => files.filter(({ path, bytes }) => bytes > 0 && existsSync(path)))
-    .filter((files) => files.length > 0);
+  const tables = storeFolders(data).flatMap((folder) => pathsIn(folder, /\.ldb$/));
+  const stores = [...logs, ...tables.map(wholeFile)];
+  const isState = ({ path }: Flippable): boolean => path.startsWith(`${data}/log/state/`);
+  const checkpoints = pathsIn(`${data}/checkpoints`, /./).flatMap((folder) => pathsIn(folder, /\.ckpt$/));
+  const kinds = [
+    journalBatches(data),
+    stores.filter(isState),
+    stores.filter((each) => !isState(each)),
+    checkpoints.map(wholeFile),
+  ]
+    .map((ranges) => ranges.filter(({ path, bytes }) => bytes > 0 && existsSync(path)))
+    .filter((ranges) => ranges.length > 0);
   if (kinds.length === 0) return null;
-  const { path, bytes } = prng.pick(prng.pick(kinds));
-  const at = prng.below(bytes);
+  const { path, offset, bytes } = prng.pick(prng.pick(kinds));
+  const at = offset + prng.below(bytes);
   const bit = prng.below(8);
   const file = openSync(path, 'r+');
   const byte = new Uint8Array(1);
@@ -48,5 +79,5 @@ export function flipBit(data: string, logs: readonly Flippable[], prng: Prng): s
     at,
   );
   closeSync(file);
-  return `bit ${bit} of byte ${at} of ${bytes} in ${path.slice(data.length + 1)}`;
+  return `bit ${bit} of byte ${at} in ${path.slice(data.length + 1)}`;
 }

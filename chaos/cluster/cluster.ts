@@ -208,10 +208,8 @@ export class ChaosCluster {
     await this.stop(place, 'SIGKILL');
     this.ail(place, {});
     const tear = prng.chance(0.5) ? () => 0 : (bytes: number) => prng.between(0, bytes);
-    for (const { path: file, fromBytes, toBytes } of cutPower(this.node(place).folder, tear))
-      this.note(
-        `power cut: ${file.slice(this.sandbox.folder.length + 1)} from ${fromBytes} to ${toBytes} bytes`,
-      );
+    for (const [file, bytes] of cutPower(this.node(place).folder, tear))
+      this.note(`power cut: ${file.slice(this.sandbox.folder.length + 1)} lost ${bytes} bytes`);
   }
 
   /** Killed, a bit of its disk flipped, and started. */

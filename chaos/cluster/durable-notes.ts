@@ -1,37 +1,72 @@
 /**
- * What of a node's files would outlive a power cut (docs/decisions/0020-hurting-a-shipped-server.md): a file of the harness
- * beside the data directory has for each file that the node wrote in this life its length at the last fsync that returned.
- * The node's process keeps it (chaos/preload/ailing-disk.ts); after kill -9 the harness cuts the files back by it.
+ * Records which parts of a node's files would survive a power cut (docs/decisions/0020-hurting-a-shipped-server.md). The node's
+ * process keeps these notes beside its data directory (chaos/preload/ailing-disk.ts), and the harness applies them after kill -9.
  *
- * One line of fixed size per file, written in place: a single write each, so that no kill leaves half of one, and the
- * notes stay small however long the node runs.
+ * - `DATA.durable` has each file's length at its last completed fsync. Each file has a line of fixed size, which is updated
+ *   with a single write, so a kill never leaves half a line.
+ * - `DATA.undo/` has a numbered file for each in-place write that isn't durable yet: "OFFSET PATH\n", then the old bytes. It is
+ *   written before the write itself, so undoing a note that a kill cut short changes nothing.
  */
 import {
   closeSync,
   existsSync,
+  mkdirSync,
   openSync,
   readdirSync,
   readFileSync,
+  rmSync,
   statSync,
   truncateSync,
+  unlinkSync,
+  writeFileSync,
   writeSync,
 } from 'node:fs';
 
 import { assert } from '../../src/base/index.js';
 
 const LINE_BYTES = 512;
+const STORE_FOLDER = /^(state|entries-\d+)$/;
 const STORE_LOG = /^\d+\.log$/;
+/** After this long the operating system has written a page back without an fsync. */
+const WRITE_BACK_MS = 1_000;
 
 export function notesPath(data: string): string {
   return `${data}.durable`;
 }
 
-/** LevelDB's own logs in a node's store, oldest first. */
+function undoPath(data: string): string {
+  return `${data}.undo`;
+}
+
+/** The matching paths in a folder, in the order of their leading numbers. A running node may remove the folder at any time. */
+export function pathsIn(folder: string, pattern: RegExp): string[] {
+  try {
+    const names = readdirSync(folder).filter((name) => pattern.test(name));
+    return names
+      .sort((a, b) => parseInt(a, 10) - parseInt(b, 10) || (a < b ? -1 : 1))
+      .map((name) => `${folder}/${name}`);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return [];
+    throw error;
+  }
+}
+
+/** The LevelDB databases of a node's log: its generations and its state. */
+export function storeFolders(data: string): string[] {
+  return pathsIn(`${data}/log`, STORE_FOLDER);
+}
+
+/** The write-ahead log files of one LevelDB database, oldest first. */
+export function logsOfStore(folder: string): string[] {
+  return pathsIn(folder, STORE_LOG);
+}
+
 export function storeLogs(data: string): string[] {
-  const folder = `${data}/log`;
-  if (!existsSync(folder)) return [];
-  const names = readdirSync(folder).filter((name) => STORE_LOG.test(name));
-  return names.sort((a, b) => parseInt(a, 10) - parseInt(b, 10)).map((name) => `${folder}/${name}`);
+  return storeFolders(data).flatMap(logsOfStore);
+}
+
+export function sizeOf(path: string): number {
+  return statSync(path, { throwIfNoEntry: false })?.size ?? 0;
 }
 
 export class DurableNotes {
@@ -39,9 +74,15 @@ export class DurableNotes {
   /** Lines of files that are gone. */
   private readonly free: number[] = [];
   private readonly file: number;
+  /** The in-place writes that aren't durable yet, oldest first. */
+  private readonly overwrites = new Map<number, { readonly path: string; readonly atMs: number }>();
+  /** The number of the newest in-place write. */
+  lastOverwrite = 0;
 
   /** A life begins: what is there by now counts as durable. */
-  constructor(data: string) {
+  constructor(private readonly data: string) {
+    rmSync(undoPath(data), { recursive: true, force: true });
+    mkdirSync(undoPath(data));
     this.file = openSync(notesPath(data), 'w');
     for (const log of storeLogs(data)) this.note(log, statSync(log).size);
   }
@@ -56,6 +97,24 @@ export class DurableNotes {
     this.write(line.number, `${bytes} ${path}`);
   }
 
+  /** Must be called before `old` is overwritten. */
+  noteOverwrite(path: string, offset: number, old: Uint8Array): void {
+    const nowMs = performance.now();
+    for (const [number, { atMs }] of this.overwrites) {
+      if (nowMs - atMs < WRITE_BACK_MS) break;
+      this.dropOverwrite(number);
+    }
+    this.overwrites.set(++this.lastOverwrite, { path, atMs: nowMs });
+    const note = Buffer.concat([Buffer.from(`${offset} ${path}\n`), old]);
+    writeFileSync(`${undoPath(this.data)}/${this.lastOverwrite}`, note);
+  }
+
+  /** The file's in-place writes up to number `last` are durable. */
+  settleOverwrites(path: string, last: number): void {
+    for (const [number, each] of this.overwrites)
+      if (number <= last && each.path === path) this.dropOverwrite(number);
+  }
+
   rename(from: string, to: string): void {
     const line = this.lines.get(from);
     this.forget(to);
@@ -65,6 +124,7 @@ export class DurableNotes {
   }
 
   forget(path: string): void {
+    this.settleOverwrites(path, Infinity);
     const line = this.lines.get(path);
     if (line === undefined) return;
     this.lines.delete(path);
@@ -76,35 +136,58 @@ export class DurableNotes {
     closeSync(this.file);
   }
 
+  private dropOverwrite(number: number): void {
+    this.overwrites.delete(number);
+    unlinkSync(`${undoPath(this.data)}/${number}`);
+  }
+
   private write(line: number, text: string): void {
     assert(text.length < LINE_BYTES, `a path too long for a note: ${text}`);
     writeSync(this.file, text.padEnd(LINE_BYTES - 1) + '\n', line * LINE_BYTES);
   }
 }
 
-export interface CutFile {
-  readonly path: string;
-  readonly fromBytes: number;
-  readonly toBytes: number;
+/**
+ * Cuts the power after the process was killed. Each file keeps what was fsynced. Of each other write it keeps as many bytes as
+ * `tear` returns, from none to all. Returns how many bytes each file has lost.
+ */
+export function cutPower(data: string, tear: (bytes: number) => number): Map<string, number> {
+  const lost = new Map<string, number>();
+  for (const [path, bytes] of [...undoOverwrites(data, tear), ...cutAppends(data, tear)])
+    if (bytes > 0) lost.set(path, (lost.get(path) ?? 0) + bytes);
+  return lost;
 }
 
-/**
- * The power goes, after the process was killed: each file keeps what was fsynced, and of the rest as much as `tear` says
- * (0 to all of it). A log of the store without a note was never fsynced.
- */
-export function cutPower(data: string, tear: (bytes: number) => number): CutFile[] {
+type Loss = readonly [path: string, bytes: number];
+
+/** Each write is torn separately, so a later one may survive an earlier one. */
+function* undoOverwrites(data: string, tear: (bytes: number) => number): Generator<Loss> {
+  for (const notePath of pathsIn(undoPath(data), /^\d+$/).reverse()) {
+    const note = readFileSync(notePath);
+    const start = note.indexOf('\n') + 1;
+    const [, offset, path] = /^(\d+) (.*)\n$/.exec(note.toString('utf8', 0, start)) ?? [];
+    if (path === undefined || !existsSync(path)) continue;
+    const kept = tear(note.length - start);
+    const old = note.subarray(start + kept);
+    const file = openSync(path, 'r+');
+    writeSync(file, old, 0, old.length, Number(offset) + kept);
+    closeSync(file);
+    yield [path, old.length];
+  }
+}
+
+/** A LevelDB log without a note was never fsynced. */
+function* cutAppends(data: string, tear: (bytes: number) => number): Generator<Loss> {
   const durable = new Map(storeLogs(data).map((log) => [log, 0]));
   for (const line of readFileSync(notesPath(data), 'utf8').split('\n')) {
     const [, bytes, path] = /^(\d+) (.*?) *$/.exec(line) ?? [];
     if (path !== undefined) durable.set(path, Number(bytes));
   }
-  const cuts: CutFile[] = [];
   for (const [path, bytes] of durable) {
-    const fromBytes = statSync(path, { throwIfNoEntry: false })?.size ?? 0;
-    if (fromBytes <= bytes) continue;
-    const toBytes = bytes + tear(fromBytes - bytes);
-    truncateSync(path, toBytes);
-    cuts.push({ path, fromBytes, toBytes });
+    const unsynced = sizeOf(path) - bytes;
+    if (unsynced <= 0) continue;
+    const kept = tear(unsynced);
+    truncateSync(path, bytes + kept);
+    yield [path, unsynced - kept];
   }
-  return cuts;
 }

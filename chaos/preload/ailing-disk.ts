@@ -5,10 +5,10 @@
  * runs.
  */
 import type nodeFs from 'node:fs';
-import { existsSync, statSync } from 'node:fs';
+import { existsSync, fstatSync, readSync } from 'node:fs';
 
 import type { Ailments } from '../cluster/ailments.js';
-import { storeLogs, type DurableNotes } from '../cluster/durable-notes.js';
+import { logsOfStore, sizeOf, type DurableNotes } from '../cluster/durable-notes.js';
 
 type Fs = typeof nodeFs;
 type Callback = (error: Error | null, ...results: unknown[]) => void;
@@ -18,23 +18,20 @@ export interface Batch {
   _write(options: { readonly sync?: boolean }): Promise<void>;
 }
 export interface Level {
+  readonly location: string;
   _chainedBatch(): Batch;
 }
 
 const ENOSPC = -28;
 const HELD_LOOK_MS = 20;
-/** As the system does with what nobody fsyncs. */
-const WRITE_BACK_MS = 1_000;
 
 export class AilingDisk {
   /** Since the room is limited, or this process began. */
   private usedBytes = 0;
-  /** LevelDB's log of the day. */
-  private storeLog = { path: '', bytes: 0 };
-  /** How long that log was a while ago: by now it is durable so far, fsynced or not. */
-  private writtenBack = { path: '', bytes: 0, atMs: 0 };
-  /** Files below the data directory that are open for writing, by descriptor. */
-  private readonly files = new Map<number, string>();
+  /** The last known sizes of LevelDB's logs. */
+  private readonly logBytes = new Map<string, number>();
+  /** Files below the data directory that are open for writing, by descriptor. `isSynced`: with `O_DSYNC`. */
+  private readonly files = new Map<number, { readonly path: string; readonly isSynced: boolean }>();
 
   constructor(
     private readonly data: string,
@@ -45,15 +42,17 @@ export class AilingDisk {
   /** From now on this object's functions are ours. */
   hurtFiles(fs: Fs): void {
     const { notes, files } = this;
-    const { open, close, write, fdatasync, fsync, rename, unlink, statfs, fstatSync } = { ...fs };
+    const { open, close, write, fdatasync, fsync, rename, unlink, statfs } = { ...fs };
     const synced = (sync: typeof fsync) => (file: number, done: Callback) => {
-      const path = files.get(file);
+      const path = files.get(file)?.path;
       if (path === undefined) return sync(file, done);
       if (this.ailments().holdsSyncs) return this.hold(done);
       const { size } = fstatSync(file); // what is written meanwhile may be safe, or not
+      const { lastOverwrite } = notes;
       this.later(() =>
         sync(file, (error) => {
           if (!error) notes.note(path, size);
+          if (!error) notes.settleOverwrites(path, lastOverwrite);
           done(error);
         }),
       );
@@ -64,7 +63,7 @@ export class AilingDisk {
         const [mode] = rest as [number?];
         open(path, flags, mode, (error, file) => {
           if (!error && this.isOurs(path) && (flags & fs.constants.O_RDWR) !== 0) {
-            files.set(file, path);
+            files.set(file, { path, isSynced: (flags & fs.constants.O_DSYNC) !== 0 });
             notes.note(path, fstatSync(file).size);
           }
           done(error, file);
@@ -75,12 +74,20 @@ export class AilingDisk {
         close(file, done);
       },
       write: (file: number, bytes: Uint8Array, from: number, length: number, at: number, done: Callback) => {
-        const go = (): void => write(file, bytes, from, length, at, done);
-        if (!files.has(file)) return go();
+        const opened = files.get(file);
+        if (opened === undefined) return write(file, bytes, from, length, at, done);
+        const { path, isSynced } = opened;
         this.later(() => {
+          // In-place writes take room, too, as on a copy-on-write file system.
           if (this.roomBytes() < length) return done(fullFile());
           this.use(length);
-          go();
+          const isHeld = isSynced && this.ailments().holdsSyncs;
+          if (isHeld || !isSynced) this.noteOverwrite(file, path, at, length);
+          write(file, bytes, from, length, at, (error, count) => {
+            if (error === null && isHeld) return this.hold(done);
+            if (error === null && isSynced) notes.note(path, fstatSync(file).size);
+            done(error, count);
+          });
         });
       },
       fdatasync: synced(fdatasync),
@@ -111,40 +118,50 @@ export class AilingDisk {
     prototype._chainedBatch = function (this: Level): Batch {
       const batch = make.call(this);
       const write = batch._write.bind(batch);
-      batch._write = ({ sync = false }) => writeBatch((isSynced) => write({ sync: isSynced }), sync);
+      batch._write = ({ sync = false }) =>
+        writeBatch(this.location, (isSynced) => write({ sync: isSynced }), sync);
       return batch;
     };
   }
 
-  private async writeBatch(write: (isSynced: boolean) => Promise<void>, isSynced: boolean): Promise<void> {
+  private noteOverwrite(file: number, path: string, at: number, length: number): void {
+    const bytes = Math.min(length, fstatSync(file).size - at);
+    if (bytes <= 0) return;
+    const old = new Uint8Array(bytes);
+    readSync(file, old, 0, bytes, at);
+    this.notes.noteOverwrite(path, at, old);
+  }
+
+  private async writeBatch(
+    store: string,
+    write: (isSynced: boolean) => Promise<void>,
+    isSynced: boolean,
+  ): Promise<void> {
     await new Promise<void>((resolve) => this.later(resolve));
-    if (this.roomBytes() <= 0) throw fullStore(storeLogs(this.data).at(-1) ?? this.data);
+    if (this.roomBytes() <= 0) throw fullStore(logsOfStore(store).at(-1) ?? store);
     const isHeld = isSynced && this.ailments().holdsSyncs;
     await write(isSynced && !isHeld);
     if (isHeld) await new Promise<never>((_, reject) => this.hold(reject));
-    this.noteStore(isSynced);
+    this.noteBatch(store, isSynced);
   }
 
-  /** One batch is in flight at a time (S1), and each makes one log longer: when that isn't the one we know, LevelDB began another. */
-  private noteStore(isSynced: boolean): void {
-    let [{ path, bytes }, size] = [this.storeLog, sizeOf(this.storeLog.path)];
-    if (size <= bytes) {
-      path = storeLogs(this.data).at(-1) ?? '';
-      bytes = 0;
-      size = sizeOf(path);
+  /** A store has one batch in flight at a time (S1), which is appended to its newest log. */
+  private noteBatch(store: string, isSynced: boolean): void {
+    const log = logsOfStore(store).at(-1);
+    if (log === undefined) return;
+    if (!this.logBytes.has(log)) this.forgetRemovedLogs();
+    const bytes = sizeOf(log);
+    this.use(bytes - (this.logBytes.get(log) ?? 0));
+    this.logBytes.set(log, bytes);
+    if (isSynced) this.notes.note(log, bytes);
+  }
+
+  private forgetRemovedLogs(): void {
+    for (const log of this.logBytes.keys()) {
+      if (existsSync(log)) continue;
+      this.logBytes.delete(log);
+      this.notes.forget(log);
     }
-    this.use(size - bytes);
-    this.storeLog = { path, bytes: size };
-    if (isSynced) this.notes.note(path, size);
-    else this.writeBack();
-    const isDue = isSynced || performance.now() - this.writtenBack.atMs >= WRITE_BACK_MS;
-    if (isDue) this.writtenBack = { path, bytes: size, atMs: performance.now() };
-  }
-
-  /** What stood there when we looked last, a while ago. */
-  private writeBack(): void {
-    const { path, bytes, atMs } = this.writtenBack;
-    if (performance.now() - atMs >= WRITE_BACK_MS && existsSync(path)) this.notes.note(path, bytes);
   }
 
   private roomBytes(): number {
@@ -171,10 +188,6 @@ export class AilingDisk {
   private isOurs(path: string): boolean {
     return path.startsWith(`${this.data}/`);
   }
-}
-
-function sizeOf(path: string): number {
-  return statSync(path, { throwIfNoEntry: false })?.size ?? 0;
 }
 
 /** As node:fs says it. */

@@ -15,7 +15,7 @@ const sockets: net.Socket[] = [];
 
 beforeAll(async () => {
   sandbox = new Sandbox();
-  // The smallest write buffer of the log: it begins a new file after every 2 MiB.
+  // The smallest journal: LevelDB begins a new file after every 512 KiB, and the log a new generation after 12 MiB.
   node = await startSingle(sandbox, ['--memory-max', '16mb', '--log-sync', 'false'], {
     wrap: ['prlimit', `--nofile=${OPEN_FILES_MAX}:${OPEN_FILES_MAX}`],
   });
@@ -50,7 +50,7 @@ it(
     const clients = Array.from({ length: 2 * OPEN_FILES_MAX }, () => connectIdle(node.ports.resp));
     const refused = (): IdleClient[] => clients.filter(({ isClosed }) => isClosed);
     await until(() => refused().length >= OPEN_FILES_MAX, 'clients are refused');
-    // 40 MiB: some twenty new files of the log, and their merges.
+    // 40 MiB: several generations, and dozens of files.
     for (let i = 0; i < 640; i++) expect(await writer.call('SET', `key:${i % 64}`, VALUE)).toBe('OK');
     for (const { heard } of refused()) expect(heard).toBe('-ERR max number of clients reached\r\n');
     expect(refused().length).toBeLessThan(clients.length - OPEN_FILES_MAX / 4);

@@ -58,7 +58,7 @@ it.each(['1', '2'])(
   'a data directory of an older format is refused and left untouched (--processes %s)',
   async (count) => {
     const [node] = (await createNodes(sandbox, 1, ['--processes', count])) as [ServerNode];
-    const format = 'quorate format 2\ncluster version 6\n';
+    const format = 'quorate format 3\ncluster version 7\n';
     mkdirSync(node.folder);
     writeFileSync(`${node.folder}/FORMAT`, format);
     node.start();

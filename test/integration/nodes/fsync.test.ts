@@ -1,6 +1,7 @@
 /**
- * The proof that an acknowledgement means "on disk on a quorum": the system calls of three nodes, traced. Between the
- * arrival of a write and its acknowledgement an fsync returns on at least two of them; with `log.sync` false none is needed.
+ * Proves that an acknowledgement means "on disk on a quorum", by tracing the system calls of three nodes. The journal is opened
+ * with O_DSYNC, so a write is its own sync. Each round is one such write, and a value has been written on at least two nodes before
+ * it is acknowledged. With `log.sync` false, clients' writes are not synced.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -15,12 +16,12 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 
-/** Far enough apart that the fsync of one write can't be taken for that of the next. */
-const SINGLE_WRITES = { count: 5, pauseMs: 300 };
+/** `tracedBytes`: how much of each write strace prints. */
+const FEW_WRITES = { count: 20, tracedBytes: 4096 };
 /** Far more than all else that a node fsyncs meanwhile. */
-const MANY_WRITES = { count: 500, pauseMs: 0 };
-/** Only the store's log file holds writes. Other files, such as the watermark, are synced at times of their own. */
-const SYNC_CALL = /\b(fsync|fdatasync)\(\d+<[^>]*\/log\/\d+\.log>\)\s+= 0/;
+const MANY_WRITES = { count: 500, tracedBytes: 0 };
+/** Where a batch's number is in its header (docs/formats.md). */
+const BATCH_NUMBER_AT = 16;
 const HAS_STRACE = hasTool('strace');
 
 let sandbox: Sandbox;
@@ -38,7 +39,7 @@ interface Traced {
 /** Three traced nodes, one shard, and one write after the other. */
 async function traceWrites(
   extra: readonly string[],
-  { count, pauseMs }: typeof SINGLE_WRITES,
+  { count, tracedBytes }: typeof FEW_WRITES,
 ): Promise<Traced> {
   const nodes = await createNodes(sandbox, 3, extra);
   for (const node of nodes) {
@@ -50,8 +51,10 @@ async function traceWrites(
       '-ttt',
       '-T',
       '-y',
+      '-x',
+      `-s${tracedBytes}`,
       '-e',
-      'trace=fsync,fdatasync',
+      'trace=openat,pwrite64,pwritev,fsync,fdatasync,ftruncate,fallocate',
       '-o',
       sandbox.path(`trace${node.number}`),
     ];
@@ -75,9 +78,8 @@ async function traceWrites(
   const client = await RespClient.connect(first.resp);
   const windows: [number, number][] = [];
   for (let i = 0; i < count; i++) {
-    await new Promise((resolve) => setTimeout(resolve, pauseMs));
     const before = Date.now() / 1000;
-    expect(await client.call('SET', 'key', String(i))).toBe('OK');
+    expect(await client.call('SET', 'key', valueOf(i))).toBe('OK');
     windows.push([before, (Date.now() + 1) / 1000]);
   }
   client.close();
@@ -85,23 +87,55 @@ async function traceWrites(
   return { nodes, windows };
 }
 
-/** When syncs returned on a node: start of the call plus its duration. A thread has a file of its own. */
-function syncTimes(node: ServerNode): number[] {
-  const prefix = `trace${node.number}.`;
-  return readdirSync(sandbox.folder)
-    .filter((name) => name.startsWith(prefix))
-    .flatMap((name) => readFileSync(sandbox.path(name), 'utf8').split('\n'))
-    .filter((line) => SYNC_CALL.test(line))
-    .map((line) => Number(line.split(' ')[0]) + Number(/<([\d.]+)>$/.exec(line)?.[1] ?? 0));
+function valueOf(write: number): string {
+  return `the value of write ${write}.`;
 }
 
-it('every acknowledged write is fsynced on at least two nodes before its acknowledgement', async (context) => {
+interface Call {
+  readonly name: string;
+  readonly line: string;
+  /** When it returned: its start plus its duration. */
+  readonly time: number;
+}
+
+/** A node's completed calls on its journal, in order. Each thread has its own trace file. */
+function journalCalls(node: ServerNode): Call[] {
+  return readdirSync(sandbox.folder)
+    .filter((name) => name.startsWith(`trace${node.number}.`))
+    .flatMap((name) => readFileSync(sandbox.path(name), 'utf8').split('\n'))
+    .filter((line) => line.includes('/log/journal>'))
+    .flatMap((line) => {
+      const [, start, name, seconds] = /^([\d.]+) (\w+)\(.* = \d.* <([\d.]+)>$/.exec(line) ?? [];
+      return name === undefined ? [] : [{ name, line, time: Number(start) + Number(seconds) }];
+    })
+    .sort((a, b) => a.time - b.time);
+}
+
+function writtenBytes({ line }: Call): Buffer {
+  return Buffer.from(/"([^"]*)"/.exec(line)?.[1]?.replaceAll('\\x', '') ?? '', 'hex');
+}
+
+function syncTimes(node: ServerNode): number[] {
+  return journalCalls(node).flatMap(({ name, time }) => (name.endsWith('sync') ? [time] : []));
+}
+
+it('a round is one synced write of the journal, and two nodes complete it before the acknowledgement', async (context) => {
   if (!HAS_STRACE) context.skip('strace is not installed (apt-get install strace)');
-  const { nodes, windows } = await traceWrites([], SINGLE_WRITES);
-  const times = nodes.map(syncTimes);
-  for (const [before, after] of windows) {
-    const synced = times.filter((own) => own.some((time) => time >= before && time <= after)).length;
-    expect(synced).toBeGreaterThanOrEqual(2);
+  const { nodes, windows } = await traceWrites([], FEW_WRITES);
+  const writesByNode = nodes.map((node) => {
+    const calls = journalCalls(node);
+    const [opening, ...writes] = calls.slice(calls.findIndex(({ line }) => line.includes('O_RDWR')));
+    expect(opening?.line).toMatch(/openat\(.*O_DSYNC/);
+    expect(new Set(writes.map(({ name }) => name))).toEqual(new Set(['pwrite64']));
+    // Each round has the next number. The first one is the drain at the start.
+    const numbers = writes.map((call) => Number(writtenBytes(call).readBigUInt64BE(BATCH_NUMBER_AT)));
+    expect(numbers).toEqual(writes.map((_, i) => i + 2));
+    return writes;
+  });
+  for (const [i, [, acknowledged]] of windows.entries()) {
+    const isDurable = (call: Call): boolean =>
+      call.time <= acknowledged && writtenBytes(call).includes(valueOf(i));
+    expect(writesByNode.filter((writes) => writes.some(isDurable)).length).toBeGreaterThanOrEqual(2);
   }
 });
 
@@ -118,6 +152,7 @@ it('with log.sync false no write is fsynced, and the log names it unsafe', async
     );
   }
   for (const node of nodes) {
+    expect(journalCalls(node).filter(({ line }) => line.includes('O_DSYNC'))).toEqual([]);
     expect(existsSync(node.logFile)).toBe(true);
     expect(node.log()).toMatch(/unsafe/i);
   }

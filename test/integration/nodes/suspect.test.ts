@@ -2,7 +2,7 @@
  * A node whose log lost something in the middle: its replicas are suspect, say so, never vote again under their ids,
  * and are replaced by fresh ones on the same node, while clients go on and nothing acknowledged is lost.
  */
-import { openSync, closeSync, readdirSync, readSync, statSync, writeSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
@@ -15,6 +15,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { figureOf } from '../../support/processes/live-node.js';
 
 const SHARDS = 4;
 const KEYS = 400;
@@ -37,22 +38,26 @@ async function rowsOf(node: ServerNode): Promise<Row[]> {
   return ((await statusOf(sandbox, node.grpc))?.replicas ?? []) as Row[];
 }
 
-/** One bit in the middle of the store's newest log file: LevelDB drops a batch there, and says nothing. */
-function flipBit(node: ServerNode): void {
-  const folder = path.join(node.folder, 'log');
-  const logs = readdirSync(folder).filter((name) => name.endsWith('.log'));
-  const file = path.join(folder, logs.sort().at(-1) ?? '');
-  const at = Math.floor(statSync(file).size / 2);
-  const descriptor = openSync(file, 'r+');
-  const byte = Buffer.alloc(1);
-  readSync(descriptor, byte, 0, 1, at);
-  byte[0] = (byte[0] as number) ^ 0x10;
-  writeSync(descriptor, byte, 0, 1, at);
-  closeSync(descriptor);
+/** Kills the node, and flips a bit in a journal batch that isn't drained yet, and isn't the last one. */
+async function damageJournal(node: ServerNode, client: RespClient): Promise<void> {
+  // A value that is larger than a segment is drained at once, which puts off the next drain.
+  expect(await client.call('SET', 'large', 'v'.repeat(768 * 1024))).toBe('OK');
+  await until(async () => (await figureOf(node, 'quorate_log_journal_bypasses_total')) > 0, 'a drain');
+  const file = path.join(node.folder, 'log', 'journal');
+  for (const value of ['the damaged batch', 'a later batch']) {
+    expect(await client.call('SET', 'marker', value)).toBe('OK');
+    await until(() => readFileSync(file).includes(value), `the journal has ${value}`);
+  }
+  await node.kill();
+  const journal = readFileSync(file);
+  const at = journal.indexOf('the damaged batch');
+  journal[at] = (journal[at] as number) ^ 0x10;
+  writeFileSync(file, journal);
 }
 
 it('E42 E62 E103 replicas that a damaged log made suspect are replaced by fresh ones, and nothing is lost', async () => {
-  const nodes = await createNodes(sandbox, 3);
+  // With this little memory, a segment of the journal has 512 KiB.
+  const nodes = await createNodes(sandbox, 3, ['--memory-max', '128mb']);
   await startCluster(sandbox, nodes, SHARDS);
   const [first, second, damaged] = nodes as [ServerNode, ServerNode, ServerNode];
   const client = await RespClient.connect(second.resp);
@@ -60,8 +65,7 @@ it('E42 E62 E103 replicas that a damaged log made suspect are replaced by fresh 
   const idsBefore = new Map((await rowsOf(damaged)).map(({ group, replica }) => [group, replica]));
   expect(idsBefore.size).toBe(SHARDS + 1);
 
-  await damaged.kill();
-  flipBit(damaged);
+  await damageJournal(damaged, client);
   damaged.start();
   await until(
     async () => {

@@ -9,7 +9,7 @@ import { WELL, type Ailments } from '../../../chaos/cluster/ailments.js';
 import { cutPower, DurableNotes, storeLogs } from '../../../chaos/cluster/durable-notes.js';
 import { AilingDisk, type Level } from '../../../chaos/preload/ailing-disk.js';
 
-const { O_CREAT, O_RDWR, O_TRUNC } = nodeFs.constants;
+const { O_CREAT, O_DSYNC, O_RDWR, O_TRUNC } = nodeFs.constants;
 
 let folder: string;
 let data: string;
@@ -42,12 +42,12 @@ function told<T>(call: (done: (error: Error | null, result?: T) => void) => void
   return new Promise((resolve, reject) => call((error, result) => (error ? reject(error) : resolve(result))));
 }
 
-async function opened(file: string): Promise<number> {
-  return (await told<number>((done) => fs.open(file, O_RDWR | O_CREAT | O_TRUNC, 0o644, done))) ?? 0;
+async function opened(file: string, flags = O_CREAT | O_TRUNC): Promise<number> {
+  return (await told<number>((done) => fs.open(file, O_RDWR | flags, 0o644, done))) ?? 0;
 }
 
-const write = (file: number, text: string): Promise<unknown> =>
-  told((done) => fs.write(file, Buffer.from(text), 0, text.length, null, done));
+const write = (file: number, text: string, at = nodeFs.fstatSync(file).size): Promise<unknown> =>
+  told((done) => fs.write(file, Buffer.from(text), 0, text.length, at, done));
 
 describe('files', () => {
   it('are full when the room is used up, and have room again later', async () => {
@@ -87,38 +87,84 @@ describe('files', () => {
   });
 });
 
+describe('in-place writes', () => {
+  const content = (): string => nodeFs.readFileSync(`${data}/journal`, 'utf8');
+  let file: number;
+  beforeEach(() => {
+    nodeFs.writeFileSync(`${data}/journal`, '........');
+    vi.spyOn(performance, 'now').mockReturnValue(0);
+  });
+  afterEach(() => nodeFs.closeSync(file));
+
+  it('are undone by a power cut back to the last fsync', async () => {
+    file = await opened(`${data}/journal`, 0);
+    await write(file, 'aa', 0);
+    await told((done) => fs.fdatasync(file, done));
+    await write(file, 'bbb', 1);
+    await write(file, 'cccccccc', 2);
+    cutPower(data, () => 0);
+    expect(content()).toBe('aa......');
+  });
+
+  it('survive without an fsync once the system has written them back', async () => {
+    file = await opened(`${data}/journal`, 0);
+    await write(file, 'aa', 0);
+    vi.spyOn(performance, 'now').mockReturnValue(60_000);
+    await write(file, 'bb', 2);
+    cutPower(data, () => 0);
+    expect(content()).toBe('aa......');
+  });
+
+  it('with O_DSYNC are durable when they return, and hang while fsyncs do', async () => {
+    file = await opened(`${data}/journal`, O_DSYNC);
+    await write(file, 'aa', 0);
+    ailments = { ...WELL, holdsSyncs: true };
+    const late = write(file, 'bb', 2);
+    await expect.poll(content).toBe('aabb....');
+    cutPower(data, () => 0);
+    ailments = WELL;
+    await expect(late).rejects.toThrow('never came about');
+    expect(content()).toBe('aa......');
+  });
+
+  it('fail on a full disk', async () => {
+    file = await opened(`${data}/journal`, O_DSYNC);
+    ailments = { ...WELL, roomBytes: 0 };
+    await expect(write(file, 'aa', 0)).rejects.toMatchObject({ code: 'ENOSPC' });
+  });
+});
+
 describe('stores', () => {
   it('keep a synced batch over a power cut, and lose the one whose fsync was under way', async () => {
-    const store = new OwnLevel(`${data}/log`);
+    const store = new OwnLevel(`${data}/log/state`);
     await store.open();
     await store.batch().put('a', '1').write({ sync: true });
     ailments = { ...WELL, holdsSyncs: true };
     const before = sizeOfLog();
     const late = store.batch().put('b', '2').write({ sync: true });
     await expect.poll(sizeOfLog).toBeGreaterThan(before);
-    expect(cutPower(data, () => 0)).toHaveLength(1);
+    expect(cutPower(data, () => 0).size).toBe(1);
     ailments = WELL;
     await expect(late).rejects.toThrow('never came about');
     await store.close();
-    const after = new ClassicLevel(`${data}/log`);
+    const after = new ClassicLevel(`${data}/log/state`);
     expect([await after.get('a'), await after.get('b')]).toEqual(['1', undefined]);
     await after.close();
   });
 
-  it('keep of batches that were never synced what the system has written back by itself', async () => {
-    const store = new OwnLevel(`${data}/log`);
-    await store.open();
-    await store.batch().put('a', '1').write();
-    const early = sizeOfLog();
-    vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 60_000);
-    await store.batch().put('b', '2').write();
-    await store.close();
-    cutPower(data, () => 0);
-    expect(sizeOfLog()).toBe(early);
+  it('each keep their own synced batches', async () => {
+    const stores = ['state', 'entries-000001'].map((name) => new OwnLevel(`${data}/log/${name}`));
+    for (const store of stores) await store.open();
+    for (const store of stores) await store.batch().put('a', '1').write({ sync: true });
+    const synced = sizeOfLog();
+    for (const store of stores) await store.batch().put('b', '2').write();
+    for (const store of stores) await store.close();
+    expect(cutPower(data, () => 0).size).toBe(2);
+    expect(sizeOfLog()).toBe(synced);
   });
 
   it("are full in LevelDB's words", async () => {
-    const store = new OwnLevel(`${data}/log`);
+    const store = new OwnLevel(`${data}/log/state`);
     await store.open();
     ailments = { ...WELL, roomBytes: 0 };
     const full = store.batch().put('a', '1').write({ sync: true });

@@ -12,7 +12,8 @@ let data: string;
 beforeEach(() => {
   folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-notes-'));
   data = path.join(folder, 'n1');
-  mkdirSync(`${data}/log`, { recursive: true });
+  mkdirSync(`${data}/log/state`, { recursive: true });
+  mkdirSync(`${data}/log/entries-000001`);
 });
 afterEach(() => rmSync(folder, { recursive: true }));
 
@@ -27,27 +28,36 @@ const left = (name: string): string => readFileSync(`${data}/${name}`, 'utf8');
 describe('a power cut', () => {
   it('leaves of a file what was fsynced', () => {
     const notes = new DurableNotes(data);
-    notes.note(written('log/000003.log', 'synced, not synced'), 6);
+    notes.note(written('log/state/000003.log', 'synced, not synced'), 6);
     notes.note(written('WATERMARK', 'whole'), 5);
     notes.close();
-    expect(cutPower(data, nothing)).toEqual([{ path: `${data}/log/000003.log`, fromBytes: 18, toBytes: 6 }]);
-    expect([left('log/000003.log'), left('WATERMARK')]).toEqual(['synced', 'whole']);
+    expect(cutPower(data, nothing)).toEqual(new Map([[`${data}/log/state/000003.log`, 12]]));
+    expect([left('log/state/000003.log'), left('WATERMARK')]).toEqual(['synced', 'whole']);
   });
 
   it('tears what was on its way', () => {
     const notes = new DurableNotes(data);
-    notes.note(written('log/000003.log', 'synced, not synced'), 6);
+    notes.note(written('log/state/000003.log', 'synced, not synced'), 6);
     notes.close();
     cutPower(data, (bytes) => bytes - 2);
-    expect(left('log/000003.log')).toBe('synced, not sync');
+    expect(left('log/state/000003.log')).toBe('synced, not sync');
+  });
+
+  it('tears an in-place write, and ignores a note that the kill left empty', () => {
+    const notes = new DurableNotes(data);
+    notes.noteOverwrite(written('log/journal', '..NEWER..'), 2, Buffer.from('older'));
+    notes.close();
+    writeFileSync(`${data}.undo/2`, '');
+    expect(cutPower(data, () => 2)).toEqual(new Map([[`${data}/log/journal`, 3]]));
+    expect(left('log/journal')).toBe('..NEder..');
   });
 
   it('keeps the logs of earlier lives, and nothing of one that was never fsynced', () => {
-    written('log/000003.log', 'earlier');
+    written('log/state/000003.log', 'earlier');
     new DurableNotes(data).close();
-    written('log/000010.log', 'never');
+    written('log/entries-000001/000010.log', 'never');
     cutPower(data, nothing);
-    expect([left('log/000003.log'), left('log/000010.log')]).toEqual(['earlier', '']);
+    expect([left('log/state/000003.log'), left('log/entries-000001/000010.log')]).toEqual(['earlier', '']);
   });
 
   it('knows a file by its new name, and forgets one that is gone', () => {
