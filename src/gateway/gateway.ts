@@ -93,6 +93,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.forwarder = new ShardForwarder({
       relays: deps.relays,
       timers,
+      host: deps.host,
       mapVersion: () => deps.map().version,
       now: () => clock.monoMs(),
       sink: this,

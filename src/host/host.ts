@@ -356,6 +356,11 @@ export class Host implements ReplicaHost {
     this.wake();
   }
 
+  /** Calls `run` when the present or next turn ends. Frames that it sends share their writes with the turn's Raft frames. */
+  atTurnEnd(run: () => void): void {
+    this.turns.atTurnEnd(run);
+  }
+
   queueCheckpoint(start: (done: () => void) => void): void {
     this.checkpointQueue.add(start);
   }

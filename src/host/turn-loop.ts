@@ -7,6 +7,7 @@
  *   4. Frames leave, one for each peer.
  *   5. One log write for all groups begins, if none is in flight.
  *   6. Committed entries are applied, and replies leave.
+ *   7. Forwarded commands and their replies join the frames of step 4, so that each peer gets one write.
  *
  * So frames leave while the log is written, and one fsync serves all groups.
  *
@@ -53,6 +54,7 @@ export class TurnLoop {
   private dirty: Replica[] = [];
   /** Replicas whose commands wait for the log write in flight, or for a turn that has not proposed too much yet. */
   private blocked: Replica[] = [];
+  private turnEndCallbacks: (() => void)[] = [];
   private isScheduled = false;
   private isRunning = false;
   private isTickDue = false;
@@ -73,6 +75,14 @@ export class TurnLoop {
   stop(): void {
     this.stopped = true;
     this.cancelTick();
+    for (const run of this.turnEndCallbacks.splice(0)) this.deps.timers.soon(run);
+  }
+
+  /** Calls `run` at the end of the turn that is running, or else of the next one. */
+  atTurnEnd(run: () => void): void {
+    if (this.stopped) return this.deps.timers.soon(run);
+    this.turnEndCallbacks.push(run);
+    this.scheduleIfIdle();
   }
 
   /** The replica has work for the next turn. */
@@ -112,6 +122,14 @@ export class TurnLoop {
     this.applyCommitted(visited);
     this.isRunning = false;
     this.scheduleNext();
+    this.endTurn();
+  }
+
+  private endTurn(): void {
+    const callbacks = this.turnEndCallbacks;
+    if (callbacks.length === 0) return;
+    this.turnEndCallbacks = [];
+    for (const run of callbacks) run();
   }
 
   // ---- 1. messages and ticks -----------------------------------------------------------------------------------

@@ -347,7 +347,6 @@ export class ClusterNode {
     const forwardServer = (this.forwardServer = new ForwardServer({
       host,
       relays,
-      timers,
       tracer,
       leaderOf,
       writeRefusal,

@@ -1,10 +1,11 @@
 import type { NodeId, VersionRange } from '../base/index.js';
 
 /**
- * Frames between nodes. Each pair of nodes has three channels with connections of their own, so that none waits
- * for another: `raft` (consensus; a frame may be lost, repeated or overtaken), `forward` (client commands and
+ * Frames between nodes. Each pair of nodes has three channels, each with a queue of its own, so that a flood on
+ * one doesn't hold up the others: `raft` (consensus; a frame may be lost, repeated or overtaken), `forward` (client commands and
  * gossip) and `bulk` (checkpoints). On `forward` and `bulk` frames arrive in order and at most once. When the
- * link goes down, frames in flight are lost, and never sent again.
+ * link goes down, frames in flight are lost, and never sent again. `raft` and `forward` may share a link, and then go up and
+ * down together.
  */
 export type PeerChannel = 'raft' | 'forward' | 'bulk';
 export const PEER_CHANNELS: readonly PeerChannel[] = ['raft', 'forward', 'bulk'];

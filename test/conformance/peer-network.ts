@@ -126,21 +126,22 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       for (const each of nodes) await stop(each);
     });
 
-    it('opens a link on the first send, which is refused, and carries frames once it is up', async () => {
-      world = createWorld();
-      const a = await node(1);
-      const b = await node(2);
-      introduce(a, b);
-      for (const channel of PEER_CHANNELS) {
+    it.each(PEER_CHANNELS)(
+      'opens the %s link on the first send, which is refused, and then carries frames',
+      async (channel) => {
+        world = createWorld();
+        const a = await node(1);
+        const b = await node(2);
+        introduce(a, b);
         expect(a.network.send(2, channel, numbered(7))).toBe(false);
         await world.until('up', () => a.events.includes(`up 2 ${channel}`));
         expect(a.network.send(2, channel, numbered(8))).toBe(true);
         await world.until('frame', () => b.numbers(channel).length > 0);
         expect(b.numbers(channel)).toEqual([8]);
-      }
-      expect(b.frames.every((f) => f.from === 1)).toBe(true);
-      expect(b.heard).toBeGreaterThanOrEqual(3);
-    });
+        expect(b.frames.every((f) => f.from === 1)).toBe(true);
+        expect(b.heard).toBeGreaterThanOrEqual(1);
+      },
+    );
 
     it('answers on a link that the other side opened', async () => {
       world = createWorld();

@@ -101,20 +101,21 @@ async function makeTraffic(cluster: FuzzedCluster, last: ServerNode): Promise<vo
   await cluster.command('status');
 }
 
-/** Empty unless the connection is a link from this node. */
+/** One for each channel on the connection. Empty unless that is a link from this node. */
 function linkOf(bytes: Buffer, nodeId: number): Link[] {
   const [hello, ...pieces] = isHttp2(bytes) ? [] : splitter(PIECE)(bytes);
   if (hello?.[4] !== PieceKind.hello) return [];
-  const { identity, channel } = decodeHello(hello.subarray(PIECE_HEADER_BYTES));
-  const all = pieces
-    .filter((piece) => piece[4] === PieceKind.whole)
-    .map((piece) => piece.subarray(PIECE_HEADER_BYTES));
-  const frames = [...new Set(all.map((frame) => frame[1]))]
-    .sort()
-    .map((kind) => all.filter((frame) => frame[1] === kind));
-  return identity.nodeId === nodeId && all.length > 0
-    ? [{ hello, isForward: channel === 'forward', frames }]
-    : [];
+  const { identity } = decodeHello(hello.subarray(PIECE_HEADER_BYTES));
+  if (identity.nodeId !== nodeId) return [];
+  return [PieceKind.whole, PieceKind.wholeForward].flatMap((pieceKind) => {
+    const all = pieces
+      .filter((piece) => piece[4] === pieceKind)
+      .map((piece) => piece.subarray(PIECE_HEADER_BYTES));
+    const frames = [...new Set(all.map((frame) => frame[1]))]
+      .sort()
+      .map((kind) => all.filter((frame) => frame[1] === kind));
+    return all.length > 0 ? [{ hello, isForward: pieceKind === PieceKind.wholeForward, frames }] : [];
+  });
 }
 
 function drawLink(prng: Prng, { hello, isForward, frames }: Link): Buffer {
@@ -124,10 +125,13 @@ function drawLink(prng: Prng, { hello, isForward, frames }: Link): Buffer {
   const pieces = Array.from({ length: prng.between(1, 40) }, () => {
     const frame = prng.pick(prng.pick(frames));
     const changed = mutateBytes(prng, frame);
-    return pieceOf(PieceKind.whole, isFree(frame) && isFree(changed) ? changed : resized(frame));
+    return pieceOf(
+      isForward ? PieceKind.wholeForward : PieceKind.whole,
+      isFree(frame) && isFree(changed) ? changed : resized(frame),
+    );
   });
   const odd = pieceOf(
-    prng.pick([PieceKind.first, PieceKind.more, PieceKind.keepAlive]),
+    prng.pick([PieceKind.first, PieceKind.firstForward, PieceKind.more, PieceKind.keepAlive]),
     mutateBytes(prng, Buffer.alloc(8)),
   );
   return Buffer.concat([hello, ...mutateList(prng, pieces, [hello, odd], mutateBytes)]);

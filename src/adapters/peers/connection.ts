@@ -30,7 +30,7 @@ export interface ConnectionOwner {
   onHandshake(connection: PeerConnection, payload: Uint8Array): void;
   /** Something was received on an open connection. */
   onPiece(connection: PeerConnection): void;
-  onFrame(connection: PeerConnection, frame: Uint8Array): void;
+  onFrame(connection: PeerConnection, frame: Uint8Array, isForward: boolean): void;
   onProgress(connection: PeerConnection): void;
   /** `malformed`: what was wrong with the bytes, if that was the reason. */
   onClosed(connection: PeerConnection, malformed: string | null): void;
@@ -162,7 +162,8 @@ export class PeerConnection {
 
   private onPayload(kind: PieceKind, payload: Uint8Array): boolean {
     if (this.closed) return false;
-    if (kind === PieceKind.whole) this.owner.onFrame(this, payload);
+    if (kind === PieceKind.whole || kind === PieceKind.wholeForward)
+      this.owner.onFrame(this, payload, kind === PieceKind.wholeForward);
     else if ((kind === PieceKind.welcome) === this.outgoing) this.owner.onHandshake(this, payload);
     else throw new MalformedFrame('a handshake from the wrong side');
     return !this.closed;
@@ -215,17 +216,22 @@ export class SegmentPool {
  * is one buffer that is passed to the socket. Small frames share segments, so that all frames of one turn are
  * one write. A large frame is cut into pieces only when the socket takes them, so its size costs nothing at once.
  *
- *   express  segments of small frames; on ordered channels also the large frames, in order
- *   large    large frames on the raft channel: a piece is sent whenever `express` is empty
+ *   express  segments of small frames; on the bulk channel also the large frames, in order
+ *   large    large raft frames, and forward frames that are large, or find `express` long, or follow such a one. A piece is
+ *            sent whenever `express` is empty. So forward frames stay in order, and a flood of them delays no heartbeat.
  *
  * The socket gets at most about `WRITE_AHEAD_BYTES` at a time. The rest waits here, where a later small frame
  * can still overtake the pieces of a large one.
  */
-class Outbox {
+export class Outbox {
   /** Bytes that were added and are not written yet. */
   bytes = 0;
   /** The part of `bytes` that belongs to frames with a body, until their last piece is passed to the socket. */
   bodyBytes = 0;
+  /** The same for forward frames in `large`. */
+  forwardBytes = 0;
+  /** The number of frames with a body, which a small one would pass. */
+  bodyFrames = 0;
   private express: (Segment | FrameCutter)[] = [];
   private large: { readonly cutter: FrameCutter; readonly bodyBytes: number }[] = [];
   private piecesThisTurn = 0;
@@ -248,11 +254,6 @@ class Outbox {
     this.direct = new DirectWriter(socket);
   }
 
-  /** Large frames that a small one would pass. */
-  get largeFrames(): number {
-    return this.large.length;
-  }
-
   /** Adds the frame to the queue, as `PeerNetwork.send` says; `pump` sends it. */
   add(frame: Uint8Array): void {
     if (frame.length <= PIECE_BYTES_MAX) {
@@ -266,6 +267,16 @@ class Outbox {
     this.bytes += framedBytes(frame.length);
   }
 
+  /** As `add`, for a frame of the forward channel. */
+  addForward(frame: Uint8Array): void {
+    if (frame.length <= PIECE_BYTES_MAX && this.forwardBytes === 0 && this.express.length <= 1)
+      return this.addPiece(PieceKind.wholeForward, frame);
+    const kept = frame.length > COPIED_FRAME_BYTES_MAX ? frame : copyBytes(frame);
+    this.large.push({ cutter: new FrameCutter(EMPTY_BYTES, kept, this.crc32, true), bodyBytes: 0 });
+    this.bytes += framedBytes(frame.length);
+    this.forwardBytes += framedBytes(frame.length);
+  }
+
   /** Adds a frame behind the large ones, whatever its size. Copies `head`, and keeps `body`. */
   addWithBody(head: Uint8Array, body: Uint8Array): void {
     const cutter = new FrameCutter(copyBytes(head), body, this.crc32);
@@ -273,6 +284,7 @@ class Outbox {
     this.large.push({ cutter, bodyBytes });
     this.bytes += bodyBytes;
     this.bodyBytes += bodyBytes;
+    this.bodyFrames++;
   }
 
   /** Adds a small piece of any kind, in order with the other small ones. */
@@ -324,8 +336,11 @@ class Outbox {
     if (this.piecesThisTurn++ === 0) setImmediate(() => this.onNextTurn());
     for (const part of cutter.next()) this.write({ buffer: EMPTY_BYTES, length: part.length }, part);
     if (!cutter.isDone) return;
-    if (this.express[0] === cutter) this.express.shift();
-    else this.bodyBytes -= this.large.shift()?.bodyBytes ?? 0;
+    if (this.express[0] === cutter) return void this.express.shift();
+    const bodyBytes = this.large.shift()?.bodyBytes ?? 0;
+    this.bodyBytes -= bodyBytes;
+    if (bodyBytes > 0) this.bodyFrames--;
+    if (cutter.isForward) this.forwardBytes -= framedBytes(cutter.frameBytes);
   }
 
   private onNextTurn(): void {
@@ -345,7 +360,7 @@ class Outbox {
     this.express = [];
     this.large = [];
     this.writing = [];
-    this.bytes = this.bodyBytes = 0;
+    this.bytes = this.bodyBytes = this.forwardBytes = this.bodyFrames = 0;
   }
 
   private hasMore(): boolean {

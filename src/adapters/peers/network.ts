@@ -3,7 +3,8 @@
  * handshake. This file accepts connections of other nodes, keeps the links, sends
  * keep-alives, and closes connections that are silent or whose handshake does not come.
  *
- * There is one write per turn and connection: frames sent during one callback of the event loop are collected,
+ * The raft and forward channels share a link, and the bulk channel has its own (docs/decisions/0100-shared-link.md). There
+ * is one write per turn and connection: frames sent during one callback of the event loop are collected,
  * and written when it returns.
  */
 import type { Socket } from 'node:net';
@@ -25,9 +26,9 @@ import {
   framedBytes,
   HandshakeGuard,
   MalformedFrame,
+  PIECE_BYTES_MAX,
 } from '../../codec/index.js';
 import {
-  PEER_CHANNELS,
   type CancelTimer,
   type Clock,
   type CloseListener,
@@ -44,7 +45,7 @@ import {
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { parseAddress } from '../tcp/address.js';
 import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
-import { PeerConnection, SegmentPool, type ConnectionDeps } from './connection.js';
+import { PeerConnection, SegmentPool, type ConnectionDeps, type Outbox } from './connection.js';
 import { NodePort } from './node-port.js';
 
 /** Interval of the checks: a quarter of a keep-alive. */
@@ -100,7 +101,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   private started: { guard: HandshakeGuard; handlers: PeerHandlers } | null = null;
   private stopped = false;
   private versions = { known: KNOWN_VERSIONS, inForce: KNOWN_VERSIONS.min };
-  private readonly links = new Map<NodeId, Record<PeerChannel, PeerLink>>();
+  private readonly links = new Map<NodeId, readonly [shared: PeerLink, bulk: PeerLink]>();
   private readonly addresses = new Map<NodeId, string>();
   /** Every connection, for the periodic checks. */
   private readonly connections = new Set<PeerConnection>();
@@ -178,13 +179,12 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   setAddress(node: NodeId, address: string): void {
     if (address !== '') parseAddress(address); // a malformed address fails here, and not when it is used
     this.addresses.set(node, address);
-    const links = this.links.get(node);
-    if (links) for (const channel of PEER_CHANNELS) links[channel].setAddress(address);
+    for (const link of this.links.get(node) ?? []) link.setAddress(address);
   }
 
   send(to: NodeId, channel: PeerChannel, frame: Uint8Array): boolean {
     if (this.stopped) return false;
-    const sent = this.link(to, channel).send(frame);
+    const sent = this.link(to, channel).send(channel, frame);
     if (sent) this.counts.sent[channel].inc();
     else this.counts.dropped[channel].inc();
     return sent;
@@ -192,19 +192,19 @@ class TcpPeers implements PeerNetwork, LinkDeps {
 
   sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean {
     if (this.stopped) return false;
-    const sent = this.link(to, 'raft').send(head, body);
+    const sent = this.link(to, 'raft').send('raft', head, body);
     (sent ? this.counts.sent : this.counts.dropped).raft.inc();
     return sent;
   }
 
   largeFramesQueued(to: NodeId): number {
-    return this.links.get(to)?.raft.largeFramesQueued ?? 0;
+    return this.links.get(to)?.[0].largeFramesQueued ?? 0;
   }
 
   stop(done: () => void): void {
     this.stopped = true;
     this.cancelHousekeeping?.();
-    for (const links of this.links.values()) for (const channel of PEER_CHANNELS) links[channel].close();
+    for (const links of this.links.values()) for (const link of links) link.close();
     for (const connection of this.connections) connection.close();
     this.connections.clear();
     this.unidentified.clear();
@@ -263,9 +263,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   }
 
   onRestart(node: NodeId, except: PeerLink | null): void {
-    const links = this.links.get(node);
-    if (!links) return;
-    for (const channel of PEER_CHANNELS) if (links[channel] !== except) links[channel].onRestart();
+    for (const link of this.links.get(node) ?? []) if (link !== except) link.onRestart();
   }
 
   // --- incoming connections ---
@@ -284,10 +282,13 @@ class TcpPeers implements PeerNetwork, LinkDeps {
       onPiece: () => {
         if (link) this.handlers.onHeard(link.node);
       },
-      onFrame: (_, frame) => {
+      onFrame: (_, frame, isForward) => {
         if (!link) return;
-        this.counts.received[link.channel].inc();
-        this.handlers.onFrame(link.node, link.channel, frame);
+        if (isForward && link.channel === 'bulk')
+          throw new MalformedFrame('a forward frame on the bulk link');
+        const channel = isForward ? 'forward' : link.channel;
+        this.counts.received[channel].inc();
+        this.handlers.onFrame(link.node, channel, frame);
       },
       onProgress: () => undefined,
       onClosed: (connection, malformed) => {
@@ -305,6 +306,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   private onHello(connection: PeerConnection, payload: Uint8Array): PeerLink | null {
     if (connection.open) throw new MalformedFrame('a second hello');
     const hello = decodeHello(payload);
+    if (hello.channel === 'forward') throw new MalformedFrame('the forward channel has no link of its own');
     const verdict = this.guard.checkHello(hello);
     connection.sendWelcome(this.guard.welcome(verdict));
     const { nodeId } = hello.identity;
@@ -367,29 +369,25 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     let links = this.links.get(node);
     if (links === undefined) {
       assert(node !== this.guard.self.nodeId, 'a node needs no link to itself');
-      links = {
-        raft: new PeerLink(this, node, 'raft'),
-        forward: new PeerLink(this, node, 'forward'),
-        bulk: new PeerLink(this, node, 'bulk'),
-      };
+      links = [new PeerLink(this, node, 'raft'), new PeerLink(this, node, 'bulk')];
       this.links.set(node, links);
       const address = this.addresses.get(node) ?? '';
-      for (const each of PEER_CHANNELS) links[each].setAddress(address);
+      for (const link of links) link.setAddress(address);
     }
-    return links[channel];
+    return links[channel === 'bulk' ? 1 : 0];
   }
 
   private isSpeaking(node: NodeId): boolean {
     const links = this.links.get(node);
     if (links === undefined) return false;
     const sinceMs = this.clock.monoMs() - SPEAKING_MS;
-    return PEER_CHANNELS.some((channel) => links[channel].heardAtMs > sinceMs);
+    return links.some((link) => link.heardAtMs > sinceMs);
   }
 
   private queuedBytes(): number {
     let bytes = 0;
     for (const links of this.links.values()) {
-      for (const channel of PEER_CHANNELS) bytes += links[channel].queuedBytes;
+      for (const link of links) bytes += link.queuedBytes;
     }
     return bytes;
   }
@@ -465,6 +463,12 @@ const ABSENT_BACKOFF_MS_MAX = 10_000;
 /** After a link that was up for this long the backoff starts over. */
 const STABLE_MS = 1000;
 
+/** Without frames that have a body. Once forward frames take the slow lane, the segments before them count as theirs. */
+function queuedBytesOf({ bytes, bodyBytes, forwardBytes }: Outbox, channel: PeerChannel): number {
+  if (channel !== 'forward') return bytes - bodyBytes - forwardBytes;
+  return forwardBytes === 0 ? 0 : forwardBytes + PIECE_BYTES_MAX;
+}
+
 /** Collaborators that all links share. */
 export interface LinkDeps {
   readonly connectionDeps: ConnectionDeps;
@@ -491,7 +495,7 @@ export interface LinkDeps {
 }
 
 /**
- * One channel between this node and another one. It has two connections: this node opens the outgoing one and
+ * One link between this node and another one. It has two connections: this node opens the outgoing one and
  * sends its frames on it; the other node opens the incoming one. They are closed together, so that both sides
  * know when frames were lost:
  *
@@ -518,8 +522,8 @@ class PeerLink {
   private isKeptOpen = false;
   /** Frames were queued before the outgoing connection was accepted. */
   private hasEarlyFrames = false;
-  /** A frame was refused because the queue was full, so `onDrain` has to follow. */
-  private isDrainPending = false;
+  /** The channels that refused a frame because their queue was full, so `onDrain` has to follow. */
+  private readonly fullChannels = new Set<PeerChannel>();
   private attempts = 0;
   /** `onEnded` was called, and there was no connection since. */
   private hasReportedEnd = false;
@@ -537,7 +541,8 @@ class PeerLink {
   constructor(
     private readonly deps: LinkDeps,
     readonly node: NodeId,
-    readonly channel: PeerChannel,
+    /** `raft` carries the forward channel, too. */
+    readonly channel: 'raft' | 'bulk',
   ) {
     this.dialer = new PeerDialer(deps.tls);
   }
@@ -548,7 +553,7 @@ class PeerLink {
   }
 
   get largeFramesQueued(): number {
-    return this.out?.outbox.largeFrames ?? 0;
+    return this.out?.outbox.bodyFrames ?? 0;
   }
 
   /** When something was received last; 0 without a connection. */
@@ -570,7 +575,7 @@ class PeerLink {
   }
 
   /** With `body` as `PeerNetwork.sendLarge`. */
-  send(frame: Uint8Array, body: Uint8Array | null = null): boolean {
+  send(channel: PeerChannel, frame: Uint8Array, body: Uint8Array | null = null): boolean {
     const { out } = this;
     if (out === null || !(this.up || this.incoming !== null)) {
       this.keepOpen();
@@ -582,14 +587,15 @@ class PeerLink {
       this.deps.tooLarge(this, frameBytes);
       return false;
     }
-    const queuedBytes = body === null ? outbox.bytes - outbox.bodyBytes : outbox.bodyBytes;
-    const bytesMax = body === null ? QUEUE_BYTES_MAX[this.channel] : BODIES_BYTES_MAX;
+    const queuedBytes = body === null ? queuedBytesOf(outbox, channel) : outbox.bodyBytes;
+    const bytesMax = body === null ? QUEUE_BYTES_MAX[channel] : BODIES_BYTES_MAX;
     if (queuedBytes > 0 && queuedBytes + framedBytes(frameBytes) > bytesMax) {
-      this.isDrainPending = true;
+      this.fullChannels.add(channel);
       return false;
     }
-    if (body === null) outbox.add(frame);
-    else outbox.addWithBody(frame, body);
+    if (body !== null) outbox.addWithBody(frame, body);
+    else if (channel === 'forward') outbox.addForward(frame);
+    else outbox.add(frame);
     if (this.up) this.deps.markDirty(out);
     else this.hasEarlyFrames = true;
     return true;
@@ -644,14 +650,18 @@ class PeerLink {
     this.hasEarlyFrames = false;
     this.upSinceMs = this.deps.clock.monoMs();
     this.deps.markDirty(connection);
-    this.deps.handlers.onLinkUp(this.node, this.channel);
+    handlers.onLinkUp(this.node, this.channel);
+    if (this.channel === 'raft' && this.up) handlers.onLinkUp(this.node, 'forward');
   }
 
   onProgress(connection: PeerConnection): void {
-    if (!this.isDrainPending || connection !== this.out) return;
-    if (connection.outbox.bytes > QUEUE_BYTES_MAX[this.channel] / 2) return;
-    this.isDrainPending = false;
-    this.deps.handlers.onDrain(this.node, this.channel);
+    if (this.fullChannels.size === 0 || connection !== this.out) return;
+    for (const channel of [...this.fullChannels]) {
+      const { outbox } = connection;
+      const bytes = queuedBytesOf(outbox, channel) + (channel === 'raft' ? outbox.bodyBytes : 0);
+      if (bytes <= QUEUE_BYTES_MAX[channel] / 2 && this.fullChannels.delete(channel))
+        this.deps.handlers.onDrain(this.node, channel);
+    }
   }
 
   onClosed(connection: PeerConnection, malformed: string | null): void {
@@ -711,12 +721,12 @@ class PeerLink {
     const lostFrames = this.hasEarlyFrames;
     this.out = null;
     this.hasEarlyFrames = false;
-    this.isDrainPending = false;
+    this.fullChannels.clear();
     const isAbsent = wasRefused || this.foundOtherNode;
     this.foundOtherNode = false;
     this.absentSinceMs = isAbsent ? (this.absentSinceMs ?? this.deps.clock.monoMs()) : null;
     this.scheduleDial(this.backoffMs());
-    if (lostFrames) this.deps.handlers.onLinkDown(this.node, this.channel);
+    if (lostFrames) this.reportDown();
     // With an incoming connection the node is alive, whatever is wrong with its address.
     if (!wasRefused || this.incoming !== null || this.channel !== 'raft' || this.hasReportedEnd) return;
     this.hasReportedEnd = true;
@@ -730,18 +740,23 @@ class PeerLink {
     this.dropIncoming();
     if (!wasUp) return;
     if (this.deps.clock.monoMs() - this.upSinceMs >= STABLE_MS) this.attempts = 0;
-    this.isDrainPending = false;
+    this.fullChannels.clear();
     this.dropOut();
     this.scheduleDial(this.backoffMs());
-    this.deps.handlers.onLinkDown(this.node, this.channel);
+    this.reportDown();
   }
 
   /** Closes an outgoing connection that was not accepted yet: it leads to an old address. */
   private dropDial(): void {
     if (this.out === null) return;
     this.dropOut();
-    if (this.hasEarlyFrames) this.deps.handlers.onLinkDown(this.node, this.channel);
+    if (this.hasEarlyFrames) this.reportDown();
     this.hasEarlyFrames = false;
+  }
+
+  private reportDown(): void {
+    this.deps.handlers.onLinkDown(this.node, this.channel);
+    if (this.channel === 'raft') this.deps.handlers.onLinkDown(this.node, 'forward');
   }
 
   private dropOut(): void {

@@ -5,7 +5,8 @@
  *
  * A frame is one `whole` piece. Above 256 KiB it is a `first` piece (u32 total length, then bytes) followed by `more`
  * pieces until the total is reached. Small whole frames may come between the pieces of a large one; the sender does
- * this only on the raft channel, where order doesn't matter. Only one large frame is sent at a time.
+ * this only where order doesn't matter. Only one large frame is sent at a time. Frames of the forward channel share the
+ * raft channel's connection, and have `wholeForward` and `firstForward` instead.
  *
  * `FrameParser` gets bytes as they arrive. Garbage, an oversized length, an unknown kind or a wrong CRC throws
  * `MalformedFrame`, after which the connection can't be used any more.
@@ -16,7 +17,16 @@ import { HANDSHAKE_BYTES_MAX } from './handshake.js';
 import { MalformedFrame } from '../malformed.js';
 
 /** Numbers are sent on the wire, and must never be reused. None is 0, so that a run of zeros is no keep-alive. */
-export const PieceKind = { keepAlive: 1, hello: 2, welcome: 3, whole: 4, first: 5, more: 6 } as const;
+export const PieceKind = {
+  keepAlive: 1,
+  hello: 2,
+  welcome: 3,
+  whole: 4,
+  first: 5,
+  more: 6,
+  wholeForward: 7,
+  firstForward: 8,
+} as const;
 export type PieceKind = (typeof PieceKind)[keyof typeof PieceKind];
 
 export const PIECE_HEADER_BYTES = 9;
@@ -56,6 +66,7 @@ export class FrameCutter {
     private readonly head: Uint8Array,
     private readonly body: Uint8Array,
     private readonly crc32: Crc32,
+    readonly isForward = false,
   ) {
     this.frameBytes = head.length + body.length;
   }
@@ -67,9 +78,11 @@ export class FrameCutter {
   /** The next piece: its header, and then views of the frame. */
   next(): Uint8Array[] {
     const { head, body, frameBytes, takenBytes: from, crc32 } = this;
-    let kind: PieceKind = from === 0 ? PieceKind.first : PieceKind.more;
-    if (frameBytes <= PIECE_BYTES_MAX) kind = PieceKind.whole;
-    const prefixBytes = kind === PieceKind.first ? TOTAL_BYTES : 0;
+    const isWhole = frameBytes <= PIECE_BYTES_MAX;
+    let kind: PieceKind = PieceKind.more;
+    if (isWhole) kind = this.isForward ? PieceKind.wholeForward : PieceKind.whole;
+    else if (from === 0) kind = this.isForward ? PieceKind.firstForward : PieceKind.first;
+    const prefixBytes = !isWhole && from === 0 ? TOTAL_BYTES : 0;
     const to = Math.min(frameBytes, from + PIECE_BYTES_MAX - prefixBytes);
     const header = new Uint8Array(PIECE_HEADER_BYTES + prefixBytes);
     if (prefixBytes > 0) putU32(header, PIECE_HEADER_BYTES, frameBytes);
@@ -104,6 +117,7 @@ export class FrameParser {
   /** Larger frames are assembled in a buffer of their own, which the receiver may keep. */
   private readonly scratch = new Scratch(COPIED_FRAME_BYTES_MAX);
   private largeBytes = 0;
+  private largeKind: PieceKind = PieceKind.whole;
   private stopped = false;
   /** False until the handshake is over: only hello and welcome are accepted, with a short limit. */
   private open = false;
@@ -166,8 +180,10 @@ export class FrameParser {
         return !this.open;
       case PieceKind.keepAlive:
       case PieceKind.whole:
+      case PieceKind.wholeForward:
         return this.open;
       case PieceKind.first:
+      case PieceKind.firstForward:
         return this.open && this.large === null;
       case PieceKind.more:
         return this.open && this.large !== null;
@@ -185,6 +201,8 @@ export class FrameParser {
       case PieceKind.keepAlive:
         return;
       case PieceKind.first:
+      case PieceKind.firstForward:
+        this.largeKind = kind === PieceKind.first ? PieceKind.whole : PieceKind.wholeForward;
         this.beginLarge(payload);
         return;
       case PieceKind.more:
@@ -216,7 +234,7 @@ export class FrameParser {
     this.largeBytes += count;
     if (this.largeBytes < large.length) return;
     this.large = null;
-    this.deliver(PieceKind.whole, large);
+    this.deliver(this.largeKind, large);
   }
 
   private deliver(kind: PieceKind, frame: Uint8Array): void {

@@ -10,7 +10,7 @@ import { ForwardResponseWriter } from '../../codec/index.js';
 import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { isWriteOp, putFailed } from '../../kv/index.js';
-import type { Timers, Tracer } from '../../ports/index.js';
+import type { Tracer } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending-commands.js';
 import { decodeHops, hopCountOf } from './shard-forwarder.js';
@@ -31,7 +31,6 @@ const UNIT_FACTOR = 4294967296;
 export interface ForwardServerDeps {
   readonly host: Host;
   readonly relays: Relays;
-  readonly timers: Timers;
   readonly metrics: GatewayMetrics;
   readonly tracer?: Tracer | undefined;
   readonly mapVersion: () => number;
@@ -209,11 +208,13 @@ export class ForwardServer {
   scheduleFlush(): void {
     if (this.flushScheduled) return;
     this.flushScheduled = true;
-    this.deps.timers.soon(() => {
-      this.flushScheduled = false;
-      this.flush();
-    });
+    this.deps.host.atTurnEnd(this.onTurnEnd);
   }
+
+  private readonly onTurnEnd = (): void => {
+    this.flushScheduled = false;
+    this.flush();
+  };
 
   flush(): void {
     for (const answers of this.answers.values()) answers.flush();

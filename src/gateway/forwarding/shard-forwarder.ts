@@ -1,5 +1,5 @@
 /**
- * Sends commands to the nodes that lead their shards, in one frame per node and turn of the event loop.
+ * Sends commands to the nodes that lead their shards, in one frame per node and turn of the host.
  *
  * Each frame is kept until all its commands are answered: so a command that was refused can be sent elsewhere without a copy of
  * its own. The forwarder sends nothing again by itself. When a link breaks it reports the commands that were on it (`onLost`).
@@ -18,6 +18,7 @@ import {
 } from '../../base/index.js';
 import { ForwardRequestWriter } from '../../codec/index.js';
 import { CommandFlag, consistencyOf, hasFlag, type CommandSink } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
 import { KvError, Tag } from '../../kv/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import { firstHop, type Relays } from './relays.js';
@@ -59,6 +60,7 @@ interface Outbox {
 export interface ShardForwarderDeps {
   readonly relays: Relays;
   readonly timers: Timers;
+  readonly host: Pick<Host, 'atTurnEnd'>;
   readonly mapVersion: () => number;
   readonly now: () => MonoMs;
   /** Seconds from sending to an answer. */
@@ -128,14 +130,14 @@ export class ShardForwarder {
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);
     batch.unanswered++;
     if (deadline > batch.lastDeadlineMs) batch.lastDeadlineMs = deadline;
-    if (!this.flushScheduled) {
-      this.flushScheduled = true;
-      this.deps.timers.soon(() => {
-        this.flushScheduled = false;
-        this.flush();
-      });
-    }
+    if (!this.flushScheduled) this.deps.host.atTurnEnd(this.onTurnEnd);
+    this.flushScheduled = true;
   }
+
+  private readonly onTurnEnd = (): void => {
+    this.flushScheduled = false;
+    this.flush();
+  };
 
   flush(): void {
     if (this.stopped) return;

@@ -168,6 +168,7 @@ export class GatewayNode {
     const host = {
       nodeId: id,
       replica: (group: GroupId) => this.replicas.get(group) ?? null,
+      atTurnEnd: (run: () => void) => world.timers.soon(run),
     } as unknown as Host;
     const metrics = createGatewayMetrics(this.metrics);
     const clock = world.nodeClock();
@@ -202,7 +203,6 @@ export class GatewayNode {
     this.server = new ForwardServer({
       host,
       relays,
-      timers,
       metrics,
       isRestoring: () => this.isRestoring,
       mapVersion: () => this.map.version,

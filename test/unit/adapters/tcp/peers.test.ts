@@ -98,7 +98,7 @@ describe('bytes from strangers', () => {
     for (const [bytes, end] of garbage) await connectRaw(a.address, bytes, end);
     expect(b.network.send(1, 'raft', new Uint8Array(77))).toBe(true);
     await realWorld.until('the good link works', () => a.frames.includes(77));
-    expect(b.events).toEqual(['up 1 raft']);
+    expect(b.events).toEqual(['up 1 raft', 'up 1 forward']);
     expect(a.warnings.some((w) => w.includes('malformed'))).toBe(true);
   });
 
@@ -152,7 +152,7 @@ describe('a slow link', () => {
     expect(b.frames.filter((size) => size === large.length).length).toBeLessThan(3);
     relay.rate = Infinity;
     await realWorld.until('all', () => b.frames.filter((size) => size === large.length).length === 3);
-    expect(a.events).toEqual(['up 2 raft']);
+    expect(a.events).toEqual(['up 2 raft', 'up 2 forward']);
   });
 
   it('E114 64 frames of 8 MiB at once: the queue takes its 32 MiB and refuses the rest', async () => {
@@ -197,6 +197,24 @@ describe('a slow link', () => {
   });
 });
 
+describe('the link that raft and forward frames share', () => {
+  it('keeps forward frames of any size in order, while a raft frame passes those that wait', async () => {
+    const { a, b } = await relayedPair();
+    await up(a, 2, 'forward');
+    const prng = new Prng(3);
+    const sizes = Array.from({ length: 60 }, (_, i) => 100 + i + prng.pick([0, 0, 100_000, 300_000]));
+    for (const size of sizes) {
+      expect(a.network.send(2, 'forward', new Uint8Array(size))).toBe(true);
+      if (prng.chance(0.1)) a.network.sendLarge(2, new Uint8Array(1), new Uint8Array(MIB));
+    }
+    a.network.send(2, 'raft', new Uint8Array(42));
+    const forwarded = (): number[] => b.frames.filter((size) => sizes.includes(size));
+    await realWorld.until('all', () => forwarded().length === sizes.length);
+    expect(forwarded()).toEqual(sizes);
+    expect(b.frames.slice(0, 10)).toContain(42);
+  });
+});
+
 describe('a broken connection', () => {
   it('takes the whole link down on both sides, and up again, and stays up', async () => {
     const { a, b, relay } = await relayedPair();
@@ -208,7 +226,8 @@ describe('a broken connection', () => {
       await up(b, 1, 'forward', round);
     }
     await realWorld.settle();
-    const count = (events: string[], word: string): number => events.filter((t) => t.startsWith(word)).length;
+    const count = (events: string[], word: string): number =>
+      events.filter((t) => t.startsWith(word) && t.endsWith('forward')).length;
     expect([count(a.events, 'down'), count(b.events, 'down')]).toEqual([3, 3]);
     expect([count(a.events, 'up'), count(b.events, 'up')]).toEqual([4, 4]);
     expect(a.network.send(2, 'forward', new Uint8Array(8))).toBe(true);
@@ -248,13 +267,13 @@ describe('a silent connection', () => {
 });
 
 describe('writing', () => {
-  it('writes the frames of one turn with one write', async () => {
+  it('writes the raft and forward frames of one turn with one write', async () => {
     const [a, b] = [await peer(1), await peer(2)];
     a.network.setAddress(2, b.address);
     b.network.setAddress(1, a.address);
     await up(a, 2, 'forward');
     const write = vi.spyOn(DirectWriter.prototype, 'write');
-    for (let i = 0; i < 500; i++) a.network.send(2, 'forward', new Uint8Array(64));
+    for (let i = 0; i < 500; i++) a.network.send(2, i % 2 === 0 ? 'raft' : 'forward', new Uint8Array(64));
     expect(write).toHaveBeenCalledTimes(0);
     await Promise.resolve();
     await realWorld.until('all', () => b.frames.filter((size) => size === 64).length === 500);
