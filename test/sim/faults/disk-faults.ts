@@ -105,13 +105,9 @@ export class DiskFaults {
       case 'lost_write':
       case 'misdirected_write': {
         const target = prng.pick(['journal', 'store', 'file'] as const);
-        const isMisdirected = kind === 'misdirected_write';
-        if (target !== 'journal') disk.falsifyNext(target, isMisdirected ? 'misdirected' : 'lost');
-        return this.later(prng.between(50, 1_500), () => {
-          restart();
-          // Only a start reads the journal, so the write is chosen now, among those that still matter.
-          if (target === 'journal') log.loseJournalWrite(prng, isMisdirected);
-        });
+        disk.falsifyNext(target, kind === 'lost_write' ? 'lost' : 'misdirected');
+        // The journal's loss matters only until the next drain.
+        return this.later(target === 'journal' ? prng.between(20, 200) : prng.between(50, 1_500), restart);
       }
       default:
         assert(false, `${kind} is no damage to a disk`);

@@ -5,7 +5,7 @@
  * exactly like a crash before their fsync (docs/formats.md, "The last stretch"), so no node can be blamed for missing it.
  */
 import { crc32 } from '../../../src/adapters/hashes.js';
-import { equalBytes, readU32, type BatchNumber, type Prng } from '../../../src/base/index.js';
+import { EMPTY_BYTES, equalBytes, readU32, type BatchNumber, type Prng } from '../../../src/base/index.js';
 import {
   decodeJournalHeader,
   decodeWatermarkSlot,
@@ -16,10 +16,10 @@ import {
   WATERMARK_SLOT_BYTES,
   WATERMARK_SLOT_STRIDE,
 } from '../../../src/codec/index.js';
-import { SIM_LOG_SIZES, type SimDisk } from '../world/disk.js';
+import type { SimDisk } from '../world/disk.js';
 
 const LOG = '/data/log';
-export const JOURNAL = `${LOG}/journal`;
+const JOURNAL = `${LOG}/journal`;
 export const STATE = `${LOG}/state`;
 const WATERMARK = '/data/WATERMARK';
 const BATCH_HEADER_BYTES = 32;
@@ -95,19 +95,6 @@ export class LogDamage {
 
   // ---- lost batches ----------------------------------------------------------------------------------------------
 
-  /** A write to the journal never arrived. If it was misdirected, it landed on another batch. */
-  loseJournalWrite(prng: Prng, isMisdirected: boolean): boolean {
-    const batches = this.undrainedBatches();
-    if (batches.length === 0) return false;
-    const lost = prng.pick(batches);
-    const bytes = this.disk.fileBytes(JOURNAL).subarray(lost.offset, lost.offset + lost.length);
-    // It must not spill over into the last stretch.
-    const victims = batches.filter(({ length }) => sectorsOf(length) >= sectorsOf(lost.length));
-    if (isMisdirected) this.disk.overwriteFile(JOURNAL, prng.pick(victims).offset, bytes);
-    this.erase(lost);
-    return true;
-  }
-
   /**
    * The journal loses `count` batches from number `from` on, and the state loses the drains since the node's start. The drain that
    * opened the log is lost only if `from` is 1, which is its number in a first life.
@@ -128,7 +115,7 @@ export class LogDamage {
     return this.flipJournalBatch(prng) || this.flipDrainMark();
   }
 
-  flipDrainMark(): boolean {
+  private flipDrainMark(): boolean {
     return this.disk.flipStoredValue(STATE, isDrainMark);
   }
 
@@ -148,7 +135,7 @@ export class LogDamage {
   }
 
   private batchesAfter(after: BatchNumber): PlacedBatch[] {
-    const file = this.disk.fileBytes(JOURNAL);
+    const file = this.disk.fileBytes(JOURNAL) ?? EMPTY_BYTES;
     const header = decodeJournalHeader(file, crc32);
     if (header === null) return [];
     return findJournalBatches(file, header, after, crc32).map(({ number, durable, changes }) => ({
@@ -165,7 +152,7 @@ export class LogDamage {
   }
 
   private watermark(): BatchNumber {
-    const file = this.disk.fileBytes(WATERMARK);
+    const file = this.disk.fileBytes(WATERMARK) ?? EMPTY_BYTES;
     return Math.max(...[0, WATERMARK_SLOT_STRIDE].map((at) => decodeWatermarkSlot(file, at, crc32) ?? 0));
   }
 
@@ -188,8 +175,4 @@ export class LogDamage {
 
 function isDrainMark(key: Uint8Array): boolean {
   return readU32(key, 0) === NODE_GROUP && key[4] === RecordKind.drainMark;
-}
-
-function sectorsOf(bytes: number): number {
-  return Math.ceil(bytes / SIM_LOG_SIZES.sectorBytes);
 }

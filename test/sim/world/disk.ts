@@ -241,16 +241,9 @@ export class SimDisk {
     return this.image(path).scan({ gte: new Uint8Array(0), lt: new Uint8Array(300).fill(255) });
   }
 
-  /** A copy of a file as processes see it; empty if there is none. */
-  fileBytes(path: string): Uint8Array {
-    return this.tree.get(path)?.seen.read(0, Infinity) ?? new Uint8Array(0);
-  }
-
   /** Changes a file durably, behind the back of its process. */
   overwriteFile(path: string, offset: number, bytes: Uint8Array): void {
-    const inode = this.tree.get(path);
-    inode?.write(offset, bytes.slice());
-    inode?.syncLastWrite();
+    this.tree.get(path)?.overwrite(offset, bytes);
   }
 
   /** Whether an operation is in flight whose line in the trace matches. */
