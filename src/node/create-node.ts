@@ -165,6 +165,7 @@ class QuorateNode implements Node {
           this.stopParts();
           return;
         }
+        if (isDiskFull(error)) return this.folder.giveUpBallast(() => done(error));
         if (error !== null || store === null) return done(error ?? new Error('the log store did not open'));
         this.checkpoints = openCheckpoints({
           folder: settings.data,

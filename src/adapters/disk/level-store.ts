@@ -34,6 +34,7 @@ const OPTIONS = {
 } as const;
 /** If the system's limit for the process is high enough. */
 const OPEN_FILES_MAX = 1000;
+const MISSING_FILE = /IO error: .*: No such file or directory$/;
 /** Records per call into LevelDB while scanning. */
 const SCAN_STEP_RECORDS = 1000;
 const SCAN_STEP_BYTES = 1024 * 1024;
@@ -71,7 +72,10 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
       (level) => onNextTurn(() => done(null, new LevelStore(level, guard))),
       (error: unknown) => {
         if ((error as Coded).code !== 'LOG_UNUSABLE') guard.end();
-        onNextTurn(() => done(describeLevelError(error, `${path} can't be opened`), null));
+        const described = describeLevelError(error, `${path} can't be opened`);
+        // LevelDB reports a missing table as corruption, but a missing manifest as an I/O error.
+        if (MISSING_FILE.test(described.message)) described.code = 'CORRUPT';
+        onNextTurn(() => done(described, null));
       },
     );
   };

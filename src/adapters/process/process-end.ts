@@ -13,6 +13,7 @@ const REFUSALS: ReadonlySet<string> = new Set([
   'UNSUPPORTED_VERSION',
   'LOG_MISSING',
   'LOG_UNUSABLE',
+  'CORRUPT',
   'DAMAGED_NODE_RECORD',
   'WRONG_CLUSTER',
   'OLD_DATA_DIRECTORY',
@@ -22,6 +23,7 @@ const REFUSALS: ReadonlySet<string> = new Set([
   'ENOTDIR',
 ]);
 const DENIED: ReadonlySet<string> = new Set(['EACCES', 'EPERM']);
+const DAMAGED: ReadonlySet<string> = new Set(['CORRUPT', 'LOG_UNUSABLE', 'DAMAGED_NODE_RECORD']);
 const PORT_PROBLEMS: ReadonlySet<string> = new Set(['EADDRINUSE', 'EADDRNOTAVAIL']);
 const DISK_PROBLEMS: ReadonlySet<string> = new Set([
   'ENOSPC',
@@ -75,6 +77,8 @@ const NEXT_WITHOUT_FILES =
 function nextOf(reason: FatalReason, cause: unknown): string | undefined {
   if (reason === 'refused' && hasCode(cause, DENIED))
     return 'let this process read and write the files, and start the node again';
+  if (reason === 'refused' && hasCode(cause, DAMAGED))
+    return 'the data directory is damaged: replace this node; see "A bad disk" in docs/operations.md';
   if (hasCode(cause, new Set(['FOLDER_GONE'])))
     return 'put the directory back and start the node again; with an empty one it joins as a new node';
   if (hasCode(cause, new Set(['EMFILE']))) return NEXT_WITHOUT_FILES;

@@ -94,7 +94,7 @@ export interface OpenFilesPlan {
   /** Client connections over RESP and gRPC together. */
   readonly clientsMax: number;
   readonly httpConnectionsMax: number;
-  /** Tables that LevelDB keeps open. */
+  /** Tables that each LevelDB database keeps open. It maps the first 1,000 of the process, which then need no descriptor. */
   readonly storeFilesMax: number;
 }
 

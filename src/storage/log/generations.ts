@@ -51,6 +51,8 @@ export class Generation {
   placedRuns = 0;
   /** An entry could not be read, so its runs stay where they are. */
   isDamaged = false;
+  /** It has, or once had, a run. */
+  wasHeld = false;
 
   constructor(
     readonly number: number,
@@ -87,6 +89,7 @@ export class Generations {
   hold(run: Run): void {
     const generation = this.generationOf(run.generation);
     generation.runs.add(run);
+    generation.wasHeld = true;
     generation.liveBytes += run.bytes;
   }
 
@@ -152,6 +155,18 @@ export class Generations {
   /** The closed generations without runs. They may be removed once the present state is durable. */
   findUnused(): Generation[] {
     return [...this.all.values()].filter((each) => each !== this.current && each.runs.size === 0);
+  }
+
+  /**
+   * Removes the generations that the stored state doesn't name. Otherwise each start that fails on a full disk would leave one
+   * more. Errors are ignored, since the next start tries again.
+   */
+  removeOrphans(done: Done): void {
+    const orphans = [...this.all.values()].filter((each) => !each.wasHeld);
+    runSteps(
+      orphans.map((each) => (next) => this.remove(each, () => next(null))),
+      done,
+    );
   }
 
   remove(generation: Generation, done: Done): void {

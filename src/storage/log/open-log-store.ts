@@ -117,6 +117,7 @@ class Opening {
         ),
       (next) => this.generations.load(next),
       (next) => this.recover(next),
+      (next) => this.generations.removeOrphans(next),
       // They may have been removed from a folder that has a FORMAT.
       (next) => runSteps(this.hasFormat && this.stateFound.isEmpty ? makeFolders : [], next),
       (next) => this.startLog(next),

@@ -3,8 +3,8 @@
  * somebody else's file fills. The disk is a tmpfs in a namespace of mounts, which Linux gives to any user.
  */
 import { spawn, spawnSync } from 'node:child_process';
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import {
   createNodes,
@@ -26,10 +26,10 @@ const UNSHARE = ['unshare', '--user', '--map-root-user', '--mount'];
 const hasNamespaces = spawnSync(UNSHARE[0] ?? '', [...UNSHARE.slice(1), 'true']).status === 0;
 
 let sandbox: Sandbox;
-beforeAll(() => {
+beforeEach(() => {
   sandbox = new Sandbox();
 });
-afterAll(() => sandbox.close());
+afterEach(() => sandbox.close());
 
 /** Mounts a disk of its own where the node will write, and tells the path that leads there from outside. */
 async function giveSmallDisk(node: ServerNode): Promise<string> {
@@ -92,3 +92,16 @@ it(
   },
   RUN_MS_MAX,
 );
+
+it('a node that finds its disk full when it starts deletes the ballast', async (context) => {
+  if (!hasNamespaces) context.skip('this machine gives no namespaces of mounts');
+  const [node] = (await createNodes(sandbox, 1, SETTINGS)) as [ServerNode];
+  const disk = await giveSmallDisk(node);
+  node.start();
+  await until(() => existsSync(`${disk}/ballast`), 'there is a ballast');
+  await node.kill();
+  fill(`${disk}/somebody-elses-file`);
+  node.start();
+  expect((await node.running?.ended)?.code).toBe(74);
+  expect(existsSync(`${disk}/ballast`)).toBe(false);
+});

@@ -97,6 +97,7 @@ describe('the reason of a failed start', () => {
     expect(fatalReasonOf(coded('EACCES', { syscall: 'open' }))).toBe('refused');
     expect(fatalReasonOf(coded('LOCKED'))).toBe('refused');
     expect(fatalReasonOf(new QuorateError('WRONG_CLUSTER', 'x'))).toBe('refused');
+    expect(fatalReasonOf(coded('CORRUPT'))).toBe('refused');
     expect(fatalReasonOf(coded('ENOSPC'))).toBe('disk');
     expect(fatalReasonOf(new Error('wrapped', { cause: coded('EADDRINUSE') }))).toBe('port_in_use');
     expect(fatalReasonOf(new Error('whatever'))).toBe('internal');

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { expect, it, onTestFinished } from 'vitest';
 
-import { CrashLoopGuard } from '../../../../src/adapters/disk/level-store.js';
+import { CrashLoopGuard, levelStores } from '../../../../src/adapters/disk/level-store.js';
 
 const KEYS = 100;
 const ROUNDS = 4;
@@ -61,4 +61,12 @@ it('a sound log whose process was killed twice is opened all the same', async ()
   const openings = new CrashLoopGuard(store);
   openings.end();
   expect(existsSync(`${store}/OPENINGS`)).toBe(false);
+});
+
+it('a store without its manifest counts as damaged', async () => {
+  const store = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
+  onTestFinished(() => rmSync(store, { recursive: true, force: true }));
+  writeFileSync(`${store}/CURRENT`, 'MANIFEST-000002\n');
+  const error = await new Promise((resolve) => levelStores(64 * 1024)(store, resolve));
+  expect(error).toMatchObject({ code: 'CORRUPT' });
 });
