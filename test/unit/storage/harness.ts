@@ -1,12 +1,14 @@
 /** A node's storage on a simulated disk: opens, crashes and reopens, with the loop run until a callback came. */
-import { MetricsRegistry, Prng, type Counter, type GroupId } from '../../../src/base/index.js';
+import { MetricsRegistry, must, Prng, type Counter, type GroupId } from '../../../src/base/index.js';
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { lz4Compressor } from '../../../src/adapters/disk/lz4.js';
-import type { Clock, Done, LogFields, Logger, Timers } from '../../../src/ports/index.js';
+import { decodeJournalHeader, findJournalBatches } from '../../../src/codec/index.js';
+import type { Clock, Done, LogFields, Logger, OrderedStore, StoreBatch, Timers } from '../../../src/ports/index.js';
 import type { Configuration, Entry } from '../../../src/raft/index.js';
 import {
   openCheckpoints,
   openLogStore,
+  type CheckpointPointer,
   type CheckpointStore,
   type LogStore,
   type RecoveredGroup,
@@ -17,6 +19,7 @@ import { SeededEntropy } from '../../sim/world/ports.js';
 
 export const FOLDER = '/data';
 export const STORE = '/data/log/state';
+export const JOURNAL = '/data/log/journal';
 /** Longer than anything here takes, shorter than a test's patience. */
 const PATIENCE_MS = 120_000;
 
@@ -39,6 +42,10 @@ export function makeEntries(from: number, to: number, term = 1): Entry[] {
   const entries: Entry[] = [];
   for (let index = from; index <= to; index++) entries.push(makeEntry(index, term));
   return entries;
+}
+
+export function checkpointAt(index: number, term = 1): CheckpointPointer {
+  return { index, term, file: `${index}-${term}.ckpt` };
 }
 
 export class StorageWorld {
@@ -173,6 +180,11 @@ export class StorageWorld {
     this.do((done) => log.flush(done));
   }
 
+  /** Waits until an idle log has drained its journal. */
+  drain(): void {
+    this.settle(11_000);
+  }
+
   counter(name: string): number {
     const family = this.metrics.list().find((row) => row.name === name);
     return (family?.cells ?? []).reduce((sum, row) => sum + (row.cell as Counter).value, 0);
@@ -215,4 +227,29 @@ export function fetchAll(
 
 export function textOf(entry: Entry): string {
   return new TextDecoder().decode(entry.data);
+}
+
+/** The paths of the generations on disk, oldest first. */
+export function generationsOf(world: StorageWorld): string[] {
+  const names = world.disk.names(`${FOLDER}/log`).filter((name) => name.startsWith('entries-'));
+  return names.map((name) => `${FOLDER}/log/${name}`);
+}
+
+/** Flips a bit in a batch of the journal. The opening batch has number 1, and isn't in the journal. */
+export function damageBatch({ disk }: StorageWorld, number: number): void {
+  const file = must(disk.fileBytes(JOURNAL), 'journal');
+  const batches = findJournalBatches(file, must(decodeJournalHeader(file, crc32), 'header'), 0, crc32);
+  const batch = batches.find((each) => each.number === number);
+  disk.corruptFile(JOURNAL, must(batch, `batch ${number}`).changes.byteOffset);
+}
+
+/** Kills the process, and changes the records of a store. */
+export function tamper(world: StorageWorld, path: string, change: (batch: StoreBatch) => void): void {
+  world.endLife('kill');
+  const opened = world.wait<OrderedStore | null>((done) => world.disk.openStore(world.owner)(path, done));
+  const store = must(opened, 'store');
+  const batch = store.batch();
+  change(batch);
+  world.do((done) => store.write(batch, true, done));
+  world.do((done) => store.close(done));
 }
