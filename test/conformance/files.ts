@@ -30,7 +30,7 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
   }
   const run = (host: FilesHost, start: (done: (error: Error | null) => void) => void): Promise<void> =>
     call<void>(host, (done) => start((error) => done(error, undefined)));
-  const openFile = async (host: FilesHost, path: string, mode: 'read' | 'create' | 'update') =>
+  const openFile = async (host: FilesHost, path: string, mode: Parameters<Files['open']>[1]) =>
     (await call<OpenFile | null>(host, (done) => host.files.open(path, mode, done))) as OpenFile;
   const readAll = (host: FilesHost, path: string) =>
     call<Uint8Array | null>(host, (done) => host.files.readAll(path, done));
@@ -112,6 +112,30 @@ export function filesSuite(makeHost: () => Promise<FilesHost>): void {
     await run(host, (done) => host.files.remove(path, done));
     await run(host, (done) => host.files.remove(path, done));
     expect(await readAll(host, path)).toBeNull();
+  });
+
+  it('opens a file for synced writes without emptying it', async () => {
+    const host = await makeHost();
+    const path = `${host.folder}/a`;
+    await writeAll(host, path, 'first');
+    const file = await openFile(host, path, 'synced');
+    await run(host, (done) => file.write(1, bytes('IR'), done));
+    await run(host, (done) => file.close(done));
+    expect(text(await readAll(host, path))).toBe('fIRst');
+  });
+
+  it('lists folders, and removes one with its files, also if it is not there', async () => {
+    const host = await makeHost();
+    const list = () => call<string[]>(host, (done) => host.files.list(host.folder, done));
+    for (const name of ['x', 'xy']) {
+      await run(host, (done) => host.files.makeFolder(`${host.folder}/${name}`, done));
+      await writeAll(host, `${host.folder}/${name}/a`, name);
+    }
+    expect(await list()).toEqual(['x', 'xy']);
+    for (let i = 0; i < 2; i++) await run(host, (done) => host.files.removeFolder(`${host.folder}/x`, done));
+    expect(await list()).toEqual(['xy']);
+    expect(await readAll(host, `${host.folder}/x/a`)).toBeNull();
+    expect(text(await readAll(host, `${host.folder}/xy/a`))).toBe('xy');
   });
 
   it('writes and reads a large file in one call each', async () => {

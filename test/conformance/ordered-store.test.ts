@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { openLevelStore } from '../../src/adapters/disk/level-store.js';
+import { levelStores } from '../../src/adapters/disk/level-store.js';
 import { memoryStores } from '../../src/adapters/disk/memory-storage.js';
 import { must } from '../../src/base/index.js';
 import type { OrderedStore, StoreRecord } from '../../src/ports/index.js';
@@ -26,12 +26,10 @@ describe('ordered store, in memory', () => {
     for (let n = 0; n < 3000; n++) if (n < 700 || n % 2 === 1) batch.del(keyOf(n));
     await new Promise((resolve) => store.write(batch, true, resolve));
     const wanted = Array.from({ length: 900 }, (_, i) => keyOf(700 + 2 * i));
-    for (const reverse of [false, true]) {
-      const found = await new Promise<StoreRecord[]>((resolve) =>
-        store.scan({ gte: keyOf(5), lt: keyOf(2500), reverse }, (_, records) => resolve(records)),
-      );
-      expect(found.map(({ key }) => key)).toEqual(reverse ? wanted.toReversed() : wanted);
-    }
+    const found = await new Promise<StoreRecord[]>((resolve) =>
+      store.scan({ gte: keyOf(5), lt: keyOf(2500) }, (_, records) => resolve(records)),
+    );
+    expect(found.map(({ key }) => key)).toEqual(wanted);
   });
 });
 
@@ -40,7 +38,7 @@ describe('ordered store, LevelDB', () => {
   let paths = 0;
   afterAll(() => rmSync(root, { recursive: true, force: true }));
   orderedStoreSuite(() => ({
-    open: openLevelStore,
+    open: levelStores(1024 * 1024),
     freshPath: () => join(root, String(++paths)),
     wait: (outcome) => outcome,
   }));

@@ -92,7 +92,7 @@ export function orderedStoreSuite(makeHost: () => StoreHost): void {
     await close(store);
   });
 
-  it('takes ranges, limits of count and bytes, and the reverse order', async () => {
+  it('takes ranges, and limits of count and bytes', async () => {
     const host = makeHost();
     const { open, write, scan, close } = calls(host);
     const store = await open(host.freshPath());
@@ -104,8 +104,6 @@ export function orderedStoreSuite(makeHost: () => StoreHost): void {
     expect(await keys({ bytesMax: 1 })).toBe('a');
     expect(await keys({ bytesMax: 4 })).toBe('a');
     expect(await keys({ bytesMax: 5 })).toBe('ab');
-    expect(await keys({ reverse: true })).toBe('dcba');
-    expect(await keys({ reverse: true, countMax: 2 })).toBe('dc');
     expect(await keys({ gte: bytes('x') })).toBe('');
     expect(await keys({ gte: bytes('d'), lt: bytes('b') })).toBe('');
     await close(store);

@@ -85,34 +85,37 @@ describe('disk space', () => {
       .flatMap((path) => world.disk.storeRecords(path))
       .reduce((sum, { value }) => sum + value.length, 0);
 
-  it.each([1, 2, 3])('stays bounded with an idle and a lagging group, also over restarts (seed %i)', (seed) => {
-    const prng = new Prng(seed);
-    const model = new LogModel(tinyWorld(seed, 8192), prng);
-    const { generationBytes } = model.world.logSizes;
-    for (const id of [1, 2, 3]) model.create(id);
-    let [mostLive, mostStored] = [0, 0];
-    for (let round = 1; round <= 1_000; round++) {
-      model.append(1, [400]);
-      if (prng.chance(0.1)) model.truncate(1, prng.below(5));
-      if (round % 5 === 0) model.append(2, [100]);
-      if (round % 300 === 0) model.truncate(2, 10);
-      if (round % 40 === 0) model.append(3, [100]);
-      model.commit();
-      if (prng.chance(0.005)) {
-        model.crash('kill');
-        model.recover();
+  it.each([1, 2, 3])(
+    'stays bounded with an idle and a lagging group, also over restarts (seed %i)',
+    (seed) => {
+      const prng = new Prng(seed);
+      const model = new LogModel(tinyWorld(seed, 8192), prng);
+      const { generationBytes } = model.world.logSizes;
+      for (const id of [1, 2, 3]) model.create(id);
+      let [mostLive, mostStored] = [0, 0];
+      for (let round = 1; round <= 1_000; round++) {
+        model.append(1, [400]);
+        if (prng.chance(0.1)) model.truncate(1, prng.below(5));
+        if (round % 5 === 0) model.append(2, [100]);
+        if (round % 300 === 0) model.truncate(2, 10);
+        if (round % 40 === 0) model.append(3, [100]);
+        model.commit();
+        if (prng.chance(0.005)) {
+          model.crash('kill');
+          model.recover();
+        }
+        mostLive = Math.max(mostLive, model.liveBytes);
+        mostStored = Math.max(mostStored, storedBytes(model));
       }
-      mostLive = Math.max(mostLive, model.liveBytes);
-      mostStored = Math.max(mostStored, storedBytes(model));
-    }
-    // About 50 generations were written. Under load, one more waits for the drain that frees it.
-    expect(mostStored).toBeLessThan(2 * mostLive + 3 * generationBytes);
-    model.advance(130_000);
-    expect(storedBytes(model)).toBeLessThan(2 * model.liveBytes + 2 * generationBytes);
-    const writes = model.world.disk.storeWrites;
-    model.advance(600_000);
-    expect(model.world.disk.storeWrites).toBe(writes);
-  });
+      // About 50 generations were written. Under load, one more waits for the drain that frees it.
+      expect(mostStored).toBeLessThan(2 * mostLive + 3 * generationBytes);
+      model.advance(130_000);
+      expect(storedBytes(model)).toBeLessThan(2 * model.liveBytes + 2 * generationBytes);
+      const writes = model.world.disk.storeWrites;
+      model.advance(600_000);
+      expect(model.world.disk.storeWrites).toBe(writes);
+    },
+  );
 
   it('stays bounded when all but one entry are truncated before each drain', () => {
     const model = new LogModel(tinyWorld(1, 8192), new Prng(1));

@@ -1,35 +1,31 @@
 /**
- * E62: every record of a node's store, damaged in its value or in its key. Whatever is hit, the node is refused, or
+ * E62: every record of a node's state and entries, damaged in its value or in its key. Whatever is hit, the node is refused, or
  * every replica that is not suspect has exactly what it had: nothing damaged is ever believed, and nothing is missing
  * from a replica that still votes.
  */
 import { describe, expect, it } from 'vitest';
-import { crc32 } from '../../../src/adapters/hashes.js';
 import { Prng } from '../../../src/base/index.js';
-import {
-  NODE_GROUP,
-  readRecordKey,
-  RecordKind,
-  RecordWriter,
-  type RecordKey,
-} from '../../../src/codec/index.js';
-import type { OrderedStore, StoreBatch, StoreRecord } from '../../../src/ports/index.js';
+import { NODE_GROUP, readRecordKey, RecordKind, type RecordKey } from '../../../src/codec/index.js';
 import type { LogStore, RecoveredGroup } from '../../../src/storage/index.js';
 import {
   CONFIGURATION,
   fetchAll,
+  generationsOf,
   makeEntry,
   STORE,
   StorageWorld,
+  tamper,
   textOf,
 } from '../../unit/storage/harness.js';
 
 const GROUPS = 3;
-const END = new Uint8Array(20).fill(0xff);
+/** Stands for a pack among the kinds of records. */
+const PACK = -1;
 
-/** Three groups in different states, a tombstone, node values; everything durable, the process gone. */
+/** Three groups in different states, a tombstone, node values; everything is drained. */
 function makeNode(): StorageWorld {
   const world = new StorageWorld(1);
+  world.logSizes = { ...world.logSizes, journalBytes: 32 * 1024 };
   const log = world.open();
   for (let group = 1; group <= GROUPS; group++) log.createGroup(group, 10 * group, CONFIGURATION);
   log.putNodeValue('instance', Uint8Array.of(1, 2, 3));
@@ -45,54 +41,17 @@ function makeNode(): StorageWorld {
   log.saveCheckpoint(2, { index: 2, term: 2, file: '2-2.ckpt' });
   log.saveCheckpoint(2, { index: 4, term: 2, file: '4-2.ckpt' });
   log.truncatePrefix(2, 2, 2);
+  log.createGroup(9, 91, CONFIGURATION);
+  log.removeGroup(9);
   world.flush(log);
-  world.settle();
-  tamper(world, (batch) => {
-    const writer = new RecordWriter(crc32);
-    writer.tombstone(9, 91);
-    batch.put(writer.key, writer.value);
-  });
+  world.drain();
   return world;
-}
-
-function withStore<T>(world: StorageWorld, use: (store: OrderedStore) => T): T {
-  world.endLife('kill');
-  const store = world.wait<OrderedStore | null>((done) => world.disk.openStore(world.owner)(STORE, done));
-  if (store === null) throw new Error('no store');
-  const value = use(store);
-  world.do((done) => store.close(done));
-  return value;
-}
-
-function tamper(world: StorageWorld, change: (batch: StoreBatch) => void): void {
-  withStore(world, (store) => {
-    const batch = store.batch();
-    change(batch);
-    world.do((done) => store.write(batch, true, done));
-  });
-}
-
-function recordsOf(world: StorageWorld): readonly StoreRecord[] {
-  return withStore(world, (store) =>
-    world.wait<readonly StoreRecord[]>((done) =>
-      store.scan({ gte: new Uint8Array(0), lt: END, countMax: 10_000, bytesMax: 1 << 30 }, (error, records) =>
-        done(
-          error,
-          records.map(({ key, value }) => ({ key: key.slice(), value: value.slice() })),
-        ),
-      ),
-    ),
-  );
 }
 
 function flipped(bytes: Uint8Array, bit: number): Uint8Array {
   const copy = bytes.slice();
   copy[bit >> 3] = (copy[bit >> 3] as number) ^ (1 << (bit & 7));
   return copy;
-}
-
-function isEqual(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i]);
 }
 
 /** What a replica needs to keep its promises, in words. */
@@ -132,7 +91,7 @@ function judge(world: StorageWorld, whole: Found, what: string): number | 'refus
   const found = describeNode(world, log);
   for (const [group, text] of found.groups) expect(text, what).toBe(whole.groups.get(group));
   const suspects = log.recovered.groups.filter((group) => group.suspect !== null);
-  // A tombstone alone in its group may go unrecognised; then at least the whole node is in doubt.
+  // A tombstone under a damaged key may go unrecognized; then at least the whole node is in doubt.
   expect(found.values, what).toBe(whole.values);
   if (suspects.length < GROUPS) expect(found.tombstones, what).toBe(whole.tombstones);
   // Fresh replicas take their places: whatever was wrong is not held against those.
@@ -164,18 +123,26 @@ describe('a damaged store', () => {
     const log = world.open();
     return describeNode(world, log);
   })();
-  const records = recordsOf(makeNode());
+  const sample = makeNode();
+  const records = [STORE, ...generationsOf(sample)].flatMap((path) =>
+    sample.disk.storeRecords(path).map((record) => ({ path, ...record })),
+  );
 
   it('E62 a flipped bit in any record’s value is noticed, and makes the right replicas suspect', () => {
     const prng = new Prng(62);
     const outcomes = new Map<number, Set<number | 'refused'>>();
-    for (const { key, value } of records) {
-      for (let i = 0; i < 3; i++) {
-        const bit = prng.below(value.length * 8);
+    for (const { path, key, value } of records) {
+      // The version, the CRC, and the fields.
+      for (const bit of [prng.below(8), prng.between(8, 39), prng.between(40, value.length * 8 - 1)]) {
         const world = makeNode();
-        tamper(world, (batch) => batch.put(key, flipped(value, bit)));
+        tamper(world, path, (batch) => batch.put(key, flipped(value, bit)));
         const outcome = judge(world, whole, `value of ${nameOf(key)}, bit ${bit}`);
-        const kind = key[4] as number;
+        const kind = path === STORE ? (key[4] as number) : PACK;
+        // The state's checksum is over the CRCs, so there it can't be told which record is wrong.
+        if (path === STORE && bit >= 8 && bit < 40) {
+          expect([GROUPS, 'refused']).toContain(outcome);
+          continue;
+        }
         outcomes.set(kind, (outcomes.get(kind) ?? new Set()).add(outcome));
       }
     }
@@ -185,29 +152,27 @@ describe('a damaged store', () => {
       RecordKind.hardState,
       RecordKind.configuration,
       RecordKind.truncation,
-      RecordKind.entry,
+      RecordKind.run,
+      PACK,
     ]) {
       expect([kind, of(kind)]).toEqual([kind, [1]]); // the replica it belongs to
     }
     expect(of(RecordKind.checkpoint)).toEqual([0]); // the other one serves
     expect(of(RecordKind.tombstone)).toEqual(['refused']);
     expect(of(RecordKind.nodeValue)).toEqual(['refused']);
-    expect(of(RecordKind.lowMark)).toEqual([GROUPS]);
-    expect(of(RecordKind.batchNumber)).toEqual([GROUPS]);
+    expect(of(RecordKind.drainMark)).toEqual([GROUPS]);
   });
 
   it('E62 after a flipped bit in any record’s key no replica misses data without being suspect', () => {
     const counts = { refused: 0, suspect: 0, harmless: 0 };
     const prng = new Prng(63);
-    for (const { key, value } of records) {
+    for (const { path, key, value } of records) {
       const bits = new Set(Array.from({ length: 12 }, () => prng.below(key.length * 8)));
       // The lowest bits of group, kind and index make it another record that might be.
       for (const bit of [24, 25, 32, 33, (key.length - 1) * 8, (key.length - 1) * 8 + 3]) bits.add(bit);
       for (const bit of bits) {
-        // One record in another's place is beyond what a record's CRC can tell (docs/formats.md).
-        if (records.some((record) => isEqual(record.key, flipped(key, bit)))) continue;
         const world = makeNode();
-        tamper(world, (batch) => {
+        tamper(world, path, (batch) => {
           batch.del(key);
           batch.put(flipped(key, bit), value);
         });
@@ -217,7 +182,8 @@ describe('a damaged store', () => {
         else counts.harmless++;
       }
     }
-    expect(counts.suspect).toBeGreaterThan(500);
+    expect(counts.harmless).toBe(0);
+    expect(counts.suspect).toBeGreaterThan(200);
     expect(counts.refused).toBeGreaterThan(50);
   });
 });

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { DiskFailures, VALUE_DISK } from '../../../src/storage/disk-failures.js';
-import { makeEntry, makeNode, STORE, StorageWorld } from './harness.js';
+import { JOURNAL, makeEntry, makeNode, StorageWorld } from './harness.js';
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 1440 * MINUTE_MS;
@@ -73,7 +73,7 @@ test('E62 the log store records damage found at its start and while it runs, onc
       world.flush(log);
     }
     later();
-    world.disk.flipStoreBit(STORE, 3, 2);
+    world.disk.removeFile(JOURNAL);
     const hurt = world.reopen('kill');
     const count = (store: typeof log): number => store.diskFailures.recent(world.loop.now()).length;
     expect(hurt.recovered.groups.every(({ suspect }) => suspect !== null)).toBe(true);

@@ -29,7 +29,8 @@ const golden = JSON.parse(
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const unhex = (text: string | undefined): Uint8Array => Uint8Array.from(Buffer.from(text ?? '', 'hex'));
 
-const ENTRY = { index: 2 ** 40 + 5, term: 2 ** 33, kind: 1, data: Uint8Array.of(1, 2, 3) } as const;
+const RUN = { count: 3, term: 2 ** 33, bytes: 100, generation: 6, number: 7 };
+const MARK = { batch: 13, checksum: 0xfedcba98 };
 const META = { group: 3, index: 100, term: 4, configuration: CONFIGURATION, stateHash: '0123456789abcdef' };
 const PLAIN = new TextEncoder().encode('a checkpoint, a checkpoint, a checkpoint and its plain bytes');
 const SLOT_HEX = 'watermark slot';
@@ -53,14 +54,12 @@ function samples(): Record<string, string> {
   take('tombstone');
   w.suspect(1, 'the reason');
   take('suspect');
-  w.entry(1, ENTRY);
-  take('entry');
+  w.run(1, 2 ** 40 + 5, RUN);
+  take('run');
   w.nodeValue('identity', Uint8Array.of(9, 8));
   take('node value');
-  w.lowMark(12);
-  take('low mark');
-  w.batchNumber(13);
-  take('batch number');
+  w.drainMark(MARK);
+  take('drain mark');
   found[SLOT_HEX] = hex(encodeWatermarkSlot(2 ** 35 + 1, crc32));
   found['checkpoint file'] = hex(checkpointFile());
   return found;
@@ -98,11 +97,11 @@ describe('records on disk, version 1', () => {
     expect(at.index).toBe(1);
     expect(read('tombstone', (k, v) => r.tombstone(k, v))).toBe(10);
     expect(read('suspect', (k, v) => r.suspect(k, v))).toBe('the reason');
-    expect(read('entry', (k, v) => r.entry(k, v, at.index))).toEqual(ENTRY);
+    expect(read('run', (k, v) => r.run(k, v))).toEqual(RUN);
+    expect(at.index).toBe(2 ** 40 + 5);
     expect(read('node value', (k, v) => r.nodeValue(k, v))?.name).toBe('identity');
-    expect(read('low mark', (k, v) => r.lowMark(k, v))).toBe(12);
-    expect(read('batch number', (k, v) => r.isWhole(k, v))).toBe(true);
-    expect(at).toEqual({ group: NODE_GROUP, kind: RecordKind.batchNumber, index: 13 });
+    expect(read('drain mark', (k, v) => r.drainMark(k, v))).toEqual(MARK);
+    expect(at).toEqual({ group: NODE_GROUP, kind: RecordKind.drainMark, index: 0 });
     expect(decodeWatermarkSlot(unhex(golden[SLOT_HEX]), 0, crc32)).toBe(2 ** 35 + 1);
   });
 

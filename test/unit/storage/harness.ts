@@ -3,7 +3,15 @@ import { MetricsRegistry, must, Prng, type Counter, type GroupId } from '../../.
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { lz4Compressor } from '../../../src/adapters/disk/lz4.js';
 import { decodeJournalHeader, findJournalBatches } from '../../../src/codec/index.js';
-import type { Clock, Done, LogFields, Logger, OrderedStore, StoreBatch, Timers } from '../../../src/ports/index.js';
+import type {
+  Clock,
+  Done,
+  LogFields,
+  Logger,
+  OrderedStore,
+  StoreBatch,
+  Timers,
+} from '../../../src/ports/index.js';
 import type { Configuration, Entry } from '../../../src/raft/index.js';
 import {
   openCheckpoints,

@@ -74,7 +74,13 @@ export class LogModel {
 
   create(id: GroupId): void {
     const hardState = { term: 0, vote: 0, commit: 0 };
-    const empty = { configurationIndex: 0, truncatedIndex: 0, truncatedTerm: 0, checkpoints: [], entries: [] };
+    const empty = {
+      configurationIndex: 0,
+      truncatedIndex: 0,
+      truncatedTerm: 0,
+      checkpoints: [],
+      entries: [],
+    };
     this.groups.set(id, { replica: ++this.lastReplica, hardState, ...empty });
     this.log.createGroup(id, this.lastReplica, CONFIGURATION);
     this.mustSync = true;
@@ -114,7 +120,11 @@ export class LogModel {
     const { index, term } = last;
     this.saveHardState(id, { commit: Math.max(index, group.hardState.commit) });
     // The older checkpoint is before the truncation point, so recovery doesn't report it.
-    Object.assign(group, { truncatedIndex: index, truncatedTerm: term, checkpoints: [checkpointAt(index, term)] });
+    Object.assign(group, {
+      truncatedIndex: index,
+      truncatedTerm: term,
+      checkpoints: [checkpointAt(index, term)],
+    });
     this.log.saveCheckpoint(id, checkpointAt(index, term));
     this.log.truncatePrefix(id, index, term);
     this.mustSync = true;
@@ -134,7 +144,9 @@ export class LogModel {
 
   /** Bytes of the entries' data. */
   get liveBytes(): number {
-    return [...this.groups.values()].flatMap(({ entries }) => entries).reduce((sum, { data }) => sum + data.length, 0);
+    return [...this.groups.values()]
+      .flatMap(({ entries }) => entries)
+      .reduce((sum, { data }) => sum + data.length, 0);
   }
 
   /** Makes random changes, flushes and reads. Group 1 gets most of them, and group 3 is nearly idle. */
@@ -165,7 +177,8 @@ export class LogModel {
       this.mustSync = true;
     } else {
       // Some are larger than a segment, than a pack, and than a piece.
-      const size = (): number => (prng.chance(0.01) ? prng.pick([2_000, 30_000, 65_520, 270_000]) : prng.below(120));
+      const size = (): number =>
+        prng.chance(0.01) ? prng.pick([2_000, 30_000, 65_520, 270_000]) : prng.below(120);
       this.append(id, Array.from({ length: prng.between(1, 3) }, size), dice < 40 ? prng.below(open + 1) : 0);
     }
   }
@@ -208,14 +221,22 @@ export class LogModel {
   fetch(id: GroupId): void {
     const group = this.groups.get(id);
     if (!group?.entries.length) return;
-    const wanted = group.entries.slice(this.prng.below(group.entries.length)).slice(0, this.prng.between(1, 20));
+    const wanted = group.entries
+      .slice(this.prng.below(group.entries.length))
+      .slice(0, this.prng.between(1, 20));
     const lo = (wanted[0] as Entry).index;
     this.log.fetch(id, lo, lo + wanted.length, this.prng.pick([1, 300, 1e6]), (error, entries) => {
       if (error && this.isDamaged) return;
       const isGone = this.groups.get(id) !== group || lo <= group.truncatedIndex;
       const found = String(error ?? entries?.map(describeEntry).join() ?? null);
-      const expected = isGone ? 'null' : wanted.slice(0, entries?.length || 1).map(describeEntry).join();
-      if (found !== expected) throw new DiskViolation('reads', `group ${id}: ${found} instead of ${expected}`);
+      const expected = isGone
+        ? 'null'
+        : wanted
+            .slice(0, entries?.length || 1)
+            .map(describeEntry)
+            .join();
+      if (found !== expected)
+        throw new DiskViolation('reads', `group ${id}: ${found} instead of ${expected}`);
     });
   }
 
@@ -238,7 +259,8 @@ export class LogModel {
   /** Opens and checks the log, and continues from what it has. Returns false if damage prevents that. */
   recover(): boolean {
     const { error, value: log } = this.world.openOutcome();
-    if (log === null && this.isDamaged && /^(LOG_MISSING|DAMAGED_NODE_RECORD)$/.test(error?.code ?? '')) return false;
+    if (log === null && this.isDamaged && /^(LOG_MISSING|DAMAGED_NODE_RECORD)$/.test(error?.code ?? ''))
+      return false;
     if (log === null) throw new DiskViolation('the log opens', String(error));
     const possible = this.flushes.slice(this.hasLostPower ? this.synced : this.acknowledged);
     const suspects = this.load(log);
@@ -271,7 +293,10 @@ export class LogModel {
       const { group, suspect, truncatedIndex, lastIndex } = found;
       if (powerLossOf(suspect) !== null && !this.world.sync && this.hasLostPower) log.clearSuspect(group);
       else if (suspect !== null) suspects.set(group, suspect);
-      this.groups.set(group, { ...found, entries: fetchAll(this.world, log, group, truncatedIndex + 1, lastIndex + 1) });
+      this.groups.set(group, {
+        ...found,
+        entries: fetchAll(this.world, log, group, truncatedIndex + 1, lastIndex + 1),
+      });
     }
     this.world.flush(log);
     return suspects;
@@ -283,7 +308,10 @@ export class LogModel {
       const { replica, hardState, configurationIndex, truncatedIndex, truncatedTerm, checkpoints } = group;
       const { term, vote, commit } = hardState;
       const numbers = [replica, term, vote, commit, configurationIndex, truncatedIndex, truncatedTerm];
-      state.set(id, [...numbers, ...checkpoints.map(({ file }) => file), ...group.entries.map(describeEntry)].join());
+      state.set(
+        id,
+        [...numbers, ...checkpoints.map(({ file }) => file), ...group.entries.map(describeEntry)].join(),
+      );
     }
     return state;
   }
@@ -300,13 +328,18 @@ function lastOf(group: GroupModel): number {
 const descriptions = new WeakMap<Entry, string>();
 
 function describeEntry(entry: Entry): string {
-  const text = descriptions.get(entry) ?? `${entry.index}/${entry.term}:${entry.data.length}:${crc32(entry.data)}`;
+  const text =
+    descriptions.get(entry) ?? `${entry.index}/${entry.term}:${entry.data.length}:${crc32(entry.data)}`;
   descriptions.set(entry, text);
   return text;
 }
 
 /** Several lives on one disk. Each ends with a crash at a random event, and some of the openings do, too. */
-export function playCrashes(seed: number, sync: boolean, damage?: (model: LogModel, prng: Prng) => void): void {
+export function playCrashes(
+  seed: number,
+  sync: boolean,
+  damage?: (model: LogModel, prng: Prng) => void,
+): void {
   const prng = new Prng(seed);
   const world = tinyWorld(seed, prng.pick([1024, 2048, 8192]));
   world.sync = sync;

@@ -24,31 +24,39 @@ it('a round of any number of groups is one synced write to the journal, and noth
     expect(operations.splice(0)).toEqual([expect.stringMatching(/^write \/data\/log\/journal \d+ 512$/)]);
   }
   world.drain();
-  expect(operations.map((what) => what.replace(/ \d+$/, ''))).toEqual(['write /data/log/entries-000001', `write ${STORE}`]);
+  expect(operations.map((what) => what.replace(/ \d+$/, ''))).toEqual([
+    'write /data/log/entries-000001',
+    `write ${STORE}`,
+  ]);
 });
 
-it.each([1, 2, 3])('writes cover whole sectors of the journal, but none of an undrained batch (seed %i)', (seed) => {
-  const world = tinyWorld(seed, 1024);
-  const model = new LogModel(world, new Prng(seed));
-  const { journalBytes, sectorBytes } = world.logSizes;
-  let written = 0;
-  world.disk.onSubmit = (what) => {
-    if (!what.startsWith(`write ${JOURNAL} `)) return;
-    const [offset, length] = what.split(' ').slice(2).map(Number) as [number, number];
-    expect([offset % sectorBytes, length % sectorBytes]).toEqual([0, 0]);
-    expect(offset >= sectorBytes && offset + length <= journalBytes).toBe(true);
-    const mark = world.disk.storeRecords(STORE).at(-1) as StoreRecord;
-    const drained = must(new RecordReader(crc32).drainMark(mark.key, mark.value), 'mark').batch;
-    const file = must(world.disk.fileBytes(JOURNAL), 'journal');
-    const header = must(decodeJournalHeader(file, crc32), 'header');
-    const undrained = findJournalBatches(file, header, drained, crc32).length;
-    expect(findJournalBatches(file.fill(255, offset, offset + length), header, drained, crc32)).toHaveLength(undrained);
-    written += length;
-  };
-  model.play(400);
-  expect(written).toBeGreaterThan(5 * journalBytes);
-  expect(world.disk.fileBytes(JOURNAL)).toHaveLength(journalBytes);
-});
+it.each([1, 2, 3])(
+  'writes cover whole sectors of the journal, but none of an undrained batch (seed %i)',
+  (seed) => {
+    const world = tinyWorld(seed, 1024);
+    const model = new LogModel(world, new Prng(seed));
+    const { journalBytes, sectorBytes } = world.logSizes;
+    let written = 0;
+    world.disk.onSubmit = (what) => {
+      if (!what.startsWith(`write ${JOURNAL} `)) return;
+      const [offset, length] = what.split(' ').slice(2).map(Number) as [number, number];
+      expect([offset % sectorBytes, length % sectorBytes]).toEqual([0, 0]);
+      expect(offset >= sectorBytes && offset + length <= journalBytes).toBe(true);
+      const mark = world.disk.storeRecords(STORE).at(-1) as StoreRecord;
+      const drained = must(new RecordReader(crc32).drainMark(mark.key, mark.value), 'mark').batch;
+      const file = must(world.disk.fileBytes(JOURNAL), 'journal');
+      const header = must(decodeJournalHeader(file, crc32), 'header');
+      const undrained = findJournalBatches(file, header, drained, crc32).length;
+      expect(
+        findJournalBatches(file.fill(255, offset, offset + length), header, drained, crc32),
+      ).toHaveLength(undrained);
+      written += length;
+    };
+    model.play(400);
+    expect(written).toBeGreaterThan(5 * journalBytes);
+    expect(world.disk.fileBytes(JOURNAL)).toHaveLength(journalBytes);
+  },
+);
 
 it('keys in a generation only ascend from drain to drain, and none is deleted', () => {
   const apply = vi.spyOn(StoreImage.prototype, 'apply');

@@ -16,10 +16,9 @@ import {
 import type { StoreRecord } from '../../../../src/ports/index.js';
 import type { Entry } from '../../../../src/raft/index.js';
 
-const golden = JSON.parse(readFileSync(new URL('../../../golden/log-v1.json', import.meta.url), 'utf8')) as Record<
-  'journal header' | 'journal batch' | 'pack' | 'pack of a large entry' | 'last piece',
-  string
->;
+const golden = JSON.parse(
+  readFileSync(new URL('../../../golden/log-v1.json', import.meta.url), 'utf8'),
+) as Record<'journal header' | 'journal batch' | 'pack' | 'pack of a large entry' | 'last piece', string>;
 
 const HEADER = { salt: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8), sectorBytes: 64, fileBytes: 256 };
 const ENTRY: Entry = { index: 2 ** 40 + 5, term: 2 ** 33, kind: 1, data: Uint8Array.of(1, 2, 3) };
@@ -63,7 +62,10 @@ it('the journal is read from the golden file', () => {
   const batches = findJournalBatches(goldenFile(), HEADER, 0, crc32);
   expect(batches).toMatchObject([{ number: 2 ** 35 + 1, durable: 2 ** 35 }]);
   const changes: unknown[][] = [];
-  const note = (name: string) => (...fields: unknown[]) => void changes.push([name, ...fields]);
+  const note =
+    (name: string) =>
+    (...fields: unknown[]) =>
+      void changes.push([name, ...fields]);
   replayJournalBatch(batches[0] as JournalBatch, {
     entry: note('entry'),
     hardState: note('hardState'),
@@ -81,7 +83,8 @@ it('the journal is read from the golden file', () => {
 });
 
 it('any flipped bit in the journal’s header or in a batch is noticed', () => {
-  for (let bit = 0; bit < 21 * 8; bit++) expect(decodeJournalHeader(flipped(goldenFile(), bit), crc32)).toBeNull();
+  for (let bit = 0; bit < 21 * 8; bit++)
+    expect(decodeJournalHeader(flipped(goldenFile(), bit), crc32)).toBeNull();
   // The batch has 105 bytes before its padding.
   for (let bit = 64 * 8; bit < (64 + 105) * 8; bit++)
     expect(findJournalBatches(flipped(goldenFile(), bit), HEADER, 0, crc32)).toEqual([]);
@@ -107,7 +110,12 @@ it('a large entry is written and read in pieces, as in the golden file', () => {
   const [first, ...others] = packed([{ ...ENTRY, data }]);
   expect(others).toEqual([last, head]);
   const pack = new StoredPack(head.key, head.value);
-  expect([pack.join(first as StoreRecord), pack.lacksPieces, pack.join(last), pack.lacksPieces]).toEqual([true, true, true, false]);
+  expect([pack.join(first as StoreRecord), pack.lacksPieces, pack.join(last), pack.lacksPieces]).toEqual([
+    true,
+    true,
+    true,
+    false,
+  ]);
   expect(pack.verify(1, ENTRY.term, crc32)).toBe(true);
   expect(pack.entries().map((entry) => crc32(entry.data))).toEqual([crc32(data)]);
 });

@@ -1,23 +1,16 @@
-/** The log over the real LevelDB, damaged the way EDGE-CASES measured it: what the simulated disk is modelled on. */
-import {
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  statSync,
-  truncateSync,
-  writeFileSync,
-} from 'node:fs';
+/** The log over the real LevelDB, and real files, with the damage that the simulated disk imitates. */
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { MetricsRegistry } from '../../../../src/base/index.js';
+import { MetricsRegistry, Prng } from '../../../../src/base/index.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
-import { openLevelStore } from '../../../../src/adapters/disk/level-store.js';
+import { levelLog } from '../../../../src/adapters/disk/level-store.js';
 import { nodeFiles } from '../../../../src/adapters/disk/node-files.js';
 import { systemTimers } from '../../../../src/adapters/system.js';
 import type { Logger } from '../../../../src/ports/index.js';
 import { openLogStore, type LogStore } from '../../../../src/storage/index.js';
+import { SeededEntropy } from '../../../sim/world/ports.js';
 import { CONFIGURATION, groupOf, makeEntry } from '../harness.js';
 
 const root = mkdtempSync(join(tmpdir(), 'quorate-log-'));
@@ -37,8 +30,8 @@ function open(folder: string): Promise<LogStore> {
     openLogStore(
       {
         folder,
-        storePath: `${folder}/log`,
-        openStore: openLevelStore,
+        ...levelLog(256 * 1024),
+        entropy: new SeededEntropy(new Prng(1)),
         files: nodeFiles,
         crc32,
         clock: { wallMs: () => Date.now(), monoMs: () => performance.now() },
@@ -57,49 +50,69 @@ const flush = (log: LogStore): Promise<void> =>
 const close = (log: LogStore): Promise<void> =>
   new Promise((resolve, reject) => log.close((error) => (error ? reject(error) : resolve())));
 
-/** 300 batches of one entry, as in the measurement; closed. */
-async function makeLog(): Promise<{ folder: string; logFile: string }> {
+/** 100 batches of one entry, which lap the journal. The last one is only in the journal. */
+async function makeLog(): Promise<string> {
   const folder = join(root, String(++folders));
   const log = await open(folder);
   log.createGroup(1, 11, CONFIGURATION);
   log.saveHardState(1, { term: 1, vote: 2, commit: 0 });
-  for (let index = 1; index <= 300; index++) {
-    log.append(1, [makeEntry(index, 1, 'x'.repeat(300))]);
+  for (let index = 1; index <= 100; index++) {
+    // This one bypasses the journal, so that no drain is due or in flight afterwards.
+    log.append(1, [makeEntry(index, 1, `entry ${index} `.padEnd(index === 99 ? 70_000 : 300))]);
     await flush(log);
   }
   await close(log);
-  const name = readdirSync(`${folder}/log`).find((file) => file.endsWith('.log'));
-  return { folder, logFile: `${folder}/log/${name}` };
+  return folder;
 }
+
+/** Flips a bit where the file has this text, or else in its middle. */
+function flip(file: string, text?: string): void {
+  const bytes = readFileSync(file);
+  const at = text === undefined ? bytes.length >> 1 : bytes.indexOf(text);
+  bytes[at] = (bytes[at] as number) ^ 4;
+  writeFileSync(file, bytes);
+}
+
+/** The files of a LevelDB with this ending. */
+const filesOf = (store: string, ending: RegExp): string[] =>
+  readdirSync(store)
+    .filter((name) => ending.test(name))
+    .map((name) => join(store, name));
 
 describe('the log over LevelDB', () => {
   it('is complete after a clean shutdown', async () => {
-    const { folder } = await makeLog();
-    const log = await open(folder);
-    expect(groupOf(log, 1)).toMatchObject({ suspect: null, lastIndex: 300 });
-    const entries = await new Promise((resolve) => log.fetch(1, 100, 103, 1e6, (_, found) => resolve(found)));
-    expect(entries).toMatchObject([{ index: 100 }, { index: 101 }, { index: 102 }]);
+    const log = await open(await makeLog());
+    expect(groupOf(log, 1)).toMatchObject({ suspect: null, lastIndex: 100 });
+    const entries = await new Promise((resolve) => log.fetch(1, 3, 6, 1e6, (_, found) => resolve(found)));
+    expect(entries).toMatchObject([{ index: 3 }, { index: 4 }, { index: 5 }]);
     await close(log);
   });
 
-  it('E62 one bit is flipped in the middle of its log file: suspect, also after one more restart', async () => {
-    const { folder, logFile } = await makeLog();
-    const bytes = readFileSync(logFile);
-    bytes[bytes.length >> 1] = (bytes[bytes.length >> 1] as number) ^ 4;
-    writeFileSync(logFile, bytes);
+  it('E62 a bit is flipped in the middle of the state’s log file: suspect, also after one more restart', async () => {
+    const folder = await makeLog();
+    flip(filesOf(`${folder}/log/state`, /\.log$/)[0] as string);
     for (let i = 0; i < 2; i++) {
       const log = await open(folder);
-      expect(groupOf(log, 1).suspect).toMatch(/^log batches \d+ to \d+ are missing/);
-      expect(groupOf(log, 1).lastIndex).toBeLessThan(300);
+      expect(groupOf(log, 1).suspect).toMatch(/^log batch \d+ is missing or damaged/);
+      expect(groupOf(log, 1).lastIndex).toBeLessThan(99);
       await close(log);
     }
   });
 
-  it('E61 the last record is torn although it was acknowledged: suspect', async () => {
-    const { folder, logFile } = await makeLog();
-    truncateSync(logFile, statSync(logFile).size - 10);
+  it('E62 a bit is flipped in an entry of a generation: suspect', async () => {
+    const folder = await makeLog();
+    const files = filesOf(`${folder}/log/entries-000001`, /\.(log|ldb)$/);
+    for (const file of files) if (readFileSync(file).includes('entry 5 ')) flip(file, 'entry 5 ');
     const log = await open(folder);
-    expect(groupOf(log, 1).suspect).toMatch(/^the log ends at batch 300, but batch 301 was durable/);
+    expect(groupOf(log, 1).suspect).toBe('log entry 1 is missing or damaged');
+    await close(log);
+  });
+
+  it('E61 the last batch is damaged although it was acknowledged: suspect', async () => {
+    const folder = await makeLog();
+    flip(`${folder}/log/journal`, 'entry 100 ');
+    const log = await open(folder);
+    expect(groupOf(log, 1).suspect).toBe('log batch 101 is missing or damaged, but batch 101 was durable');
     await close(log);
   });
 

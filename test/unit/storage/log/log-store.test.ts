@@ -5,7 +5,9 @@ import type { Entry } from '../../../../src/raft/index.js';
 import { powerLossOf } from '../../../../src/storage/index.js';
 import {
   CONFIGURATION,
+  checkpointAt as checkpoint,
   fetchAll,
+  generationsOf,
   groupOf,
   makeEntries,
   makeEntry,
@@ -14,15 +16,6 @@ import {
   StorageWorld,
   textOf,
 } from '../harness.js';
-
-function entryKeys(world: StorageWorld, group: number): number[] {
-  const at: RecordKey = { group: 0, kind: 0, index: 0 };
-  const found: number[] = [];
-  for (const { key } of world.disk.storeRecords(STORE)) {
-    if (readRecordKey(key, at) && at.group === group && at.kind === RecordKind.entry) found.push(at.index);
-  }
-  return found;
-}
 
 function kindsOf(world: StorageWorld, group: number): number[] {
   const at: RecordKey = { group: 0, kind: 0, index: 0 };
@@ -35,7 +28,6 @@ function kindsOf(world: StorageWorld, group: number): number[] {
 
 /** Longer than the watermark goes without an fsync. */
 const WATERMARK_SYNC_MS = 600;
-const checkpoint = (index: number) => ({ index, term: 1, file: `${index}-1.ckpt` });
 
 describe('log store', () => {
   it('E41 E84 a removed replica leaves only a tombstone, which refuses its id', () => {
@@ -44,16 +36,14 @@ describe('log store', () => {
     const replica = 11;
     log.saveCheckpoint(1, checkpoint(2));
     world.flush(log);
+    world.drain();
     log.removeGroup(1);
     expect(log.tombstoneOf(1)).toBe(replica);
     expect(() => log.createGroup(1, replica, CONFIGURATION)).toThrow('never comes back');
-    // The entries go in slices, with batches that are written anyway.
-    for (let i = 0; i < 20 && entryKeys(world, 1).length > 0; i++) {
-      log.putNodeValue('time', Uint8Array.of(i));
-      world.flush(log);
-    }
+    world.flush(log);
+    world.drain();
     expect(kindsOf(world, 1)).toEqual([RecordKind.tombstone]);
-    expect(entryKeys(world, 2)).toHaveLength(400);
+    expect(fetchAll(world, log, 2, 1, 401)).toHaveLength(400);
     const again = world.reopen();
     expect(again.recovered.groups.map(({ group }) => group)).toEqual([2]);
     expect([...again.recovered.tombstones]).toEqual([[1, replica]]);
@@ -62,12 +52,12 @@ describe('log store', () => {
     expect(groupOf(world.reopen(), 1)).toMatchObject({ replica: replica + 1, lastIndex: 0, suspect: null });
   });
 
-  it('E84 after a crash before the last slice the replica stays removed, and the next start deletes its entries', () => {
+  it('E84 after a crash before the next drain the replica stays removed, and the next start deletes its entries', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 2, 3000);
     log.removeGroup(1);
     world.flush(log);
-    expect(entryKeys(world, 1).length).toBeGreaterThan(0);
+    expect(kindsOf(world, 1)).toContain(RecordKind.run);
     const again = world.reopen();
     expect(again.recovered.groups.map(({ group }) => group)).toEqual([2]);
     expect(kindsOf(world, 1)).toEqual([RecordKind.tombstone]);
@@ -112,32 +102,30 @@ describe('log store', () => {
     log.append(1, makeEntries(4, 5, 2));
     log.saveHardState(1, { term: 2, vote: 0, commit: 0 });
     world.flush(log);
-    expect(entryKeys(world, 1)).toEqual([1, 2, 3, 4, 5]);
     const again = world.reopen();
     expect(groupOf(again, 1).lastIndex).toBe(5);
     expect(groupOf(again, 1).logBytes).toBe(log.logBytes(1));
   });
 
-  it('hides a truncated prefix at once and deletes it in slices, also after a restart', () => {
+  it('hides a truncated prefix at once, and deletes a generation once nothing in it is needed', () => {
     const world = new StorageWorld();
-    const log = makeNode(world, 1, 600);
-    log.saveCheckpoint(1, checkpoint(500));
-    log.truncatePrefix(1, 500, 1);
+    // Each batch is larger than a segment, and fills a generation.
+    const log = makeNode(world, 1, 3000);
+    log.append(1, makeEntries(3001, 6000));
     world.flush(log);
-    expect(entryKeys(world, 1)).toHaveLength(600 - 128);
-    expect(world.outcome((done) => log.fetch(1, 500, 502, 100, done)).value).toBeNull();
-    expect(fetchAll(world, log, 1, 501, 601)).toHaveLength(100);
-
+    const [, second] = generationsOf(world);
+    log.saveCheckpoint(1, checkpoint(3500));
+    log.truncatePrefix(1, 3500, 1);
+    expect(world.outcome((done) => log.fetch(1, 3500, 3502, 100, done)).value).toBeNull();
+    world.flush(log);
+    world.drain();
+    expect(generationsOf(world)).toEqual([second]);
     const again = world.reopen();
-    expect(groupOf(again, 1)).toMatchObject({ truncatedIndex: 500, lastIndex: 600, suspect: null });
-    for (let i = 0; i < 4; i++) {
-      again.putNodeValue('tick', Uint8Array.of(i));
-      world.flush(again);
-    }
-    expect(entryKeys(world, 1)).toEqual(makeEntries(501, 600).map((entry) => entry.index));
+    expect(groupOf(again, 1)).toMatchObject({ truncatedIndex: 3500, lastIndex: 6000, suspect: null });
+    expect(fetchAll(world, again, 1, 3501, 6001).map(textOf)).toEqual(makeEntries(3501, 6000).map(textOf));
   });
 
-  it('a snapshot far ahead of the log leaves nothing to delete between them', () => {
+  it('a snapshot far ahead of the log can be appended to', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 3);
     const index = 2 ** 40;
@@ -148,7 +136,6 @@ describe('log store', () => {
     );
     log.saveHardState(1, { term: 7, vote: 0, commit: index });
     world.flush(log);
-    expect(entryKeys(world, 1)).toEqual([]);
     log.append(1, [makeEntry(index + 1, 7)]);
     world.flush(log);
     expect(groupOf(world.reopen(), 1)).toMatchObject({
@@ -180,7 +167,6 @@ describe('log store', () => {
       again.saveHardState(1, { term: 2, vote: 0, commit: 200 });
       world.flush(again);
       expect(groupOf(world.reopen(), 1).lastIndex).toBe(203);
-      expect(entryKeys(world, 1).filter((index) => index > 200)).toEqual([201, 202, 203]);
     }
   });
 
@@ -349,7 +335,8 @@ describe('log store', () => {
     world.flush(log);
     log.createGroup(1, 99, { ...CONFIGURATION, learners: [99] });
     world.flush(log);
-    expect(entryKeys(world, 1)).toEqual([]);
+    world.drain();
+    expect(kindsOf(world, 1)).not.toContain(RecordKind.run);
     log.append(1, makeEntries(1, 2, 5));
     log.saveHardState(1, { term: 5, vote: 0, commit: 0 });
     world.flush(log);
@@ -373,6 +360,49 @@ describe('log store', () => {
     expect(flushed).toBe(true);
     expect(world.outcome<void>((done) => log.flush((e) => done(e))).error?.code).toBe('CLOSED');
     expect(groupOf(world.open(), 1).lastIndex).toBe(2); // the lock is free: no new life needed
+  });
+
+  it.each([true, false])('closes after a write that a flush callback began (log.sync %s)', (sync) => {
+    const world = new StorageWorld();
+    world.sync = sync;
+    const log = makeNode(world, 1, 1);
+    const events: string[] = [];
+    log.append(1, [makeEntry(2)]);
+    log.flush(() => {
+      world.disk.slowFactor = 1_000;
+      log.append(1, [makeEntry(3)]);
+      log.flush((error) => events.push(`flushed ${String(error)}`));
+      world.disk.slowFactor = 1;
+      log.close((error) => events.push(`closed ${String(error)}`));
+    });
+    world.settle(2_000);
+    expect(events).toEqual(['flushed null', 'closed null']);
+    expect(groupOf(world.reopen(), 1)).toMatchObject({ lastIndex: 3, suspect: null });
+  });
+
+  it('closes at any event of a drain and a relocation, and leaves nothing open or scheduled', () => {
+    for (let events = 0; events < 30; events++) {
+      const world = new StorageWorld(events);
+      makeNode(world, 2, 5);
+      world.drain();
+      // The generation of the first start is nearly empty, so the second relocates it at once.
+      const log = world.reopen();
+      for (let i = 0; i < events; i++) world.loop.step();
+      world.do((done) => log.close(done));
+      expect(world.outcome((done) => log.fetch(1, 1, 2, 100, done)).error?.message).toBe('the log is closed');
+      expect(world.loop.step(Infinity)).toBe(false);
+      expect(fetchAll(world, world.open(), 1, 1, 6)).toHaveLength(5);
+    }
+  });
+
+  it('E64 a failed drain fails the next flush, and loses nothing', () => {
+    const world = new StorageWorld();
+    const log = makeNode(world, 1, 5);
+    world.disk.failNext('store', 'EIO');
+    world.drain();
+    log.append(1, [makeEntry(6)]);
+    expect(world.outcome<void>((done) => log.flush((e) => done(e))).error?.code).toBe('EIO');
+    expect(groupOf(world.reopen(), 1)).toMatchObject({ lastIndex: 5, suspect: null });
   });
 
   it('without fsync says so in its metrics, and never claims durability', () => {

@@ -1,24 +1,36 @@
 /** The table "What recovery concludes" of docs/formats.md: a test a row, named by it. */
 import { describe, expect, it } from 'vitest';
 import { crc32 } from '../../../../src/adapters/hashes.js';
-import { RecordKind, RecordWriter, readRecordKey, type RecordKey } from '../../../../src/codec/index.js';
-import { encodeUtf8 } from '../../../../src/base/index.js';
-import type { OrderedStore, StoreBatch } from '../../../../src/ports/index.js';
+import {
+  JournalBatchWriter,
+  NODE_GROUP,
+  RecordKind,
+  RecordWriter,
+  readRecordKey,
+  type RecordKey,
+} from '../../../../src/codec/index.js';
+import { encodeUtf8, must } from '../../../../src/base/index.js';
+import type { StoreBatch, StoreRecord } from '../../../../src/ports/index.js';
 import type { LogStore } from '../../../../src/storage/index.js';
 import {
   CONFIGURATION,
+  damageBatch,
   fetchAll,
   FOLDER,
+  generationsOf,
   groupOf,
+  JOURNAL,
+  makeEntries,
   makeEntry,
   makeNode,
   STORE,
   StorageWorld,
+  tamper,
 } from '../harness.js';
 
 const WATERMARK = `${FOLDER}/WATERMARK`;
 
-/** A node with a batch per entry from 2 on, each with its hard state. */
+/** A node with a batch per entry from 2 on, each with its hard state. Entry N is in batch N + 1. */
 function makeBusyNode(world: StorageWorld, batches: number, groups = 2): LogStore {
   const log = makeNode(world, groups, 1);
   for (let i = 0; i < batches; i++) {
@@ -40,22 +52,40 @@ function keyIs(group: number, kind: number, index: number): (key: Uint8Array) =>
   return (key) => readRecordKey(key, at) && at.group === group && at.kind === kind && at.index === index;
 }
 
-/** Deletes or writes records behind the log store's back, in a life of its own. */
-function tamper(world: StorageWorld, change: (batch: StoreBatch) => void): void {
+/** Drains the journal, so that the stores have everything, and kills the process. */
+function drainAndKill(world: StorageWorld): void {
+  world.drain();
   world.endLife('kill');
-  const store = world.wait<OrderedStore | null>((done) => world.disk.openStore(world.owner)(STORE, done));
-  if (!store) throw new Error('no store');
-  const batch = store.batch();
-  change(batch);
-  world.do((done) => store.write(batch, true, done));
-  world.do((done) => store.close(done));
 }
 
-function keyOf(group: number, kind: RecordKind, index: number): Uint8Array {
-  const writer = new RecordWriter(crc32);
-  writer.keyOf(group, kind, index);
-  return writer.key;
+/** Flips a bit in the fields of a record of the state. */
+function damageRecord(world: StorageWorld, pick: (key: Uint8Array) => boolean): void {
+  const { key, value } = must(
+    world.disk.storeRecords(STORE).find((record) => pick(record.key)),
+    'record',
+  );
+  tamper(world, STORE, (batch) =>
+    batch.put(
+      key,
+      value.map((byte, at) => (at === 5 ? byte ^ 1 : byte)),
+    ),
+  );
 }
+
+/** Two groups, each with the entries 1 to 5 in one pack, and 6 to 10 in another. */
+function makeDrainedNode(world: StorageWorld): { log: LogStore; generation: string } {
+  const log = makeNode(world, 2, 5);
+  world.drain();
+  for (const group of [1, 2]) log.append(group, makeEntries(6, 10));
+  world.flush(log);
+  world.drain();
+  return { log, generation: generationsOf(world)[0] as string };
+}
+
+const isPack = (group: number, lastIndex: number) => (key: Uint8Array) =>
+  key[7] === group && key[15] === lastIndex;
+const lossOf = (batch: number, durable: number): string =>
+  `log batch ${batch} is missing or damaged, but batch ${durable} was durable`;
 
 describe('what recovery concludes', () => {
   it('R1 killed at any moment while the folder is created: the next start continues, no replica is suspect', () => {
@@ -85,9 +115,8 @@ describe('what recovery concludes', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     world.do((done) => log.syncWatermark(done));
-    const batches = world.disk.storeLogLength(STORE);
     world.endLife('power');
-    world.disk.flipStoreBit(STORE, batches - 1, 1);
+    damageBatch(world, 2);
     const again = world.open();
     expect(again.hasLostBatches).toBe(true);
     expect(again.recovered.groups).toEqual([]);
@@ -137,25 +166,49 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('R6 E62 a bit flip drops batches in the middle of the log: every replica of the node is suspect', () => {
+  it('R6 E62 a batch in the middle of the journal is damaged: every replica of the node is suspect', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 30);
     world.settle();
-    // Batch 0 is the opening one, 1 creates the groups; drop ten of those with one entry per group.
-    expect(world.disk.flipStoreBit(STORE, 12, 10)).toBe(true);
+    damageBatch(world, 13);
     const again = world.reopen('kill');
-    expect(suspects(again)).toEqual(Array(2).fill('log batches 13 to 22 are missing (the last one is 32)'));
+    expect(suspects(again)).toEqual(Array(2).fill(lossOf(13, 32)));
     // What is behind the hole is never returned.
     expect(groupOf(again, 1).lastIndex).toBe(11);
     expect(fetchAll(world, again, 1, 1, 12)).toHaveLength(11);
     expect(world.lines.filter((line) => line.event === 'replica is suspect')).toHaveLength(2);
   });
 
+  it('R6 a later batch shows the damage even if the watermark is behind', () => {
+    const world = new StorageWorld();
+    makeBusyNode(world, 5);
+    world.endLife('power');
+    damageBatch(world, 6);
+    expect(suspects(world.open())).toEqual(Array(2).fill(lossOf(6, 6)));
+  });
+
+  it.each(['lost', 'misdirected'] as const)(
+    'R6 a write to the journal was %s: no replica misses it unnoticed',
+    (kind) => {
+      const world = new StorageWorld();
+      const log = makeNode(world, 2, 1);
+      world.disk.falsifyNext('journal', kind);
+      for (const index of [2, 3]) {
+        log.append(1, [makeEntry(index)]);
+        world.flush(log);
+      }
+      const again = world.reopen('kill');
+      // Recovery finds a batch wherever it is, so a misdirected one is lost only if it hit another.
+      if (kind === 'lost') expect(suspects(again)).toEqual(Array(2).fill(lossOf(3, 3)));
+      else expect(groupOf(again, 1)).toMatchObject({ lastIndex: 3, suspect: null });
+    },
+  );
+
   it('R6 E42 once batches are missing, any group may have had a replica here: the first new one of each group is refused', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 30);
     world.settle();
-    expect(world.disk.flipStoreBit(STORE, 12, 10)).toBe(true);
+    damageBatch(world, 13);
     const again = world.reopen('kill');
     expect([again.mayHaveLost(9, 3), again.mayHaveLost(9, 4)]).toEqual([true, true]);
     again.refuseLostReplica(9, 3);
@@ -172,12 +225,12 @@ describe('what recovery concludes', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 30);
     world.settle();
-    world.disk.flipStoreBit(STORE, 30, 2);
+    damageBatch(world, 32);
     const again = world.reopen('kill');
-    expect(suspects(again)).toEqual(Array(2).fill('the log ends at batch 30, but batch 32 was durable'));
+    expect(suspects(again)).toEqual(Array(2).fill(lossOf(32, 32)));
   });
 
-  it('R8 E62 the dropped batch held nothing but a vote: every replica is suspect', () => {
+  it('R8 E62 the damaged batch held nothing but a vote: every replica is suspect', () => {
     const world = new StorageWorld();
     const log = makeBusyNode(world, 5);
     log.saveHardState(1, { term: 2, vote: 3, commit: 5 });
@@ -185,37 +238,37 @@ describe('what recovery concludes', () => {
     log.append(2, [makeEntry(7)]);
     world.flush(log);
     world.settle();
-    world.disk.flipStoreBit(STORE, 7, 1);
+    damageBatch(world, 8);
     const again = world.reopen('kill');
-    expect(suspects(again)).toEqual(Array(2).fill('log batches 8 to 8 are missing (the last one is 9)'));
+    expect(suspects(again)).toEqual(Array(2).fill(lossOf(8, 9)));
     expect(groupOf(again, 1).hardState.term).toBe(1);
   });
 
-  it('R9 a damaged entry: its replica is suspect, its log is cut before it, the others go on', () => {
+  it('R9 a damaged entry: its replica is suspect, its log is cut before the pack, the others go on', () => {
     const world = new StorageWorld();
-    makeBusyNode(world, 9);
-    world.settle();
+    const { generation } = makeDrainedNode(world);
     world.endLife('kill');
-    world.disk.flipStoredValue(STORE, keyIs(1, RecordKind.entry, 6));
+    world.disk.flipStoredValue(generation, isPack(1, 10));
     const again = world.open();
-    expect(suspects(again)).toEqual(['log entry 6 is damaged', null]);
+    expect(suspects(again)).toEqual(['log entry 6 is missing or damaged', null]);
     expect(groupOf(again, 1).lastIndex).toBe(5);
     expect(groupOf(again, 2).lastIndex).toBe(10);
     expect(world.counter('log_corrupt_records_total')).toBe(1);
     expect(fetchAll(world, again, 1, 1, 6)).toHaveLength(5);
-    // The entries behind the cut are gone: what is appended now stands alone.
+    // The entries after the cut don't come back.
     again.append(1, [makeEntry(6, 1)]);
-    again.saveHardState(1, { term: 1, vote: 0, commit: 5 });
     world.flush(again);
-    const third = world.reopen();
-    expect(groupOf(third, 1)).toMatchObject({ lastIndex: 6, suspect: 'log entry 6 is damaged' });
+    expect(groupOf(world.reopen(), 1)).toMatchObject({
+      lastIndex: 6,
+      suspect: 'log entry 6 is missing or damaged',
+    });
   });
 
   it('R9 a damaged entry that is read while running is an error, never an entry', () => {
     const world = new StorageWorld();
-    const log = makeNode(world, 1, 9);
-    world.disk.flipStoredValue(STORE, keyIs(1, RecordKind.entry, 6));
-    const { error, value } = world.outcome((done) => log.fetch(1, 4, 9, 1000, done));
+    const { log, generation } = makeDrainedNode(world);
+    world.disk.flipStoredValue(generation, isPack(1, 10));
+    const { error, value } = world.outcome((done) => log.fetch(1, 7, 9, 1000, done));
     expect(error?.code).toBe('DAMAGED_ENTRY');
     expect(value).toBeNull();
     expect(world.counter('log_corrupt_records_total')).toBe(1);
@@ -227,8 +280,8 @@ describe('what recovery concludes', () => {
     log.append(1, [makeEntry(4, 8)]);
     log.saveHardState(1, { term: 8, vote: 3, commit: 3 });
     world.flush(log);
-    world.endLife('kill');
-    world.disk.flipStoredValue(STORE, keyIs(1, RecordKind.hardState, 0));
+    drainAndKill(world);
+    damageRecord(world, keyIs(1, RecordKind.hardState, 0));
     const again = world.open();
     expect(suspects(again)).toEqual(['the hard state (term and vote) is missing or damaged', null]);
     expect(groupOf(again, 1).hardState).toEqual({ term: 8, vote: 0, commit: 0 });
@@ -238,47 +291,51 @@ describe('what recovery concludes', () => {
     const rows: [number, string][] = [
       [RecordKind.replica, 'the record of its replica id is missing or damaged'],
       [RecordKind.configuration, 'the configuration is missing or damaged'],
+      [RecordKind.run, 'the record of the log entries from 1 on is damaged'],
       [RecordKind.truncation, 'the truncation point is missing or damaged'],
     ];
     for (const [kind, reason] of rows) {
       const world = new StorageWorld();
       makeNode(world, 2, 3);
-      world.endLife('kill');
-      world.disk.flipStoredValue(STORE, keyIs(1, kind, 0));
+      drainAndKill(world);
+      damageRecord(world, keyIs(1, kind, kind === RecordKind.run ? 1 : 0));
       expect(suspects(world.open())).toEqual([reason, null]);
       world.endLife('power');
       expect(suspects(world.open())).toEqual([reason, null]);
     }
   });
 
-  it('R12 entries are missing, or terms decrease, though no batch is missing: that replica is suspect', () => {
+  it('R12 entries are missing from their generation, or terms decrease: that replica is suspect', () => {
     const world = new StorageWorld();
-    makeNode(world, 2, 9);
-    tamper(world, (batch) => {
-      batch.del(keyOf(1, RecordKind.entry, 4));
-      batch.del(keyOf(1, RecordKind.entry, 5));
-      const writer = new RecordWriter(crc32);
-      writer.entry(2, { index: 3, term: 0, kind: 0, data: new Uint8Array(0) });
-      batch.put(writer.key, writer.value);
-    });
+    const { log, generation } = makeDrainedNode(world);
+    log.append(2, [makeEntry(11, 0)]);
+    world.flush(log);
+    tamper(world, generation, (batch) =>
+      batch.del(world.disk.storeKeys(generation).find(isPack(1, 5)) as Uint8Array),
+    );
     expect(suspects(world.open())).toEqual([
-      'log entries 4 to 5 are missing',
-      'the term falls from 1 to 0 at log entry 3',
+      'log entry 1 is missing or damaged',
+      'the term falls from 1 to 0 at log entry 11',
     ]);
+  });
+
+  it('R12 a generation is gone: the replicas with entries in it are suspect', () => {
+    const world = new StorageWorld();
+    const { log, generation } = makeDrainedNode(world);
+    log.createGroup(2, 99, CONFIGURATION);
+    world.flush(log);
+    world.endLife('kill');
+    world.do((done) => world.ports.files.removeFolder(generation, done));
+    expect(suspects(world.open())).toEqual(['log entry 1 is missing or damaged', null]);
   });
 
   it('R13 the log ends before its commit index, or has a later term than the hard state: suspect', () => {
     const world = new StorageWorld();
-    const log = makeNode(world, 2, 9);
+    const log = makeNode(world, 2, 8);
     log.saveHardState(1, { term: 1, vote: 0, commit: 9 });
+    log.saveHardState(2, { term: 0, vote: 0, commit: 0 });
     world.flush(log);
-    tamper(world, (batch) => {
-      batch.del(keyOf(1, RecordKind.entry, 9));
-      const writer = new RecordWriter(crc32);
-      writer.hardState(2, { term: 0, vote: 0, commit: 0 });
-      batch.put(writer.key, writer.value);
-    });
-    expect(suspects(world.open())).toEqual([
+    expect(suspects(world.reopen())).toEqual([
       'the log ends at 8, but 9 was committed',
       'the stored term is 0, but the log reached term 1',
     ]);
@@ -305,13 +362,13 @@ describe('what recovery concludes', () => {
     log.saveCheckpoint(1, { index: 6, term: 1, file: '6-1.ckpt' });
     log.truncatePrefix(1, 4, 1);
     world.flush(log);
-    world.endLife('kill');
-    world.disk.flipStoredValue(STORE, keyIs(1, RecordKind.checkpoint, 1));
+    drainAndKill(world);
+    damageRecord(world, keyIs(1, RecordKind.checkpoint, 1));
     const again = world.open();
     expect(suspects(again)).toEqual([null]);
     expect(groupOf(again, 1).checkpoints.map((pointer) => pointer.index)).toEqual([4]);
     world.endLife('kill');
-    world.disk.flipStoredValue(STORE, keyIs(1, RecordKind.checkpoint, 0));
+    damageRecord(world, keyIs(1, RecordKind.checkpoint, 0));
     expect(suspects(world.open())).toEqual(['the log begins after 4 and no checkpoint reaches that far']);
   });
 
@@ -320,12 +377,13 @@ describe('what recovery concludes', () => {
       const world = new StorageWorld(seed);
       makeBusyNode(world, 12);
       world.settle();
-      world.disk.flipStoreBit(STORE, 6, 2);
+      damageBatch(world, 7);
       world.endLife('kill');
       world.startOpen(() => undefined);
       world.loop.runUntil(world.loop.now() + seed * 0.05);
       const again = world.reopen(seed % 2 === 0 ? 'power' : 'kill');
-      for (const reason of suspects(again)) expect(reason).toContain('batches 7 to 8');
+      expect(suspects(again)).toHaveLength(2);
+      for (const reason of suspects(again)) expect(reason).toBe(lossOf(7, 14));
     }
   });
 
@@ -344,6 +402,24 @@ describe('what recovery concludes', () => {
     other.disk.corruptFile(WATERMARK, 3);
     other.disk.corruptFile(WATERMARK, 4096 + 3);
     expect(suspects(other.open())).toEqual(Array(2).fill('the watermark file is damaged'));
+  });
+
+  it('R16 the journal is missing or its header is damaged: every replica is suspect, wherever the opening is killed', () => {
+    for (let events = 0; events < 40; events++) {
+      const world = new StorageWorld(events);
+      makeNode(world);
+      drainAndKill(world);
+      if (events % 2 === 0) world.disk.removeFile(JOURNAL);
+      else world.disk.corruptFile(JOURNAL, 7);
+      world.startOpen(() => undefined);
+      for (let i = 0; i < events; i++) world.loop.step();
+      const log = world.reopen('kill');
+      expect(suspects(log)).toEqual(Array(2).fill('the journal file is missing or damaged'));
+      // The new journal survives a power loss.
+      log.createGroup(1, 99, CONFIGURATION);
+      world.flush(log);
+      expect(groupOf(world.reopen('power'), 1)).toMatchObject({ replica: 99, suspect: null });
+    }
   });
 
   it('R17 the log was removed or replaced, the watermark is there: refused, never started empty', () => {
@@ -368,11 +444,11 @@ describe('what recovery concludes', () => {
         }),
       );
     };
-    write('quorate format 4\n');
+    write('quorate format 5\n');
     const writes = world.disk.storeWrites;
     const { error } = world.openOutcome();
     expect(error?.code).toBe('NEWER_FORMAT');
-    expect(error?.message).toContain('format 3');
+    expect(error?.message).toContain('format 4');
     expect(world.disk.storeWrites).toBe(writes);
     write('something else\n');
     expect(world.openOutcome().error?.code).toBe('UNKNOWN_FORMAT');
@@ -382,7 +458,7 @@ describe('what recovery concludes', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 12);
     world.settle();
-    world.disk.flipStoreBit(STORE, 6, 2);
+    damageBatch(world, 7);
     let log = world.reopen('kill');
     for (let i = 0; i < 3; i++) {
       expect(suspects(log).filter((reason) => reason !== null)).toHaveLength(2);
@@ -401,61 +477,78 @@ describe('what recovery concludes', () => {
     const log = makeNode(world, 1, 1);
     log.putNodeValue('identity', Uint8Array.of(7));
     world.flush(log);
-    world.endLife('kill');
-    world.disk.flipStoredValue(STORE, (key) => key[0] === 0xff && key[4] === RecordKind.nodeValue);
+    drainAndKill(world);
+    damageRecord(world, (key) => key[0] === 0xff && key[4] === RecordKind.nodeValue);
     const { error } = world.openOutcome();
     expect(error?.code).toBe('DAMAGED_NODE_RECORD');
     expect(error?.message).toContain('identity');
   });
 
-  it('R21 the low mark or a batch number is damaged: every replica is suspect', () => {
-    for (const [kind, index, reason] of [
-      [RecordKind.lowMark, 0, 'the low mark of the batch numbers is missing or damaged'],
-      [RecordKind.batchNumber, 4, 'log batches 4 to 4 are missing (the last one is 7)'],
-    ] as const) {
-      const world = new StorageWorld();
-      makeBusyNode(world, 5);
-      world.settle();
-      world.endLife('kill');
-      expect(world.disk.flipStoredValue(STORE, keyIs(0xffffffff, kind, index))).toBe(true);
-      expect(suspects(world.open())).toEqual(Array(2).fill(reason));
+  it('R21 LevelDB dropped a drain from the middle of the state: every replica is suspect, and nothing counts as committed', () => {
+    const world = new StorageWorld();
+    const log = makeBusyNode(world, 5);
+    world.drain();
+    log.saveHardState(1, { term: 2, vote: 3, commit: 5 });
+    world.flush(log);
+    world.drain();
+    log.append(2, [makeEntry(7)]);
+    world.flush(log);
+    drainAndKill(world);
+    world.disk.flipStoreBit(STORE, 2, 1);
+    for (let start = 0; start < 2; start++) {
+      const again = world.reopen();
+      expect(suspects(again)).toEqual(Array(2).fill("records of the log's state are missing"));
+      expect(groupOf(again, 1).hardState.commit).toBe(0);
     }
   });
 
-  it('R22 a tombstone is kept for ever: a removed replica never comes back', () => {
+  it('R21 the drain mark is damaged: every replica is suspect, and stale batches bring back no old value', () => {
     const world = new StorageWorld();
-    makeNode(world, 2, 3);
-    tamper(world, (batch) => {
-      const writer = new RecordWriter(crc32);
-      writer.tombstone(1, 11);
-      batch.put(writer.key, writer.value);
-    });
-    const log = world.open();
-    expect(log.recovered.groups.map((group) => group.group)).toEqual([2]);
-    expect(log.recovered.tombstones.get(1)).toBe(11);
-    expect(() => log.createGroup(1, 11, CONFIGURATION)).toThrow(/never comes back/);
+    let log = makeBusyNode(world, 5);
+    log.putNodeValue('fence', Uint8Array.of(1));
+    world.flush(log);
+    // Each start writes from the journal's beginning, so the third overwrites the newer value, but not the older one.
+    for (const name of ['fence', 'other']) {
+      log = world.reopen();
+      log.putNodeValue(name, Uint8Array.of(2));
+      world.flush(log);
+    }
+    drainAndKill(world);
+    damageRecord(world, keyIs(NODE_GROUP, RecordKind.drainMark, 0));
+    const again = world.open();
+    expect(suspects(again)).toEqual([expect.any(String), expect.any(String)]);
+    expect(again.recovered.values.get('fence')).toEqual(Uint8Array.of(2));
   });
 
-  it('R23 E62 a damaged record that fits nowhere may have been any replica’s, so every replica is suspect, once', () => {
-    // The last entry of group 1 under a key in which one bit is wrong: nothing in group 1 misses it.
-    const rows: { byte: number; mask: number; reason: string }[] = [
-      { byte: 3, mask: 1, reason: 'a damaged record of group 0, which has no other records here' },
-      { byte: 4, mask: 1, reason: 'a damaged record of kind 17 under number 3 in group 1' },
-      { byte: 12, mask: 0x80, reason: 'a damaged record at log index 131 in group 1' },
-    ];
-    for (const { byte, mask, reason } of rows) {
+  it('R22 a removed replica never comes back, even if a batch before its removal is damaged', () => {
+    const world = new StorageWorld();
+    const log = makeBusyNode(world, 3);
+    log.removeGroup(1);
+    world.flush(log);
+    damageBatch(world, 4);
+    const again = world.reopen();
+    expect(again.recovered.groups.map((group) => group.group)).toEqual([2]);
+    expect(again.recovered.tombstones.get(1)).toBe(11);
+    expect(() => again.createGroup(1, 11, CONFIGURATION)).toThrow(/never comes back/);
+  });
+
+  it('R23 E62 a record under a damaged key may have been any replica’s, so every replica is suspect, once', () => {
+    for (const byte of [3, 4, 12]) {
       const world = new StorageWorld();
       makeNode(world, 3, 3);
-      tamper(world, (batch) => {
-        const writer = new RecordWriter(crc32);
-        writer.entry(1, makeEntry(3));
-        const key = writer.key.slice();
-        key[byte] = (key[byte] as number) ^ mask;
-        batch.put(key, writer.value);
-        batch.del(writer.key);
+      world.drain();
+      const { key, value } = world.disk
+        .storeRecords(STORE)
+        .find((each) => keyIs(1, RecordKind.run, 1)(each.key)) as StoreRecord;
+      tamper(world, STORE, (batch) => {
+        batch.put(
+          key.map((each, at) => (at === byte ? each ^ 1 : each)),
+          value,
+        );
+        batch.del(key);
       });
       const log = world.open();
-      expect(suspects(log)).toEqual(Array(3).fill(reason));
+      expect(suspects(log)).toEqual(Array(3).fill("records of the log's state are missing"));
       for (let group = 1; group <= 3; group++) log.createGroup(group, 90 + group, CONFIGURATION);
       world.flush(log);
       world.settle();
@@ -476,11 +569,60 @@ describe('what recovery concludes', () => {
     for (const [i, change] of damage.entries()) {
       const world = new StorageWorld();
       makeNode(world, 2, 3);
-      tamper(world, change);
+      tamper(world, STORE, change);
       const { error } = world.openOutcome();
       expect(error?.code).toBe('DAMAGED_NODE_RECORD');
       expect(error?.message).toContain(names[i]);
     }
+  });
+
+  it('R28 stale batches of an earlier start are skipped', () => {
+    const world = new StorageWorld();
+    makeBusyNode(world, 20, 1);
+    const log = world.reopen();
+    log.saveHardState(1, { term: 2, vote: 0, commit: 20 });
+    log.append(1, [makeEntry(21, 2)]);
+    world.flush(log);
+    expect(groupOf(world.reopen(), 1)).toMatchObject({
+      suspect: null,
+      hardState: { term: 2 },
+      termRuns: [{ term: 1 }, { index: 21, term: 2 }],
+    });
+  });
+
+  it('R28 a client’s value that imitates a batch is not replayed', () => {
+    const world = new StorageWorld();
+    const log = makeNode(world, 1, 1);
+    const forger = new JournalBatchWriter(Infinity);
+    forger.clear(1);
+    const forged = forger.finish({ salt: new Uint8Array(8), sectorBytes: 512, fileBytes: 0 }, 4, 3, crc32);
+    // After the headers of the batch and the entry, the forged batch begins on a sector.
+    const data = new Uint8Array(1024 - 58);
+    data.set(forged, 512 - 58);
+    log.append(1, [{ ...makeEntry(2), data }]);
+    world.flush(log);
+    expect(world.disk.fileBytes(JOURNAL)?.subarray(1536, 2048)).toEqual(forged);
+    expect(groupOf(world.reopen(), 1)).toMatchObject({ lastIndex: 2, suspect: null });
+  });
+
+  it('R29 LevelDB dropped the last drain of the state, but the journal still has its batches: nothing is lost', () => {
+    const world = new StorageWorld();
+    makeBusyNode(world, 5);
+    drainAndKill(world);
+    world.disk.flipStoreBit(STORE, 1, 1);
+    expect(groupOf(world.open(), 1)).toMatchObject({ lastIndex: 6, suspect: null });
+  });
+
+  it('R30 without fsync, a gap that no durable batch follows is a torn tail: the log ends before it', () => {
+    const world = new StorageWorld();
+    world.sync = false;
+    makeBusyNode(world, 5);
+    damageBatch(world, 5);
+    const again = world.reopen('kill');
+    expect([groupOf(again, 1).lastIndex, again.hasLostBatches]).toEqual([3, false]);
+    again.append(1, [makeEntry(4)]);
+    world.flush(again);
+    expect(groupOf(world.reopen('kill'), 1).lastIndex).toBe(4);
   });
 
   it('E104 repeated power loss under load: no replica is suspect, nothing acknowledged is missing', () => {
@@ -512,14 +654,12 @@ describe('what recovery concludes', () => {
     }
   });
 
-  it('E66 records of one group under the key of another are damage, never that group’s log', () => {
+  it('E66 entries of one group under the key of another are damage, never that group’s log', () => {
     const world = new StorageWorld();
-    makeNode(world, 2, 3);
-    const foreign = world.disk
-      .storeRecords(STORE)
-      .find((record) => keyIs(1, RecordKind.entry, 2)(record.key));
-    tamper(world, (batch) => batch.put(keyOf(2, RecordKind.entry, 2), foreign?.value ?? new Uint8Array(0)));
-    expect(suspects(world.open())).toEqual([null, 'log entry 2 is damaged']);
+    const { generation } = makeDrainedNode(world);
+    const [first, second] = world.disk.storeRecords(generation) as [StoreRecord, StoreRecord];
+    tamper(world, generation, (batch) => batch.put(second.key, first.value));
+    expect(suspects(world.open())).toEqual([null, 'log entry 1 is missing or damaged']);
   });
 
   it('E67 two processes on one directory: the second one stops at once', () => {

@@ -31,7 +31,7 @@ test('E124 the successor has the whole log as committed, also after a restart', 
   log.append(1, [makeEntry(6, 3)]);
   log.saveSuspect(1, 'a test says so');
   world.flush(log);
-  const made = log.succeed(1, SUCCESSOR, (index) => (index > 5 ? 3 : 1)) as RecoveredGroup;
+  const made = log.succeed(1, SUCCESSOR) as RecoveredGroup;
   expect(made).toMatchObject({ replica: 1003, lastIndex: 8, configurationIndex: 8, suspect: null });
   expect(made.hardState).toEqual({ term: 1 << 20, vote: 0, commit: 8 });
   expect(made.termRuns).toEqual([
@@ -50,7 +50,7 @@ test('E124 the successor has the whole log as committed, also after a restart', 
 test('E124 a crash before it is durable leaves the replica as it was', () => {
   const world = new StorageWorld();
   const log = makeNode(world, 1, 5);
-  log.succeed(1, SUCCESSOR, () => 1);
+  log.succeed(1, SUCCESSOR);
   world.endLife('power');
   expect(groupOf(world.open(), 1)).toMatchObject({ replica: 11, lastIndex: 5, suspect: null });
 });
