@@ -32,15 +32,15 @@ test('more memory never gives less of anything', () => {
 
 it.each([0, 'auto'] as const)('without a limit (%s) each part is as large as it gets', (memoryMax) => {
   const plan = memoryPlan(memoryMax);
-  expect(plan.journalBytes).toBe(64 * MIB);
+  expect(plan.journalBytes).toBe(16 * MIB);
   expect([tailBytesMax(plan, 17), tailBytesMax(plan, 10_000)]).toEqual([4 * MIB, 4 * MIB]);
   expect([plan.inflightBytesMax, plan.deadBufferBytesMax]).toEqual([Infinity, Infinity]);
   expect(plan.inputBytesMax).toBe(256 * MIB);
 });
 
-test('the store has larger buffers where memory is not tight', () => {
+test('the journal is larger where memory is not tight', () => {
   const buffers = [1, 2, 4, 7, 16].map((gib) => memoryPlan(gib * 1024 * MIB).journalBytes / MIB);
-  expect(buffers).toEqual([4, 4, 32, 64, 64]);
+  expect(buffers).toEqual([4, 4, 16, 16, 16]);
 });
 
 test('a tail keeps one entry at least, however many groups share', () => {

@@ -154,9 +154,12 @@ export class LogModel {
     const { prng } = this;
     for (let round = 0; round < rounds && this.eventsLeft > 0; round++) {
       for (let i = prng.between(1, 2); i > 0; i--) this.change(prng.pick([1, 1, 1, 1, 1, 1, 2, 2, 2, 3]));
-      if (prng.chance(0.9)) this.flush();
+      // Most batches stay small enough for the journal.
+      if (prng.chance(0.7)) this.commit();
+      else if (prng.chance(0.7)) this.flush();
       if (prng.chance(0.3)) this.fetch(prng.pick(GROUPS));
-      this.advance(prng.chance(0.02) ? prng.pick([3_000, 11_000, 61_000]) : 2 * prng.unit());
+      if (prng.chance(0.5))
+        this.advance(prng.chance(0.04) ? prng.pick([3_000, 11_000, 61_000]) : 2 * prng.unit());
     }
   }
 

@@ -33,7 +33,7 @@ it('a round of any number of groups is one synced write to the journal, and noth
 it.each([1, 2, 3])(
   'writes cover whole sectors of the journal, but none of an undrained batch (seed %i)',
   (seed) => {
-    const world = tinyWorld(seed, 1024);
+    const world = tinyWorld(seed);
     const model = new LogModel(world, new Prng(seed));
     const { journalBytes, sectorBytes } = world.logSizes;
     let written = 0;

@@ -68,6 +68,7 @@ it('R25 after a crash at any step of its write, an entry in pieces is there whol
 it.each(['damaged', 'missing'])('R26 a %s piece is a damaged entry, and its space is freed', (how) => {
   const world = new StorageWorld();
   const log = makeNode(world, 2, 2);
+  world.drain();
   log.append(1, [largeEntry(3, MIB), largeEntry(4, MIB)]);
   world.flush(log);
   const generation = generationsOf(world)[0] as string;

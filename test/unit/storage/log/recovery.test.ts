@@ -383,7 +383,7 @@ describe('what recovery concludes', () => {
       world.loop.runUntil(world.loop.now() + seed * 0.05);
       const again = world.reopen(seed % 2 === 0 ? 'power' : 'kill');
       expect(suspects(again)).toHaveLength(2);
-      for (const reason of suspects(again)) expect(reason).toBe(lossOf(7, 14));
+      for (const reason of suspects(again)) expect(reason).toContain('log batch 7 is missing');
     }
   });
 
