@@ -20,6 +20,10 @@ export interface BenchContext {
   readonly hasMoved: boolean;
   /** Arguments of node before the program; for profiles. */
   readonly nodeWords: readonly string[];
+  /** A command that Quorate's nodes are run under, such as strace. */
+  readonly tracer?: readonly string[];
+  /** With servers that stay up between rounds: the last rate of each row, which saves its warm-up. */
+  readonly lastRates?: Map<string, number>;
 }
 
 /** A system that runs: its processes, and the figures that prove what it did. */
@@ -28,7 +32,6 @@ export interface RunningSystem {
   stop(): Promise<void>;
 }
 
-/** What the commands beside `npm run bench` share: a temporary folder, processes that all end, and exit codes. */
 /** A module in `suites/`. */
 export interface Suite {
   readonly HELP: string;

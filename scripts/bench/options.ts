@@ -1,4 +1,4 @@
-/** The command line of the suites `compare` and `profile`: words in, options or a problem out. Pure. */
+/** The command line of the suites `compare`, `targets` and `profile`: words in, options or a problem out. Pure. */
 
 export interface Options {
   readonly rounds: number;
@@ -25,7 +25,7 @@ export type ParsedOptions =
 
 export const HELP = `npm run bench -- [compare] [options]
 
-Measures Quorate beside etcd, Redis and memcached, in turn, on this machine, and prints medians, spreads, ratios and CPU.
+Measures Quorate beside the floor, etcd, Redis and memcached, in turn, on this machine, and prints medians, spreads, ratios and CPU.
 
   --quick           about a minute: fewer rows, 2 rounds, 0.7 s each. Rough: good to see that nothing broke
   --rounds N        rounds, in each of which every system has one turn (default 5)
@@ -33,7 +33,7 @@ Measures Quorate beside etcd, Redis and memcached, in turn, on this machine, and
   --warm-seconds N  load on a fresh server in Node.js before its first row, while V8 compiles (default 12)
   --only WORDS      rows by system, load, shape or name, separated by commas: --only map,etcd,writes
                     --only ycsb is YCSB's workloads A to F, on Quorate and on Redis
-  --docs            measure the rows of the table in docs/benchmarks.md, keep the results, and write the table
+  --docs            measure the rows of the etcd and Redis table in docs/benchmarks.md, and update it
   --list            print the rows and end
   --json FILE       also write everything that was measured to FILE
   --keys N          keys that are written and read (default 100000)

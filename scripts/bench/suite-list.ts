@@ -6,8 +6,18 @@ export const DEFAULT_SUITE = 'compare';
 export const SUITES: readonly { name: string; summary: string; load(): Promise<Suite> }[] = [
   {
     name: 'compare',
-    summary: 'throughput, latency and CPU time next to etcd, Redis and memcached',
+    summary: 'throughput, latency and CPU time next to the floor, etcd, Redis and memcached',
     load: () => import('./suites/compare.js'),
+  },
+  {
+    name: 'targets',
+    summary: 'only the rows that have a target, next to the floor',
+    load: () => import('./suites/targets.js'),
+  },
+  {
+    name: 'fill',
+    summary: 'write amplification, rate and restart time with 4 million keys',
+    load: () => import('./suites/fill.js'),
   },
   {
     name: 'guard',

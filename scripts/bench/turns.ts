@@ -29,8 +29,9 @@ import { startMemcached } from './systems/memcached.js';
 import { measureTransferPause } from './transfer-pause.js';
 import { startCluster, startSingle } from './systems/quorate.js';
 import type { RunningQuorate } from './systems/quorate.js';
-import { startBareServer, startRedis } from './systems/single-process.js';
-import { topRate } from './results/targets.js';
+import { startRedis } from './systems/single-process.js';
+import { startFloor } from './systems/floor.js';
+import { askForSlotMap } from './load/slot-map.js';
 import { isYcsb } from './load/ycsb.js';
 import { keyName } from './load/random.js';
 
@@ -46,7 +47,7 @@ export interface Round {
 type Measure = (row: Row) => Promise<Sample>;
 
 /** The turns in which a server in Node.js is under load. */
-const WARMED_TURNS: ReadonlySet<Turn> = new Set(['cluster', 'oneshard', 'tls', 'acl', 'single', 'bare']);
+const WARMED_TURNS: ReadonlySet<Turn> = new Set(['cluster', 'oneshard', 'tls', 'acl', 'single', 'floor']);
 const IDLE_SHARDS = 1000;
 const IDLE_SETTLE_MS = 8000;
 /** Less can't be told from nothing: the system counts processor time in steps of 10 ms. */
@@ -84,7 +85,7 @@ const TURN_OF: Readonly<Record<Turn, (round: Round, rows: readonly Row[], folder
     redis: redisTurn,
     memcached: memcachedTurn,
     single: singleTurn,
-    bare: bareTurn,
+    floor: floorTurn,
     idle: idleTurn,
     idle3: idleClusterTurn,
     transfer: transferTurn,
@@ -102,21 +103,22 @@ async function measureRows(
     rows.filter((row) => WARMED_TURNS.has(row.turn)),
     measure,
   );
-  for (const row of rows) {
-    if (!round.hasTime()) {
-      round.results.refuse(row.id, `round ${round.number + 1} left out: the time was over`);
-      continue;
-    }
-    try {
-      cpuSecondsOf(system.pids); // a process that has ended shows here, before it can spoil a figure
-      const sample = await measure(row);
-      round.results.add(row.id, round.number, sample);
-      round.say(`${row.id}: ${describe(sample)}`);
-    } catch (error) {
-      const why = error instanceof Error ? error.message : String(error);
-      round.results.refuse(row.id, why);
-      round.say(`${row.id}: REFUSED, ${why}`);
-    }
+  for (const row of rows) await measureRow(round, row, system, measure);
+}
+
+/** Adds the row's sample to the results, or the reason why it has none. */
+export async function measureRow(round: Round, row: Row, system: RunningSystem, measure: Measure): Promise<void> {
+  if (!round.hasTime())
+    return round.results.refuse(row.id, `round ${round.number + 1} left out: the time was over`);
+  try {
+    cpuSecondsOf(system.pids); // a process that has ended shows here, before it can spoil a figure
+    const sample = await measure(row);
+    round.results.add(row.id, round.number, sample);
+    round.say(`${row.id}: ${describe(sample)}`);
+  } catch (error) {
+    const why = error instanceof Error ? error.message : String(error);
+    round.results.refuse(row.id, why);
+    round.say(`${row.id}: REFUSED, ${why}`);
   }
 }
 
@@ -126,7 +128,8 @@ async function measureRows(
  */
 async function warmUp(round: Round, all: readonly Row[], measure: Measure): Promise<void> {
   const { warmSeconds } = round.context.options;
-  const rows = [...new Map(all.map((row) => [row.system, row])).values()];
+  const closedLoop = all.filter((row) => row.perSecond === 0);
+  const rows = [...new Map([...all, ...closedLoop].map((row) => [row.system, row])).values()];
   if (warmSeconds === 0 || rows.length === 0) return;
   const endMs = performance.now() + warmSeconds * 1000;
   for (let i = 0; (i < rows.length || performance.now() < endMs) && round.hasTime(); i++) {
@@ -187,36 +190,41 @@ async function memcachedTurn(round: Round, rows: readonly Row[], folder: string)
 }
 
 async function singleTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
-  const { context } = round;
-  const node = await startSingle(context, folder, 16);
-  const target = { port: node.forwardPorts[0] ?? 0, cluster: false, keys: context.options.keys };
+  const node = await startSingle(round.context, folder, 16);
+  const port = node.forwardPorts[0] ?? 0;
   try {
-    await measureRows(
-      round,
-      rows,
-      node,
-      async (row) => (await driveRedisBenchmark(context, row, node.pids, target)).sample,
-    );
+    await measureRows(round, rows, node, (row) => measurePlainRow(round, row, port, node.pids));
   } finally {
     await node.stop();
   }
 }
 
-async function bareTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
-  const { context } = round;
-  const server = await startBareServer(context, folder);
-  const target = { port: server.port, cluster: false, keys: context.options.keys };
+async function floorTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
+  const floor = await startFloor(round.context, folder);
+  const { port, pids } = floor;
   try {
-    await fillResp(context, { addresses: [`127.0.0.1:${server.port}`], slotMap: false, pids: server.pids });
-    await measureRows(
-      round,
-      rows,
-      server,
-      async (row) => (await driveRedisBenchmark(context, row, server.pids, target)).sample,
-    );
+    await fillResp(round.context, { addresses: addressesOf([port]), slotMap: false, pids });
+    await measureRows(round, rows, floor, (row) => measurePlainRow(round, row, port, pids));
   } finally {
-    await server.stop();
+    await floor.stop();
   }
+}
+
+export async function measurePlainRow(round: Round, row: Row, port: number, pids: readonly number[]): Promise<Sample> {
+  return (await drivePlain(round.context, row, port, pids)).sample;
+}
+
+/** A client that knows one address. redis-benchmark can't hold a fixed rate, so those rows use our own generator. */
+function drivePlain(
+  context: BenchContext,
+  row: Row,
+  port: number,
+  pids: readonly number[],
+  beforeMeasuring?: () => Promise<void>,
+): Promise<Driven> {
+  if (row.perSecond > 0) return driveResp(context, row, { addresses: addressesOf([port]), slotMap: false, pids });
+  const target = { port, cluster: false, keys: context.options.keys };
+  return driveRedisBenchmark(context, row, pids, target, beforeMeasuring);
 }
 
 async function idleTurn(round: Round, rows: readonly Row[], folder: string): Promise<void> {
@@ -428,14 +436,14 @@ export async function measureClusterRow(round: Round, row: Row, cluster: Running
     before = await counters();
   };
   const { sample, reads } = await driveClusterRow(round, row, cluster, again);
-  // A paced run has as much open as is due, so nothing follows for it from how many are open at once.
-  const openMax = row.system === 'paced' ? Infinity : row.clients * row.pipeline;
+  // An open loop has as much open as is due, so nothing follows for it from how many are open at once.
+  const openMax = row.perSecond > 0 ? Infinity : row.clients * row.pipeline;
   const why = whyReadsDontCount(before, await counters(), reads, openMax);
   if (why !== null) throw new Error(why);
   return sample;
 }
 
-function driveClusterRow(
+async function driveClusterRow(
   round: Round,
   row: Row,
   cluster: RunningQuorate,
@@ -443,7 +451,7 @@ function driveClusterRow(
 ): Promise<Driven> {
   const { context } = round;
   const { pids } = cluster;
-  const needsMap = ['map', 'spread', 'oneshard', 'paced'].includes(row.system);
+  const needsMap = ['map', 'spread', 'oneshard'].includes(row.system);
   if (needsMap && !context.hasMoved) throw new Error('this build has no listener with routing=moved');
   // Where a leader moved meanwhile, the node that led before passes the command on.
   const spread: RespTarget = {
@@ -456,15 +464,16 @@ function driveClusterRow(
   switch (row.system) {
     case 'map':
       return driveRedisBenchmark(context, row, pids, mapTarget(context, cluster), beforeMeasuring);
-    case 'node': {
-      const target = { port: cluster.forwardPorts[0] ?? 0, cluster: false, keys: context.options.keys };
-      return driveRedisBenchmark(context, row, pids, target, beforeMeasuring);
+    case 'node':
+      return drivePlain(context, row, cluster.forwardPorts[0] ?? 0, pids, beforeMeasuring);
+    case 'leader': {
+      const { addresses, ownerOf } = await askForSlotMap(spread.addresses[0] ?? '', '');
+      const port = Number(addresses[ownerOf[0] as number]?.split(':').at(-1));
+      return drivePlain(context, row, port, pids, beforeMeasuring);
     }
     case 'spread':
     case 'oneshard':
       return driveResp(context, row, spread);
-    case 'paced':
-      return drivePaced(round, row, spread, beforeMeasuring);
     case 'grpc':
       return driveFromGo(context, row, pids, addressesOf(cluster.grpcPorts), beforeMeasuring);
     case 'grpcjs':
@@ -474,22 +483,6 @@ function driveClusterRow(
     default:
       throw new Error(`nobody drives ${row.system}`);
   }
-}
-
-/** Half of the highest rate seen in this run with the map; what this generator reaches by itself counts, too. */
-async function drivePaced(
-  round: Round,
-  row: Row,
-  target: RespTarget,
-  beforeMeasuring: () => Promise<void>,
-): Promise<Driven> {
-  const closed = await driveResp(round.context, row, target);
-  const known = ['map', 'spread'].flatMap((system) =>
-    ['64x16', '256x16'].map((shape) => `${system}.${row.load}.${shape}`),
-  );
-  const top = Math.max(closed.sample.perSecond, topRate(round.results, known));
-  await beforeMeasuring();
-  return driveResp(round.context, row, target, top / 2);
 }
 
 function mapTarget(

@@ -34,6 +34,8 @@ export class Meter {
   /** Before the end of the window; afterwards no new operations should begin. */
   isRunning = true;
   isBehind = false;
+  /** For an open loop: answers after the window count in the latencies, or a stall at its end would be left out. */
+  countsLateAnswers = false;
   private readonly latencies = new LatencyHistogram();
   private inWindow = false;
   private errors = 0;
@@ -42,7 +44,7 @@ export class Meter {
   private startedMs = 0;
   private clientCpu = 0;
   private serverCpu = 0;
-  private result: Omit<LoadResult, 'readsAnswered' | 'isBehind'> | null = null;
+  private result: Omit<LoadResult, 'readsAnswered' | 'isBehind' | 'p50Ms' | 'p99Ms'> | null = null;
 
   constructor(private readonly timing: Timing) {}
 
@@ -68,7 +70,7 @@ export class Meter {
       return;
     }
     if (isRead) this.readsAnswered++;
-    if (this.inWindow) this.latencies.add(latencyMs);
+    if (this.inWindow || (this.countsLateAnswers && !this.isRunning)) this.latencies.add(latencyMs);
   }
 
   open(): void {
@@ -87,8 +89,6 @@ export class Meter {
       operations: count,
       seconds,
       perSecond: count / seconds,
-      p50Ms: this.latencies.quantileMs(0.5),
-      p99Ms: this.latencies.quantileMs(0.99),
       clientCpuSeconds: ownCpuSeconds() - this.clientCpu,
       serverCpuSeconds: cpuSecondsOf(this.timing.pids) - this.serverCpu,
       errors: this.errors,
@@ -98,10 +98,14 @@ export class Meter {
 
   /** After the last answer. */
   print(): void {
-    const { errors, errorText, readsAnswered, isBehind } = this;
+    process.stdout.write(`${JSON.stringify(this.finish())}\n`);
+  }
+
+  finish(): LoadResult {
+    const { errors, errorText, readsAnswered, isBehind, latencies } = this;
     if (this.result === null) throw new Error('the window is still open');
-    const result: LoadResult = { ...this.result, errors, errorText, readsAnswered, isBehind };
-    process.stdout.write(`${JSON.stringify(result)}\n`);
+    const quantiles = { p50Ms: latencies.quantileMs(0.5), p99Ms: latencies.quantileMs(0.99) };
+    return { ...this.result, ...quantiles, errors, errorText, readsAnswered, isBehind };
   }
 }
 

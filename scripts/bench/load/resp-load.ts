@@ -78,6 +78,7 @@ async function drive(): Promise<void> {
   else for (const connection of connections) keepBusy(connection);
   await over;
   await untilAnswered(openCount);
+  if (config.perSecond > 0 && openCount() > 0) meter.isBehind = true;
 }
 
 function keepBusy(connection: RespConnection): void {
@@ -89,13 +90,14 @@ function keepBusy(connection: RespConnection): void {
 }
 
 function pace(): void {
+  meter.countsLateAnswers = true;
   const startedMs = performance.now();
   const betweenMs = 1000 / config.perSecond;
   let sent = 0;
   let turn = 0;
   const tick = (): void => {
     if (!meter.isRunning) return;
-    const due = Math.floor((performance.now() - startedMs) / betweenMs) - sent;
+    const due = Math.floor((performance.now() - startedMs) / betweenMs) + 1 - sent;
     if (due > 0 && openCount() + due > OPEN_MAX) meter.isBehind = true;
     else if (due > 0) {
       const each = Math.max(1, Math.ceil(due / connections.length));

@@ -47,12 +47,16 @@ async function countedRun(
 ): Promise<Driven> {
   const open = row.clients * row.pipeline;
   const { seconds } = context.options;
-  const guess = await run(open * FIRST_COUNT_PER_OPEN);
-  const warm = await run(planCount(guess.rate.perSecond, warmSecondsOf(context), open));
-  const count = planCount(warm.rate.perSecond, seconds, open);
+  let expected = context.lastRates?.get(row.id);
+  if (expected === undefined) {
+    const guess = await run(open * FIRST_COUNT_PER_OPEN);
+    expected = (await run(planCount(guess.rate.perSecond, warmSecondsOf(context), open))).rate.perSecond;
+  }
+  const count = planCount(expected, seconds, open);
   await beforeMeasuring();
   const serverCpuBefore = cpuSecondsOf(pids);
   const { rate, cpuSeconds } = await run(count);
+  context.lastRates?.set(row.id, rate.perSecond);
   const sample: Sample = {
     operations: count - rate.errors,
     seconds: count / rate.perSecond,
@@ -157,9 +161,8 @@ export async function driveResp(
   context: BenchContext,
   row: Row,
   target: RespTarget,
-  perSecond = 0,
 ): Promise<Driven> {
-  const { clients, pipeline } = row;
+  const { clients, pipeline, perSecond } = row;
   const mode = row.load === 'other' || isYcsb(row.load) ? 'reads' : row.load;
   const config = { ...target, ...timing(context), mode, clients, pipeline, perSecond } as const;
   const result = await runGenerator(context, 'resp-load.ts', {

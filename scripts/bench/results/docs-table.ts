@@ -1,25 +1,29 @@
 /**
- * The table that docs/benchmarks.md opens with. `npm run bench -- --docs` measures its rows and keeps the results in a
- * file beside the page; `npm run docs` makes the table from that file, so that the page can't say anything else.
+ * The tables of docs/benchmarks.md. With `--docs`, a suite saves its figures in a file beside the page. `npm run docs` makes the
+ * tables from those files, so the page can't say anything else.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { table } from '../../docs/table.js';
 import type { Conditions } from '../processes/machine.js';
+import { fillTable, floorTables, targetTable } from './figure-tables.js';
 import { figureOf, peerOf, rateRatio, whole } from './report.js';
 import { ROWS } from './rows.js';
 import type { Row } from './rows.js';
 import type { Results } from './samples.js';
 import { median } from './statistics.js';
+import type { Figures } from './targets.js';
 
 const PAGE = 'docs/benchmarks.md';
 const KEPT_FILE = 'docs/benchmarks/newest.json';
-const BEGIN = '<!-- begin: written by npm run bench -- --docs -->\n';
+const FIGURES_FILE = 'docs/benchmarks/targets.json';
 const END = '<!-- end -->\n';
 
 /** The lines of the table: what a reader calls the load, by the id of Quorate's row. */
 const LOADS: Readonly<Record<string, string>> = {
+  'node.writes.64x1': 'writes, 64 clients, all at one node',
+  'node.reads.64x1': 'reads, 64 clients, all at one node',
   'map.writes.1x1': 'writes, 1 client',
   'map.writes.64x1': 'writes, 64 clients',
   'map.writes.256x1': 'writes, 256 clients',
@@ -28,8 +32,6 @@ const LOADS: Readonly<Record<string, string>> = {
   'map.reads.64x1': 'reads, 64 clients',
   'map.reads.256x1': 'reads, 256 clients',
   'map.reads.64x16': 'reads, 64 clients, 16 open each',
-  'node.writes.64x1': 'writes, 64 clients, all at one node',
-  'node.reads.64x1': 'reads, 64 clients, all at one node',
   'grpc.writes.64x1': 'writes, 64 clients, single gRPC calls',
   'grpc.reads.64x1': 'reads, 64 clients, single gRPC calls',
   'sdk.mix.64x16': 'reads and writes, SDK beside ioredis, 64 clients, 16 open each',
@@ -46,6 +48,9 @@ export interface KeptResults {
   readonly conditions: string;
   readonly rows: Readonly<Record<string, KeptRow>>;
 }
+
+/** By the suite that measured them, with its arguments. */
+type KeptFigures = Record<string, { readonly conditions: string; readonly figures: Figures }>;
 
 interface KeptRow {
   /** With its unit where it isn't operations per second. */
@@ -70,24 +75,56 @@ export function keepResults(root: string, conditions: Conditions, results: Resul
     const figure = figureOf(samples) ?? whole(median(samples.map((sample) => sample.perSecond)));
     rows[row.id] = ratio === null ? { figure } : { figure, ratio: Number(ratio.toFixed(2)) };
   }
-  const { date, commit, cpu, cores, memoryBytes, node, etcd, redis } = conditions;
-  const gib = Math.round(memoryBytes / 2 ** 30);
-  const kept: KeptResults = {
-    conditions: `${date.slice(0, 10)}, commit ${commit}, ${cores} cores (${cpu}), ${gib} GiB, Node.js ${versionIn(node)}, etcd ${versionIn(etcd)}, Redis ${versionIn(redis)}`,
-    rows,
-  };
-  writeFileSync(path.join(root, KEPT_FILE), `${JSON.stringify(kept, null, 2)}\n`);
+  const kept: KeptResults = { conditions: `${summaryOf(conditions)}, etcd ${versionIn(conditions.etcd)}`, rows };
+  save(root, KEPT_FILE, kept);
+}
+
+/** Replaces the figures of one command, and keeps those of the others. */
+export function keepFigures(root: string, command: string, conditions: Conditions, figures: Figures): void {
+  const rounded = Object.entries(figures).map(([name, value]) => [name, Number(value.toFixed(4))] as const);
+  const kept = load<KeptFigures>(root, FIGURES_FILE);
+  kept[command] = { conditions: summaryOf(conditions), figures: Object.fromEntries(rounded) };
+  save(root, FIGURES_FILE, kept);
+}
+
+function summaryOf({ date, commit, cpu, cores, memoryBytes, node, redis }: Conditions): string {
+  const machine = `${cores} cores (${cpu}), ${Math.round(memoryBytes / 2 ** 30)} GiB`;
+  return `${date.slice(0, 10)}, commit ${commit}, ${machine}, Node.js ${versionIn(node)}, Redis ${versionIn(redis)}`;
+}
+
+function load<T>(root: string, file: string): T {
+  return JSON.parse(readFileSync(path.join(root, file), 'utf8')) as T;
+}
+
+function save(root: string, file: string, kept: KeptResults | KeptFigures): void {
+  writeFileSync(path.join(root, file), `${JSON.stringify(kept, null, 2)}\n`);
   writeFileSync(path.join(root, PAGE), benchmarksPage(root));
 }
 
-/** The page as it is, with the table made anew. */
+/** The page as it is, with new tables. */
 export function benchmarksPage(root: string): string {
-  const page = readFileSync(path.join(root, PAGE), 'utf8');
-  const kept = JSON.parse(readFileSync(path.join(root, KEPT_FILE), 'utf8')) as KeptResults;
-  const begin = page.indexOf(BEGIN) + BEGIN.length;
-  const end = page.indexOf(END);
-  if (begin < BEGIN.length || end < begin) throw new Error(`${PAGE} has no place for the table`);
-  return `${page.slice(0, begin)}\n${docsTable(kept)}\n${page.slice(end)}`;
+  const kept = load<KeptFigures>(root, FIGURES_FILE);
+  const figures: Figures = Object.fromEntries(Object.values(kept).flatMap((part) => Object.entries(part.figures)));
+  const sources = (suite: string): string =>
+    Object.entries(kept)
+      .filter(([command]) => command.startsWith(suite))
+      .map(([command, { conditions }]) => `- \`npm run bench -- ${command}\`: ${conditions}.\n`)
+      .join('') || 'Not measured yet.\n';
+  const blocks = {
+    'npm run bench -- targets --docs': `${floorTables(figures)}\n${sources('targets')}`,
+    'npm run bench -- fill --docs': `${fillTable(figures)}\n${sources('fill')}`,
+    'npm run docs': targetTable(figures),
+    'npm run bench -- --docs': docsTable(load<KeptResults>(root, KEPT_FILE)),
+  };
+  let page = readFileSync(path.join(root, PAGE), 'utf8');
+  for (const [command, text] of Object.entries(blocks)) {
+    const marker = `<!-- begin: written by ${command} -->\n`;
+    const begin = page.indexOf(marker);
+    const end = page.indexOf(END, begin);
+    if (begin < 0 || end < 0) throw new Error(`${PAGE} has no place for the table of ${command}`);
+    page = `${page.slice(0, begin)}${marker}\n${text}\n${page.slice(end)}`;
+  }
+  return page;
 }
 
 export function docsTable({ conditions, rows }: KeptResults): string {

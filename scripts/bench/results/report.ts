@@ -1,7 +1,7 @@
 /** Results as text: the table of rows, the verdicts, the conditions. Pure. */
 import { isYcsb } from '../load/ycsb.js';
 import type { Row } from './rows.js';
-import { SYSTEMS } from './rows.js';
+import { ROWS, SYSTEMS } from './rows.js';
 import type { Results, Sample } from './samples.js';
 import { median, ratioOf, spreadOf } from './statistics.js';
 import type { Verdict } from './targets.js';
@@ -21,10 +21,17 @@ export function peerOf(row: Row): string | null {
     case 'memcached':
       return `spread.${row.load}.${row.clients}x1`;
     case 'single':
-      return `redis.${row.load}.${row.clients}x${row.pipeline}`;
+      return row.clients === 50 ? `redis.${row.load}.${row.clients}x${row.pipeline}` : null;
     default:
       return null;
   }
+}
+
+/** The floor's row with the same load, for the rows of a plain client at one node of three. */
+function floorOf(row: Row): string | null {
+  if (row.system !== 'node' && row.system !== 'leader') return null;
+  const id = row.id.replace(row.system, 'floor');
+  return row.perSecond === 0 && ROWS.some((other) => other.id === id) ? id : null;
 }
 
 const HEAD = [
@@ -82,13 +89,15 @@ export function figureOf(samples: readonly Sample[]): string | null {
 }
 
 function ratioCell(row: Row, results: Results): string {
-  const ratio = rateRatio(row, results);
-  return ratio === null ? '' : `${ratio.toFixed(2)} x ${peerOf(row)?.split('.')[0]}`;
+  const ratios = [floorOf(row), peerOf(row)].flatMap((peer) => {
+    const ratio = rateRatio(row, results, peer);
+    return ratio === null ? [] : [`${ratio.toFixed(2)} x ${peer?.split('.')[0]}`];
+  });
+  return ratios.join(', ');
 }
 
 /** Operations per second, set against the peer's; null without a peer, or where no round has both. */
-export function rateRatio(row: Row, results: Results): number | null {
-  const peer = peerOf(row);
+export function rateRatio(row: Row, results: Results, peer = peerOf(row)): number | null {
   if (peer === null) return null;
   const rate = (sample: Sample): number => sample.perSecond;
   return ratioOf(results.byRound(row.id, rate), results.byRound(peer, rate))?.median ?? null;
@@ -98,23 +107,20 @@ export function perOperationUs(cpuSeconds: number, sample: Sample): number {
   return sample.operations === 0 ? 0 : (cpuSeconds * 1e6) / sample.operations;
 }
 
-const MARKS: Readonly<Record<Verdict['state'], string>> = {
-  then: 'reached, both',
-  first: 'reached, first',
-  missed: 'MISSED',
-  'not measured': 'not measured',
-  later: 'later',
-};
+/** A head, and a line for each verdict. */
+export function verdictCells(verdicts: readonly Verdict[]): string[][] {
+  const lines = verdicts.map(({ what, measured, better, limit, goal, state }) => [
+    what,
+    measured === undefined ? '-' : decimals(measured),
+    `${better === 'higher' ? 'at least' : 'at most'} ${limit}`,
+    String(goal ?? ''),
+    state,
+  ]);
+  return [['figure', 'measured', 'target', 'goal', 'verdict'], ...lines];
+}
 
 export function verdictTable(verdicts: readonly Verdict[]): string {
-  const lines = verdicts.map((verdict) => [
-    verdict.what,
-    verdict.measured,
-    verdict.first,
-    verdict.then,
-    MARKS[verdict.state],
-  ]);
-  return align([['target', 'measured', 'first', 'then', 'verdict'], ...lines]);
+  return align(verdictCells(verdicts));
 }
 
 /** What the systems in these rows are. */
@@ -141,6 +147,6 @@ export function whole(value: number): string {
   return Math.round(value).toLocaleString('en');
 }
 
-function decimals(value: number): string {
+export function decimals(value: number): string {
   return value >= 100 ? whole(value) : value.toFixed(2);
 }

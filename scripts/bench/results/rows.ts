@@ -7,6 +7,7 @@
 import { YCSB_LOADS, type YcsbLoad } from '../load/ycsb.js';
 
 export const TURNS = [
+  'floor',
   'etcd',
   'cluster',
   'oneshard',
@@ -17,7 +18,6 @@ export const TURNS = [
   'redis',
   'memcached',
   'single',
-  'bare',
   'idle',
   'idle3',
   'transfer',
@@ -36,6 +36,8 @@ export interface Row {
   readonly clients: number;
   /** Commands that a client has open at once. */
   readonly pipeline: number;
+  /** The fixed rate of an open loop; 0 for a closed loop. */
+  readonly perSecond: number;
   /** Part of `--quick`. */
   readonly quick: boolean;
   readonly once: boolean;
@@ -43,13 +45,14 @@ export interface Row {
 
 /** The system's part of a row's id, and who talks to whom there. */
 export const SYSTEMS: Readonly<Record<string, string>> = {
+  floor: 'the floor: 3 minimal Node.js processes that replicate and sync, with all clients at one',
   etcd: 'etcd, 3 members, clients spread over the members',
   redis: 'Redis, one process, AOF with fsync always',
   memcached: 'memcached with four threads: no disk, no replicas; own generator',
-  bare: "a bare RESP server in Node: a Map, no disk, no peers (what the protocol's work alone costs)",
   map: 'Quorate, 3 nodes, redis-benchmark --cluster (one slot for each node: 3 shards of 16 work)',
   spread: 'Quorate, 3 nodes, own generator with the slot map, keys over all 16 shards',
   oneshard: 'Quorate, 3 nodes, one shard, own generator: all commands are of one order, at one leader',
+  leader: 'Quorate, 3 nodes, one shard, redis-benchmark at its leader',
   acl: 'Quorate, 3 nodes, as `spread`, for a user with rules for commands, three patterns of keys, and quotas',
   unsampled: 'Quorate, 3 nodes, as `spread`, with the setting `keys.sampling` off',
   tls: 'Quorate, 3 nodes, as `spread`, with TLS for the clients and between the nodes',
@@ -59,7 +62,6 @@ export const SYSTEMS: Readonly<Record<string, string>> = {
   sdk: 'Quorate, 3 nodes, the SDK: gRPC streams with the shard map',
   ioredis:
     'Redis as in `redis`, and the load of `sdk` through one connection of ioredis with auto-pipelining',
-  paced: 'Quorate, 3 nodes, as `spread`, at a steady half of the top rate',
   single: 'Quorate, one node, one replica, fsync',
   idle: 'Quorate, 1,000 shards without load: one node, then three; and how soon all are led again after a kill -9',
   transfer:
@@ -79,7 +81,7 @@ function row(
   more: Partial<Row> = {},
 ): Row {
   const id = `${system}.${load}.${clients}x${pipeline}`;
-  return { id, system, turn, load, clients, pipeline, quick: false, once: false, ...more };
+  return { id, system, turn, load, clients, pipeline, perSecond: 0, quick: false, once: false, ...more };
 }
 
 function grid(system: string, turn: Turn, clients: readonly number[], pipelines: readonly number[]): Row[] {
@@ -94,12 +96,28 @@ function grid(system: string, turn: Turn, clients: readonly number[], pipelines:
 
 function isQuick(system: string, clients: number, pipeline: number): boolean {
   if (clients !== 64) return false;
-  return system === 'etcd' || system === 'map' || (system === 'node' && pipeline === 1);
+  return system === 'etcd' || system === 'map' || (['node', 'floor'].includes(system) && pipeline === 1);
+}
+
+/** One client, 64 clients, and 64 clients with a pipeline. */
+function floorShapes(system: string, turn: Turn): Row[] {
+  return [...grid(system, turn, [1], [1]), ...grid(system, turn, [64], PIPELINES)];
+}
+
+function fixedRates(system: string, turn: Turn): Row[] {
+  return [1000, 5000].map((perSecond) =>
+    row(system, turn, 'mix', 64, 1, { id: `${system}.mix.${perSecond}-per-second`, perSecond }),
+  );
 }
 
 const QUICK = { quick: true };
 
 export const ROWS: readonly Row[] = [
+  ...grid('node', 'cluster', CLIENTS, PIPELINES),
+  ...fixedRates('node', 'cluster'),
+  ...floorShapes('leader', 'oneshard'),
+  ...floorShapes('floor', 'floor'),
+  ...fixedRates('floor', 'floor'),
   ...grid('etcd', 'etcd', CLIENTS, [1]),
   ...grid('map', 'cluster', CLIENTS, PIPELINES),
   ...grid('spread', 'cluster', [64], PIPELINES),
@@ -110,7 +128,6 @@ export const ROWS: readonly Row[] = [
   ...grid('tls', 'tls', [64], PIPELINES),
   ...grid('acl', 'acl', [64], PIPELINES),
   ...grid('unsampled', 'unsampled', [64], PIPELINES),
-  ...grid('node', 'cluster', CLIENTS, PIPELINES),
   ...grid('grpc', 'cluster', CLIENTS, [1]),
   ...grid('grpcjs', 'cluster', [64], [1]),
   row('sdk', 'cluster', 'mix', 1, 1),
@@ -123,8 +140,6 @@ export const ROWS: readonly Row[] = [
   row('ioredis', 'redis', 'mix', 64, 1),
   row('ioredis', 'redis', 'mix', 64, 16),
   row('ioredis', 'redis', 'mix', 256, 16),
-  row('paced', 'cluster', 'writes', 64, 16),
-  row('paced', 'cluster', 'reads', 64, 16),
   row('redis', 'redis', 'writes', 50, 1),
   row('redis', 'redis', 'writes', 50, 16, QUICK),
   ...YCSB_LOADS.flatMap((load) => [
@@ -134,8 +149,7 @@ export const ROWS: readonly Row[] = [
   ...grid('memcached', 'memcached', [64], [1]),
   row('single', 'single', 'writes', 50, 1),
   row('single', 'single', 'writes', 50, 16, QUICK),
-  row('bare', 'bare', 'reads', 64, 1, QUICK),
-  row('bare', 'bare', 'reads', 64, 16),
+  ...floorShapes('single', 'single').filter(({ load }) => load === 'writes'),
   { ...row('idle', 'idle', 'other', 0, 0), id: 'idle.1000-shards', once: true },
   { ...row('idle', 'idle3', 'other', 0, 0), id: 'idle.3x1000', once: true },
   // Last of its turn: a node is gone then.

@@ -1,329 +1,120 @@
-/**
- * What Quorate is to reach, as rules over results: each says which figure it judges and the bounds for a first and for
- * a later stage. What this benchmark can't measure yet is listed too, with what it waits for, so that a reader sees the
- * whole list and not the flattering part of it.
- */
-import { median, ratioOf, spreadOf } from './statistics.js';
-import type { Spread } from './statistics.js';
+/** The targets for speed, and the figures that they judge. Most are ratios to the floor (systems/floor-node.mjs). Pure. */
+import { perOperationUs } from './report.js';
+import { ROWS, type Row } from './rows.js';
 import type { Results, Sample } from './samples.js';
+import { median, ratioOf } from './statistics.js';
 
-export interface Verdict {
+/**
+ * Numbers by name. A row has `ROW` (its rate), `ROW.p50`, `ROW.p99` and `ROW.cpu`. `FIGURE/SYSTEM` is the median of its ratios,
+ * within rounds, to the same figure of that system. The suite `fill` has names of its own.
+ */
+export type Figures = Readonly<Record<string, number>>;
+
+export interface Target {
   readonly what: string;
-  /** The measured figure, or why there is none. */
-  readonly measured: string;
-  readonly first: string;
-  readonly then: string;
-  readonly state: 'then' | 'first' | 'missed' | 'not measured' | 'later';
-}
-
-interface Bound {
-  readonly text: string;
-  /** Null: nothing on this machine to compare with. */
-  readonly limit: number | null;
-}
-
-interface Target {
-  readonly what: string;
-  /** Rows without which there is no figure; for the reason when it is missing. */
-  readonly rows: readonly string[];
+  readonly figure: string;
   readonly better: 'higher' | 'lower';
-  readonly figure: (results: Results) => Spread | null;
-  readonly unit: string;
-  readonly first: Bound;
-  readonly then: Bound;
+  readonly limit: number;
+  /** The long-term goal, if there is one. */
+  readonly goal?: number;
 }
 
-const rate = (sample: Sample): number => sample.perSecond;
-const p50 = (sample: Sample): number => sample.p50Ms;
-const p99 = (sample: Sample): number => sample.p99Ms;
-const figureOf = (sample: Sample): number => sample.figure?.value ?? NaN;
-
-function plain(row: string, pick: (sample: Sample) => number): (results: Results) => Spread | null {
-  return (results) => {
-    const values = results.of(row).map(pick);
-    return values.length === 0 ? null : spreadOf(values);
-  };
+export interface Verdict extends Target {
+  readonly measured: number | undefined;
+  readonly state: 'goal reached' | 'reached' | 'missed' | 'not measured';
 }
 
-function ratio(row: string, other: string, pick = rate): (results: Results) => Spread | null {
-  return (results) => ratioOf(results.byRound(row, pick), results.byRound(other, pick));
+/** The loads that are compared with the floor, by the end of their rows' ids. */
+export const FLOOR_LOADS = {
+  'writes.64x1': 'writes, 64 clients',
+  'writes.64x16': 'writes, 64 clients, pipeline 16',
+  'writes.1x1': 'writes, 1 client',
+  'reads.64x1': 'reads, 64 clients',
+  'reads.64x16': 'reads, 64 clients, pipeline 16',
+  'reads.1x1': 'reads, 1 client',
+} as const;
+
+const PAIRED_LOADS = [...Object.keys(FLOOR_LOADS), 'mix.1000-per-second', 'mix.5000-per-second'];
+
+/** The rows of the suite `targets`. Those of a set are compared with each other. */
+export const TARGET_ROW_SETS: readonly (readonly Row[])[] = [
+  ...PAIRED_LOADS.map((load) => ['floor', 'node', 'leader', 'single'].map((system) => `${system}.${load}`)),
+  ['sdk.mix.64x16', 'spread.mix.64x16'],
+].map((ids) => ids.flatMap((id) => ROWS.filter((row) => row.id === id)));
+
+function atLeast(what: string, figure: string, limit: number, goal?: number): Target {
+  return { what, figure, better: 'higher', limit, ...(goal === undefined ? null : { goal }) };
 }
 
-function writesAndReads(system: string, what: string): Target[] {
+function atMost(...target: Parameters<typeof atLeast>): Target {
+  return { ...atLeast(...target), better: 'lower' };
+}
+
+function ofFloor(load: keyof typeof FLOOR_LOADS, sixteen: number, one: number, goalOfOne: number): Target[] {
   return [
-    {
-      what: `writes, 64 clients, ${what}`,
-      rows: [`${system}.writes.64x1`, 'etcd.writes.64x1'],
-      better: 'higher',
-      figure: ratio(`${system}.writes.64x1`, 'etcd.writes.64x1'),
-      unit: 'x etcd',
-      first: { text: '3 x etcd', limit: 3 },
-      then: { text: '4 x etcd (and 2 x RedisRaft, not measured here)', limit: 4 },
-    },
-    {
-      what: `writes, 64 x 16, ${what}`,
-      rows: [`${system}.writes.64x16`],
-      better: 'higher',
-      figure: plain(`${system}.writes.64x16`, rate),
-      unit: '/s',
-      first: { text: '100,000/s', limit: 100_000 },
-      then: { text: '200,000/s', limit: 200_000 },
-    },
-    {
-      what: `linearizable reads, 64 clients, ${what}`,
-      rows: [`${system}.reads.64x1`, 'bare.reads.64x1'],
-      better: 'higher',
-      figure: ratio(`${system}.reads.64x1`, 'bare.reads.64x1'),
-      unit: 'x bare',
-      first: { text: '0.7 x a bare Node server', limit: 0.7 },
-      then: { text: '0.85 x', limit: 0.85 },
-    },
-    {
-      what: `linearizable reads, 64 x 16, ${what}`,
-      rows: [`${system}.reads.64x16`],
-      better: 'higher',
-      figure: plain(`${system}.reads.64x16`, rate),
-      unit: '/s',
-      first: { text: '350,000/s', limit: 350_000 },
-      then: { text: '500,000/s', limit: 500_000 },
-    },
+    atLeast(`${FLOOR_LOADS[load]}, 16 shards: rate / floor`, `node.${load}/floor`, sixteen),
+    atLeast(`${FLOOR_LOADS[load]}, 1 shard: rate / floor`, `leader.${load}/floor`, one, goalOfOne),
   ];
-}
-
-/** Through one node: at least half of what clients with the map get, both driven by redis-benchmark. */
-function throughOneNode(load: string, shape: string): Target {
-  return {
-    what: `${load}, ${shape.replace('x', ' x ')}, one node against clients with the map`,
-    rows: [`node.${load}.${shape}`, `map.${load}.${shape}`],
-    better: 'higher',
-    figure: ratio(`node.${load}.${shape}`, `map.${load}.${shape}`),
-    unit: 'x',
-    first: { text: '0.5 x', limit: 0.5 },
-    then: { text: '0.5 x', limit: 0.5 },
-  };
-}
-
-/** What encryption, or the rules of a user, leave of the rate. */
-function withCostOf(row: 'tls' | 'acl', load: string, shape: string): Target {
-  return {
-    what: `${load}, ${shape.replace('x', ' x ')}, with ${row === 'tls' ? 'TLS' : 'rules for keys'} against without`,
-    rows: [`${row}.${load}.${shape}`, `spread.${load}.${shape}`],
-    better: 'higher',
-    figure: ratio(`${row}.${load}.${shape}`, `spread.${load}.${shape}`),
-    unit: 'x',
-    first: { text: '0.5 x', limit: 0.5 },
-    then: { text: '0.8 x', limit: 0.8 },
-  };
-}
-
-/** Sampling is on by default only as long as it costs less than a percent. */
-function withSampling(load: string): Target {
-  const rows = [`spread.${load}.64x16`, `unsampled.${load}.64x16`] as const;
-  return {
-    what: `${load}, 64 x 16, with sampling of keys against without`,
-    rows,
-    better: 'higher',
-    figure: ratio(...rows),
-    unit: 'x',
-    first: { text: '0.98 x', limit: 0.98 },
-    then: { text: '0.99 x', limit: 0.99 },
-  };
-}
-
-function steady(load: string): Target {
-  return {
-    what: `p99 at half of the top rate, ${load}`,
-    rows: [`paced.${load}.64x16`],
-    better: 'lower',
-    figure: plain(`paced.${load}.64x16`, p99),
-    unit: ' ms',
-    first: { text: '5 ms', limit: 5 },
-    then: { text: '2 ms', limit: 2 },
-  };
 }
 
 export const TARGETS: readonly Target[] = [
-  ...writesAndReads('map', 'redis-benchmark --cluster'),
-  ...writesAndReads('spread', 'keys over all shards'),
-  {
-    what: 'writes, 1 client: p50',
-    rows: ['map.writes.1x1', 'etcd.writes.1x1'],
-    better: 'lower',
-    figure: ratio('map.writes.1x1', 'etcd.writes.1x1', p50),
-    unit: "x etcd's",
-    first: { text: "no more than etcd's", limit: 1 },
-    then: { text: "no more than RedisRaft's, not measured here", limit: null },
-  },
-  {
-    what: 'SDK over gRPC, pipelined, 50/50 mix',
-    rows: ['sdk.mix.64x16'],
-    better: 'higher',
-    figure: plain('sdk.mix.64x16', rate),
-    unit: '/s',
-    first: { text: '100,000/s', limit: 100_000 },
-    then: { text: '200,000/s', limit: 200_000 },
-  },
-  {
-    what: 'one node, one replica, fsync, 50 x 16 writes',
-    rows: ['single.writes.50x16', 'redis.writes.50x16'],
-    better: 'higher',
-    figure: ratio('single.writes.50x16', 'redis.writes.50x16'),
-    unit: 'x Redis',
-    first: { text: '0.5 x Redis, AOF always', limit: 0.5 },
-    then: { text: '0.8 x', limit: 0.8 },
-  },
-  steady('writes'),
-  steady('reads'),
-  throughOneNode('writes', '64x1'),
-  throughOneNode('writes', '64x16'),
-  throughOneNode('reads', '64x1'),
-  throughOneNode('reads', '64x16'),
-  {
-    what: 'scripts of a rate limiter, 64 x 16, against writes',
-    rows: ['spread.limits.64x16', 'spread.writes.64x16'],
-    better: 'higher',
-    figure: ratio('spread.limits.64x16', 'spread.writes.64x16'),
-    unit: 'x',
-    first: { text: '0.5 x', limit: 0.5 },
-    then: { text: '0.5 x', limit: 0.5 },
-  },
-  withCostOf('tls', 'writes', '64x16'),
-  withCostOf('tls', 'reads', '64x16'),
-  withCostOf('acl', 'writes', '64x16'),
-  withCostOf('acl', 'reads', '64x16'),
-  withSampling('writes'),
-  withSampling('reads'),
-  {
-    what: 'leader killed: time until its shards write again',
-    rows: ['failover.leader-killed'],
-    better: 'lower',
-    figure: plain('failover.leader-killed', figureOf),
-    unit: ' ms',
-    first: { text: '2 s', limit: 2000 },
-    then: { text: '1 s', limit: 1000 },
-  },
-  {
-    what: 'leader moved on purpose: longest write pause',
-    rows: ['transfer.leader-moved'],
-    better: 'lower',
-    figure: plain('transfer.leader-moved', figureOf),
-    unit: ' ms',
-    first: { text: '100 ms', limit: 100 },
-    then: { text: '20 ms', limit: 20 },
-  },
-  {
-    what: '1,000 idle shards on one node: CPU',
-    rows: ['idle.1000-shards'],
-    better: 'lower',
-    figure: plain('idle.1000-shards', figureOf),
-    unit: ' % of a core',
-    first: { text: '3 %', limit: 3 },
-    then: { text: '1 %', limit: 1 },
-  },
-  {
-    what: '1,000 idle shards on each of three nodes: CPU of one',
-    rows: ['idle.3x1000'],
-    better: 'lower',
-    figure: plain('idle.3x1000', figureOf),
-    unit: ' % of a core',
-    first: { text: '3 %', limit: 3 },
-    then: { text: '1 %', limit: 1 },
-  },
-  {
-    what: '1,000 idle shards, a node killed: time until all are led',
-    rows: ['idle.node-killed'],
-    better: 'lower',
-    figure: plain('idle.node-killed', figureOf),
-    unit: ' ms',
-    first: { text: '5 s', limit: 5000 },
-    then: { text: '2 s', limit: 2000 },
-  },
+  ...ofFloor('writes.64x1', 0.5, 0.75, 0.9),
+  ...ofFloor('writes.64x16', 0.55, 0.65, 0.9),
+  ...ofFloor('writes.1x1', 0.65, 0.75, 0.95),
+  ...ofFloor('reads.64x1', 0.6, 0.85, 0.95),
+  ...ofFloor('reads.64x16', 0.5, 0.7, 0.9),
+  atMost('writes, 64 clients, 16 shards: p99 / floor', 'node.writes.64x1.p99/floor', 1.3, 1),
+  atMost('writes, 64 clients, 1 shard: p99 / floor', 'leader.writes.64x1.p99/floor', 1.3, 1),
+  atMost('5,000 requests per second, half writes: p99 in ms', 'node.mix.5000-per-second.p99', 5),
+  atLeast('SDK, pipelined, half writes: rate / RESP', 'sdk.mix.64x16/spread', 0.7, 1),
+  atMost('fill: bytes written per byte of log', 'fill.written', 3.5, 2),
+  atMost('fill: bytes rewritten by compactions per byte of log', 'fill.compacted', 0.1),
+  atLeast('fill: rate / rate on a small cluster', 'fill.rate/small', 0.7, 0.9),
+  atMost('restart: CPU time / Redis', 'restart.cpu/redis', 1, 0.5),
+  atMost('memory of a node: bytes per key, beyond key and value', 'memory.per-key', 67, 30),
 ];
 
-/** On the list, and not measured by this program yet. */
-export const LATER: readonly {
-  readonly what: string;
-  readonly first: string;
-  readonly then: string;
-  readonly waitsFor: string;
-}[] = [
-  {
-    what: 'memory over keys and values, 1 M keys',
-    first: '16 bytes a key',
-    then: '10 bytes a key',
-    waitsFor: 'the metric cache_overhead_bytes',
-  },
-  {
-    what: 'restart with 1 M keys and 10,000 entries behind',
-    first: '5 s',
-    then: '2 s',
-    waitsFor: 'a loader of that state',
-  },
-  {
-    what: 'checkpoint of 1 M keys under load: p99 of writes meanwhile',
-    first: '2 x',
-    then: '1.2 x',
-    waitsFor: 'checkpoints by command',
-  },
-  {
-    what: 'moving a shard of 100 MB under load: p99 of writes meanwhile',
-    first: '2 x',
-    then: '1.3 x',
-    waitsFor: 'moving replicas',
-  },
-];
+const MEASURES: Readonly<Record<string, (sample: Sample) => number>> = {
+  '': (sample) => sample.perSecond,
+  '.p50': (sample) => sample.p50Ms,
+  '.p99': (sample) => sample.p99Ms,
+  '.cpu': (sample) => perOperationUs(sample.serverCpuSeconds, sample),
+};
 
-export function judge(results: Results, target: Target): Verdict {
-  const { what } = target;
-  const first = target.first.text;
-  const then = target.then.text;
-  const spread = target.figure(results);
-  if (spread === null) {
-    const why = target.rows.flatMap((row) => results.whyNot(row));
-    return { what, measured: why[0] ?? 'not asked for', first, then, state: 'not measured' };
+/** The systems that a system's rows are divided by. */
+const DIVISORS: Readonly<Record<string, readonly string[]>> = {
+  node: ['floor', 'single'],
+  leader: ['floor'],
+  sdk: ['spread'],
+};
+
+export function figuresOf(results: Results): Figures {
+  const figures: Record<string, number> = {};
+  for (const set of TARGET_ROW_SETS) {
+    for (const { id, system } of set.filter((row) => results.of(row.id).length > 0)) {
+      for (const [suffix, pick] of Object.entries(MEASURES)) {
+        figures[id + suffix] = median(results.of(id).map(pick));
+        for (const other of set.filter((row) => DIVISORS[system]?.includes(row.system))) {
+          const ratio = ratioOf(results.byRound(id, pick), results.byRound(other.id, pick));
+          if (ratio !== null) figures[`${id}${suffix}/${other.system}`] = ratio.median;
+        }
+      }
+    }
   }
-  const holds = (value: number, limit: number | null): boolean =>
-    limit !== null && (target.better === 'higher' ? value >= limit : value <= limit);
-  const isFirst = holds(spread.median, target.first.limit);
-  const isThen = isFirst && holds(spread.median, target.then.limit);
-  return {
-    what,
-    measured: `${describe(spread.median)}${unitOf(target.unit)}`,
-    first,
-    then,
-    state: isThen ? 'then' : isFirst ? 'first' : 'missed',
-  };
+  return figures;
 }
 
-export function judgeAll(results: Results): Verdict[] {
-  return [
-    ...TARGETS.map((target) => judge(results, target)),
-    ...LATER.map(({ what, first, then, waitsFor }): Verdict => ({
-      what,
-      measured: `later: ${waitsFor}`,
-      first,
-      then,
-      state: 'later',
-    })),
-  ];
+export function judgeAll(figures: Figures): Verdict[] {
+  return TARGETS.map((target) => {
+    const measured = figures[target.figure];
+    if (measured === undefined) return { ...target, measured, state: 'not measured' };
+    const holds = (limit: number | undefined): boolean =>
+      limit !== undefined && (target.better === 'higher' ? measured >= limit : measured <= limit);
+    const state = holds(target.goal) ? 'goal reached' : holds(target.limit) ? 'reached' : 'missed';
+    return { ...target, measured, state };
+  });
 }
 
-/** The highest rate of these rows that was measured so far, by median; 0 when none was. */
-export function topRate(results: Results, rows: readonly string[]): number {
-  return Math.max(
-    0,
-    ...rows.map((row) => {
-      const rates = results.of(row).map(rate);
-      return rates.length === 0 ? 0 : median(rates);
-    }),
-  );
-}
-
-function unitOf(unit: string): string {
-  return unit.startsWith('/') || unit.startsWith(' ') || unit === '' ? unit : ` ${unit}`;
-}
-
-/** Whole numbers from 1,000 on, two digits behind the point below. */
-function describe(value: number): string {
-  return value >= 1000 ? Math.round(value).toLocaleString('en') : value.toFixed(2);
+export function judgeMeasured(figures: Figures): Verdict[] {
+  return judgeAll(figures).filter(({ state }) => state !== 'not measured');
 }

@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- compare`: Quorate beside etcd and Redis on this machine. Systems take turns, never two at once; a round gives
+ * `npm run bench -- compare`: Quorate beside the floor, etcd and Redis on this machine. Systems take turns, never two at once; a round gives
  * each system one turn, and the order moves by one from round to round. What is printed at the end are medians over the
  * rounds and ratios within rounds. docs/benchmarks.md tells the method.
  */
@@ -16,7 +16,7 @@ import { rotate, ROWS, selectRows, TURNS, type Row } from '../results/rows.js';
 import { Results } from '../results/samples.js';
 import { buildEtcdLoad } from '../systems/etcd.js';
 import { hasMovedListeners } from '../systems/quorate.js';
-import { judgeAll } from '../results/targets.js';
+import { figuresOf, judgeAll, judgeMeasured } from '../results/targets.js';
 import { runTurn } from '../turns.js';
 
 export { HELP } from '../options.js';
@@ -33,9 +33,8 @@ export function run(defaults: BenchContext, args: string[]): Promise<number> {
     const results = new Results();
     for (let round = 0; round < options.rounds; round++) await runRound(context, rows, round, results);
     if (children.isClosed) return 1; // interrupted
-    say(reportOf(options, rows, results));
+    report(options, conditions, rows, results);
     if (options.docs) keepResults(root, conditions, results);
-    if (options.jsonFile !== '') writeJson(options, conditions, rows, results);
     return rows.some((row) => results.of(row.id).length > 0) ? 0 : 1;
   });
 }
@@ -49,11 +48,12 @@ export async function withRows(
     rows: readonly Row[],
     conditions: ReturnType<typeof readConditions>,
   ) => Promise<number>,
+  offered?: readonly Row[],
 ): Promise<number> {
   const parsed = parseOptions(args);
   if (!parsed.ok) throw new UsageError(parsed.problem);
   const { options } = parsed;
-  const selection = selectRows(rowsOf(options), options.only);
+  const selection = selectRows(offered ?? rowsOf(options), options.only);
   if (!selection.ok) throw new UsageError(selection.problem);
   if (options.list) {
     say(selection.rows.map((row) => row.id).join('\n'));
@@ -130,10 +130,21 @@ async function withoutWhatIsMissing(
   if (!hasTool('memcached'))
     leaveOut('memcached is not installed (Debian: memcached)', (row) => row.turn === 'memcached');
   if (!hasTool('redis-benchmark')) {
-    const driven = ['redis', 'single', 'bare', 'map', 'node'];
+    const driven = ['redis', 'single', 'floor', 'map', 'node', 'leader'];
     leaveOut('redis-benchmark is not installed (Debian: redis-tools)', (row) => driven.includes(row.system));
   }
   return { rows, etcdload };
+}
+
+/** Prints the results, and writes the file of `--json`. */
+export function report(
+  options: Options,
+  conditions: ReturnType<typeof readConditions>,
+  rows: readonly Row[],
+  results: Results,
+): void {
+  say(reportOf(options, rows, results));
+  if (options.jsonFile !== '') writeJson(options, conditions, rows, results);
 }
 
 function reportOf(options: Options, rows: readonly Row[], results: Results): string {
@@ -147,7 +158,7 @@ function reportOf(options: Options, rows: readonly Row[], results: Results): str
     '',
     rowTable(rows, results),
     '',
-    verdictTable(judgeAll(results)),
+    verdictTable(judgeMeasured(figuresOf(results))),
     `${rough}\nRatios are medians of the ratios within rounds. ${Math.round((performance.now() - startedMs) / 1000)} s in all.`,
   ].join('\n');
 }
@@ -163,6 +174,6 @@ function writeJson(
     samples: [...results.rounds(row.id)].map(([round, sample]) => ({ round, ...sample })),
     refused: results.whyNot(row.id),
   }));
-  const whole = { conditions, options, rows: measured, verdicts: judgeAll(results) };
+  const whole = { conditions, options, rows: measured, verdicts: judgeAll(figuresOf(results)) };
   writeFileSync(options.jsonFile, `${JSON.stringify(whole, null, 2)}\n`);
 }

@@ -17,7 +17,7 @@ export function run(defaults: BenchContext, args: string[]): Promise<number> {
   return withRows(defaults, ['--only', DEFAULT_PROFILE_ROWS.join(), ...args], async (context, rows) => {
     if (rows.length === 0 || rows.some((row) => row.turn !== 'cluster'))
       throw new UsageError(
-        '--only: expected rows of the cluster: map, spread, node, grpc, grpcjs, sdk or paced',
+        '--only: expected rows of the cluster: map, spread, node, grpc, grpcjs or sdk',
       );
     return (await runProfile(context, rows, say)) ? 0 : 1;
   });

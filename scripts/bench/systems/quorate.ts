@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { inFolder, type BenchContext, type RunningSystem } from '../bench-context.js';
-import { until } from '../processes/children.js';
+import { until, type Child } from '../processes/children.js';
 
 export interface RunningQuorate extends RunningSystem {
   /** Listeners that forward, one a node; the same for those that redirect, where the program has them. */
@@ -16,6 +16,8 @@ export interface RunningQuorate extends RunningSystem {
   metrics(): Promise<string[]>;
   /** How many groups each of the first `nodes` nodes leads; all nodes by default. */
   ledGroups(nodes?: number): Promise<number[]>;
+  /** Kills a node and starts it again. Returns its new process id once it is ready. */
+  killAndRestart(node: number, timeoutMs: number): Promise<number>;
 }
 
 const START_MS_MAX = 60_000;
@@ -93,7 +95,7 @@ async function startNodes(
   const [grpcPorts, peerPorts, httpPorts, forwardPorts] = [take(0), take(1), take(2), take(3)];
   const movedPorts = context.hasMoved ? take(4) : [];
   const at = (port: number | undefined): string => `127.0.0.1:${port}`;
-  const children = grpcPorts.map((grpc, i) => {
+  const start = (i: number): Child => {
     const words = [
       'server',
       '--watch-parent',
@@ -104,7 +106,7 @@ async function startNodes(
     ];
     words.push(
       '--grpc',
-      at(grpc),
+      at(grpcPorts[i]),
       '--peer',
       at(peerPorts[i]),
       '--http',
@@ -114,11 +116,13 @@ async function startNodes(
     );
     if (context.hasMoved) words.push('--resp', `${at(movedPorts[i])},routing=moved`);
     words.push(...more(i, grpcPorts));
-    const command = [process.execPath, ...context.nodeWords, context.program, ...words];
+    const command = [...(context.tracer ?? []), process.execPath, ...context.nodeWords, context.program, ...words];
     return context.children.start(`node ${i + 1}`, command, path.join(folder, `n${i + 1}.log`), folder);
-  });
+  };
+  const children = grpcPorts.map((_, i) => start(i));
+  const pids = children.map((child) => child.pid);
   return {
-    pids: children.map((child) => child.pid),
+    pids,
     forwardPorts,
     movedPorts,
     grpcPorts,
@@ -127,6 +131,18 @@ async function startNodes(
     ledGroups: async (nodes = httpPorts.length) => {
       const pages = await Promise.all(httpPorts.slice(0, nodes).map((port) => metricsPage(port)));
       return pages.map((page) => Number(/^quorate_raft_led_groups (\d+)$/m.exec(page)?.[1] ?? 0));
+    },
+    killAndRestart: async (node, timeoutMs) => {
+      const killed = children[node] as Child;
+      killed.process.kill('SIGKILL');
+      await killed.ended;
+      const child = (children[node] = start(node));
+      const isReady = (): Promise<boolean> => {
+        if (child.isEnded) throw new Error(`${child.name} exited with code ${child.code} after its restart`);
+        return allAnswer(httpPorts.slice(node, node + 1), '/readyz');
+      };
+      await until(isReady, 'the node is ready again', timeoutMs);
+      return (pids[node] = child.pid);
     },
     stop: async () => {
       await Promise.all(children.map((child) => child.stop()));

@@ -1,0 +1,181 @@
+/** The parts of the suite `fill`. Each starts its own servers and returns its figures. */
+import { once } from 'node:events';
+import { mkdirSync, realpathSync } from 'node:fs';
+import net from 'node:net';
+import path from 'node:path';
+
+import { valuesOf } from '../../../chaos/processes/parse-metrics.js';
+import { inFolder, say, type BenchContext } from '../bench-context.js';
+import type { LoadResult } from '../load/meter.js';
+import type { RespLoadConfig } from '../load/resp-load.js';
+import { measureNode } from '../memory/servers.js';
+import { cpuSecondsOf, hasTool, REDIS_PROGRAM, until } from '../processes/children.js';
+import { runGenerator } from '../processes/drivers.js';
+import { align, whole } from '../results/report.js';
+import type { Figures } from '../results/targets.js';
+import { startCluster, startSingle, type RunningQuorate } from '../systems/quorate.js';
+import { startRedis } from '../systems/single-process.js';
+import { kernelWriteBytesOf, traceCommand, WriteCounts } from './write-counts.js';
+
+export interface Fill {
+  readonly keys: number;
+  readonly valueBytes: number;
+  readonly nodes: 1 | 3;
+}
+
+const SHARDS = 16;
+const SMALL_KEYS = 100_000;
+const MEMORY_KEYS = 1_000_000;
+/** The load on the small cluster gets this long to warm up, and as long again to be measured. A short fill gets less. */
+const SMALL_SECONDS_MAX = 8;
+const STEP_MS_MAX = 1_800_000;
+/** Redis' defaults. Like Quorate, it then restarts from a snapshot and the log behind it. */
+const REDIS_REWRITES = ['--appendfsync', 'everysec', '--auto-aof-rewrite-percentage', '100'];
+
+/** Write amplification, over the whole life of all nodes. */
+export async function countWrites(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
+  if (!hasTool('strace')) throw new Error('strace is not installed (Debian: strace)');
+  const traces = path.join(folder, 'traces');
+  const data = path.join(realpathSync(folder), 'data');
+  for (const each of [traces, data]) mkdirSync(each);
+  const cluster = await start({ ...context, tracer: traceCommand(traces) }, fill, data);
+  let logBytes: number;
+  let kernelBytes: number;
+  try {
+    await writeAllKeys(context, fill, cluster.forwardPorts[0] as number, cluster.pids);
+    logBytes = valuesOf(await cluster.metrics(), 'log_batch_bytes_sum').reduce((a, b) => a + b, 0);
+    kernelBytes = kernelWriteBytesOf(cluster.pids);
+  } finally {
+    await cluster.stop();
+  }
+  const counts = new WriteCounts(data);
+  await counts.addTraces(traces);
+  const { bytes } = counts;
+  const lines: [string, number][] = [
+    ['the log (log_batch_bytes)', logBytes],
+    ['journal', bytes.journal],
+    ["LevelDB's logs", bytes.levelLogs],
+    ["LevelDB's tables", bytes.tables],
+    ['  of these, by compactions', counts.compactedBytes],
+    ['manifests and other small files of the log', bytes.logMetadata],
+    ['not counted: first allocation of the journal', bytes.allocation],
+    ['not counted: checkpoints and other files', bytes.otherFiles],
+    ['all write calls to files', counts.allBytes],
+    ["the kernel's write_bytes, before the shutdown", kernelBytes],
+  ];
+  const cells = lines.map(([what, count]) => [what, whole(count), (count / logBytes).toFixed(3)]);
+  say(align([['', 'bytes', 'per byte of log'], ...cells]));
+  // Without these checks, a wrong metric or an incomplete trace would pass for a good result.
+  if (!(logBytes >= fill.nodes * fill.keys * fill.valueBytes))
+    throw new Error('the log is smaller than the values that were written');
+  if (bytes.journal === 0 || bytes.levelLogs === 0 || counts.logBytes < logBytes)
+    throw new Error('the trace lacks writes of the log');
+  return {
+    'fill.written': counts.logBytes / logBytes,
+    'fill.compacted': counts.compactedBytes / logBytes,
+    'fill.written-in-all': counts.allBytes / logBytes,
+  };
+}
+
+/** The rate of the fill, and the CPU time of a restart after it. */
+export async function timeFill(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
+  const cluster = await start(context, fill, folder);
+  const port = cluster.forwardPorts[0] as number;
+  let figures: Record<string, number>;
+  try {
+    const seconds = Math.min(SMALL_SECONDS_MAX, Math.max(0.5, fill.keys / SMALL_KEYS));
+    const small = await runLoad(context, fill, port, cluster.pids, {
+      mode: 'writes',
+      keys: Math.min(fill.keys, SMALL_KEYS),
+      warmSeconds: seconds,
+      seconds,
+    });
+    const { perSecond } = await writeAllKeys(context, fill, port, cluster.pids);
+    const restartSeconds = cpuSecondsOf([await cluster.killAndRestart(0, STEP_MS_MAX)]);
+    await untilAllKeys(fill, port);
+    figures = {
+      'fill.small-rate': small.perSecond,
+      'fill.rate': perSecond,
+      'fill.rate/small': perSecond / small.perSecond,
+      'restart.cpu': restartSeconds,
+    };
+  } finally {
+    await cluster.stop();
+  }
+  if (!hasTool(REDIS_PROGRAM)) {
+    say('left out: the restart of Redis, which is not installed (Debian: redis-tools)');
+    return figures;
+  }
+  const redisSeconds = await inFolder(context, (own) => timeRedisRestart(context, fill, own));
+  const share = (figures['restart.cpu'] as number) / redisSeconds;
+  return { ...figures, 'restart.redis-cpu': redisSeconds, 'restart.cpu/redis': share };
+}
+
+export async function measureMemory(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
+  return { 'memory.per-key': await measureNode(context, folder, Math.min(fill.keys, MEMORY_KEYS)) };
+}
+
+async function timeRedisRestart(context: BenchContext, fill: Fill, folder: string): Promise<number> {
+  const first = await startRedis(context, folder, REDIS_REWRITES);
+  try {
+    await writeAllKeys(context, fill, first.port, first.pids);
+    const isIdle = async (): Promise<boolean> =>
+      (await ask(first.port, 'INFO persistence')).includes('aof_rewrite_in_progress:0');
+    await until(isIdle, 'Redis has rewritten its log', STEP_MS_MAX);
+  } finally {
+    await first.stop();
+  }
+  const second = await startRedis(context, folder, REDIS_REWRITES);
+  try {
+    await untilAllKeys(fill, second.port);
+    return cpuSecondsOf(second.pids);
+  } finally {
+    await second.stop();
+  }
+}
+
+function start(context: BenchContext, { nodes }: Fill, folder: string): Promise<RunningQuorate> {
+  return (nodes === 1 ? startSingle : startCluster)(context, folder, SHARDS);
+}
+
+async function writeAllKeys(
+  context: BenchContext,
+  fill: Fill,
+  port: number,
+  pids: readonly number[],
+): Promise<LoadResult> {
+  const load = { mode: 'fill', keys: fill.keys, warmSeconds: 0, seconds: 0 } as const;
+  const result = await runLoad(context, fill, port, pids, load);
+  await untilAllKeys(fill, port);
+  return result;
+}
+
+/** A plain client: 64 connections to one address, with 16 commands in flight on each. */
+async function runLoad(
+  context: BenchContext,
+  { valueBytes }: Fill,
+  port: number,
+  pids: readonly number[],
+  load: Pick<RespLoadConfig, 'mode' | 'keys' | 'warmSeconds' | 'seconds'>,
+): Promise<LoadResult> {
+  const target = { addresses: [`127.0.0.1:${port}`], slotMap: false, pids };
+  const config: RespLoadConfig = { ...load, ...target, clients: 64, pipeline: 16, perSecond: 0, valueBytes };
+  const result = await runGenerator(context, 'resp-load.ts', config, STEP_MS_MAX);
+  if (result.errors > 0) throw new Error(`${result.errors} writes failed, the first with ${result.errorText}`);
+  return result;
+}
+
+/** Waits while the server is loading. Throws if it has lost or evicted keys. */
+async function untilAllKeys({ keys }: Fill, port: number): Promise<void> {
+  let reply = '';
+  await until(async () => (reply = await ask(port, 'DBSIZE')).startsWith(':'), 'DBSIZE works', STEP_MS_MAX);
+  if (reply !== `:${keys}\r\n`) throw new Error(`${reply.slice(1).trim()} of ${keys} keys are there`);
+}
+
+/** For a reply that fits into one packet. */
+async function ask(port: number, command: string): Promise<string> {
+  const socket = net.connect(port, '127.0.0.1');
+  socket.write(`${command}\r\n`);
+  const [reply] = (await once(socket, 'data').finally(() => socket.destroy())) as [Buffer];
+  return reply.toString('latin1');
+}

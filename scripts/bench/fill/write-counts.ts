@@ -1,0 +1,81 @@
+/**
+ * The bytes that a node writes, by kind of file, from a trace of its system calls. A trace also covers the files that are
+ * deleted during the run, which most of LevelDB's are.
+ */
+import { createReadStream, readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import { createInterface } from 'node:readline';
+
+const KINDS = [
+  ['allocation', /\/log\/journal\.tmp$/],
+  ['journal', /\/log\/journal$/],
+  ['levelLogs', /\/log\/[^/]+\/\d+\.log$/],
+  ['tables', /\/log\/[^/]+\/\d+\.(ldb|sst)$/],
+  ['logMetadata', /\/log\/|\/watermark[^/]*$/i],
+] as const;
+
+/** `otherFiles` is the rest of the data directory, which is mostly checkpoints. */
+type Kind = (typeof KINDS)[number][0] | 'otherFiles';
+
+const CALL = /^p?write(?:64|v2?)?\(\d+<(\/.*?)>(?:\(deleted\))?, (.*)\) += (\d+)$/;
+/** What LevelDB writes to its file LOG after it has flushed a write buffer. */
+const FLUSH = /Level-0 table #\d+: (\d+) bytes/;
+
+/** The command to put before a node's. It keeps the node's process id, and writes a file for each thread into `folder`. */
+export function traceCommand(folder: string): string[] {
+  // prettier-ignore
+  return ['strace', '-D', '-ff', '--seccomp-bpf', '-qq', '-y', '-s', '100', '-e', 'verbose=none', '-e', 'signal=none',
+    '-e', 'trace=write,writev,pwrite64,pwritev,pwritev2', '-o', path.join(folder, 'thread')];
+}
+
+export class WriteCounts {
+  readonly bytes: Record<Kind, number> = {
+    allocation: 0,
+    journal: 0,
+    levelLogs: 0,
+    tables: 0,
+    logMetadata: 0,
+    otherFiles: 0,
+  };
+  private flushedBytes = 0;
+
+  /** Only files below `folder` count. */
+  constructor(private readonly folder: string) {}
+
+  /** Everything that the log writes, except for the first allocation of the journal. */
+  get logBytes(): number {
+    const { journal, levelLogs, tables, logMetadata } = this.bytes;
+    return journal + levelLogs + tables + logMetadata;
+  }
+
+  get allBytes(): number {
+    return this.logBytes + this.bytes.allocation + this.bytes.otherFiles;
+  }
+
+  /** Tables that no flush accounts for. If LevelDB's messages change, this errs on the high side. */
+  get compactedBytes(): number {
+    return this.bytes.tables - this.flushedBytes;
+  }
+
+  addLine(line: string): void {
+    const [, file = '', text = '', written] = CALL.exec(line) ?? [];
+    if (!file.startsWith(`${this.folder}/`)) return;
+    const name = file.slice(this.folder.length).replace(/ \(deleted\)$/, '');
+    this.bytes[KINDS.find(([, pattern]) => pattern.test(name))?.[0] ?? 'otherFiles'] += Number(written);
+    if (/\/log\/[^/]+\/LOG$/.test(name)) this.flushedBytes += Number(FLUSH.exec(text)?.[1] ?? 0);
+  }
+
+  async addTraces(traceFolder: string): Promise<void> {
+    for (const name of readdirSync(traceFolder)) {
+      const input = createReadStream(path.join(traceFolder, name), 'latin1');
+      for await (const line of createInterface({ input })) this.addLine(line);
+    }
+  }
+}
+
+/** The bytes of page cache that these processes have dirtied. The kernel counts a whole folio for a write to a part of it. */
+export function kernelWriteBytesOf(pids: readonly number[]): number {
+  const of = (pid: number): number =>
+    Number(/^write_bytes: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))?.[1]);
+  return pids.reduce((sum, pid) => sum + of(pid), 0);
+}

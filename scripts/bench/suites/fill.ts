@@ -1,0 +1,64 @@
+/** `npm run bench -- fill`: what it costs to write millions of keys, and to restart with them. */
+import { parseArgs } from 'node:util';
+
+import { inFolder, numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { countWrites, measureMemory, timeFill, type Fill } from '../fill/parts.js';
+import { describeConditions, readConditions } from '../processes/machine.js';
+import { keepFigures } from '../results/docs-table.js';
+import { fillTable } from '../results/figure-tables.js';
+import { verdictTable } from '../results/report.js';
+import { judgeMeasured, type Figures } from '../results/targets.js';
+
+export const HELP = `npm run bench -- fill [options]
+
+Fills a cluster of 16 shards through one node, with 64 clients and a pipeline of 16. It has three parts:
+
+  counts   bytes written per byte of log, by kind of file; needs strace, but no quiet machine
+  times    the rate of the fill, and the CPU time of one node to restart after it, next to Redis
+  memory   the memory of a node per key, at 1,000,000 small keys
+
+  --only PARTS      separated by commas (default: all)
+  --keys N          (default 4000000)
+  --value-bytes N   (default 400)
+  --nodes N         1 or 3 (default 3)
+  --docs            save the figures, and update docs/benchmarks.md; only with the default sizes
+
+Exit codes: 0 measured; 1 a count is over its limit, or the run failed; 2 usage.`;
+
+const PARTS = { counts: countWrites, times: timeFill, memory: measureMemory };
+type Part = keyof typeof PARTS;
+
+export async function run(context: BenchContext, args: string[]): Promise<number> {
+  const { parts, fill, docs } = parse(args);
+  const conditions = readConditions(context.scratch, context.root);
+  say(describeConditions(conditions));
+  let all: Figures = {};
+  let isMissed = false;
+  for (const part of parts) {
+    say(`\n${part}: ${fill.keys} keys, values of ${fill.valueBytes} bytes, nodes: ${fill.nodes}`);
+    const figures = await inFolder(context, (folder) => PARTS[part](context, fill, folder));
+    if (docs) keepFigures(context.root, `fill --only ${part}`, conditions, figures);
+    if (part === 'counts') isMissed = judgeMeasured(figures).some(({ state }) => state === 'missed');
+    all = { ...all, ...figures };
+  }
+  say(`\n${fillTable(all)}\n${verdictTable(judgeMeasured(all))}`);
+  return isMissed ? 1 : 0;
+}
+
+function parse(args: string[]): { parts: Part[]; fill: Fill; docs: boolean } {
+  const text = { type: 'string' } as const;
+  const { values } = parseArgs({
+    args,
+    options: { only: text, keys: text, 'value-bytes': text, nodes: text, docs: { type: 'boolean' } },
+  });
+  const { only, docs = false, ...sizes } = values;
+  if (docs && Object.keys(sizes).length > 0) throw new UsageError('--docs: only with the default sizes');
+  const parts = only?.split(',') ?? Object.keys(PARTS);
+  if (!parts.every((part) => Object.hasOwn(PARTS, part)))
+    throw new UsageError(`--only: expected some of ${Object.keys(PARTS).join(', ')}`);
+  const nodes = Number(sizes.nodes ?? 3);
+  if (nodes !== 1 && nodes !== 3) throw new UsageError('--nodes: expected 1 or 3');
+  const keys = numberOption('keys', sizes.keys ?? '4000000', 1000, 50_000_000);
+  const valueBytes = numberOption('value-bytes', sizes['value-bytes'] ?? '400', 1, 100_000);
+  return { parts: parts as Part[], fill: { keys, valueBytes, nodes }, docs };
+}
