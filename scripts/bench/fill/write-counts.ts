@@ -11,7 +11,7 @@ const KINDS = [
   ['journal', /\/log\/journal$/],
   ['levelLogs', /\/log\/[^/]+\/\d+\.log$/],
   ['tables', /\/log\/[^/]+\/\d+\.(ldb|sst)$/],
-  ['logMetadata', /\/log\/|\/watermark[^/]*$/i],
+  ['logMetadata', /\/log\/|\/WATERMARK$/],
 ] as const;
 
 /** `otherFiles` is the rest of the data directory, which is mostly checkpoints. */

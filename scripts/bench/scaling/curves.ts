@@ -145,6 +145,7 @@ async function drive(
     load,
     clients,
     pipeline,
+    perSecond: 0,
     quick: false,
     once: false,
   };

@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- backup`: what a backup costs clients, and how long a restore takes. Three nodes get a million keys with random
  * values. Their backup is restored into three new nodes. Then these are written to at half of their top rate, in turn without and
- * with a backup, and the p99 of the two is compared. Ends with 1 if a key is missing; a missed target is only reported.
+ * with a backup, and the p99 of the two is compared. Ends with 1 if a key is missing.
  */
 import { randomBytes } from 'node:crypto';
 import path from 'node:path';
@@ -29,8 +29,6 @@ Backs up three nodes, restores the backup into three new ones, and compares thei
 
 Exit codes: 0 every key was restored; 1 otherwise; 2 usage.`;
 
-const RESTORE_SECONDS_MAX = 10;
-const P99_RATIO_MAX = 1.3;
 const FILL_KEYS = 2000;
 const WARM_SECONDS = 1.5;
 /** A load generator takes about this long to start, and the command a little less. */
@@ -60,10 +58,9 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   });
   say(`backup of ${keys} keys: ${backup.text}`);
   return withCluster(context, async (copy) => {
-    const { seconds, text } = await quorate(context, copy, 'restore', 'backups');
+    const { text } = await quorate(context, copy, 'restore', 'backups');
     const restored = await withRedis(copy, (redis) => redis.dbsize());
-    const verdict = seconds < RESTORE_SECONDS_MAX ? 'met' : 'missed';
-    say(`restore of ${restored} keys: ${text}; target for a million ${RESTORE_SECONDS_MAX} s: ${verdict}`);
+    say(`restore of ${restored} keys: ${text}`);
     if (rounds > 0) await measureLatency(context, copy, backup.seconds, backUp);
     return restored === keys ? 0 : 1;
   });
@@ -152,6 +149,6 @@ async function measureLatency(
   const ratio = median(during) / median(quiet);
   say(
     `p99 at ${perSecond} writes/s: ${median(quiet).toFixed(1)} ms, and ${median(during).toFixed(1)} ms during a backup: ` +
-      `${ratio.toFixed(2)} x (target ${P99_RATIO_MAX}: ${ratio <= P99_RATIO_MAX ? 'met' : 'missed'})`,
+      `${ratio.toFixed(2)} x`,
   );
 }

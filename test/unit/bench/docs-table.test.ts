@@ -1,7 +1,16 @@
-/** The table that docs/benchmarks.md opens with. */
-import { expect, it } from 'vitest';
+/** The tables of docs/benchmarks.md. */
+import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
 
-import { docsRows, docsTable } from '../../../scripts/bench/results/docs-table.js';
+import type { Conditions } from '../../../scripts/bench/processes/machine.js';
+import {
+  benchmarksPage,
+  docsRows,
+  docsTable,
+  keepFigures,
+} from '../../../scripts/bench/results/docs-table.js';
 import { parseOptions } from '../../../scripts/bench/options.js';
 import { ROWS, selectRows } from '../../../scripts/bench/results/rows.js';
 
@@ -20,6 +29,24 @@ it('has at most 25 lines, each with a command that measures it and its peer', ()
 it('shows the ratio beside both figures', () => {
   const rows = { 'map.writes.1x1': { figure: '375', ratio: 1.1 }, 'etcd.writes.1x1': { figure: '367' } };
   expect(docsTable({ conditions: 'today', rows })).toContain('| writes, 1 client | 375 | 367 |  | 1.10 x |');
+});
+
+it('keeps the figures of other commands when one is measured again', () => {
+  const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-docs-'));
+  onTestFinished(() => rmSync(root, { recursive: true }));
+  mkdirSync(path.join(root, 'docs/benchmarks'), { recursive: true });
+  for (const file of ['docs/benchmarks.md', 'docs/benchmarks/newest.json'])
+    copyFileSync(file, path.join(root, file));
+  writeFileSync(path.join(root, 'docs/benchmarks/targets.json'), '{}');
+  const conditions = { date: '2030-01-02', commit: 'abc', node: 'v20.1.0', redis: '7.0' } as Conditions;
+  keepFigures(root, 'targets', conditions, { 'node.writes.64x1': 1 });
+  keepFigures(root, 'fill --only counts', conditions, { 'fill.written': 3.6 });
+  keepFigures(root, 'targets', conditions, { 'node.writes.64x1': 12_000, 'node.writes.64x1/floor': 0.5 });
+  const page = readFileSync(path.join(root, 'docs/benchmarks.md'), 'utf8');
+  expect(page).toContain('| writes, 64 clients | 12,000 | 0.50 | - |');
+  expect(page).toContain('| 3.60 | at most 3.5 | 2 | missed |');
+  expect(page).toContain('`npm run bench -- fill --only counts`: 2030-01-02, commit abc');
+  expect(benchmarksPage(root)).toBe(page);
 });
 
 it('is measured whole', () => {

@@ -1,18 +1,13 @@
 /** Verdicts against the targets, and the report: what is missed, missing or refused must be seen as such. */
 import { describe, expect, it } from 'vitest';
 
-import {
-  align,
-  peerOf,
-  perOperationUs,
-  rowTable,
-  verdictTable,
-} from '../../../scripts/bench/results/report.js';
+import { align, peerOf, perOperationUs, rowTable } from '../../../scripts/bench/results/report.js';
+import { floorTables } from '../../../scripts/bench/results/figure-tables.js';
 import { ROWS } from '../../../scripts/bench/results/rows.js';
 import type { Row } from '../../../scripts/bench/results/rows.js';
 import { Results } from '../../../scripts/bench/results/samples.js';
 import type { Sample } from '../../../scripts/bench/results/samples.js';
-import { judgeAll, LATER, TARGETS, topRate } from '../../../scripts/bench/results/targets.js';
+import { figuresOf, judgeAll, TARGET_ROW_SETS, TARGETS } from '../../../scripts/bench/results/targets.js';
 import type { Verdict } from '../../../scripts/bench/results/targets.js';
 
 function sample(perSecond: number, more: Partial<Sample> = {}): Sample {
@@ -33,60 +28,59 @@ function row(id: string): Row {
   return found;
 }
 
-function verdict(results: Results, what: string): Verdict {
-  const found = judgeAll(results).find((candidate) => candidate.what === what);
-  if (found === undefined) throw new Error(`no target "${what}"`);
-  return found;
+function verdict(results: Results, figure: string): Verdict | undefined {
+  return judgeAll(figuresOf(results)).find((candidate) => candidate.figure === figure);
 }
-
-const WRITES = 'writes, 64 clients, keys over all shards';
 
 describe('a target', () => {
   it.each([
-    [2999, 'missed'],
-    [3000, 'first'],
-    [3999, 'first'],
-    [4000, 'then'],
-  ])('that wants a ratio is judged by it: %i against 1000', (ours, state) => {
+    [749, 'missed'],
+    [750, 'reached'],
+    [899, 'reached'],
+    [900, 'goal reached'],
+  ])('for a rate is judged against the floor: %i of 1000', (ours, state) => {
     const results = new Results();
-    results.add('spread.writes.64x1', 0, sample(ours));
-    results.add('etcd.writes.64x1', 0, sample(1000));
-    expect(verdict(results, WRITES).state).toBe(state);
+    results.add('leader.writes.64x1', 0, sample(ours));
+    results.add('floor.writes.64x1', 0, sample(1000));
+    expect(verdict(results, 'leader.writes.64x1/floor')?.state).toBe(state);
   });
 
   it.each([
     [5.1, 'missed'],
-    [5, 'first'],
-    [2, 'then'],
-  ])('that wants less is judged the other way round: a p99 of %f ms', (p99Ms, state) => {
+    [5, 'reached'],
+  ])('for a latency is an upper limit: a p99 of %f ms', (p99Ms, state) => {
     const results = new Results();
-    results.add('paced.reads.64x16', 0, sample(1, { p99Ms }));
-    expect(verdict(results, 'p99 at half of the top rate, reads').state).toBe(state);
+    results.add('node.mix.5000-per-second', 0, sample(1, { p99Ms }));
+    expect(verdict(results, 'node.mix.5000-per-second.p99')?.state).toBe(state);
   });
 
-  it('for reads is judged beside a bare Node server', () => {
+  it('pairs the two sides within rounds', () => {
     const results = new Results();
-    results.add('spread.reads.64x1', 0, sample(8000));
-    const what = 'linearizable reads, 64 clients, keys over all shards';
-    results.add('bare.reads.64x1', 0, sample(10_000));
-    expect(verdict(results, what)).toMatchObject({ state: 'first', measured: '0.80 x bare' });
+    for (const [round, rate] of [10, 30, 80].entries()) results.add('node.reads.64x1', round, sample(rate));
+    for (const [round, rate] of [20, 200, 100].entries())
+      results.add('floor.reads.64x1', round, sample(rate));
+    expect(verdict(results, 'node.reads.64x1/floor')?.measured).toBe(0.5);
   });
 
-  it('without its rows is not measured, and says why', () => {
+  it('is not measured without the floor', () => {
     const results = new Results();
-    expect(verdict(results, WRITES)).toMatchObject({ state: 'not measured', measured: 'not asked for' });
-    results.refuse('spread.writes.64x1', 'no listener');
-    expect(verdict(results, WRITES)).toMatchObject({ state: 'not measured', measured: 'no listener' });
+    results.add('node.writes.64x1', 0, sample(1000));
+    expect(verdict(results, 'node.writes.64x1/floor')?.state).toBe('not measured');
   });
 
-  it('names rows that exist', () => {
-    for (const target of TARGETS) for (const id of target.rows) expect(row(id).id).toBe(id);
-  });
-
-  it('that waits for a feature is listed with it', () => {
-    const verdicts = judgeAll(new Results());
-    expect(verdicts.filter(({ state }) => state === 'later')).toHaveLength(LATER.length);
-    for (const { what } of LATER) expect(verdictTable(verdicts)).toContain(what);
+  it('gets its figure from the suite targets, or else from the suite fill', () => {
+    const results = new Results();
+    for (const { id } of TARGET_ROW_SETS.flat()) results.add(id, 0, sample(1000));
+    const figures = figuresOf(results);
+    const missing = TARGETS.filter(({ figure }) => !(figure in figures)).map(({ figure }) => figure);
+    expect(missing).toEqual([
+      'fill.written',
+      'fill.compacted',
+      'fill.rate/small',
+      'restart.cpu/redis',
+      'memory.per-key',
+    ]);
+    expect(floorTables(figures)).not.toContain('| - |');
   });
 });
 
@@ -101,6 +95,14 @@ describe('the table of rows', () => {
     expect(table).toContain('4,000 (3,000 to 5,000)');
     expect(table).toContain('2.00 x etcd');
     expect(table).toMatch(/ 500 +2,000$/m);
+  });
+
+  it('shows the ratio to the floor first', () => {
+    const results = new Results();
+    results.add('node.writes.64x1', 0, sample(1000));
+    results.add('floor.writes.64x1', 0, sample(4000));
+    results.add('etcd.writes.64x1', 0, sample(500));
+    expect(rowTable([row('node.writes.64x1')], results)).toContain('0.25 x floor, 2.00 x etcd');
   });
 
   it('says what was refused and why, beside what was measured', () => {
@@ -137,15 +139,5 @@ describe('the table of rows', () => {
         ['ccc', 'd', 'e'],
       ]),
     ).toBe('a    bb\nccc  d   e');
-  });
-});
-
-describe('the top rate', () => {
-  it('is the best median of the rows that were measured', () => {
-    const results = new Results();
-    expect(topRate(results, ['map.writes.64x16'])).toBe(0);
-    for (const [round, rate] of [10, 90, 20].entries()) results.add('map.writes.64x16', round, sample(rate));
-    results.add('spread.writes.64x16', 0, sample(15));
-    expect(topRate(results, ['map.writes.64x16', 'spread.writes.64x16'])).toBe(20);
   });
 });
