@@ -107,7 +107,12 @@ async function measureRows(
 }
 
 /** Adds the row's sample to the results, or the reason why it has none. */
-export async function measureRow(round: Round, row: Row, system: RunningSystem, measure: Measure): Promise<void> {
+export async function measureRow(
+  round: Round,
+  row: Row,
+  system: RunningSystem,
+  measure: Measure,
+): Promise<void> {
   if (!round.hasTime())
     return round.results.refuse(row.id, `round ${round.number + 1} left out: the time was over`);
   try {
@@ -210,7 +215,12 @@ async function floorTurn(round: Round, rows: readonly Row[], folder: string): Pr
   }
 }
 
-export async function measurePlainRow(round: Round, row: Row, port: number, pids: readonly number[]): Promise<Sample> {
+export async function measurePlainRow(
+  round: Round,
+  row: Row,
+  port: number,
+  pids: readonly number[],
+): Promise<Sample> {
   return (await drivePlain(round.context, row, port, pids)).sample;
 }
 
@@ -222,7 +232,8 @@ function drivePlain(
   pids: readonly number[],
   beforeMeasuring?: () => Promise<void>,
 ): Promise<Driven> {
-  if (row.perSecond > 0) return driveResp(context, row, { addresses: addressesOf([port]), slotMap: false, pids });
+  if (row.perSecond > 0)
+    return driveResp(context, row, { addresses: addressesOf([port]), slotMap: false, pids });
   const target = { port, cluster: false, keys: context.options.keys };
   return driveRedisBenchmark(context, row, pids, target, beforeMeasuring);
 }

@@ -161,7 +161,8 @@ async function runLoad(
   const target = { addresses: [`127.0.0.1:${port}`], slotMap: false, pids };
   const config: RespLoadConfig = { ...load, ...target, clients: 64, pipeline: 16, perSecond: 0, valueBytes };
   const result = await runGenerator(context, 'resp-load.ts', config, STEP_MS_MAX);
-  if (result.errors > 0) throw new Error(`${result.errors} writes failed, the first with ${result.errorText}`);
+  if (result.errors > 0)
+    throw new Error(`${result.errors} writes failed, the first with ${result.errorText}`);
   return result;
 }
 

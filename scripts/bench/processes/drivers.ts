@@ -157,11 +157,7 @@ export function runRedisBenchmark(
 
 export type RespTarget = Pick<RespLoadConfig, 'addresses' | 'slotMap' | 'pids' | 'ca'>;
 
-export async function driveResp(
-  context: BenchContext,
-  row: Row,
-  target: RespTarget,
-): Promise<Driven> {
+export async function driveResp(context: BenchContext, row: Row, target: RespTarget): Promise<Driven> {
   const { clients, pipeline, perSecond } = row;
   const mode = row.load === 'other' || isYcsb(row.load) ? 'reads' : row.load;
   const config = { ...target, ...timing(context), mode, clients, pipeline, perSecond } as const;

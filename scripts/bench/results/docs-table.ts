@@ -75,7 +75,10 @@ export function keepResults(root: string, conditions: Conditions, results: Resul
     const figure = figureOf(samples) ?? whole(median(samples.map((sample) => sample.perSecond)));
     rows[row.id] = ratio === null ? { figure } : { figure, ratio: Number(ratio.toFixed(2)) };
   }
-  const kept: KeptResults = { conditions: `${summaryOf(conditions)}, etcd ${versionIn(conditions.etcd)}`, rows };
+  const kept: KeptResults = {
+    conditions: `${summaryOf(conditions)}, etcd ${versionIn(conditions.etcd)}`,
+    rows,
+  };
   save(root, KEPT_FILE, kept);
 }
 
@@ -104,7 +107,9 @@ function save(root: string, file: string, kept: KeptResults | KeptFigures): void
 /** The page as it is, with new tables. */
 export function benchmarksPage(root: string): string {
   const kept = load<KeptFigures>(root, FIGURES_FILE);
-  const figures: Figures = Object.fromEntries(Object.values(kept).flatMap((part) => Object.entries(part.figures)));
+  const figures: Figures = Object.fromEntries(
+    Object.values(kept).flatMap((part) => Object.entries(part.figures)),
+  );
   const sources = (suite: string): string =>
     Object.entries(kept)
       .filter(([command]) => command.startsWith(suite))

@@ -16,7 +16,13 @@ export function floorTables(figures: Figures): string {
     ['requests per second', 'default cluster', '/ floor', '1 shard', '/ floor', 'floor'],
     loads.map(([load, what]) => [
       what,
-      ...cells(`node.${load}`, `node.${load}/floor`, `leader.${load}`, `leader.${load}/floor`, `floor.${load}`),
+      ...cells(
+        `node.${load}`,
+        `node.${load}/floor`,
+        `leader.${load}`,
+        `leader.${load}/floor`,
+        `floor.${load}`,
+      ),
     ]),
   );
   const latencyLoads = [

@@ -16,9 +16,7 @@ Exit codes: 0 measured; 1 failed; 2 usage.`;
 export function run(defaults: BenchContext, args: string[]): Promise<number> {
   return withRows(defaults, ['--only', DEFAULT_PROFILE_ROWS.join(), ...args], async (context, rows) => {
     if (rows.length === 0 || rows.some((row) => row.turn !== 'cluster'))
-      throw new UsageError(
-        '--only: expected rows of the cluster: map, spread, node, grpc, grpcjs or sdk',
-      );
+      throw new UsageError('--only: expected rows of the cluster: map, spread, node, grpc, grpcjs or sdk');
     return (await runProfile(context, rows, say)) ? 0 : 1;
   });
 }

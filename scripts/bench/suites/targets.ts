@@ -97,6 +97,8 @@ async function start(context: BenchContext, turn: Turn): Promise<System> {
     ...nodes,
     port,
     measure: (round, row) =>
-      turn === 'single' ? measurePlainRow(round, row, port, nodes.pids) : measureClusterRow(round, row, nodes),
+      turn === 'single'
+        ? measurePlainRow(round, row, port, nodes.pids)
+        : measureClusterRow(round, row, nodes),
   };
 }

@@ -116,7 +116,13 @@ async function startNodes(
     );
     if (context.hasMoved) words.push('--resp', `${at(movedPorts[i])},routing=moved`);
     words.push(...more(i, grpcPorts));
-    const command = [...(context.tracer ?? []), process.execPath, ...context.nodeWords, context.program, ...words];
+    const command = [
+      ...(context.tracer ?? []),
+      process.execPath,
+      ...context.nodeWords,
+      context.program,
+      ...words,
+    ];
     return context.children.start(`node ${i + 1}`, command, path.join(folder, `n${i + 1}.log`), folder);
   };
   const children = grpcPorts.map((_, i) => start(i));

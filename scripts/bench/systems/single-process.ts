@@ -13,7 +13,11 @@ export interface RunningRespServer extends RunningSystem {
 const START_MS_MAX = 20_000;
 
 /** The append-only file isn't rewritten meanwhile: a second process would share the cores with it by chance. */
-export async function startRedis(context: BenchContext, folder: string, more: readonly string[] = []): Promise<RunningRespServer> {
+export async function startRedis(
+  context: BenchContext,
+  folder: string,
+  more: readonly string[] = [],
+): Promise<RunningRespServer> {
   const [port = 0] = await freePorts(1);
   // prettier-ignore
   const words = [...REDIS_SERVER, '--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', '',
