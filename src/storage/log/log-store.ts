@@ -163,8 +163,10 @@ export class NodeLogStore implements LogStore {
 
   removeGroup(group: GroupId): void {
     const log = this.logOf(group);
-    this.tombstones.set(group, log.replica);
-    this.records.tombstone(group, log.replica);
+    // A replica whose id was damaged has id 0.
+    const replica = Math.max(log.replica, this.tombstoneOf(group));
+    this.tombstones.set(group, replica);
+    this.records.tombstone(group, replica);
     this.writer.put();
     this.erase(log);
     this.logs.delete(group);

@@ -256,16 +256,16 @@ class GroupRecovery {
     private readonly reader: RecordReader,
   ) {}
 
-  /** False if there is only a tombstone, or nothing but damaged records. */
+  /** A removal leaves only the tombstone, so other records are a later replica's even if its id is damaged. */
   get hasReplica(): boolean {
-    return this.hasWholeRecords && (this.tombstone === null || (this.replica ?? 0) > this.tombstone);
+    return this.hasWholeRecords && (this.replica ?? Infinity) > (this.tombstone ?? -1);
   }
 
   /** Returns false for a damaged record. Runs must come in the order of their keys. */
   onRecord(at: RecordKey, key: Uint8Array, value: Uint8Array): boolean {
     if (at.kind !== RecordKind.run && at.kind !== RecordKind.tombstone) this.keys.push(key);
     const isWhole = this.decode(at, key, value);
-    this.hasWholeRecords ||= isWhole;
+    this.hasWholeRecords ||= isWhole && at.kind !== RecordKind.tombstone;
     return isWhole;
   }
 

@@ -9,7 +9,7 @@ export const BIRTH_MUTANTS: readonly Mutant[] = [
     rule: 'a removed replica leaves a tombstone, which outlives the process',
     arena: BIRTHS,
     file: 'src/storage/log/log-store.ts',
-    find: '    this.records.tombstone(group, log.replica);\n    this.writer.put();\n',
+    find: '    this.records.tombstone(group, replica);\n    this.writer.put();\n',
     replace: '',
   },
   {

@@ -305,6 +305,21 @@ describe('what recovery concludes', () => {
     }
   });
 
+  it('R11 a replica whose id is damaged is suspect, and is not taken for the removed one before it', () => {
+    const world = new StorageWorld();
+    const log = makeNode(world, 1, 3);
+    log.removeGroup(1);
+    log.createGroup(1, 12, CONFIGURATION);
+    world.flush(log);
+    world.drain();
+    damageRecord(world, keyIs(1, RecordKind.replica, 0));
+    expect(suspects(world.open())).toEqual(['the record of its replica id is missing or damaged']);
+    const again = world.reopen();
+    again.removeGroup(1);
+    world.flush(again);
+    expect(world.reopen().tombstoneOf(1)).toBe(11);
+  });
+
   it('R12 entries are missing from their generation, or terms decrease: that replica is suspect', () => {
     const world = new StorageWorld();
     const { log, generation } = makeDrainedNode(world);
