@@ -27,14 +27,16 @@ export function writeAtomically(
   files: Files,
   folder: string,
   name: string,
-  bytes: Uint8Array,
+  content: Uint8Array | ((file: OpenFile, written: Done) => void),
   done: Done,
   mode: 'create' | 'private' = 'create',
 ): void {
   const temporary = `${folder}/${name}.tmp`;
   files.open(temporary, mode, (error, file) => {
     if (error || !file) return done(error);
-    runSteps([(next) => file.write(0, bytes, next), (next) => file.sync(next)], (writeError) =>
+    const write: Step = (next) =>
+      typeof content === 'function' ? content(file, next) : file.write(0, content, next);
+    runSteps([write, (next) => file.sync(next)], (writeError) =>
       closeAfter(file, writeError, (failure) => {
         if (failure) return done(failure);
         runSteps(

@@ -21,6 +21,7 @@ import { writeAtomically } from '../atomic-file.js';
 
 const FILE_NAME = 'journal';
 const SEGMENTS = 4;
+const PAGE_BYTES = 4096;
 
 export interface JournalDeps {
   /** The folder of the log. */
@@ -86,8 +87,9 @@ export class Journal {
       });
     };
     // If the process that created the file was killed, its name may not be durable yet.
-    if (this.found) files.syncFolder(logFolder, open);
-    else writeAtomically(files, logFolder, FILE_NAME, encodeJournalFile(this.header, crc32), open, 'private');
+    if (this.found) return files.syncFolder(logFolder, open);
+    const write = writeByPage.bind(null, encodeJournalFile(this.header, crc32));
+    writeAtomically(files, logFolder, FILE_NAME, write, open, 'private');
   }
 
   hasRoomFor(batch: JournalBatchWriter): boolean {
@@ -129,4 +131,19 @@ export class Journal {
     const left = this.ringBytes - (this.position % this.ringBytes);
     return bytes <= left ? this.position : this.position + left;
   }
+}
+
+/**
+ * Linux caches a file in folios as large as the write that created them, up to 2 MiB. Each later write to a large folio costs more
+ * CPU time, and counts as a write of the whole folio in the statistics of the process.
+ */
+function writeByPage(bytes: Uint8Array, file: OpenFile, done: Done): void {
+  let left = Math.ceil(bytes.length / PAGE_BYTES);
+  let firstError: Error | null = null;
+  const onWritten: Done = (error) => {
+    firstError ??= error;
+    if (--left === 0) done(firstError);
+  };
+  for (let at = 0; at < bytes.length; at += PAGE_BYTES)
+    file.write(at, bytes.subarray(at, at + PAGE_BYTES), onWritten);
 }
