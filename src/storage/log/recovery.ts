@@ -263,15 +263,18 @@ class GroupRecovery {
 
   /** Returns false for a damaged record. Runs must come in the order of their keys. */
   onRecord(at: RecordKey, key: Uint8Array, value: Uint8Array): boolean {
-    if (at.kind !== RecordKind.run && at.kind !== RecordKind.tombstone) this.keys.push(key);
     const isWhole = this.decode(at, key, value);
-    this.hasWholeRecords ||= isWhole && at.kind !== RecordKind.tombstone;
+    if (at.kind === RecordKind.run || at.kind === RecordKind.tombstone) return isWhole;
+    this.keys.push(key);
+    this.hasWholeRecords ||= isWhole;
     return isWhole;
   }
 
   /** Drops the entries that are before the truncation point. The journal doesn't do that. */
   truncate(): void {
     const { log, truncation } = this;
+    // Runs count only now, since the journal may have dropped them.
+    this.hasWholeRecords ||= log.runs.length > 0;
     if (truncation !== null) return log.truncate(truncation.index, truncation.term);
     // The beginning of the log is unknown, so only the newest checkpoint can be used.
     this.problem ??= 'the truncation point is missing or damaged';

@@ -1,11 +1,11 @@
-/** The log store against its model (unit/storage/log-model.ts), under crashes and damage. `LOG_SEEDS` sets the number of seeds. */
+/** The log store against its model (unit/storage/log-model.ts), under crashes and damage. */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { runDiskArena } from '../../sim/mutants/disk-arena.js';
 import { generationsOf, STORE } from '../../unit/storage/harness.js';
 import { LogModel, playCrashes, tinyWorld } from '../../unit/storage/log-model.js';
 
-const SEEDS = Number(process.env['LOG_SEEDS'] ?? 40);
+const SEEDS = process.env['QUORATE_TEST_LENGTH'] === 'long' ? 1_000 : 40;
 
 function forSeeds(play: (seed: number) => void): void {
   for (let seed = 1; seed <= SEEDS; seed++) expect(() => play(seed), `seed ${seed}`).not.toThrow();
