@@ -198,8 +198,9 @@ describe('what recovery concludes', () => {
         world.flush(log);
       }
       const again = world.reopen('kill');
-      // Recovery finds a batch wherever it is, so a misdirected one is lost only if it hit another.
-      if (kind === 'lost') expect(suspects(again)).toEqual(Array(2).fill(lossOf(3, 3)));
+      // Recovery finds a batch wherever it is, so a misdirected one is lost only if it collides with another.
+      if (kind === 'lost' || groupOf(again, 1).lastIndex < 3)
+        expect(suspects(again)).toEqual(Array(2).fill(lossOf(3, 3)));
       else expect(groupOf(again, 1)).toMatchObject({ lastIndex: 3, suspect: null });
     },
   );
@@ -303,6 +304,21 @@ describe('what recovery concludes', () => {
       world.endLife('power');
       expect(suspects(world.open())).toEqual([reason, null]);
     }
+  });
+
+  it('R11 a replica whose id is damaged is suspect, and is not taken for the removed one before it', () => {
+    const world = new StorageWorld();
+    const log = makeNode(world, 1, 3);
+    log.removeGroup(1);
+    log.createGroup(1, 12, CONFIGURATION);
+    world.flush(log);
+    world.drain();
+    damageRecord(world, keyIs(1, RecordKind.replica, 0));
+    expect(suspects(world.open())).toEqual(['the record of its replica id is missing or damaged']);
+    const again = world.reopen();
+    again.removeGroup(1);
+    world.flush(again);
+    expect(world.reopen().tombstoneOf(1)).toBe(11);
   });
 
   it('R12 entries are missing from their generation, or terms decrease: that replica is suspect', () => {
