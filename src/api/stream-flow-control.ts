@@ -241,7 +241,7 @@ export class StreamTurns {
     this.timedUpToMs = this.deps.clock.monoMs();
   }
 
-  /** Counts the time since `startTiming`, or since the last call. Call it after the command of each `addWork`. */
+  /** Counts the time since `startTiming`, or since the last call. Call it after a command that may take long for its size. */
   addTime(): void {
     const nowMs = this.deps.clock.monoMs();
     this.workMs += nowMs - this.timedUpToMs;

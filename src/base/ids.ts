@@ -67,16 +67,20 @@ export function crc16(bytes: Uint8Array, start = 0, end = bytes.length): number 
 
 /** Slot of the key `bytes[start, end)`. */
 export function slotOfKey(bytes: Uint8Array, start = 0, end = bytes.length): Slot {
-  for (let open = start; open < end; open++) {
-    if (bytes[open] !== OPEN_BRACE) continue;
-    for (let close = open + 1; close < end; close++) {
-      if (bytes[close] !== CLOSE_BRACE) continue;
-      if (close === open + 1) break; // `{}`: no tag
-      return crc16(bytes, open + 1, close) % SLOT_COUNT;
-    }
-    break;
+  let crc = 0;
+  for (let i = start; i < end; i++) {
+    const byte = bytes[i] as number;
+    if (byte === OPEN_BRACE) return slotOfKeyWithBrace(bytes, start, i, end);
+    crc = ((crc << 8) & 0xffff) ^ (TABLE[(crc >>> 8) ^ byte] as number);
   }
-  return crc16(bytes, start, end) % SLOT_COUNT;
+  return crc & (SLOT_COUNT - 1);
+}
+
+function slotOfKeyWithBrace(bytes: Uint8Array, start: number, open: number, end: number): Slot {
+  let close = open + 1;
+  while (close < end && bytes[close] !== CLOSE_BRACE) close++;
+  const hasTag = close < end && close > open + 1;
+  return (hasTag ? crc16(bytes, open + 1, close) : crc16(bytes, start, end)) & (SLOT_COUNT - 1);
 }
 
 // Limits for terms, versions, indexes and ids that a peer claims. These numbers only grow, and are stored. If a node

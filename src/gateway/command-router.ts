@@ -39,18 +39,21 @@ export interface CommandRouterDeps {
 export class CommandRouter {
   private readonly routes = new Map<GroupId, ShardRoute>();
   private readonly rerouting = new Set<ShardRoute>();
+  /** A command asks for its route several times in a row. */
+  private lastRoute: ShardRoute | null = null;
   private isStepScheduled = false;
   private isStopped = false;
 
   constructor(private readonly deps: CommandRouterDeps) {}
 
   routeOf(shard: GroupId): ShardRoute {
+    if (this.lastRoute?.shard === shard) return this.lastRoute;
     let route = this.routes.get(shard);
     if (route === undefined) {
       route = new ShardRoute(shard);
       this.routes.set(shard, route);
     }
-    return route;
+    return (this.lastRoute = route);
   }
 
   // ---- sending -------------------------------------------------------------------------------------------------
@@ -142,7 +145,7 @@ export class CommandRouter {
     const replica = host.replica(route.shard);
     if (replica?.accepts === true) return nodeId;
     const leader = replica?.leaderNode || hints.nodeOf(route.shard);
-    const target = route.targetFor(leader, clock.monoMs());
+    const target = route.mayAvoid(leader) ? route.targetFor(leader, clock.monoMs()) : leader;
     return target === nodeId ? 0 : target;
   }
 
@@ -351,6 +354,11 @@ export class ShardRoute {
   /** The number of a new command. */
   nextSequence(): number {
     return ++this.lastSequence;
+  }
+
+  /** Whether `targetFor` depends on the time. */
+  mayAvoid(leader: NodeId): boolean {
+    return leader === this.avoided;
   }
 
   /** The node to send to when `leader` is known to lead. While `leader` is avoided: the node that it named instead, or 0. */

@@ -112,9 +112,9 @@ export class PendingTable {
 
   /** The row of a handle, or -1 when the command was answered already. */
   rowOf(handle: number): number {
-    const row = handle % ROWS_MAX;
-    const generation = (handle - row) / ROWS_MAX;
-    return this.generations[row] === generation && this.states[row] !== PendingState.free ? row : -1;
+    // Not `%`, which is a slow library call for numbers above 2^31.
+    const row = handle & (ROWS_MAX - 1);
+    return this.handleOf(row) === handle && this.states[row] !== PendingState.free ? row : -1;
   }
 
   handleOf(row: number): number {
@@ -130,7 +130,7 @@ export class PendingTable {
     this.unlink(row, sink);
     this.sinks[row] = null;
     this.states[row] = PendingState.free;
-    this.generations[row] = ((this.generations[row] as number) + 1) % 4294967296;
+    this.generations[row] = ((this.generations[row] as number) + 1) >>> 0;
     this.freeRows.push(row);
   }
 

@@ -63,6 +63,8 @@ export interface Machine extends StateMachine {
   read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
   /** Runs one read as of `stampMs`, the stamp of the entry that is about to be applied. It never needs time. */
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
+  /** See `Kv.prefetchReads`. Has no effect on results. */
+  prefetchReads?(bytes: Uint8Array, ends: readonly number[], first: number): number;
   continueRead?(): ReadStatus;
   /** Drops the paused read, if there is one. */
   cancelRead?(): void;

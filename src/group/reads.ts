@@ -220,7 +220,8 @@ export class ReadQueue {
 
   /** Whether a read of this sink waits for its time entry to be applied. */
   hasTimeReadOf(sink: CommandSink): boolean {
-    return this.confirmed.some((batch) => batch.isTimeRead && batch.hasSink(sink));
+    for (const batch of this.confirmed) if (batch.isTimeRead && batch.hasSink(sink)) return true;
+    return false;
   }
 
   /** Whether a read has paused. */
@@ -607,6 +608,7 @@ export class ReadExecutor {
     let isTimeOver = false;
     let isLeaseLost = false;
     let timeReads: ReadBatch | null = null;
+    let prefetchedTo = 0;
     while (batch.answered < batch.count && !isTimeOver && !isLeaseLost) {
       const i = batch.answered++;
       const start = batch.startOf(i);
@@ -621,6 +623,8 @@ export class ReadExecutor {
         (timeReads?.hasSink(sink) === true || this.hasTimeReadOf(sink));
       let status: ReadStatus;
       try {
+        if (i >= prefetchedTo && !wasPaused)
+          prefetchedTo = machine.prefetchReads?.(batch.commands.buffer, batch.ends, i) ?? batch.count;
         status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
       } catch (error) {
         if (host.isExiting === true) throw error;

@@ -38,6 +38,7 @@ import { KvError, Tag } from './encoding/result.js';
 import { CommandContext, type LocalState } from './commands/command-context.js';
 import { KvSnapshotLoader, KvSnapshotSource } from './state/snapshot.js';
 import type { DatabaseFigures, Databases } from './state/databases.js';
+import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
 import type { ItemRef } from './table/table.js';
@@ -69,6 +70,8 @@ interface RunningEntry {
   /** The number of the request that runs, or runs next, and where its length is in `data`. */
   position: number;
   at: number;
+  /** The keys of the requests before this position have been prefetched. */
+  prefetchedTo: number;
   /** The shard's budget and rules before the entry. */
   readonly budget: Budget;
   readonly rules: ShardRules;
@@ -185,6 +188,7 @@ class ShardKv implements Kv, LocalState {
       skipped: this.skippedIn?.(index, term),
       position: 0,
       at: ENTRY_HEADER_BYTES,
+      prefetchedTo: 0,
       budget: state.budget,
       rules: state.rules,
     };
@@ -215,6 +219,7 @@ class ShardKv implements Kv, LocalState {
     let sliceSteps = this.sliceSteps;
     for (; entry.position < entry.count; entry.position++) {
       if (sliceSteps <= 0) return false;
+      if (entry.position === entry.prefetchedTo) this.prefetchRequests(entry);
       const start = entry.at + LENGTH_BYTES;
       const end = start + readU32(data, entry.at);
       // A read is in the log to keep its client's order. Where no caller waits for the result it needn't run.
@@ -239,9 +244,37 @@ class ShardKv implements Kv, LocalState {
     return true;
   }
 
+  private prefetchRequests(entry: RunningEntry): void {
+    const { data } = entry;
+    const { prefetcher, table } = this.state;
+    const count = Math.min(PREFETCHED_KEYS_MAX, entry.count - entry.position);
+    entry.prefetchedTo += count;
+    if (count < PREFETCHED_KEYS_MIN) return;
+    prefetcher.begin(data);
+    for (let i = 0, end = entry.at; i < count; i++) {
+      const start = end + LENGTH_BYTES;
+      end = start + readU32(data, end);
+      prefetcher.addRequest(start, end);
+    }
+    // The next requests most likely use the same database as the last one.
+    prefetcher.prefetchIn(table);
+  }
+
+  prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number {
+    const { prefetcher, table } = this.state;
+    const last = Math.min(first + PREFETCHED_KEYS_MAX, ends.length);
+    if (last - first < PREFETCHED_KEYS_MIN) return last;
+    prefetcher.begin(bytes);
+    for (let i = first; i < last; i++)
+      prefetcher.addRequest(i === 0 ? 0 : (ends[i - 1] as number), ends[i] as number);
+    prefetcher.prefetchIn(table);
+    return last;
+  }
+
   private endEntry({ rules, budget }: RunningEntry): void {
     const { state } = this;
     this.entry = state.entryData = null;
+    state.prefetcher.release();
     if (state.rules !== rules) this.onRules(rules);
     if (state.budget !== budget) this.onBudget();
     if (this.applyOut.buffer.length > OUT_BYTES_KEPT_MAX) this.applyOut.buffer = new Uint8Array(4096);

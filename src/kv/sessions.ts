@@ -29,6 +29,11 @@ const SESSION_AHEAD_MS_MAX = 60_000;
 const REFUSAL = 0;
 /** Ended sessions are dropped when the log's time passes a multiple of this. */
 const SWEEP_MS = 5_000;
+/**
+ * Until the next sweep, sessions share this many unused slots for replies. A pipelining client fills and empties its window in
+ * every round trip, and would otherwise have its arrays allocated again each time.
+ */
+const SPARE_PLACES = 8192;
 
 export class Sessions {
   /** Sum of the digests of all sessions, in two lanes. */
@@ -74,6 +79,7 @@ export class Sessions {
     const { sumA, sumB } = session;
     this.kept -= session.raiseLowest(fields.lowestUnanswered, this.digest);
     this.addSums(session, sumA, sumB);
+    session.shrink(SPARE_PLACES / this.byNumber.size);
     if (fields.sequence < session.lowest) {
       putError(out, KvError.sequenceAnswered);
       return false;
@@ -102,6 +108,7 @@ export class Sessions {
   onTime(beforeMs: number, nowMs: number): void {
     if (this.byNumber.size === 0 || Math.floor(beforeMs / SWEEP_MS) === Math.floor(nowMs / SWEEP_MS)) return;
     for (const session of this.byNumber.values()) {
+      session.shrink(0);
       if (session.endMs > nowMs) continue;
       this.byNumber.delete(session.session);
       this.kept -= session.count;
@@ -240,10 +247,15 @@ class Session implements SessionGrant {
     this.first += dropped;
     this.count -= dropped;
     if (this.count === 0) this.first = 0;
-    if (this.sequences.length > 4 * PLACES_MIN && this.count * 8 <= this.sequences.length) {
-      this.move(this.sequences.length / 4);
-    }
     return dropped;
+  }
+
+  /** Frees memory if most slots are unused, and there are more than `placesKept`. */
+  shrink(placesKept: number): void {
+    const placesMin = Math.max(4 * PLACES_MIN, placesKept);
+    let places = this.sequences.length;
+    while (places > placesMin && this.count * 8 <= places) places /= 4;
+    if (places !== this.sequences.length) this.move(places);
   }
 
   /** Slot of the reply to this sequence; -1: none. */

@@ -1,6 +1,6 @@
 /**
  * LZ4 frames, as the `lz4` tool reads and writes them. Their blocks are handled by lz4js, which works
- * everywhere. If the optional package lz4-napi is installed, checkpoints are compressed with it, off the event loop
+ * everywhere. If the optional package lz4-napi is installed, checkpoints are compressed with it, off the event loop, and decompressed
  * (docs/decisions/0092-lz4-libraries.md).
  *
  * A frame is not trusted: every length in it is checked against the bytes that are there, and memory is
@@ -11,7 +11,7 @@
  */
 import { createRequire } from 'node:module';
 import * as lz4js from 'lz4js';
-import { Scratch } from '../../base/index.js';
+import { equalBytes, Scratch } from '../../base/index.js';
 import { REUSED_RESULT_BYTES_MAX, type Compressor } from '../../ports/index.js';
 
 const MAGIC = 0x184d2204;
@@ -40,6 +40,7 @@ const FIRST_BLOCK_AT = FRAME_HEADER.length + 4;
 
 const hashTable = new Uint32Array(1 << 16);
 const packedScratch = new Scratch(REUSED_RESULT_BYTES_MAX);
+const blockScratch = new Scratch(REUSED_RESULT_BYTES_MAX);
 const plainScratch = new Scratch(REUSED_RESULT_BYTES_MAX);
 
 export const lz4Compressor: Compressor = {
@@ -81,9 +82,9 @@ export const lz4Compressor: Compressor = {
   },
 };
 
-/** Returns `lz4Compressor`, with `compressInBackground` if lz4-napi is installed and has a binary for this machine. */
+/** Returns `lz4Compressor`, with `compressInBackground` and a faster `decompress` if lz4-napi is installed and has a binary for this machine. */
 export function loadFastCompressor(): Compressor {
-  let native: { compress(plain: Uint8Array): Promise<Buffer> };
+  let native: { compress(plain: Uint8Array): Promise<Buffer>; uncompressSync(block: Uint8Array): Buffer };
   try {
     native = createRequire(import.meta.url)('lz4-napi') as typeof native;
   } catch {
@@ -102,11 +103,37 @@ export function loadFastCompressor(): Compressor {
   };
   return {
     ...lz4Compressor,
+    decompress(packed, plainBytes) {
+      const block = onlyBlockOf(packed, plainBytes);
+      try {
+        const plain = block === null ? null : native.uncompressSync(block);
+        if (plain?.length === plainBytes) return new Uint8Array(plain.buffer, plain.byteOffset, plain.length);
+      } catch {
+        // The call below reports what is wrong with the block.
+      }
+      return lz4Compressor.decompress(packed, plainBytes);
+    },
     compressInBackground(chunks, done) {
       // The callback runs outside the promise chain, so that what it throws is an uncaught exception.
       void Promise.all(chunks.map(compress)).then((frames) => process.nextTick(done, frames));
     },
   };
+}
+
+/**
+ * A copy of the frame's block after the plain length, as lz4-napi takes it. Null unless the frame has a single compressed block,
+ * as `compress` writes it.
+ */
+function onlyBlockOf(packed: Uint8Array, plainBytes: number): Uint8Array | null {
+  const blockBytes = packed.length - FIRST_BLOCK_AT - 4;
+  if (blockBytes <= 0 || blockBytes >= plainBytes || plainBytes > COMPRESSED_BYTES_MAX) return null;
+  if (!equalBytes(packed, FRAME_HEADER, 0, FRAME_HEADER.length)) return null;
+  const view = new DataView(packed.buffer, packed.byteOffset, packed.length);
+  if (u32(view, FRAME_HEADER.length) !== blockBytes || u32(view, packed.length - 4) !== 0) return null;
+  const block = blockScratch.take(4 + blockBytes);
+  new DataView(block.buffer, block.byteOffset).setUint32(0, plainBytes, true);
+  block.set(packed.subarray(FIRST_BLOCK_AT, FIRST_BLOCK_AT + blockBytes), 4);
+  return block;
 }
 
 /** The bound for one compressed block also leaves room for the lengths of several uncompressed ones. */

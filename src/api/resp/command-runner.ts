@@ -88,7 +88,9 @@ export class CommandRunner
   readonly unanswered = new PendingCounts();
   readonly login: ClientAccess;
   replies: ReplyQueue;
-  nowMs: MonoMs;
+  nowMs: MonoMs = 0;
+  /** The command that ran last only had to be passed on to one shard, so its size says how long that took. */
+  wasPassedOn = false;
   /** The command read last was put back, since it has to wait for reads before it. */
   private isPutBack = false;
   /** The command read last was put back until other nodes have answered (`NodeCommand.prepare`). */
@@ -174,7 +176,7 @@ export class CommandRunner
     const { args, server, client, replies } = this;
     const wasPrepared = this.isPrepared;
     if (client.wantedReplies !== 'on' && !this.isPutBack && !this.isPaused && !wasPrepared) client.endSkip();
-    this.isPutBack = this.isPaused = this.isPrepared = false;
+    this.isPutBack = this.isPaused = this.isPrepared = this.wasPassedOn = false;
     this.row = findRow(args);
     const spec = server.commands[this.row];
     const node = spec?.node;
@@ -219,6 +221,12 @@ export class CommandRunner
     if (command.isDeleting) this.login.noteDeletion(command, args, this.nowMs);
     if (isQueued) return this.queue(spec, command);
     if (client.tracking !== null) server.tracking.onCommand(client.tracking, command, args);
+    this.wasPassedOn =
+      node === undefined &&
+      command.onlyKeyAt !== 0 &&
+      !isChecked &&
+      client.tracking === null &&
+      !server.monitors.isActive;
     dispatch(this, spec, command);
     if (client.tracking !== null) endCaching(client, spec);
     assert(!replies.isWriting, 'a command began a reply and did not end it');

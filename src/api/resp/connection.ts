@@ -215,7 +215,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       this.deps.turns.addWork(this.parser.argumentBytes);
       if (parsed === Parsed.oversized) this.runner.refuseOversized();
       else this.runner.run();
-      this.deps.turns.addTime();
+      // Reading the clock would be a large part of the cost of a GET or SET.
+      if (!this.runner.wasPassedOn) this.deps.turns.addTime();
     }
   }
 

@@ -84,7 +84,7 @@ class PeerAnswers implements CommandSink {
 
   /** The command is answered. Returns the id of its request. */
   private settle(token: number): number {
-    const id = token % UNIT_FACTOR;
+    const id = token >>> 0;
     this.pendingUnits -= (token - id) / UNIT_FACTOR;
     return id;
   }

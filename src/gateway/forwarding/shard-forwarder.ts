@@ -47,6 +47,8 @@ class Batch {
     readonly node: NodeId,
     /** The relay, or 0. */
     readonly via: NodeId,
+    /** The time that commands have left is counted from here. A frame is sent in the turn in which it was opened. */
+    readonly openedAtMs: MonoMs,
   ) {}
 }
 
@@ -123,7 +125,7 @@ export class ShardForwarder {
     const position = batch.handles.length;
     const id = batch.number * BATCH_COMMANDS_MAX + position;
     const context = this.deps.contextOf?.(handle, node, via) ?? '';
-    outbox.writer.add(id, shard, hops, deadline - this.deps.now(), command, start, end, context);
+    outbox.writer.add(id, shard, hops, deadline - batch.openedAtMs, command, start, end, context);
     batch.handles.push(handle);
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);
     batch.unanswered++;
@@ -143,7 +145,7 @@ export class ShardForwarder {
   }
 
   onResponse(from: NodeId, id: number, bytes: Uint8Array, start: number, end: number): void {
-    const position = id % BATCH_COMMANDS_MAX;
+    const position = id & (BATCH_COMMANDS_MAX - 1);
     const batch = this.batches.get((id - position) / BATCH_COMMANDS_MAX);
     if (batch === undefined || batch.node !== from) return;
     const handle = batch.handles[position];
@@ -257,7 +259,7 @@ export class ShardForwarder {
     do {
       this.nextNumber = (this.nextNumber + 1) % BATCH_NUMBERS;
     } while (this.batches.has(this.nextNumber));
-    const batch = new Batch(this.nextNumber, node, via);
+    const batch = new Batch(this.nextNumber, node, via, this.deps.now());
     this.batches.set(batch.number, batch);
     outbox.batch = batch;
     outbox.writer.begin(this.deps.mapVersion());

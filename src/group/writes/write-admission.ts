@@ -79,6 +79,13 @@ interface Growth {
   items: number;
 }
 
+interface BatchGrowth extends Growth {
+  /** See `MemoryReservation.moves`. */
+  moves: number;
+  /** Whether a command exceeds the budget alone. Its growth is not counted. */
+  hasTooLarge: boolean;
+}
+
 export class WriteAdmission implements CommandSink {
   private waiting: WaitingBatch[] = [];
   private waitingBytes = 0;
@@ -260,11 +267,20 @@ export class WriteAdmission implements CommandSink {
     const { batch } = item;
     const { reservations } = this;
     const reservation = reservations.create();
-    this.reserveVictims(growthLeft(item, this.memory as MachineMemory), reservation);
+    const left = growthLeft(item, this.memory as MachineMemory);
+    this.reserveVictims(left, reservation);
 
     const first = item.next;
     const firstOffset = item.offset;
     let refused: number[] | null = null;
+    // Usually all commands fit together, and needn't be judged one by one.
+    if (!left.hasTooLarge && this.fitsNow(left)) {
+      reservations.add(reservation, left.bytes, left.items);
+      reservations.addMoves(reservation, left.moves);
+      this.waitsForCheckpoint = false;
+      item.next = batch.count;
+      item.offset = batch.data.length;
+    }
     while (item.next < batch.count) {
       const start = item.offset + 4;
       const end = start + readU32(batch.data, item.offset);
@@ -300,6 +316,12 @@ export class WriteAdmission implements CommandSink {
         ? batch
         : pickBatch(batch, first, firstOffset, item.next, refused);
     return this.complete(taken, reservation, stampMs);
+  }
+
+  private fitsNow({ bytes, items }: Growth): boolean {
+    const { reservations } = this;
+    const fits = reservations.excessBytes(bytes) === 0 && reservations.excessItems(items) === 0;
+    return fits && this.isSettled && !reservations.isPinnedExcess(bytes);
   }
 
   /** Judges the command for which `growthOf` was called last: that call has filled the shared object `growth`. */
@@ -394,15 +416,18 @@ function isTooLarge(budget: Budget): boolean {
   return growth.bytes > shardBytesMax(budget) || (itemsMax > 0 && growth.items > itemsMax);
 }
 
-/** What the waiting commands of the batch add together, without the commands that are too large. */
-function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory): Growth {
-  const sum = { bytes: 0, items: 0 };
+/** What the waiting commands of the batch add together. */
+function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory): BatchGrowth {
+  const sum = { bytes: 0, items: 0, moves: 0, hasTooLarge: false };
   for (let i = next, from = offset; i < batch.count; i++) {
     const end = from + 4 + readU32(batch.data, from);
-    if (growthIn(memory, batch.data, from + 4, end) && !isTooLarge(memory.budget)) {
+    if (growthIn(memory, batch.data, from + 4, end) && isTooLarge(memory.budget)) {
+      sum.hasTooLarge = true;
+    } else {
       sum.bytes += growth.bytes;
       sum.items += growth.items;
     }
+    if (mayMoveValues(batch.data, from + 4, end)) sum.moves++;
     from = end;
   }
   return sum;
@@ -455,9 +480,12 @@ class MemoryReservations {
 
   /** The batch has the command `bytes[start, end)`. */
   noteCommand(reservation: MemoryReservation, bytes: Uint8Array, start: number, end: number): void {
-    if (!mayMoveValues(bytes, start, end)) return;
-    reservation.moves++;
-    this.moves++;
+    if (mayMoveValues(bytes, start, end)) this.addMoves(reservation, 1);
+  }
+
+  addMoves(reservation: MemoryReservation, moves: number): void {
+    reservation.moves += moves;
+    this.moves += moves;
   }
 
   addFreed(reservation: MemoryReservation, bytes: number, items: number): void {

@@ -107,7 +107,8 @@ export class WriteQueue {
 
   /** Whether a time read of this sink waits here. */
   hasTimeReadOf(sink: CommandSink): boolean {
-    return this.timeReads.some((batch) => batch.hasSink(sink));
+    for (const batch of this.timeReads) if (batch.hasSink(sink)) return true;
+    return false;
   }
 
   /** Whether a time read of a batch up to this id (`ReadQueue.barrier`) waits here. */

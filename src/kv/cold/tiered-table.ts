@@ -74,6 +74,10 @@ export class TieredTable implements Table {
     return Math.min(this.hot.nextDueMs, this.cold.nextDueMs);
   }
 
+  prefetch(hashes: readonly number[], count: number): void {
+    this.hot.prefetch(hashes, count);
+  }
+
   find(hash: number, bytes: Uint8Array, start: number, end: number, into: Item, needsValue = true): boolean {
     if (this.hot.find(hash, bytes, start, end, into)) return true;
     const item = this.cold.find(hash >>> 0, bytes, start, end, needsValue);

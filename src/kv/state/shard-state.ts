@@ -43,6 +43,7 @@ import {
   WorkDebt,
   type Pausable,
 } from '../work-budget.js';
+import { KeyPrefetcher } from './key-prefetcher.js';
 import { UndoJournal } from './undo-journal.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
@@ -120,6 +121,8 @@ export class ShardState {
   /** Whether the last `find` read a record of the cold tier, even if the item had expired. */
   lookupWasCold = false;
 
+  readonly prefetcher: KeyPrefetcher;
+
   private readonly hasher: KeyHasher;
   private readonly editCosts = new EditCosts();
   /** Set from the first `savepoint` of a request until its `commit`. */
@@ -134,6 +137,7 @@ export class ShardState {
     this.scripts = new ScriptTable(limits);
     this.debt = new WorkDebt(limits);
     this.hasher = new KeyHasher(seed.hashSeed);
+    this.prefetcher = new KeyPrefetcher(this.hasher);
     this.databases = new Databases(this.hasher);
     this.table = this.databases.toWrite(0);
   }
@@ -213,7 +217,7 @@ export class ShardState {
   find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
     const { found, evictor, rules } = this;
     // Signed, because V8 allocates for an argument or a result above 2^31 wherever it doesn't inline the call.
-    const signedHash = this.hasher.hash32(bytes, start, end);
+    const signedHash = this.prefetcher.hash32(bytes, start, end);
     const hash = (this.lookupHash = signedHash >>> 0);
     const isStored = this.table.find(signedHash, bytes, start, end, found, false);
     this.lookupWasCold = isStored && found.isCold;

@@ -25,6 +25,7 @@ import {
   concatBytes,
   KNOWN_VERSIONS,
   knowsVersion,
+  readU32,
   SLOT_COUNT,
   UnknownSnapshotFormat,
   UnknownVersionError,
@@ -38,6 +39,7 @@ import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions.js';
 import { Digest } from '../table/hashing.js';
 import { Item } from '../table/item.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
+import { PREFETCHED_KEYS_MAX } from './key-prefetcher.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
 
@@ -50,6 +52,8 @@ const CHUNK_SCRIPT = 11;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
+/** Version, expiry, key length and value length. */
+const ITEM_HEAD_BYTES = 22;
 /** Each cold item is a read of the disk, and nothing else runs while a chunk is made. */
 const CHUNK_COLD_ITEMS_MAX = 512;
 
@@ -189,7 +193,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       );
       refuseIf(this.state.databases.coldItemCount > 0, 'items in memory behind cold ones');
       this.selectDatabase(reader, kind, this.state);
-      while (reader.remaining > 0) this.readItem(reader, this.state);
+      this.readItems(reader, this.state);
     }
   }
 
@@ -277,6 +281,25 @@ export class KvSnapshotLoader implements SnapshotLoader {
     state.useTier();
   }
 
+  private readItems(reader: ByteReader, state: ShardState): void {
+    const { buffer, end } = reader;
+    const { prefetcher } = state;
+    while (reader.remaining > 0) {
+      prefetcher.begin(buffer);
+      let at = reader.position;
+      for (let left = PREFETCHED_KEYS_MAX; left > 0 && at + ITEM_HEAD_BYTES <= end; left--) {
+        const keyStart = at + ITEM_HEAD_BYTES;
+        const keyEnd = keyStart + (readU32(buffer, keyStart - 6) >>> 16);
+        at = keyEnd + readU32(buffer, keyStart - 4);
+        if (at <= end) prefetcher.addKey(keyStart, keyEnd);
+      }
+      prefetcher.prefetchIn(state.table);
+      do this.readItem(reader, state);
+      while (reader.position < at);
+    }
+    prefetcher.release();
+  }
+
   private readItem(reader: ByteReader, state: ShardState): void {
     const { item } = this;
     item.version = reader.u64();
@@ -286,7 +309,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const start = reader.position;
     reader.skip(keyLength);
     reader.skip(valueLength);
-    refuseIf(item.version === 0 || item.version > state.lastVersion, `item of version ${item.version}`);
+    if (item.version === 0 || item.version > state.lastVersion)
+      refuseIf(true, `item of version ${item.version}`);
     item.setKey(reader.buffer, start, start + keyLength);
     item.setValue(reader.buffer, start + keyLength, reader.position);
     this.addItem(state, item);
@@ -297,7 +321,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
    * rules without the part that is on disk, which is counted here.
    */
   protected addItem(state: ShardState, item: Item): void {
-    item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
+    item.hash = state.prefetcher.hash32(item.keyBytes, item.keyStart, item.keyEnd) >>> 0;
     state.table.add(item);
     if (item.isCold) state.rules.countCold(state.database, item, 1);
   }

@@ -49,6 +49,11 @@ const AHEAD_RATIO = 2;
 /** `lookupSlot` while the table has changed since the last `find`. */
 const NO_LOOKUP = -2;
 
+/** How much of an item `prefetch` loads. The CPU's own prefetcher follows a longer value. */
+const PREFETCHED_ITEM_BYTES = 192;
+/** Scratch space for all tables. Positions that don't fit are not prefetched. */
+const prefetchedPositions = new Uint32Array(128);
+
 /** Hashes a key to 32 bits, as a signed integer. */
 export interface KeyHash {
   hash32(bytes: Uint8Array, start: number, end: number): number;
@@ -92,6 +97,21 @@ export class CompactTable implements Table {
     this.store.view(this.index.positionAt(slot), into);
     into.hash = hash >>> 0;
     return true;
+  }
+
+  prefetch(hashes: readonly number[], count: number): void {
+    const { index } = this;
+    this.lookupSlot = NO_LOOKUP;
+    index.prefetch(hashes, count);
+    let found = 0;
+    for (let i = 0; i < count; i++) {
+      const hash = hashes[i] as number;
+      index.open(hash);
+      const slot = index.match(hash, 0);
+      if (slot >= 0 && found < prefetchedPositions.length)
+        prefetchedPositions[found++] = index.positionAt(slot);
+    }
+    this.store.prefetch(prefetchedPositions, found, PREFETCHED_ITEM_BYTES);
   }
 
   findVersion(hash: number, version: number, into: Item): boolean {
@@ -483,6 +503,11 @@ export class CompactTable implements Table {
 
   private split(): void {
     const { index, duePages } = this;
+    // A split hashes the key of every item in the page.
+    index.openPage(index.directory.splitPage);
+    const count = Math.min(index.count, prefetchedPositions.length);
+    for (let slot = 0; slot < count; slot++) prefetchedPositions[slot] = index.positionAt(slot);
+    this.store.prefetch(prefetchedPositions, count, 1);
     const from = index.split();
     const added = index.directory.pageCount - 1;
     if (!duePages.has(from)) return;

@@ -23,6 +23,8 @@ export class PageIndex {
   /** Number of the open page, and of the items in it. */
   page = 0;
   count = 0;
+  /** Keeps the compiler from removing the reads of `prefetch`. */
+  prefetchedSum = 0;
 
   readonly directory = new PageDirectory();
   private readonly blocks: PageBlocks;
@@ -67,6 +69,20 @@ export class PageIndex {
       size === SINGLE ? capacityOfSingle(words) : (CAPACITIES[size] as number));
     this.tagsAt = blocks.offsetOf(size, address) + 1;
     this.positionsAt = this.tagsAt + tagWords(capacity);
+  }
+
+  /** Reads the pages of the first `count` hashes, so that they are in the CPU cache. */
+  prefetch(hashes: readonly number[], count: number): void {
+    let sum = 0;
+    for (let i = 0; i < count; i++) {
+      this.open(hashes[i] as number);
+      if (this.count === 0) continue;
+      const { words, tagsAt, positionsAt } = this;
+      const last = positionsAt + this.count - 1;
+      sum ^= (words[tagsAt] as number) ^ (words[positionsAt] as number) ^ (words[last] as number);
+      sum ^= words[(positionsAt + last) >>> 1] as number;
+    }
+    this.prefetchedSum = sum;
   }
 
   /** First slot of the open page from `slot` on that may have the tag of `hash`; -1 when there is none. */

@@ -24,6 +24,7 @@ export const SMALL_BYTES_MAX = SEGMENT_BYTES / 8;
 /** Parked segments that are checked again for each victim. */
 const UNPARK_COUNT = 8;
 const OFFSET_MASK = SEGMENT_BYTES - 1;
+const CACHE_LINE_BYTES = 64;
 
 export class SegmentStore {
   readonly large = new LargeItems();
@@ -34,6 +35,8 @@ export class SegmentStore {
   segmentCount = 0;
   /** Bytes of dead items whose segment is pinned by a frozen view. At most `deadBytes`. */
   pinnedBytes = 0;
+  /** Keeps the compiler from removing the reads of `prefetch`. */
+  prefetchedSum = 0;
   /** Incremented when the last view ends, which makes `pinnedBytes` of all segments void at once. */
   private pinRound = 0;
   readonly garbage: GarbageLists;
@@ -107,6 +110,19 @@ export class SegmentStore {
     }
     this.usedBytes += segment.used - before;
     return segment.number * SEGMENT_BYTES + offset;
+  }
+
+  /** Reads the first `byteCount` bytes at each of `count` positions, so that they are in the CPU cache. */
+  prefetch(positions: Uint32Array, count: number, byteCount: number): void {
+    let sum = 0;
+    for (let i = 0; i < count; i++) {
+      const position = positions[i] as number;
+      if (position >= LARGE_FROM) continue;
+      const { bytes, start } = this.segments[position >>> SEGMENT_BITS] as Segment;
+      for (let ahead = 0; ahead < byteCount; ahead += CACHE_LINE_BYTES)
+        sum ^= bytes[start + ((position + ahead) & OFFSET_MASK)] as number;
+    }
+    this.prefetchedSum = sum;
   }
 
   hasKey(position: number, bytes: Uint8Array, start: number, end: number): boolean {

@@ -55,6 +55,8 @@ export interface Table {
     into: Item,
     needsValue?: boolean,
   ): boolean;
+  /** Loads what `find` will read for the first `count` hashes into the CPU cache. Ends the last lookup. */
+  prefetch(hashes: readonly number[], count: number): void;
   /** Finds an item by hash and version, and fills `into`. */
   findVersion(hash: number, version: number, into: Item): boolean;
   /** Inserts the item, or replaces the one with its key. Copies the bytes, but may borrow a large value that is lasting. */

@@ -1,0 +1,77 @@
+/**
+ * Loads the table memory for the next few keys into the CPU cache (docs/decisions/0099-prefetching.md).
+ *
+ * A lookup misses the cache in the index and again at the item, and each miss stalls the CPU. When the same memory is read for
+ * many keys in one tight loop, the misses overlap. Prefetching never changes a result: a wrong guess only costs time.
+ */
+import { EMPTY_BYTES, readU32 } from '../../base/index.js';
+import { isCall, operandsAt } from '../encoding/command-encoding.js';
+import type { KeyHasher } from '../table/hashing.js';
+import type { Table } from '../table/table.js';
+
+/** The most keys in one round. Their memory must stay in the cache until they are looked up. */
+export const PREFETCHED_KEYS_MAX = 32;
+/** With fewer keys, too few misses overlap to pay for the extra pass. */
+export const PREFETCHED_KEYS_MIN = 4;
+/** Longer keys are left out, because no request is charged for hashing them here. */
+const KEY_BYTES_MAX = 256;
+/** The id of a command, and the length of its first argument. */
+const CALL_HEAD_BYTES = 6;
+
+export class KeyPrefetcher {
+  /** The keys of this round are in these bytes, in ascending order. */
+  private bytes: Uint8Array = EMPTY_BYTES;
+  private readonly starts: number[] = [];
+  private readonly ends: number[] = [];
+  private readonly hashes: number[] = [];
+  private count = 0;
+  /** The first key that lookups have not passed yet. */
+  private next = 0;
+
+  constructor(private readonly hasher: KeyHasher) {}
+
+  /** Begins a round. `bytes` must not change until the next round, or `release`. */
+  begin(bytes: Uint8Array): void {
+    this.bytes = bytes;
+    this.count = this.next = 0;
+  }
+
+  release(): void {
+    this.begin(EMPTY_BYTES);
+  }
+
+  /** Adds the first argument of the request at `[start, end)`, which is usually its key. The request may be malformed. */
+  addRequest(start: number, end: number): void {
+    const { bytes } = this;
+    if (end - start < CALL_HEAD_BYTES || !isCall(bytes[start] as number)) return;
+    const keyStart = operandsAt(bytes, start) + CALL_HEAD_BYTES;
+    if (keyStart > end) return;
+    const keyEnd = keyStart + readU32(bytes, keyStart - 4);
+    if (keyEnd <= end) this.addKey(keyStart, keyEnd);
+  }
+
+  addKey(start: number, end: number): void {
+    if (end - start > KEY_BYTES_MAX) return;
+    const at = this.count++;
+    this.starts[at] = start;
+    this.ends[at] = end;
+    this.hashes[at] = this.hasher.hash32(this.bytes, start, end);
+  }
+
+  prefetchIn(table: Table): void {
+    table.prefetch(this.hashes, this.count);
+  }
+
+  /** As `KeyHasher.hash32`, but a key of this round isn't hashed again. */
+  hash32(bytes: Uint8Array, start: number, end: number): number {
+    if (bytes === this.bytes) {
+      const { starts, count } = this;
+      let { next } = this;
+      while (next < count && (starts[next] as number) < start) next++;
+      this.next = next;
+      if (next < count && starts[next] === start && this.ends[next] === end)
+        return this.hashes[next] as number;
+    }
+    return this.hasher.hash32(bytes, start, end);
+  }
+}
