@@ -120,7 +120,7 @@ function runNode(
   const supervised = typeof parent === 'boolean' ? null : parent;
   const plan = memoryPlan(settings.memory.max);
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
-  else collectOldGenerationRarely();
+  if (plan.collectsOldGenerationRarely) collectOldGenerationRarely();
   if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);
   collectWhenIdle(!plan.keepsYoungGenerationSmall);
   const logger = createPinoLogger({

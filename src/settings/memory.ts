@@ -36,6 +36,12 @@ const INPUT_BYTES_MAX = 256 * MIB;
 /** From this `memory.max` on garbage fits into the additional 15 %, so V8 keeps its default settings. */
 const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
 
+/**
+ * From this `memory.max` on, the old generation may triple between collections, which takes about 70 MiB. By its own rules V8
+ * marks the whole heap after every few megabytes of buffers, about once a second under load.
+ */
+const RARE_COLLECTIONS_FROM_BYTES = 2048 * MIB;
+
 /** A smaller feed would not keep changes for a useful time. */
 const FEED_BYTES_MIN = 4 * 1024;
 
@@ -51,6 +57,8 @@ export interface MemoryPlan {
   readonly inputBytesMax: number;
   /** Whether V8's young generation is kept small, which costs processor time. */
   readonly keepsYoungGenerationSmall: boolean;
+  /** Whether V8's old generation may grow further between collections, which saves processor time. */
+  readonly collectsOldGenerationRarely: boolean;
   /** Growth of buffers after which dead ones are collected; Infinity: V8 decides. */
   readonly deadBufferBytesMax: number;
 }
@@ -65,6 +73,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
       inflightBytesMax: Infinity,
       inputBytesMax: INPUT_BYTES_MAX,
       keepsYoungGenerationSmall: false,
+      collectsOldGenerationRarely: true,
       deadBufferBytesMax: Infinity,
     };
   const divided = FIXED_BYTES + memoryMax * GROWING_RATIO;
@@ -77,6 +86,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
     inflightBytesMax: Math.max(INFLIGHT_BYTES_MIN, Math.floor(divided / 8)),
     inputBytesMax: Math.min(INPUT_BYTES_MAX, Math.floor(divided / 8)),
     keepsYoungGenerationSmall: isTight,
+    collectsOldGenerationRarely: memoryMax >= RARE_COLLECTIONS_FROM_BYTES,
     deadBufferBytesMax: isTight ? Math.floor(divided / 8) : Infinity,
   };
 }
