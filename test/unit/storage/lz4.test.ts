@@ -53,6 +53,7 @@ describe('LZ4', () => {
     expect(frames.at(-1)?.length).toBeLessThan(1000);
     chunks.forEach((plain, i) => {
       expect(Buffer.compare(lz4Compressor.decompress(frames[i] as Uint8Array, plain.length), plain)).toBe(0);
+      expect(Buffer.compare(fastCompressor.decompress(frames[i] as Uint8Array, plain.length), plain)).toBe(0);
       expect(native.decompressFrameSync(Buffer.from(lz4Compressor.compress(plain))).equals(plain)).toBe(true);
     });
   });
@@ -68,6 +69,7 @@ describe('LZ4', () => {
     new DataView(header.buffer).setUint32(header.length - 4, block.length, true);
     const frame = Buffer.concat([header, Uint8Array.from(block), new Uint8Array(4)]);
     expect(() => lz4Compressor.decompress(frame, 1000)).toThrow(message);
+    expect(() => fastCompressor.decompress(frame, 1000)).toThrow(message);
   });
 
   it('E54 throws if the length is not the expected one, and on every frame that ends early', () => {
@@ -89,6 +91,23 @@ describe('LZ4', () => {
       packed[at] = (packed[at] as number) ^ (1 << prng.below(8));
       try {
         expect(lz4Compressor.decompress(packed, plain.length).length).toBe(plain.length);
+      } catch (error) {
+        expect((error as Error).message).toMatch(/LZ4/);
+      }
+    }
+  });
+
+  it('E54 lz4-napi refuses a wrong length, and returns the expected length or throws on a damaged frame', () => {
+    const prng = new Prng(9);
+    const plain = Uint8Array.from({ length: 2_000 }, () => prng.below(2));
+    const packed = lz4Compressor.compress(plain).slice();
+    expect(() => fastCompressor.decompress(packed, 1_999)).toThrow(/more than 1999/);
+    expect(() => fastCompressor.decompress(packed, 2_001)).toThrow(/expected 2001/);
+    for (let at = 0; at < packed.length; at++) {
+      const damaged = packed.slice();
+      damaged[at] = (damaged[at] as number) ^ (1 << prng.below(8));
+      try {
+        expect(fastCompressor.decompress(damaged, plain.length).length).toBe(plain.length);
       } catch (error) {
         expect((error as Error).message).toMatch(/LZ4/);
       }

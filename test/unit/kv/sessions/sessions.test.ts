@@ -1,8 +1,9 @@
 /** Goal: a write that is retried in its session gets its reply and changes nothing; sessions take bounded memory. */
 import { describe, expect, it } from 'vitest';
-import { copyBytes } from '../../../../src/base/index.js';
+import { ByteReader, ByteWriter, copyBytes } from '../../../../src/base/index.js';
+import { COMMAND_HEADER_BYTES, putSessionFields } from '../../../../src/kv/encoding/command-encoding.js';
 import { SESSION_WINDOW } from '../../../../src/kv/index.js';
-import { KEPT_REPLIES_MAX, SESSIONS_MAX } from '../../../../src/kv/sessions.js';
+import { KEPT_REPLIES_MAX, Sessions, SESSIONS_MAX } from '../../../../src/kv/sessions.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, applyTo, encodeEntry } from '../kv-driver.js';
 
 const incr = (sequence: number, lowestUnanswered = 1, key = 'n'): Uint8Array =>
@@ -264,5 +265,33 @@ describe('a snapshot', () => {
     changed[changed.length - 1] = (changed[changed.length - 1] as number) ^ 1;
     expect(() => loadedFrom(chunks.map((chunk, i) => (i === at ? changed : chunk)))).toThrow(RangeError);
     expect(() => loadedFrom([...chunks, sessions])).toThrow('sessions behind items');
+  });
+});
+
+describe('the slots for replies', () => {
+  /** Each session fills its window, and then confirms all replies. Returns a function that measures their memory. */
+  function fillAndConfirm(sessions: Sessions, count: number): () => number {
+    const w = new ByteWriter();
+    for (let session = 1; session <= count; session++) {
+      for (let sequence = 1; sequence <= SESSION_WINDOW + 1; sequence++) {
+        const lowestUnanswered = sequence > SESSION_WINDOW ? sequence : 1;
+        putSessionFields(w, 0, { session, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestUnanswered });
+        expect(sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), 1, w)).toBe(true);
+        sessions.keep(w.buffer, 0, 1);
+      }
+    }
+    return () => [...sessions.values()].reduce((sum, { heldBytes }) => sum + heldBytes, 0);
+  }
+
+  it('are kept for the next round trip, and freed by the next sweep', () => {
+    const sessions = new Sessions();
+    const heldBytes = fillAndConfirm(sessions, 1);
+    expect(heldBytes()).toBeGreaterThan(32 * SESSION_WINDOW);
+    sessions.onTime(1, 5_001);
+    expect(heldBytes()).toBeLessThan(1024);
+  });
+
+  it('are freed at once when there are many sessions', () => {
+    expect(fillAndConfirm(new Sessions(), 64)()).toBeLessThan(1024 * 1024);
   });
 });
