@@ -2,10 +2,11 @@
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../src/base/index.js';
 import { runDiskArena } from '../../sim/mutants/disk-arena.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { generationsOf, STORE } from '../../unit/storage/harness.js';
 import { LogModel, playCrashes, tinyWorld } from '../../unit/storage/log-model.js';
 
-const SEEDS = process.env['QUORATE_TEST_LENGTH'] === 'long' ? 1_000 : 40;
+const SEEDS = seedsToPlay(40, 2_000);
 
 function forSeeds(play: (seed: number) => void): void {
   for (let seed = 1; seed <= SEEDS; seed++) expect(() => play(seed), `seed ${seed}`).not.toThrow();

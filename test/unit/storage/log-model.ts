@@ -6,7 +6,7 @@ import { crc32 } from '../../../src/adapters/hashes.js';
 import { must, Prng, type GroupId } from '../../../src/base/index.js';
 import type { Entry, HardState } from '../../../src/raft/index.js';
 import { powerLossOf, type CheckpointPointer, type LogStore } from '../../../src/storage/index.js';
-import { checkpointAt, CONFIGURATION, fetchAll, StorageWorld } from './harness.js';
+import { checkpointAt, CONFIGURATION, fetchAll, STORE, StorageWorld } from './harness.js';
 
 const GROUPS = [1, 2, 3];
 const SECTOR_BYTES = 64;
@@ -348,6 +348,10 @@ export function playCrashes(
   world.sync = sync;
   const model = new LogModel(world, prng);
   for (let life = 0; life < 5; life++) {
+    // With slow drains the journal fills up.
+    const stateFactor = prng.pick([1, 1, 30]);
+    world.disk.onSubmit = (what) =>
+      void (world.disk.slowFactor = what.startsWith(`write ${STORE}`) ? stateFactor : 1);
     model.eventsLeft = prng.below(600);
     model.play(150);
     damage?.(model, prng);
