@@ -3,7 +3,7 @@
  * a state that a flush left, no older than the last acknowledged one.
  */
 import type { Prng } from '../../../src/base/index.js';
-import { generationsOf, JOURNAL, STORE } from '../../unit/storage/harness.js';
+import { damageBatch, generationsOf, JOURNAL, STORE } from '../../unit/storage/harness.js';
 import { playCrashes, type LogModel } from '../../unit/storage/log-model.js';
 
 /** Longer than the watermark goes without an fsync. */
@@ -28,7 +28,7 @@ function damage(model: LogModel, prng: Prng): void {
   const generation = prng.pick([STORE, ...generationsOf(model.world)]);
   prng.pick([
     () => disk.corruptFile(JOURNAL),
-    () => disk.corruptFile(JOURNAL),
+    () => damageBatch(model.world, 'last'),
     () => disk.flipStoreBit(STORE, undefined, prng.between(1, 2)),
     () => disk.flipStoredValue(STORE, () => prng.chance(0.1)),
     () => disk.flipStoreBit(generation),
