@@ -121,7 +121,9 @@ test('the bytes of a move are those that its newcomer got, and its pause is that
   world.settle(() => true);
   world.set('rebalance', 'manual');
   // Past two checkpoints the log begins anew: a newcomer needs the whole state.
-  for (let i = 0; i < 100; i++) world.call('SET', `k${i}`, 'x'.repeat(50_000));
+  const logBytes = (): number => world.gaugesOf(world.leaderOf(SHARD))[`log_bytes ${SHARD}`] ?? 0;
+  const hasAllOf = (writes: number): boolean => logBytes() >= writes * 50_000;
+  for (let i = 0; i < 100 || (i < 400 && hasAllOf(i)); i++) world.call('SET', `k${i}`, 'x'.repeat(50_000));
   world.run(2_000);
   const { leader, other } = partsOf(world);
   const before = world.figures();
