@@ -263,7 +263,7 @@ export class Lifecycle {
    */
   succeed(replica: Replica, successor: Successor, done: (isMade: boolean) => void): void {
     const { host, store, logger, recover } = this.deps;
-    const { group, raft } = replica;
+    const { group } = replica;
     const made = this.busy.has(group) ? null : store.succeed(group, successor);
     if (made === null) return done(false);
     logger.warn('the majority is lost: a replica goes on alone', {
