@@ -17,6 +17,8 @@ import type { DiskContents } from './verdict/check-disks.js';
 export interface ChaosOptions {
   readonly nodes: number;
   readonly seconds: number;
+  /** The run continues after `seconds` until it has these counts, for up to two more minutes. */
+  readonly atLeast?: { readonly faults: number; readonly acknowledged: number };
   readonly seed: number;
   readonly faults: readonly FaultName[];
   readonly workloads: readonly WorkloadName[];

@@ -50,6 +50,7 @@ const NEAR_READERS = 2;
 const ZOMBIE_MS = 10_000;
 /** Between two faults, at most. */
 const FAULT_MS_MAX = 3_000;
+const OVERTIME_MS_MAX = 120_000;
 export const OPERATIONS_MAX = 5_000_000;
 /** A cluster that began no plan for so long has come to rest: what was moved away is gone, too. */
 const REST_MS = 10_000;
@@ -125,7 +126,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   ].map((client) => attempts.run('a client', client));
 
   const nemesis = new Nemesis(cluster, prng.stream('faults'), options.faults, nowMs);
-  await hurt(nemesis, options, prng.stream('times'), nowMs);
+  await hurt(nemesis, floor.history, options, prng.stream('times'), nowMs);
   note('healing');
   await nemesis.heal();
   attempts.mishaps.push(...nemesis.failures);
@@ -220,14 +221,18 @@ export function workersOf(floor: Floor, prng: Prng, options: ChaosOptions): read
 
 async function hurt(
   nemesis: Nemesis,
-  { seconds, faults }: ChaosOptions,
+  history: History,
+  { seconds, faults, atLeast = { faults: 0, acknowledged: 0 } }: ChaosOptions,
   times: Prng,
   nowMs: () => number,
 ): Promise<void> {
-  const lasted = (): boolean => nowMs() < seconds * 1000;
-  while (lasted()) {
+  // A fault that is still in progress may turn out to have done nothing.
+  const needsFaults = (): boolean =>
+    nowMs() < seconds * 1000 || nemesis.played.filter(({ untilMs }) => untilMs > 0).length < atLeast.faults;
+  const isDone = (): boolean => !needsFaults() && history.acknowledged >= atLeast.acknowledged;
+  while (!isDone() && nowMs() < seconds * 1000 + OVERTIME_MS_MAX) {
     await sleep(times.between(200, FAULT_MS_MAX));
-    if (faults.length > 0 && lasted()) nemesis.strike();
+    if (faults.length > 0 && needsFaults()) nemesis.strike();
   }
 }
 

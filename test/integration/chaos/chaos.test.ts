@@ -20,14 +20,15 @@ it('a cluster that is hurt for a while keeps every promise', async () => {
   const notes: string[] = [];
   // To move all that a node holds takes longer than this run.
   const faults = options.faults.filter((kind) => kind !== 'exchange');
-  const run = await runChaos(sandbox, { ...options, faults, note: (line) => notes.push(line) });
+  // Counts, not rates: the seed and the machine's load decide how long they take.
+  const atLeast = { faults: 4, acknowledged: 3000 };
+  const run = await runChaos(sandbox, { ...options, faults, atLeast, note: (line) => notes.push(line) });
   const report = reportOf(run, judge(run));
   // One power cut may take half of so short a run: the harness's own writes and reads count here, too.
   const checks = report.checks.filter(({ name }) => name !== 'enough');
   const problems = checks.flatMap((check) => check.problems);
   expect(problems, [...notes, ...summaryOf(report)].join('\n')).toEqual([]);
   expect(Math.min(run.near.reads.length, run.keyWatch?.writes.length ?? 0)).toBeGreaterThan(0);
-  expect(run.faults.length).toBeGreaterThan(3);
-  const acknowledged = report.seconds.reduce((sum, second) => sum + second.acknowledged, 0);
-  expect(acknowledged / (run.durationMs / 1000)).toBeGreaterThan(100);
+  expect(run.faults.length).toBeGreaterThanOrEqual(atLeast.faults);
+  expect(run.history.acknowledged).toBeGreaterThanOrEqual(atLeast.acknowledged);
 });

@@ -14,7 +14,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 
-const LOOKUP = 'const signedHash = this.hasher.hash32(bytes, start, end);';
+const LOOKUP = 'const signedHash = this.prefetcher.hash32(bytes, start, end);';
 const BUG = `if (!this.isReading && Buffer.from(bytes.subarray(start, end)).includes('poison')) throw new TypeError('planted');`;
 
 let sandbox: Sandbox;

@@ -13,7 +13,7 @@ import { runSimulation, type RunOptions, type RunReport } from './run.js';
 const STEPS = 600;
 const SEEDS_MAX = 40;
 /** Caught by a checker or by an assertion of the node: not by being too slow, nor by not starting. */
-const CAUGHT = /SafetyViolation|HistoryViolation|SdkViolation|InvariantError/;
+const CAUGHT = /SafetyViolation|HistoryViolation|SdkViolation|TransactionViolation|InvariantError/;
 
 function nodeOptions(rule: BreakRule | KvBug, broken: boolean): Omit<RunOptions, 'seed' | 'steps'> {
   const faults = isKvBug(rule) ? KV_BUG_FAULTS[rule] : BREAK_FAULTS[rule];
