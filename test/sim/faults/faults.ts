@@ -322,6 +322,8 @@ export class Faults {
   // ---- clocks ---------------------------------------------------------------------------------------------------
 
   private moveClock(prng: Prng): void {
+    // The end of a step would then put this clock off by the whole step, which no bound on expiry allows for.
+    if (this.endStep !== null) return;
     prng.pick(this.world.cluster.machines).clock.wallOffsetMs = smallOffset(prng);
   }
 

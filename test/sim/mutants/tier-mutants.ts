@@ -38,7 +38,8 @@ export const TIER_MUTANTS: readonly Mutant[] = [
     arena: TIER,
     file: 'src/storage/buffered-cold-store.ts',
     find: '    if (stored === undefined) stored = space.writing?.get(id);\n',
-    replace: '',
+    // A missing record would end the node before a checker sees an old one.
+    replace: '    if (stored === undefined) stored = this.read(space, id) ?? space.writing?.get(id);\n',
     without: [
       {
         file: 'src/kv/cold/cold-records.ts',

@@ -72,13 +72,11 @@ export const WORK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'local-clock-offset-in-apply',
-    rule: "a transaction gets the wall clock from its entry, not from the replica's own clock",
+    rule: "a write gets the wall clock from its entry, not from the replica's own clock",
     arena: hostile('clocks_step', 'clock'),
     file: 'src/kv/kv.ts',
-    find: '    writes.context.index = index;\n',
-    replace: `    writes.context.index = index;
-    writes.context.useWallClock = () => void (writes.context.aheadOfWallMs = this.aheadOfWallMs);
-`,
+    find: 'this.writes.context.aheadOfWallMs = aheadOfWallMs;',
+    replace: 'this.writes.context.aheadOfWallMs = this.aheadOfWallMs;',
   },
   {
     name: 'cold-compile-is-charged',
