@@ -34,7 +34,10 @@ const whoamiRoute = (): Route => ({
       description: 'The login is accepted.',
       body: object({
         user: text('The user.'),
-        rights: list('The rights and data commands that it may use, on some keys at least.', text('A right.')),
+        rights: list(
+          'The rights and data commands that it may use, on some keys at least.',
+          text('A right.'),
+        ),
         node: integer('The node that answers; 0 while it belongs to no cluster.'),
       }),
     },
