@@ -25,6 +25,7 @@ import {
 } from 'node:fs';
 import path from 'node:path';
 import { buildSync } from 'esbuild';
+import { rolldown } from 'rolldown';
 
 import { CLIENT_ENTRIES, SERVER_ENTRIES } from './packages/entries.mjs';
 import { APART, licencesOf, root } from './packages/joining.mjs';
@@ -73,8 +74,14 @@ function sweepStale() {
 const REQUIRE = `import { createRequire as makeRequire } from 'node:module';
 const require = makeRequire(import.meta.url);`;
 
-/** Joins the modules of the program. Modules that a command loads only when it needs them stay in files of their own. */
-function joinModules(entry, folder) {
+/** How `quorate.js` imports the server. */
+const SERVER = './roots/server.js';
+
+/**
+ * Joins the modules of the command line. Modules that a command loads only when it needs them stay in files of their own.
+ * Returns the source files.
+ */
+function joinCommandLine(entry, folder) {
   const { metafile } = buildSync({
     absWorkingDir: root,
     entryPoints: [entry],
@@ -85,13 +92,56 @@ function joinModules(entry, folder) {
     platform: 'node',
     format: 'esm',
     target: 'node20',
-    external: APART,
+    external: [...APART, SERVER],
     banner: { js: REQUIRE },
     legalComments: 'none', // whole licences stand beside
     metafile: true,
     logLevel: 'warning',
   });
-  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(Object.keys(metafile.inputs)));
+  return Object.keys(metafile.inputs);
+}
+
+/**
+ * Joins the modules of the server into one CommonJS module, and returns the source files. V8 treats the functions, classes and
+ * constants of such a module as compile-time constants, but not those of an ES module, nor those that esbuild has joined
+ * (docs/decisions/0101-fewer-rounds.md).
+ */
+async function joinServer(entry, file) {
+  const bundle = await rolldown({
+    cwd: root,
+    input: entry,
+    platform: 'node',
+    external: APART,
+    optimization: { inlineConst: true },
+    logLevel: 'warn',
+  });
+  const { output } = await bundle.generate({
+    format: 'cjs',
+    strict: true,
+    codeSplitting: { groups: [{ name: 'main', tags: ['$initial'] }] }, // all that is not loaded lazily
+    comments: false,
+    entryFileNames: 'server.cjs',
+    chunkFileNames: '[hash].cjs',
+  });
+  const folder = path.dirname(file);
+  mkdirSync(folder);
+  for (const { fileName, code } of output) writeFileSync(path.join(folder, fileName), toAscii(code));
+  const names = output.find(({ isEntry }) => isEntry).exports.join(', ');
+  writeFileSync(file, `${REQUIRE}\nexport const { ${names} } = require('./server.cjs');\n`);
+  return output.flatMap(({ moduleIds }) => moduleIds.map((id) => path.relative(root, id)));
+}
+
+/** V8 keeps the source in memory, with two bytes per character if a single one needs them. */
+function toAscii(code) {
+  return code.replaceAll(/[\u0080-\uffff]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
+}
+
+async function buildProgram(modulesFolder, folder) {
+  const sources = [
+    ...joinCommandLine(path.join(modulesFolder, 'quorate.js'), folder),
+    ...(await joinServer(path.join(modulesFolder, SERVER), path.join(folder, SERVER))),
+  ];
+  writeFileSync(path.join(folder, 'LICENSES'), licencesOf(sources));
 }
 
 /** For each entry of the package, a module and its types that pass on what its file in dist/src exports. */
@@ -140,7 +190,7 @@ function buildChaos(folder) {
   copyFileSync(path.join(root, 'chaos/report/timeline.html'), path.join(folder, 'timeline.html'));
 }
 
-function build() {
+async function build() {
   const startedMs = performance.now();
   const startedAt = new Date();
   const beside = path.join(root, 'dist', `.building-${process.pid}`);
@@ -148,7 +198,7 @@ function build() {
   const words = [compiler, '-p', 'tsconfig.build.json', '--noCheck', '--outDir', beside];
   const result = spawnSync(process.execPath, words, { cwd: root, stdio: 'inherit' });
   if (result.status === 0) {
-    joinModules(path.join(beside, 'src', 'quorate.js'), path.join(beside, 'bin'));
+    await buildProgram(path.join(beside, 'src'), path.join(beside, 'bin'));
     writeEntries(path.join(beside, 'entries'));
     buildConsole(path.join(beside, 'console'));
     buildChaos(path.join(beside, 'chaos'));
@@ -174,4 +224,4 @@ function build() {
 }
 
 if (process.argv.includes('--if-needed') && isFresh()) console.log('build: dist/ is up to date');
-else process.exitCode = build();
+else process.exitCode = await build();
