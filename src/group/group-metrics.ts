@@ -24,6 +24,7 @@ export interface GroupMetrics {
   readonly overloaded: (reason: 'log' | 'reads') => Counter;
   readonly proposeLatency: Histogram;
   readonly readIndex: Counter;
+  readonly witnessedReads: Counter;
   readonly readsInLog: Counter;
   readonly reads: (source: ReadIndexSource) => Counter;
   /** Counts batches of reads whose lease ended before they were answered. */
@@ -64,6 +65,10 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
       'From the proposal of an entry to its application on the leader',
     ),
     readIndex: registry.counter('raft_read_index_total', 'Reads confirmed by a ReadIndex round'),
+    witnessedReads: registry.counter(
+      'raft_witnessed_reads_total',
+      'Forwarded reads that needed no ReadIndex round, because a follower forwarded them',
+    ),
     readsInLog: registry.counter(
       'raft_reads_in_log_total',
       'Reads answered from their place in the log, behind writes of their connection',

@@ -35,6 +35,8 @@ export interface HostServices {
   nodeOf(group: GroupId, replica: ReplicaId): NodeId;
   /** Whether nothing is heard of a node. When it is heard again, the groups that quiesced without it are woken. */
   isNodeDown(node: NodeId): boolean;
+  /** The node that answers read rounds first; 0 while they are to go to all voters. */
+  readonly nearestNode: NodeId;
   /** Whether some node of the cluster is being restarted. Work that can wait is put off meanwhile. */
   readonly isNodeRestarting: boolean;
   /** Whether a checkpoint that is being written may pause for such a restart: no other checkpoint waits for its end. */

@@ -60,7 +60,6 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
 }
 
 export class ReadBatch {
-  readonly commands = new ByteWriter(256);
   readonly ends: number[] = [];
   readonly sinks: CommandSink[] = [];
   readonly tokens: number[] = [];
@@ -71,6 +70,8 @@ export class ReadBatch {
   term: Term = 0;
   /** With a learned index: the state that the reads see is not older than this. */
   asOfMs: MonoMs = 0;
+  /** Every read came with a witness that makes a round unnecessary (`Raft.isConfirmedBy`). */
+  isWitnessed = false;
   /** The reads of this batch wait for a time entry. Later reads of their connections wait behind them. */
   isTimeRead = false;
   /** For time reads: the log time that they wait for. */
@@ -85,6 +86,7 @@ export class ReadBatch {
   constructor(
     readonly id: number,
     public source: ReadIndexSource = ReadIndexSource.quorum,
+    readonly commands = new ByteWriter(256),
   ) {}
 
   get count(): number {
@@ -129,7 +131,13 @@ export class ReadBatch {
   }
 }
 
+/** Limits of the buffers that a replica keeps for its next batches. */
+const SPARE_BUFFERS_MAX = 2;
+const SPARE_BUFFER_BYTES_MAX = 4096;
+
 export class ReadQueue {
+  /** Allocating a buffer costs more than a small batch of reads. */
+  private readonly spareBuffers: ByteWriter[] = [];
   /** By source. */
   private readonly open: (ReadBatch | null)[] = SOURCES.map(() => null);
   private lastId = 0;
@@ -158,10 +166,20 @@ export class ReadQueue {
     sink: CommandSink,
     token: number,
     source: ReadIndexSource = ReadIndexSource.quorum,
+    isWitnessed = false,
   ): void {
-    const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source));
+    const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source, this.spareBuffers.pop()));
+    batch.isWitnessed = isWitnessed && (batch.isWitnessed || batch.count === 0);
     batch.add(command, start, end, sink, token);
     this.openReadCount++;
+  }
+
+  /** All reads of the batch are answered, so its buffer can be used again. */
+  recycle({ commands }: ReadBatch): void {
+    if (this.spareBuffers.length >= SPARE_BUFFERS_MAX || commands.buffer.length > SPARE_BUFFER_BYTES_MAX)
+      return;
+    commands.reset();
+    this.spareBuffers.push(commands);
   }
 
   /** An id that was never used before. */
@@ -201,7 +219,8 @@ export class ReadQueue {
   addConfirmed(batch: ReadBatch): void {
     let at = this.confirmed.length;
     while (at > 0 && isBefore(batch, this.confirmed[at - 1] as ReadBatch)) at--;
-    this.confirmed.splice(at, 0, batch);
+    if (at === this.confirmed.length) this.confirmed.push(batch);
+    else this.confirmed.splice(at, 0, batch);
   }
 
   /** The batch could not be run to its end in this turn. It is the first to continue. */
@@ -211,6 +230,7 @@ export class ReadQueue {
 
   /** Whether earlier reads of the same sinks still wait for a quorum. */
   isAheadOfRequested(batch: ReadBatch): boolean {
+    if (this.requested.size === 0) return false;
     for (const { id, source, sinks } of this.requested.values()) {
       if (id >= batch.id || source !== ReadIndexSource.quorum) continue;
       if ([...new Set(sinks)].some((sink) => batch.hasSink(sink))) return true;
@@ -387,6 +407,12 @@ export class ReadIndex {
       this.confirm(batch);
     } else {
       if (batch.source === ReadIndexSource.lease) batch.source = ReadIndexSource.quorum;
+      if (batch.isWitnessed && !this.reads.isAheadOfRequested(batch)) {
+        batch.index = raft.commit;
+        this.host.metrics.witnessedReads.inc(batch.count);
+        return this.confirm(batch);
+      }
+      raft.setNearestNode(this.host.nearestNode);
       const result = raft.readIndex(batch.id, batch.source !== ReadIndexSource.quorum);
       if (result.kind === 'accepted') this.reads.addRequested(batch);
       else if (result.reason === 'overloaded') {
@@ -668,9 +694,10 @@ export class ReadExecutor {
       replica.markDirty();
       return true;
     }
-    if (batch.answered === batch.count) return true;
-    this.reads.putBack(batch);
-    return false;
+    const isDone = batch.answered === batch.count;
+    if (isDone) this.reads.recycle(batch);
+    else this.reads.putBack(batch);
+    return isDone;
   }
 
   /** Starts or continues a read. A read of any age can't wait for a leader, and goes by this node's clock. */

@@ -20,6 +20,7 @@ import {
   type NodeId,
   type ReadyNumber,
   type ReplicaId,
+  type Term,
   type WallMs,
 } from '../base/index.js';
 import type { Logger } from '../ports/index.js';
@@ -35,6 +36,7 @@ import type {
   StepVerdict,
 } from '../raft/index.js';
 import type { CheckpointMeta, CheckpointPointer } from '../storage/index.js';
+import { ApplyBatching } from './apply-batching.js';
 import { ChangeSubscriptions } from './change-subscriptions.js';
 import { CommandFlag, hasFlag, type CommandSink } from './commands.js';
 import { EntryApplier, Membership } from './entry-applier.js';
@@ -67,6 +69,8 @@ const OUT_OF_MEMORY_MS = 60_000;
 export interface ReplicaHost extends HostServices {
   /** The replica has work for the next turn. */
   markDirty(replica: Replica): void;
+  /** As `markDirty`, for work that can't be done while a log write is in flight. */
+  onWriteSubmitted(replica: Replica): void;
   /**
    * The replica persisted a Ready: its records, if `mustPersist`, are in the open write batch. Once they are
    * durable the host calls `onPersisted(number)` and sends the messages.
@@ -132,6 +136,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly admission: WriteAdmission;
   private readonly writes: WriteQueue;
   private readonly applier: EntryApplier;
+  private readonly applyBatching: ApplyBatching;
   private readonly reaper: ExpiryReaper;
   private readonly ruleUpkeep: RuleUpkeep;
   private readonly lostTailCheck = new LostTailCheck();
@@ -179,6 +184,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       },
       options.appliedIndex,
     );
+    this.applyBatching = new ApplyBatching(this.raft);
     this.reaper = new ExpiryReaper(this, host.metrics.expired, (command) =>
       this.submitWrite(command.buffer, 0, command.length, this.reaper, 0, CommandFlag.alone),
     );
@@ -230,6 +236,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   /** Whether reads that any replica may answer may be submitted. */
   get servesAnyReads(): boolean {
     return this.suspect === null && !this.isInstalling && !this.refusesClients;
+  }
+
+  /** See `Raft.witnessTerm`. */
+  get witnessTerm(): Term {
+    return this.stopped ? 0 : this.raft.witnessTerm;
   }
 
   /** Whether the replica leads, and refused a write within the last minute because memory is full. */
@@ -294,10 +305,13 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     const barrier = hasFlag(flags, CommandFlag.afterReads) ? this.reads.barrier : 0;
     const isAlone = hasFlag(flags, CommandFlag.alone);
     this.writes.addWrite(command, start, end, barrier, sink, token, isAlone);
-    this.markDirty();
+    this.host.onWriteSubmitted(this);
   }
 
-  /** Submits a read that does not go through the log. Of `flags` (commands.ts) the consistency counts. */
+  /**
+   * Submits a read that does not go through the log. Of `flags` (commands.ts) the consistency counts. `isWitnessed`: the result
+   * of `Raft.isConfirmedBy` for a forwarded read.
+   */
   submitRead(
     command: Uint8Array,
     start: number,
@@ -305,8 +319,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     sink: CommandSink,
     token: number,
     flags = 0,
+    isWitnessed = false,
   ): void {
-    this.reads.add(command, start, end, sink, token, this.readIndex.sourceOf(flags));
+    this.reads.add(command, start, end, sink, token, this.readIndex.sourceOf(flags), isWitnessed);
     this.markDirty();
   }
 
@@ -332,6 +347,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     }
     if (this.usesLeases) this.raft.noteTime(this.host.clock.monoMs());
     const verdict = this.raft.step(message);
+    this.applyBatching.onMessage(message);
     this.markDirty();
     if (message.type === 'heartbeat' && this.lostTailCheck.onHeartbeat(message, verdict, this.raft.lastIndex))
       this.markSuspect('its leader counts on entries that it acknowledged, and its log ends before them');
@@ -358,7 +374,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (!this.hasClientWork && !this.applier.hasEntries) this.machine.maintain?.(MAINTAIN_ITEMS_MAX);
     this.readIndex.expire();
     this.writes.tick(nowMs);
-    if (this.writes.isDue || this.raft.hasReady()) this.markDirty();
+    this.applyBatching.release();
+    if (this.writes.isDue || this.raft.hasReady() || this.applier.hasEntries) this.markDirty();
     return !this.raft.quiesced;
   }
 
@@ -408,7 +425,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /** Applies committed entries and answers reads until `untilMonoMs`; true when the next turn should continue. */
   applyCommitted(untilMonoMs: MonoMs): boolean {
-    if (this.stopped) return false;
+    if (this.stopped || this.mayDelayApply) return false;
     try {
       const hasMore = this.applier.run(untilMonoMs);
       this.ruleUpkeep.poll();
@@ -418,6 +435,19 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.onMachineFailure(error);
       return false;
     }
+  }
+
+  /** Whether this is a follower whose next entries nobody waits for. */
+  private get mayDelayApply(): boolean {
+    return (
+      this.raft.role === 'follower' &&
+      this.appliedIndex >= this.applyBatching.dueIndex &&
+      this.group !== META_GROUP &&
+      !this.reads.hasAny &&
+      this.proposals.length === 0 &&
+      this.feed.readerCount === 0 &&
+      this.machine.isApplying !== true
+    );
   }
 
   private onMachineFailure({ cause, halt }: MachineFailure): void {

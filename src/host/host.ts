@@ -40,6 +40,7 @@ import { ClockOffsets, ClockWatch } from './clocks.js';
 import { DiskStall, PeerDiskStatus } from './disk-health.js';
 import { createHostMetrics } from './host-metrics.js';
 import { LeaderTransfers } from './leader-transfers.js';
+import { NearestPeer } from './nearest-peer.js';
 import { HostQuiescence } from './quiescence.js';
 import { DroppedMessages, MessageInbox, Outbox } from './raft-messages.js';
 import { SnapshotTransfers, type ReceiveStatus } from './snapshot-transfers.js';
@@ -110,6 +111,7 @@ export class Host implements ReplicaHost {
   private readonly diskStall: DiskStall;
   private readonly diskStatus: PeerDiskStatus;
   private readonly clockWatch: ClockWatch;
+  private readonly nearestPeer = new NearestPeer();
   private readonly restartWatch = new RestartWatch();
   private readonly checkpointQueue = new CheckpointQueue();
   private readonly snapshotTransfers: SnapshotTransfers;
@@ -158,6 +160,7 @@ export class Host implements ReplicaHost {
       quiescence: this.quiescence,
       droppedMessages: this.droppedMessages,
       stages: this.stages,
+      nearestPeer: this.nearestPeer,
       onHeader: (from, header) => this.onHeader(from, header),
       mapVersion: options.mapVersion,
       refusalToLead: () => this.refusalToLead,
@@ -166,7 +169,12 @@ export class Host implements ReplicaHost {
     this.persistQueue = new PersistQueue((replica, message) => this.send(replica.group, message));
     this.snapshotTransfers = new SnapshotTransfers(this, replicas, options.hasRoomFor, logger);
     this.turns = new TurnLoop({
-      ...options,
+      tickMs,
+      clock,
+      timers: options.timers,
+      store,
+      fatal: options.fatal,
+      nearestPeer: this.nearestPeer,
       inbox: this.inbox,
       outbox: this.outbox,
       persistQueue: this.persistQueue,
@@ -247,7 +255,7 @@ export class Host implements ReplicaHost {
     if (this.turns.isStopped) return;
     this.inbox.onFrame(from, frame);
     // The heartbeat of a node that is known to be up needs no turn.
-    if (this.inbox.length > 0 || this.quiescence.liveness.hasNews) this.wake();
+    if (this.inbox.needsTurn || this.quiescence.liveness.hasNews) this.wake();
   }
 
   private onHeader(from: NodeId, header: RaftFrameHeader): void {
@@ -327,6 +335,10 @@ export class Host implements ReplicaHost {
     this.turns.markDirty(replica);
   }
 
+  onWriteSubmitted(replica: Replica): void {
+    this.turns.onWriteSubmitted(replica);
+  }
+
   send(group: GroupId, message: Message): void {
     const node = this.nodeOf(group, message.to);
     if (node !== 0 && node !== this.nodeId) this.sendTo(node, group, message);
@@ -334,6 +346,7 @@ export class Host implements ReplicaHost {
 
   /** As `send`, for a receiver whose node may not be known here. */
   sendTo(node: NodeId, group: GroupId, message: Message): void {
+    this.nearestPeer.onSent(group, message);
     this.outbox.add(node, group, message);
     this.turns.scheduleIfIdle();
   }
@@ -381,6 +394,10 @@ export class Host implements ReplicaHost {
 
   trustedWallMs(): WallMs {
     return this.clockOffsets.trustedWallMs(this.clock.wallMs(), this.clock.monoMs());
+  }
+
+  get nearestNode(): NodeId {
+    return this.nearestPeer.node;
   }
 
   isNodeDown(node: NodeId): boolean {

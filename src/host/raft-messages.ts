@@ -1,11 +1,18 @@
 /** Raft messages between the replicas of this node and other nodes: incoming, outgoing, and dropped. */
 import { BoundedQueue, META_GROUP, must, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
-import { decodeRaftFrame, MalformedFrame, RaftFrameWriter, type RaftFrameHeader } from '../codec/index.js';
+import {
+  decodeRaftFrame,
+  MalformedFrame,
+  RaftFrameWriter,
+  type RaftFrameHeader,
+  type RaftFrameVisitor,
+} from '../codec/index.js';
 import type { Replica, CommandStages } from '../group/index.js';
 import type { Clock, Logger, PeerNetwork } from '../ports/index.js';
 import { areLarge, describeMessage, totalBytes, type Message } from '../raft/index.js';
 import type { LogStore } from '../storage/index.js';
 import type { HostMetrics } from './host-metrics.js';
+import type { NearestPeer } from './nearest-peer.js';
 import type { HostQuiescence } from './quiescence.js';
 
 /** Further messages are dropped, as a network may do at any time. */
@@ -27,6 +34,7 @@ export interface MessageInboxDeps {
   readonly quiescence: HostQuiescence;
   readonly droppedMessages: DroppedMessages;
   readonly stages: CommandStages | null;
+  readonly nearestPeer: NearestPeer;
   /** Called for each frame, before its messages. */
   readonly onHeader: (from: NodeId, header: RaftFrameHeader) => void;
   readonly mapVersion: () => number;
@@ -42,19 +50,28 @@ export interface MessageInboxDeps {
  * Large appends wait here while the next log write is full, and later appends of their groups wait behind them. So a
  * write holds little more than one large value, and all other messages go on.
  */
-export class MessageInbox {
+export class MessageInbox implements RaftFrameVisitor {
   private readonly messages = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
   /** Appends that wait for the next log write, and their groups. */
   private readonly held = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
   private readonly heldGroups = new Set<GroupId>();
   /** Size of the next log write, with the appends that were delivered in this turn. */
   private writeBytes = 0;
+  /** Whether `messages` has any other than appends. */
+  private hasOtherThanAppends = false;
+  /** The sender and the header of the frame that is being read. */
+  private from: NodeId = 0;
+  private header: RaftFrameHeader | null = null;
 
   constructor(private readonly deps: MessageInboxDeps) {}
 
-  /** Messages that a turn could deliver now. */
-  get length(): number {
-    return this.messages.length + (this.mayDeliverHeld ? this.held.length : 0);
+  /** Appends need no turn while a log write is in flight: they have to wait for its end, which starts one. */
+  get needsTurn(): boolean {
+    return (
+      this.hasOtherThanAppends ||
+      this.mayDeliverHeld ||
+      (this.messages.length > 0 && !this.deps.store.writing)
+    );
   }
 
   private get mayDeliverHeld(): boolean {
@@ -62,29 +79,32 @@ export class MessageInbox {
   }
 
   onFrame(from: NodeId, frame: Uint8Array): void {
-    const { onHeader, droppedMessages } = this.deps;
-    let frameHeader: RaftFrameHeader | null = null;
+    this.from = from;
     try {
-      decodeRaftFrame(frame, {
-        onHeader: (header) => {
-          frameHeader = header;
-          onHeader(from, header);
-        },
-        onMessage: (group, message) => {
-          const header = must(frameHeader, 'header before messages');
-          if (message.type === 'snapshot') throw new MalformedFrame('a snapshot without its file');
-          if (!this.messages.push({ from, header, group, message })) droppedMessages.count('inbox_full');
-        },
-      });
+      decodeRaftFrame(frame, this);
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
-      droppedMessages.noteFrame(from, error.message);
+      this.deps.droppedMessages.noteFrame(from, error.message);
     }
+  }
+
+  onHeader(header: RaftFrameHeader): void {
+    this.header = header;
+    this.deps.onHeader(this.from, header);
+  }
+
+  onMessage(group: GroupId, message: Message): void {
+    const header = must(this.header, 'header before messages');
+    if (message.type === 'snapshot') throw new MalformedFrame('a snapshot without its file');
+    if (message.type !== 'append') this.hasOtherThanAppends = true;
+    if (!this.messages.push({ from: this.from, header, group, message }))
+      this.deps.droppedMessages.count('inbox_full');
   }
 
   /** Steps the messages through their replicas. Messages that arrive meanwhile wait for the next turn. */
   deliver(): void {
     const arrived = this.messages.length;
+    this.hasOtherThanAppends = false;
     this.writeBytes = this.deps.store.openBytes;
     if (this.mayDeliverHeld) {
       this.heldGroups.clear();
@@ -112,7 +132,10 @@ export class MessageInbox {
     else {
       const problem = this.refusalOf(replica, from, header, message) ?? replica.step(message);
       if (problem !== 'taken') this.deps.droppedMessages.note(from, problem, group, message);
-      else this.deps.stages?.onMessage(replica, from, message);
+      else {
+        this.deps.nearestPeer.onReceived(from, group, message);
+        this.deps.stages?.onMessage(replica, from, message);
+      }
     }
   }
 
@@ -173,7 +196,7 @@ export interface OutboxDeps {
 export class Outbox {
   private readonly frames = new Map<NodeId, PeerFrame>();
   /** Peers whose frame was begun in this turn. */
-  private readonly pending: NodeId[] = [];
+  private pending: NodeId[] = [];
   private readonly largeWriter = new RaftFrameWriter();
 
   constructor(private readonly deps: OutboxDeps) {}
@@ -195,11 +218,12 @@ export class Outbox {
   }
 
   flush(): void {
+    if (this.pending.length === 0) return;
     for (const to of this.pending) {
       const frame = this.frames.get(to);
       if (frame !== undefined) this.finish(to, frame);
     }
-    this.pending.length = 0;
+    this.pending = [];
   }
 
   private frameOf(to: NodeId): PeerFrame {

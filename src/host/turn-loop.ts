@@ -23,6 +23,7 @@ import type { LogStore } from '../storage/index.js';
 import type { ClockWatch } from './clocks.js';
 import type { DiskStall } from './disk-health.js';
 import type { LeaderTransfers } from './leader-transfers.js';
+import type { NearestPeer } from './nearest-peer.js';
 import type { HostQuiescence } from './quiescence.js';
 import type { MessageInbox, Outbox } from './raft-messages.js';
 import type { SnapshotTransfers } from './snapshot-transfers.js';
@@ -38,6 +39,7 @@ export interface TurnLoopDeps {
   readonly timers: Timers;
   readonly store: LogStore;
   readonly fatal: Fatal;
+  readonly nearestPeer: NearestPeer;
   readonly inbox: MessageInbox;
   readonly outbox: Outbox;
   readonly persistQueue: PersistQueue;
@@ -56,6 +58,7 @@ export class TurnLoop {
   private blocked: Replica[] = [];
   private turnEndCallbacks: (() => void)[] = [];
   private isScheduled = false;
+  /** A turn is running, or is about to. */
   private isRunning = false;
   private isTickDue = false;
   private tickCount = 0;
@@ -87,11 +90,20 @@ export class TurnLoop {
 
   /** The replica has work for the next turn. */
   markDirty(replica: Replica): void {
-    if (!replica.isDirty) {
-      replica.isDirty = true;
-      this.dirty.push(replica);
-    }
+    this.addDirty(replica);
     this.scheduleIfIdle();
+  }
+
+  /** Commands are proposed only between log writes, and the end of a write starts a turn. */
+  onWriteSubmitted(replica: Replica): void {
+    this.addDirty(replica);
+    if (!this.deps.store.writing) this.scheduleIfIdle();
+  }
+
+  private addDirty(replica: Replica): void {
+    if (replica.isDirty) return;
+    replica.isDirty = true;
+    this.dirty.push(replica);
   }
 
   /** Schedules a turn, unless one is running. */
@@ -103,11 +115,13 @@ export class TurnLoop {
   schedule(): void {
     if (this.isScheduled || this.stopped) return;
     this.isScheduled = true;
-    this.deps.timers.soon(() => {
-      this.isScheduled = false;
-      this.run();
-    });
+    this.deps.timers.soon(this.runScheduled);
   }
+
+  private readonly runScheduled = (): void => {
+    this.isScheduled = false;
+    this.run();
+  };
 
   private run(): void {
     if (this.stopped) return;
@@ -151,6 +165,7 @@ export class TurnLoop {
     const { snapshotTraffic, snapshotTransfers } = this.deps;
     const nowMs = clock.monoMs();
     diskStall.tick();
+    this.deps.nearestPeer.tick();
     snapshotTraffic.tick(nowMs);
     clockWatch.tick();
     const isTransferTick = this.tickCount % TICKS_PER_TRANSFER_TICK === 0;
@@ -208,10 +223,10 @@ export class TurnLoop {
     }
     persistQueue.onWriteStarted();
     diskStall.onWriteStarted();
-    store.flush((error) => this.onLogWritten(error));
+    store.flush(this.onLogWritten);
   }
 
-  private onLogWritten(error: Error | null): void {
+  private readonly onLogWritten = (error: Error | null): void => {
     const { persistQueue, diskStall, fatal } = this.deps;
     if (this.stopped) return;
     if (error !== null) {
@@ -219,13 +234,16 @@ export class TurnLoop {
       fatal('disk', 'writing the log failed: nothing of it was acknowledged', error);
       return;
     }
+    // Acknowledgements wait for nothing else, so the next turn begins at once, and no other one has to be scheduled.
+    const { isRunning } = this;
+    this.isRunning = true;
     diskStall.onWriteDone();
     persistQueue.onWriteDone();
     this.putBlockedFirst();
-    // Acknowledgements wait for nothing else, so the next turn begins at once.
-    if (this.isRunning) this.schedule();
+    this.isRunning = isRunning;
+    if (isRunning) this.schedule();
     else this.run();
-  }
+  };
 
   /**
    * Replicas whose commands waited longest are the first to propose. A group that always has more commands
@@ -233,6 +251,7 @@ export class TurnLoop {
    */
   private putBlockedFirst(): void {
     const { blocked, dirty } = this;
+    if (blocked.length === 0) return;
     this.blocked = [];
     this.dirty = [];
     for (const replica of dirty) replica.isDirty = false;
@@ -261,11 +280,11 @@ export class TurnLoop {
   // ---- the next turn -------------------------------------------------------------------------------------------
 
   private scheduleNext(): void {
-    if (!this.deps.store.writing) {
+    if (this.blocked.length > 0 && !this.deps.store.writing) {
       for (const replica of this.blocked) this.markDirty(replica);
       this.blocked = [];
     }
-    if (this.dirty.length > 0 || this.deps.inbox.length > 0) this.schedule();
+    if (this.dirty.length > 0 || this.deps.inbox.needsTurn) this.schedule();
   }
 
   private scheduleTick(): void {

@@ -1,5 +1,5 @@
 /** The interface of the consensus core: synchronous, total, deterministic. `createRaft` (raft.ts) creates one. */
-import type { LogIndex, MonoMs, ReadyNumber, ReplicaId, Term } from '../base/index.js';
+import type { LogIndex, MonoMs, NodeId, ReadyNumber, ReplicaId, Term } from '../base/index.js';
 import type {
   ChangeResult,
   Configuration,
@@ -32,6 +32,8 @@ export interface Raft {
    * needs no round. 0: no lease.
    */
   readonly leaseUntilMs: MonoMs;
+  /** The term in which this replica would answer a read round now; 0 if it would not. */
+  readonly witnessTerm: Term;
   /** Ticks since the last message of a leader, or the last vote given. */
   readonly silentTicks: number;
   /** The group is idle and its clock is stopped: no ticks are needed until it wakes. */
@@ -56,6 +58,13 @@ export interface Raft {
    * used twice. A replica that does not lead refuses, or asks its leader with `viaLeader`.
    */
   readIndex(context: number, viaLeader?: boolean): ReadResult;
+  /** From now on, read rounds go to this node alone wherever its voter and this replica are a quorum. 0: to all voters. */
+  setNearestNode(node: NodeId): void;
+  /**
+   * Whether a read may use the present commit index without a round: the replica `witness` had `term` as its `witnessTerm`
+   * after the read arrived, and it and this leader are a quorum.
+   */
+  isConfirmedBy(witness: ReplicaId, term: Term): boolean;
   /** Sets the host's monotonic time. Must be called before other inputs; only leases need it. */
   noteTime(nowMs: MonoMs): void;
   /**

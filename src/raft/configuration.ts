@@ -49,6 +49,11 @@ export function homeOf(configuration: Configuration, id: ReplicaId): NodeId {
   return 0;
 }
 
+/** Whether these two replicas are a quorum by themselves. */
+export function isQuorumOfTwo({ voters, outgoing }: Configuration, a: ReplicaId, b: ReplicaId): boolean {
+  return a !== b && voters.length <= 3 && outgoing.length === 0 && voters.includes(a) && voters.includes(b);
+}
+
 export function checkConfiguration(configuration: Configuration): void {
   const { voters, outgoing, learners, learnersNext } = configuration;
   for (const ids of [voters, outgoing, learners, learnersNext]) {

@@ -15,6 +15,7 @@ import {
   assert,
   type LogIndex,
   type MonoMs,
+  type NodeId,
   type ReadyNumber,
   type ReplicaId,
   type Term,
@@ -32,7 +33,7 @@ import {
 import { SPARE_TAIL_BYTES_MAX } from './log.js';
 import { applyConfiguration, maybeLeaveJoint, proposeChange, targetOf } from './reconfiguration.js';
 import { tryQuiesce, wake, type IsGone } from './quiescence.js';
-import { isRoundDue, requestRead, startRound } from './read-index.js';
+import { isConfirmedBy, isRoundDue, requestRead, startRound, witnessTerm } from './read-index.js';
 import {
   broadcastHeartbeat,
   checkFetched,
@@ -151,6 +152,18 @@ class RaftReplica implements Raft {
 
   readIndex(context: number, viaLeader = false): ReadResult {
     return requestRead(this.state, context, viaLeader);
+  }
+
+  setNearestNode(node: NodeId): void {
+    this.state.reads.nearestNode = node;
+  }
+
+  get witnessTerm(): Term {
+    return witnessTerm(this.state);
+  }
+
+  isConfirmedBy(witness: ReplicaId, term: Term): boolean {
+    return isConfirmedBy(this.state, witness, term);
   }
 
   transferLeader(to: ReplicaId): boolean {

@@ -2,8 +2,8 @@
  * ReadIndex (Raft thesis, section 6.4): a read waits until a quorum confirms that its leader was still the leader
  * when the read arrived. A follower asks its leader, for which the request is one more read.
  */
-import type { LogIndex } from '../base/index.js';
-import { isVoter, quorumNumber } from './configuration.js';
+import type { LogIndex, ReplicaId, Term } from '../base/index.js';
+import { homeOf, isQuorumOfTwo, isVoter, quorumNumber } from './configuration.js';
 import { wake } from './quiescence.js';
 import type { RemoteRead } from './read-state.js';
 import { hearLeader } from './election.js';
@@ -11,6 +11,18 @@ import type { MessageOf, RaftState } from './state.js';
 import type { ReadResult } from './types.js';
 
 const ACCEPTED: ReadResult = { kind: 'accepted' };
+/** A voter that has left more rounds unanswered than this is not asked alone. */
+const UNANSWERED_ROUNDS_MAX = 3;
+
+/** See `Raft.witnessTerm`. The conditions are those under which a round is answered. */
+export function witnessTerm(state: RaftState): Term {
+  return state.role === 'follower' && !state.options.suspect && state.isVoter ? state.term : 0;
+}
+
+/** See `Raft.isConfirmedBy`. */
+export function isConfirmedBy(state: RaftState, witness: ReplicaId, term: Term): boolean {
+  return state.leaderReady && term === state.term && isQuorumOfTwo(state.configuration, state.id, witness);
+}
 
 export function requestRead(state: RaftState, context: number, viaLeader: boolean): ReadResult {
   if (state.role !== 'leader') return viaLeader ? askLeader(state, context) : notLeader(state);
@@ -90,10 +102,11 @@ export function isRoundDue(state: RaftState): boolean {
 export function startRound(state: RaftState): void {
   // The round wakes the followers that agreed to quiesce.
   for (const follower of state.followers) follower.agreed = false;
+  const only = soleRecipient(state);
   const round = state.reads.open(state.log.commit);
   state.lease?.open(round, state.term);
   for (const follower of state.followers) {
-    if (!isVoter(state.configuration, follower.id)) continue;
+    if (only === 0 ? !isVoter(state.configuration, follower.id) : follower.id !== only) continue;
     state.outbox.messages.push({
       type: 'read_round',
       from: state.id,
@@ -105,6 +118,17 @@ export function startRound(state: RaftState): void {
   }
   // A sole voter confirms itself.
   confirmRounds(state);
+}
+
+/** The one voter that the next round is sent to; 0 if it goes to all. */
+function soleRecipient({ id, configuration, followers, reads }: RaftState): ReplicaId {
+  if (reads.nearestNode === 0 || reads.isRetryDue) return 0;
+  for (const follower of followers) {
+    if (homeOf(configuration, follower.id) !== reads.nearestNode) continue;
+    const isResponsive = reads.lastRound - follower.roundAnswered <= UNANSWERED_ROUNDS_MAX;
+    if (isResponsive && isQuorumOfTwo(configuration, id, follower.id)) return follower.id;
+  }
+  return 0;
 }
 
 function confirmRounds(state: RaftState): void {

@@ -2,7 +2,7 @@
  * The state behind linearizable reads: the leader's rounds, a follower's requests to its leader, and leases.
  * read-index.ts has the protocol.
  */
-import { assert, type LogIndex, type MonoMs, type ReplicaId, type Term } from '../base/index.js';
+import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId, type Term } from '../base/index.js';
 import type { LeaseOptions, RaftOptions, ReadOutcome } from './types.js';
 
 /** A read of another replica, which chose the context. */
@@ -64,6 +64,8 @@ export class ReadRounds {
   private retryDue = false;
   /** The number of waiting reads, in rounds or not. */
   waiting = 0;
+  /** The node whose voter may be asked alone; 0: all voters are asked. */
+  nearestNode: NodeId = 0;
 
   get lastRound(): number {
     return this.lastNumber;
@@ -76,6 +78,11 @@ export class ReadRounds {
     );
   }
 
+  /** Whether the next round repeats earlier ones, or renews a lease. */
+  get isRetryDue(): boolean {
+    return this.retryDue;
+  }
+
   add(context: number): void {
     this.pending.push(context);
     this.waiting++;
@@ -86,13 +93,13 @@ export class ReadRounds {
     this.waiting++;
   }
 
-  /** `always`: a round is needed even if no read waits for one. */
   /** No read is waiting, and no round is needed for anything else. */
   cancelRetry(): void {
     assert(this.waiting === 0, 'reads wait for a round');
     this.retryDue = false;
   }
 
+  /** `always`: a round is needed even if no read waits for one. */
   requestRetry(always: boolean): void {
     if (always || this.rounds.length > 0) this.retryDue = true;
   }

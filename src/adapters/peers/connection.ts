@@ -290,7 +290,7 @@ export class Outbox {
   /** Adds a small piece of any kind, in order with the other small ones. */
   addPiece(kind: PieceKind, payload: Uint8Array): void {
     const size = PIECE_HEADER_BYTES + payload.length;
-    let segment = this.express[this.express.length - 1];
+    let segment = this.express.at(-1);
     if (
       segment === undefined ||
       segment instanceof FrameCutter ||

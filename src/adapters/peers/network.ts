@@ -8,6 +8,7 @@
  * and written when it returns.
  */
 import type { Socket } from 'node:net';
+import { nextTick } from 'node:process';
 import {
   assert,
   FENCED_HELP,
@@ -217,8 +218,8 @@ class TcpPeers implements PeerNetwork, LinkDeps {
 
   markDirty(connection: PeerConnection): void {
     // Runs when the current callback of the event loop returns, so that everything it sends is one write.
-    if (this.dirty.length === 0) process.nextTick(this.flushDirty);
-    if (this.dirty[this.dirty.length - 1] !== connection) this.dirty.push(connection);
+    if (this.dirty.length === 0) nextTick(this.flushDirty);
+    if (this.dirty.at(-1) !== connection) this.dirty.push(connection);
   }
 
   track(connection: PeerConnection): void {

@@ -8,7 +8,8 @@
  *   map          u64 version | u32 length | encoded map
  *
  * If the highest bit of a request's length is set, the context of the client's request stands before the command, as a
- * string16 (docs/decisions/0066-traces.md).
+ * string16 (docs/decisions/0066-traces.md). If the second highest is set, `u32 replica | u64 term` follows: the witness of a
+ * read (docs/decisions/0101-fewer-rounds.md).
  *
  * The other kinds are described below, with their encoders.
  *
@@ -23,6 +24,7 @@ import {
   type MapVersion,
   type NodeAddresses,
   type NodeId,
+  type ReplicaId,
   type Term,
 } from '../../base/index.js';
 import type { ReachabilityReport } from '../../topology/index.js';
@@ -67,12 +69,13 @@ const REQUEST_BYTES_MIN = 17;
 const RESPONSE_BYTES_MIN = 8;
 const GOSSIP_BYTES = 20;
 const HAS_CONTEXT = 2 ** 31;
+const HAS_WITNESS = 2 ** 30;
 
 /** Gets the content of a frame. `bytes[start, end)` is a part of the frame, valid during the call. */
 export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFrameVisitor {
   /** Called before the requests of a frame. */
   onRequests(mapVersion: MapVersion, count: number): void;
-  /** `context` is empty if the request has none. */
+  /** `context` is empty if the request has none. `witness` and `witnessTerm` are 0 if it has no witness. */
   onRequest(
     id: number,
     shard: GroupId,
@@ -82,6 +85,8 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
     start: number,
     end: number,
     context: string,
+    witness: ReplicaId,
+    witnessTerm: Term,
   ): void;
   /** Called before the responses of a frame. */
   onResponses(mapVersion: MapVersion, count: number): void;
@@ -138,7 +143,7 @@ export class ForwardRequestWriter extends BatchWriter {
     this.beginItems();
   }
 
-  /** Copies `command[start, end)`. `remainingMs` is rounded down, and at most 2^32 - 1. */
+  /** Copies `command[start, end)`. `remainingMs` is rounded down, and at most 2^32 - 1. `witnessTerm` 0: no witness. */
   add(
     id: number,
     shard: GroupId,
@@ -148,6 +153,8 @@ export class ForwardRequestWriter extends BatchWriter {
     start = 0,
     end = command.length,
     context = '',
+    witness: ReplicaId = 0,
+    witnessTerm: Term = 0,
   ): void {
     this.addItem();
     putId(this.w, id);
@@ -155,8 +162,12 @@ export class ForwardRequestWriter extends BatchWriter {
     assert(hops >= 0 && hops <= 255, 'hops out of range');
     this.w.u8(hops);
     this.w.u32(Math.min(0xffffffff, Math.max(0, Math.floor(remainingMs))));
-    this.w.u32(end - start + (context === '' ? 0 : HAS_CONTEXT));
+    this.w.u32(end - start + (context === '' ? 0 : HAS_CONTEXT) + (witnessTerm === 0 ? 0 : HAS_WITNESS));
     if (context !== '') this.w.string16(context);
+    if (witnessTerm !== 0) {
+      putId(this.w, witness);
+      putSafe(this.w, witnessTerm);
+    }
     this.w.bytes(command, start, end);
   }
 }
@@ -293,9 +304,23 @@ function readRequests(reader: ByteReader, visitor: ForwardVisitor): void {
     const flaggedLength = reader.u32();
     const hasContext = flaggedLength >= HAS_CONTEXT;
     const context = hasContext ? reader.string16() : '';
+    const hasWitness = (flaggedLength & HAS_WITNESS) !== 0;
+    const witness = hasWitness ? reader.u32() : 0;
+    const witnessTerm = hasWitness ? reader.u64() : 0;
     const start = reader.position;
-    reader.skip(hasContext ? flaggedLength - HAS_CONTEXT : flaggedLength);
-    visitor.onRequest(id, shard, hops, remainingMs, reader.buffer, start, reader.position, context);
+    reader.skip(flaggedLength & (HAS_WITNESS - 1));
+    visitor.onRequest(
+      id,
+      shard,
+      hops,
+      remainingMs,
+      reader.buffer,
+      start,
+      reader.position,
+      context,
+      witness,
+      witnessTerm,
+    );
   }
 }
 

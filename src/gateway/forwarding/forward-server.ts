@@ -5,7 +5,15 @@
  * The answers of one turn share a frame. Frames that find the link full are kept, up to a limit, until it has room. Answers go
  * back through the relay that the commands came through, if there was one (relays.ts).
  */
-import { ByteWriter, copyBytes, type ErrorReason, type GroupId, type NodeId } from '../../base/index.js';
+import {
+  ByteWriter,
+  copyBytes,
+  type ErrorReason,
+  type GroupId,
+  type NodeId,
+  type ReplicaId,
+  type Term,
+} from '../../base/index.js';
 import { ForwardResponseWriter } from '../../codec/index.js';
 import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
@@ -143,7 +151,7 @@ export class ForwardServer {
 
   constructor(private readonly deps: ForwardServerDeps) {}
 
-  /** `via`: the relay that passed the request on; 0: it came directly. `context`: see forward-frame.ts. */
+  /** `via`: the relay that passed the request on; 0: it came directly. `context` and the witness: see forward-frame.ts. */
   onRequest(
     from: NodeId,
     via: NodeId,
@@ -155,6 +163,8 @@ export class ForwardServer {
     start: number,
     end: number,
     context = '',
+    witness: ReplicaId = 0,
+    witnessTerm: Term = 0,
   ): void {
     const answers = this.answersOf(from, via);
     const span =
@@ -174,7 +184,10 @@ export class ForwardServer {
       answers.spans?.onSubmitted(token, replica, flags);
     }
     if (isInLog(flags)) replica.submitWrite(bytes, start, end, answers, token, flags);
-    else replica.submitRead(bytes, start, end, answers, token, flags);
+    else {
+      const isWitnessed = replica.raft.isConfirmedBy(witness, witnessTerm);
+      replica.submitRead(bytes, start, end, answers, token, flags, isWitnessed);
+    }
   }
 
   private refusalOf(

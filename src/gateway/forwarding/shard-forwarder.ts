@@ -19,7 +19,7 @@ import {
 import { ForwardRequestWriter } from '../../codec/index.js';
 import { CommandFlag, consistencyOf, hasFlag, type CommandSink } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { KvError, Tag } from '../../kv/index.js';
+import { isWriteOp, KvError, Tag } from '../../kv/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import { firstHop, type Relays } from './relays.js';
 
@@ -62,7 +62,7 @@ interface Outbox {
 export interface ShardForwarderDeps {
   readonly relays: Relays;
   readonly timers: Timers;
-  readonly host: Pick<Host, 'atTurnEnd'>;
+  readonly host: Pick<Host, 'atTurnEnd' | 'replica'>;
   readonly mapVersion: () => number;
   readonly now: () => MonoMs;
   /** Seconds from sending to an answer. */
@@ -127,7 +127,20 @@ export class ShardForwarder {
     const position = batch.handles.length;
     const id = batch.number * BATCH_COMMANDS_MAX + position;
     const context = this.deps.contextOf?.(handle, node, via) ?? '';
-    outbox.writer.add(id, shard, hops, deadline - batch.openedAtMs, command, start, end, context);
+    const witness = isWriteOp(command[start] as number) ? null : this.deps.host.replica(shard);
+    const remainingMs = deadline - batch.openedAtMs;
+    outbox.writer.add(
+      id,
+      shard,
+      hops,
+      remainingMs,
+      command,
+      start,
+      end,
+      context,
+      witness?.id,
+      witness?.witnessTerm,
+    );
     batch.handles.push(handle);
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);
     batch.unanswered++;

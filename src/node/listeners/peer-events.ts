@@ -123,7 +123,7 @@ export class ForwardFrames {
     const { gossip, forwardServer, gateway, memory, shutdown, bus } = deps;
     this.visitor = {
       onRequests: (version) => gossip.onMapVersion(this.from, version),
-      onRequest: (id, shard, hops, remainingMs, bytes, start, end, context) => {
+      onRequest: (id, shard, hops, remainingMs, bytes, start, end, context, witness, witnessTerm) => {
         forwardServer.onRequest(
           this.from,
           this.via,
@@ -135,6 +135,8 @@ export class ForwardFrames {
           start,
           end,
           context,
+          witness,
+          witnessTerm,
         );
       },
       onResponses: (version) => gossip.onMapVersion(this.from, version),

@@ -6,7 +6,7 @@
  *  ack_before_fsync      an append is acknowledged before it is durable: power loss takes what a quorum "has"
  *  read_without_quorum   a leader answers reads on its own word: a deposed one answers with old values
  */
-import type { LogIndex, MonoMs, ReadyNumber, ReplicaId, Term } from '../../../src/base/index.js';
+import type { LogIndex, MonoMs, NodeId, ReadyNumber, ReplicaId, Term } from '../../../src/base/index.js';
 import type {
   ChangeResult,
   Configuration,
@@ -125,6 +125,15 @@ class WrappedRaft implements Raft {
   }
   readIndex(context: number, viaLeader?: boolean): ReadResult {
     return this.inner.readIndex(context, viaLeader);
+  }
+  get witnessTerm(): Term {
+    return this.inner.witnessTerm;
+  }
+  isConfirmedBy(witness: ReplicaId, term: Term): boolean {
+    return this.inner.isConfirmedBy(witness, term);
+  }
+  setNearestNode(node: NodeId): void {
+    this.inner.setNearestNode(node);
   }
   noteTime(nowMs: MonoMs): void {
     this.inner.noteTime(nowMs);

@@ -55,6 +55,7 @@ export class FakeReplica {
     return this.serves;
   }
   leaderNode: NodeId = 0;
+  readonly raft = { isConfirmedBy: (): boolean => false };
   readonly handed: Handed[] = [];
   onHanded: (command: Handed) => void = () => undefined;
 

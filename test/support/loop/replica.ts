@@ -44,6 +44,7 @@ export class ManualHost implements ReplicaHost {
   readonly configurations: number[] = [];
   readonly removals: number[] = [];
   suspects = 0;
+  nearestNode = 0;
   isNodeRestarting = false;
   mayCheckpointWait = false;
   /** Readys that wait for their write, in order. */
@@ -76,6 +77,10 @@ export class ManualHost implements ReplicaHost {
   }
 
   markDirty(): void {
+    this.dirty = true;
+  }
+
+  onWriteSubmitted(): void {
     this.dirty = true;
   }
 

@@ -291,6 +291,7 @@ test('an append is acknowledged only after it is durable', () => {
   const t = new ReplicaUnderTest([1, 2, 3]);
   const entries = [foreignEntry(1, 3, 'a', '1')];
   t.step('append', { from: 2, term: 3, prevIndex: 0, prevTerm: 0, commit: 1, entries });
+  t.replica.tick(true); // ends the follower's batch
   t.turn();
   t.turn();
   expect(t.host.sent.filter((m) => m.type === 'append_response')).toEqual([]);

@@ -331,6 +331,7 @@ test('a replica that ended with something left to say keeps its host from no res
   const leader = hosts.leader(1);
   const other = hosts.nodes.find((node) => node !== leader) as TestNode;
   const replica = other.replica(1);
+  hosts.world.until(() => hosts.agree(1), 'it has applied its log, and so may campaign');
   replica.raft.campaign();
   expect(replica.hasReady).toBe(true);
   replica.stop();

@@ -1,0 +1,42 @@
+/**
+ * Finds the node that answers read rounds first, so that a busy leader can ask that node alone
+ * (docs/decisions/0101-fewer-rounds.md).
+ *
+ * Each tick starts a race: the next round goes to all voters, and the first node to answer it is the nearest until the tick
+ * ends. So a node that slows down or dies is dropped within a tick.
+ */
+import type { GroupId, NodeId } from '../base/index.js';
+import type { Message } from '../raft/index.js';
+
+/** With fewer `read_round` messages in a tick there is little to save, and asking all voters has the lower tail latency. */
+export const BUSY_ROUND_MESSAGES = 32;
+const NO_GROUP = -1;
+
+export class NearestPeer {
+  /** 0 while rounds go to all voters. */
+  node: NodeId = 0;
+  private sentInTick = 0;
+  private wasBusy = false;
+  private raceGroup: GroupId = NO_GROUP;
+  private raceRound = 0;
+
+  tick(): void {
+    this.wasBusy = this.sentInTick >= BUSY_ROUND_MESSAGES;
+    this.sentInTick = 0;
+    this.node = 0;
+    this.raceGroup = NO_GROUP;
+  }
+
+  onSent(group: GroupId, message: Message): void {
+    if (message.type !== 'read_round' || this.sentInTick++ > 0 || !this.wasBusy) return;
+    this.raceGroup = group;
+    this.raceRound = message.round;
+  }
+
+  onReceived(from: NodeId, group: GroupId, message: Message): void {
+    if (group !== this.raceGroup || message.type !== 'read_round_response' || message.round < this.raceRound)
+      return;
+    this.node = from;
+    this.raceGroup = NO_GROUP;
+  }
+}

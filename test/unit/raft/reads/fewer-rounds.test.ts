@@ -1,0 +1,88 @@
+/** Reads that need no round, and rounds that go to one follower (docs/decisions/0101-fewer-rounds.md). */
+import { expect, test } from 'vitest';
+import type { Raft } from '../../../../src/raft/index.js';
+import {
+  acknowledge,
+  makeCandidate,
+  makeConfiguration,
+  makeFollower,
+  makeLeader,
+  makeMessage,
+  sent,
+  settle,
+} from '../../../support/raft/builders.js';
+
+function makeReadyLeader(voters = [1, 2, 3]): Raft {
+  const raft = makeLeader(voters);
+  for (const id of voters.slice(1)) acknowledge(raft, id);
+  settle(raft);
+  return raft;
+}
+
+function recipients(raft: Raft): number[] {
+  return sent(raft).flatMap((message) => (message.type === 'read_round' ? [message.to] : []));
+}
+
+let lastContext = 0;
+
+function recipientsOfRead(raft: Raft): number[] {
+  raft.readIndex(++lastContext);
+  return recipients(raft);
+}
+
+test('only a healthy voter that follows is a witness', () => {
+  const hardState = { term: 4, vote: 0, commit: 0 };
+  expect(makeFollower([1, 2, 3], [], {}, { hardState }).witnessTerm).toBe(4);
+  expect(makeFollower([1, 2, 3], [], { suspect: true }, { hardState }).witnessTerm).toBe(0);
+  const configuration = makeConfiguration([2, 3], { learners: [1] });
+  expect(makeFollower([2, 3], [], {}, { hardState, configuration }).witnessTerm).toBe(0);
+  expect(makeCandidate().witnessTerm).toBe(0);
+});
+
+test('a witness confirms a read only if it is another voter in the term of the leader', () => {
+  const raft = makeReadyLeader();
+  expect([0, 1, 2].map((term) => raft.isConfirmedBy(2, term))).toEqual([false, true, false]);
+  expect([0, 1, 2, 3, 4].map((id) => raft.isConfirmedBy(id, 1))).toEqual([false, false, true, true, false]);
+});
+
+test('a witness confirms nothing at a new leader, or at a former one', () => {
+  expect(makeLeader().isConfirmedBy(2, 1)).toBe(false);
+  const raft = makeReadyLeader();
+  raft.stepDown();
+  expect(raft.isConfirmedBy(2, 1)).toBe(false);
+});
+
+test('two replicas are no quorum of four voters, or of a joint configuration', () => {
+  const joint = makeReadyLeader();
+  joint.applyConfiguration(makeConfiguration([1, 2, 3], { version: 2, outgoing: [1, 4, 5] }));
+  for (const raft of [makeReadyLeader([1, 2, 3, 4]), joint]) {
+    expect(raft.isConfirmedBy(2, 1)).toBe(false);
+    raft.setNearestNode(2);
+    expect(recipientsOfRead(raft).length).toBeGreaterThan(2);
+  }
+});
+
+test('a round goes to the nearest node alone, if that has a voter', () => {
+  const raft = makeReadyLeader();
+  raft.setNearestNode(3);
+  expect(recipientsOfRead(raft)).toEqual([3]);
+  raft.setNearestNode(9);
+  expect(recipientsOfRead(raft)).toEqual([2, 3]);
+});
+
+test('all voters are asked while the nearest one leaves rounds unanswered', () => {
+  const raft = makeReadyLeader();
+  raft.setNearestNode(3);
+  expect(Array.from({ length: 5 }, () => recipientsOfRead(raft))).toEqual([[3], [3], [3], [3], [2, 3]]);
+  raft.step(makeMessage('read_round_response', { from: 3, round: 5 }));
+  expect(recipientsOfRead(raft)).toEqual([3]);
+});
+
+test('the next heartbeat repeats an unanswered round to all voters', () => {
+  const raft = makeReadyLeader();
+  raft.setNearestNode(3);
+  expect(recipientsOfRead(raft)).toEqual([3]);
+  raft.tick(true);
+  raft.tick(true);
+  expect(recipients(raft)).toEqual([2, 3]);
+});
