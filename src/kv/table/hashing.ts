@@ -182,11 +182,19 @@ export class Digest {
       this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     }
     const { view } = this;
-    let { a, b } = this;
-    for (let i = start; i < end; i += 4) {
+    // V8 checks a module's constants and functions at each use, and adds overflow checks without `| 0`.
+    const primeA = PRIME_A | 0;
+    const primeB = PRIME_B | 0;
+    const primeC = PRIME_C | 0;
+    const primeD = PRIME_D | 0;
+    let a = this.a | 0;
+    let b = this.b | 0;
+    for (let i = start | 0; i < end; i = (i + 4) | 0) {
       const word = view.getInt32(i, true);
-      a = Math.imul(rotate(a ^ Math.imul(word, PRIME_A), 13), PRIME_B);
-      b = Math.imul(rotate((b + Math.imul(word, PRIME_C)) | 0, 15), PRIME_D) ^ a;
+      a ^= Math.imul(word, primeA);
+      a = Math.imul((a << 13) | (a >>> 19), primeB);
+      b = (b + Math.imul(word, primeC)) | 0;
+      b = Math.imul((b << 15) | (b >>> 17), primeD) ^ a;
     }
     this.a = a;
     this.b = b;
