@@ -50,7 +50,7 @@ export function levelLog(
   openFilesMax = OPEN_FILES_MAX,
 ): { openStore: OpenOrderedStore; logSizes: LogSizes } {
   return {
-    openStore: levelStores(journalBytes / 4, openFilesMax),
+    openStore: levelStores(journalBytes / 16, openFilesMax),
     logSizes: { journalBytes, sectorBytes: 4096, generationBytes: 6 * journalBytes },
   };
 }

@@ -30,6 +30,12 @@ import type { Watermark } from './watermark.js';
 /** A node with little traffic drains this long after a change, which frees its memory and the space of truncated logs. */
 const DRAIN_DELAY_MS = 10_000;
 
+/**
+ * A drain is also due when the batches, without their padding, reach this share of a segment. The process keeps several times a
+ * drain's size in memory: each thread that writes to LevelDB has its own malloc arena, which doesn't shrink.
+ */
+const DRAIN_DATA_SHARE = 1 / 2;
+
 const BYTES_BUCKETS: readonly number[] = [
   256, 1_024, 4_096, 16_384, 65_536, 262_144, 1_048_576, 4_194_304, 16_777_216,
 ];
@@ -69,6 +75,8 @@ export class LogWriter {
   private readonly changedHardStates = new Set<GroupLog>();
   /** The journal's position when the last drain began. */
   private drainPosition = 0;
+  /** The size of the batches since then, without padding. */
+  private undrainedBytes = 0;
   private cancelDrainTimer: CancelTimer | null = null;
   private isDrainOverdue = false;
 
@@ -203,6 +211,7 @@ export class LogWriter {
     this.open.reset();
     this.batchEntries.observe(this.openEntries);
     this.batchBytes.observe(batch.bytes);
+    this.undrainedBytes += batch.bytes;
     this.openEntries = 0;
     this.isInFlightSynced = this.deps.sync || this.mustSync;
     this.mustSync = false;
@@ -239,7 +248,9 @@ export class LogWriter {
   private drainIfDue(): void {
     const { drains } = this;
     const { position, segmentBytes } = this.deps.journal;
-    const isDue = position - this.drainPosition >= segmentBytes || this.isDrainOverdue || drains.isWanted;
+    const isLarge =
+ position - this.drainPosition >= segmentBytes || this.undrainedBytes >= segmentBytes * DRAIN_DATA_SHARE;
+    const isDue = isLarge || this.isDrainOverdue || drains.isWanted;
     if (!isDue || drains.isBusy || this.open.bytes > 0) return;
     if (!this.closed && this.failure === null && drains.failure === null) this.drain(() => undefined);
   }
@@ -250,6 +261,7 @@ export class LogWriter {
     this.cancelDrainTimer = null;
     this.isDrainOverdue = false;
     this.drainPosition = deps.journal.position;
+    this.undrainedBytes = 0;
     for (const log of this.changedHardStates) {
       records.hardState(log.group, log);
       deps.state.put(records.key, records.value);
