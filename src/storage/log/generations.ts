@@ -3,7 +3,7 @@
  * under ascending keys. The others are opened when they are read, and deleted whole. Damage is an error, and is never returned
  * as an entry.
  */
-import { assert, must, type LogIndex, type MonoMs } from '../../base/index.js';
+import { assert, must, type GroupId, type LogIndex, type MonoMs } from '../../base/index.js';
 import { packKey, runOfPackKey, StoredPack } from '../../codec/index.js';
 import type {
   CancelTimer,
@@ -243,14 +243,21 @@ export class Generations {
     });
   }
 
-  /** Checks all entries of all runs. `done` gets the runs with a missing or damaged entry, and the index of the first. */
-  verify(done: (error: Error | null, damaged: ReadonlyMap<Run, LogIndex>) => void): void {
+  /**
+   * Checks each group's entries from `firstIndexOf` on. `done` gets the runs with a missing or damaged entry, and the index of the
+   * first.
+   */
+  verify(
+    firstIndexOf: (group: GroupId) => LogIndex,
+    done: (error: Error | null, damaged: ReadonlyMap<Run, LogIndex>) => void,
+  ): void {
     const damaged = new Map<Run, LogIndex>();
-    const steps = [...this.all.values()].map(({ runs, store }): Step => (next) => {
-      if (runs.size === 0) return next(null);
-      for (const run of runs) damaged.set(run, run.firstIndex);
+    const steps = [...this.all.values()].map(({ runs: all, store }): Step => (next) => {
+      const runs = [...all].filter((run) => run.endIndex > firstIndexOf(run.group));
+      if (runs.length === 0) return next(null);
+      for (const run of runs) damaged.set(run, Math.max(run.firstIndex, firstIndexOf(run.group)));
       store.use(
-        (opened, scanned) => this.verifyRuns(opened, [...runs], damaged, scanned),
+        (opened, scanned) => this.verifyRuns(opened, runs, damaged, scanned),
         (error) => next(error && isCorruption(error) ? null : error),
       );
     });
@@ -261,13 +268,15 @@ export class Generations {
   private verifyRuns(store: OrderedStore, runs: Run[], unverified: Map<Run, LogIndex>, done: Done): void {
     runs.sort((a, b) => a.number - b.number);
     const byNumber = new Map(runs.map((run) => [run.number, run]));
-    const end = packKey((runs.at(-1) as Run).number + 1, 0, 0);
-    // Each page begins at the first entry that is still to be verified, which skips what was truncated.
+    // Each page begins at the first entry that is still to be verified, and ends before the next run that isn't wanted.
     const verifyFrom = (position: number): void => {
       while (position < runs.length && !unverified.has(runs[position] as Run)) position++;
       const first = runs[position];
       if (first === undefined) return done(null);
       const from = unverified.get(first) as LogIndex;
+      let endNumber = first.number + 1;
+      while (byNumber.has(endNumber)) endNumber++;
+      const end = packKey(endNumber, 0, 0);
       scanPacks(store, packKey(first.number, first.group, from), end, VERIFIED_PAGE_BYTES, (error, page) => {
         if (error) return done(error);
         for (const pack of page) {

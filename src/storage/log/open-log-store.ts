@@ -4,7 +4,7 @@
  *   1 FORMAT is read: another format is refused before anything is touched
  *   2 the state's store is opened (its lock keeps a second process out)
  *   3 FORMAT is written if there is none
- *   4 state, watermark and journal are read, the journal is replayed, and all entries are verified (recovery.ts)
+ *   4 state, watermark and journal are read, the journal is replayed, and the entries after the checkpoints are verified (recovery.ts)
  *   5 the first batch is written, as a drain: what the journal had, suspect replicas, and cuts. It is durable before anything
  *     acts on it. After a crash the suspects are found again, by these records or by the same damage
  *   6 the journal and watermark files are created if necessary. Not earlier, since that would hide that they were missing
@@ -147,7 +147,7 @@ class Opening {
     const { refusal } = recovery;
     if (refusal !== null) return done(refusal);
     const finish = (bootId: string): void =>
-      this.generations.verify((error, damaged) => {
+      this.generations.verify(recovery.firstIndexToVerify, (error, damaged) => {
         if (error) return done(error);
         this.bootId = bootId;
         this.recovery = recovery.finish(damaged, bootId);

@@ -102,6 +102,8 @@ export class LogRecovery {
     );
   }
 
+  readonly firstIndexToVerify = (group: GroupId): LogIndex => this.groupOf(group).firstIndexToVerify;
+
   /** `damaged` has the first bad index of each run that failed its verification. */
   finish(damaged: ReadonlyMap<Run, LogIndex>, bootId: string): Recovery {
     const { state, journal } = this.found;
@@ -259,6 +261,14 @@ class GroupRecovery {
   /** A removal leaves only the tombstone, so other records are a later replica's even if its id is damaged. */
   get hasReplica(): boolean {
     return this.hasWholeRecords && (this.replica ?? Infinity) > (this.tombstone ?? -1);
+  }
+
+  /**
+   * A start doesn't need the entries that the newest checkpoint covers, so they are checked only when they are read
+   * (docs/decisions/0102-restarts.md). A suspect replica's are checked now: a recovery may build on its log.
+   */
+  get firstIndexToVerify(): LogIndex {
+    return this.storedReason === null ? (this.log.newestCheckpoint()?.index ?? 0) + 1 : 0;
   }
 
   /** Returns false for a damaged record. Runs must come in the order of their keys. */
