@@ -1,6 +1,7 @@
 /** Level 1: one shard's state machine; commands and results as bytes. */
 export type { Kv, KvOptions, ReadStatus } from './api.js';
 export { createKv, DEFAULT_FEED } from './kv.js';
+export { SHARED_ARENAS } from './table/arenas.js';
 export type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 export {
   encodeEvict,

@@ -110,9 +110,17 @@ export class TieredTable implements Table {
     this.hot.putAtLookup(item);
   }
 
-  add(item: Item): void {
+  beginLoad(itemCount: number): void {
+    this.hot.beginLoad(itemCount);
+  }
+
+  load(item: Item): void {
     if (item.isCold) this.cold.put(item);
-    else this.hot.add(item);
+    else this.hot.load(item);
+  }
+
+  endLoad(): void {
+    this.hot.endLoad();
   }
 
   copyBorrowedPiece(): void {
@@ -125,10 +133,6 @@ export class TieredTable implements Table {
 
   editAtLookup(...edit: Parameters<Table['editAtLookup']>): void {
     this.hot.editAtLookup(...edit);
-  }
-
-  expect(itemCount: number): void {
-    this.hot.expect(itemCount);
   }
 
   remove(item: Item): void {

@@ -127,6 +127,10 @@ export class Databases {
     });
   }
 
+  endLoad(): void {
+    for (const table of this.existing) table.endLoad();
+  }
+
   /** Removes all items of all databases. Frozen views still show them. */
   clear(): void {
     for (const table of this.existing) table.clear();

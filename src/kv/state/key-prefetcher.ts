@@ -50,7 +50,7 @@ export class KeyPrefetcher {
     if (keyEnd <= end) this.addKey(keyStart, keyEnd);
   }
 
-  addKey(start: number, end: number): void {
+  private addKey(start: number, end: number): void {
     if (end - start > KEY_BYTES_MAX) return;
     const at = this.count++;
     this.starts[at] = start;

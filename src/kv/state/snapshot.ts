@@ -25,7 +25,6 @@ import {
   concatBytes,
   KNOWN_VERSIONS,
   knowsVersion,
-  readU32,
   SLOT_COUNT,
   UnknownSnapshotFormat,
   UnknownVersionError,
@@ -39,7 +38,6 @@ import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions.js';
 import { Digest } from '../table/hashing.js';
 import { Item } from '../table/item.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
-import { PREFETCHED_KEYS_MAX } from './key-prefetcher.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
 
@@ -52,8 +50,6 @@ const CHUNK_SCRIPT = 11;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
-/** Version, expiry, key length and value length. */
-const ITEM_HEAD_BYTES = 22;
 /** Each cold item is a read of the disk, and nothing else runs while a chunk is made. */
 const CHUNK_COLD_ITEMS_MAX = 512;
 
@@ -193,7 +189,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       );
       refuseIf(this.state.databases.coldItemCount > 0, 'items in memory behind cold ones');
       this.selectDatabase(reader, kind, this.state);
-      this.readItems(reader, this.state);
+      while (reader.remaining > 0) this.readItem(reader, this.state);
     }
   }
 
@@ -207,6 +203,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       throw error;
     }
     this.state = null;
+    state.databases.endLoad();
     this.install(state);
   }
 
@@ -265,7 +262,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
   }
 
   protected prepareTable(state: ShardState, itemCount: number): void {
-    if (state.table.itemCount === 0) state.table.expect(itemCount);
+    if (state.table.itemCount === 0) state.table.beginLoad(itemCount);
   }
 
   private readColdItems(reader: ByteReader, state: ShardState): void {
@@ -279,25 +276,6 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   protected prepareTier(state: ShardState): void {
     state.useTier();
-  }
-
-  private readItems(reader: ByteReader, state: ShardState): void {
-    const { buffer, end } = reader;
-    const { prefetcher } = state;
-    while (reader.remaining > 0) {
-      prefetcher.begin(buffer);
-      let at = reader.position;
-      for (let left = PREFETCHED_KEYS_MAX; left > 0 && at + ITEM_HEAD_BYTES <= end; left--) {
-        const keyStart = at + ITEM_HEAD_BYTES;
-        const keyEnd = keyStart + (readU32(buffer, keyStart - 6) >>> 16);
-        at = keyEnd + readU32(buffer, keyStart - 4);
-        if (at <= end) prefetcher.addKey(keyStart, keyEnd);
-      }
-      prefetcher.prefetchIn(state.table);
-      do this.readItem(reader, state);
-      while (reader.position < at);
-    }
-    prefetcher.release();
   }
 
   private readItem(reader: ByteReader, state: ShardState): void {
@@ -321,8 +299,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
    * rules without the part that is on disk, which is counted here.
    */
   protected addItem(state: ShardState, item: Item): void {
-    item.hash = state.prefetcher.hash32(item.keyBytes, item.keyStart, item.keyEnd) >>> 0;
-    state.table.add(item);
+    item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
+    state.table.load(item);
     if (item.isCold) state.rules.countCold(state.database, item, 1);
   }
 }

@@ -70,6 +70,17 @@ export class SegmentArenas {
   /** The search for an arena to evacuate: how many are left to check, and the one with the most waste so far. */
   private search: { left: number; most: Arena | null; share: number } | null = null;
 
+  /** Buffers for the next arenas; null unless `growInBulk` is on. They were never written to, so they take no physical memory. */
+  private reserve: ArrayBuffer[] | null = null;
+
+  /**
+   * For a node's start. V8 marks its whole heap whenever buffers have grown by 64 MiB, but only once for buffers that are created
+   * together. While this is on, each growth doubles the number of buffers, which blocks the event loop for longer.
+   */
+  growInBulk(isOn: boolean): void {
+    this.reserve = isOn ? [] : null;
+  }
+
   /** Gives the holder a slot. Not zeroed. */
   allocate(holder: SlotHolder): void {
     this.quietCalls = 0;
@@ -171,7 +182,7 @@ export class SegmentArenas {
       if (arena !== this.evacuating && arena.free.length > 0) return arena;
     }
     for (const arena of this.arenas) if (arena !== this.evacuating && arena.fresh < ARENA_SLOTS) return arena;
-    const buffer = new ArrayBuffer(ARENA_SLOTS * SEGMENT_BYTES);
+    const buffer = this.takeBuffer();
     const arena: Arena = {
       bytes: new Uint8Array(buffer),
       view: new DataView(buffer),
@@ -183,6 +194,12 @@ export class SegmentArenas {
     };
     this.arenas.push(arena);
     return arena;
+  }
+
+  private takeBuffer(): ArrayBuffer {
+    const create = (): ArrayBuffer => new ArrayBuffer(ARENA_SLOTS * SEGMENT_BYTES);
+    if (this.reserve?.length === 0) this.reserve = Array.from({ length: this.arenas.length }, create);
+    return this.reserve?.pop() ?? create();
   }
 
   private arenaOf(holder: SlotHolder): Arena {

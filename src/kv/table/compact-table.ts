@@ -54,6 +54,20 @@ const PREFETCHED_ITEM_BYTES = 192;
 /** Scratch space for all tables. Positions that don't fit are not prefetched. */
 const prefetchedPositions = new Uint32Array(128);
 
+/**
+ * A load indexes this many items at a time, in about a millisecond. Copying items pushes the index out of the CPU cache, so
+ * indexing each one at once would miss the cache every time.
+ */
+const UNINDEXED_ITEMS_MAX = 16_384;
+const PREFETCHED_PAGES = 32;
+
+/** Items that `load` has stored, but not indexed yet. Both arrays hold signed integers, which the engine doesn't box. */
+class UnindexedItems {
+  readonly hashes: number[] = [];
+  readonly positions: number[] = [];
+  count = 0;
+}
+
 /** Hashes a key to 32 bits, as a signed integer. */
 export interface KeyHash {
   hash32(bytes: Uint8Array, start: number, end: number): number;
@@ -79,6 +93,7 @@ export class CompactTable implements Table {
   private index = this.createIndex();
   private compaction = this.createCompaction();
   private duePages = new DuePages();
+  private unindexed = new UnindexedItems();
   private writes = 0;
   /** Slot that the last `find` found in the open page of the index; -1 when the key is absent. */
   private lookupSlot = NO_LOOKUP;
@@ -102,7 +117,7 @@ export class CompactTable implements Table {
   prefetch(hashes: readonly number[], count: number): void {
     const { index } = this;
     this.lookupSlot = NO_LOOKUP;
-    index.prefetch(hashes, count);
+    index.prefetch(hashes, 0, count);
     let found = 0;
     for (let i = 0; i < count; i++) {
       const hash = hashes[i] as number;
@@ -251,14 +266,47 @@ export class CompactTable implements Table {
     return this.unsummed.count === 0 && !this.isBorrowing;
   }
 
-  expect(itemCount: number): void {
+  beginLoad(itemCount: number): void {
     this.index.expect(itemCount);
   }
 
-  add(item: Item): void {
-    this.index.open(item.hash | 0);
-    this.lookupSlot = -1;
-    this.putAtLookup(item);
+  load(item: Item): void {
+    const { digest, index, unindexed } = this;
+    const { expiryMs } = item;
+    const hash = item.hash | 0;
+    digest.ofItem(item);
+    this.count(digest);
+    this.itemCount++;
+    this.contentBytes += contentBytesOf(item);
+    if (expiryMs !== 0) {
+      this.countExpiry(expiryMs, 1);
+      this.duePages.lower(index.directory.pageOf(hash), expiryMs);
+    }
+    unindexed.hashes[unindexed.count] = hash;
+    unindexed.positions[unindexed.count++] = this.store.add(item, digest, 0) | 0;
+    if (unindexed.count === UNINDEXED_ITEMS_MAX) this.indexLoaded();
+    this.afterWrite();
+  }
+
+  endLoad(): void {
+    this.indexLoaded();
+    this.unindexed = new UnindexedItems();
+  }
+
+  private indexLoaded(): void {
+    const { index, unindexed } = this;
+    const { hashes, positions, count } = unindexed;
+    for (let start = 0; start < count; start += PREFETCHED_PAGES) {
+      const end = Math.min(count, start + PREFETCHED_PAGES);
+      index.prefetch(hashes, start, end);
+      for (let i = start; i < end; i++) {
+        index.open(hashes[i] as number);
+        index.insert(hashes[i] as number, positions[i] as number);
+      }
+    }
+    unindexed.count = 0;
+    this.lookupSlot = NO_LOOKUP;
+    while (index.wantsSplit) this.split();
   }
 
   remove(item: Item): void {
@@ -290,6 +338,7 @@ export class CompactTable implements Table {
     this.index = this.createIndex();
     this.compaction = this.createCompaction();
     this.duePages = new DuePages();
+    this.unindexed = new UnindexedItems();
     this.itemCount = 0;
     this.contentBytes = 0;
     this.expiringCount = this.expirySeconds = 0;

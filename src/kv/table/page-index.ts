@@ -71,10 +71,10 @@ export class PageIndex {
     this.positionsAt = this.tagsAt + tagWords(capacity);
   }
 
-  /** Reads the pages of the first `count` hashes, so that they are in the CPU cache. */
-  prefetch(hashes: readonly number[], count: number): void {
+  /** Reads the pages of `hashes[start, end)`, so that they are in the CPU cache. */
+  prefetch(hashes: readonly number[], start: number, end: number): void {
     let sum = 0;
-    for (let i = 0; i < count; i++) {
+    for (let i = start; i < end; i++) {
       this.open(hashes[i] as number);
       if (this.count === 0) continue;
       const { words, tagsAt, positionsAt } = this;

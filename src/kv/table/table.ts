@@ -83,9 +83,10 @@ export interface Table {
     valueLength: number,
   ): void;
   /** Prepares an empty table for this many items. */
-  expect(itemCount: number): void;
-  /** The same as `put`, for a key that is known to be absent. */
-  add(item: Item): void;
+  beginLoad(itemCount: number): void;
+  /** Copies an item whose key is known to be absent. Until `endLoad`, only the table's counts and sums may be read. */
+  load(item: Item): void;
+  endLoad(): void;
   /** Removes the item that `find` has just found. */
   remove(item: Item): void;
   /** Removes all items. Frozen views still show them. */

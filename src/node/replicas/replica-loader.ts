@@ -11,6 +11,7 @@ import type { Host } from '../../host/index.js';
 import {
   APPLY_VALUE_BYTES_MAX,
   putFailed,
+  SHARED_ARENAS,
   SLICE_STEPS,
   type ColdTierDeps,
   type Kv,
@@ -51,7 +52,9 @@ export class ReplicaLoader {
     const loadNext = (group: RecoveredGroup, next: () => void): void => {
       if (!this.isStopped) this.loadKnown(group, next);
     };
+    SHARED_ARENAS.growInBulk(true);
     recoverEach(groups, loadNext, () => {
+      SHARED_ARENAS.growInBulk(false);
       if (!this.isStopped) done();
     });
   }
@@ -66,6 +69,7 @@ export class ReplicaLoader {
 
   stop(): void {
     this.isStopped = true;
+    SHARED_ARENAS.growInBulk(false);
   }
 
   /** The record with the id of a suspect replica may be damaged. Then the id comes from the cluster's state. */
