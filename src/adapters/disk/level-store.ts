@@ -42,8 +42,8 @@ const SCAN_STEP_BYTES = 1024 * 1024;
 const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * The log's ports for a journal of this size. A drain of a quarter of it fills LevelDB's write buffer, and a generation stays
- * below the 100 MiB at which LevelDB begins to move its tables to another level.
+ * The log's ports for a journal of this size. One drain under load fills LevelDB's write buffer, so it never holds two. A generation
+ * stays below the 100 MiB at which LevelDB begins to move its tables to another level.
  */
 export function levelLog(
   journalBytes: number,

@@ -1,7 +1,7 @@
 /** The hash of a shard's whole state, by which replicas are compared: computing it, its recent history, and verifying it. */
 import { ByteWriter, type LogIndex } from '../../base/index.js';
 import type { StateRehash } from '../../ports/index.js';
-import { Digest } from '../table/hashing.js';
+import { Digest, DIGEST_BLOCK_BYTES } from '../table/hashing.js';
 import { Item } from '../table/item.js';
 import type { FrozenItems } from '../table/table.js';
 import type { ShardState } from './shard-state.js';
@@ -108,8 +108,8 @@ function hex32(value: number): string {
   return (value >>> 0).toString(16).padStart(8, '0');
 }
 
-/** Bounds of one step: some tenths of a millisecond. A multiple of four, since values are hashed in words. */
-const STEP_BYTES_MAX = 64 * 1024;
+/** Bounds of one step: some tenths of a millisecond. */
+const STEP_BYTES_MAX = 16 * DIGEST_BLOCK_BYTES;
 const STEP_ITEMS_MAX = 256;
 
 /**

@@ -69,7 +69,6 @@ export class SegmentArenas {
   private readonly retired: (SlotHolder | null)[][] = [];
   /** The search for an arena to evacuate: how many are left to check, and the one with the most waste so far. */
   private search: { left: number; most: Arena | null; share: number } | null = null;
-
   /** Buffers for the next arenas; null unless `growInBulk` is on. They were never written to, so they take no physical memory. */
   private reserve: ArrayBuffer[] | null = null;
 

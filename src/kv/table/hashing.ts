@@ -75,13 +75,15 @@ export class KeyHasher {
   }
 }
 
-const TWO_32 = 4294967296;
-const PRIME_A = 0x9e3779b1 | 0;
-const PRIME_B = 0x85ebca77 | 0;
-const PRIME_C = 0xc2b2ae3d | 0;
-const PRIME_D = 0x27d4eb2f | 0;
+/**
+ * Long fields are mixed in blocks of this size. A value that is hashed in parts must be cut at multiples of it, or its digest
+ * would differ.
+ */
+export const DIGEST_BLOCK_BYTES = 4096;
 /** Shorter fields are read byte by byte: each may be in another buffer, for which a `DataView` would have to be made. */
 const VIEW_BYTES_MIN = 16;
+/** For fewer bytes, merging the four sums of `stripes` would cost more than they save. */
+const STRIPED_BYTES_MIN = 64;
 const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
 
 /**
@@ -89,6 +91,8 @@ const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
  * sum of all digests (mod 2^32, lane by lane) doesn't depend on their order, so it can be updated as items come and go. It
  * finds bugs and bit rot, and is no protection against an adversary. Checkpoints contain it: changing it needs a new
  * checkpoint format.
+ *
+ * The multipliers are xxHash32's primes. They are literals, because V8 loads and checks a module's constants at each use.
  */
 export class Digest {
   /** The two lanes, as signed 32-bit integers (which the engine doesn't box). */
@@ -110,13 +114,15 @@ export class Digest {
   }
 
   word(word: number): void {
-    this.a = Math.imul(rotate(this.a ^ Math.imul(word, PRIME_A), 13), PRIME_B);
-    this.b = Math.imul(rotate((this.b + Math.imul(word, PRIME_C)) | 0, 15), PRIME_D) ^ this.a;
+    const a = this.a ^ Math.imul(word, 0x9e3779b1);
+    const b = (this.b + Math.imul(word, 0xc2b2ae3d)) | 0;
+    this.a = Math.imul((a << 13) | (a >>> 19), 0x85ebca77);
+    this.b = Math.imul((b << 15) | (b >>> 17), 0x27d4eb2f) ^ this.a;
   }
 
   /** A safe, non-negative integer. */
   integer(value: number): void {
-    this.word(Math.floor(value / TWO_32) | 0);
+    this.word((value / 2 ** 32) | 0);
     this.word(value | 0);
   }
 
@@ -128,7 +134,7 @@ export class Digest {
     this.tail(bytes, wordsEnd, end);
   }
 
-  /** Mixes in whole words of a field whose length was mixed in before. May be called for one part of them after another. */
+  /** Mixes in whole words of a field whose length was mixed in before. May be called for one part after another, each of whole blocks. */
   wholeWords(bytes: Uint8Array, start: number, end: number): void {
     if (end - start >= VIEW_BYTES_MIN) {
       this.longBytes(bytes, start, end);
@@ -154,7 +160,7 @@ export class Digest {
   end(): void {
     const a = this.a;
     this.a = avalanche(a ^ this.b);
-    this.b = avalanche((Math.imul(this.b, PRIME_A) + rotate(a, 7)) | 0);
+    this.b = avalanche((Math.imul(this.b, 0x9e3779b1) + rotate(a, 7)) | 0);
   }
 
   ofItem(item: Item): void {
@@ -175,29 +181,42 @@ export class Digest {
     this.word(item.valueEnd - item.valueStart);
   }
 
-  /** The same as `word` for each word, but several times as fast. */
   private longBytes(bytes: Uint8Array, start: number, end: number): void {
     if (this.source !== bytes) {
       this.source = bytes;
       this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     }
     const { view } = this;
-    // V8 checks a module's constants and functions at each use, and adds overflow checks without `| 0`.
-    const primeA = PRIME_A | 0;
-    const primeB = PRIME_B | 0;
-    const primeC = PRIME_C | 0;
-    const primeD = PRIME_D | 0;
-    let a = this.a | 0;
-    let b = this.b | 0;
-    for (let i = start | 0; i < end; i = (i + 4) | 0) {
-      const word = view.getInt32(i, true);
-      a ^= Math.imul(word, primeA);
-      a = Math.imul((a << 13) | (a >>> 19), primeB);
-      b = (b + Math.imul(word, primeC)) | 0;
-      b = Math.imul((b << 15) | (b >>> 17), primeD) ^ a;
+    let at = start;
+    while (end - at >= STRIPED_BYTES_MIN) {
+      const count = Math.min(DIGEST_BLOCK_BYTES, (end - at) & ~15);
+      this.stripes(view, at, at + count);
+      at += count;
     }
-    this.a = a;
-    this.b = b;
+    for (; at < end; at += 4) this.word(view.getInt32(at, true));
+  }
+
+  /** Mixes in a multiple of 16 bytes. As in xxHash32, four sums take every fourth word, so the CPU can work on them in parallel. */
+  private stripes(view: DataView, start: number, end: number): void {
+    let p = this.a | 0;
+    let q = this.b | 0;
+    let r = ~p;
+    let s = ~q;
+    // Without `| 0`, V8 would check each sum for an overflow.
+    for (let i = start | 0; i < end; i = (i + 16) | 0) {
+      p = (p + Math.imul(view.getInt32(i, true), 0x85ebca77)) | 0;
+      q = (q + Math.imul(view.getInt32((i + 4) | 0, true), 0x85ebca77)) | 0;
+      r = (r + Math.imul(view.getInt32((i + 8) | 0, true), 0x85ebca77)) | 0;
+      s = (s + Math.imul(view.getInt32((i + 12) | 0, true), 0x85ebca77)) | 0;
+      p = Math.imul((p << 13) | (p >>> 19), 0x9e3779b1);
+      q = Math.imul((q << 13) | (q >>> 19), 0x9e3779b1);
+      r = Math.imul((r << 13) | (r >>> 19), 0x9e3779b1);
+      s = Math.imul((s << 13) | (s >>> 19), 0x9e3779b1);
+    }
+    this.word(p);
+    this.word(q);
+    this.word(r);
+    this.word(s);
   }
 }
 
@@ -206,7 +225,7 @@ function rotate(x: number, bits: number): number {
 }
 
 function avalanche(x: number): number {
-  let h = Math.imul(x ^ (x >>> 16), PRIME_B);
-  h = Math.imul(h ^ (h >>> 13), PRIME_C);
+  let h = Math.imul(x ^ (x >>> 16), 0x85ebca77);
+  h = Math.imul(h ^ (h >>> 13), 0xc2b2ae3d);
   return h ^ (h >>> 16);
 }

@@ -11,7 +11,7 @@
  * deferred digest, and the copy of a borrowed value.
  */
 import { assert } from '../../base/index.js';
-import { Digest } from './hashing.js';
+import { Digest, DIGEST_BLOCK_BYTES } from './hashing.js';
 import type { Item } from './item.js';
 
 const PART_BITS = 8;
@@ -244,8 +244,8 @@ export function viewLarge(large: LargeItem, into: Item): void {
   else into.setValue(large.borrowed.bytes, 0, large.borrowed.bytes.length);
 }
 
-/** One step copies and hashes this much, in some tenths of a millisecond. A multiple of four, since values are hashed in words. */
-const PIECE_BYTES = 256 * 1024;
+/** One step copies and hashes this much, in some tenths of a millisecond. */
+const PIECE_BYTES = 64 * DIGEST_BLOCK_BYTES;
 
 /** A value of a single piece is copied at once. */
 export function isWorthBorrowing(item: Item): boolean {

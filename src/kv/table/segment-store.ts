@@ -632,8 +632,14 @@ export class Segment implements SlotHolder {
     if (at < 0) return -1;
     const { bytes } = this;
     if (expiryBytes > 0) at = putExpiry(bytes, at, expiryMs);
-    copy(bytes, at, item.keyBytes, item.keyStart, item.keyEnd);
-    copy(bytes, at + keyLength, item.valueBytes, item.valueStart, item.valueEnd);
+    const { keyBytes, keyEnd, valueBytes, valueStart } = item;
+    // In a checkpoint the value follows the key.
+    if (keyEnd === valueStart && keyBytes === valueBytes)
+      copy(bytes, at, keyBytes, item.keyStart, item.valueEnd);
+    else {
+      copy(bytes, at, keyBytes, item.keyStart, keyEnd);
+      copy(bytes, at + keyLength, valueBytes, valueStart, item.valueEnd);
+    }
     return offset;
   }
 

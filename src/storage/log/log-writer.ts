@@ -2,7 +2,7 @@
  * Group commit: collects the changes of all groups in a batch, and makes one batch after the other durable.
  *
  *   change ─► open batch ─ flush ─► one synced write to the journal ─► done ─► watermark
- *      └────► runs and state in memory ─ a segment is full ─► drain (drains.ts)
+ *      └────► runs and state in memory ─ enough has collected ─► drain (drains.ts)
  *
  * Invariants:
  * - Only one batch is in flight, so a later one never overtakes an earlier one. Changes go to the next batch meanwhile.
@@ -249,7 +249,7 @@ export class LogWriter {
     const { drains } = this;
     const { position, segmentBytes } = this.deps.journal;
     const isLarge =
- position - this.drainPosition >= segmentBytes || this.undrainedBytes >= segmentBytes * DRAIN_DATA_SHARE;
+      position - this.drainPosition >= segmentBytes || this.undrainedBytes >= segmentBytes * DRAIN_DATA_SHARE;
     const isDue = isLarge || this.isDrainOverdue || drains.isWanted;
     if (!isDue || drains.isBusy || this.open.bytes > 0) return;
     if (!this.closed && this.failure === null && drains.failure === null) this.drain(() => undefined);

@@ -41,7 +41,7 @@ test('the loaded state equals the written one, including versions, time, seed an
   );
 });
 
-test.each([1, 48, 49, 700, 5000])('a loaded table of %i items is one that goes on', (count) => {
+test.each([1, 48, 49, 700, 5000, 20_000])('a loaded table of %i items is one that goes on', (count) => {
   const state = new ShardState({ hashSeed: 7, firstSlot: 0, lastSlot: 16383 });
   const put = (i: number): void => {
     const key = Buffer.from(`key-${i}`);

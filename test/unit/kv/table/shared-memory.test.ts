@@ -6,7 +6,13 @@ import { describe, expect, test } from 'vitest';
 import { CompactTable } from '../../../../src/kv/table/compact-table.js';
 import { Digest, KeyHasher } from '../../../../src/kv/table/hashing.js';
 import { Item } from '../../../../src/kv/table/item.js';
-import { FramePool, SegmentArenas, SHARED_FRAMES, type FrameOwner } from '../../../../src/kv/table/arenas.js';
+import {
+  FramePool,
+  FrameSlot,
+  SegmentArenas,
+  SHARED_FRAMES,
+  type FrameOwner,
+} from '../../../../src/kv/table/arenas.js';
 import { SegmentStore } from '../../../../src/kv/table/segment-store.js';
 
 /** Free frames that the pool keeps: two slots' worth. */
@@ -36,6 +42,23 @@ class Owner implements FrameOwner {
 function slotsOf(pool: FramePool): number {
   return pool.slots.filter((arena) => arena !== null).length;
 }
+
+test('arenas that grow in bulk double their buffers, and drop the unused ones afterwards', () => {
+  const arenas = new SegmentArenas();
+  const buffers = new Set<Uint8Array>();
+  const addArena = (): number | undefined => {
+    for (const { size } = buffers; buffers.size === size;) {
+      const slot = new FrameSlot();
+      arenas.allocate(slot);
+      buffers.add(slot.bytes);
+    }
+    return arenas['reserve']?.length;
+  };
+  arenas.growInBulk(true);
+  expect(Array.from({ length: 6 }, addArena)).toEqual([0, 0, 1, 0, 3, 2]);
+  arenas.growInBulk(false);
+  expect(addArena()).toBeUndefined();
+});
 
 describe('frames of the index', () => {
   test('when most are free, the rest are moved together one at a time', () => {

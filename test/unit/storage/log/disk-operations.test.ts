@@ -30,6 +30,25 @@ it('a round of any number of groups is one synced write to the journal, and noth
   ]);
 });
 
+it('a drain begins after an eighth of the journal in data, or a quarter with padding', () => {
+  const roundsUntilDrain = (dataBytes: number): number => {
+    const world = new StorageWorld();
+    const log = makeNode(world, 1, 1);
+    world.drain();
+    let rounds = 0;
+    let isDraining = false;
+    world.disk.onSubmit = (what) => void (isDraining ||= what.includes('entries-'));
+    while (!isDraining) {
+      log.append(1, [{ ...makeEntry(2 + rounds++), data: new Uint8Array(dataBytes) }]);
+      world.flush(log);
+    }
+    return rounds;
+  };
+  const { journalBytes, sectorBytes } = new StorageWorld().logSizes;
+  expect(roundsUntilDrain(journalBytes / 32)).toBe(4);
+  expect(roundsUntilDrain(1)).toBe(journalBytes / 4 / sectorBytes);
+});
+
 it.each([1, 2, 3])(
   'writes cover whole sectors of the journal, but none of an undrained batch (seed %i)',
   (seed) => {

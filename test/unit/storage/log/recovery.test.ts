@@ -275,6 +275,42 @@ describe('what recovery concludes', () => {
     expect(world.counter('log_corrupt_records_total')).toBe(1);
   });
 
+  describe('R31 a damaged entry that the newest checkpoint covers', () => {
+    function restartWithDamage(checkpointIndex: number): { world: StorageWorld; log: LogStore } {
+      const world = new StorageWorld();
+      const { log, generation } = makeDrainedNode(world);
+      log.saveCheckpoint(1, { index: checkpointIndex, term: 1, file: 'newest.ckpt' });
+      world.flush(log);
+      world.endLife('kill');
+      world.disk.flipStoredValue(generation, isPack(1, 5));
+      return { world, log: world.open() };
+    }
+
+    it('is not read at the start, and is an error when it is read', () => {
+      const { world, log } = restartWithDamage(5);
+      expect(suspects(log)).toEqual([null, null]);
+      expect(world.counter('log_corrupt_records_total')).toBe(0);
+      expect(world.outcome((done) => log.fetch(1, 1, 9, 1000, done)).error?.code).toBe('DAMAGED_ENTRY');
+      expect(fetchAll(world, log, 1, 6, 11)).toHaveLength(5);
+    });
+
+    it('is found at the start if its pack has a later entry', () => {
+      expect(suspects(restartWithDamage(4).log)).toEqual(['log entry 5 is missing or damaged', null]);
+    });
+
+    it.each<[string, (log: LogStore) => void]>([
+      ['the checkpoint was dropped', (log) => log.dropCheckpoint(1, 'newest.ckpt')],
+      ['the replica became suspect', (log) => log.saveSuspect(1, 'a reason')],
+    ])('is found at the next start after %s', (_, change) => {
+      const { world, log } = restartWithDamage(5);
+      change(log);
+      world.flush(log);
+      const group = groupOf(world.reopen(), 1);
+      expect(group.suspect).not.toBeNull();
+      expect(group.lastIndex).toBe(0);
+    });
+  });
+
   it('R10 a damaged hard state: its replica is suspect, and its term is not below its log', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 2, 3);
@@ -460,11 +496,11 @@ describe('what recovery concludes', () => {
         }),
       );
     };
-    write('quorate format 5\n');
+    write('quorate format 6\n');
     const writes = world.disk.storeWrites;
     const { error } = world.openOutcome();
     expect(error?.code).toBe('NEWER_FORMAT');
-    expect(error?.message).toContain('format 4');
+    expect(error?.message).toContain('format 5');
     expect(world.disk.storeWrites).toBe(writes);
     write('something else\n');
     expect(world.openOutcome().error?.code).toBe('UNKNOWN_FORMAT');
