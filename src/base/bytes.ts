@@ -212,7 +212,9 @@ export class ByteReader {
     const at = this.need(8);
     const high = readU32(this.buffer, at);
     if (high > 0x1fffff) throw new ShortBytesError(`integer above 2^53 at ${at}`);
-    return high * 4294967296 + readU32(this.buffer, at + 4);
+    const low = readU32(this.buffer, at + 4);
+    // V8 would box the sum, however small, and then store every field that it reaches as a double.
+    return high === 0 ? low : high * 4294967296 + low;
   }
 
   i64(): bigint {

@@ -447,13 +447,14 @@ class ResendBuffer {
   /** Where the command at `position` begins in `bytes`. Valid until the next `add`. */
   offsetOf(position: number): number {
     assert(position >= this.firstKept, 'a command that was dropped');
-    return position - this.base;
+    return (position - this.base) | 0;
   }
 
   /** Copies a command; returns its position. */
   add(source: Uint8Array, start: number, end: number): number {
     const { writer } = this;
-    const droppedBytes = this.firstKept - this.base;
+    // Positions are doubles. One that reached `writer.length` would make V8 recompile all code that uses a `ByteWriter`.
+    const droppedBytes = (this.firstKept - this.base) | 0;
     // At least as many bytes were dropped as are moved.
     if (droppedBytes > writer.length / 2 && writer.length + end - start > writer.buffer.length) {
       writer.buffer.copyWithin(0, droppedBytes, writer.length);

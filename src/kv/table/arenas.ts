@@ -5,7 +5,8 @@
 import { assert, EMPTY_BYTES, must } from '../../base/index.js';
 
 export const SEGMENT_BITS = 16;
-export const SEGMENT_BYTES = 2 ** SEGMENT_BITS;
+/** Not `2 ** SEGMENT_BITS`: V8 makes that a double, and then also every offset that is computed from it. */
+export const SEGMENT_BYTES = 1 << SEGMENT_BITS;
 /** 33 MiB: see above. */
 const ARENA_SLOTS = 528;
 /** Slots of dropped tables that one call of `reclaimRetired` frees: takes microseconds. */
@@ -252,7 +253,7 @@ export const SHARED_ARENAS = new SegmentArenas();
 export const FRAME_WORDS = 1024;
 export const FRAME_BYTES = FRAME_WORDS * 4;
 const SLOT_FRAMES = SEGMENT_BYTES / FRAME_BYTES;
-const ALL_FREE = 2 ** SLOT_FRAMES - 1;
+const ALL_FREE = (1 << SLOT_FRAMES) - 1;
 /** The address of a word, `frame * FRAME_WORDS + offset`, has 32 bits: this limits the index of a process to 16 GiB. */
 const SLOTS_MAX = 2 ** 18;
 /** Free frames that are kept: those of two slots, and a 128th of the frames in use. */

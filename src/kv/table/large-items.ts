@@ -15,7 +15,7 @@ import { Digest } from './hashing.js';
 import type { Item } from './item.js';
 
 const PART_BITS = 8;
-const PART_ITEMS = 2 ** PART_BITS;
+const PART_ITEMS = 1 << PART_BITS;
 /** Numbers are below this. */
 const LARGE_ITEMS_MAX = 2 ** 28;
 

@@ -316,7 +316,7 @@ export class PageIndex {
 
 /** Per-page data is stored in parts of 512 pages. */
 const PART_BITS = 9;
-const PART_PAGES = 2 ** PART_BITS;
+const PART_PAGES = 1 << PART_BITS;
 /** Initial size of the first part, which is doubled until it has `PART_PAGES`. */
 const FIRST_PAGES = 8;
 /** Classes of blocks are below this. */
@@ -436,7 +436,7 @@ const CAPACITIES = capacities();
 const SINGLE = CAPACITIES.length;
 const CAPACITY_MAX = CAPACITIES[SINGLE - 1] as number;
 const SLOT_BITS = 14;
-const SLOT_MASK = 2 ** SLOT_BITS - 1;
+const SLOT_MASK = (1 << SLOT_BITS) - 1;
 
 /** Number of words for the tags of a block. */
 function tagWords(capacity: number): number {
