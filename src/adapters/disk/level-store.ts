@@ -9,8 +9,8 @@
  */
 import { ClassicLevel } from 'classic-level';
 import { spawn } from 'node:child_process';
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { assert } from '../../base/index.js';
 import {
@@ -70,8 +70,8 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
     };
     open().then(
       (level) => onNextTurn(() => done(null, new LevelStore(level, guard))),
-      (error: unknown) => {
-        if ((error as Coded).code !== 'LOG_UNUSABLE') guard.end();
+      async (error: unknown) => {
+        if ((error as Coded).code !== 'LOG_UNUSABLE') await guard.end();
         const described = describeLevelError(error, `${path} can't be opened`);
         // LevelDB reports a missing table as corruption, but a missing manifest as an I/O error.
         if (MISSING_FILE.test(described.message)) described.code = 'CORRUPT';
@@ -150,8 +150,8 @@ class LevelStore implements OrderedStore {
   close(done: Done): void {
     this.failure ??= new Error('the store is closed');
     this.level.close().then(
-      () => {
-        this.guard.end();
+      async () => {
+        await this.guard.end();
         onNextTurn(() => done(null));
       },
       (error: unknown) => onNextTurn(() => done(describeLevelError(error, 'close failed'))),
@@ -255,18 +255,18 @@ export class CrashLoopGuard {
   /** To be called before the store is opened. Rejects with `LOG_UNUSABLE` if that would crash the process. */
   async begin(): Promise<void> {
     if (!existsSync(this.store)) return;
-    const crashes = existsSync(this.file) ? Number(readFileSync(this.file, 'latin1')) || 0 : 0;
+    const crashes = existsSync(this.file) ? Number(await readFile(this.file, 'latin1')) || 0 : 0;
     if (crashes >= CRASHES_SUSPICIOUS && (await crashesProcess(this.store))) {
       const what = `a damaged file of ${this.store} crashes the process: replace the node (docs/operations.md, a bad disk)`;
       throw Object.assign(new Error(what), { code: 'LOG_UNUSABLE' });
     }
-    writeFileSync(this.file, String(crashes + 1));
-    setTimeout(() => this.end(), SUCCESS_MS).unref();
+    await writeFile(this.file, String(crashes + 1));
+    setTimeout(() => void this.end(), SUCCESS_MS).unref();
   }
 
-  /** The attempt did not crash the process, whether it failed or not. */
-  end(): void {
-    rmSync(this.file, { force: true });
+  /** The attempt did not crash the process, whether it failed or not. A count that can't be removed costs a trial at most. */
+  async end(): Promise<void> {
+    await rm(this.file, { force: true }).catch(() => undefined);
   }
 }
 

@@ -50,7 +50,16 @@ export const nodeFiles: Files = {
   },
 
   removeFolder(folder, done) {
-    fs.rm(folder, { recursive: true, force: true }, (error) => done(error));
+    // By itself `fs.rm` deletes all files at once. That fills the thread pool, and the journal's write would have to wait.
+    fs.readdir(folder, (listError, names) => {
+      const left = [folder, ...(listError ? [] : names.map((name) => path.join(folder, name)))];
+      const removeNext: Done = (error) => {
+        const next = left.pop();
+        if (error || next === undefined) done(error);
+        else fs.rm(next, { recursive: true, force: true }, removeNext);
+      };
+      removeNext(null);
+    });
   },
 
   syncFolder(folder, done) {

@@ -59,7 +59,7 @@ it('a sound log whose process was killed twice is opened all the same', async ()
   await makeTables(store);
   for (let kill = 0; kill < 3; kill++) await new CrashLoopGuard(store).begin();
   const openings = new CrashLoopGuard(store);
-  openings.end();
+  await openings.end();
   expect(existsSync(`${store}/OPENINGS`)).toBe(false);
 });
 
