@@ -13,6 +13,7 @@ export {
   collectOldGenerationRarely,
   collectWhenIdle,
   keepYoungGenerationSmall,
+  scavengeOnMainThread,
   limitDeadBuffers,
 } from './process/garbage-collection.js';
 export { levelColdDisks } from './disk/level-cold-disk.js';

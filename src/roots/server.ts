@@ -29,6 +29,7 @@ import {
   readSettings,
   registerProcessMetrics,
   RequestLog,
+  scavengeOnMainThread,
   type ServerLogger,
   storeSettings,
   SupervisorChannel,
@@ -122,6 +123,7 @@ function runNode(
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
   if (plan.collectsOldGenerationRarely) collectOldGenerationRarely();
   if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);
+  scavengeOnMainThread();
   collectWhenIdle(!plan.keepsYoungGenerationSmall);
   const logger = createPinoLogger({
     level: settings.logLevel,

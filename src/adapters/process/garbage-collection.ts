@@ -24,6 +24,14 @@ export function collectOldGenerationRarely(): void {
   v8.setFlagsFromString('--heap-growing-percent=200');
 }
 
+/**
+ * Keeps collections of the young generation on the main thread. So little survives them that helper threads save nothing, and on a
+ * busy machine the event loop would wait until each helper has had its turn on a core.
+ */
+export function scavengeOnMainThread(): void {
+  v8.setFlagsFromString('--no-parallel-scavenge');
+}
+
 const BUFFER_CHECK_MS = 50;
 /** A buffer of this size always makes V8 start marking. */
 const PRESSURE_BYTES = 64 * 1024 * 1024;
