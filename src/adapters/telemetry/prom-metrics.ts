@@ -3,6 +3,7 @@
  * them, and prom-client formats them together with its own metrics of the process (`process_*`, `nodejs_*`).
  */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { collectDefaultMetrics, Registry, type Metric } from 'prom-client';
 import {
   Counter,
@@ -13,6 +14,8 @@ import {
 } from '../../base/index.js';
 
 const PREFIX = 'quorate_';
+/** A page takes 5 to 10 ms with 16 shards, so other work runs after each slice of this length. */
+const SLICE_MS = 0.5;
 
 interface Sample {
   readonly labels: Record<string, string | number>;
@@ -36,12 +39,27 @@ export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = tru
   return (done) => {
     const ours = new Registry();
     for (const family of metrics.list()) ours.registerMetric(asPromMetric(family));
-    const text = Promise.all([ours.metrics(), processMetrics.metrics()]).then((parts) => parts.join('\n'));
-    text.then(
+    formatInSlices([ours, processMetrics]).then(
       (whole) => done(whole, ours.contentType),
       (error: unknown) => done(`# metrics could not be rendered: ${String(error)}\n`, ours.contentType),
     );
   };
+}
+
+/** Each metric is read when its turn comes, so two metrics may be a few milliseconds apart. */
+async function formatInSlices(registries: readonly Registry[]): Promise<string> {
+  const parts: string[] = [];
+  let untilMs = 0;
+  for (const registry of registries) {
+    for (const { name } of registry.getMetricsAsArray()) {
+      if (performance.now() >= untilMs) {
+        await nextTurn();
+        untilMs = performance.now() + SLICE_MS;
+      }
+      parts.push(await registry.getSingleMetricAsString(name));
+    }
+  }
+  return `${parts.join('\n\n')}\n`;
 }
 
 /** Metrics of the process that prom-client doesn't have. The returned function stops the sampling. */

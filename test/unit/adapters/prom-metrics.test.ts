@@ -1,5 +1,5 @@
 /** The registry as Prometheus text: names, labels, cumulative buckets, and the process's own figures. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { createPromRenderer, registerProcessMetrics } from '../../../src/adapters/telemetry/prom-metrics.js';
 import { MetricsRegistry } from '../../../src/base/index.js';
@@ -35,6 +35,22 @@ describe('the page for scrapers', () => {
     expect(await text()).toContain('quorate_late_total 0');
     counter.inc();
     expect(await text()).toContain('quorate_late_total 1');
+  });
+
+  it('lets other work run between two slow metrics', async () => {
+    let nowMs = 0;
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+    onTestFinished(() => clock.mockRestore());
+    const metrics = new MetricsRegistry();
+    let turns = 0;
+    const readSlowly = (): number => {
+      nowMs++;
+      setImmediate(() => turns++);
+      return turns;
+    };
+    for (const name of ['a', 'b', 'c']) metrics.gaugeValue(name, 'Slow.', readSlowly);
+    const lines = (await render(metrics)).match(/^quorate_.*/gm);
+    expect(lines).toEqual(['quorate_a 0', 'quorate_b 1', 'quorate_c 2']);
   });
 
   it('shows the process', async () => {
