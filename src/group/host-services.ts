@@ -37,8 +37,8 @@ export interface HostServices {
   isNodeDown(node: NodeId): boolean;
   /** Whether some node of the cluster is being restarted. Work that can wait is put off meanwhile. */
   readonly isNodeRestarting: boolean;
-  /** Whether a checkpoint that is being written may pause for such a restart: no other checkpoint waits for its end. */
-  readonly mayCheckpointWait: boolean;
+  /** Whether other checkpoints wait for the one that is being written. */
+  readonly hasWaitingCheckpoints: boolean;
   /**
    * Calls `start` when a checkpoint may be written: a node writes one at a time. `start` must call `done` at
    * the end.

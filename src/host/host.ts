@@ -396,8 +396,8 @@ export class Host implements ReplicaHost {
     return this.restartWatch.isUnderWay(this.clock.monoMs());
   }
 
-  get mayCheckpointWait(): boolean {
-    return this.isNodeRestarting && !this.checkpointQueue.hasWaiting;
+  get hasWaitingCheckpoints(): boolean {
+    return this.checkpointQueue.hasWaiting;
   }
 
   // ---- ReplicaHost: events of replicas -------------------------------------------------------------------------

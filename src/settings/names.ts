@@ -191,7 +191,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'log.checkpointEntries': tuning(
     'integer',
     'COUNT',
-    'log entries of a group after which a checkpoint is due',
+    'log entries of a group after which a checkpoint is due, at the latest',
   ),
   'log.checkpointIntervalMs': tuning(
     'integer',

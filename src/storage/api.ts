@@ -182,17 +182,20 @@ export interface CheckpointReceiver {
   discard(): void;
 }
 
+/** How fast a checkpoint is written. */
+export type CheckpointPace = 'paused' | 'throttled' | 'full';
+
 export interface CheckpointStore {
   /**
-   * Writes a state in steps while other work runs: temporary file, fsync, rename, fsync of the folder. While
-   * `mustWait` returns true no step is done, unless clients overwrite so much of the source that waiting would cost
+   * Writes a state in steps while other work runs: temporary file, fsync, rename, fsync of the folder. `pace` (default:
+   * `full`) is asked before each step. It is ignored while clients overwrite so much of the source that waiting would cost
    * them more.
    */
   write(
     meta: CheckpointMeta,
     source: SnapshotSource,
     done: (error: Error | null, pointer: CheckpointPointer | null, bytes: number) => void,
-    mustWait?: () => boolean,
+    pace?: () => CheckpointPace,
   ): void;
   /**
    * Checks all CRCs and passes the state to the loader, in steps. After any error the loader was dropped. `bytes` is

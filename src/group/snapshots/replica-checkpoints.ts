@@ -6,10 +6,17 @@
  * requested, and when the last one is old. The newest two are kept. The log is truncated to the older one,
  * but not past a snapshot that is being streamed or whose receiver is still catching up.
  */
-import { assert, unknownVersionIn, type LogIndex, type MonoMs } from '../../base/index.js';
+import {
+  assert,
+  unknownVersionIn,
+  type GroupId,
+  type LogIndex,
+  type MonoMs,
+  type ReplicaId,
+} from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
 import type { SnapshotMeta } from '../../raft/index.js';
-import type { CheckpointMeta, CheckpointPointer } from '../../storage/index.js';
+import type { CheckpointMeta, CheckpointPace, CheckpointPointer } from '../../storage/index.js';
 import type { HostServices } from '../host-services.js';
 import type { ReplicaContext } from '../replica-context.js';
 import { SnapshotStreams, type CheckpointSource } from './snapshot-sender.js';
@@ -31,6 +38,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
   readonly streams: SnapshotStreams;
   /** Newest first; at most two. */
   pointers: readonly CheckpointPointer[] = [];
+  private readonly limits: DueLimits;
   private readonly due = new CheckpointDue();
   private readonly requests = new CheckpointRequests();
   /** When the newest checkpoint was begun, or the replica started. */
@@ -38,6 +46,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   /** Log bytes between the older checkpoint and the newest. */
   private bytesBetween = 0;
   private writing = false;
+  /** Nothing waits for the checkpoint that is being written, and the log is still short. */
+  private isRoutine = false;
   private stopped = false;
   /** Complete files of received snapshots, for `loadReceived`. */
   private received: { readonly meta: CheckpointMeta; readonly pointer: CheckpointPointer }[] = [];
@@ -47,8 +57,9 @@ export class ReplicaCheckpoints implements CheckpointSource {
     private readonly replica: ReplicaContext,
     private readonly host: HostServices,
     private readonly logger: Logger,
-    private readonly limits: CheckpointLimits,
+    limits: CheckpointLimits,
   ) {
+    this.limits = { bytes: limits.bytes, entries: staggered(limits.entries, replica.group, replica.id) };
     this.streams = new SnapshotStreams(replica, host, logger, this, limits.logBytesMax);
     this.newestAtMs = host.clock.monoMs();
   }
@@ -75,12 +86,12 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   maybeStart(): void {
     if (this.due.isDue(this.limits) && this.due.isWorth(this.replica.machine.figures?.().coldBytes ?? 0))
-      this.start();
+      this.start(!this.due.isLogLong(this.limits));
   }
 
   /** Writes a checkpoint if the newest is older than `ageMs` and entries were applied since. */
   startIfOlder(ageMs: number, nowMs: MonoMs): void {
-    if (this.due.hasNews && nowMs - this.newestAtMs >= ageMs) this.start();
+    if (this.due.hasNews && nowMs - this.newestAtMs >= ageMs) this.start(true);
   }
 
   /** How much a checkpoint would shorten the next restart, divided by its own cost. */
@@ -119,9 +130,10 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   /**
    * Writes a checkpoint of the applied state, unless one is being written. A suspect or halted replica writes
-   * none: the next start would trust it.
+   * none: the next start would trust it. A routine checkpoint is written slowly, until there is another reason for it.
    */
-  start(): void {
+  start(isRoutine = false): void {
+    this.isRoutine = isRoutine && (this.isRoutine || !this.writing);
     if (this.writing || this.stopped || this.replica.suspect !== null || this.replica.halt !== null) return;
     this.writing = true;
     this.host.queueCheckpoint((done) => {
@@ -181,17 +193,19 @@ export class ReplicaCheckpoints implements CheckpointSource {
       this.streams.onCheckpoint(pointer);
       this.host.whenDurable(() => this.onWritten(pointer, bytes));
     };
-    this.host.checkpoints.write(meta, replica.machine.snapshot(), written, () => this.mayPause);
+    this.host.checkpoints.write(meta, replica.machine.snapshot(), written, () => this.pace);
   }
 
   /**
    * While another node restarts, this one does its work too. Writing pauses then, unless the checkpoint is
    * needed now.
    */
-  private get mayPause(): boolean {
-    return (
-      this.host.mayCheckpointWait && !this.stopped && !this.requests.any && !this.streams.isWantedByVoter
-    );
+  private get pace(): CheckpointPace {
+    const { host } = this;
+    if (host.hasWaitingCheckpoints || this.stopped || this.requests.any || this.streams.isWantedByVoter)
+      return 'full';
+    if (host.isNodeRestarting) return 'paused';
+    return this.isRoutine ? 'throttled' : 'full';
   }
 
   /** The newest checkpoint contains all applied entries, or the replica is installing a snapshot. */
@@ -321,6 +335,7 @@ const REPLAY_BYTES_PER_MS = 10_000;
 const LOG_BYTE_COST = 4;
 /** A follower catches up with less than this in no time. */
 const FAR_BYTES_MIN = 4 * 1024 * 1024;
+const GOLDEN_RATIO = 1.618034;
 
 /** About how many milliseconds a node takes to write a checkpoint of a state of this size. */
 function writeMs(stateBytes: number): number {
@@ -330,6 +345,16 @@ function writeMs(stateBytes: number): number {
 export interface DueLimits {
   readonly bytes: number;
   readonly entries: number;
+}
+
+/**
+ * Lowers the limit of entries by up to a quarter, in steps of 100, and differently for each replica. Under an even load all replicas
+ * of all shards would otherwise write their checkpoints at the same moment.
+ */
+export function staggered(entries: number, group: GroupId, replica: ReplicaId): number {
+  // The fractional parts of multiples of an irrational number are spread evenly.
+  const share = (group * GOLDEN_RATIO + replica * Math.SQRT2) % 1;
+  return entries - 100 * Math.floor((share * entries) / 400);
 }
 
 /**
@@ -360,11 +385,11 @@ export class CheckpointDue {
   }
 
   isDue(limits: DueLimits): boolean {
-    return (
-      this.bytes > Math.max(limits.bytes, this.checkpointBytes) ||
-      this.entries > limits.entries ||
-      this.workMs > REPLAY_MS_MAX
-    );
+    return this.entries > limits.entries || this.isLogLong(limits);
+  }
+
+  isLogLong(limits: DueLimits): boolean {
+    return this.bytes > Math.max(limits.bytes, this.checkpointBytes) || this.workMs > REPLAY_MS_MAX;
   }
 
   /**

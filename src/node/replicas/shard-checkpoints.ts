@@ -74,7 +74,7 @@ export class ShardCheckpoints {
       best = replica;
     }
     this.restsUntilMs = nowMs + Math.max(GAIN_CHECK_MS, REST_PER_COST * (best?.checkpoints.costMs ?? 0));
-    best?.checkpoints.start();
+    best?.checkpoints.start(true);
   }
 
   /** Has all replicas of a shard write a checkpoint. */

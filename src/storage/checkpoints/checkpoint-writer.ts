@@ -16,7 +16,7 @@ import {
   type SnapshotSource,
   type Timers,
 } from '../../ports/index.js';
-import type { CheckpointMeta } from '../api.js';
+import type { CheckpointMeta, CheckpointPace } from '../api.js';
 import { closeAfter, runSteps } from '../atomic-file.js';
 import { toError } from '../errors.js';
 
@@ -28,8 +28,7 @@ export interface WriterDeps {
   readonly timers: Timers;
   /** Approximate size of one frame before compression. */
   readonly chunkBytes: number;
-  /** Returns true while other work is more urgent. */
-  readonly mustWait: () => boolean;
+  readonly pace: () => CheckpointPace;
 }
 
 export interface CheckpointPaths {
@@ -73,27 +72,26 @@ export function publish(files: Files, paths: CheckpointPaths, done: Done): void 
 }
 
 /**
- * Time of a slice, as a share of the time that other work had since the last one; and what is added for each unit of
- * the source's garbage share. So a checkpoint ends within seconds under any load. The faster its source is
- * overwritten, the less time is left for writes.
+ * Nothing else runs during a slice, so it ends after this time. The source's garbage share adds to it: the faster the source is
+ * overwritten, the more memory the checkpoint pins, and the sooner it has to end.
  */
-const LOOP_SHARE = 0.5;
-const LOOP_SHARE_PER_GARBAGE = 10;
-/** Limits for the time of a slice: nothing else runs during it. */
-const SLICE_MS_MIN = 4;
-const SLICE_MS_MAX = 20;
+const SLICE_MS = 1;
+const SLICE_MS_PER_GARBAGE = 40;
+const SLICE_MS_MAX = 5;
 const SLICE_FRAMES_MAX = 16;
 /**
  * A million items of 150 bytes take less than two seconds. A writer that is behind this rate takes several frames in
  * a slice, one that is ahead waits.
  */
 const BYTES_PER_SECOND = 96 * 1024 * 1024;
+/** About a tenth of a core. */
+const THROTTLED_BYTES_PER_SECOND = 24 * 1024 * 1024;
 /**
  * With a larger garbage share the checkpoint no longer waits for other work: from a sixteenth on, writes may have to
  * wait for it (group/writes/write-admission.ts).
  */
 const GARBAGE_SHARE_URGENT = 1 / 20;
-/** Time between two calls of `mustWait`. */
+/** How often a paused writer checks whether it may continue. */
 const WAIT_MS = 50;
 /** A large frame is passed to the file in pieces of this size. */
 const PIECE_BYTES = 2 * 1024 * 1024;
@@ -107,9 +105,9 @@ class BodyWriter {
   private crc = 0;
   private frames = 0;
   private plainBytes = 0;
-  private beganMs = 0;
-  /** Time of the last slice. */
-  private lastMs = 0;
+  private bytesPerSecond = BYTES_PER_SECOND;
+  /** When the rate allows the next chunk. */
+  private dueMs = 0;
   /** Frames that are not passed to the file yet. */
   private ready: Uint8Array | null = null;
   /** The buffer for the next slice, and that of the last one, which may still be being written. */
@@ -135,7 +133,7 @@ class BodyWriter {
   }
 
   run(meta: CheckpointMeta): void {
-    this.beganMs = this.lastMs = this.deps.clock.monoMs();
+    this.dueMs = this.deps.clock.monoMs();
     this.ready = encodeCheckpointHeader(meta, this.deps.crc32);
     this.next();
   }
@@ -195,13 +193,16 @@ class BodyWriter {
   private whenDue(run: () => void): void {
     const { clock, timers } = this.deps;
     const isInLarge = this.largePlain !== null || this.largePacked.length > 0;
+    this.bytesPerSecond = BYTES_PER_SECOND;
     if (isInLarge || (this.source.garbageShare ?? 0) > GARBAGE_SHARE_URGENT) return timers.soon(run);
-    if (this.deps.mustWait()) {
-      this.beganMs += WAIT_MS; // the time spent waiting isn't made up for
+    const pace = this.deps.pace();
+    if (pace === 'throttled') this.bytesPerSecond = THROTTLED_BYTES_PER_SECOND;
+    if (pace === 'paused') {
+      this.dueMs += WAIT_MS; // the time spent waiting isn't made up for
       timers.after(WAIT_MS, () => this.whenDue(run));
       return;
     }
-    const aheadMs = (this.plainBytes / BYTES_PER_SECOND) * 1000 - (clock.monoMs() - this.beganMs);
+    const aheadMs = this.dueMs - clock.monoMs();
     if (aheadMs >= 1) timers.after(aheadMs, run);
     else timers.soon(run);
   }
@@ -210,8 +211,8 @@ class BodyWriter {
     if (this.largePlain !== null) return this.packLarge(this.largePlain);
     if (this.largePacked.length > 0) return this.takeLargePiece();
     const { clock, compressor } = this.deps;
-    const sinceMs = clock.monoMs();
-    const msMax = this.sliceMs(sinceMs - this.lastMs);
+    const garbageMs = SLICE_MS_PER_GARBAGE * (this.source.garbageShare ?? 0);
+    const untilMs = clock.monoMs() + Math.min(SLICE_MS_MAX, SLICE_MS + garbageMs);
     const [out, last] = this.buffers;
     out.reset();
     for (let left = SLICE_FRAMES_MAX; left > 0; left--) {
@@ -221,6 +222,7 @@ class BodyWriter {
         break;
       }
       this.plainBytes += plain.length;
+      this.dueMs += (plain.length / this.bytesPerSecond) * 1000;
       if (plain.length > REUSED_RESULT_BYTES_MAX) {
         this.largePlain = plain;
         break;
@@ -233,19 +235,11 @@ class BodyWriter {
         this.chunkBuffer.bytes(plain);
         this.chunks.push(this.chunkBuffer.view().subarray(at));
       }
-      this.lastMs = clock.monoMs();
-      const isBehind = this.plainBytes < ((this.lastMs - this.beganMs) * BYTES_PER_SECOND) / 1000;
-      if (!isBehind || this.lastMs - sinceMs >= msMax) break;
+      const nowMs = clock.monoMs();
+      if (nowMs <= this.dueMs || nowMs >= untilMs) break;
     }
     this.buffers = [last, out];
     return out.length === 0 ? null : out.view();
-  }
-
-  /** Time limit of a slice when other work had the loop for `othersMs`. */
-  private sliceMs(othersMs: number): number {
-    const garbage = this.source.garbageShare ?? 0;
-    const fair = othersMs * (LOOP_SHARE + LOOP_SHARE_PER_GARBAGE * garbage);
-    return Math.min(SLICE_MS_MAX, Math.max(SLICE_MS_MIN, fair));
   }
 
   /** Returns the section that comes before the frame. */
@@ -258,7 +252,6 @@ class BodyWriter {
   private takeLargePiece(): Uint8Array {
     const packed = this.largePacked;
     this.largePacked = packed.length > PIECE_BYTES ? packed.subarray(PIECE_BYTES) : EMPTY_BYTES;
-    this.lastMs = this.deps.clock.monoMs();
     return packed.subarray(0, PIECE_BYTES);
   }
 

@@ -24,6 +24,7 @@ import type {
 } from '../../ports/index.js';
 import type {
   CheckpointMeta,
+  CheckpointPace,
   CheckpointPointer,
   CheckpointReceiver,
   CheckpointStore,
@@ -97,7 +98,7 @@ class FileCheckpoints implements CheckpointStore {
     meta: CheckpointMeta,
     source: SnapshotSource,
     done: (error: Error | null, pointer: CheckpointPointer | null, bytes: number) => void,
-    mustWait = (): boolean => false,
+    pace = (): CheckpointPace => 'full',
   ): void {
     const { group, index, term } = meta;
     const folder = this.inUse.folder(group);
@@ -105,7 +106,7 @@ class FileCheckpoints implements CheckpointStore {
     const temporary = this.inUse.beginTemporary(group);
     this.inUse.beginFile(group, file);
     const sinceMs = this.deps.clock.monoMs();
-    const deps = { ...this.deps, chunkBytes: this.deps.chunkBytes ?? CHUNK_BYTES, mustWait };
+    const deps = { ...this.deps, chunkBytes: this.deps.chunkBytes ?? CHUNK_BYTES, pace };
     const end = (error: Error | null, bytes: number): void => {
       // A frozen state must not pin garbage any longer.
       source.release();

@@ -45,7 +45,7 @@ export class ManualHost implements ReplicaHost {
   readonly removals: number[] = [];
   suspects = 0;
   isNodeRestarting = false;
-  mayCheckpointWait = false;
+  hasWaitingCheckpoints = false;
   /** Readys that wait for their write, in order. */
   unsaved: Waiting[] = [];
   readonly silent: Replica[] = [];

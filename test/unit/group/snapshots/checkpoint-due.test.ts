@@ -1,6 +1,6 @@
 /** When a checkpoint is due: by bytes, entries and work since the last one that was begun. */
 import { expect, test } from 'vitest';
-import { CheckpointDue } from '../../../../src/group/snapshots/replica-checkpoints.js';
+import { CheckpointDue, staggered } from '../../../../src/group/snapshots/replica-checkpoints.js';
 
 const LIMITS = { bytes: 1000, entries: 10 };
 
@@ -23,6 +23,20 @@ test('past the entries, however small', () => {
   const due = new CheckpointDue();
   expect(applied(due, 10, 0)).toBe(false);
   expect(applied(due, 1, 0)).toBe(true);
+});
+
+test('many small entries make a checkpoint due, but not the log long', () => {
+  const due = new CheckpointDue();
+  expect([applied(due, 11, 1), due.isLogLong(LIMITS)]).toEqual([true, false]);
+  expect([applied(due, 1, 1000), due.isLogLong(LIMITS)]).toEqual([true, true]);
+});
+
+test('the replicas of a shard, and the shards of a node, have different limits of entries', () => {
+  const groups = Array.from({ length: 16 }, (_, i) => i + 1);
+  const limits = groups.map((group) => [1, 2, 3].map((replica) => staggered(10_000, group, replica)));
+  for (const ofGroup of limits) expect(new Set(ofGroup).size).toBe(3);
+  expect(new Set(limits.map(([first]) => first)).size).toBeGreaterThanOrEqual(12);
+  expect(limits.flat().filter((limit) => limit <= 7_500 || limit > 10_000)).toEqual([]);
 });
 
 test('once replaying would take more than a second', () => {

@@ -4,6 +4,7 @@
 import { expect, test } from 'vitest';
 import { must } from '../../../../src/base/index.js';
 import { BUSY_REASONS } from '../../../../src/codec/index.js';
+import type { CheckpointPace } from '../../../../src/storage/index.js';
 import { RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
 
@@ -167,15 +168,21 @@ test('a snapshot that a learner is getting already stands still meanwhile, and i
 test('a checkpoint waits for a node that is being started again, but not when a voter needs it or somebody asked', () => {
   const { replica, world, host } = withLearner();
   const { checkpoints } = replica;
-  let mustWait = (): boolean => false;
-  host.checkpoints.write = (_meta, _source, _done, waits = mustWait) => void (mustWait = waits);
-  host.mayCheckpointWait = true;
-  checkpoints.start();
+  let pace = (): CheckpointPace => 'full';
+  host.checkpoints.write = (_meta, _source, _done, given = pace) => void (pace = given);
+  host.isNodeRestarting = true;
+  checkpoints.start(true);
   world.run(10);
-  expect(mustWait()).toBe(true);
-  host.mayCheckpointWait = false;
-  expect(mustWait()).toBe(false);
-  host.mayCheckpointWait = true;
+  expect(pace()).toBe('paused');
+  host.hasWaitingCheckpoints = true;
+  expect(pace()).toBe('full');
+  host.hasWaitingCheckpoints = false;
+  host.isNodeRestarting = false;
+  expect(pace()).toBe('throttled');
+  checkpoints.start();
+  checkpoints.start(true);
+  expect(pace()).toBe('full');
+  host.isNodeRestarting = true;
   checkpoints.request(() => undefined);
-  expect(mustWait()).toBe(false);
+  expect(pace()).toBe('full');
 });

@@ -137,11 +137,10 @@ describe('checkpoints', () => {
     expect(Math.max(...chunksByTurn(0, 0, 512 * 1024))).toBe(1);
   });
 
-  it('takes a share of a busy event loop, a larger one if more of the source is garbage, and never all of it', () => {
-    expect(new Set(chunksByTurn(20, 0))).toEqual(new Set([10]));
-    expect(new Set(chunksByTurn(8, 0.05))).toEqual(new Set([8]));
-    expect(new Set(chunksByTurn(8, 0.1))).toEqual(new Set([12]));
-    expect(new Set(chunksByTurn(50, 1))).toEqual(new Set([16]));
+  it('holds a busy event loop for a millisecond, and for up to five if much of the source is garbage', () => {
+    expect(new Set(chunksByTurn(20, 0))).toEqual(new Set([1]));
+    expect(new Set(chunksByTurn(8, 0.05))).toEqual(new Set([3]));
+    expect(new Set(chunksByTurn(50, 1))).toEqual(new Set([5]));
   });
 
   it('writes no faster than 96 MiB a second, however fast the source and the disk are', () => {
@@ -156,6 +155,20 @@ describe('checkpoints', () => {
     expect(world.loop.now() - beganMs).toBeGreaterThan((23 / 96) * 1000);
   });
 
+  it('writes 24 MiB a second when throttled, and speeds up as soon as the pace changes', () => {
+    const { world, store } = openNode();
+    const taken: number[] = [];
+    const source = {
+      next: () => (taken.push(world.loop.now()) > 24 ? null : new Uint8Array(1024 * 1024)),
+      release: () => undefined,
+    };
+    const pace = () => (taken.length < 12 ? 'throttled' : 'full');
+    world.wait((done) => store.write(makeMeta(), source, (error) => done(error, null), pace));
+    const msFor = (from: number, to: number): number => (taken[to] as number) - (taken[from] as number);
+    expect(msFor(0, 12)).toBeGreaterThan((11 / 24) * 1000);
+    expect(msFor(12, 24)).toBeLessThan((12 / 48) * 1000);
+  });
+
   it('reads nothing from the source while something is more urgent, and then continues at its rate', () => {
     const { world, store } = openNode();
     const beganMs = world.loop.now();
@@ -165,8 +178,8 @@ describe('checkpoints', () => {
       next: () => (taken.push(world.loop.now()) > 24 ? null : new Uint8Array(1024 * 1024)),
       release: () => undefined,
     };
-    const mustWait = (): boolean => world.loop.now() < untilMs;
-    world.wait((done) => store.write(makeMeta(), source, (error) => done(error, null), mustWait));
+    const pace = () => (world.loop.now() < untilMs ? 'paused' : 'full');
+    world.wait((done) => store.write(makeMeta(), source, (error) => done(error, null), pace));
     expect(taken[0]).toBeGreaterThanOrEqual(untilMs);
     expect(world.loop.now() - untilMs).toBeGreaterThan((23 / 96) * 1000);
   });
@@ -185,7 +198,7 @@ describe('checkpoints', () => {
         makeMeta(),
         source,
         (error) => done(error, null),
-        () => true,
+        () => 'paused',
       ),
     );
     expect(world.loop.now() - beganMs).toBeLessThan(1_000);
