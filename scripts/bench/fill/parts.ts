@@ -1,6 +1,6 @@
 /** The parts of the suite `fill`. Each starts its own servers and returns its figures. */
 import { once } from 'node:events';
-import { mkdirSync, realpathSync } from 'node:fs';
+import { mkdirSync, readFileSync, realpathSync } from 'node:fs';
 import net from 'node:net';
 import path from 'node:path';
 
@@ -28,6 +28,7 @@ const SMALL_KEYS = 100_000;
 const MEMORY_KEYS = 1_000_000;
 /** The load on the small cluster gets this long to warm up, and as long again to be measured. A short fill gets less. */
 const SMALL_SECONDS_MAX = 8;
+const LONG_STALL_MS = 10;
 const STEP_MS_MAX = 1_800_000;
 /** Redis' defaults. Like Quorate, it then restarts from a snapshot and the log behind it. */
 const REDIS_REWRITES = ['--appendfsync', 'everysec', '--auto-aof-rewrite-percentage', '100'];
@@ -83,7 +84,7 @@ export async function timeFill(context: BenchContext, fill: Fill, folder: string
   const port = cluster.forwardPorts[0] as number;
   let figures: Record<string, number>;
   try {
-    const seconds = Math.min(SMALL_SECONDS_MAX, Math.max(0.5, fill.keys / SMALL_KEYS));
+    const seconds = smallSeconds(fill);
     const small = await runLoad(context, fill, port, cluster.pids, {
       mode: 'writes',
       keys: Math.min(fill.keys, SMALL_KEYS),
@@ -109,6 +110,38 @@ export async function timeFill(context: BenchContext, fill: Fill, folder: string
   const redisSeconds = await inFolder(context, (own) => timeRedisRestart(context, fill, own));
   const share = (figures['restart.cpu'] as number) / redisSeconds;
   return { ...figures, 'restart.redis-cpu': redisSeconds, 'restart.cpu/redis': share };
+}
+
+/** How long the event loops of the nodes are held during the fill, in CPU time. That includes the work for clients. */
+export async function measureStalls(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {
+  const probe = new URL('stall-probe.mjs', import.meta.url).href;
+  const cluster = await start(
+    { ...context, nodeWords: [...context.nodeWords, '--import', probe] },
+    fill,
+    folder,
+  );
+  const port = cluster.forwardPorts[0] as number;
+  try {
+    const warmUp = { mode: 'writes', keys: Math.min(fill.keys, SMALL_KEYS), warmSeconds: 0 } as const;
+    await runLoad(context, fill, port, cluster.pids, { ...warmUp, seconds: smallSeconds(fill) });
+    const sinceMs = Date.now();
+    await writeAllKeys(context, fill, port, cluster.pids);
+    const nodeMinutes = (fill.nodes * (Date.now() - sinceMs)) / 60_000;
+    const stallsMs = cluster.pids
+      .flatMap((pid) => readFileSync(path.join(folder, `stalls-${pid}`), 'latin1').split('\n'))
+      .map((line) => line.split(' ').map(Number))
+      .flatMap(([atMs = 0, ms = 0]) => (atMs >= sinceMs ? [ms] : []));
+    return {
+      'fill.longest-stall': stallsMs.reduce((a, b) => Math.max(a, b), 0),
+      'fill.long-stalls': stallsMs.filter((ms) => ms > LONG_STALL_MS).length / nodeMinutes,
+    };
+  } finally {
+    await cluster.stop();
+  }
+}
+
+function smallSeconds({ keys }: Fill): number {
+  return Math.min(SMALL_SECONDS_MAX, Math.max(0.5, keys / SMALL_KEYS));
 }
 
 export async function measureMemory(context: BenchContext, fill: Fill, folder: string): Promise<Figures> {

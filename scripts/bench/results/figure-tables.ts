@@ -55,6 +55,8 @@ const FILL_FIGURES = {
   'fill.written-in-all': 'bytes written per byte of log, with checkpoints and all other files',
   'fill.rate': 'writes per second',
   'fill.small-rate': 'writes per second of the same load on 100,000 keys',
+  'fill.longest-stall': 'longest turn of an event loop, in ms of CPU time',
+  'fill.long-stalls': 'turns of more than 10 ms, per node and minute',
   'restart.cpu': 'CPU seconds of one node to restart',
   'restart.redis-cpu': 'CPU seconds of Redis to restart',
 };

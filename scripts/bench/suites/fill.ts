@@ -2,7 +2,7 @@
 import { parseArgs } from 'node:util';
 
 import { inFolder, numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
-import { countWrites, measureMemory, timeFill, type Fill } from '../fill/parts.js';
+import { countWrites, measureMemory, measureStalls, timeFill, type Fill } from '../fill/parts.js';
 import { describeConditions, readConditions } from '../processes/machine.js';
 import { keepFigures } from '../results/docs-table.js';
 import { fillTable } from '../results/figure-tables.js';
@@ -11,10 +11,11 @@ import { judgeMeasured, type Figures } from '../results/targets.js';
 
 export const HELP = `npm run bench -- fill [options]
 
-Fills a cluster of 16 shards through one node, with 64 clients and a pipeline of 16. It has three parts:
+Fills a cluster of 16 shards through one node, with 64 clients and a pipeline of 16. It has four parts:
 
   counts   bytes written per byte of log, by kind of file; needs strace, but no quiet machine
   times    the rate of the fill, and the CPU time of one node to restart after it, next to Redis
+  stalls   the longest turn of a node's event loop during the fill, in CPU time
   memory   the memory of a node per key, at 1,000,000 small keys
 
   --only PARTS      separated by commas (default: all)
@@ -25,7 +26,7 @@ Fills a cluster of 16 shards through one node, with 64 clients and a pipeline of
 
 Exit codes: 0 measured; 1 a count is over its limit, or the run failed; 2 usage.`;
 
-const PARTS = { counts: countWrites, times: timeFill, memory: measureMemory };
+const PARTS = { counts: countWrites, times: timeFill, stalls: measureStalls, memory: measureMemory };
 type Part = keyof typeof PARTS;
 
 export async function run(context: BenchContext, args: string[]): Promise<number> {
