@@ -46,7 +46,7 @@ export class ManualHost implements ReplicaHost {
   suspects = 0;
   nearestNode = 0;
   isNodeRestarting = false;
-  mayCheckpointWait = false;
+  hasWaitingCheckpoints = false;
   /** Readys that wait for their write, in order. */
   unsaved: Waiting[] = [];
   readonly silent: Replica[] = [];
