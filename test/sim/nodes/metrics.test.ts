@@ -20,9 +20,11 @@ test('a known workload is counted exactly, and nothing else is', () => {
   world.bytesIn = world.bytesOut = world.forwarded = 0;
 
   for (let i = 0; i < 30; i++) world.call('SET', `k${i}`, 'four');
+  const forwardedWrites = world.forwarded;
   for (let i = 0; i < 20; i++) world.call('GET', `k${i}`);
   for (let i = 0; i < 7; i++) world.call('GET', `absent${i}`);
   world.call('MGET', 'k1', '{k1}a', '{k1}b');
+  const forwardedReads = world.forwarded - forwardedWrites;
   world.call('DEL', 'k0');
   world.call('DEL', 'k0');
   world.call('INCR', 'k1'); // is no number
@@ -54,8 +56,9 @@ test('a known workload is counted exactly, and nothing else is', () => {
     cache_delete_total: 2,
     raft_proposals_total: writes,
     raft_propose_latency_seconds: writes,
-    raft_read_index_total: reads,
-    raft_read_index_latency_seconds: reads,
+    raft_witnessed_reads_total: forwardedReads,
+    raft_read_index_total: reads - forwardedReads,
+    raft_read_index_latency_seconds: reads - forwardedReads,
     'raft_reads_total{quorum}': reads,
     log_fsync_seconds: writes * REPLICAS,
     log_batch_entries: writes * REPLICAS,

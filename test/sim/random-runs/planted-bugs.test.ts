@@ -32,10 +32,12 @@ function expectCaught(options: (broken: boolean) => Omit<RunOptions, 'seed' | 's
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
     const broken = run(seed, true);
     if (broken.failure === null) continue;
-    expect(broken.failure).toMatch(CAUGHT);
     const whole = run(seed, false);
     expect(whole.failure).toBe(null);
     expect(whole.traceHash).not.toBe(broken.traceHash);
+    // A client met the damage first, which ended the run before a checker could see it.
+    if (broken.failure.startsWith('UnexpectedReply')) continue;
+    expect(broken.failure).toMatch(CAUGHT);
     return;
   }
   expect.fail(`not caught in ${SEEDS_MAX} seeds`);
