@@ -60,6 +60,7 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
 }
 
 export class ReadBatch {
+  readonly commands = new ByteWriter(256);
   readonly ends: number[] = [];
   readonly sinks: CommandSink[] = [];
   readonly tokens: number[] = [];
@@ -86,7 +87,6 @@ export class ReadBatch {
   constructor(
     readonly id: number,
     public source: ReadIndexSource = ReadIndexSource.quorum,
-    readonly commands = new ByteWriter(256),
   ) {}
 
   get count(): number {
@@ -131,13 +131,7 @@ export class ReadBatch {
   }
 }
 
-/** Limits of the buffers that a replica keeps for its next batches. */
-const SPARE_BUFFERS_MAX = 2;
-const SPARE_BUFFER_BYTES_MAX = 4096;
-
 export class ReadQueue {
-  /** Allocating a buffer costs more than a small batch of reads. */
-  private readonly spareBuffers: ByteWriter[] = [];
   /** By source. */
   private readonly open: (ReadBatch | null)[] = SOURCES.map(() => null);
   private lastId = 0;
@@ -168,18 +162,10 @@ export class ReadQueue {
     source: ReadIndexSource = ReadIndexSource.quorum,
     isWitnessed = false,
   ): void {
-    const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source, this.spareBuffers.pop()));
+    const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source));
     batch.isWitnessed = isWitnessed && (batch.isWitnessed || batch.count === 0);
     batch.add(command, start, end, sink, token);
     this.openReadCount++;
-  }
-
-  /** All reads of the batch are answered, so its buffer can be used again. */
-  recycle({ commands }: ReadBatch): void {
-    if (this.spareBuffers.length >= SPARE_BUFFERS_MAX || commands.buffer.length > SPARE_BUFFER_BYTES_MAX)
-      return;
-    commands.reset();
-    this.spareBuffers.push(commands);
   }
 
   /** An id that was never used before. */
@@ -694,10 +680,9 @@ export class ReadExecutor {
       replica.markDirty();
       return true;
     }
-    const isDone = batch.answered === batch.count;
-    if (isDone) this.reads.recycle(batch);
-    else this.reads.putBack(batch);
-    return isDone;
+    if (batch.answered === batch.count) return true;
+    this.reads.putBack(batch);
+    return false;
   }
 
   /** Starts or continues a read. A read of any age can't wait for a leader, and goes by this node's clock. */

@@ -371,7 +371,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.admission.tick();
       if (this.quiescence.tick()) this.checkpoints.streams.onQuiesced();
     }
-    if (!this.hasClientWork && !this.applier.hasEntries) this.machine.maintain?.(MAINTAIN_ITEMS_MAX);
+    const isApplyBusy = this.applier.hasEntries && !this.mayDelayApply;
+    if (!this.hasClientWork && !isApplyBusy) this.machine.maintain?.(MAINTAIN_ITEMS_MAX);
     this.readIndex.expire();
     this.writes.tick(nowMs);
     this.applyBatching.release();

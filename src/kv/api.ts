@@ -90,8 +90,8 @@ export interface Kv extends StateMachine, ValueLengths {
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   /**
    * Speeds up the next few of the reads in `bytes`, from number `first` on. Each read ends where the next one begins, at its
-   * element of `ends`. Returns the number of the first read that was left out. No read may be paused, and after `bytes` have
-   * changed, this must be called again before any read in them.
+   * element of `ends`. Returns the number of the first read that was left out. No read may be paused, and the reads' bytes
+   * must never change.
    */
   prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number;
   /** Continues the paused read. Another read, or `apply`, cancels it. */

@@ -263,9 +263,8 @@ class ShardKv implements Kv, LocalState {
   prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number {
     const { prefetcher, table } = this.state;
     const last = Math.min(first + PREFETCHED_KEYS_MAX, ends.length);
-    // Also for a few reads: the last round may have had other keys at the same places of these bytes.
-    prefetcher.begin(bytes);
     if (last - first < PREFETCHED_KEYS_MIN) return last;
+    prefetcher.begin(bytes);
     for (let i = first; i < last; i++)
       prefetcher.addRequest(i === 0 ? 0 : (ends[i - 1] as number), ends[i] as number);
     prefetcher.prefetchIn(table);
