@@ -29,7 +29,7 @@ async function run(suite: Suite, words: string[]): Promise<number> {
     void cleanUp().then(() => process.exit(ENDED_BY_SIGNAL));
   };
   process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
-  const program = path.join(root, 'dist', 'src', 'quorate.js');
+  const program = path.join(root, 'dist', 'bin', 'quorate.js');
   const defaults = { options: DEFAULT_OPTIONS, etcdload: null, hasMoved: true, nodeWords: [] };
   try {
     return await suite.run({ ...defaults, children, scratch, root, program }, words);

@@ -34,5 +34,5 @@ export async function buildCommit(
     symlinkSync(path.join(root, 'node_modules'), path.join(folder, 'node_modules'));
   else await run(folder, 'npm', 'ci', '--no-audit', '--no-fund');
   await run(folder, 'npm', 'run', 'build');
-  return path.join(folder, 'dist', 'src', 'quorate.js');
+  return path.join(folder, 'dist', 'bin', 'quorate.js');
 }

@@ -3,8 +3,8 @@
  * it. A server that answered reads from memory without asking its peers would be fast, and wrong.
  *
  * A read behind unanswered writes of its own connection rides in the log and is answered where it is applied, after a
- * quorum has it: it needs no round. For R reads of clients that together never have more than W open, of which L rode
- * in the log, two things must hold:
+ * quorum has it: it needs no round. Nor does a read that a follower in the leader's term has forwarded. For R reads of clients
+ * that together never have more than W open, of which L were of these two kinds, two things must hold:
  *   1. at least R - L reads were confirmed by a round;
  *   2. there were at least (R - L) / W rounds: a round covers only reads that were waiting for it, which are at most W.
  */
@@ -12,6 +12,7 @@ import { sumOfMetric } from '../../../chaos/processes/parse-metrics.js';
 
 const READS_CONFIRMED = 'quorate_raft_read_index_total';
 const IN_LOG = 'quorate_raft_reads_in_log_total';
+const WITNESSED = 'quorate_raft_witnessed_reads_total';
 const ROUNDS = 'quorate_raft_read_index_latency_seconds_count';
 
 export interface ReadCounters {
@@ -19,6 +20,8 @@ export interface ReadCounters {
   readonly rounds: number;
   /** Reads answered from their place in the log. */
   readonly inLog: number;
+  /** Reads confirmed by the follower that forwarded them. */
+  readonly witnessed: number;
 }
 
 /** From the text of every node's /metrics page. Throws when a page lacks the counters: then nothing is proven. */
@@ -29,7 +32,9 @@ export function readCountersOf(pages: readonly string[]): ReadCounters {
       if (value === null) throw new Error(`not linearizable: a node shows no ${name}`);
       return total + value;
     }, 0);
-  return { confirmed: sum(READS_CONFIRMED), rounds: sum(ROUNDS), inLog: sum(IN_LOG) };
+  // An older build, such as the base of a comparison, has no such reads.
+  const witnessed = pages.reduce((total, page) => total + (sumOfMetric(page, WITNESSED) ?? 0), 0);
+  return { confirmed: sum(READS_CONFIRMED), rounds: sum(ROUNDS), inLog: sum(IN_LOG), witnessed };
 }
 
 /** Null when the reads were covered, else why the row must be refused. `openMax` may be Infinity: not known. */
@@ -41,7 +46,7 @@ export function whyReadsDontCount(
 ): string | null {
   const confirmed = after.confirmed - before.confirmed;
   const rounds = after.rounds - before.rounds;
-  const needRound = Math.max(0, reads - (after.inLog - before.inLog));
+  const needRound = Math.max(0, reads - (after.inLog - before.inLog) - (after.witnessed - before.witnessed));
   const roundsMin = needRound === 0 ? 0 : Math.max(1, Math.ceil(needRound / openMax));
   if (confirmed < needRound) {
     return `not linearizable: ${confirmed} of ${needRound} reads were confirmed by a ReadIndex round`;
