@@ -94,7 +94,7 @@ describe('the counters', () => {
   });
 });
 
-test('witnessed reads need no round, and all others still do', () => {
+it('witnessed reads need no round, and all others still do', () => {
   const after = { confirmed: 300, rounds: 30, inLog: 0, witnessed: 700 };
   expect(whyReadsDontCount(ZERO, after, 1000, 64)).toBeNull();
   expect(whyReadsDontCount({ ...ZERO, witnessed: 1 }, after, 1000, 64)).toContain('300 of 301');
