@@ -77,18 +77,6 @@ const TIME_MUTANTS: readonly Mutant[] = [
 
 const ROUTING_MUTANTS: readonly Mutant[] = [
   {
-    name: 'witness-of-any-term',
-    rule: "a forwarded read needs a round unless its witness has the leader's term",
-    arena: {
-      kind: 'node',
-      faults: ['one_way', 'partition', 'isolate_leader'],
-      swarm: { nodes: 3, replicas: 3 },
-    },
-    file: 'src/raft/read-index.ts',
-    find: 'state.leaderReady && term === state.term && ',
-    replace: 'state.leaderReady && term > 0 && ',
-  },
-  {
     name: 'lost-write-sent-again',
     rule: 'a write whose link broke is of unknown outcome, and never sent again',
     arena: { kind: 'node', faults: ['bad_network', 'one_way', 'partition'] },

@@ -55,7 +55,11 @@ export class FakeReplica {
     return this.serves;
   }
   leaderNode: NodeId = 0;
-  readonly raft = { isConfirmedBy: (): boolean => false };
+  id = 0;
+  witnessTerm = 0;
+  readonly raft = { isConfirmedBy: (_witness: number, _term: number): boolean => false };
+  /** For each read, whether it was submitted as witnessed. */
+  readonly witnessed: boolean[] = [];
   readonly handed: Handed[] = [];
   onHanded: (command: Handed) => void = () => undefined;
 
@@ -77,7 +81,9 @@ export class FakeReplica {
     sink: CommandSink,
     token: number,
     flags: number,
+    isWitnessed = false,
   ): void {
+    this.witnessed.push(isWitnessed);
     this.take('read', bytes, start, end, sink, token, flags);
   }
 

@@ -142,3 +142,23 @@ test('at the leader they keep their place among its commands', () => {
     ['write', true, Consistency.linearizable],
   ]);
 });
+
+test('a forwarded read is witnessed only if the leader accepts the id and the term that the follower had then', () => {
+  const { w, here, sink } = world();
+  const leader = w.node(2).replica(1);
+  leader.raft.isConfirmedBy = (witness, term) => witness === 7 && term === 3;
+  const witnesses = [
+    [7, 3],
+    [7, 4],
+    [8, 3],
+    [7, 0],
+  ];
+  witnesses.forEach(([id, witnessTerm], token) => {
+    Object.assign(here.replica(1), { id, witnessTerm });
+    read(here, sink, token, Consistency.linearizable);
+  });
+  read(w.node(2), new RecordingSink(), 9, Consistency.linearizable);
+  w.run(10);
+  // The first is the read of the leader's own client.
+  expect(leader.witnessed).toEqual([false, true, false, false, false]);
+});
