@@ -30,6 +30,15 @@ beforeAll(async () => {
   sandbox = new Sandbox();
   nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, SHARDS);
+  // A node that joins after the first elections leads nothing until the coordinator has balanced the leaders.
+  for (const node of nodes) {
+    const client = await RespClient.connect(node.moved);
+    await until(async () => {
+      const text = String(await client.call('CLUSTER', 'NODES'));
+      return text.match(/ connected \d/g)?.length === nodes.length;
+    }, 'every node leads a shard');
+    client.close();
+  }
 });
 afterAll(() => sandbox.close());
 
