@@ -84,9 +84,9 @@ export function limitDeadBuffers(growthBytesMax: number): void {
   }, BUFFER_CHECK_MS).unref();
 }
 
-/** Has V8 begin a marking. The result is to be dropped. */
-function triggerMarking(): ArrayBuffer {
-  return new ArrayBuffer(PRESSURE_BYTES);
+/** Makes V8 start marking. The bundler would remove an unused `new ArrayBuffer`, as code without an effect. */
+function triggerMarking(): void {
+  Buffer.allocUnsafeSlow(PRESSURE_BYTES);
 }
 
 const IDLE_CHECK_MS = 500;
