@@ -84,6 +84,11 @@ export const DIGEST_BLOCK_BYTES = 4096;
 const VIEW_BYTES_MIN = 16;
 /** For fewer bytes, merging the four sums of `stripes` would cost more than they save. */
 const STRIPED_BYTES_MIN = 64;
+/** The digest's multipliers: xxHash32's primes. They are exported because the bundler inlines only exported constants. */
+export const PRIME_A = 0x9e3779b1;
+export const PRIME_B = 0x85ebca77;
+export const PRIME_C = 0xc2b2ae3d;
+export const PRIME_D = 0x27d4eb2f;
 const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
 
 /**
@@ -91,8 +96,6 @@ const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
  * sum of all digests (mod 2^32, lane by lane) doesn't depend on their order, so it can be updated as items come and go. It
  * finds bugs and bit rot, and is no protection against an adversary. Checkpoints contain it: changing it needs a new
  * checkpoint format.
- *
- * The multipliers are xxHash32's primes. They are literals, because V8 loads and checks a module's constants at each use.
  */
 export class Digest {
   /** The two lanes, as signed 32-bit integers (which the engine doesn't box). */
@@ -114,10 +117,10 @@ export class Digest {
   }
 
   word(word: number): void {
-    const a = this.a ^ Math.imul(word, 0x9e3779b1);
-    const b = (this.b + Math.imul(word, 0xc2b2ae3d)) | 0;
-    this.a = Math.imul((a << 13) | (a >>> 19), 0x85ebca77);
-    this.b = Math.imul((b << 15) | (b >>> 17), 0x27d4eb2f) ^ this.a;
+    const a = this.a ^ Math.imul(word, PRIME_A);
+    const b = (this.b + Math.imul(word, PRIME_C)) | 0;
+    this.a = Math.imul((a << 13) | (a >>> 19), PRIME_B);
+    this.b = Math.imul((b << 15) | (b >>> 17), PRIME_D) ^ this.a;
   }
 
   /** A safe, non-negative integer. */
@@ -160,7 +163,7 @@ export class Digest {
   end(): void {
     const a = this.a;
     this.a = avalanche(a ^ this.b);
-    this.b = avalanche((Math.imul(this.b, 0x9e3779b1) + rotate(a, 7)) | 0);
+    this.b = avalanche((Math.imul(this.b, PRIME_A) + rotate(a, 7)) | 0);
   }
 
   ofItem(item: Item): void {
@@ -204,14 +207,14 @@ export class Digest {
     let s = ~q;
     // Without `| 0`, V8 would check each sum for an overflow.
     for (let i = start | 0; i < end; i = (i + 16) | 0) {
-      p = (p + Math.imul(view.getInt32(i, true), 0x85ebca77)) | 0;
-      q = (q + Math.imul(view.getInt32((i + 4) | 0, true), 0x85ebca77)) | 0;
-      r = (r + Math.imul(view.getInt32((i + 8) | 0, true), 0x85ebca77)) | 0;
-      s = (s + Math.imul(view.getInt32((i + 12) | 0, true), 0x85ebca77)) | 0;
-      p = Math.imul((p << 13) | (p >>> 19), 0x9e3779b1);
-      q = Math.imul((q << 13) | (q >>> 19), 0x9e3779b1);
-      r = Math.imul((r << 13) | (r >>> 19), 0x9e3779b1);
-      s = Math.imul((s << 13) | (s >>> 19), 0x9e3779b1);
+      p = (p + Math.imul(view.getInt32(i, true), PRIME_B)) | 0;
+      q = (q + Math.imul(view.getInt32((i + 4) | 0, true), PRIME_B)) | 0;
+      r = (r + Math.imul(view.getInt32((i + 8) | 0, true), PRIME_B)) | 0;
+      s = (s + Math.imul(view.getInt32((i + 12) | 0, true), PRIME_B)) | 0;
+      p = Math.imul((p << 13) | (p >>> 19), PRIME_A);
+      q = Math.imul((q << 13) | (q >>> 19), PRIME_A);
+      r = Math.imul((r << 13) | (r >>> 19), PRIME_A);
+      s = Math.imul((s << 13) | (s >>> 19), PRIME_A);
     }
     this.word(p);
     this.word(q);
@@ -225,7 +228,7 @@ function rotate(x: number, bits: number): number {
 }
 
 function avalanche(x: number): number {
-  let h = Math.imul(x ^ (x >>> 16), 0x85ebca77);
-  h = Math.imul(h ^ (h >>> 13), 0xc2b2ae3d);
+  let h = Math.imul(x ^ (x >>> 16), PRIME_B);
+  h = Math.imul(h ^ (h >>> 13), PRIME_C);
   return h ^ (h >>> 16);
 }
