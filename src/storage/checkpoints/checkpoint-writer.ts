@@ -91,7 +91,7 @@ const THROTTLED_BYTES_PER_SECOND = 24 * 1024 * 1024;
  * wait for it (group/writes/write-admission.ts).
  */
 const GARBAGE_SHARE_URGENT = 1 / 20;
-/** How often a paused writer checks whether it may continue. */
+/** How often a waiting writer checks whether its pace has changed. */
 const WAIT_MS = 50;
 /** A large frame is passed to the file in pieces of this size. */
 const PIECE_BYTES = 2 * 1024 * 1024;
@@ -192,19 +192,24 @@ class BodyWriter {
    */
   private whenDue(run: () => void): void {
     const { clock, timers } = this.deps;
-    const isInLarge = this.largePlain !== null || this.largePacked.length > 0;
-    this.bytesPerSecond = BYTES_PER_SECOND;
-    if (isInLarge || (this.source.garbageShare ?? 0) > GARBAGE_SHARE_URGENT) return timers.soon(run);
-    const pace = this.deps.pace();
-    if (pace === 'throttled') this.bytesPerSecond = THROTTLED_BYTES_PER_SECOND;
+    if (this.failure !== null) return;
+    if (this.largePlain !== null || this.largePacked.length > 0) return timers.soon(run);
+    const isUrgent = (this.source.garbageShare ?? 0) > GARBAGE_SHARE_URGENT;
+    const pace = isUrgent ? 'full' : this.deps.pace();
     if (pace === 'paused') {
       this.dueMs += WAIT_MS; // the time spent waiting isn't made up for
       timers.after(WAIT_MS, () => this.whenDue(run));
       return;
     }
-    const aheadMs = this.dueMs - clock.monoMs();
-    if (aheadMs >= 1) timers.after(aheadMs, run);
-    else timers.soon(run);
+    const nowMs = clock.monoMs();
+    const bytesPerSecond = pace === 'throttled' ? THROTTLED_BYTES_PER_SECOND : BYTES_PER_SECOND;
+    // After a large value, the wait at the slower rate can be seconds long.
+    if (bytesPerSecond > this.bytesPerSecond) this.dueMs = Math.min(this.dueMs, nowMs);
+    this.bytesPerSecond = bytesPerSecond;
+    const aheadMs = this.dueMs - nowMs;
+    if (isUrgent || aheadMs < 1) timers.soon(run);
+    else if (aheadMs <= WAIT_MS) timers.after(aheadMs, run);
+    else timers.after(WAIT_MS, () => this.whenDue(run));
   }
 
   private takeSlice(): Uint8Array | null {

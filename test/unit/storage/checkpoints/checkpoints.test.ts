@@ -5,6 +5,7 @@ import type { Done, Files, SnapshotLoader, SnapshotSource } from '../../../../sr
 import {
   openCheckpoints,
   type CheckpointMeta,
+  type CheckpointPace,
   type CheckpointPointer,
   type CheckpointReceiver,
   type CheckpointStore,
@@ -167,6 +168,33 @@ describe('checkpoints', () => {
     const msFor = (from: number, to: number): number => (taken[to] as number) - (taken[from] as number);
     expect(msFor(0, 12)).toBeGreaterThan((11 / 24) * 1000);
     expect(msFor(12, 24)).toBeLessThan((12 / 48) * 1000);
+  });
+
+  /** Virtual milliseconds between a throttled chunk of 8 MiB and the next one. `change` is called 100 ms after the first. */
+  function msAfterLargeChunk(
+    change: (state: { pace: CheckpointPace; garbageShare: number }) => void,
+  ): number {
+    const { world, store } = openNode();
+    const taken: number[] = [];
+    const source = {
+      pace: 'throttled' as CheckpointPace,
+      garbageShare: 0,
+      next: () => {
+        if (taken.push(world.loop.now()) > 1) return null;
+        world.timers.after(100, () => change(source));
+        return new Uint8Array(8 * 1024 * 1024);
+      },
+      release: () => undefined,
+    };
+    const pace = () => source.pace;
+    world.wait((done) => store.write(makeMeta(), source, (error) => done(error, null), pace));
+    return (taken[1] as number) - (taken[0] as number);
+  }
+
+  it('ends the throttled wait after a large value once the checkpoint becomes urgent', () => {
+    expect(msAfterLargeChunk(() => undefined)).toBeGreaterThan((7 / 24) * 1000);
+    expect(msAfterLargeChunk((state) => (state.pace = 'full'))).toBeLessThan(160);
+    expect(msAfterLargeChunk((state) => (state.garbageShare = 0.1))).toBeLessThan(160);
   });
 
   it('reads nothing from the source while something is more urgent, and then continues at its rate', () => {
