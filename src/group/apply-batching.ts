@@ -5,7 +5,7 @@
 import type { LogIndex } from '../base/index.js';
 import { totalBytes, type Message, type Raft } from '../raft/index.js';
 
-/** A batch is due at this size. Applying it takes about 0.1 ms. */
+/** A batch is due at this size. */
 const BATCH_BYTES = 32 * 1024;
 /** What an append counts besides its entries. */
 const APPEND_BYTES = 1024;

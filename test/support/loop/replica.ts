@@ -159,9 +159,10 @@ export class ReplicaUnderTest {
     options: Partial<RaftOptions> = {},
     machine: Machine | null = null,
     checkpoints = { bytes: 1 << 30, entries: 1 << 30 },
+    group = 1,
   ) {
     this.replica = new Replica({
-      group: 1,
+      group,
       id: 1,
       raft: createRaft(makeOptions(1, options), makeInitial(voters)),
       machine: machine ?? this.kv,
@@ -232,6 +233,6 @@ export class ReplicaUnderTest {
 
   /** Bytes of the entries in its log, in order. */
   entries(): Uint8Array[] {
-    return this.host.store.logOf(1).entries.map((entry) => entry.data);
+    return this.host.store.logOf(this.replica.group).entries.map((entry) => entry.data);
   }
 }

@@ -1,8 +1,8 @@
 /** When a follower applies the entries that it has collected (docs/decisions/0101-fewer-rounds.md). */
 import { expect, test } from 'vitest';
-import { ANY_STALENESS_MS, Consistency } from '../../../src/base/index.js';
+import { ANY_STALENESS_MS, Consistency, META_GROUP } from '../../../src/base/index.js';
 import { readFlags } from '../../../src/group/index.js';
-import { getCommand, RecordingSink } from '../../support/loop/commands.js';
+import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../support/loop/replica.js';
 import { makeEntry } from '../../support/raft/builders.js';
 
@@ -64,4 +64,33 @@ test('a read does not wait for the batch', () => {
   t.replica.submitRead(read, 0, read.length, sink, 1, readFlags(Consistency.stale, ANY_STALENESS_MS));
   t.turn();
   expect(sink.take()).toEqual(['1: nil']);
+});
+
+test('a follower of the meta group applies each entry at once', () => {
+  const t = new ReplicaUnderTest([1, 2, 3], {}, null, undefined, META_GROUP);
+  for (let index = 1; index <= 3; index++) {
+    append(t);
+    expect(t.replica.appliedIndex).toBe(index);
+  }
+});
+
+test('a former leader applies at once until its own proposals are answered, and then in batches', () => {
+  const t = new ReplicaUnderTest([1, 2, 3]).lead();
+  const sink = new RecordingSink();
+  const write = setCommand('a', '1');
+  t.replica.submitWrite(write, 0, write.length, sink, 1);
+  t.settle();
+  const { lastIndex: proposed, term: oldTerm } = t.replica.raft;
+  const term = oldTerm + 1;
+  const appendAfter = (prevIndex: number, prevTerm: number): void => {
+    const entries = [makeEntry(prevIndex + 1, term)];
+    t.step('append', { from: 3, term, prevIndex, prevTerm, commit: prevIndex + 1, entries });
+    t.settle();
+  };
+
+  appendAfter(proposed, oldTerm);
+  expect(sink.take()).toEqual(['1: ok']);
+  const applied = t.replica.appliedIndex;
+  appendAfter(proposed + 1, term);
+  expect([t.replica.raft.commit, t.replica.appliedIndex]).toEqual([proposed + 2, applied]);
 });
