@@ -217,11 +217,14 @@ export class ReadQueue {
   /** Whether earlier reads of the same sinks still wait for a quorum. */
   isAheadOfRequested(batch: ReadBatch): boolean {
     if (this.requested.size === 0) return false;
-    for (const { id, source, sinks } of this.requested.values()) {
-      if (id >= batch.id || source !== ReadIndexSource.quorum) continue;
-      if ([...new Set(sinks)].some((sink) => batch.hasSink(sink))) return true;
-    }
+    for (const other of this.requested.values()) if (mustFollow(batch, other)) return true;
     return false;
+  }
+
+  /** Whether running the batch now would overtake earlier reads of the same sinks. */
+  wouldOvertake(batch: ReadBatch): boolean {
+    for (const other of this.confirmed) if (mustFollow(batch, other)) return true;
+    return this.isAheadOfRequested(batch);
   }
 
   /** Whether a read of this sink waits for its time entry to be applied. */
@@ -299,6 +302,12 @@ export class ReadQueue {
     this.confirmed = [];
     for (const batch of batches) batch.refuse(reason, leaderNode);
   }
+}
+
+/** Whether `other` is an earlier batch that a quorum has to confirm, or has confirmed, and the two share a sink. */
+function mustFollow(batch: ReadBatch, other: ReadBatch): boolean {
+  if (other.id >= batch.id || other.source !== ReadIndexSource.quorum || other.isTimeRead) return false;
+  return [...new Set(other.sinks)].some((sink) => batch.hasSink(sink));
 }
 
 function isBefore(a: ReadBatch, b: ReadBatch): boolean {
@@ -422,11 +431,19 @@ export class ReadIndex {
   }
 
   /**
-   * The batch was confirmed under a lease, and can't be answered under it: a quorum is asked for what is left
-   * of it.
+   * Whether a confirmed batch has to ask a quorum again to stay behind earlier reads. Only leases cause that: a batch
+   * that loses its lease gets a new index, after later batches got theirs.
    */
+  isOutOfOrder(batch: ReadBatch): boolean {
+    if (!this.usesLeases || batch.isPaused || batch.isTimeRead || batch.stampMs !== 0) return false;
+    const isAtLeader = batch.source === ReadIndexSource.lease || batch.source === ReadIndexSource.quorum;
+    return isAtLeader && this.reads.wouldOvertake(batch);
+  }
+
+  /** The batch has lost its lease or is out of order: a quorum is asked for what is left of it. */
   requestFromQuorum(batch: ReadBatch): void {
     batch.source = ReadIndexSource.quorum;
+    batch.isWitnessed = false;
     this.request(batch);
   }
 
@@ -605,7 +622,7 @@ export class ReadExecutor {
     const batch = this.reads.takeRunnable(replica.appliedIndex);
     if (batch === null) return false;
     const usesLease = batch.source === ReadIndexSource.lease && batch.stampMs === 0;
-    if (usesLease && !batch.isPaused && this.reads.isAheadOfRequested(batch)) {
+    if (readIndex.isOutOfOrder(batch)) {
       readIndex.requestFromQuorum(batch);
       replica.markDirty();
       return true;

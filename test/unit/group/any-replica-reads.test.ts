@@ -288,6 +288,80 @@ test('a read under a lease that has begun anew does not overtake the one before 
   expect(other.take()).toEqual(['3: nil', '4: nil']);
 });
 
+/** The followers commit a write, but the leader can't apply it before its own log write ends. */
+function commitUnapplied(t: ReplicaUnderTest, value: string): void {
+  const set = setCommand('a', value);
+  t.replica.submitWrite(set, 0, set.length, new RecordingSink(), 0);
+  t.turn();
+  t.acknowledge();
+}
+
+test.each([
+  ['a witness confirms the second', false, true],
+  ['a witness confirms both', true, true],
+  ['an earlier round confirms the second', false, false],
+])(
+  'two reads stay in order if the lease of the first expires before it runs, and %s',
+  (_name, first, second) => {
+    const t = lessor();
+    const sink = new RecordingSink();
+    const get = getCommand('a');
+    commitUnapplied(t, '1');
+    t.replica.submitRead(get, 0, get.length, sink, 1, Consistency.linearizable, first);
+    t.turn();
+    t.world.run(900);
+    t.replica.submitRead(get, 0, get.length, sink, 2, Consistency.linearizable, second);
+    t.turn();
+    t.confirmReads();
+    commitUnapplied(t, '2');
+    t.turn();
+    expect(sink.take()).toEqual([]);
+
+    t.settle();
+    t.confirmReads();
+    t.settle();
+    expect(sink.take()).toEqual(['1: "2"', '2: "2"']);
+  },
+);
+
+test('a read whose lease has expired stays first, although its new index is higher than that of the next read', () => {
+  const t = lessor();
+  const sink = new RecordingSink();
+  const get = getCommand('a');
+  commitUnapplied(t, '1');
+  t.replica.submitRead(get, 0, get.length, sink, 1);
+  t.turn();
+  t.world.run(900);
+  commitUnapplied(t, '2');
+  t.replica.submitRead(get, 0, get.length, sink, 2, Consistency.linearizable, true);
+  commitUnapplied(t, '3');
+  const laterWrites = t.host.unsaved.splice(1);
+  t.settle();
+  expect(t.host.sent.map((message) => message.type)).toContain('read_round');
+  t.confirmReads();
+  t.turn();
+
+  t.host.unsaved.push(...laterWrites);
+  t.host.persist();
+  t.settle();
+  t.confirmReads();
+  t.settle();
+  expect(sink.take()).toEqual(['1: "3"', '2: "3"']);
+});
+
+test('a witnessed QUORUM read does not overtake a read of the same turn that finds no lease', () => {
+  const t = lessor();
+  const sink = new RecordingSink();
+  const get = getCommand('a');
+  t.world.run(900);
+  t.replica.submitRead(get, 0, get.length, sink, 1, Consistency.linearizable, false);
+  t.replica.submitRead(get, 0, get.length, sink, 2, Consistency.quorum, true);
+  t.settle();
+  t.confirmReads();
+  t.settle();
+  expect(sink.take()).toEqual(['1: nil', '2: nil']);
+});
+
 test('E7 a pause between the read and its answer is found: a quorum is asked, and the state is read anew', () => {
   const kv = createKv({ hashSeed: 7, valueBytesMax: 1 << 20, firstSlot: 0, lastSlot: 16383 });
   let pauseMs = 0;
