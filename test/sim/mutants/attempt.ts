@@ -58,6 +58,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { GroupChaos } = await import('../../support/loop/group-chaos.js');
       return throwing((seed) => new GroupChaos(seed, arena.profile).run());
     }
+    case 'witness': {
+      const { WITNESS_SCENARIOS } = await import('./witness-arena.js');
+      return throwing(WITNESS_SCENARIOS[arena.scenario]);
+    }
     case 'births': {
       const { runBirthsArena } = await import('./births-arena.js');
       return throwing(runBirthsArena);

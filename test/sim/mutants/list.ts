@@ -9,6 +9,7 @@ import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
 import { UPGRADE_MUTANTS } from './upgrade-mutants.js';
+import { WITNESS_MUTANTS } from './witness-mutants.js';
 import { WORK_MUTANTS } from './work-mutants.js';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -21,5 +22,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...FEED_MUTANTS,
   ...TIER_MUTANTS,
   ...UPGRADE_MUTANTS,
+  ...WITNESS_MUTANTS,
   ...WORK_MUTANTS,
 ];

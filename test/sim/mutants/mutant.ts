@@ -12,11 +12,13 @@
  *   upgrade whole nodes of two builds, from the one's cluster version to the other's (`upgrade-cluster.ts`)
  *   births replicas of one node that come and go, with restarts (`births-arena.ts`)
  *   disk   the log store alone on a lying disk (`disk-arena.ts`)
+ *   witness whole nodes in directed scenarios, in which a read is forwarded to a deposed leader (`witness-arena.ts`)
  */
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { Swarm } from '../random-runs/swarm.js';
 import type { GroupProfile } from '../../support/loop/group-chaos.js';
 import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
+import type { WitnessScenario } from './witness-arena.js';
 
 export type ArenaOptions =
   | {
@@ -28,6 +30,7 @@ export type ArenaOptions =
   | { readonly kind: 'core'; readonly profile: ChaosProfile }
   | { readonly kind: 'group'; readonly profile: GroupProfile }
   | { readonly kind: 'upgrade' }
+  | { readonly kind: 'witness'; readonly scenario: WitnessScenario }
   | { readonly kind: 'births' }
   | { readonly kind: 'disk' };
 
@@ -46,7 +49,7 @@ export interface Mutant extends Edit {
   readonly arena: ArenaOptions;
   /**
    * Assertions of the product that would end the run before a checker sees what the rule was for. An assertion is no
-   * proof that the checkers would see it, so it goes, too.
+   * proof that the checkers would see it, so it goes, too. So does a second check of the same rule.
    */
   readonly without?: readonly Edit[];
 }

@@ -46,7 +46,13 @@ export function judgeNodeRun(failure: string): Catch | null {
   }
 }
 
-const RULES_BROKEN = ['RaftViolation', 'GroupViolation', 'BirthViolation', 'DiskViolation'];
+const RULES_BROKEN = [
+  'RaftViolation',
+  'GroupViolation',
+  'BirthViolation',
+  'DiskViolation',
+  'WitnessViolation',
+];
 
 /** The same for the arenas whose checkers throw a rule. */
 export function judgeThrown(error: unknown): Catch | null {

@@ -33,6 +33,7 @@ export class PlainWorld {
       readonly network?: Partial<SimNetworkOptions>;
       readonly reads?: 'lease' | 'quorum';
       readonly nodes?: number;
+      readonly replicas?: number;
       readonly sync?: boolean;
       readonly checkpointEntries?: number;
       readonly feed?: ClusterOptions['feed'];
@@ -53,7 +54,7 @@ export class PlainWorld {
       {
         nodes: options.nodes ?? 3,
         shards,
-        replicas: Math.min(3, options.nodes ?? 3),
+        replicas: options.replicas ?? Math.min(3, options.nodes ?? 3),
         checkpointEntries: options.checkpointEntries ?? 1000,
         checkpointBytes: 1 << 20,
         inflightBytesMax: 64 << 20,
