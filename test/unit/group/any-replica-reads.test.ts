@@ -336,12 +336,13 @@ test('a read whose lease has expired stays first, although its new index is high
   t.replica.submitRead(get, 0, get.length, sink, 2, Consistency.linearizable, true);
   commitUnapplied(t, '3');
   const laterWrites = t.host.unsaved.splice(1);
-  t.settle();
+  t.host.persist();
+  t.turn();
   expect(t.host.sent.map((message) => message.type)).toContain('read_round');
   t.confirmReads();
   t.turn();
 
-  t.host.unsaved.push(...laterWrites);
+  t.host.unsaved.unshift(...laterWrites);
   t.host.persist();
   t.settle();
   t.confirmReads();
