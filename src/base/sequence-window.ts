@@ -35,7 +35,7 @@ export class SequenceWindow {
   complete(sequence: number): void {
     const mask = this.sequences.length - 1;
     let low = 0;
-    let high = this.count;
+    let high = this.sequences[this.head] === sequence ? 0 : this.count; // usually it is the lowest
     while (low < high) {
       const middle = (low + high) >>> 1;
       if ((this.sequences[(this.head + middle) & mask] as number) < sequence) low = middle + 1;

@@ -1,7 +1,10 @@
 /**
  * Turns calls into promises: hands them to the dispatcher with their deadlines and signals, and lets breakers, traces and
  * listeners see them.
+ *
+ * Closures are created in methods of their own: V8 allocates a closure's scope whenever the enclosing function is called.
  */
+import type { QuorateError } from '../../base/index.js';
 import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
 import { DEADLINE_MS_MAX, readSignal, type CallOptions, type ManyOptions } from '../client-options.js';
@@ -44,18 +47,34 @@ export class CallRunner {
 
   /** `name` is that of the method. Errors of `make` and of the dispatcher reject the promise. */
   run<T>(name: string, options: CallOptions | undefined, make: () => Call<T>): Promise<T> {
+    try {
+      return this.start(name, options, make());
+    } catch (error) {
+      return this.refuse(name, error);
+    }
+  }
+
+  /** Like `run`, for a call that is built already. The most frequent methods use this and `refuse`, which need no closure. */
+  start<T>(name: string, options: CallOptions | undefined, call: Call<T>): Promise<T> {
     const span = this.deps.tracer?.begin(name) ?? null;
-    const result = new Promise<T>((resolve, reject) => {
-      const call = make();
-      call.settleWith(resolve, reject);
+    const result = call.promise();
+    try {
       const signal = readSignal(options?.signal);
       if (signal?.aborted === true) throw signal.reason;
       const timeoutMs = this.timeoutOf(options);
-      if (!this.admit(call)) return;
-      if (this.batchCalls.size > 0) for (const earlier of this.batchCalls) earlier.submitBefore(call);
-      this.submit(call, timeoutMs, signal, span, null);
-    });
+      if (this.admit(call)) {
+        if (this.batchCalls.size > 0) for (const earlier of this.batchCalls) earlier.submitBefore(call);
+        this.submit(call, timeoutMs, signal, span, null);
+      }
+    } catch (error) {
+      call.fail(error);
+    }
     return this.observe(name, span, result);
+  }
+
+  /** Rejects a call whose arguments are invalid. Traces and listeners see it like any other. */
+  refuse(name: string, error: unknown): Promise<never> {
+    return this.observe(name, this.deps.tracer?.begin(name) ?? null, Promise.reject(error));
   }
 
   /** When an argument is wrong no item is sent. After that each item succeeds or fails by itself. */
@@ -114,9 +133,13 @@ export class CallRunner {
   /** Returns false if a breaker refuses the call. */
   private admit(call: Call<unknown>): boolean {
     const refusal = this.deps.breakers?.admit(call) ?? null;
-    // In the next turn: a caller that repeats its call in a loop must not keep the breaker from closing.
-    if (refusal !== null) this.deps.timers.soon(() => call.onFailure(refusal));
+    if (refusal !== null) this.failSoon(call, refusal);
     return refusal === null;
+  }
+
+  /** In the next turn: a caller that repeats its call in a loop must not keep the breaker from closing. */
+  private failSoon(call: Call<unknown>, error: QuorateError): void {
+    this.deps.timers.soon(() => call.onFailure(error));
   }
 
   private submit<T>(
@@ -126,15 +149,23 @@ export class CallRunner {
     span: ClientSpan | null,
     batch: OperationBatch | null,
   ): void {
-    const { dispatcher, signals } = this.deps;
     if (span !== null) call.traceParent = span.traceParent;
-    const handle = dispatcher.submit(call, timeoutMs, batch);
-    if (signal !== null) call.abortWith(signals, signal, () => void dispatcher.cancel(handle, call));
+    const handle = this.deps.dispatcher.submit(call, timeoutMs, batch);
+    if (signal !== null) this.cancelOnAbort(call, handle, signal);
+  }
+
+  private cancelOnAbort(call: Call<unknown>, handle: number, signal: AbortSource): void {
+    const { dispatcher, signals } = this.deps;
+    call.abortWith(signals, signal, () => void dispatcher.cancel(handle, call));
   }
 
   private observe<T>(operation: string, span: ClientSpan | null, result: Promise<T>): Promise<T> {
+    const isObserved = span !== null || this.deps.events.hasListeners('call');
+    return isObserved ? this.report(operation, span, result) : result;
+  }
+
+  private report<T>(operation: string, span: ClientSpan | null, result: Promise<T>): Promise<T> {
     const { events, clock } = this.deps;
-    if (span === null && !events.hasListeners('call')) return result;
     const startedMs = clock.monoMs();
     const end = (error: unknown): void => {
       span?.end(error);

@@ -19,6 +19,12 @@ export interface CallWatcher {
 }
 
 export class Call<T> implements ClientOperation {
+  // The fields that an answer needs come first, so that they share cache lines.
+  isSettled = false;
+  watcher: CallWatcher | null = null;
+  private resolve: ((result: never) => void) | null = null;
+  private stopListening: (() => void) | null = null;
+  private reject: ((error: unknown) => void) | null = null;
   otherKeys = NO_KEYS;
   value: Uint8Array = EMPTY_BYTES;
   expiryKind: CacheExpiryKind = CacheExpiryKind.none;
@@ -34,11 +40,6 @@ export class Call<T> implements ClientOperation {
   traceParent = '';
   isOptional = false;
   isProbe = false;
-  isSettled = false;
-  watcher: CallWatcher | null = null;
-  private resolve: ((result: never) => void) | null = null;
-  private reject: ((error: unknown) => void) | null = null;
-  private stopListening: (() => void) | null = null;
 
   constructor(
     readonly kind: OperationKind,
@@ -58,6 +59,11 @@ export class Call<T> implements ClientOperation {
   asOptional(): this {
     this.isOptional = true;
     return this;
+  }
+
+  /** Returns a promise that the call settles. */
+  promise(): Promise<T> {
+    return new Promise((resolve, reject) => this.settleWith(resolve, reject));
   }
 
   settleWith(resolve: (result: T) => void, reject: (error: unknown) => void): void {
@@ -92,7 +98,7 @@ export class Call<T> implements ClientOperation {
     if (error.code === 'DEADLINE_EXCEEDED' || error.code === 'OUTCOME_UNKNOWN') this.watcher?.onLate(this);
   }
 
-  private fail(reason: unknown): void {
+  fail(reason: unknown): void {
     this.isSettled = true;
     this.stopListening?.();
     this.reject?.(reason);

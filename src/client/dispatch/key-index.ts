@@ -6,11 +6,16 @@
  * a write is never taken for one on another key. Nothing is kept of operations that were answered.
  *
  * An operation is linked by its first key. The other keys of transactions are in a map, which costs nothing while it is empty.
+ *
+ * Answers nearly always arrive in order, and then nothing is looked up. So new operations wait in a list, and their keys are
+ * hashed only when a lookup needs them.
  */
 import { equalBytes } from '../../base/index.js';
 
 const NONE = -1;
 const BUCKET_BITS = 15;
+/** The bucket of the operations whose keys aren't hashed yet. */
+const UNHASHED = 1 << BUCKET_BITS;
 const Superseded = { no: 0, onFirstKey: 1, onOtherKey: 2 } as const;
 
 /** The operations by their rows in the table. */
@@ -23,7 +28,7 @@ export interface IndexedOperations {
 }
 
 export class KeyIndex {
-  private readonly lastOfBucket = new Int32Array(1 << BUCKET_BITS).fill(NONE);
+  private readonly lastOfBucket = new Int32Array(UNHASHED + 1).fill(NONE);
   /** By bucket, the transactions that have one of their other keys in it. */
   private readonly byOtherKey = new Map<number, Set<number>>();
   private buckets: Int32Array;
@@ -55,17 +60,33 @@ export class KeyIndex {
 
   /** Adds an operation, which was called after all that are in the index. */
   add(row: number): void {
-    const bucket = bucketOf(this.operations.keyOf(row));
+    this.superseded[row] = Superseded.no;
+    this.append(row, UNHASHED);
+  }
+
+  private append(row: number, bucket: number): void {
     const last = this.lastOfBucket[bucket] as number;
     this.buckets[row] = bucket;
     this.before[row] = last;
     this.after[row] = NONE;
-    this.superseded[row] = Superseded.no;
     if (last !== NONE) this.after[last] = row;
     this.lastOfBucket[bucket] = row;
-    for (const key of this.operations.otherKeysOf(row)) {
-      const rows = this.byOtherKey.get(bucketOf(key)) ?? new Set<number>();
-      this.byOtherKey.set(bucketOf(key), rows.add(row));
+  }
+
+  /** Moves the operations that wait to their buckets, in the order of the calls. */
+  private hashNewKeys(): void {
+    let row = this.lastOfBucket[UNHASHED] as number;
+    if (row === NONE) return;
+    this.lastOfBucket[UNHASHED] = NONE;
+    while (this.before[row] !== NONE) row = this.before[row] as number;
+    while (row !== NONE) {
+      const next = this.after[row] as number;
+      this.append(row, bucketOf(this.operations.keyOf(row)));
+      for (const key of this.operations.otherKeysOf(row)) {
+        const rows = this.byOtherKey.get(bucketOf(key)) ?? new Set<number>();
+        this.byOtherKey.set(bucketOf(key), rows.add(row));
+      }
+      row = next;
     }
   }
 
@@ -75,6 +96,7 @@ export class KeyIndex {
     if (before !== NONE) this.after[before] = after;
     if (after !== NONE) this.before[after] = before;
     else this.lastOfBucket[this.buckets[row] as number] = before;
+    if (this.byOtherKey.size === 0) return;
     for (const key of this.operations.otherKeysOf(row)) {
       const rows = this.byOtherKey.get(bucketOf(key));
       if (rows?.delete(row) === true && rows.size === 0) this.byOtherKey.delete(bucketOf(key));
@@ -84,6 +106,7 @@ export class KeyIndex {
   /** The operation was answered, or may have taken effect: earlier writes on any of its keys are superseded. */
   markEarlier(row: number): void {
     const { operations } = this;
+    this.hashNewKeys();
     const number = operations.numberOf(row);
     this.markOnKey(operations.keyOf(row), number, this.before[row] as number);
     for (const key of operations.otherKeysOf(row)) {

@@ -65,9 +65,8 @@ export class OperationTable {
   private rowOfId = new Int32Array(ROWS_MIN).fill(NO_ROW);
   private lastId = 0;
   private keys = this.createIndex(ROWS_MIN);
-  /** A ring: rows are taken at `freeHead`, and given back behind the last one. */
-  private freeRows = Int32Array.from({ length: ROWS_MIN }, (_, i) => i);
-  private freeHead = 0;
+  /** From `count` on, a stack of the free rows. Reusing the last one first keeps the rows in use within few cache lines. */
+  private freeRows = allRows(ROWS_MIN);
   private lastNumber = 0;
   count = 0;
   bytes = 0;
@@ -84,8 +83,7 @@ export class OperationTable {
     batch: OperationBatch | null = null,
   ): number {
     if (this.count * 2 >= this.capacity) this.grow();
-    const row = this.freeRows[this.freeHead] as number;
-    this.freeHead = (this.freeHead + 1) % this.capacity;
+    const row = this.freeRows[this.count] as number;
     this.operations[row] = operation;
     this.queues[row] = queue;
     this.numbers[row] = ++this.lastNumber;
@@ -105,7 +103,7 @@ export class OperationTable {
   /** Frees a row that is in no list, and returns what was in it. */
   release(row: number, bytes: number): ClientOperation {
     const operation = this.operation(row);
-    assert(this.places[row] === Place.free, `operation ${row} is still in a list`);
+    if (this.places[row] !== Place.free) assert(false, `operation ${row} is still in a list`);
     this.keys.remove(row);
     this.operations[row] = null;
     this.refusals[row] = null;
@@ -116,8 +114,7 @@ export class OperationTable {
       this.batchedCount--;
       this.batchedBytes -= bytes;
     }
-    this.freeRows[(this.freeHead + this.capacity - this.count) % this.capacity] = row;
-    this.count--;
+    this.freeRows[--this.count] = row;
     this.bytes -= bytes;
     if (this.count === 0 && this.capacity > ROWS_KEPT_MAX) this.startSmall();
     return operation;
@@ -153,7 +150,7 @@ export class OperationTable {
 
   operation(row: number): ClientOperation {
     const operation = this.operations[row];
-    assert(operation, `row ${row} holds no operation`);
+    if (operation === null || operation === undefined) assert(false, `row ${row} holds no operation`);
     return operation;
   }
 
@@ -255,7 +252,7 @@ export class OperationTable {
   }
 
   remove(list: OperationList, row: number): void {
-    assert(this.places[row] === list.place, `operation ${row} is in another list`);
+    if (this.places[row] !== list.place) assert(false, `operation ${row} is in another list`);
     const before = this.previous[row] as number;
     const behind = this.next[row] as number;
     if (before === NO_ROW) list.first = behind;
@@ -306,12 +303,7 @@ export class OperationTable {
       this.refusals.push(null);
       this.sessions.push(null);
     }
-    const free = from - this.count;
-    const freeRows = new Int32Array(to);
-    for (let i = 0; i < free; i++) freeRows[i] = this.freeRows[(this.freeHead + i) % from] as number;
-    for (let i = 0; i < from; i++) freeRows[free + i] = from + i;
-    this.freeRows = freeRows;
-    this.freeHead = 0;
+    this.freeRows = grown(this.freeRows, allRows(to));
     this.capacity = to;
   }
 
@@ -328,8 +320,7 @@ export class OperationTable {
     this.ids = new Uint32Array(ROWS_MIN);
     this.rowOfId = new Int32Array(ROWS_MIN).fill(NO_ROW);
     this.keys = this.createIndex(ROWS_MIN);
-    this.freeRows = Int32Array.from({ length: ROWS_MIN }, (_, i) => i);
-    this.freeHead = 0;
+    this.freeRows = allRows(ROWS_MIN);
   }
 
   private createIndex(capacity: number): KeyIndex {
@@ -341,6 +332,12 @@ export class OperationTable {
     };
     return new KeyIndex(operations, capacity);
   }
+}
+
+function allRows(count: number): Int32Array {
+  const rows = new Int32Array(count);
+  for (let row = 0; row < count; row++) rows[row] = row;
+  return rows;
 }
 
 function grown<A extends Uint8Array | Uint32Array | Int32Array | Float64Array>(from: A, to: A): A {

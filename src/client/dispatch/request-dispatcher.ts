@@ -80,6 +80,7 @@ export class RequestDispatcher {
   private readonly sendTimer: SingleTimer;
   private readonly streamTimer: SingleTimer;
   private isTurnScheduled = false;
+  private readonly runTurn = (): void => this.turn();
   /** Set while no node accepts the login: calls fail at once. */
   private loginRefusal: QuorateError | null = null;
   private onReady: ((refusal: QuorateError | null) => void) | null = null;
@@ -211,7 +212,7 @@ export class RequestDispatcher {
   private scheduleTurn(): void {
     if (this.isTurnScheduled || !this.queues.hasReady) return;
     this.isTurnScheduled = true;
-    this.ports.timers.soon(() => this.turn());
+    this.ports.timers.soon(this.runTurn);
   }
 
   private wakeAll(): void {
@@ -518,7 +519,11 @@ class SingleTimer {
 
   /** Sets the timer to fire at `at`, unless it fires earlier anyway. Infinity sets nothing. */
   fireBy(at: MonoMs): void {
-    if (at >= this.dueAt) return;
+    if (at < this.dueAt) this.set(at);
+  }
+
+  /** Not in `fireBy`, where V8 would allocate the closure's scope on every call. */
+  private set(at: MonoMs): void {
     this.cancelTimer?.();
     this.dueAt = at;
     this.cancelTimer = this.timers.after(Math.max(0, at - this.clock.monoMs()), () => {

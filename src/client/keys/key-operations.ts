@@ -42,10 +42,12 @@ export class KeyOperations implements KeyClient {
   constructor(private readonly runner: CallRunner) {}
 
   get<T>(key: Key, options?: FormOptions): Promise<T | null> {
-    return this.runner.run('get', options, () => {
+    try {
       checkOptions(options, READ_OPTIONS);
-      return readCall(key, options, readerOf<T>(options?.as));
-    });
+      return this.runner.start('get', options, readCall(key, options, readerOf<T>(options?.as)));
+    } catch (error) {
+      return this.runner.refuse('get', error);
+    }
   }
 
   getWithMeta<T>(key: Key, options?: FormOptions): Promise<ValueWithMeta<T> | null> {
@@ -152,10 +154,12 @@ export class KeyOperations implements KeyClient {
     options: WriteOptions | undefined,
     read: AnswerReader<T>,
   ): Promise<T> {
-    return this.runner.run(name, options, () => {
+    try {
       checkOptions(options, WRITE_OPTIONS);
-      return setCall(key, value, options, read, condition);
-    });
+      return this.runner.start(name, options, setCall(key, value, options, read, condition));
+    } catch (error) {
+      return this.runner.refuse(name, error);
+    }
   }
 
   private run<T>(

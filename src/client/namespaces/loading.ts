@@ -97,6 +97,7 @@ export class Loading {
 
   /** The program has called a write of the key. */
   onWrite(key: string): void {
+    if (this.callers.size === 0) return; // a lookup would hash the key
     const callers = this.callers.get(key);
     if (callers === undefined) return;
     callers.isOvertaken = true;

@@ -90,3 +90,21 @@ it('listeners hear of calls, reads and loads, and one that throws disturbs no ca
     expect(() => cache.on('error' as never, () => undefined)).toThrow('event: "error" is not accepted');
   });
 });
+
+it('listeners hear of calls with invalid arguments, which reject and never throw', async () => {
+  const world = new CacheWorld({ nodes: 1, shards: 1 });
+  await world.play(async () => {
+    const cache = await world.connect();
+    const heard: unknown[] = [];
+    cache.on('call', ({ operation, error }) => heard.push([operation, error]));
+    const calls = [
+      cache.get(1 as never),
+      cache.set('k', undefined as never),
+      cache.delete(1 as never),
+      cache.get('k', { deadline: -1 }),
+    ];
+    const errors = await Promise.all(calls.map((call) => call.catch((error: unknown) => error)));
+    expect(errors).toMatchObject(calls.map(() => ({ code: 'INVALID_ARGUMENT' })));
+    expect(heard).toEqual(['get', 'set', 'delete', 'get'].map((name, i) => [name, errors[i]]));
+  });
+});

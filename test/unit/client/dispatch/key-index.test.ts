@@ -8,7 +8,8 @@ interface Operation {
   readonly isWrite: boolean;
 }
 
-function indexOf(operations: readonly Operation[]): KeyIndex {
+/** Adds the first `count` operations. */
+function indexOf(operations: readonly Operation[], count = operations.length): KeyIndex {
   const keyOf = (slot: number): Uint8Array => encodeUtf8(operations[slot]?.key ?? '');
   const index = new KeyIndex(
     {
@@ -20,9 +21,26 @@ function indexOf(operations: readonly Operation[]): KeyIndex {
     1,
   );
   index.grow(operations.length);
-  for (const slot of operations.keys()) index.add(slot);
+  for (let slot = 0; slot < count; slot++) index.add(slot);
   return index;
 }
+
+it('no key is read while operations are answered in order', () => {
+  const index = new KeyIndex(
+    {
+      keyOf: () => expect.unreachable(),
+      otherKeysOf: () => expect.unreachable(),
+      isWrite: () => true,
+      numberOf: (slot) => slot,
+    },
+    3,
+  );
+  for (const slot of [0, 1, 2]) index.add(slot);
+  for (const slot of [0, 1, 2]) {
+    expect(index.isSuperseded(slot)).toBe(false);
+    index.remove(slot);
+  }
+});
 
 describe('an answered operation', () => {
   it('overtakes the earlier writes on its key alone', () => {
@@ -60,11 +78,22 @@ describe('an answered operation', () => {
         key: `k${prng.below(4)}`,
         isWrite: prng.chance(0.7),
       }));
-      const index = indexOf(operations);
-      const left = new Set(operations.keys());
+      let added = round % 2 === 0 ? operations.length : 1;
+      const index = indexOf(operations, added);
+      const left = new Set([...operations.keys()].slice(0, added));
       const expected = new Set<number>();
       for (let step = 0; step < 30; step++) {
+        for (let more = 1 + prng.below(3); more > 0 && added < operations.length; more--) {
+          index.add(added);
+          left.add(added++);
+        }
         const slot = prng.pick([...left]);
+        if (round % 2 === 1 && prng.chance(0.3)) {
+          // It leaves without a lookup, so its key may never be hashed.
+          index.remove(slot);
+          left.delete(slot);
+          continue;
+        }
         index.markEarlier(slot);
         for (const other of left) {
           const { key, isWrite } = operations[other] as Operation;
