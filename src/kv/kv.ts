@@ -254,7 +254,8 @@ class ShardKv implements Kv, LocalState {
     for (let i = 0, end = entry.at; i < count; i++) {
       const start = end + LENGTH_BYTES;
       end = start + readU32(data, end);
-      prefetcher.addRequest(start, end);
+      // Reads that no caller waits for won't run.
+      if (entry.results !== null || isWriteOp(data[start] as number)) prefetcher.addRequest(start, end);
     }
     // The next requests most likely use the same database as the last one.
     prefetcher.prefetchIn(table);

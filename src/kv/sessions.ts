@@ -49,6 +49,8 @@ export class Sessions {
   private readonly fields = new SessionFieldsSlot();
   /** The session of the present command. */
   private current: Session | null = null;
+  /** The session that was last found in `byNumber`. The next write usually has the same. */
+  private lastFound: Session | undefined = undefined;
 
   get count(): number {
     return this.byNumber.size;
@@ -76,10 +78,12 @@ export class Sessions {
       putError(out, refusal ?? KvError.malformed);
       return false;
     }
-    const { sumA, sumB } = session;
-    this.kept -= session.raiseLowest(fields.lowestUnanswered, this.digest);
-    this.addSums(session, sumA, sumB);
-    session.shrink(SPARE_PLACES / this.byNumber.size);
+    if (fields.lowestUnanswered > session.lowest) {
+      const { sumA, sumB } = session;
+      this.kept -= session.raiseLowest(fields.lowestUnanswered, this.digest);
+      this.addSums(session, sumA, sumB);
+      session.shrink(SPARE_PLACES / this.byNumber.size);
+    }
     if (fields.sequence < session.lowest) {
       putError(out, KvError.sequenceAnswered);
       return false;
@@ -111,6 +115,7 @@ export class Sessions {
       session.shrink(0);
       if (session.endMs > nowMs) continue;
       this.byNumber.delete(session.session);
+      this.lastFound = undefined;
       this.kept -= session.count;
       this.sumA = (this.sumA - session.sumA) | 0;
       this.sumB = (this.sumB - session.sumB) | 0;
@@ -120,6 +125,7 @@ export class Sessions {
   /** Drops all sessions, and refuses every one that was granted up to this time. */
   refuseUpTo(grantedMs: number): void {
     this.byNumber.clear();
+    this.lastFound = undefined;
     this.kept = this.sumA = this.sumB = 0;
     this.restore(REFUSAL, grantedMs, SESSION_LIFETIME_MS_MAX, 0);
   }
@@ -156,7 +162,8 @@ export class Sessions {
     const { session, grantedMs, lifetimeMs, sequence, lowestUnanswered, endMs } = this.fields;
     if (session === 0 || sequence === 0 || lowestUnanswered > sequence) return KvError.malformed;
     if (endMs <= timestampMs) return KvError.sessionExpired;
-    const known = this.byNumber.get(session);
+    if (this.lastFound?.session !== session) this.lastFound = this.byNumber.get(session);
+    const known = this.lastFound;
     if (known !== undefined) {
       // Two clients drew the same number: the second one needs another session.
       if (known.grantedMs !== grantedMs || known.lifetimeMs !== lifetimeMs) return KvError.sessionExpired;
@@ -213,6 +220,9 @@ class Session implements SessionGrant {
   /** Number of replies: those of `sequences[first, first + count)`. */
   count = 0;
   private first = 0;
+  /** The digest's lanes after `session` and `grantedMs`, with which all of this session's digests begin. */
+  private prefixA = 0;
+  private prefixB = 0;
   private sequences = new Float64Array(PLACES_MIN);
   private sums = new Int32Array(2 * PLACES_MIN);
   private places = new Uint8Array(PLACE_BYTES * PLACES_MIN);
@@ -229,6 +239,11 @@ class Session implements SessionGrant {
 
   /** Must be called first: adds the session's fields to the sums. */
   begin(digest: Digest): void {
+    digest.begin();
+    digest.integer(this.session);
+    digest.integer(this.grantedMs);
+    this.prefixA = digest.a;
+    this.prefixB = digest.b;
     this.addHead(digest, 1);
   }
 
@@ -300,11 +315,10 @@ class Session implements SessionGrant {
     this.count++;
     this.sequences[place] = sequence;
     let at = place * PLACE_BYTES;
-    this.places[at++] = end - start;
-    for (let i = start; i < end; i++) this.places[at++] = bytes[i] as number;
-    digest.begin();
-    digest.integer(this.session);
-    digest.integer(this.grantedMs);
+    const { places } = this;
+    places[at++] = end - start;
+    for (let i = start; i < end; i++) places[at++] = bytes[i] as number;
+    this.beginDigest(digest);
     digest.integer(sequence);
     digest.bytes(bytes, start, end);
     digest.end();
@@ -319,10 +333,13 @@ class Session implements SessionGrant {
     return this.sequences.length * (8 + 8 + PLACE_BYTES);
   }
 
+  private beginDigest(digest: Digest): void {
+    digest.a = this.prefixA;
+    digest.b = this.prefixB;
+  }
+
   private addHead(digest: Digest, sign: 1 | -1): void {
-    digest.begin();
-    digest.integer(this.session);
-    digest.integer(this.grantedMs);
+    this.beginDigest(digest);
     digest.integer(this.lifetimeMs);
     digest.integer(this.lowest);
     digest.end();

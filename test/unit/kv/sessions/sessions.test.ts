@@ -295,3 +295,25 @@ describe('the slots for replies', () => {
     expect(fillAndConfirm(new Sessions(), 64)()).toBeLessThan(1024 * 1024);
   });
 });
+
+it('a session that has just written is refused after a recovery', () => {
+  const [sessions, w] = [new Sessions(), new ByteWriter()];
+  const admit = (sequence: number): boolean => {
+    putSessionFields(w, 0, { session: 7, grantedMs: 1, lifetimeMs: 60_000, sequence, lowestUnanswered: 1 });
+    return sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), 1, w);
+  };
+  expect([admit(1), admit(2)]).toEqual([true, true]);
+  sessions.refuseUpTo(1);
+  expect(admit(3)).toBe(false);
+});
+
+it('the number of a session that was dropped can be used again', () => {
+  const [sessions, w] = [new Sessions(), new ByteWriter()];
+  const admit = (grantedMs: number): boolean => {
+    putSessionFields(w, 0, { session: 7, grantedMs, lifetimeMs: 1000, sequence: 1, lowestUnanswered: 1 });
+    return sessions.admit(new ByteReader(w.buffer, COMMAND_HEADER_BYTES), grantedMs, w);
+  };
+  expect([admit(1), admit(1)]).toEqual([true, true]);
+  sessions.onTime(1, 5001);
+  expect([admit(5001), sessions.count]).toEqual([true, 1]);
+});
