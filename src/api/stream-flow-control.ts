@@ -250,9 +250,14 @@ export class StreamTurns {
 
   /** A step of `bytes` bytes has run. Counts its time, too. */
   addStep(bytes: number): void {
+    this.addQuickStep(bytes);
+    this.addTime();
+  }
+
+  /** The same without reading the clock. The next `addTime` counts its time. */
+  addQuickStep(bytes: number): void {
     if (this.workBytes === 0) this.scheduleTurn();
     this.workBytes += STEP_WORK_BYTES + bytes;
-    this.addTime();
   }
 
   /** Whether further commands have to wait for the next turn. */

@@ -66,6 +66,10 @@ export interface PipelineDeps extends CallDeps {
 /** In the place of the token of an operation that was not submitted. */
 const NO_TOKEN = -1;
 
+/** Reading the clock costs a good part of a small operation, so such operations are timed together. */
+const QUICK_OPERATIONS_PER_TIMING = 32;
+const QUICK_BYTES_MAX = 4096;
+
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
 export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
@@ -114,6 +118,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private wantsSession = false;
   /** Shards that other nodes lead, and for which this stream had operations. The response names their leaders. */
   private readonly forwardedShards = new Set<number>();
+  /** The shard of the last operation since the last response. The SDK sends the operations of a shard together. */
+  private lastShard = NO_SHARD;
 
   constructor(
     private readonly stream: MessageStream,
@@ -214,6 +220,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { clock, turns } = this.deps;
     this.nowMs = clock.monoMs();
     turns.startTiming();
+    let quickCount = 0;
     while (this.phase === 'open') {
       if (this.flow.mustPause(this.operations.count, this.operations.bytes, this.responses.byteLength)) {
         return this.flow.pause();
@@ -234,8 +241,16 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
         return this.fail('INVALID_ARGUMENT', `malformed message: ${error.message}`);
       }
       if (this.isInMessage) this.runOperation();
-      turns.addStep(0);
+      if (this.isQuick && ++quickCount % QUICK_OPERATIONS_PER_TIMING !== 0) turns.addQuickStep(0);
+      else turns.addStep(0);
     }
+  }
+
+  /** Whether the reader holds an operation that takes next to no time: one on a single key, small, and without ACL checks. */
+  private get isQuick(): boolean {
+    const { kind, keyStart, keyEnd, valueStart, valueEnd } = this.reader;
+    const isSmall = keyEnd - keyStart + valueEnd - valueStart <= QUICK_BYTES_MAX;
+    return this.isInMessage && isSmall && !isShardKind(kind) && !this.guard.login.principal.isChecked;
   }
 
   private mayReadAgain(): boolean {
@@ -278,7 +293,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const slot =
       call === null ? slotOfKey(reader.bytes, reader.keyStart, reader.keyEnd) : slotOfKey(call.key);
     const shard = gateway.shardOf(slot);
-    if (this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
+    if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
+    this.lastShard = shard;
     const flags = resultFlags(reader);
     const token = this.operations.add(reader.id, reader.kind, flags, shard, scratch.length, this.nowMs);
     if (ofShard === null) {
@@ -442,7 +458,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
         responses.hint(shard, directory.leaderOf(shard), directory.leaderTermOf(shard));
       }
     }
-    this.forwardedShards.clear();
+    if (this.forwardedShards.size > 0) this.forwardedShards.clear(); // `clear` allocates
+    this.lastShard = NO_SHARD;
     const session = this.wantsSession ? deps.grantSession() : null;
     this.wantsSession = false;
     const bytes = responses.finish(directory.map().version, session);

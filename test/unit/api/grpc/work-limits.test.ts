@@ -1,6 +1,7 @@
 /** gRPC calls and streams share the work allowance of a turn. */
 import { expect, it } from 'vitest';
 import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
+import { TURN_WORK_MS } from '../../../../src/api/stream-flow-control.js';
 import { UNARY_REQUESTS } from '../../../../src/codec/cache/index.js';
 import { batch, GrpcHarness, readResponses, utf8 } from './grpc-harness.js';
 
@@ -48,4 +49,24 @@ it('the ACL checks of a batch share one budget, and the next call has a new one'
     const { results } = readResponses([harness.call('BatchGet', LARGE).response]);
     expect([results[0]?.error ?? 'ok', results.at(-1)?.error]).toEqual(['ok', 'TOO_LARGE']);
   }
+});
+
+it.each([
+  ['small operations are timed together', 'k', [], 32],
+  ['large operations are timed one by one', 'k'.repeat(5000), [], 1],
+  ['operations with ACL checks are timed one by one', 'k', ['+get', '~k*'], 1],
+])('a stream stops reading when the time of a turn is used up: %s', (_name, key, rules, submitted) => {
+  const harness = new GrpcHarness();
+  if (rules.length > 0) harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules }], roles: [] });
+  const stream = harness.open();
+  const monoMs = harness.time.monoMs.bind(harness.time);
+  harness.time.monoMs = () => monoMs() + (harness.gateway.submitted > 0 ? TURN_WORK_MS : 0);
+  stream.handler?.onMessage(
+    batch((w) => {
+      for (let id = 0; id < 100; id++) w.get(id, utf8(key), false);
+    }),
+  );
+  expect(harness.gateway.submitted).toBe(submitted);
+  harness.settle();
+  expect(readResponses(stream.writes).results).toHaveLength(100);
 });
