@@ -36,8 +36,9 @@ const CHANNEL_OPTIONS = {
   // Detects connections whose other end has vanished.
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5000,
-  // With the default of 64 KiB, the client would send a window update for every 32 KiB of responses.
-  'grpc-node.flow_control_window': 4 * 1024 * 1024,
+  // With the default of 64 KiB, the client would send a window update for every 32 KiB of responses. With much more,
+  // the reply to a keepalive ping could wait too long behind responses on a slow link.
+  'grpc-node.flow_control_window': 512 * 1024,
   'grpc.enable_http_proxy': 0,
   'grpc.enable_retries': 0,
   'grpc.enable_channelz': 0,
