@@ -12,13 +12,67 @@ export class ShortBytesError extends Error {
 export const EMPTY_BYTES = new Uint8Array(0);
 
 /** Up to this length bytes are copied in a loop: `set(subarray)` allocates a view, which costs more. */
-const LOOP_COPY_MAX = 48;
+const LOOP_COPY_MAX = 64;
+
+/** Copies `source[start, end)` to `target` at `at`. The two ranges must not overlap. */
+export function copyInto(
+  target: Uint8Array,
+  at: number,
+  source: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  if (end - start > LOOP_COPY_MAX) {
+    target.set(end - start === source.length ? source : source.subarray(start, end), at);
+    return;
+  }
+  // V8 doesn't unroll loops, and without `| 0` it checks each sum for an overflow.
+  let i = start | 0;
+  let to = at | 0;
+  for (; ((i + 4) | 0) <= end; i = (i + 4) | 0, to = (to + 4) | 0) {
+    const a = source[i] as number;
+    const b = source[(i + 1) | 0] as number;
+    const c = source[(i + 2) | 0] as number;
+    const d = source[(i + 3) | 0] as number;
+    target[to] = a;
+    target[(to + 1) | 0] = b;
+    target[(to + 2) | 0] = c;
+    target[(to + 3) | 0] = d;
+  }
+  while (i < end) target[to++] = source[i++] as number;
+}
 
 /** A copy of `source[start, end)`. Not `slice`: Node's Buffer overrides that to share memory. */
 export function copyBytes(source: Uint8Array, start = 0, end = source.length): Uint8Array {
   const copy = new Uint8Array(end - start);
-  copy.set(source.subarray(start, end));
+  copyInto(copy, 0, source, start, end);
   return copy;
+}
+
+/** A copy keeps its whole slab alive, so a slab is small. */
+const SLAB_BYTES = 4 * 1024;
+
+/**
+ * Makes small copies that share their memory, since allocating a buffer costs as much as a small command. Use one for copies that
+ * become garbage at about the same time.
+ */
+export class Slab {
+  private bytes = EMPTY_BYTES;
+  private usedBytes = 0;
+
+  /** A copy of `source[start, end)`. */
+  copy(source: Uint8Array, start = 0, end = source.length): Uint8Array {
+    const count = end - start;
+    if (count > SLAB_BYTES / 4) return copyBytes(source, start, end);
+    if (this.usedBytes + count > this.bytes.length) {
+      this.bytes = new Uint8Array(SLAB_BYTES);
+      this.usedBytes = 0;
+    }
+    const at = this.usedBytes;
+    this.usedBytes += count;
+    copyInto(this.bytes, at, source, start, end);
+    return this.bytes.subarray(at, at + count);
+  }
 }
 
 /** FNV-1a of `source[start, end)`: quick, but anyone can make bytes with the same hash. */
@@ -96,13 +150,7 @@ export class ByteWriter {
   bytes(source: Uint8Array, start = 0, end = source.length): void {
     const count = end - start;
     this.reserve(count);
-    if (count <= LOOP_COPY_MAX) {
-      const target = this.buffer;
-      let at = this.length;
-      for (let i = start; i < end; i++) target[at++] = source[i] as number;
-    } else {
-      this.buffer.set(source.subarray(start, end), this.length);
-    }
+    copyInto(this.buffer, this.length, source, start, end);
     this.length += count;
   }
 

@@ -15,3 +15,4 @@ export * from './metrics.js';
 export * from './node-info.js';
 export * from './prng.js';
 export * from './sequence-window.js';
+export * from './shapes.js';

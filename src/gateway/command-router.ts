@@ -157,7 +157,8 @@ export class CommandRouter {
 
   onRan(row: number): void {
     const { table } = this.deps;
-    this.routeOf(table.shardOf(row)).onRan(table.sinkOf(row), table.sequenceOf(row));
+    this.routeOf(table.shardOf(row)).onRan();
+    if (!table.isOldestOfSink(row)) this.onMayHaveRun(row);
   }
 
   /** It is unknown whether the command ran, so earlier commands of its connection must not run any more. */
@@ -397,14 +398,15 @@ export class ShardRoute {
   }
 
   /** A command ran. */
-  onRan(sink: ResultSink, sequence: number): void {
+  onRan(): void {
     this.reroutesInRow = 0;
-    this.onMayHaveRun(sink, sequence);
   }
 
+  /** A command ran or may have run, and so supersedes the earlier ones of its connection. */
   onMayHaveRun(sink: ResultSink, sequence: number): void {
-    // The connection has no other command, so this one can't supersede any.
-    if (!this.isRerouting && sink.unanswered.total < 2) return;
+    // The connection has no other command on this shard, so this one can't supersede any.
+    const { unanswered } = sink;
+    if (!this.isRerouting && unanswered.readsOf(this.shard) + unanswered.orderedOf(this.shard) < 2) return;
     if (sequence <= (this.lastRun.get(sink) ?? 0)) return;
     this.lastRun.set(sink, sequence);
     this.hasLastRun = true;

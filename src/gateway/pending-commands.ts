@@ -185,6 +185,11 @@ export class PendingTable {
     this.doubts[row] = 1;
   }
 
+  /** Whether no earlier command of the same sink is unanswered. */
+  isOldestOfSink(row: number): boolean {
+    return (this.nextOfSink[row] as number) < 0;
+  }
+
   /** All commands are in rows below this one. */
   get rows(): number {
     return this.used;

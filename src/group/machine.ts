@@ -65,6 +65,8 @@ export interface Machine extends StateMachine {
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   /** See `Kv.prefetchReads`. Has no effect on results. */
   prefetchReads?(bytes: Uint8Array, ends: readonly number[], first: number): number;
+  /** See `Kv.wasReadShort`. */
+  readonly wasReadShort?: boolean;
   continueRead?(): ReadStatus;
   /** Drops the paused read, if there is one. */
   cancelRead?(): void;

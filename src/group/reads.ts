@@ -7,6 +7,7 @@ import {
   ByteWriter,
   Consistency,
   entryStampMs,
+  keepShape,
   type ErrorReason,
   type LogIndex,
   type MonoMs,
@@ -59,18 +60,22 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
   );
 }
 
+/** V8 allocates a buffer of this size on its heap, which is far cheaper than a larger one. */
+const BATCH_BYTES_MIN = 64;
+const BATCH_BYTES_RESERVED_MAX = 32 * 1024;
+
 export class ReadBatch {
-  readonly commands = new ByteWriter(256);
+  readonly commands: ByteWriter;
   readonly ends: number[] = [];
   readonly sinks: CommandSink[] = [];
   readonly tokens: number[] = [];
   /** The read index, once the batch is confirmed. */
   index: LogIndex = 0;
-  requestedAtMs: MonoMs = 0;
+  requestedAtMs: MonoMs = -Infinity;
   /** With a lease: the term in which the leader holds it. */
   term: Term = 0;
   /** With a learned index: the state that the reads see is not older than this. */
-  asOfMs: MonoMs = 0;
+  asOfMs: MonoMs = -Infinity;
   /** Every read came with a witness that makes a round unnecessary (`Raft.isConfirmedBy`). */
   isWitnessed = false;
   /** The reads of this batch wait for a time entry. Later reads of their connections wait behind them. */
@@ -87,7 +92,12 @@ export class ReadBatch {
   constructor(
     readonly id: number,
     public source: ReadIndexSource = ReadIndexSource.quorum,
-  ) {}
+    expectedBytes = 0,
+  ) {
+    this.commands = new ByteWriter(
+      Math.max(BATCH_BYTES_MIN, Math.min(BATCH_BYTES_RESERVED_MAX, expectedBytes)),
+    );
+  }
 
   get count(): number {
     return this.ends.length;
@@ -131,10 +141,13 @@ export class ReadBatch {
   }
 }
 
+keepShape(new ReadBatch(0));
+
 export class ReadQueue {
   /** By source. */
   private readonly open: (ReadBatch | null)[] = SOURCES.map(() => null);
   private lastId = 0;
+  private lastBatchBytes = 0;
   private readonly requested = new Map<number, ReadBatch>();
   /** By read index, and by id where that is the same. */
   private confirmed: ReadBatch[] = [];
@@ -162,7 +175,7 @@ export class ReadQueue {
     source: ReadIndexSource = ReadIndexSource.quorum,
     isWitnessed = false,
   ): void {
-    const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source));
+    const batch = (this.open[source] ??= new ReadBatch(this.nextId(), source, 2 * this.lastBatchBytes));
     batch.isWitnessed = isWitnessed && (batch.isWitnessed || batch.count === 0);
     batch.add(command, start, end, sink, token);
     this.openReadCount++;
@@ -188,6 +201,7 @@ export class ReadQueue {
     if (batch === null) return null;
     this.open[source] = null;
     this.openReadCount -= batch.count;
+    this.lastBatchBytes = batch.commands.length;
     return batch;
   }
 
@@ -558,6 +572,7 @@ export class FollowerReadIndex {
 
 /** Slices of a long read in one turn, whatever the clock says. */
 const SLICES_PER_TURN_MAX = 8;
+const SHORT_READS_PER_CLOCK = 16;
 /** A long read is not started once its batch has waited this long, so that a pile of them can't block the shard. */
 const LONG_READ_WAIT_MS_MAX = 3000;
 /** A larger result buffer is replaced after its batch, or every replica would keep the largest that it ever needed. */
@@ -638,6 +653,7 @@ export class ReadExecutor {
     let isLeaseLost = false;
     let timeReads: ReadBatch | null = null;
     let prefetchedTo = 0;
+    let clockMs: MonoMs = -Infinity;
     while (batch.answered < batch.count && !isTimeOver && !isLeaseLost) {
       const i = batch.answered++;
       const start = batch.startOf(i);
@@ -660,8 +676,9 @@ export class ReadExecutor {
         timeReads?.refuse('UNAVAILABLE', 0);
         throw batch.fail(i, error);
       }
-      // After each read: a single one may take milliseconds (a large value, a page of a scan).
-      const clockMs = host.clock.monoMs();
+      // A single read may take milliseconds (a large value, a page of a scan). But the clock costs a tenth of a short one.
+      const isTimed = usesLease || status !== 'done' || machine.wasReadShort !== true;
+      if (isTimed || batch.answered % SHORT_READS_PER_CLOCK === 0) clockMs = host.clock.monoMs();
       // After a long read, entries get their turn.
       isTimeOver = clockMs >= untilMonoMs || wasPaused || status === 'paused';
       batch.isPaused = status === 'paused';

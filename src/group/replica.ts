@@ -12,6 +12,7 @@ import {
   assert,
   isError,
   META_GROUP,
+  Slab,
   unknownVersionIn,
   type ErrorReason,
   type GroupId,
@@ -143,6 +144,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly lostCommitCheck: LostCommitCheck | null;
   /** Set when the host will visit this replica in its next turn. */
   isDirty = false;
+  /** Holds the data of small entries from the leader. Groups don't share one: an idle group would keep many slabs alive. */
+  readonly receivedEntries = new Slab();
   /** Set while a snapshot replaces the state. The core is not asked for a Ready meanwhile. */
   isInstalling = false;
   snapshotsInstalled = 0;

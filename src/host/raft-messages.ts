@@ -1,5 +1,13 @@
 /** Raft messages between the replicas of this node and other nodes: incoming, outgoing, and dropped. */
-import { BoundedQueue, META_GROUP, must, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
+import {
+  BoundedQueue,
+  META_GROUP,
+  must,
+  type GroupId,
+  type MonoMs,
+  type NodeId,
+  type Slab,
+} from '../base/index.js';
 import {
   decodeRaftFrame,
   MalformedFrame,
@@ -91,6 +99,10 @@ export class MessageInbox implements RaftFrameVisitor {
   onHeader(header: RaftFrameHeader): void {
     this.header = header;
     this.deps.onHeader(this.from, header);
+  }
+
+  slabOf(group: GroupId): Slab | undefined {
+    return this.deps.replicas.get(group)?.receivedEntries;
   }
 
   onMessage(group: GroupId, message: Message): void {

@@ -94,6 +94,8 @@ export interface Kv extends StateMachine, ValueLengths {
    * must never change.
    */
   prefetchReads(bytes: Uint8Array, ends: readonly number[], first: number): number;
+  /** Whether the last read, or its last slice, took only a few microseconds, judging by its steps. */
+  readonly wasReadShort: boolean;
   /** Continues the paused read. Another read, or `apply`, cancels it. */
   continueRead(): ReadStatus;
   /** Drops the paused read, if there is one. */

@@ -57,6 +57,7 @@ export function createKv(options: KvOptions): Kv {
 
 /** A larger result buffer is replaced after the entry. */
 const OUT_BYTES_KEPT_MAX = 1024 * 1024;
+const SHORT_READ_STEPS_MAX = 1000;
 /** Each command in an entry follows its u32 length. */
 const LENGTH_BYTES = 4;
 
@@ -318,6 +319,10 @@ class ShardKv implements Kv, LocalState {
     state.isReading = state.hasCaller = true;
     reads.sliceSteps = this.sliceSteps;
     return this.endReadSlice(reads.start(bytes, start, end, nowMs, null, out), appliedMs);
+  }
+
+  get wasReadShort(): boolean {
+    return this.sliceSteps - this.reads.sliceSteps <= SHORT_READ_STEPS_MAX;
   }
 
   continueRead(): ReadStatus {

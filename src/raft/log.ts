@@ -479,7 +479,7 @@ export class PersistLedger {
     while (count < this.lines.length && (this.lines[count] as Line).number <= number) count++;
     if (count === 0) return null;
     const newest = this.lines[count - 1] as Line;
-    this.lines.splice(0, count);
+    while (count-- > 0) this.lines.shift();
     return newest;
   }
 }

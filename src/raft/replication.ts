@@ -307,15 +307,19 @@ function rejectAppend(state: RaftState, message: MessageOf<'append'>): void {
 export function handleHeartbeat(state: RaftState, message: MessageOf<'heartbeat'>): void {
   hearLeader(state, message.from);
   const { id: from, term, configuration } = state;
-  const envelope = { from, to: message.from, term, configurationVersion: configuration.version };
+  const to = message.from;
+  const configurationVersion = configuration.version;
   if (state.options.suspect) {
-    state.outbox.messages.push({ type: 'suspect', ...envelope });
+    state.outbox.messages.push({ type: 'suspect', from, to, term, configurationVersion });
     return;
   }
   state.log.commitTo(message.commit);
   state.outbox.messages.push({
     type: 'heartbeat_response',
-    ...envelope,
+    from,
+    to,
+    term,
+    configurationVersion,
     quiesced: answerOffer(state, message),
   });
 }

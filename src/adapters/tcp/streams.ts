@@ -1,5 +1,6 @@
 /** Byte streams of RESP clients over `node:net`, a function to open one, and the fast socket I/O that they share with peer links. */
-import { writeSync } from 'node:fs';
+import { Slab } from '../../base/index.js';
+import fs from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import {
   COPIED_WRITE_BYTES,
@@ -85,7 +86,7 @@ class TcpStream implements ByteStream {
 
   attach(handler: StreamHandler): void {
     const { socket } = this;
-    readDirectly(socket, (bytes) => handler.onData(isBorrowed(bytes) ? copyOf(bytes) : bytes));
+    readDirectly(socket, (bytes) => handler.onData(isBorrowed(bytes) ? slab.copy(bytes) : bytes));
     socket.on('drain', () => handler.onDrain());
     // A client that ended its side (`printf … | nc`) still gets the answers under way.
     socket.on('end', () => {
@@ -123,21 +124,8 @@ class TcpStream implements ByteStream {
   }
 }
 
-/** A copy keeps its whole slab alive, and each connection may keep one copy. */
-const SLAB_BYTES = 4 * 1024;
-let slab = new Uint8Array(0);
-let slabUsedBytes = 0;
-
-/** Small copies share their memory, since each allocation costs more than a small command. */
-function copyOf(bytes: Uint8Array): Uint8Array {
-  if (bytes.length > SLAB_BYTES / 4) return bytes.slice();
-  if (slabUsedBytes + bytes.length > slab.length) {
-    slab = new Uint8Array(SLAB_BYTES);
-    slabUsedBytes = 0;
-  }
-  slab.set(bytes, slabUsedBytes);
-  return slab.subarray(slabUsedBytes, (slabUsedBytes += bytes.length));
-}
+/** Each connection may keep one copy of what it received. */
+const slab = new Slab();
 
 // Reads and writes a TCP socket past Node's stream classes. For each read Node allocates 64 KiB and shrinks them, and for each
 // write it makes a request object and a callback. With one small command at a time, that costs as much as the command.
@@ -145,6 +133,9 @@ function copyOf(bytes: Uint8Array): Uint8Array {
 // Node offers a buffer of one's own only for sockets that a program opens (`onread` of `net.connect`), not for accepted ones.
 // So this code uses the socket's native handle, which Node doesn't document. Where the handle isn't as expected, and with TLS,
 // the streams do the work. They always handle the end, errors, and bytes that have to wait.
+
+/** In the built program, each use of an import from `node:fs` would be a slow lookup. */
+const { writeSync } = fs;
 
 /** All sockets read into this buffer, one after the other. */
 const received = new Uint8Array(64 * 1024);
@@ -220,7 +211,14 @@ export class DirectWriter {
   write(bytes: Uint8Array, length: number): number {
     const { socket } = this;
     // A socket whose other side has ended may have a time-out, which only the stream's own writes put off.
-    if (socket.writableLength > 0 || !socket.writable || socket.connecting || socket.readableEnded) return 0;
+    if (
+      socket.writableLength > 0 ||
+      socket.destroyed ||
+      socket.writableEnded ||
+      socket.connecting ||
+      socket.readableEnded
+    )
+      return 0;
     this.fd ??= handleOf(socket)?.fd ?? -1;
     if (this.fd < 0) return 0;
     try {

@@ -8,6 +8,7 @@
  */
 import { assert } from '../assert.js';
 import { ByteWriter } from '../bytes.js';
+import { keepShape } from '../shapes.js';
 
 /** Encodings of a field's value. Groups are refused. */
 export const WireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
@@ -245,3 +246,5 @@ export class WireWriter extends ByteWriter {
     this.length = putVarint(this.buffer, this.length, value);
   }
 }
+
+keepShape(new WireWriter(1));

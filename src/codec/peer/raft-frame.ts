@@ -18,6 +18,7 @@ import {
   type GroupId,
   type MapVersion,
   type NodeId,
+  type Slab,
   type WallMs,
 } from '../../base/index.js';
 import { COPIED_FRAME_BYTES_MAX } from '../../ports/index.js';
@@ -68,6 +69,8 @@ export interface RaftFrameVisitor {
   onHeader(header: RaftFrameHeader): void;
   /** The callee may keep the message. */
   onMessage(group: GroupId, message: Message): void;
+  /** Where the data of the group's small entries is copied to. Without a slab, each gets a buffer of its own. */
+  slabOf?(group: GroupId): Slab | undefined;
 }
 
 export class RaftFrameWriter {
@@ -155,7 +158,7 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
     visitor.onHeader({ node, bootNumber, wallMs, mapVersion, endings, isShortOfDisk });
     for (let i = 0; i < count; i++) {
       const group = reader.u32();
-      visitor.onMessage(group, readMessage(reader));
+      visitor.onMessage(group, readMessage(reader, visitor.slabOf?.(group)));
     }
     expectEnd(reader, 'raft frame');
   } catch (error) {
@@ -275,7 +278,7 @@ export function putMessage(w: ByteWriter, group: number, message: Message): void
 }
 
 /** Reads what follows the group id. */
-export function readMessage(reader: ByteReader): Message {
+export function readMessage(reader: ByteReader, slab?: Slab): Message {
   const number = reader.u8();
   const type = TYPES[number];
   if (type === undefined) throw new MalformedFrame(`raft message: unknown type ${number}`);
@@ -284,7 +287,7 @@ export function readMessage(reader: ByteReader): Message {
   const to = reader.u32();
   const term = reader.u64();
   const configurationVersion = reader.u64();
-  const envelope = { from, to, term, configurationVersion };
+  // No spread: V8 would forget the shapes of these objects when the node is idle (see `keepShape`).
   switch (type) {
     case 'append': {
       const prevIndex = reader.u64();
@@ -299,7 +302,7 @@ export function readMessage(reader: ByteReader): Message {
         prevIndex,
         prevTerm,
         commit,
-        entries: readEntries(reader, prevIndex),
+        entries: readEntries(reader, prevIndex, slab),
       };
     }
     case 'append_response': {
@@ -310,19 +313,37 @@ export function readMessage(reader: ByteReader): Message {
       return { type, from, to, term, configurationVersion, index, reject, hintIndex, hintTerm };
     }
     case 'heartbeat':
-      return { type, ...envelope, commit: reader.u64(), quiesce: (flags & FLAG_QUIESCE) !== 0 };
+      return {
+        type,
+        from,
+        to,
+        term,
+        configurationVersion,
+        commit: reader.u64(),
+        quiesce: (flags & FLAG_QUIESCE) !== 0,
+      };
     case 'vote': {
       const lastIndex = reader.u64();
       const lastTerm = reader.u64();
       const pre = (flags & FLAG_PRE) !== 0;
       const transfer = (flags & FLAG_TRANSFER) !== 0;
-      return { type, ...envelope, lastIndex, lastTerm, pre, transfer };
+      return { type, from, to, term, configurationVersion, lastIndex, lastTerm, pre, transfer };
     }
     case 'vote_response': {
       const pre = (flags & FLAG_PRE) !== 0;
       const commit = reader.u64();
       const commitTerm = reader.u64();
-      return { type, ...envelope, pre, granted: (flags & FLAG_GRANTED) !== 0, commit, commitTerm };
+      return {
+        type,
+        from,
+        to,
+        term,
+        configurationVersion,
+        pre,
+        granted: (flags & FLAG_GRANTED) !== 0,
+        commit,
+        commitTerm,
+      };
     }
     case 'read_round':
       return { type, from, to, term, configurationVersion, round: reader.u64() };
@@ -332,24 +353,31 @@ export function readMessage(reader: ByteReader): Message {
       return { type, from, to, term, configurationVersion, round, promised };
     }
     case 'read_request':
-      return { type, ...envelope, context: reader.u64() };
+      return { type, from, to, term, configurationVersion, context: reader.u64() };
     case 'read_answer': {
       const context = reader.u64();
       const index = reader.u64();
-      return { type, ...envelope, context, index, ok: (flags & FLAG_OK) !== 0 };
+      return { type, from, to, term, configurationVersion, context, index, ok: (flags & FLAG_OK) !== 0 };
     }
     case 'snapshot': {
       const index = reader.u64();
       const snapshotTerm = reader.u64();
       const configuration = readConfiguration(reader);
-      return { type, ...envelope, snapshot: { index, term: snapshotTerm, configuration } };
+      return {
+        type,
+        from,
+        to,
+        term,
+        configurationVersion,
+        snapshot: { index, term: snapshotTerm, configuration },
+      };
     }
     case 'heartbeat_response':
-      return { type, ...envelope, quiesced: (flags & FLAG_QUIESCE) !== 0 };
+      return { type, from, to, term, configurationVersion, quiesced: (flags & FLAG_QUIESCE) !== 0 };
     case 'timeout_now':
     case 'removed':
     case 'suspect':
-      return { type, ...envelope };
+      return { type, from, to, term, configurationVersion };
     default:
       return assertNever(type, 'raft message type');
   }
@@ -406,7 +434,7 @@ function putEntries(w: ByteWriter, prevIndex: number, entries: readonly Entry[])
   }
 }
 
-function readEntries(reader: ByteReader, prevIndex: number): Entry[] {
+function readEntries(reader: ByteReader, prevIndex: number, slab: Slab | undefined): Entry[] {
   const count = readCount(reader, ENTRY_BYTES_MIN, 'entries');
   if (!Number.isSafeInteger(prevIndex + count)) throw new MalformedFrame('entries: index above 2^53');
   const entries: Entry[] = [];
@@ -418,17 +446,18 @@ function readEntries(reader: ByteReader, prevIndex: number): Entry[] {
       index: prevIndex + i,
       term,
       kind,
-      data: readData(reader, length),
+      data: readData(reader, length, slab),
     });
   }
   return entries;
 }
 
-function readData(reader: ByteReader, length: number): Uint8Array {
+function readData(reader: ByteReader, length: number, slab: Slab | undefined): Uint8Array {
   if (length === 0) return EMPTY_BYTES;
-  if (length <= COPIED_FRAME_BYTES_MAX) return reader.bytes(length);
+  if (length > COPIED_FRAME_BYTES_MAX) return reader.view(length);
+  if (slab === undefined) return reader.bytes(length);
   reader.skip(length);
-  return reader.buffer.subarray(reader.position - length, reader.position);
+  return slab.copy(reader.buffer, reader.position - length, reader.position);
 }
 
 function entryKind(number: number): EntryKind {

@@ -8,9 +8,10 @@
 import {
   ByteReader,
   Consistency,
-  copyBytes,
   ERROR_REASONS,
+  keepShape,
   reasonFromNumber,
+  Slab,
   type GroupId,
   type Histogram,
   type MonoMs,
@@ -40,8 +41,8 @@ class Batch {
   /** Null until the frame is sent. */
   frame: Uint8Array | null = null;
   unanswered = 0;
-  lastDeadlineMs: MonoMs = 0;
-  sentAtMs: MonoMs = 0;
+  lastDeadlineMs: MonoMs = -Infinity;
+  sentAtMs: MonoMs = -Infinity;
 
   constructor(
     readonly number: number,
@@ -52,6 +53,8 @@ class Batch {
     readonly openedAtMs: MonoMs,
   ) {}
 }
+
+keepShape(new Batch(0, 0, 0, -Infinity));
 
 /** The frame for one node that is being written. */
 interface Outbox {
@@ -90,6 +93,7 @@ export interface ShardForwarderDeps {
 export class ShardForwarder {
   private readonly outboxes = new Map<NodeId, Outbox>();
   private readonly batches = new Map<number, Batch>();
+  private readonly slab = new Slab();
   private nextNumber: number;
   private flushScheduled = false;
   private readonly reader = new ByteReader(new Uint8Array(0));
@@ -286,7 +290,7 @@ export class ShardForwarder {
     if (batch === null) return;
     outbox.batch = null;
     const written = outbox.writer.finish();
-    const frame = written.length > COPIED_FRAME_BYTES_MAX ? written : copyBytes(written);
+    const frame = written.length > COPIED_FRAME_BYTES_MAX ? written : this.slab.copy(written);
     batch.frame = frame;
     batch.sentAtMs = this.deps.now();
     if (this.deps.relays.send(batch.node, batch.via, batch.number + 1, frame)) return;

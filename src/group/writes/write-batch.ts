@@ -4,13 +4,14 @@
  * `ENTRY_BYTES_MAX` or `ENTRY_COMMANDS_MAX`, unless a single command is larger.
  */
 import {
-  ENTRY_HEADER_BYTES,
   appendCommand,
   beginEntry,
   ByteWriter,
+  ENTRY_HEADER_BYTES,
   entryStampMs,
   finishEntry,
   readU32,
+  Slab,
   stampEntry,
   type ErrorReason,
   type NodeId,
@@ -65,6 +66,7 @@ export interface WriteBatch {
 
 export class WriteBatchBuilder {
   private writer = new ByteWriter(4096);
+  private readonly slab = new Slab();
   private sinks: CommandSink[] = [];
   private tokens: number[] = [];
   private readBarrier = 0;
@@ -109,7 +111,7 @@ export class WriteBatchBuilder {
   close(timestampMs: number): WriteBatch {
     finishEntry(this.writer, timestampMs, this.count);
     const isLarge = this.writer.length >= NOT_COPIED_BYTES_MIN;
-    const data = isLarge ? this.writer.view() : this.writer.take();
+    const data = isLarge ? this.writer.view() : this.slab.copy(this.writer.buffer, 0, this.writer.length);
     if (isLarge) this.writer = new ByteWriter(4096);
     const batch: WriteBatch = {
       data,

@@ -6,7 +6,7 @@
  * ones. All others are full. They are in the garbage lists, except for the victim of compaction, and for segments that
  * compaction found pinned by a frozen view (`parked`).
  */
-import { assert, EMPTY_BYTES } from '../../base/index.js';
+import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
 import type { Digest } from './hashing.js';
 import type { Item } from './item.js';
@@ -561,8 +561,6 @@ const EXPIRY_BASE_MS = 1_577_836_800_000;
 const LONG_EXPIRY_MIN_MS = EXPIRY_BASE_MS + LONG_EXPIRY * 2 ** 32;
 const SHORT_EXPIRY_BYTES = 5;
 const LONG_EXPIRY_BYTES = 8;
-/** Up to this length a byte loop is faster than `set(subarray)`, which allocates a view. */
-const LOOP_COPY_MAX = 64;
 const WORD_COPY_MAX = 512;
 
 const NO_VIEW = new DataView(new ArrayBuffer(0));
@@ -635,10 +633,10 @@ export class Segment implements SlotHolder {
     const { keyBytes, keyEnd, valueBytes, valueStart } = item;
     // In a checkpoint the value follows the key.
     if (keyEnd === valueStart && keyBytes === valueBytes)
-      copy(bytes, at, keyBytes, item.keyStart, item.valueEnd);
+      copyInto(bytes, at, keyBytes, item.keyStart, item.valueEnd);
     else {
-      copy(bytes, at, keyBytes, item.keyStart, keyEnd);
-      copy(bytes, at + keyLength, valueBytes, valueStart, item.valueEnd);
+      copyInto(bytes, at, keyBytes, item.keyStart, keyEnd);
+      copyInto(bytes, at + keyLength, valueBytes, valueStart, item.valueEnd);
     }
     return offset;
   }
@@ -674,7 +672,7 @@ export class Segment implements SlotHolder {
     if (formOf(version - this.baseVersion) > form) return false;
     putVersion(bytes, start + offset + 1, form, version, this.baseVersion);
     if (expiryMs !== 0) putExpiry(bytes, start + bodyStart, expiryMs);
-    copy(bytes, start + keyEnd, item.valueBytes, valueStart, item.valueEnd);
+    copyInto(bytes, start + keyEnd, item.valueBytes, valueStart, item.valueEnd);
     return true;
   }
 
@@ -872,11 +870,6 @@ function putU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 1] = value >>> 16;
   bytes[at + 2] = value >>> 8;
   bytes[at + 3] = value;
-}
-
-function copy(target: Uint8Array, at: number, source: Uint8Array, start: number, end: number): void {
-  if (end - start > LOOP_COPY_MAX) target.set(source.subarray(start, end), at);
-  else for (let i = start, j = at; i < end; i++, j++) target[j] = source[i] as number;
 }
 
 /** Copies from one arena to another. Copying words is several times as fast as copying bytes. */

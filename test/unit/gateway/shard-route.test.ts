@@ -175,7 +175,8 @@ class RandomRun {
       return;
     }
     (this.ran.get(sink) as number[]).push(sequence);
-    this.route.onRan(sink, sequence);
+    this.route.onRan();
+    this.route.onMayHaveRun(sink, sequence);
     this.route.onSettled();
     this.answer(command);
   }
