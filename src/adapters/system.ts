@@ -13,6 +13,13 @@ export const systemClock: Clock = {
 /** Node fires a longer timer at once, so delays are limited to this (24 days). */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
+const RESOLVED = Promise.resolve();
+
+/** Queues a microtask, at a fraction of the cost of `queueMicrotask` and `process.nextTick`. */
+export function afterEvent(run: () => void): void {
+  void RESOLVED.then(run);
+}
+
 /** Node's event loop as the `Timers` port. `soon` is `setImmediate`, which runs after the sockets were polled. */
 export const systemTimers: Timers = {
   after(delayMs, run) {
@@ -22,6 +29,7 @@ export const systemTimers: Timers = {
   soon(run) {
     setImmediate(run);
   },
+  afterEvent,
 };
 
 const BLOCK_WORDS = 256;

@@ -197,6 +197,8 @@ export class StreamTurns {
   private scheduled: TurnTaker[] = [];
   private running: TurnTaker[] = [];
   private isTurnScheduled = false;
+  private isEarlyTurnScheduled = false;
+  private isRunning = false;
   /** Streams that have stopped reading, the longest wait first. */
   private readonly paused = new Set<TurnTaker>();
   private workBytes = 0;
@@ -204,6 +206,10 @@ export class StreamTurns {
   private timedUpToMs: MonoMs = 0;
   private turnCount = 0;
   private readonly runTurn = (): void => this.turn();
+  private readonly runEarlyTurn = (): void => {
+    this.isEarlyTurnScheduled = false;
+    this.runStreams();
+  };
 
   constructor(private readonly deps: StreamTurnsDeps) {
     deps.gateway.onRoom(() => {
@@ -217,6 +223,20 @@ export class StreamTurns {
     stream.isTurnScheduled = true;
     this.scheduled.push(stream);
     this.scheduleTurn();
+  }
+
+  /**
+   * As `schedule`, for a stream that got a result from a shard. Its turn comes right after the event that brought the result, and
+   * counts toward the work of the present turn of the event loop.
+   */
+  scheduleAfterResult(stream: TurnTaker): void {
+    const { timers } = this.deps;
+    if (stream.isTurnScheduled || this.isRunning || timers.afterEvent === undefined)
+      return this.schedule(stream);
+    stream.isTurnScheduled = true;
+    this.scheduled.push(stream);
+    if (!this.isEarlyTurnScheduled) timers.afterEvent(this.runEarlyTurn);
+    this.isEarlyTurnScheduled = true;
   }
 
   /** The stream stopped reading, or stopped again after some commands. */
@@ -274,6 +294,11 @@ export class StreamTurns {
   private turn(): void {
     this.isTurnScheduled = false;
     this.workBytes = this.workMs = 0;
+    this.runStreams();
+  }
+
+  private runStreams(): void {
+    this.isRunning = true;
     const running = this.scheduled;
     this.scheduled = this.running;
     // Each time another stream is the first, since the first may use up the work of the turn.
@@ -283,8 +308,9 @@ export class StreamTurns {
       stream.isTurnScheduled = false;
       stream.turn();
     }
-    running.length = 0;
+    while (running.length > 0) running.pop();
     this.running = running;
+    this.isRunning = false;
     this.deps.afterTurn();
   }
 }

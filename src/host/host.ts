@@ -255,7 +255,7 @@ export class Host implements ReplicaHost {
     if (this.turns.isStopped) return;
     this.inbox.onFrame(from, frame);
     // The heartbeat of a node that is known to be up needs no turn.
-    if (this.inbox.needsTurn || this.quiescence.liveness.hasNews) this.wake();
+    if (this.inbox.needsTurn || this.quiescence.liveness.hasNews) this.turns.scheduleAfterFrame();
   }
 
   private onHeader(from: NodeId, header: RaftFrameHeader): void {

@@ -30,6 +30,7 @@ import type { SnapshotTransfers } from './snapshot-transfers.js';
 
 const PROPOSED_BYTES_MAX = 1024 * 1024;
 const APPLY_MS_MAX = 8;
+const SHORT_TURN_MS = 0.5;
 /** Snapshot transfers look at the time once in this many ticks. */
 const TICKS_PER_TRANSFER_TICK = 16;
 
@@ -60,6 +61,8 @@ export class TurnLoop {
   private isScheduled = false;
   /** A turn is running, or is about to. */
   private isRunning = false;
+  /** The last turn took less than `SHORT_TURN_MS`. */
+  private wasShort = false;
   private isTickDue = false;
   private tickCount = 0;
   private cancelTick: CancelTimer = () => undefined;
@@ -118,6 +121,18 @@ export class TurnLoop {
     this.deps.timers.soon(this.runScheduled);
   }
 
+  /**
+   * As `schedule`, for a frame from a peer. While turns are short, the turn runs right after the frame's read, which saves a pass
+   * through the event loop. After a longer one, all sockets are read first: that makes larger batches, and none starves.
+   */
+  scheduleAfterFrame(): void {
+    const { timers } = this.deps;
+    if (this.isScheduled || this.stopped) return;
+    this.isScheduled = true;
+    if (this.wasShort && timers.afterEvent !== undefined) timers.afterEvent(this.runScheduled);
+    else timers.soon(this.runScheduled);
+  }
+
   private readonly runScheduled = (): void => {
     this.isScheduled = false;
     this.run();
@@ -127,6 +142,7 @@ export class TurnLoop {
     if (this.stopped) return;
     assert(!this.isRunning, 'turns do not nest');
     this.isRunning = true;
+    const startMs = this.deps.clock.monoMs();
     this.stepMessages();
     this.countTick();
     this.proposeCommands();
@@ -134,6 +150,7 @@ export class TurnLoop {
     this.deps.outbox.flush();
     this.writeLog();
     this.applyCommitted(visited);
+    this.wasShort = this.deps.clock.monoMs() - startMs < SHORT_TURN_MS;
     this.isRunning = false;
     this.scheduleNext();
     this.endTurn();

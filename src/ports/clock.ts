@@ -22,6 +22,11 @@ export interface Timers {
   after(delayMs: number, run: () => void): CancelTimer;
   /** Runs `run` once, after pending input was read (one turn of the event loop). */
   soon(run: () => void): void;
+  /**
+   * Runs `run` once, right after the handler of the present event, and before more input is read. Only an optimization: where it
+   * is absent, use `soon`.
+   */
+  afterEvent?(run: () => void): void;
 }
 
 /** Unpredictable numbers, for ids, seeds and jitter; seeded in the simulator. */

@@ -8,7 +8,6 @@
  * and written when it returns.
  */
 import type { Socket } from 'node:net';
-import { nextTick } from 'node:process';
 import {
   assert,
   FENCED_HELP,
@@ -43,6 +42,7 @@ import {
   type PeerStart,
   type Timers,
 } from '../../ports/index.js';
+import { afterEvent } from '../system.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { parseAddress } from '../tcp/address.js';
 import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
@@ -218,7 +218,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
 
   markDirty(connection: PeerConnection): void {
     // Runs when the current callback of the event loop returns, so that everything it sends is one write.
-    if (this.dirty.length === 0) nextTick(this.flushDirty);
+    if (this.dirty.length === 0) afterEvent(this.flushDirty);
     if (this.dirty.at(-1) !== connection) this.dirty.push(connection);
   }
 

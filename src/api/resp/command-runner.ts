@@ -71,6 +71,8 @@ export interface CommandSource {
   quit(): void;
   /** A reply was added, to be sent now or in its turn. */
   onReply(): void;
+  /** The same, for a result from a shard. */
+  onResult(): void;
 }
 
 /** A command that waits until earlier writes have their results. */
@@ -488,7 +490,7 @@ export class CommandRunner
     const { tracking } = this.client;
     if (tracking !== null) this.server.tracking.onResult(tracking, token, bytes[start]);
     if (this.deferred.length > 0) this.startDeferred();
-    this.source.onReply();
+    this.source.onResult();
   }
 
   // Replies that come from something else than a shard.

@@ -4,7 +4,7 @@
  *   open --QUIT, protocol error, server stops--> draining --all replies are written--> ended --> closed
  *     \------------- client closes, or reads its replies too slowly ---------------------------> closed
  *
- * Invariants. The connection writes once per turn of the event loop. It stops reading while too many of its commands
+ * Invariants. The connection writes at most once per turn (`StreamTurns`). It stops reading while too many of its commands
  * have no reply, too many replies are unread, or the gateway has no space (stream-flow-control.ts), and resumes by
  * itself. A closed connection holds no memory.
  */
@@ -26,9 +26,14 @@ export interface ConnectionDeps extends CommandRunnerDeps {
   readonly limits: CommandRunnerDeps['limits'] & ParserLimits & OutputLimits;
   /** The client reads too slowly: `isStillSlow` has to be called from time to time until it returns false. */
   onSlow(connection: Connection): void;
+  /** The connection holds replies back: `releaseReplies` has to be called soon. */
+  onHolding(connection: Connection): void;
   onEnded(connection: Connection): void;
   onClosed(connection: Connection): void;
 }
+
+/** More replies than this are worth a write of their own. */
+const HELD_BYTES_MAX = 16 * 1024;
 
 type Phase = 'open' | 'draining' | 'ended' | 'closed';
 
@@ -40,6 +45,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   private phase: Phase = 'open';
   private closesWhenIdle = false;
+  /** The pending commands came in one read, and are all reads or all writes, so their results come at about the same time. */
+  private mayHoldReplies = false;
   private readonly parser: RespParser;
   private readonly runner: CommandRunner;
   private readonly flow: StreamFlowControl;
@@ -117,9 +124,12 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase !== 'open') return this.discard(bytes.length);
     this.deps.metrics.bytesIn.inc(bytes.length);
     this.receivedBytes += bytes.length;
+    const { replies, unanswered } = this.runner;
+    const wasIdle = replies.count === 0 && replies.output.length === 0;
     this.parser.push(bytes);
     // One more chunk may come after reading was paused. It waits behind what is unread.
     if (this.flow.isReading) this.readCommands();
+    this.mayHoldReplies = wasIdle && (unanswered.reads === 0 || unanswered.ordered === 0);
   }
 
   onDrain(): void {
@@ -147,7 +157,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   /** Writes what is ready, reads on if that is possible again, and ends the connection if nothing is left to do. */
   turn(): void {
-    this.flush();
+    if (!this.holdsReplies()) this.flush();
     if (this.phase === 'closed') return;
     if (!this.runner.continueCommands()) return this.cutOff('half_reply');
     const mayRead = this.waitsForTurn || this.mayReadAgain();
@@ -285,8 +295,29 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   // Output.
 
   onReply(): void {
+    this.mayHoldReplies = false;
     this.checkOutput();
     if (this.phase !== 'closed') this.deps.turns.schedule(this);
+  }
+
+  onResult(): void {
+    this.checkOutput();
+    if (this.phase !== 'closed') this.deps.turns.scheduleAfterResult(this);
+  }
+
+  /** Replies to a pipeline leave in one write, as in Redis, although its shards answer one after the other. */
+  private holdsReplies(): boolean {
+    const { replies, unanswered } = this.runner;
+    if (!this.mayHoldReplies || unanswered.total === 0 || !this.flow.isReading) return false;
+    if (replies.output.length === 0 || replies.output.length > HELD_BYTES_MAX) return false;
+    this.deps.onHolding(this);
+    return true;
+  }
+
+  /** Stops waiting for the rest of a pipeline. */
+  releaseReplies(): void {
+    this.mayHoldReplies = false;
+    if (this.runner.replies.output.length > 0) this.deps.turns.schedule(this);
   }
 
   /** Writes until the stream is full; the rest waits in the reply queue. The last replies of all are left to the stream. */

@@ -98,6 +98,8 @@ export interface RespServer {
 
 /** Redis' reply to a client beyond the limit. */
 export const TOO_MANY_CLIENTS = encodeUtf8('-ERR max number of clients reached\r\n');
+/** How long replies wait at most for the rest of their pipeline. */
+const HOLD_MS_MAX = 10;
 const RUN_ID_BYTES = 20;
 /** How often traffic is sampled, and idle clients are looked for. */
 const SAMPLE_MS = 1_000;
@@ -152,6 +154,8 @@ class Server implements RespServer, ConnectionDeps {
   /** Connections above the soft output limit. */
   private readonly slow = new Set<Connection>();
   private readonly runSlowCheck = (): void => this.checkSlow();
+  /** Connections that have held replies back since the last `releaseReplies`. */
+  private readonly holding = new Set<Connection>();
   private acceptsClients = true;
   private onAllClosed: (() => void) | null = null;
   private drawnRunId: string | null = null;
@@ -278,6 +282,16 @@ class Server implements RespServer, ConnectionDeps {
     if (this.slow.size === 0) this.deps.timers.after(SLOW_CHECK_MS, this.runSlowCheck);
     this.slow.add(connection);
   }
+
+  onHolding(connection: Connection): void {
+    if (this.holding.size === 0) this.deps.timers.after(HOLD_MS_MAX, this.releaseReplies);
+    this.holding.add(connection);
+  }
+
+  private readonly releaseReplies = (): void => {
+    for (const connection of this.holding) connection.releaseReplies();
+    this.holding.clear();
+  };
 
   onEnded(connection: Connection): void {
     this.deps.timers.after(DISCARD_MS, () => connection.closeIfFlushed());
