@@ -109,6 +109,7 @@ export class EntryApplier implements EntryResults {
     const { replica } = this;
     const { clock } = this.host;
     const { proposals, reads, membership, checkpoints, feed } = this.deps;
+    if (!this.hasEntries && !reads.canRun) return false;
     const { machine } = replica;
     const appliedBefore = this.appliedIndex;
     let stepCount = 0;
