@@ -14,10 +14,25 @@ export const systemClock: Clock = {
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
 const RESOLVED = Promise.resolve();
+const jobs: (() => void)[] = [];
+let jobsStarted = 0;
 
-/** Queues a microtask, at a fraction of the cost of `queueMicrotask` and `process.nextTick`. */
+/** Runs `run` in a promise job, at a fraction of the cost of `queueMicrotask` and `process.nextTick`. */
 export function afterEvent(run: () => void): void {
-  void RESOLVED.then(run);
+  if (jobs.push(run) === 1) void RESOLVED.then(runJobs);
+}
+
+function runJobs(): void {
+  try {
+    while (jobsStarted < jobs.length) (jobs[jobsStarted++] as () => void)();
+    for (; jobsStarted > 0; jobsStarted--) jobs.pop();
+  } catch (error) {
+    // Node reports a rejection only after all microtasks, so a node with a broken invariant would still send frames and replies.
+    queueMicrotask(() => {
+      throw error;
+    });
+    void RESOLVED.then(runJobs);
+  }
 }
 
 /** Node's event loop as the `Timers` port. `soon` is `setImmediate`, which runs after the sockets were polled. */

@@ -2,7 +2,7 @@
 import { describe, expect, it, vi } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/hashes.js';
-import { createSystemEntropy, systemClock, systemTimers } from '../../../src/adapters/system.js';
+import { afterEvent, createSystemEntropy, systemClock, systemTimers } from '../../../src/adapters/system.js';
 import { createFatal, fatalReasonOf } from '../../../src/adapters/process/process-end.js';
 import { QuorateError } from '../../../src/base/index.js';
 
@@ -70,6 +70,36 @@ describe('timers', () => {
     await new Promise<void>((resolve) => void systemTimers.after(10, resolve));
     expect(systemClock.monoMs() - startMs).toBeGreaterThanOrEqual(9);
     expect(Math.abs(systemClock.wallMs() - Date.now())).toBeLessThan(1000);
+  });
+});
+
+describe('afterEvent', () => {
+  const nextTurn = (): Promise<void> => new Promise((resolve) => systemTimers.soon(resolve));
+
+  it('runs jobs in order, before the next turn of the event loop', async () => {
+    const ran: string[] = [];
+    systemTimers.soon(() => ran.push('soon'));
+    afterEvent(() => afterEvent(() => ran.push('nested')));
+    afterEvent(() => ran.push('second'));
+    expect(ran).toEqual([]);
+    await nextTurn();
+    expect(ran).toEqual(['second', 'nested', 'soon']);
+  });
+
+  it('reports an error as uncaught before the next job runs, so that a broken node sends nothing more', async () => {
+    const ran: string[] = [];
+    process.setUncaughtExceptionCaptureCallback((error) => ran.push(String(error)));
+    try {
+      afterEvent(() => {
+        afterEvent(() => ran.push('send'));
+        throw new Error('broken');
+      });
+      afterEvent(() => ran.push('reply'));
+      await nextTurn();
+    } finally {
+      process.setUncaughtExceptionCaptureCallback(null);
+    }
+    expect(ran).toEqual(['Error: broken', 'reply', 'send']);
   });
 });
 
