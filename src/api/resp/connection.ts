@@ -129,7 +129,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.parser.push(bytes);
     // One more chunk may come after reading was paused. It waits behind what is unread.
     if (this.flow.isReading) this.readCommands();
-    this.mayHoldReplies = wasIdle && (unanswered.reads === 0 || unanswered.ordered === 0);
+    // If reading has stopped, it isn't known yet what the rest of the pipeline holds.
+    if (wasIdle && this.flow.isReading)
+      this.mayHoldReplies = unanswered.reads === 0 || unanswered.ordered === 0;
+    else this.releaseReplies();
   }
 
   onDrain(): void {

@@ -11,7 +11,7 @@ import {
   type MonoMs,
   type Slot,
 } from '../../../../src/base/index.js';
-import { ChangeSubscriptions } from '../../../../src/group/index.js';
+import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../src/group/index.js';
 import type { CommandGateway, ResultSink, ShardRange } from '../../../../src/gateway/index.js';
 import {
   appendCommand,
@@ -31,13 +31,14 @@ interface Waiting {
   readonly sink: ResultSink;
   readonly token: number;
   readonly result: Uint8Array;
+  /** How it counts in `sink.unanswered`. */
+  readonly isOrdered: boolean;
 }
 
 export class KvGateway implements CommandGateway {
   hasRoom = true;
   /** Before the first map arrives. */
   mapKnown = true;
-  /** Of what was submitted. */
   /** Of each command. */
   readonly flags: number[] = [];
   submitted = 0;
@@ -101,11 +102,15 @@ export class KvGateway implements CommandGateway {
     const out = new ByteWriter();
     if (failure) putFailed(out, failure.reason, failure.message, 0);
     else this.run(shard, bytes.slice(start, end), out);
-    this.waiting.push({ shard, sink, token, result: out.take() });
+    const asked = isWriteOp(bytes[start] as number) ? CommandFlag.write : flags;
+    const isOrdered = isInLog(sink.unanswered.withOrder(asked, shard));
+    sink.unanswered.add(shard, isOrdered);
+    this.waiting.push({ shard, sink, token, result: out.take(), isOrdered });
   }
 
   forget(sink: ResultSink): void {
     this.forgotten.add(sink);
+    for (const w of this.waiting) if (w.sink === sink) sink.unanswered.remove(w.shard, w.isOrdered);
     this.waiting = this.waiting.filter((w) => w.sink !== sink);
   }
 
@@ -138,6 +143,7 @@ export class KvGateway implements CommandGateway {
     // Not at the start of a buffer, so that a sink that ignores `start` is found out.
     const padded = new Uint8Array(next.result.length + 8).fill(0xee);
     padded.set(next.result, 4);
+    next.sink.unanswered.remove(next.shard, next.isOrdered);
     next.sink.onResult(next.token, padded, 4, 4 + next.result.length);
     padded.fill(0xee);
   }
