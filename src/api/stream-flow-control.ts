@@ -187,7 +187,8 @@ export interface StreamTurnsDeps {
 
 /**
  * Gives each client stream of a front end that has something to do one turn per turn of the event loop. So all replies of a
- * turn leave in one write per stream, and no client holds up the others.
+ * turn leave in one write per stream, and no client holds up the others. Results from shards may start early turns in between,
+ * which share the same work budget.
  *
  * Streams that stopped reading get a turn when the gateway has room again, in the order in which they stopped, so that none
  * starves.

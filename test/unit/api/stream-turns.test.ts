@@ -1,6 +1,6 @@
 /** Goal: every stream gets its turn, and one turn only. Method: turns by hand. */
 import { describe, expect, it } from 'vitest';
-import { StreamTurns, type TurnTaker } from '../../../src/api/stream-flow-control.js';
+import { StreamTurns, TURN_WORK_MS, type TurnTaker } from '../../../src/api/stream-flow-control.js';
 import { KvGateway } from './resp/kv-gateway.js';
 import { ManualTime } from './resp/resp-harness.js';
 
@@ -56,6 +56,60 @@ describe('turns of streams', () => {
     turns.addWork(600_000);
     expect(turns.isWorkDone).toBe(false);
     turns.addWork(600_000);
+    expect(turns.isWorkDone).toBe(true);
+    time.runTurn();
+    expect(turns.isWorkDone).toBe(false);
+  });
+});
+
+describe('early turns', () => {
+  function setUpEarly() {
+    const parts = setUp();
+    const jobs: (() => void)[] = [];
+    Object.assign(parts.time, { afterEvent: (run: () => void) => void jobs.push(run) });
+    /** Returns how many jobs ran. */
+    const endEvent = (): number => jobs.splice(0).map((run) => run()).length;
+    return { ...parts, endEvent };
+  }
+
+  it('streams that got results share one turn right after the event', () => {
+    const { time, turns, log, stream, endEvent } = setUpEarly();
+    const [a, b] = [stream('a'), stream('b')];
+    for (const each of [a, b, a]) turns.scheduleAfterResult(each);
+    expect(log).toEqual([]);
+    expect(endEvent()).toBe(1);
+    expect(log).toEqual(['a', 'b', 'end']);
+    turns.scheduleAfterResult(a);
+    expect(endEvent()).toBe(1);
+    expect(time.runTurn()).toBe(false);
+  });
+
+  it('without `afterEvent`, they get the next turn of the event loop', () => {
+    const { time, turns, log, stream } = setUp();
+    turns.scheduleAfterResult(stream('a'));
+    time.runTurn();
+    expect(log).toEqual(['a', 'end']);
+  });
+
+  it('a result during a turn waits for the event loop, so that early turns form no endless chain', () => {
+    const { time, turns, log, endEvent } = setUpEarly();
+    const stream: TurnTaker = {
+      isTurnScheduled: false,
+      turn: () => void (log.push('a'), turns.scheduleAfterResult(stream)),
+    };
+    turns.scheduleAfterResult(stream);
+    expect([endEvent(), endEvent()]).toEqual([1, 0]);
+    time.runTurn();
+    expect(log).toEqual(['a', 'end', 'a', 'end']);
+  });
+
+  it.each(['bytes', 'time'])('an early turn does not reset the budget of %s', (budget) => {
+    const { time, turns, stream, endEvent } = setUpEarly();
+    turns.startTiming();
+    if (budget === 'time') time.advance(TURN_WORK_MS);
+    turns.addStep(budget === 'bytes' ? 2_000_000 : 0);
+    turns.scheduleAfterResult(stream('a'));
+    expect(endEvent()).toBe(1);
     expect(turns.isWorkDone).toBe(true);
     time.runTurn();
     expect(turns.isWorkDone).toBe(false);

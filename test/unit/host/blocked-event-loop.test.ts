@@ -2,7 +2,7 @@
  * E113: an event loop that was blocked. Its timers fire late, and before the sockets are read. The test plays
  * the loop.
  */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { MetricsRegistry } from '../../../src/base/index.js';
 import { RaftFrameWriter } from '../../../src/codec/index.js';
 import { Replica } from '../../../src/group/index.js';
@@ -20,6 +20,7 @@ const ELECTION_TICKS = 5;
 class ManualTimers implements Timers {
   readonly due: (() => void)[] = [];
   readonly turns: (() => void)[] = [];
+  afterEvent?: (run: () => void) => void;
 
   after(_delayMs: number, run: () => void): () => void {
     this.due.push(run);
@@ -206,3 +207,48 @@ test.each([
     expect(node.replica.raft.role).toBe('precandidate');
   },
 );
+
+/** A follower whose timers have `afterEvent`, as those of a server do. */
+function followerWithEarlyTurns(): Follower & { endEvent: () => number } {
+  const node = follower();
+  const jobs: (() => void)[] = [];
+  node.timers.afterEvent = (run) => void jobs.push(run);
+  return { ...node, endEvent: () => jobs.splice(0).map((run) => run()).length };
+}
+
+test('after a short turn, the frames of one read get one turn right after it', () => {
+  const { timers, replica, heartbeat, endEvent } = followerWithEarlyTurns();
+  const step = vi.spyOn(replica, 'step');
+  heartbeat();
+  heartbeat();
+  expect(step).toHaveBeenCalledTimes(0);
+  expect(endEvent()).toBe(1);
+  expect(step).toHaveBeenCalledTimes(2);
+  expect(timers.turns).toHaveLength(0);
+});
+
+test('after a long turn, a frame waits until all sockets are read', () => {
+  const { timers, world, replica, heartbeat, endEvent } = followerWithEarlyTurns();
+  const step = vi.spyOn(replica, 'step').mockImplementationOnce(() => (world.run(1), 'taken'));
+  heartbeat();
+  expect(endEvent()).toBe(1);
+
+  heartbeat();
+  expect(endEvent()).toBe(0);
+  timers.turn();
+  expect(step).toHaveBeenCalledTimes(2);
+
+  heartbeat();
+  expect(endEvent()).toBe(1);
+});
+
+test('E113 a frame starts no early turn while a tick is due, since other sockets may hold heartbeats', () => {
+  const { timers, replica, heartbeat, endEvent } = followerWithEarlyTurns();
+  const tick = vi.spyOn(replica, 'tick');
+  timers.fire();
+  heartbeat();
+  expect(endEvent()).toBe(0);
+  expect(tick).toHaveBeenCalledTimes(0);
+  timers.turn();
+  expect(tick).toHaveBeenCalledTimes(1);
+});

@@ -1,0 +1,56 @@
+/** Copies of bytes: every length around the limits between the ways to copy, and copies that share a slab. */
+import { describe, expect, it } from 'vitest';
+import { copyBytes, copyInto, Slab } from '../../../src/base/index.js';
+
+const pattern = (length: number, seed = 0): Uint8Array =>
+  Uint8Array.from({ length }, (_, i) => 1 + ((seed + i) % 251));
+
+describe('copyInto', () => {
+  it.each([
+    ['an array', pattern(80)],
+    ['a view', pattern(90).subarray(7, 87)],
+    ['a Buffer', Buffer.from(pattern(90)).subarray(7, 87)],
+  ])('copies each range of %s, and nothing else', (_kind, source) => {
+    for (let start = 0; start < 5; start++) {
+      for (let end = start; end <= source.length; end++) {
+        const memory = new Uint8Array(100);
+        copyInto(memory.subarray(2), 3, source, start, end);
+        const expected = new Uint8Array(100);
+        expected.set(source.subarray(start, end), 5);
+        expect(memory).toEqual(expected);
+      }
+    }
+  });
+});
+
+it.each([8, 100])('copyBytes shares no memory with a Buffer of %i bytes', (length) => {
+  const source = Buffer.from(pattern(length));
+  const copy = copyBytes(source);
+  source.fill(0);
+  expect(copy).toEqual(pattern(length));
+});
+
+describe('Slab', () => {
+  it('keeps each copy intact while the source changes and more copies are made', () => {
+    const slab = new Slab();
+    const lengths = Array.from({ length: 200 }, (_, i) => (i * 37) % 1100);
+    const copies = lengths.map((length, i) => {
+      const source = Buffer.from(pattern(length + 5, i));
+      const copy = slab.copy(source, 3, 3 + length);
+      source.fill(0);
+      return copy;
+    });
+    lengths.forEach((length, i) => expect(copies[i]).toEqual(pattern(length, i + 3)));
+  });
+
+  it('fills 4 KiB with small copies before it allocates again', () => {
+    const slab = new Slab();
+    const buffers = new Set(Array.from({ length: 64 }, () => slab.copy(pattern(128)).buffer));
+    expect([...buffers].map((buffer) => buffer.byteLength)).toEqual([4096, 4096]);
+  });
+
+  it('gives a copy above 1 KiB a buffer of its own', () => {
+    const slab = new Slab();
+    expect([1024, 1025].map((length) => slab.copy(pattern(length)).buffer.byteLength)).toEqual([4096, 1025]);
+  });
+});
