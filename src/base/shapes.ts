@@ -1,3 +1,5 @@
+/** Keeps optimized code from being discarded while a node is idle. */
+
 const samples: object[] = [];
 
 /**
