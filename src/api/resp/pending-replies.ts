@@ -3,7 +3,7 @@
  * shard is faster than another; a reply that comes before its turn is encoded and kept.
  *
  *   sequence:  head (the next reply to be sent) ... tail (the next command)
- *   slot:      sequence & (capacity - 1), a row of a typed array, so that a command costs no object
+ *   slot:      sequence & (capacity - 1), an index in parallel typed arrays, so that a command costs no object
  *   early:     the bytes of all early replies; a slot has start and end of its own
  *
  * If there is no space for the reply to a read, the read is postponed: the reply is dropped, and the command is sent
@@ -41,31 +41,6 @@ const EARLY = 2;
 const POSTPONED = 3;
 
 const NONE = -1;
-
-const ROW_WORDS = 16;
-const ROW_DOUBLES = ROW_WORDS / 2;
-/** The 32-bit words of a slot, after its doubles. */
-const Field = {
-  state: 4,
-  form: 5,
-  row: 6,
-  keys: 7,
-  bytes: 8,
-  earlyStart: 9,
-  /** For a postponed read: the bytes that its result had. */
-  earlyEnd: 10,
-  /** Keys whose values the command reads. */
-  values: 11,
-  /** Length of the encoded command in the resend buffer; 0 unless the command may be sent again. */
-  commandBytes: 12,
-  keySlot: 13,
-  /** 1 for a read that was sent a second time. */
-  resent: 14,
-} as const;
-type Field = (typeof Field)[keyof typeof Field];
-/** `commandAt`: the command's position in the resend buffer. */
-const DoubleField = { startMs: 0, commandAt: 1 } as const;
-type DoubleField = (typeof DoubleField)[keyof typeof DoubleField];
 
 /** Sends a read again. `bytes` are valid during the call. */
 export interface CommandResender {
@@ -116,15 +91,15 @@ export class PendingReplies {
     const slots = this.slots;
     const sequence = this.tail;
     const slot = sequence & (slots.capacity - 1);
-    slots.set(slot, Field.state, WAITING);
-    slots.set(slot, Field.form, form);
-    slots.set(slot, Field.row, row);
-    slots.set(slot, Field.keys, keys);
-    slots.set(slot, Field.bytes, bytes);
-    slots.setDouble(slot, DoubleField.startMs, startMs);
-    slots.set(slot, Field.values, 0);
-    slots.set(slot, Field.commandBytes, 0);
-    slots.set(slot, Field.resent, 0);
+    slots.state[slot] = WAITING;
+    slots.form[slot] = form;
+    slots.row[slot] = row;
+    slots.keys[slot] = keys;
+    slots.bytes[slot] = bytes;
+    slots.startMs[slot] = startMs;
+    slots.values[slot] = 0;
+    slots.commandBytes[slot] = 0;
+    slots.resent[slot] = 0;
     this.unansweredCount++;
     this.commandBytes += bytes;
     this.endsWithPush = false;
@@ -134,16 +109,16 @@ export class PendingReplies {
 
   /** The command reads the values of `keys` keys. */
   expectValues(sequence: number, keys: number): void {
-    this.slots.set(this.waitingSlot(sequence), Field.values, keys);
+    this.slots.values[this.waitingSlot(sequence)] = keys;
     this.unansweredValues += keys;
   }
 
   /** The command is a read that may be sent again: `bytes[start, end)`, to the shard of `keySlot`. */
   retainCommand(sequence: number, keySlot: Slot, bytes: Uint8Array, start: number, end: number): void {
     const slot = this.waitingSlot(sequence);
-    this.slots.set(slot, Field.keySlot, keySlot);
-    this.slots.setDouble(slot, DoubleField.commandAt, this.resendBuffer.add(bytes, start, end));
-    this.slots.set(slot, Field.commandBytes, end - start);
+    this.slots.keySlot[slot] = keySlot;
+    this.slots.commandAt[slot] = this.resendBuffer.add(bytes, start, end);
+    this.slots.commandBytes[slot] = end - start;
   }
 
   /** The command must not be sent twice, and so no read before it can be sent again. */
@@ -153,7 +128,7 @@ export class PendingReplies {
 
   /** Whether the command is a read, and every command behind it is one, too. */
   canResend(sequence: number): boolean {
-    if (this.slots.get(this.waitingSlot(sequence), Field.commandBytes) === 0) return false;
+    if (this.slots.commandBytes[this.waitingSlot(sequence)] === 0) return false;
     const fixedAt = this.distanceFromHead(this.lastNotResendable);
     return (
       this.lastNotResendable === NONE || fixedAt >= this.count || fixedAt < this.distanceFromHead(sequence)
@@ -162,7 +137,7 @@ export class PendingReplies {
 
   /** Whether the command was sent a second time. */
   wasResent(sequence: number): boolean {
-    return this.slots.get(this.waitingSlot(sequence), Field.resent) === 1;
+    return this.slots.resent[this.waitingSlot(sequence)] === 1;
   }
 
   isBehindPostponed(sequence: number): boolean {
@@ -185,9 +160,8 @@ export class PendingReplies {
     this.firstPostponed = sequence;
     for (let s = (sequence + 1) & SEQUENCE_MASK; s !== end; s = (s + 1) & SEQUENCE_MASK) {
       const behind = s & (this.slots.capacity - 1);
-      if (this.slots.get(behind, Field.state) !== EARLY || this.slots.get(behind, Field.commandBytes) === 0)
-        continue;
-      const bytes = this.slots.get(behind, Field.earlyEnd) - this.slots.get(behind, Field.earlyStart);
+      if (this.slots.state[behind] !== EARLY || this.slots.commandBytes[behind] === 0) continue;
+      const bytes = (this.slots.earlyEnd[behind] as number) - (this.slots.earlyStart[behind] as number);
       this.earlyBytes -= bytes;
       this.setPostponed(behind, bytes);
     }
@@ -197,53 +171,53 @@ export class PendingReplies {
   get postponedBytes(): number {
     return this.firstPostponed === NONE
       ? 0
-      : this.slots.get(this.firstPostponed & (this.slots.capacity - 1), Field.earlyEnd);
+      : (this.slots.earlyEnd[this.firstPostponed & (this.slots.capacity - 1)] as number);
   }
 
   /** Row of the first postponed read; -1 when none is postponed. */
   get postponedRow(): number {
     return this.firstPostponed === NONE
       ? NONE
-      : this.slots.get(this.firstPostponed & (this.slots.capacity - 1), Field.row);
+      : (this.slots.row[this.firstPostponed & (this.slots.capacity - 1)] as number);
   }
 
   /** Sends the first postponed read again. */
   resendNext(resender: CommandResender): void {
     const { slots, resendBuffer, firstPostponed: sequence } = this;
     const slot = sequence & (slots.capacity - 1);
-    assert(sequence !== NONE && slots.get(slot, Field.state) === POSTPONED, 'no read is postponed');
-    slots.set(slot, Field.state, WAITING);
-    slots.set(slot, Field.resent, 1);
+    assert(sequence !== NONE && slots.state[slot] === POSTPONED, 'no read is postponed');
+    slots.state[slot] = WAITING;
+    slots.resent[slot] = 1;
     this.unansweredCount++;
-    this.unansweredValues += slots.get(slot, Field.values);
+    this.unansweredValues += slots.values[slot] as number;
     this.postponedCount--;
-    this.droppedBytes -= slots.get(slot, Field.earlyEnd);
+    this.droppedBytes -= slots.earlyEnd[slot] as number;
     this.firstPostponed = this.postponedCount === 0 ? NONE : this.postponedBehind(this.firstPostponed);
-    const start = resendBuffer.offsetOf(slots.getDouble(slot, DoubleField.commandAt));
-    const end = start + slots.get(slot, Field.commandBytes);
-    resender.resend(sequence, slots.get(slot, Field.keySlot), resendBuffer.bytes, start, end);
+    const start = resendBuffer.offsetOf(slots.commandAt[slot] as number);
+    const end = start + (slots.commandBytes[slot] as number);
+    resender.resend(sequence, slots.keySlot[slot] as number, resendBuffer.bytes, start, end);
   }
 
   rowOf(sequence: number): number {
-    return this.slots.get(this.waitingSlot(sequence), Field.row);
+    return this.slots.row[this.waitingSlot(sequence)] as number;
   }
 
   versionOf(sequence: number): RespVersion {
-    return versionIn(this.slots.get(this.waitingSlot(sequence), Field.form));
+    return versionIn(this.slots.form[this.waitingSlot(sequence)] as number);
   }
 
   /** Whether the client doesn't want the reply. */
   isMuted(sequence: number): boolean {
-    return isMuted(this.slots.get(this.waitingSlot(sequence), Field.form));
+    return isMuted(this.slots.form[this.waitingSlot(sequence)] as number);
   }
 
   /** How many keys the command names. */
   keysOf(sequence: number): number {
-    return this.slots.get(this.waitingSlot(sequence), Field.keys);
+    return this.slots.keys[this.waitingSlot(sequence)] as number;
   }
 
   startOf(sequence: number): number {
-    return this.slots.getDouble(this.waitingSlot(sequence), DoubleField.startMs);
+    return this.slots.startMs[this.waitingSlot(sequence)] as number;
   }
 
   isFirst(sequence: number): boolean {
@@ -259,16 +233,16 @@ export class PendingReplies {
   /** Where the reply to a command that is not the first is to be written. */
   beginEarlyReply(sequence: number): ByteWriter {
     const slot = this.waitingSlot(sequence);
-    this.slots.set(slot, Field.earlyStart, this.early.length);
+    this.slots.earlyStart[slot] = this.early.length;
     return this.early;
   }
 
   endEarlyReply(sequence: number): void {
     const slot = this.waitingSlot(sequence);
-    const bytes = this.early.length - this.slots.get(slot, Field.earlyStart);
-    this.slots.set(slot, Field.earlyEnd, this.early.length);
+    const bytes = this.early.length - (this.slots.earlyStart[slot] as number);
+    this.slots.earlyEnd[slot] = this.early.length;
     this.countAnswered(slot);
-    this.slots.set(slot, Field.state, EARLY);
+    this.slots.state[slot] = EARLY;
     this.earlyBytes += bytes;
   }
 
@@ -278,7 +252,7 @@ export class PendingReplies {
    */
   beginPush(): ByteWriter {
     const last = (this.tail - 1) & (this.slots.capacity - 1);
-    if (this.endsWithPush && this.count > 0 && this.slots.get(last, Field.earlyEnd) === this.early.length)
+    if (this.endsWithPush && this.count > 0 && this.slots.earlyEnd[last] === this.early.length)
       return this.early;
     const sequence = this.push(0, 2, 0, 0, 0);
     this.beginEarlyReply(sequence);
@@ -289,8 +263,8 @@ export class PendingReplies {
 
   endPush(): void {
     const last = (this.tail - 1) & (this.slots.capacity - 1);
-    this.earlyBytes += this.early.length - this.slots.get(last, Field.earlyEnd);
-    this.slots.set(last, Field.earlyEnd, this.early.length);
+    this.earlyBytes += this.early.length - (this.slots.earlyEnd[last] as number);
+    this.slots.earlyEnd[last] = this.early.length;
   }
 
   /** The first command from `sequence` on that waits for a result; `end` if there is none before that. */
@@ -298,7 +272,7 @@ export class PendingReplies {
     const { slots } = this;
     const isBehind = this.distanceFromHead(sequence) > this.distanceFromHead(end);
     let next = isBehind ? this.head : sequence & SEQUENCE_MASK;
-    while (next !== end && slots.get(next & (slots.capacity - 1), Field.state) !== WAITING) {
+    while (next !== end && slots.state[next & (slots.capacity - 1)] !== WAITING) {
       next = (next + 1) & SEQUENCE_MASK;
     }
     return next;
@@ -308,9 +282,9 @@ export class PendingReplies {
   moveReadyInto(out: ByteWriter): void {
     while (this.head !== this.tail) {
       const slot = this.head & (this.slots.capacity - 1);
-      if (this.slots.get(slot, Field.state) !== EARLY) break;
-      const start = this.slots.get(slot, Field.earlyStart);
-      const end = this.slots.get(slot, Field.earlyEnd);
+      if (this.slots.state[slot] !== EARLY) break;
+      const start = this.slots.earlyStart[slot] as number;
+      const end = this.slots.earlyEnd[slot] as number;
       out.bytes(this.early.buffer, start, end);
       this.earlyBytes -= end - start;
       this.dropFirst();
@@ -324,30 +298,29 @@ export class PendingReplies {
 
   private countAnswered(slot: number): void {
     this.unansweredCount--;
-    this.unansweredValues -= this.slots.get(slot, Field.values);
+    this.unansweredValues -= this.slots.values[slot] as number;
   }
 
   private setPostponed(slot: number, answerBytes: number): void {
-    this.slots.set(slot, Field.state, POSTPONED);
-    this.slots.set(slot, Field.earlyEnd, Math.min(answerBytes, 2 ** 32 - 1));
+    this.slots.state[slot] = POSTPONED;
+    this.slots.earlyEnd[slot] = Math.min(answerBytes, 2 ** 32 - 1);
     this.postponedCount++;
-    this.droppedBytes += this.slots.get(slot, Field.earlyEnd);
+    this.droppedBytes += this.slots.earlyEnd[slot];
   }
 
   private postponedBehind(sequence: number): number {
     let s = sequence;
     do s = (s + 1) & SEQUENCE_MASK;
-    while (this.slots.get(s & (this.slots.capacity - 1), Field.state) !== POSTPONED);
+    while (this.slots.state[s & (this.slots.capacity - 1)] !== POSTPONED);
     return s;
   }
 
   private dropFirst(): void {
     const slot = this.head & (this.slots.capacity - 1);
-    const resendBytes = this.slots.get(slot, Field.commandBytes);
-    if (resendBytes > 0)
-      this.resendBuffer.dropBefore(this.slots.getDouble(slot, DoubleField.commandAt) + resendBytes);
-    this.slots.set(slot, Field.state, 0);
-    this.commandBytes -= this.slots.get(slot, Field.bytes);
+    const resendBytes = this.slots.commandBytes[slot] as number;
+    if (resendBytes > 0) this.resendBuffer.dropBefore((this.slots.commandAt[slot] as number) + resendBytes);
+    this.slots.state[slot] = 0;
+    this.commandBytes -= this.slots.bytes[slot] as number;
     this.head = (this.head + 1) & SEQUENCE_MASK;
     if (this.head === this.tail && this.slots.capacity > CAPACITY_KEPT_MAX) this.resize(CAPACITY_INITIAL);
   }
@@ -361,8 +334,7 @@ export class PendingReplies {
       assert(false, `sequence ${sequence} is not within ${this.head}..${this.tail}`);
     }
     const slot = sequence & (this.slots.capacity - 1);
-    if (this.slots.get(slot, Field.state) !== WAITING)
-      assert(false, `sequence ${sequence} was answered before`);
+    if (this.slots.state[slot] !== WAITING) assert(false, `sequence ${sequence} was answered before`);
     return slot;
   }
 
@@ -381,11 +353,11 @@ export class PendingReplies {
     const fresh = new ByteWriter(this.earlyBytes * 2);
     for (let s = this.head; s !== this.tail; s = (s + 1) & SEQUENCE_MASK) {
       const slot = s & (this.slots.capacity - 1);
-      if (this.slots.get(slot, Field.state) !== EARLY) continue;
-      const start = this.slots.get(slot, Field.earlyStart);
-      this.slots.set(slot, Field.earlyStart, fresh.length);
-      fresh.bytes(this.early.buffer, start, this.slots.get(slot, Field.earlyEnd));
-      this.slots.set(slot, Field.earlyEnd, fresh.length);
+      if (this.slots.state[slot] !== EARLY) continue;
+      const start = this.slots.earlyStart[slot] as number;
+      this.slots.earlyStart[slot] = fresh.length;
+      fresh.bytes(this.early.buffer, start, this.slots.earlyEnd[slot] as number);
+      this.slots.earlyEnd[slot] = fresh.length;
     }
     this.early = fresh;
   }
@@ -400,36 +372,56 @@ export class PendingReplies {
   }
 }
 
-/** A slot takes 64 bytes in a row, since many connections don't fit in the CPU cache. */
+/** The columns, with an element for each slot. */
 class Slots {
-  private readonly words: Uint32Array;
-  /** The same memory. */
-  private readonly doubles: Float64Array;
+  readonly state: Uint8Array;
+  readonly form: Uint8Array;
+  readonly row: Uint16Array;
+  readonly keys: Uint32Array;
+  readonly bytes: Uint32Array;
+  readonly startMs: Float64Array;
+  readonly earlyStart: Uint32Array;
+  /** For a postponed read: the bytes that its result had. */
+  readonly earlyEnd: Uint32Array;
+  /** Keys whose values the command reads. */
+  readonly values: Uint32Array;
+  /** The encoded command in the resend buffer; it has no bytes unless the command may be sent again. */
+  readonly commandAt: Float64Array;
+  readonly commandBytes: Uint32Array;
+  readonly keySlot: Uint16Array;
+  /** 1 for a read that was sent a second time. */
+  readonly resent: Uint8Array;
 
   constructor(readonly capacity: number) {
-    this.words = new Uint32Array(capacity * ROW_WORDS);
-    this.doubles = new Float64Array(this.words.buffer);
-  }
-
-  get(slot: number, field: Field): number {
-    return this.words[slot * ROW_WORDS + field] as number;
-  }
-
-  set(slot: number, field: Field, value: number): void {
-    this.words[slot * ROW_WORDS + field] = value;
-  }
-
-  getDouble(slot: number, field: DoubleField): number {
-    return this.doubles[slot * ROW_DOUBLES + field] as number;
-  }
-
-  setDouble(slot: number, field: DoubleField, value: number): void {
-    this.doubles[slot * ROW_DOUBLES + field] = value;
+    this.state = new Uint8Array(capacity);
+    this.form = new Uint8Array(capacity);
+    this.row = new Uint16Array(capacity);
+    this.keys = new Uint32Array(capacity);
+    this.bytes = new Uint32Array(capacity);
+    this.startMs = new Float64Array(capacity);
+    this.earlyStart = new Uint32Array(capacity);
+    this.earlyEnd = new Uint32Array(capacity);
+    this.values = new Uint32Array(capacity);
+    this.commandAt = new Float64Array(capacity);
+    this.commandBytes = new Uint32Array(capacity);
+    this.keySlot = new Uint16Array(capacity);
+    this.resent = new Uint8Array(capacity);
   }
 
   copy(to: number, from: Slots, at: number): void {
-    for (let i = 0; i < ROW_WORDS; i++)
-      this.words[to * ROW_WORDS + i] = from.words[at * ROW_WORDS + i] as number;
+    this.state[to] = from.state[at] as number;
+    this.form[to] = from.form[at] as number;
+    this.row[to] = from.row[at] as number;
+    this.keys[to] = from.keys[at] as number;
+    this.bytes[to] = from.bytes[at] as number;
+    this.startMs[to] = from.startMs[at] as number;
+    this.earlyStart[to] = from.earlyStart[at] as number;
+    this.earlyEnd[to] = from.earlyEnd[at] as number;
+    this.values[to] = from.values[at] as number;
+    this.commandAt[to] = from.commandAt[at] as number;
+    this.commandBytes[to] = from.commandBytes[at] as number;
+    this.keySlot[to] = from.keySlot[at] as number;
+    this.resent[to] = from.resent[at] as number;
   }
 }
 
