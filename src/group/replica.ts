@@ -424,7 +424,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   onPersisted(number: ReadyNumber): void {
     if (this.stopped) return;
     this.raft.onPersisted(number);
-    if (this.raft.hasReady()) this.markDirty();
+    this.markDirty();
   }
 
   /** Applies committed entries and answers reads until `untilMonoMs`; true when the next turn should continue. */
