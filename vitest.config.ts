@@ -27,8 +27,6 @@ const IO_TESTS = [
   'test/unit/{adapters,bench,chaos,cli,operations}/**/*.test.ts',
   'test/unit/storage/log/level-faults.test.ts',
   'test/unit/setup-script.test.ts',
-  // It counts the memory that all tables share, which other files' tables would add to, so it needs a process of its own.
-  'test/unit/kv/table/shared-memory.test.ts',
 ];
 
 /** Files share a worker's modules, since loading and optimizing them again costs more than the tests. No test may leave state in a module. */

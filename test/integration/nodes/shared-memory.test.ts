@@ -1,19 +1,21 @@
 /**
  * Goal: what tables give up comes back to the memory that they share. Method: pools of the test's own, filled and
  * emptied; and a table that shrinks, whose pages must be found after their frames were moved.
+ *
+ * It needs a process of its own: unit tests share their modules, and leave tables in the pool that this one counts.
  */
 import { describe, expect, test } from 'vitest';
-import { CompactTable } from '../../../../src/kv/table/compact-table.js';
-import { Digest, KeyHasher } from '../../../../src/kv/table/hashing.js';
-import { Item } from '../../../../src/kv/table/item.js';
+import { CompactTable } from '../../../src/kv/table/compact-table.js';
+import { Digest, KeyHasher } from '../../../src/kv/table/hashing.js';
+import { Item } from '../../../src/kv/table/item.js';
 import {
   FramePool,
   FrameSlot,
   SegmentArenas,
   SHARED_FRAMES,
   type FrameOwner,
-} from '../../../../src/kv/table/arenas.js';
-import { SegmentStore } from '../../../../src/kv/table/segment-store.js';
+} from '../../../src/kv/table/arenas.js';
+import { SegmentStore } from '../../../src/kv/table/segment-store.js';
 
 /** Free frames that the pool keeps: two slots' worth. */
 const FREE_FRAMES_MAX = 32;
