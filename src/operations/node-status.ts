@@ -48,7 +48,9 @@ export function usageOf(rule: PrefixRule, reports: readonly RuleReport[]): RuleR
 
 /** The rule as the words after `quorate rules set`. */
 export function ruleArguments(rule: PrefixRule): string {
-  return `'${rule.pattern}' ${describeRule(rule).replace(/(\S+)=/g, '--$1 ')}`;
+  return `'${rule.pattern}' ${describeRule(rule)
+    .replace(/(\S+)=/g, '--$1 ')
+    .replace(/ true$/, '')}`;
 }
 
 export interface Member {

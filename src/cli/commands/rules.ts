@@ -24,6 +24,7 @@ interface SetOptions {
   readonly maxMemory?: string;
   readonly maxDisk?: string;
   readonly evict?: string;
+  readonly redeliver?: true;
 }
 
 const PATTERN_HELP = "a prefix and *, in quotes: 'session:*'";
@@ -31,7 +32,9 @@ const SET_HELP = `
 A rule holds for existing keys too, in all databases. It replaces the whole rule with the same pattern.
 Each shard gets its part of --max-memory. At that limit writes are refused, unless --evict lets keys go.
 With --max-disk the least used keys go to disk when the prefix or the node has no more memory, and come back when they
-are used. Writes are then refused, or keys evicted, only when that limit is reached too (docs/cold-tier.md).`;
+are used. Writes are then refused, or keys evicted, only when that limit is reached too (docs/cold-tier.md).
+With --redeliver, an element that was popped through a node that died before it confirmed the reply is put back, so a
+job may run twice but isn't lost (docs/rules.md).`;
 
 export function define(rules: Command, { cluster }: CommandSetup): void {
   cluster.define(
@@ -48,6 +51,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
         "quorate rules set 'tenant7:*' --max-memory 1gb",
         "quorate rules set 'session:*' --ttl 30m --max-memory 1gb --evict lru",
         "quorate rules set 'lock:*' --evict never",
+        "quorate rules set 'queue:*' --evict never --redeliver",
         "quorate rules set 'page:*' --max-memory 1gb --max-disk 20gb --evict lfu",
       ],
       asks: true,
@@ -60,6 +64,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
       'let as much go to disk when memory has no room; whole cluster, without copies',
     )
     .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among the keys that expire)')
+    .option('--redeliver', "put a popped element back if the client's node dies before it replies")
     .addHelpText('after', SET_HELP);
   cluster
     .define(
@@ -80,11 +85,15 @@ async function readRules(run: CommandRun): Promise<PrefixRule[]> {
 async function set(
   run: CommandRun,
   pattern: string,
-  { ttl, maxMemory, maxDisk, evict }: SetOptions,
+  { ttl, maxMemory, maxDisk, evict, redeliver }: SetOptions,
 ): Promise<void> {
-  const given = Object.entries({ ttl, 'max-memory': maxMemory, 'max-disk': maxDisk, evict }).filter(
-    ([, value]) => value !== undefined,
-  );
+  const given = Object.entries({
+    ttl,
+    'max-memory': maxMemory,
+    'max-disk': maxDisk,
+    evict,
+    redeliver,
+  }).filter(([, value]) => value !== undefined);
   const read = readRule(pattern, given.map((option) => option.join('=')).join(' '));
   if (!read.ok)
     throw new QuorateError('INVALID_ARGUMENT', read.problem, {
@@ -142,8 +151,24 @@ async function list(run: CommandRun): Promise<void> {
   const rules = stored.map((rule) => usageOf(rule, reports));
   const hasTier = rules.some(({ maxDiskBytes, coldKeys }) => maxDiskBytes !== null || coldKeys > 0);
   const ofTier = hasTier ? ['DISK LIMIT', 'ON DISK', 'COLD KEYS'] : [];
-  const head = ['PATTERN', 'TTL', 'EVICT', 'LIMIT', 'USED', 'KEYS', ...ofTier, 'FULLEST SHARD', 'STATE'];
-  run.print({ shards, rules }, alignColumns([head, ...rules.map((rule) => rowOf(rule, shards, hasTier))]));
+  const hasQueues = rules.some(({ redeliver }) => redeliver);
+  const ofQueues = hasQueues ? ['REDELIVER'] : [];
+  const head = [
+    'PATTERN',
+    'TTL',
+    'EVICT',
+    ...ofQueues,
+    'LIMIT',
+    'USED',
+    'KEYS',
+    ...ofTier,
+    'FULLEST SHARD',
+    'STATE',
+  ];
+  run.print(
+    { shards, rules },
+    alignColumns([head, ...rules.map((rule) => rowOf(rule, shards, hasTier, hasQueues))]),
+  );
 }
 
 async function statusOf(run: CommandRun, id: number, address: string): Promise<StatusResponse | null> {
@@ -153,7 +178,7 @@ async function statusOf(run: CommandRun, id: number, address: string): Promise<S
   return null;
 }
 
-function rowOf(rule: RuleReport, shards: number, hasTier: boolean): string[] {
+function rowOf(rule: RuleReport, shards: number, hasTier: boolean, hasQueues: boolean): string[] {
   const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards } = rule;
   const progress =
     appliedShards < shards ? `counted in ${appliedShards} of ${count(shards, 'shard')}` : 'in force';
@@ -161,6 +186,7 @@ function rowOf(rule: RuleReport, shards: number, hasTier: boolean): string[] {
     rule.pattern,
     ttlMs === null ? '-' : describeDurationMs(ttlMs),
     rule.evict ?? '-',
+    ...(hasQueues ? [rule.redeliver ? 'yes' : '-'] : []),
     maxMemoryBytes === null ? '-' : bytesText(maxMemoryBytes),
     bytesText(rule.usedBytes),
     String(rule.keys),

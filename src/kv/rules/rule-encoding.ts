@@ -3,7 +3,7 @@
  *
  *   u64 version | u16 count | (u16 length + prefix | u64 bytesMax | u64 ttlMs | u8 eviction | [u64 diskBytesMax])…, prefixes ascending
  *
- * The highest bit of `eviction` says that `diskBytesMax` is there.
+ * The highest bit of `eviction` says that `diskBytesMax` is there, and the next one that the rule redelivers.
  */
 import { copyBytes, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
 import { putKey } from '../encoding/command-encoding.js';
@@ -13,6 +13,7 @@ const EVICTIONS = ['inherited', 'never', 'lru', 'lfu', 'volatile'] as const;
 export type RuleEviction = (typeof EVICTIONS)[number];
 
 const HAS_DISK = 0x80;
+const REDELIVERS = 0x40;
 
 /** As many as the meta group has settings. */
 const RULES_MAX = 256;
@@ -28,6 +29,8 @@ export interface RuleOptions {
   /** The longest time to live; 0: no limit. */
   readonly ttlMs: number;
   readonly eviction: RuleEviction;
+  /** Whether pops that a dead node left unsettled are put back. Absent: as the next shorter prefix says, or else no. */
+  readonly redeliver?: boolean;
 }
 
 export interface RuleList {
@@ -44,7 +47,11 @@ export function putRuleList(w: ByteWriter, { version, rules }: RuleList): void {
     w.u64(rule.bytesMax);
     w.u64(rule.ttlMs);
     const { diskBytesMax = 0 } = rule;
-    w.u8(EVICTIONS.indexOf(rule.eviction) | (diskBytesMax > 0 ? HAS_DISK : 0));
+    w.u8(
+      EVICTIONS.indexOf(rule.eviction) |
+        (diskBytesMax > 0 ? HAS_DISK : 0) |
+        (rule.redeliver ? REDELIVERS : 0),
+    );
     if (diskBytesMax > 0) w.u64(diskBytesMax);
   }
 }
@@ -60,13 +67,14 @@ export function readRuleList(reader: ByteReader): RuleList {
     const bytesMax = reader.u64();
     const ttlMs = reader.u64();
     const kind = reader.u8();
-    const eviction = EVICTIONS[kind & ~HAS_DISK];
+    const eviction = EVICTIONS[kind & ~(HAS_DISK | REDELIVERS)];
     if (eviction === undefined || ttlMs > TTL_MS_MAX) throw new ShortBytesError('options of a rule');
     const rule = {
       prefix,
       bytesMax,
       ttlMs,
       eviction,
+      ...((kind & REDELIVERS) !== 0 && { redeliver: true }),
       ...(kind >= HAS_DISK && { diskBytesMax: reader.u64() }),
     };
     if (i > 0 && byPrefix(rules[i - 1] as RuleOptions, rule) >= 0)

@@ -18,6 +18,8 @@ export class Rule {
   readonly eviction: RuleEviction;
   /** Whether that eviction lets keys go, whatever the cluster's policy is. */
   readonly evicts: boolean;
+  /** Whether this rule or a parent has `redeliver`. */
+  readonly redelivers: boolean;
   /** The rule's own limit for its cold items; 0: none. */
   readonly diskBytesMax: number;
   /** Whether this rule or a parent lets keys go to disk (docs/decisions/0059-cold-tier.md). */
@@ -44,6 +46,7 @@ export class Rule {
     if (former !== null && this.ttlMs < former.ttlMs) this.usage.scanAgain();
     this.eviction = eviction === 'inherited' && parent !== null ? parent.eviction : eviction;
     this.evicts = this.eviction !== 'inherited' && this.eviction !== 'never';
+    this.redelivers = options.redeliver === true || parent?.redelivers === true;
     this.diskBytesMax = diskBytesMax;
     this.hasTier = diskBytesMax > 0 || parent?.hasTier === true;
     this.ceilingBytes = bytesMax === 0 ? Infinity : this.ceilingOf(bytesMax + diskBytesMax);

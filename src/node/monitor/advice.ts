@@ -177,6 +177,7 @@ function keepFromEviction(row: PrefixCounts, facts: Facts): [next: string, comma
     ttlMs: null,
     maxMemoryBytes: null,
     maxDiskBytes: null,
+    redeliver: false,
   };
   const next =
     'if these keys matter more than others, let others go instead; once they fill the memory, writes are refused';

@@ -177,7 +177,7 @@ export class PrefixRules {
 
   /** The rule with one shard's part of the limits. */
   private optionsOf(rule: PrefixRule, group: GroupId): Required<RuleOptions> {
-    const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict } = rule;
+    const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver } = rule;
     const share = HASH_TAG.test(pattern) ? 1 : (this.slotCounts.get(group) ?? SLOT_COUNT) / SLOT_COUNT;
     const partOf = (bytes: number | null): number =>
       bytes === null ? 0 : Math.max(1, Math.floor(bytes * share));
@@ -187,16 +187,21 @@ export class PrefixRules {
       diskBytesMax: partOf(maxDiskBytes),
       ttlMs: ttlMs ?? 0,
       eviction: evict ?? 'inherited',
+      redeliver,
     };
   }
 }
 
-function hasOptions(rule: Rule | null, { bytesMax, diskBytesMax, ttlMs, eviction }: RuleOptions): boolean {
+function hasOptions(
+  rule: Rule | null,
+  { bytesMax, diskBytesMax, ttlMs, eviction, redeliver }: Required<RuleOptions>,
+): boolean {
   return (
     rule?.options.bytesMax === bytesMax &&
     rule.diskBytesMax === diskBytesMax &&
     rule.options.ttlMs === ttlMs &&
-    rule.options.eviction === eviction
+    rule.options.eviction === eviction &&
+    (rule.options.redeliver ?? false) === redeliver
   );
 }
 

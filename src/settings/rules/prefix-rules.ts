@@ -1,7 +1,7 @@
 /**
  * Rules by key prefix, as administrators write them. The meta group stores each as a setting of the cluster:
  *
- *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru
+ *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru redeliver=true
  */
 import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from '../units.js';
 
@@ -25,6 +25,8 @@ export interface PrefixRule {
   /** The same for keys that go to disk when memory has no room for them. */
   readonly maxDiskBytes: number | null;
   readonly evict: (typeof EVICTIONS)[number] | null;
+  /** An element that was popped through a node that died before it replied is put back. */
+  readonly redeliver: boolean;
 }
 
 export type RuleOrProblem =
@@ -44,7 +46,14 @@ export function patternProblem(pattern: string): string | null {
 export function readRule(pattern: string, text: string): RuleOrProblem {
   const problem = patternProblem(pattern);
   if (problem !== null) return { ok: false, problem };
-  let rule: PrefixRule = { pattern, ttlMs: null, maxMemoryBytes: null, maxDiskBytes: null, evict: null };
+  let rule: PrefixRule = {
+    pattern,
+    ttlMs: null,
+    maxMemoryBytes: null,
+    maxDiskBytes: null,
+    evict: null,
+    redeliver: false,
+  };
   for (const word of text.split(' ')) {
     const [, name = '', value = ''] = /^(.*?)=(.*)$/.exec(word) ?? [];
     const expected = (what: string): RuleOrProblem => ({
@@ -69,21 +78,28 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
       const evict = EVICTIONS.find((known) => known === value.toLowerCase());
       if (evict === undefined) return expected(EVICTIONS.join(', '));
       rule = { ...rule, evict };
+    } else if (name === 'redeliver') {
+      if (value !== 'true') return expected('true');
+      rule = { ...rule, redeliver: true };
     } else {
       const got = word === '' ? '' : `; got "${word}"`;
-      return { ok: false, problem: `a rule needs one or more of ttl, max-memory, max-disk and evict${got}` };
+      return {
+        ok: false,
+        problem: `a rule needs one or more of ttl, max-memory, max-disk, evict and redeliver${got}`,
+      };
     }
   }
   return { ok: true, rule };
 }
 
 /** The value of the rule's setting. */
-export function describeRule({ ttlMs, maxMemoryBytes, maxDiskBytes, evict }: PrefixRule): string {
+export function describeRule({ ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver }: PrefixRule): string {
   return [
     ...(ttlMs === null ? [] : [`ttl=${describeDurationMs(ttlMs)}`]),
     ...(maxMemoryBytes === null ? [] : [`max-memory=${describeByteSize(maxMemoryBytes)}`]),
     ...(maxDiskBytes === null ? [] : [`max-disk=${describeByteSize(maxDiskBytes)}`]),
     ...(evict === null ? [] : [`evict=${evict}`]),
+    ...(redeliver ? ['redeliver=true'] : []),
   ].join(' ');
 }
 
